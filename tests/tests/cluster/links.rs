@@ -106,9 +106,11 @@ fn a_metered_edge_takes_no_faster_than_its_rate_and_no_more_than_its_budget() {
 
     let open = |node: &Server| bandwidth_status(node)["budget"]["open"].as_str().map(str::to_owned);
     assert_eq!(open(&metered).as_deref(), Some("for_all"));
-    for (digest, content) in &blobs[..3] {
+    for (digest, content) in &blobs[..2] {
         pull(&metered, digest, content);
     }
+    // The budget ends within the third blob. Bytes are counted at intervals, so this pull may or may not be cut.
+    drop(metered.root().get(format!("/v2/{REPOSITORY}/blobs/{}", blobs[2].0)).try_send());
     wait_until("the budget to be used up", CLUSTER_TIMEOUT, || {
         open(&metered).as_deref() == Some("for_nobody")
     });
@@ -122,7 +124,7 @@ fn a_metered_edge_takes_no_faster_than_its_rate_and_no_more_than_its_budget() {
     pull(&metered, &blobs[0].0, &blobs[0].1);
     let used = |node: &Server| bandwidth_status(node)["budget"]["used_bytes"].as_u64().expect("a number");
     let before = used(&metered);
-    assert!(before >= 9 << 20, "{before}");
+    assert!(before >= 8 << 20, "{before}");
 
     // A crash may lose the count of the last second and a thousandth of the budget.
     thread::sleep(Duration::from_secs(3));
