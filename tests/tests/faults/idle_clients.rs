@@ -24,7 +24,7 @@ fn idle_connections_kept_alive_cost_little_and_disturb_nobody() {
         place.host,
         root.authorization_line(),
     );
-    let before = node.memory().0;
+    let before = node.allocated_memory();
     let ask = |connection: &mut Connection<_>| {
         connection.send(request.as_bytes()).expect("sent");
         let answer = connection.read_response("GET").expect("an answer");
@@ -37,7 +37,7 @@ fn idle_connections_kept_alive_cost_little_and_disturb_nobody() {
         connection
     };
     let mut connections: Vec<_> = (0..idle).map(|_| open()).collect();
-    let each = node.memory().0.saturating_sub(before) / idle as u64;
+    let each = node.allocated_memory().saturating_sub(before) / idle as u64;
     let mut times: Vec<Duration> = (0..REQUESTS)
         .map(|number| {
             let began = Instant::now();

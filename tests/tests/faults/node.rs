@@ -185,13 +185,19 @@ impl Node {
 
     /// Returns the current and the highest resident memory in bytes.
     pub(crate) fn memory(&self) -> (u64, u64) {
+        (self.status_bytes("VmRSS:"), self.status_bytes("VmHWM:"))
+    }
+
+    /// Returns the resident memory in bytes, without the pages of the program, which are loaded as its code first runs.
+    pub(crate) fn allocated_memory(&self) -> u64 {
+        self.status_bytes("RssAnon:")
+    }
+
+    fn status_bytes(&self, name: &str) -> u64 {
         let status =
             fs::read_to_string(format!("/proc/{}/status", self.pid())).expect("the process is there");
-        let field = |name: &str| {
-            let line = status.lines().find_map(|line| line.strip_prefix(name)?.trim().strip_suffix(" kB"));
-            line.and_then(|kib| kib.parse::<u64>().ok()).expect("a number of kB") * 1024
-        };
-        (field("VmRSS:"), field("VmHWM:"))
+        let line = status.lines().find_map(|line| line.strip_prefix(name)?.trim().strip_suffix(" kB"));
+        line.and_then(|kib| kib.parse::<u64>().ok()).expect("a number of kB") * 1024
     }
 
     /// Returns the number of open sockets.

@@ -66,7 +66,7 @@ impl SlowClients {
         // Open one connection before measuring, because the first one needs additional memory.
         drop(open(&root));
         let others = fewest_sockets(&node);
-        let memory_before = node.memory().0;
+        let memory_before = node.allocated_memory();
         let began = Instant::now();
         let mut crowd: Vec<TcpStream> = (0..count).map(|_| open(&root)).collect();
         let opened = Instant::now();
@@ -82,7 +82,7 @@ impl SlowClients {
             assert!(opened.elapsed() < limit, "{what}: {left} are still open after {limit:?}");
             crowd.iter_mut().for_each(&dribble);
             slowest = slowest.max(pull(&root, &digest));
-            memory.push(node.memory().0.saturating_sub(memory_before));
+            memory.push(node.allocated_memory().saturating_sub(memory_before));
             thread::sleep(BYTE_INTERVAL.saturating_sub(tick.elapsed()));
         }
         // Use the median, so that short peaks do not count.

@@ -88,7 +88,8 @@ pub fn serve(
         let kill = CancellationToken::new();
         while let Some(accepted) = stop.run_until_cancelled(accept(&listener, &permits)).await {
             let Some((tcp, remote, permit)) = accepted else { continue };
-            let task = connection(shared.clone(), tcp, remote, stop.clone());
+            // Boxed, because the task would contain the future twice: before and after it is first polled.
+            let task = Box::pin(connection(shared.clone(), tcp, remote, stop.clone()));
             let kill = kill.clone();
             connections.spawn(async move {
                 kill.run_until_cancelled(task).await;
@@ -140,17 +141,29 @@ async fn connection(shared: Arc<Shared>, tcp: TcpStream, remote: SocketAddr, sto
     };
     match &shared.tls {
         None => http1(stream, activity, &shared, context, stop).await,
-        Some(tls) => match tokio::time::timeout(HANDSHAKE_TIMEOUT, tls.accept(stream)).await {
-            Ok(Ok(stream)) if stream.get_ref().1.alpn_protocol() == Some(b"h2") => {
-                http2(stream, activity, &shared, context, stop).await;
-            }
-            Ok(Ok(stream)) => http1(stream, activity, &shared, context, stop).await,
-            Ok(Err(_)) | Err(_) => {
-                shared.metrics.failed.inc();
-            }
-        },
+        // Boxed, so that connections without TLS do not need its memory.
+        Some(tls) => Box::pin(https(tls, stream, activity, &shared, context, stop)).await,
     }
     shared.metrics.open.dec();
+}
+
+async fn https(
+    tls: &tokio_rustls::TlsAcceptor,
+    stream: GuardedStream,
+    activity: Activity,
+    shared: &Arc<Shared>,
+    context: RequestContext,
+    stop: CancellationToken,
+) {
+    match tokio::time::timeout(HANDSHAKE_TIMEOUT, tls.accept(stream)).await {
+        Ok(Ok(stream)) if stream.get_ref().1.alpn_protocol() == Some(b"h2") => {
+            http2(stream, activity, shared, context, stop).await;
+        }
+        Ok(Ok(stream)) => http1(stream, activity, shared, context, stop).await,
+        Ok(Err(_)) | Err(_) => {
+            shared.metrics.failed.inc();
+        }
+    }
 }
 
 async fn http1<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
