@@ -17,10 +17,10 @@ use tokio_util::sync::CancellationToken;
 
 use crate::telemetry::log::now_ms;
 
-/// Maximum time for the leader to confirm that this node's state is current.
+/// Maximum time for the leader to confirm that this node's state is current, if the edge can answer without it.
 const CONFIRM_TIMEOUT: Duration = Duration::from_millis(500);
-/// Maximum time for that confirmation when no client waits, and for changes. A satellite link can take longer than
-/// [`CONFIRM_TIMEOUT`].
+/// Maximum time for that confirmation when no client waits, or when the request fails without it. A satellite link or a
+/// busy leader can take longer than [`CONFIRM_TIMEOUT`].
 const SLOW_LINK_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time between two requests to the leader when there are no reads.
 const CONFIRM_INTERVAL: Duration = Duration::from_secs(1);
@@ -118,8 +118,8 @@ impl Edge {
         contact.age.saturating_add(contact.at.elapsed())
     }
 
-    /// Makes this node's state current for a request, or returns how old it is. Takes at most half a second, for
-    /// changes two. Cancel safe.
+    /// Makes this node's state current for a request, or returns how old it is. Takes at most half a second, or two
+    /// if the request would fail. Cancel safe.
     ///
     /// # Errors
     /// [`CutOff`]: 503, since another node may answer.
@@ -128,13 +128,12 @@ impl Edge {
         kind: RequestKind,
         audience: Audience,
     ) -> Result<ReadConsistency, CutOff> {
-        if kind == RequestKind::Content
-            && decide_without_contact(kind, audience, self.age(), self.limits).is_ok()
-        {
-            return Ok(ReadConsistency::Current);
-        }
-        // A change must reach the cluster in any case, so it gets more time.
-        if self.confirm(if kind == RequestKind::Change { SLOW_LINK_TIMEOUT } else { CONFIRM_TIMEOUT }).await {
+        let timeout = match decide_without_contact(kind, audience, self.age(), self.limits) {
+            Ok(ReadConsistency::Current) => return Ok(ReadConsistency::Current),
+            Ok(ReadConsistency::Stale(_) | ReadConsistency::LocalOnly) => CONFIRM_TIMEOUT,
+            Err(CutOff) => SLOW_LINK_TIMEOUT,
+        };
+        if self.confirm(timeout).await {
             return Ok(ReadConsistency::Current);
         }
         decide_without_contact(kind, audience, self.age(), self.limits)
