@@ -34,6 +34,29 @@ fn images_are_listed_by_size_and_a_deleted_one_can_be_restored() {
 }
 
 #[test]
+fn the_question_says_that_the_image_goes_if_all_its_tags_are_named() {
+    let node = node();
+    let image = node.root().push_image("team/app", "v1");
+    node.root().put_image("team/app", "v2", &image.manifest);
+    let question = refused(&node, &["image", "delete", "team/app:v1", "team/app:v2", "--permanent"]);
+    assert!(question.contains("the image keeps v2; team/app:v2: frees "), "{question}");
+    run(&node, &["image", "delete", "team/app:v1", "team/app:v2", "--permanent", "--yes"]);
+    node.root().get(format!("/v2/team/app/manifests/{}", image.digest)).send().assert_status(404);
+}
+
+#[test]
+fn an_image_in_the_trash_can_be_deleted_for_good() {
+    let node = node();
+    let image = format!("team/app@{}", node.root().push_image("team/app", "v1").digest);
+    run(&node, &["image", "delete", &image, "--yes"]);
+    assert!(refused(&node, &["image", "delete", &image, "--permanent"]).contains("Delete for good?"));
+    run(&node, &["image", "undo", &image]);
+    run(&node, &["image", "delete", &image, "--yes"]);
+    run(&node, &["image", "delete", &image, "--permanent", "--yes"]);
+    assert!(refused(&node, &["image", "undo", &image]).contains("trash"));
+}
+
+#[test]
 fn a_moved_tag_is_explained_and_put_back() {
     let node = node();
     let old = node.root().push_image("team/app", "latest");

@@ -78,17 +78,17 @@ impl Registry {
         Ok(tokio::task::block_in_place(tags)?)
     }
 
-    /// Permanently deletes an image in the trash, with the images that [`Registry::restore`] would restore with it. If
-    /// these are too many, they stay until they expire. Returns the deleted digests; none if the image is not in the
-    /// trash.
-    pub async fn empty_trash(
+    /// Plans the permanent deletion of an image in the trash, with the images that [`Registry::restore`] would restore
+    /// with it. If these are too many, they stay until they expire. Returns the digests for [`Registry::drop_trashed`];
+    /// none if the image is not in the trash.
+    pub async fn plan_emptying_trash(
         &self,
         repository: &RepositoryId,
         digest: &Digest,
         scope: Scope,
     ) -> Result<(Vec<Digest>, FreedSpace)> {
         let reader = self.metadata.read().await?;
-        let (images, freed) = tokio::task::block_in_place(|| {
+        Ok(tokio::task::block_in_place(|| {
             let images = related_images(&reader, repository, digest)?.unwrap_or_else(|_| vec![*digest]);
             let mut blobs = Vec::new();
             for image in &images {
@@ -97,16 +97,11 @@ impl Registry {
             }
             let freed = FreedSpace::of_references(&reader, repository, blobs, scope)?;
             Ok::<_, StateError<StorageError>>((images, freed))
-        })?;
-        drop(reader);
-        for image in &images {
-            self.drop_trashed(repository, image).await?;
-        }
-        Ok((images, freed))
+        })?)
     }
 
     /// Permanently deletes one image if it is in the trash.
-    pub(super) async fn drop_trashed(&self, repository: &RepositoryId, digest: &Digest) -> Result<()> {
+    pub async fn drop_trashed(&self, repository: &RepositoryId, digest: &Digest) -> Result<()> {
         let command = ImageCommand::DeleteTrash { repository: repository.clone(), digest: *digest };
         match self.metadata.propose(command.into()).await? {
             Response::Dropped | Response::NotFound => Ok(()),

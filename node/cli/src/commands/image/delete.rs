@@ -2,7 +2,7 @@
 
 use proto::admin::images::{ImageDeletion, ImageDeletionQuery};
 
-use crate::client::{Client, ClientError};
+use crate::client::ClientError;
 use crate::commands::registry_args::RegistryArgs;
 use crate::confirm::Confirmation;
 use crate::output::{bytes, format_time, render};
@@ -25,20 +25,39 @@ pub struct DeleteArgs {
 pub(super) fn delete(delete: DeleteArgs) -> Result<String, ClientError> {
     let DeleteArgs { images, permanent, confirmation, args } = delete;
     let client = args.client()?;
-    let send = |client: &Client, image: &str, dry_run: bool| {
-        let (registry, image) = (args.registry(), image.to_owned());
-        let query = ImageDeletionQuery { registry, image, current: None, permanent, dry_run };
+    let send = |image: &str, current: Option<&String>, dry_run: bool| {
+        let (registry, image, current) = (args.registry(), image.to_owned(), current.cloned());
+        let query = ImageDeletionQuery { registry, image, current, permanent, dry_run };
         client.delete_many::<ImageDeletion>(&with_query("images", &query))
     };
-    let plan = |image: &String| Ok(planned_text(image, &send(&client, image, true)?));
-    let plan = images.iter().map(plan).collect::<Result<Vec<String>, ClientError>>()?;
+    let mut plans: Vec<ImageDeletion> = Vec::new();
+    for image in &images {
+        let mut plan = send(image, None, true)?;
+        if loses_last_tag(&plan, &plans) {
+            let whole = send(&format!("{}@{}", plan.repository, plan.digest), None, true)?;
+            plan = ImageDeletion { removed_tags: plan.removed_tags, ..whole };
+        }
+        plans.push(plan);
+    }
+    let texts: Vec<String> =
+        images.iter().zip(&plans).map(|(image, plan)| planned_text(image, plan)).collect();
     let question = if permanent { "Delete for good?" } else { "Delete?" };
-    confirmation.ask(&format!("{}. {question}", plan.join("; ")))?;
+    confirmation.ask(&format!("{}. {question}", texts.join("; ")))?;
+    // A push may move a tag while the question waits. With the digest, the server then deletes nothing.
     let done: Result<Vec<ImageDeletion>, _> =
-        images.iter().map(|image| send(&client, image, false)).collect();
+        images.iter().zip(&plans).map(|(image, plan)| send(image, Some(&plan.digest), false)).collect();
     Ok(render(args.options.output, &done?, |done| {
         images.iter().zip(done).map(|(image, deletion)| done_text(image, deletion)).collect()
     }))
+}
+
+/// Whether the `earlier` deletions of this command remove all tags that `plan` would leave. The server plans each
+/// deletion as if it were the only one.
+fn loses_last_tag(plan: &ImageDeletion, earlier: &[ImageDeletion]) -> bool {
+    let is_removed = |tag: &String| {
+        earlier.iter().any(|other| other.repository == plan.repository && other.removed_tags.contains(tag))
+    };
+    !plan.remaining_tags.is_empty() && plan.remaining_tags.iter().all(is_removed)
 }
 
 fn planned_text(image: &str, deletion: &ImageDeletion) -> String {

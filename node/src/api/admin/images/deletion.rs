@@ -42,11 +42,9 @@ pub(crate) async fn delete(admin: AdminRequest) -> JsonResponse<Report> {
         }
         let planned = tokio::task::block_in_place(|| ImageDeletion::plan(&reader, &repository, &reference))?;
         let planned = match (planned, &reference) {
-            (Err(DeletionRefusal::NotFound), Reference::Digest(digest))
-                if query.permanent && !query.dry_run =>
-            {
+            (Err(DeletionRefusal::NotFound), Reference::Digest(digest)) if query.permanent => {
                 drop(reader);
-                return empty_trash(&admin, &repository, *digest, scope).await;
+                return empty_trash(&admin, &repository, *digest, scope, &query).await;
             }
             (planned, _) => planned.map_err(deletion_error)?,
         };
@@ -114,11 +112,17 @@ async fn empty_trash(
     repository: &RepositoryId,
     digest: Digest,
     scope: Scope,
+    query: &ImageDeletionQuery,
 ) -> JsonResponse<Report> {
-    admin.refuse_on_edge()?;
-    let (deleted, freed) = admin.registry.empty_trash(repository, &digest, scope).await?;
+    let (deleted, freed) = admin.registry.plan_emptying_trash(repository, &digest, scope).await?;
     if deleted.is_empty() {
         return Err(NO_IMAGE);
+    }
+    if !query.dry_run {
+        admin.refuse_on_edge()?;
+        for image in &deleted {
+            admin.registry.drop_trashed(repository, image).await?;
+        }
     }
     let reader = admin.metadata.read().await?;
     let by_ms = freed.freed_by_ms(&reader, state::log_time(&reader)?)?;
