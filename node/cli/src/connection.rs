@@ -81,7 +81,12 @@ fn read_password_once(path: &Path) -> Result<String, ClientError> {
 
 fn read_cluster_key(path: &Path) -> Result<ClusterKey, ClientError> {
     let text = std::fs::read_to_string(path);
-    let text = text.map_err(|source| ClientError::File { path: path.to_owned(), source })?;
+    // The path may be the key itself, so it is not repeated.
+    let text = text.map_err(|error| {
+        ClientError::refused(format!(
+            "the cluster key file cannot be read: {error}; give the name of a file, not the key"
+        ))
+    })?;
     text.parse().map_err(|error| ClientError::refused(format!("{}: {error}", path.display())))
 }
 

@@ -158,8 +158,15 @@ impl Contexts {
 
     /// Returns a context with all of these addresses, preferably the current one.
     pub(crate) fn find_by_urls(&self, urls: &[ServerUrl]) -> Option<&Context> {
-        let has_all = |context: &&Context| urls.iter().all(|url| context.urls.contains(url));
-        self.current().filter(has_all).or_else(|| self.contexts.values().find(has_all))
+        self.contexts.get(self.name_by_urls(urls)?)
+    }
+
+    /// Like [`Self::find_by_urls`], but returns the name of the context.
+    pub(crate) fn name_by_urls(&self, urls: &[ServerUrl]) -> Option<&String> {
+        let has_all = |name: &&String| {
+            self.contexts.get(*name).is_some_and(|context| urls.iter().all(|url| context.urls.contains(url)))
+        };
+        self.current.iter().chain(self.contexts.keys()).find(has_all)
     }
 }
 

@@ -93,6 +93,8 @@ fn a_password_in_place_of_a_file_is_not_repeated() {
             "{said}"
         );
     }
+    let (_, said) = person.refused(&["status", "--cluster-key-file", secret]);
+    assert!(said.contains("name of a file, not the key") && !said.contains(secret), "{said}");
     let serve = person.run(&["serve", "--data-dir", "/nonexistent", "--root-password-file", secret]);
     let said = String::from_utf8_lossy(&serve.stderr).into_owned();
     assert!(said.contains("name of a file, not the password") && !said.contains(secret), "{said}");

@@ -98,6 +98,17 @@ fn a_shell_completes_names_that_are_not_on_the_first_page() {
 }
 
 #[test]
+fn a_second_login_keeps_the_name_of_its_context() {
+    let node = Server::start(ServerOptions::default());
+    let person = TestUser::new();
+    let password = person.file("password", node.password());
+    person.run_ok(&["login", &node.url(), "--name", "prod", "--password-file", &password]);
+    person.run_ok(&["login", "--password-file", &password]);
+    assert!(person.run_ok(&["logout"]).contains("prod"));
+    assert!(!std::fs::read_to_string(person.logins()).expect("a file").contains(node.password()));
+}
+
+#[test]
 fn a_wrong_password_changes_nothing() {
     let node = Server::start(ServerOptions::default());
     let person = TestUser::new();

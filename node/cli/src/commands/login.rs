@@ -35,7 +35,7 @@ pub struct Login {
     /// File with the certificates (PEM) to trust: the server's own, or its authority's [env: SHOAL_CA_FILE]
     #[arg(long, value_name = "FILE")]
     ca_file: Option<PathBuf>,
-    /// Name of the new context [default: the host]
+    /// Name of the context [default: that of an earlier login at this address, or the host]
     #[arg(long, value_name = "CONTEXT")]
     name: Option<String>,
     #[command(flatten)]
@@ -63,10 +63,11 @@ pub(crate) fn login(login: Login) -> Result<String, ClientError> {
     if urls.is_empty() {
         urls.extend(given.urls);
     }
-    let previous = match &urls[..] {
-        [first, ..] => contexts.find_by_urls(std::slice::from_ref(first)),
-        [] => contexts.current(),
+    let previous_name = match &urls[..] {
+        [first, ..] => contexts.name_by_urls(std::slice::from_ref(first)),
+        [] => contexts.current.as_ref(),
     };
+    let previous = previous_name.and_then(|name| contexts.contexts.get(name));
     if urls.is_empty() {
         urls = match previous {
             Some(context) => context.urls.clone(),
@@ -95,7 +96,9 @@ pub(crate) fn login(login: Login) -> Result<String, ClientError> {
     let connection = Connection { urls, user, password: Password(password), cluster_key: None, ca_file };
     check(&connection)?;
     let Connection { urls, user, password, ca_file, .. } = connection;
-    let name = login.name.unwrap_or_else(|| urls[0].host().to_owned());
+    // The login of another user keeps its context.
+    let same_login = previous_name.filter(|_| previous.is_some_and(|previous| previous.user == user));
+    let name = login.name.or_else(|| same_login.cloned()).unwrap_or_else(|| urls[0].host().to_owned());
     let url = urls[0].clone();
     let context = Context { urls, user: user.clone(), password: Some(password), ca_file };
     let file = Contexts::update(|contexts| {
