@@ -78,11 +78,12 @@ fn collect(now: bool, options: &CommonArgs) -> Result<String, ClientError> {
             (false, 0) => "\nTo free data that was pushed 1 to 24 hours ago, use --now.",
             (true, 0) => {
                 "\nData that was pushed in the last hour stays for that hour, and an hourly run frees it then. Images \
-                 in the trash keep their space: `shoal image delete --permanent` bypasses it."
+                 in the trash keep their space: `shoal image delete --permanent REPOSITORY@DIGEST` frees it."
             }
             _ => "",
         };
-        format!("freed {}{hint}\n", bytes(collected.freed_bytes))
+        // The summary says why blobs were kept, such as for a push that is under way.
+        format!("freed {}\nLast run: {}{hint}\n", bytes(collected.freed_bytes), collected.summary)
     }))
 }
 

@@ -52,7 +52,12 @@ pub enum Command {
         confirmation: Confirmation,
     },
     /// Delete the policy of a repository. Its images are no longer deleted automatically
-    Remove(RepositoriesArgs),
+    Remove {
+        #[command(flatten)]
+        repositories: RepositoriesArgs,
+        #[command(flatten)]
+        confirmation: Confirmation,
+    },
     /// Carry out a plan of `preview`, or do nothing if the images have changed since
     #[command(hide = true)]
     Apply {
@@ -100,7 +105,7 @@ pub(crate) fn run(command: Command) -> Result<String, ClientError> {
             Ok(render(args.options.output, &plan, plan_table))
         }
         Command::Run { repositories, confirmation } => run_now(&repositories, confirmation),
-        Command::Remove(repositories) => remove(&repositories),
+        Command::Remove { repositories, confirmation } => remove(&repositories, confirmation),
         Command::Apply { repository: RepositoryArgs { repository, args }, rules, plan: id, yes } => {
             let (client, policy) = (args.client()?, rules.policy()?);
             let now = plan(&client, &args, &repository, policy.clone(), None)?;
@@ -226,10 +231,16 @@ fn run_now(repositories: &RepositoriesArgs, confirmation: Confirmation) -> Resul
     }))
 }
 
-fn remove(repositories: &RepositoriesArgs) -> Result<String, ClientError> {
+fn remove(repositories: &RepositoriesArgs, confirmation: Confirmation) -> Result<String, ClientError> {
     let (args, client) = (&repositories.args, repositories.args.client()?);
+    let matching = repositories.matching(&client)?;
+    if let [first, _, ..] = &matching[..] {
+        let count = matching.len();
+        confirmation
+            .ask_if_terminal(&format!("Delete the policies of {count} repositories, such as {first}?"))?;
+    }
     let mut removed: Vec<LifecyclePolicyInfo> = Vec::new();
-    for repository in repositories.matching(&client)? {
+    for repository in matching {
         removed.push(client.delete(&policy_path(args, &repository))?);
     }
     Ok(render(args.options.output, &removed, |removed| {
