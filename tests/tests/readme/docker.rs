@@ -8,10 +8,12 @@ use tempfile::TempDir;
 use tests::distribution::Distribution;
 use tests::layout::{Entry, Layout};
 use tests::process::{Daemon, run_command};
+use tests::server::workspace;
 use tests::wait::wait_for;
 
 /// Longest time until the daemon responds.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
+const OSV_HOST: &str = "osv-vulnerabilities.storage.googleapis.com";
 
 /// The daemon, and a registry that replaces Docker Hub.
 pub(crate) struct Docker {
@@ -49,26 +51,30 @@ impl Docker {
         Self { _daemon: daemon, hub, folder }
     }
 
-    /// Redirects the address of Docker Hub to the registry, for all programs on this copy of the machine.
-    pub(crate) fn serve_as_docker_hub(&self) -> Daemon {
+    /// Redirects the address of Docker Hub to the registry, and that of osv.dev's files to a few advisories, for all
+    /// programs on this copy of the machine.
+    pub(crate) fn serve_as_internet(&self) -> Daemon {
         let folder = self.folder.path().display();
+        let advisories = workspace().join("node/advisories/tests/real/all.zip");
+        let advisories = advisories.display();
         let script = format!(
             "cd {folder}
              new='openssl req -x509 -newkey rsa:2048 -nodes'
              $new -subj /CN=authority -keyout ca.key -out ca.crt
              $new -subj /CN=hub -CA ca.crt -CAkey ca.key -addext basicConstraints=critical,CA:FALSE \\
-                 -addext subjectAltName=DNS:registry-1.docker.io -keyout hub.key -out hub.crt
+                 -addext subjectAltName=DNS:registry-1.docker.io,DNS:{OSV_HOST} -keyout hub.key -out hub.crt
              cat ca.crt >>/etc/ssl/certs/ca-certificates.crt
-             echo 127.0.0.2 registry-1.docker.io >>/etc/hosts
+             echo 127.0.0.2 registry-1.docker.io {OSV_HOST} >>/etc/hosts
              iptables -t nat -A OUTPUT -d 127.0.0.2 -p tcp --dport 443 -j REDIRECT --to-ports 8443"
         );
         let mut prepare = Command::new("/bin/sh");
         prepare.args(["-ec", &script]);
         run_command(&mut prepare, b"", START_TIMEOUT).expect("sh runs").assert_success();
         let configuration = format!(
-            "daemon off; pid {folder}/nginx.pid; error_log stderr; events {{}}
+            "daemon off; user root; pid {folder}/nginx.pid; error_log stderr; events {{}}
              http {{ access_log off; client_body_temp_path {folder}; server {{
                  listen 127.0.0.1:8443 ssl; ssl_certificate {folder}/hub.crt; ssl_certificate_key {folder}/hub.key;
+                 location ~ /all.zip$ {{ alias {advisories}; }}
                  location / {{ proxy_pass http://{}; proxy_set_header Host $host; }}
              }} }}",
             self.hub.host()

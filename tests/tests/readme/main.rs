@@ -2,8 +2,8 @@
 //! the order of the page.
 //!
 //! These things are replaced: the release build by the tested program, rustup's installer by a script that finds it,
-//! Debian's package lists by the installed packages, and Docker Hub by a registry on this machine, to which nodes may
-//! connect. A block passes if each of its lines ends with exit code 0.
+//! Debian's package lists by the installed packages, and Docker Hub and osv.dev by servers on this machine, to which
+//! nodes may connect. A block passes if each of its lines ends with exit code 0.
 
 #![expect(clippy::expect_used, reason = "a test that cannot go on fails")]
 #![expect(clippy::print_stdout, reason = "cargo shows the time of each block if the test fails")]
@@ -38,7 +38,7 @@ fn the_readme_works_from_top_to_bottom() {
 fn the_frequent_tasks_work_after_the_start_of_the_readme() {
     run_on_machine_copy("the_frequent_tasks_work_after_the_start_of_the_readme", PAGE_TIMEOUT, || {
         let docker = Docker::start();
-        let _hub = docker.serve_as_docker_hub();
+        let _internet = docker.serve_as_internet();
         let mut user = User::new();
         user.follow("README.md", Some("Three nodes"));
         user.follow("docs/how-to.md", None);
