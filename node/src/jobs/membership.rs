@@ -43,14 +43,12 @@ pub(crate) struct Membership {
     /// Last matching index of each follower, and the time at which it last changed. The time is that of this process:
     /// it only delays decisions, which are checked when they are applied.
     progress: BTreeMap<NodeId, (Option<u64>, Instant)>,
-    /// Nodes of which the log says that they do not respond.
-    silent: BTreeSet<NodeId>,
     last_removal: Option<Instant>,
 }
 
 impl Membership {
     pub(crate) fn new(metadata: Metadata) -> Self {
-        Self { metadata, progress: BTreeMap::new(), silent: BTreeSet::new(), last_removal: None }
+        Self { metadata, progress: BTreeMap::new(), last_removal: None }
     }
 
     /// Runs until `stop`. Cancel-safe.
@@ -58,7 +56,6 @@ impl Membership {
         while stop.run_until_cancelled(tokio::time::sleep(POLL_INTERVAL)).await.is_some() {
             if self.metadata.status().role != Role::Leader {
                 self.progress.clear();
-                self.silent.clear();
                 continue;
             }
             match stop.run_until_cancelled(self.run_once()).await {
@@ -106,15 +103,6 @@ impl Membership {
             if follower.lag == 0 || follower.matching_index > last.0 {
                 *last = (follower.matching_index, now);
             }
-            let is_silent = last.1.elapsed() >= Duration::from_millis(MIN_ABSENCE_MS);
-            if is_silent && self.silent.insert(node) {
-                tracing::warn!(
-                    node.id = %node,
-                    "a node does not respond: after 10 minutes, other nodes make its copies"
-                );
-            } else if !is_silent && self.silent.remove(&node) {
-                tracing::info!(node.id = %node, "a node responds again");
-            }
         }
     }
 
@@ -124,27 +112,30 @@ impl Membership {
     }
 
     async fn update_node_states(&self, nodes: &[(NodeId, NodeRecord)]) -> Result<(), MaintenanceError> {
+        let leader = self.metadata.status().node;
         for (node, record) in nodes {
-            let limit = if is_replaced(record, nodes) { REPLACED_LOST_AFTER } else { LOST_AFTER };
-            let is_absent = self.absence(*node) >= limit;
-            let state = match record.state {
-                NodeState::Active if is_absent => NodeState::Lost,
-                // The leader does not know the progress of edges, and does not need it.
-                NodeState::Lost
-                    if !is_absent && (self.progress.contains_key(node) || record.kind == NodeKind::Edge) =>
-                {
-                    NodeState::Active
-                }
-                _ => continue,
+            let is_replaced = is_replaced(record, nodes);
+            let limit = if is_replaced { REPLACED_LOST_AFTER } else { LOST_AFTER };
+            // The leader does not know the progress of edges, and does not need it.
+            let has_responded = self.progress.get(node).is_some_and(|(index, _)| index.is_some())
+                || node.get() == leader
+                || record.kind == NodeKind::Edge;
+            let contact = match has_responded {
+                _ if self.absence(*node) >= limit => Contact::Absent,
+                true => Contact::Responds,
+                false => Contact::Unknown,
             };
-            if state == NodeState::Lost {
+            let Some(state) = next_state(record.state, contact) else { continue };
+            if state == NodeState::Active {
+                tracing::info!(node.id = %node, "a lost node is back: its copies count again");
+            } else if is_replaced {
+                tracing::warn!(node.id = %node, "a node has joined again without its disk, so its copies are made again");
+            } else {
                 tracing::warn!(
                     node.id = %node,
                     "a node has been away for 10 minutes, so other nodes make its copies: start it, or remove it with \
                      `shoal node remove`"
                 );
-            } else {
-                tracing::info!(node.id = %node, "a lost node is back: its copies count again");
             }
             self.propose(Command::Node(Box::new(NodeCommand::SetState { node: *node, state }))).await?;
         }
@@ -240,6 +231,24 @@ impl Membership {
     }
 }
 
+/// The leader's knowledge of whether a node runs.
+#[derive(Clone, Copy)]
+enum Contact {
+    Responds,
+    /// The node has not responded to this leader, which was elected only recently.
+    Unknown,
+    Absent,
+}
+
+/// Returns the state that a node gets. `None`: its state stays.
+fn next_state(state: NodeState, contact: Contact) -> Option<NodeState> {
+    match (state, contact) {
+        (NodeState::Active, Contact::Absent) => Some(NodeState::Lost),
+        (NodeState::Lost, Contact::Responds) => Some(NodeState::Active),
+        _ => None,
+    }
+}
+
 /// Returns whether one of the nodes joined later in the place of this one.
 fn is_replaced(record: &NodeRecord, nodes: &[(NodeId, NodeRecord)]) -> bool {
     nodes.iter().any(|(_, later)| later.replaces(record))
@@ -253,4 +262,17 @@ enum MaintenanceError {
     /// Failed change of the members, which often succeeds later.
     #[error(transparent)]
     Membership(#[from] MembershipError),
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lost_node_stays_lost_under_a_new_leader_until_it_responds() {
+        assert_eq!(next_state(NodeState::Active, Contact::Unknown), None);
+        assert_eq!(next_state(NodeState::Active, Contact::Absent), Some(NodeState::Lost));
+        assert_eq!(next_state(NodeState::Lost, Contact::Unknown), None);
+        assert_eq!(next_state(NodeState::Lost, Contact::Responds), Some(NodeState::Active));
+    }
 }

@@ -206,6 +206,6 @@ fn log_changes(changes: ProblemChanges) {
 
 /// Whether the part of the node that handles the problem logs it.
 fn has_other_log_line(kind: ProblemKind) -> bool {
-    use ProblemKind::{CertificateExpires, ClocksApart, DamagedBlobs, NoQuorum, NodeAway};
-    matches!(kind, NoQuorum | DamagedBlobs | NodeAway | CertificateExpires | ClocksApart)
+    use ProblemKind::{CertificateExpires, ClocksApart, DamagedBlobs, NoQuorum};
+    matches!(kind, NoQuorum | DamagedBlobs | CertificateExpires | ClocksApart)
 }

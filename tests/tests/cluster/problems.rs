@@ -67,10 +67,10 @@ fn a_lost_node_is_named_until_it_is_back() {
     assert!(shown.contains(&format!("PROBLEM: node {lost_id} does not respond")), "{shown}");
     // On a busy machine, the other node may lead by now.
     let running = [leader, other].map(|place| &cluster.nodes[place]);
+    let lines = ["no voter may fail".to_owned(), format!("node {lost_id} does not respond")];
+    let is_logged = |node: &Server| lines.iter().all(|line| node.log().contains(line));
     wait_until("the log and the metric to say so", CLUSTER_TIMEOUT, || {
-        running
-            .iter()
-            .any(|node| node.log().contains("no voter may fail") && has_metric(node, "node-away", 1))
+        running.iter().any(|node| is_logged(node) && has_metric(node, "node-away", 1))
     });
     // One node of three has no copy.
     node.root().push_image("team/app", "v1");
@@ -243,7 +243,7 @@ fn an_overdue_backup_is_a_problem_until_there_is_one() {
 }
 
 #[test]
-fn old_advisories_are_a_problem() {
+fn old_advisories_are_a_problem_until_new_ones_are_imported() {
     let cluster = Cluster::start(1);
     let node = &cluster.nodes[0];
     assert_eq!(problem(node, "old-advisories"), None, "without advisories, none are old");
@@ -259,4 +259,18 @@ fn old_advisories_are_a_problem() {
         old["command"].as_str().is_some_and(|command| command.starts_with("shoal vulndb import")),
         "{old}"
     );
+    let now = Command::new("date").args(["--utc", "+%FT%TZ"]).output().expect("the date").stdout;
+    let now = String::from_utf8_lossy(&now);
+    let advisory = serde_json::json!({
+        "id": "DEBIAN-CVE-2026-0001", "modified": now.trim(),
+        "affected": [{"package": {"ecosystem": "Debian:12", "name": "shoaltest"}, "versions": ["1.0-1"]}],
+    });
+    let (zip, record) = (node.file("all.zip"), node.file("advisory.json"));
+    fs::write(&record, advisory.to_string()).expect("a file");
+    let packed = Command::new("python3").args(["-m", "zipfile", "-c"]).args([&zip, &record]).status();
+    assert!(packed.expect("python3").success());
+    // Without --force, so few advisories are taken for a broken download.
+    let imported = run_shoal(node, &["vulndb", "import", &zip.to_string_lossy(), "--force"]);
+    assert!(imported.status.success(), "{}", String::from_utf8_lossy(&imported.stderr));
+    wait_for_solution(node, "old-advisories");
 }
