@@ -124,7 +124,7 @@ impl DataDir {
 
     /// Whether this node was ever a member of a cluster.
     pub fn was_member(&self) -> io::Result<bool> {
-        // Releases before 0.2 did not write this file.
+        // The blob store is created only after the node has joined, so it is evidence too.
         Ok(self.path.join(MEMBER_FILE).try_exists()? || self.has_blobs()?)
     }
 

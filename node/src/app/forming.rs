@@ -158,6 +158,22 @@ impl<'a> Forming<'a> {
         Ok(())
     }
 
+    /// Returns the address in `--peers` that leads to this node, if it has a cluster key. A node that was restored from
+    /// a backup, or that got the key after it had joined, has not looked for this address before.
+    pub(super) async fn own_host(&self, data: &DataDir) -> Result<Option<String>> {
+        let Some(key_file) = &self.config.cluster_key_file else { return Ok(None) };
+        if data.peer_host().is_some() || !self.config.peer_addresses.is_empty() {
+            return Ok(data.peer_host());
+        }
+        let key = read_key(key_file).await.map_err(anyhow::Error::msg)?;
+        let probed = discovery::probe_all(&self.peers, &key, &self.config.peers).await;
+        // With a stored address, a node that is no member yet would begin anew at its next start.
+        if data.was_member()? {
+            store_own_host(data, &probed)?;
+        }
+        Ok(own_host(&probed))
+    }
+
     /// Answers from now on that this node is a member, so that others can join. Does nothing without a cluster key.
     pub(super) async fn serve_members(&self, metadata: &Metadata, own: &PeerAddress) -> Result<()> {
         let Some(key_file) = &self.config.cluster_key_file else { return Ok(()) };
@@ -217,10 +233,14 @@ impl<'a> Forming<'a> {
     }
 }
 
+fn own_host(probed: &[ProbedAddress]) -> Option<String> {
+    let own = probed.iter().find(|probed| probed.address.state == AddressState::ThisNode);
+    own.map(|probed| probed.address.host.to_string())
+}
+
 /// Stores the address in `--peers` that leads to this node, because other nodes reach it there.
 fn store_own_host(data: &DataDir, probed: &[ProbedAddress]) -> Result<()> {
-    let own = probed.iter().find(|probed| probed.address.state == AddressState::ThisNode);
-    if let Some(host) = own.map(|probed| probed.address.host.to_string())
+    if let Some(host) = own_host(probed)
         && data.peer_host().as_ref() != Some(&host)
     {
         data.write_peer_host(&host)?;

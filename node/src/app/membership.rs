@@ -38,11 +38,9 @@ const MAX_ROUNDS: u32 = 100;
 /// Time limit for catching up, after the cluster has accepted this node.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Returns the addresses at which other nodes reach this one.
-pub(super) fn own_address(config: &Config, peers: &Peers, data: &DataDir) -> Result<PeerAddress> {
+/// Returns the addresses at which other nodes reach this one. `found` is the address in `--peers` that leads to it.
+pub(super) fn own_address(config: &Config, peers: &Peers, found: Option<String>) -> Result<PeerAddress> {
     let bound = peers.local_address();
-    // The address in --peers that leads to this node.
-    let found = data.peer_host().filter(|_| config.cluster_key_file.is_some());
     let hosts: Vec<HostPort> = match (config.peer_addresses.as_slice(), found) {
         ([], Some(host)) => vec![host.parse().context("the stored address is invalid")?],
         ([], None) if bound.ip().is_unspecified() => {
@@ -123,7 +121,7 @@ impl MembershipSetup<'_> {
                     invitation.delete_file()?;
                 }
                 if state::node::nodes(&self.metadata.read_local()?)?.is_empty() {
-                    // Release 0.1 had no records of nodes.
+                    // The first start ended between the creation of the cluster and that of this record.
                     self.register_founder().await?;
                 }
                 Ok(cluster)

@@ -96,7 +96,7 @@ async fn serve(config: Config) -> Result<()> {
     } else {
         join_token
     };
-    let own_address = membership::own_address(&config, &peers, &data)?;
+    let own_address = membership::own_address(&config, &peers, forming.own_host(&data).await?)?;
     let start = if join_token.is_some() { Start::Join } else { Start::Bootstrap };
     let transport = PeerTransport { peers: peers.clone(), address_book: address_book.clone() };
     let metadata = open_metadata(&data, key.node(), &own_address, transport, start).await?;
@@ -198,6 +198,11 @@ async fn open_parts(
 ) -> Result<NodeParts> {
     let MembershipSetup { config, data, metadata, peers, own_address, .. } = *setup;
     let node = address_book.this_node();
+    // This comes first, because opening the store creates it.
+    let new_disk_marker = data.mark_new_disk()?;
+    if new_disk_marker.is_some() && !data.first_start() {
+        tracing::warn!(path = %data.blobs().display(), "this node has no blobs: its earlier copies no longer count");
+    }
     let blobs = BlobStore::open(&data.blobs(), blobs::Settings::new(node)).await?;
     let keyring = open_keyring(config.data_dir.clone()).await?;
     let secrets = SecretStore::new(peers.clone(), metadata.clone(), address_book.clone(), keyring);
@@ -210,7 +215,7 @@ async fn open_parts(
         address_book,
         own_address: own_address.clone(),
         incarnation: data.incarnation(),
-        new_disk_marker: data.mark_new_disk()?,
+        new_disk_marker,
         data_dir: data.presence()?,
         secrets,
         audit,

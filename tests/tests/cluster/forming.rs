@@ -249,3 +249,23 @@ fn a_node_with_another_key_is_refused_with_the_reason() {
     });
     drop(cluster);
 }
+
+/// A node that was restored from a backup has such a data directory too.
+#[test]
+fn a_node_with_data_announces_its_address_in_the_list_once_it_gets_a_key() {
+    let planned = PlannedCluster::new(1);
+    let listed = planned.peers[0].replace("127.0.0.1", "localhost");
+    let arguments = vec!["--peer-listen".to_owned(), planned.peers[0].clone()];
+    let mut node = Server::start(ServerOptions { arguments, ..ServerOptions::default() });
+    let key_file = planned.key_file().display().to_string();
+    node.options_mut().arguments.extend([
+        "--peers".into(),
+        listed.clone(),
+        "--cluster-key-file".into(),
+        key_file,
+    ]);
+    node.restart();
+    wait_until("the address from the list", CLUSTER_TIMEOUT, || {
+        String::from_utf8_lossy(&run_shoal(&node, &["node", "list", "-o", "json"]).stdout).contains(&listed)
+    });
+}

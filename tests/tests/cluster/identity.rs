@@ -117,6 +117,7 @@ fn a_node_whose_blobs_were_wiped_gets_them_again_from_the_others() {
     fs::remove_dir_all(data.join("blobs")).expect("removed");
     let began = Instant::now();
     cluster.nodes[2].restart();
+    assert!(cluster.nodes[2].log().contains("its earlier copies no longer count"));
     // Once the cluster knows about the loss, the marker file is deleted, so that the next start does not report it
     // again.
     wait_until("the node to report its new disk", CLUSTER_TIMEOUT, || !data.join("new-disk").exists());
