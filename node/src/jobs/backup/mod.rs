@@ -44,6 +44,15 @@ const FETCH_TIMEOUT: Duration = Duration::from_secs(60);
 const MIN_FETCH_RATE: u64 = 256 << 10;
 /// Attempts to store the result while an operator changes the schedule.
 const MAX_ATTEMPTS: usize = 5;
+/// Times that a run begins again. Blobs that it has copied stay in the target.
+const MAX_RESTARTS: usize = 3;
+
+/// Reaction to a blob that the saved metadata lists, but that was deleted before it was copied.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum OnDeletion {
+    Restart,
+    CountAsMissing,
+}
 
 /// Result for one blob.
 enum BlobResult {
@@ -55,11 +64,25 @@ enum BlobResult {
     Missing,
 }
 
-/// Makes one backup.
+/// Makes one backup. If garbage collection drops a blob before it is copied, begins again with the newer metadata.
 pub(super) async fn run(registry: &Registry, progress: &JobProgress) -> Result<JobResult, JobError> {
+    for _ in 0..MAX_RESTARTS {
+        if let Some(result) = attempt(registry, progress, OnDeletion::Restart).await? {
+            return Ok(result);
+        }
+    }
+    attempt(registry, progress, OnDeletion::CountAsMissing).await?.ok_or(RegistryError::Unexpected.into())
+}
+
+/// Returns `None` if the backup has to begin again.
+async fn attempt(
+    registry: &Registry,
+    progress: &JobProgress,
+    on_deletion: OnDeletion,
+) -> Result<Option<JobResult>, JobError> {
     let reader = registry.metadata.read().await?;
     let Some(current) = CurrentSchedule::read(&reader)? else {
-        return Ok(JobResult::complete("there is no schedule"));
+        return Ok(Some(JobResult::complete("there is no schedule")));
     };
     if !current.is_own {
         return Err(JobError::RestoredSchedule);
@@ -70,6 +93,7 @@ pub(super) async fn run(registry: &Registry, progress: &JobProgress) -> Result<J
     };
     let (blobs, header, export) =
         tokio::task::spawn_blocking(begin).await.map_err(|_| RegistryError::Unexpected)??;
+    progress.done.store(0, Relaxed);
     progress.total.store(blobs.len() as u64, Relaxed);
     let target = Target::start(registry, &current, export).await?;
     let mut last = LastBackup {
@@ -90,8 +114,8 @@ pub(super) async fn run(registry: &Registry, progress: &JobProgress) -> Result<J
             match result {
                 BlobResult::Kept => {}
                 BlobResult::Copied => last.copied_bytes += size,
-                BlobResult::Deleted => continue,
-                BlobResult::Missing => {
+                BlobResult::Deleted if on_deletion == OnDeletion::Restart => return Ok(None),
+                BlobResult::Deleted | BlobResult::Missing => {
                     last.missing_blobs += 1;
                     continue;
                 }
@@ -102,7 +126,7 @@ pub(super) async fn run(registry: &Registry, progress: &JobProgress) -> Result<J
     target.finish(&last.name, current.stored.schedule.keep, &saved).await?;
     let summary = cli::describe_backup(&last);
     store_result(registry, &current.stored.schedule.target, last).await?;
-    Ok(JobResult::complete(summary))
+    Ok(Some(JobResult::complete(summary)))
 }
 
 fn needed_blobs(reader: &StateReader) -> Result<Vec<BlobCopy>, StateError<StorageError>> {
