@@ -161,16 +161,19 @@ fn level(status: &Status) -> String {
     format!("{}; {newest} once these run a newer release: {}", status.level, old.join(", "))
 }
 
-const TITLES: [&str; 9] = ["NODE", "ROLE", "STATE", "REGION", "ZONE", "RELEASE", "TERM", "APPLIED", "LAG"];
+const TITLES: [&str; 11] =
+    ["NODE", "NAME", "ROLE", "STATE", "REGION", "ZONE", "FREE", "RELEASE", "TERM", "APPLIED", "LAG"];
 
 fn row(node: &NodeHealth) -> Vec<String> {
     let lag = if node.applied_index.is_none() { "no answer".to_owned() } else { or_dash(node.lag_entries) };
     vec![
         node.id.clone(),
+        or_dash(node.name.as_ref()),
         api_name(node.role),
         shown_state(node.kind, node.state),
         node.region.clone(),
         node.zone.clone(),
+        or_dash(node.report.free_bytes.map(bytes)),
         node.release.clone(),
         or_dash(node.term),
         or_dash(node.applied_index),
