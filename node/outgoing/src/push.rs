@@ -1,5 +1,6 @@
 //! Pushes images to another registry: layers, then manifests. A layer is sent in one request, as docker does, because
-//! some registries accept no chunks. An interrupted layer continues in chunks where it stopped.
+//! some registries accept no chunks. An interrupted layer continues in chunks where it stopped, or begins again if the
+//! registry refuses them.
 
 use std::time::Duration;
 
@@ -71,7 +72,7 @@ impl RegistryClient {
     ) -> Result<(), RemoteError> {
         let mut session = self.start_upload(name).await?;
         let (mut offset, mut farthest, mut failures) = (0, 0, 0);
-        let mut has_failed = false;
+        let (mut has_failed, mut accepts_chunks) = (false, true);
         while offset < size {
             // A token can expire during a long push. This small request renews it, so that no whole chunk is rejected
             // and sent twice.
@@ -79,8 +80,9 @@ impl RegistryClient {
             {
                 let _ = self.upload_progress(name, &session).await;
             }
-            let end = if has_failed { size.min(offset + CHUNK_SIZE) } else { size };
-            match self.push_chunk(name, &session, layer, offset..end, !has_failed, limit).await {
+            let is_chunk = has_failed && accepts_chunks;
+            let end = if is_chunk { size.min(offset + CHUNK_SIZE) } else { size };
+            match self.push_chunk(name, &session, layer, offset..end, !is_chunk, limit).await {
                 Ok(next) => {
                     (session, offset) = (next, end);
                     if end > farthest {
@@ -96,6 +98,13 @@ impl RegistryClient {
                     }
                     tracing::debug!(%digest, offset, reason = %error, "chunk of a layer not sent, trying again");
                     tokio::time::sleep(RETRY_DELAY * failures).await;
+                    // Google's registry refuses every chunk. 416 only says that the offset is wrong.
+                    accepts_chunks &= !(is_chunk
+                        && matches!(error, RemoteError::Refused(status) if status != StatusCode::RANGE_NOT_SATISFIABLE));
+                    if !accepts_chunks {
+                        (session, offset) = (self.start_upload(name).await?, 0);
+                        continue;
+                    }
                     // The registry may have received more than it confirmed. Or it has no such upload any more:
                     // distribution deletes interrupted ones.
                     match self.upload_progress(name, &session).await {

@@ -1,6 +1,7 @@
 //! Tests exports of images to another registry, over a connection that fails.
 
 use std::sync::Mutex;
+use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
@@ -129,6 +130,31 @@ fn a_layer_is_sent_with_one_request_without_a_range() {
         asked.iter().filter(|asked| asked.method == "PATCH").map(|asked| &asked.body).collect();
     assert_eq!(sent.len(), 2, "one request for each blob");
     assert!(sent.contains(&&layer) && sent.contains(&&config));
+}
+
+#[test]
+fn an_interrupted_layer_begins_again_at_a_registry_that_refuses_chunks() {
+    let has_failed = AtomicBool::new(false);
+    let outside = MockServer::start(move |asked, stream| match asked.method.as_str() {
+        "PATCH" if asked.header("content-range").is_some() => {
+            respond(stream, "405 Method Not Allowed", &[], b"")
+        }
+        "PATCH" if !has_failed.swap(true, Relaxed) => respond(stream, "503 Service Unavailable", &[], b""),
+        "POST" | "PATCH" => respond(stream, "202 Accepted", &[("Location", "/upload")], b""),
+        "PUT" => respond(stream, "201 Created", &[], b""),
+        _ => respond(stream, "404 Not Found", &[], b""),
+    });
+    let ground = Fixture::new(1, &[]);
+    let url = format!("http://{}", outside.host());
+    assert!(run_shoal(ground.node(), &["export", "set", "lan", &url]).status.success());
+    ground.root(0).push_image("team/app", "v1");
+    wait_until("the image to be exported", CLUSTER_TIMEOUT, || {
+        outside
+            .requests()
+            .iter()
+            .any(|asked| asked.method == "PUT" && asked.target.ends_with("/manifests/v1"))
+    });
+    assert_eq!(outside.requests().iter().filter(|asked| asked.header("content-range").is_some()).count(), 1);
 }
 
 #[test]
