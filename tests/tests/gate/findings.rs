@@ -294,3 +294,21 @@ fn gates_that_make_no_sense_are_refused() {
         assert!(said.contains(words), "{arguments:?}: {said}");
     }
 }
+
+#[test]
+fn an_image_that_docker_runs_despite_its_media_types_is_no_artifact() {
+    let node = Server::start(ServerOptions::default());
+    let (root, puller) = (node.root(), puller(&node));
+    import(&node);
+    let (config, layer) = (br#"{"os":"linux"}"#.as_slice(), layer("1.0-1"));
+    root.push_blob("prod/app", config);
+    root.push_blob("prod/app", &layer);
+    gate(&node, &["set", "prod/*", "--severity", "high"]).expect("a gate");
+    for (tag, kind) in [("bytes", "application/octet-stream"), ("json", "application/json")] {
+        let mut manifest = image(config, &[&layer]);
+        manifest["config"]["mediaType"] = kind.into();
+        manifest["layers"][0]["mediaType"] = "application/octet-stream".into();
+        root.put_image("prod/app", tag, &json_bytes(&manifest));
+        wait_for_refusal(&puller, "prod/app", tag, Some("cannot be scanned"));
+    }
+}

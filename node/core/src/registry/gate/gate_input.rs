@@ -28,6 +28,9 @@ const MAX_SIGNATURES: usize = 200;
 const MAX_SIGNATURE_SIZE: u64 = 1 << 20;
 /// Maximum size of the documents in an artifact, in bytes.
 pub(super) const MAX_DOCUMENTS_SIZE: u64 = 16 << 20;
+/// Further media types that docker accepts for the configuration of an image (`defaultImageTypes` in moby).
+const LOOSE_CONFIGURATION_TYPES: [&str; 4] =
+    ["application/octet-stream", "application/json", "text/html", ""];
 
 /// Scans and signatures of an image.
 #[derive(Default)]
@@ -184,7 +187,11 @@ impl<'a> ImageReader<'a> {
             let is_json = |content: Vec<u8>| serde_json::from_slice::<IgnoredAny>(&content).is_ok();
             is_document = is_document && self.read(&layer.digest).await?.is_some_and(is_json);
         }
-        Ok(match (is_document, configuration_of(&manifest).is_some()) {
+        let is_loosely_typed = manifest
+            .blobs
+            .first()
+            .is_some_and(|config| LOOSE_CONFIGURATION_TYPES.contains(&config.media_type.as_str()));
+        Ok(match (is_document, is_loosely_typed || configuration_of(&manifest).is_some()) {
             (true, _) => ManifestKind::Documents,
             (false, true) => ManifestKind::UnknownLayers,
             (false, false) => ManifestKind::Artifact,
