@@ -15,7 +15,7 @@ use crate::remote::{
 };
 
 /// Maximum number of referrers that are returned for one image.
-const MAX_REFERRERS: usize = 200;
+const MAX_REFERRERS: usize = 1000;
 /// Maximum number of pages that are read for one image.
 const MAX_PAGES: usize = 10;
 
@@ -66,6 +66,9 @@ impl RegistryClient {
             if referrers.len() >= MAX_REFERRERS {
                 break;
             }
+        }
+        if referrers.len() > MAX_REFERRERS || next.is_some() {
+            tracing::warn!(%subject, "an image has too many referrers in its upstream registry: the last ones are left out");
         }
         referrers.truncate(MAX_REFERRERS);
         Ok(referrers)

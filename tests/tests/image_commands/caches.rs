@@ -1,6 +1,6 @@
 //! Tests pull-through caches. The upstream registry is another node on this machine.
 
-use tests::content::sha256;
+use tests::content::{descriptor, index, json_bytes, media_type, sha256, unique_bytes};
 use tests::http::Client;
 use tests::principal::{DEFAULT_ACCOUNT, allow, create_user, put_policy};
 use tests::{Server, ServerOptions};
@@ -202,4 +202,35 @@ fn a_tag_that_was_pushed_here_is_not_refreshed() {
     let said = refused(&node, &["cache", "refresh", "hub/app:v1"]);
     assert!(said.contains("was pushed here"), "{said}");
     assert_eq!(node.root().get("/v2/hub/app/manifests/v1").send().body, own.manifest);
+}
+
+#[test]
+fn a_copy_of_a_cached_image_has_the_platforms_and_signatures_that_nobody_pulled() {
+    let (upstream, node) = (upstream(true), node());
+    let there = upstream.root();
+    let platforms = ["amd64", "arm64"].map(|tag| there.push_image("app", tag));
+    let entries = platforms.each_ref().map(|image| descriptor(media_type::IMAGE, &image.manifest));
+    let whole = json_bytes(&index(&entries));
+    there.put_manifest("app", "v1", media_type::INDEX, &whole).assert_status(201);
+    let signature_tag = format!("{}.sig", sha256(&whole).replace(':', "-"));
+    let signature = there.push_image("app", &signature_tag);
+    run(&node, &["cache", "add", &upstream.url(), "--prefix", "hub"]);
+    let get = |path: &str| node.root().get(format!("/v2/{path}")).send();
+    get("hub/app/manifests/v1").assert_status(200);
+
+    run(&node, &["image", "copy", "hub/app:v1", "prod/app"]);
+    assert_eq!(get(&format!("prod/app/manifests/{signature_tag}")).body, signature.manifest);
+    for image in platforms.iter().chain([&signature]) {
+        assert_eq!(get(&format!("prod/app/manifests/{}", image.digest)).body, image.manifest);
+        assert_eq!(get(&format!("prod/app/blobs/{}", sha256(&image.layer))).body, image.layer);
+    }
+}
+
+#[test]
+fn a_layer_that_is_being_fetched_has_the_location_that_ollama_needs() {
+    let (upstream, node) = (upstream(true), node());
+    let digest = upstream.root().push_blob("app", &unique_bytes(1 << 20));
+    run(&node, &["cache", "add", &upstream.url(), "--prefix", "hub"]);
+    let path = format!("/v2/hub/app/blobs/{digest}");
+    assert_eq!(node.root().get(&path).send().assert_status(200).header("location"), Some(path.as_str()));
 }

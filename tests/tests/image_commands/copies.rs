@@ -224,6 +224,26 @@ fn a_late_layer_belongs_to_all_of_many_manifests() {
 }
 
 #[test]
+fn an_index_that_lacks_an_entry_is_neither_copied_nor_bundled_quietly() {
+    let node = node();
+    let layer = unique_bytes(100);
+    let cache = json_bytes(&index(&[descriptor(media_type::LAYER, &layer)]));
+    node.root().put_manifest("team/cache", "main", media_type::INDEX, &cache).assert_status(201);
+    let file = node.file("bundle");
+    let copy = ["image", "copy", "team/cache:main", "prod/cache"];
+    let export = ["bundle", "export", file.to_str().expect("a path"), "--image", "team/cache:main"];
+    for command in [&copy[..], &export] {
+        let said = refused(&node, command);
+        assert!(said.contains(&sha256(&layer)), "{said}");
+    }
+    node.root().get("/v2/prod/cache/manifests/main").send().assert_status(404);
+    node.root().push_blob("team/cache", &layer);
+    for command in [&copy[..], &export] {
+        run(&node, command);
+    }
+}
+
+#[test]
 fn a_bundle_of_a_build_cache_contains_its_layers() {
     let (here, there) = (node(), node());
     let layers: Vec<Vec<u8>> = (0..3).map(|_| unique_bytes(100)).collect();

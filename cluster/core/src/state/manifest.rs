@@ -15,6 +15,24 @@ pub fn manifest<V: View>(
     read(view, &key::manifest(id, digest))
 }
 
+/// Like [`manifest`], but `blobs` has all layers that were pushed after the manifest. If many manifests name a layer,
+/// its push does not update all of their records.
+pub fn manifest_with_late_layers<V: View>(
+    view: &V,
+    id: &RepositoryId,
+    digest: &Digest,
+) -> StateResult<Option<ManifestRecord>, V> {
+    let Some(mut record) = manifest(view, id, digest)? else { return Ok(None) };
+    for layer in record.foreign_layers.iter().chain(&record.children) {
+        if let Err(place) = record.blobs.binary_search(layer)
+            && view.get(&key::link(id, layer)).map_err(StateError::View)?.is_some()
+        {
+            record.blobs.insert(place, *layer);
+        }
+    }
+    Ok(Some(record))
+}
+
 /// Returns the content of a manifest, exactly as pushed. Its digest is checked again, so that the node never sends
 /// wrong bytes.
 ///

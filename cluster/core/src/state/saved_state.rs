@@ -18,8 +18,8 @@ use crate::view::{MemoryView, ViewMut};
 
 /// Number of contradictions that are described. The others are only counted.
 const MAX_EXAMPLES: usize = 100;
-/// First bytes of the keys from which [`SavedRepository`] takes manifests and tags.
-const MANIFEST_KINDS: &[u8] = b"mMT";
+/// First bytes of the keys from which [`SavedRepository`] takes links, manifests and tags.
+const MANIFEST_KINDS: &[u8] = b"lmMT";
 
 /// Contradictions in a saved state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -178,8 +178,8 @@ impl SavedRepository {
     pub fn manifests(&self) -> StateResult<Vec<SavedManifest>, MemoryView> {
         let (view, id) = (&self.rows, &self.id);
         let mut manifests = Vec::new();
-        for (digest, record) in all_rows(view, &key::manifests(id), |row| Ok((row.digest()?, row.record()?)))?
-        {
+        for digest in all_rows(view, &key::manifests(id), |row| row.digest())? {
+            let Some(record) = manifest::manifest_with_late_layers(view, id, &digest)? else { continue };
             let ManifestRecord { media_type, blobs, children, .. } = record;
             let Some(content) = manifest::manifest_content(view, id, &digest)? else { continue };
             let tags = tag::tags_of_manifest(view, id, &digest)?;

@@ -107,5 +107,5 @@ fn a_repository_is_found_among_others_with_similar_names() {
         tags: vec!["v1".parse().unwrap()],
     };
     assert_eq!(saved.manifests().unwrap(), [image]);
-    assert_eq!(saved.rows.iter().count(), 3);
+    assert_eq!(saved.rows.iter().count(), 4);
 }

@@ -28,7 +28,7 @@ use proto::referrer_list::is_list;
 use proto::settings::Scenario;
 
 use super::Registry;
-use super::error::RefusableResult;
+use super::error::{RefusableResult, Result};
 use super::push::{ManifestPut, ManifestRefusal};
 use super::stored_manifest::StoredManifest;
 use fallback_tag::FallbackTags;
@@ -87,6 +87,31 @@ impl Registry {
     ) -> RefusableResult<Vec<ImageManifest>, TooManyManifests> {
         let reader = self.metadata.read().await?;
         Ok(tokio::task::block_in_place(|| state::image::manifests(&reader, repository, image))?)
+    }
+
+    /// Returns the entries of the indexes among `manifests` that the repository has neither as a manifest nor as a
+    /// layer.
+    pub fn missing_entries(
+        &self,
+        repository: &RepositoryId,
+        manifests: &[ImageManifest],
+    ) -> Result<Vec<Digest>> {
+        let reader = self.metadata.read_local()?;
+        let present: BTreeSet<Digest> = manifests.iter().map(|manifest| manifest.digest).collect();
+        let find = || {
+            let mut missing = Vec::new();
+            for digest in &present {
+                let record = state::manifest::manifest(&reader, repository, digest)?;
+                for entry in record.into_iter().flat_map(|record| record.children) {
+                    if !present.contains(&entry) && state::blob::link(&reader, repository, &entry)?.is_none()
+                    {
+                        missing.push(entry);
+                    }
+                }
+            }
+            Ok(missing)
+        };
+        tokio::task::block_in_place(find)
     }
 
     /// Copies an image. Cancel safe: a repeated call continues.

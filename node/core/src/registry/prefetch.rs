@@ -75,7 +75,8 @@ pub fn blobs_of_image(
         Err(refusal) => return Ok(Err(refusal)),
     };
     for one in manifests {
-        let Some(manifest) = state::manifest::manifest(reader, repository, &one.digest)? else { continue };
+        let manifest = state::manifest::manifest_with_late_layers(reader, repository, &one.digest)?;
+        let Some(manifest) = manifest else { continue };
         for blob in manifest.blobs {
             // A blob without a record is fetched from its upstream registry when a client pulls it.
             if let Some(record) = state::blob::blob(reader, &blob)? {

@@ -23,19 +23,9 @@ impl StoredManifest {
         repository: &RepositoryId,
         digest: &Digest,
     ) -> StateResult<Option<Self>, StateReader> {
-        let record = state::manifest::manifest(reader, repository, digest)?;
+        let record = state::manifest::manifest_with_late_layers(reader, repository, digest)?;
         let content = state::manifest::manifest_content(reader, repository, digest)?;
-        let Some((mut record, content)) = record.zip(content) else { return Ok(None) };
-        // A layer can be pushed after the manifests that name it. If there are many of them, the push does not update
-        // all of their records, so the layer is added here.
-        for layer in record.foreign_layers.iter().chain(&record.children) {
-            if let Err(place) = record.blobs.binary_search(layer)
-                && state::blob::link(reader, repository, layer)?.is_some()
-            {
-                record.blobs.insert(place, *layer);
-            }
-        }
-        Ok(Some(Self { record, content }))
+        Ok(record.zip(content).map(|(record, content)| Self { record, content }))
     }
 
     pub(super) fn parse(&self) -> Result<Manifest> {

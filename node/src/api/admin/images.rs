@@ -23,6 +23,7 @@ use super::request::{AdminRequest, JsonBody, JsonResponse};
 use node_core::auth::Identity;
 use node_core::registry::copy::{ImageCopy, ImageCopyError, ImmutableTags};
 use node_core::registry::image_deletion::{DeletionRefusal, ImageDeletion};
+use node_core::registry::upstream::advice;
 use node_core::telemetry::log::error_chain;
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
@@ -61,6 +62,10 @@ pub(super) async fn copy(
         let moved = moved_image(&admin, (&from, &reference), (&to, tags.first())).await?;
         return moved.map(|digest| copied(&to, tags.first(), digest)).ok_or(NO_IMAGE);
     };
+    // Within a repository, a copy only adds a tag.
+    if from != to {
+        fetch_from_upstream(&admin, &from, found.digest).await?;
+    }
     // A copy reads the image like a pull, so the gate applies.
     let decision = admin.registry.check_image(&from, &found.digest).await?;
     if let Some(denial) = decision.filter(|decision| !decision.is_allowed()) {
@@ -68,6 +73,9 @@ pub(super) async fn copy(
     }
     let manifests = admin.registry.image_manifests(&from, &found.digest).await?;
     let mut manifests = manifests.map_err(AdminError::invalid)?;
+    if from != to {
+        refuse_incomplete(&admin.registry.missing_entries(&from, &manifests)?)?;
+    }
     manifests.last_mut().ok_or(NO_IMAGE)?.tags = tags.clone();
     let all_tags: Vec<Tag> = manifests.iter().flat_map(|manifest| manifest.tags.clone()).collect();
     admin.authorize_tags((&to, "ecr:PutImage"), &all_tags, &identity)?;
@@ -93,6 +101,39 @@ pub(super) async fn copy(
         remove_source(&admin, (&from, &reference), found.digest, &identity).await?;
     }
     Ok(copied(&to, tags.first(), found.digest))
+}
+
+/// Fetches the parts of a cached image that no client has pulled yet. If upstream is away, or the caller may not fetch
+/// from it, the copy goes on with the cached parts.
+async fn fetch_from_upstream(
+    admin: &AdminRequest,
+    repository: &RepositoryId,
+    image: Digest,
+) -> AdminResult<()> {
+    let registry = &admin.registry;
+    let Some(upstream) = registry.upstream_of(repository)? else { return Ok(()) };
+    if registry.is_pushed_here(repository, &image)? {
+        return Ok(());
+    }
+    match admin.authorize_repository(repository, "ecr:BatchImportUpstreamImage").await {
+        Err(AdminError::Denied) => return Ok(()),
+        authorized => authorized?,
+    };
+    match registry.upstreams.fetch_whole_image(registry, repository, &upstream, image).await {
+        Err(error) if !error.is_outage() => {
+            Err(AdminError::Conflict(advice(&error, upstream.credential.is_some())))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn refuse_incomplete(missing: &[Digest]) -> AdminResult<()> {
+    let Some(first) = missing.first() else { return Ok(()) };
+    Err(AdminError::Conflict(format!(
+        "the source lacks {} of the entries of the index, such as {first}: push or pull them there first, or copy one \
+         platform by its digest",
+        missing.len()
+    )))
 }
 
 fn copied(to: &RepositoryId, tag: Option<&Tag>, digest: Digest) -> Json<ImageCopied> {

@@ -21,6 +21,7 @@ use super::{ExportArgs, show};
 use crate::atomic_file::write_atomically;
 use crate::bundle_file::{BundleFileError, BundleWriter, UnverifiedBundle};
 use crate::client::ClientError;
+use crate::output::print;
 use crate::progress::TransferProgress;
 use crate::registry::Registry;
 use crate::signing::SigningKey;
@@ -95,8 +96,15 @@ pub(super) fn run(export: &ExportArgs) -> Result<String, ClientError> {
     write(&export.file, &registry, &statement, [&bytes, signature.as_bytes(), &index])?;
     let signed =
         export.sign.as_ref().map_or("by nobody".to_owned(), |path| format!("with {}", path.display()));
-    let absent = collected.absent.into_iter().collect();
-    Ok(show::summary(export.options.output, &statement, bundle::bundle_id(&bytes), signed, absent))
+    let absent = collected.absent.iter().cloned().collect();
+    let summary = show::summary(export.options.output, &statement, bundle::bundle_id(&bytes), signed, absent);
+    let Some(first) = collected.absent.first() else { return Ok(summary) };
+    print(&summary);
+    Err(ClientError::refused(format!(
+        "the bundle was written, but the registry lacks {} of the entries of its indexes, such as {first}: push them, \
+         or export single platforms by their digests",
+        collected.absent.len()
+    )))
 }
 
 /// Reads the bundles that `--since` names.

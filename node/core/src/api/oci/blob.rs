@@ -38,7 +38,7 @@ pub(super) async fn read(
     // Clients that push send a missing blob themselves, so it is not fetched from upstream for them.
     if found.is_none() && !(head && request.may_push(name)?) {
         if let Some(response) = upstream_layer::layer(request, name, digest, head).await? {
-            return Ok(response);
+            return Ok(with_location(request, response));
         }
         found = registry.find_blob(&repository, &digest).await?;
     }
@@ -92,11 +92,15 @@ async fn respond(request: &OciRequest<'_>, copy: BlobCopy, record: &BlobRecord, 
         sent => sent?,
     };
     reply::set_blob_headers(&mut response, &digest);
-    if response.status() == StatusCode::OK && !head {
-        // Ollama fetches the blob from the URL in this header, and expects the header even without a redirect.
+    Ok(with_location(request, response))
+}
+
+/// Ollama fetches a blob from the URL in the header `Location`, and expects the header even without a redirect.
+fn with_location(request: &OciRequest<'_>, mut response: Response) -> Response {
+    if response.status() == StatusCode::OK && !request.is_head() {
         reply::set(&mut response, header::LOCATION, request.parts.uri.path());
     }
-    Ok(response)
+    response
 }
 
 /// Returns the response of a node that has the blob, so that pulls work even without room for a copy on this node.

@@ -13,6 +13,7 @@ mod remote_layer;
 mod rule;
 mod server;
 mod single_flight;
+mod whole_image;
 
 use std::num::NonZeroUsize;
 use std::sync::Arc;
