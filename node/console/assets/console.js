@@ -5,10 +5,16 @@ const REFRESH_MS = 5000;
 const TIMEOUT_MS = 20000;
 const PARTS = "[data-refresh][id]";
 
+function localTime(date) {
+  return date.toLocaleString(undefined, { dateStyle: "medium", timeStyle: "long" });
+}
+
 function showLocalTimes(root) {
   for (const time of root.querySelectorAll("time[datetime]")) {
     const date = new Date(time.dateTime);
-    if (!isNaN(date)) time.title = date.toLocaleString(undefined, { dateStyle: "medium", timeStyle: "long" });
+    if (isNaN(date)) continue;
+    time.title = localTime(date);
+    if (time.classList.contains("exact")) time.textContent = time.title;
   }
 }
 
@@ -37,15 +43,14 @@ function isInUse(part) {
 }
 
 async function refresh() {
-  if (document.hidden) return;
   // Without a timeout, a node that is gone would end all updates.
   const signal = AbortSignal.timeout(TIMEOUT_MS);
   const response = await fetch(location.href, { headers: { Accept: "text/html" }, signal });
   // The session has ended, or the page has gone.
   if (response.redirected || response.status === 404) return location.reload();
-  if (!response.ok) return;
+  if (!response.ok) throw new Error(`status ${response.status}`);
   const page = new DOMParser().parseFromString(await response.text(), "text/html");
-  for (const part of document.querySelectorAll(PARTS)) {
+  for (const part of [document.getElementById("notice"), ...document.querySelectorAll(PARTS)]) {
     const next = page.getElementById(part.id);
     if (!next || isInUse(part)) continue;
     showLocalTimes(next);
@@ -53,11 +58,27 @@ async function refresh() {
   }
 }
 
+// Without this notice, the page of a dead node would go on saying that all is well.
+function showOutdated(updated) {
+  const notice = document.createElement("p");
+  notice.className = "state bad";
+  notice.textContent = `Not updated since ${localTime(updated)}: this node does not respond.`;
+  const place = document.getElementById("notice");
+  // A screen reader would read the same text again.
+  if (place.textContent !== notice.textContent) place.replaceChildren(notice);
+}
+
 async function refreshForever() {
+  let updated = new Date();
   for (;;) {
     await new Promise((done) => setTimeout(done, REFRESH_MS));
-    // The node may be restarting. The page then keeps its last figures, and their age.
-    await refresh().catch(() => {});
+    if (document.hidden) continue;
+    try {
+      await refresh();
+      updated = new Date();
+    } catch {
+      showOutdated(updated);
+    }
   }
 }
 

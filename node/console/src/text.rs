@@ -85,10 +85,11 @@ pub fn short_digest(digest: &str) -> String {
 }
 
 /// Returns the name of the user or role in an ARN. Changes that the cluster made itself have a text that is no ARN.
+/// The text is empty for readers who may not know the author.
 pub fn author(actor: &str) -> String {
     match actor.strip_prefix("arn:").and_then(|arn| arn.rsplit([':', '/']).next()) {
         Some(name) => shorten(name),
-        None if actor.is_empty() => "the cluster".to_owned(),
+        None if actor.is_empty() => "unknown".to_owned(),
         None => shorten(actor),
     }
 }
@@ -179,7 +180,7 @@ mod tests {
             ("arn:aws:iam::000000000000:user/dev/alice", "alice"),
             ("arn:aws:iam::000000000000:root", "root"),
             ("lifecycle", "lifecycle"),
-            ("", "the cluster"),
+            ("", "unknown"),
         ] {
             assert_eq!(author(actor), name);
         }

@@ -161,6 +161,7 @@ impl Node {
             draining: parts.stopping.clone(),
             readiness: readiness.clone(),
             problems: problems.clone(),
+            console_statuses: admin::recent::RecentResult::default(),
             cluster_id: cluster.cluster_id,
             own_address: own_address.clone(),
             cluster_key_file: config.cluster_key_file.clone(),

@@ -5,15 +5,16 @@ use std::process::Command;
 use std::time::Duration;
 
 use serde_json::json;
-use tests::Server;
 use tests::cluster::run_shoal;
 use tests::content;
+use tests::layout::tar;
 use tests::process::run_command;
 use tests::registry::unique_repository;
 use tests::sandbox::{built_clients, program_path};
 use tests::server::workspace;
+use tests::{Server, ServerOptions};
 
-use crate::node;
+use crate::{node, sign_in_at};
 
 /// Longest time for the scripts of a folder, on a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(300);
@@ -70,4 +71,36 @@ fn a_node_serves_the_whole_console_without_another_process() {
     run_shoal(node(), &["job", "run", "--wait", "collection"]);
     push_described_image(&repository, "described");
     run_scripts("scripts", &[node()], &repository);
+}
+
+#[test]
+fn the_packages_of_a_scanned_image_are_listed() {
+    let server = Server::start(ServerOptions::default());
+    let advisories = workspace().join("node/advisories/tests/real/all.zip");
+    assert!(run_shoal(&server, &["vulndb", "import", &advisories.to_string_lossy()]).status.success());
+    let status =
+        b"Package: <b>shoaltest\nStatus: install ok installed\nArchitecture: amd64\nVersion: 1.0-1\n\n";
+    let release = b"ID=debian\nVERSION_ID=\"12\"\n";
+    let layer = tar(&[("etc/os-release", 0o644, release), ("var/lib/dpkg/status", 0o644, status)]);
+    for blob in [&layer[..], b"{}"] {
+        server.root().push_blob("team/app", blob);
+    }
+    server.root().put_image("team/app", "v1", &content::json_bytes(&content::image(b"{}", &[&layer])));
+    let cookie = sign_in_at(&server.anonymous(), server.user(), server.password());
+    let page = |view: &str| {
+        server
+            .anonymous()
+            .get(format!("/repositories/team/app:v1?view={view}"))
+            .header("cookie", &cookie)
+            .send()
+    };
+    assert!(page("packages").assert_status(404).text().contains("not scanned yet"));
+    assert!(!page("findings").text().contains("All packages"));
+    assert!(run_shoal(&server, &["scan", "run", "team/app:v1"]).status.success());
+    assert!(page("findings").text().contains("All packages"));
+    let listed = page("packages").assert_status(200).text();
+    for text in ["1 package<", "shoaltest", "1.0-1", "var/lib/dpkg/status"] {
+        assert!(listed.contains(text), "{text}: {listed}");
+    }
+    assert!(!listed.contains("<b>"), "{listed}");
 }

@@ -30,7 +30,7 @@ pub use change::ChangePage;
 pub use cluster::ClusterPage;
 pub use events::{EventFilter, EventsPage};
 pub use history::HistoryPage;
-pub use image::{ChangeKind, FindingsPage, ImageFacts, ImagePage, ImageRights};
+pub use image::{ChangeKind, FindingsPage, ImageFacts, ImagePage, ImageRights, ListedPackage, PackagesPage};
 pub use image_search::ImageSearchPage;
 pub use job::JobPage;
 pub use jobs::{JobSearchPage, JobsPage};

@@ -6,9 +6,13 @@ use proto::admin::{ClusterProblem, Status};
 
 use super::fetch::node_name;
 use super::image::TextLink;
+use super::repository::worst_findings;
 use crate::commands::RegistryAddress;
 use crate::frame::Frame;
 use crate::text::{Moment, author, short_digest, shorten};
+
+/// Maximum number of problems on a page. The most urgent ones come first.
+const MAX_PROBLEMS: usize = 10;
 
 #[derive(Template)]
 #[template(path = "overview.html")]
@@ -39,6 +43,8 @@ pub(super) struct ServiceState {
     pub(super) is_good: bool,
     pub(super) text: String,
     pub(super) reasons: Vec<String>,
+    /// Number of all problems, also those that the page leaves out.
+    pub(super) problems: usize,
 }
 
 /// A problem with its remedy, for `health.html`.
@@ -80,25 +86,25 @@ impl OverviewPage {
 impl ServiceState {
     /// `obstacles` are the reasons why this node is not ready. `status` is `None` if the user may not see it.
     pub(super) fn new(obstacles: &[String], status: Option<&Status>) -> Self {
-        match status {
-            Some(status) if !status.quorum => ServiceState {
-                is_good: false,
-                text: "Nobody can push: too few voters respond. Pulls by digest still work.".to_owned(),
-                reasons: Vec::new(),
-            },
-            _ if !obstacles.is_empty() => ServiceState {
-                is_good: false,
-                text: "This node is not ready for all requests.".to_owned(),
-                reasons: obstacles.to_vec(),
-            },
+        let (is_good, text, reasons) = match status {
+            Some(status) if !status.quorum => (
+                false,
+                "Nobody can push: too few voters respond. Pulls by digest still work.".to_owned(),
+                &[][..],
+            ),
+            _ if !obstacles.is_empty() => {
+                (false, "This node is not ready for all requests.".to_owned(), obstacles)
+            }
             Some(status) => {
-                let text = format!("Everyone can push and pull. {}", tolerated_failures(status));
-                ServiceState { is_good: true, text, reasons: Vec::new() }
+                (true, format!("Everyone can push and pull. {}", tolerated_failures(status)), obstacles)
             }
-            None => {
-                let text = "This node is ready.".to_owned();
-                ServiceState { is_good: true, text, reasons: Vec::new() }
-            }
+            None => (true, "This node is ready.".to_owned(), obstacles),
+        };
+        Self {
+            is_good,
+            text,
+            reasons: reasons.to_vec(),
+            problems: status.map_or(0, |status| status.problems.len()),
         }
     }
 }
@@ -129,7 +135,7 @@ pub(super) fn problem_rows(frame: &Frame, status: &Status, now_ms: u64) -> Vec<P
             TextLink { text: node_name(node), address: frame.link(&format!("/nodes/{}", node.id), &[]) }
         }),
     };
-    status.problems.iter().map(row).collect()
+    status.problems.iter().take(MAX_PROBLEMS).map(row).collect()
 }
 
 pub(super) fn change_row(frame: &Frame, event: &EventInfo, now_ms: u64) -> ChangeRow {
@@ -140,7 +146,10 @@ pub(super) fn change_row(frame: &Frame, event: &EventInfo, now_ms: u64) -> Chang
         "repository.deleted" => "repository deleted".to_owned(),
         "image.pushed" => format!("{image} pushed"),
         "image.pulled" => format!("{image} pulled"),
-        "image.scanned" => format!("{image} scanned"),
+        "image.scanned" => match &event.findings {
+            Some(counts) => format!("{image} scanned; findings: {}", worst_findings(counts)),
+            None => format!("{image} scanned"),
+        },
         "image.deleted" => format!("{image} deleted"),
         "image.archived" => format!("{image} archived"),
         "image.restored" => format!("{image} restored"),

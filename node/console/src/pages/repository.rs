@@ -1,8 +1,11 @@
 //! The images of a repository.
 
+use std::collections::BTreeMap;
+
 use askama::Template;
 use proto::admin::images::{ImageInfo, ImageList, ImageOrder};
 use proto::admin::repositories::RepositoryInfo;
+use proto::finding::Severity;
 
 use super::paging::Paging;
 use crate::commands::RegistryAddress;
@@ -55,6 +58,7 @@ struct ImageRow {
     name: String,
     address: String,
     more_tags: Vec<String>,
+    has_hidden_tags: bool,
     platforms: String,
     size: String,
     pushed: Moment,
@@ -112,8 +116,9 @@ impl RepositoryPage {
         };
         let fields = filter.choices().map(|(name, value)| (name, value.to_owned()));
         let fields = fields.into_iter().chain([("registry", frame.registry.clone())]);
-        let rows =
-            list.images.iter().map(|image| image_row(&frame, &repository.name, image, address, now_ms));
+        let rows = list.images.iter().map(|image| {
+            image_row(&frame, &repository.name, &with_searched_tags_first(image, filter), address, now_ms)
+        });
         Self {
             name: shorten(&repository.name),
             summary: format!("{}, {}", count(repository.images, "image"), size(repository.size_bytes)),
@@ -134,6 +139,13 @@ impl RepositoryPage {
     }
 }
 
+/// A row is named after its first tag, and copies the command that pulls it.
+fn with_searched_tags_first(image: &ImageInfo, filter: &ImageFilter) -> ImageInfo {
+    let mut image = image.clone();
+    image.tags.sort_by_key(|tag| !tag.starts_with(&filter.tag_prefix));
+    image
+}
+
 fn image_row(
     frame: &Frame,
     repository: &str,
@@ -150,6 +162,7 @@ fn image_row(
         name: image.tags.first().map_or_else(|| short_digest(&image.digest), |tag| shorten(tag)),
         address: frame.link(&format!("/repositories/{reference}"), &[]),
         more_tags: image.tags.iter().skip(1).take(MAX_TAGS).map(|tag| shorten(tag)).collect(),
+        has_hidden_tags: image.tags.len() > 1 + MAX_TAGS,
         platforms: shorten(&platforms.join(" ")),
         size: size(image.size_bytes),
         pushed: Moment::new(image.pushed_ms, now_ms),
@@ -166,9 +179,12 @@ fn platform_name(platform: &str) -> String {
     platform.strip_prefix("linux/").unwrap_or(platform).to_owned()
 }
 
-/// Names the two most severe kinds of findings.
 pub(super) fn finding_counts(image: &ImageInfo) -> String {
-    let Some(counts) = &image.findings else { return "not scanned".to_owned() };
+    image.findings.as_ref().map_or_else(|| "not scanned".to_owned(), worst_findings)
+}
+
+/// Names the two most severe kinds of findings.
+pub(super) fn worst_findings(counts: &BTreeMap<Severity, u32>) -> String {
     let counts = counts.iter().rev().filter(|(_, count)| **count > 0).take(2);
     let texts: Vec<String> =
         counts.map(|(severity, count)| format!("{count} {}", severity.to_string().to_lowercase())).collect();
@@ -177,9 +193,6 @@ pub(super) fn finding_counts(image: &ImageInfo) -> String {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
-
-    use proto::finding::Severity;
     use proto::settings::TagMutability;
 
     use super::*;
@@ -238,6 +251,13 @@ mod tests {
             assert!(html.contains(text), "{text}: {html}");
         }
         assert!(!html.contains("<b>"), "names of users are escaped");
+    }
+
+    #[test]
+    fn a_search_copies_the_searched_tag() {
+        let filter = ImageFilter { tag_prefix: "v7".to_owned(), ..ImageFilter::default() };
+        let html = page(vec![image(&["latest", "v7"])], &filter);
+        assert!(html.contains("docker pull registry.example/team/app:v7<"), "{html}");
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! Status of the cluster at one moment: state, members and their progress. Also converts node records to JSON.
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::time::Duration;
 
 use cluster::{PeerStatus, StateReader, Status};
@@ -12,7 +13,7 @@ use proto::digest::Digest;
 use proto::identity::NodeId;
 
 use super::problem::AdminResult;
-use super::request::AdminState;
+use super::request::{AdminRequest, AdminState};
 
 /// Time limit for a member's status.
 const STATUS_TIMEOUT: Duration = Duration::from_millis(700);
@@ -33,12 +34,17 @@ pub(super) struct ClusterView {
 impl ClusterView {
     /// Reads the state, and requests the status of all members in parallel.
     pub(super) async fn read(admin: &AdminState) -> AdminResult<Self> {
-        Self::new(admin, Self::request_statuses(admin).await)
+        Self::new(admin, admin.metadata.member_statuses(STATUS_TIMEOUT).await)
     }
 
-    /// Requests the status of all members in parallel. Takes at most 0.7 s.
-    pub(super) async fn request_statuses(admin: &AdminState) -> BTreeMap<NodeId, PeerStatus> {
-        admin.metadata.member_statuses(STATUS_TIMEOUT).await
+    /// Requests the status of all members in parallel. Takes at most 0.7 s. Pages of the console share the result.
+    pub(super) async fn request_statuses(admin: &AdminRequest) -> BTreeMap<NodeId, PeerStatus> {
+        let fresh = admin.metadata.member_statuses(STATUS_TIMEOUT);
+        if !admin.is_from_console() {
+            return fresh.await;
+        }
+        let Ok(statuses) = admin.console_statuses.get(async { Ok::<_, Infallible>(fresh.await) }).await;
+        statuses
     }
 
     /// Reads the state. `statuses` has the nodes that respond.

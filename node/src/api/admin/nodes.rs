@@ -49,7 +49,7 @@ pub(crate) async fn show(admin: AdminRequest, Path(id): Path<String>) -> JsonRes
     admin.authorize_cluster(Action::ReadMetrics).await?;
     let node = find(&admin.metadata.read_local()?, &id)?;
     let counts = admin.problems.copies().await?;
-    let view = ClusterView::read(&admin).await?;
+    let view = ClusterView::new(&admin, ClusterView::request_statuses(&admin).await)?;
     let record = state::node::node(&view.reader, node)?.ok_or(NOT_FOUND)?;
     let copies = counted_copies(&counts, node, &record);
     view.describe(node, record, copies).map(Json)

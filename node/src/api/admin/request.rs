@@ -12,18 +12,19 @@ use axum::extract::rejection::JsonRejection;
 use axum::extract::{FromRequestParts, Query};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, Method, Uri};
-use cluster::{Metadata, StateReader};
+use cluster::{Metadata, PeerStatus, StateReader};
 use cluster_core::access::{AccessSettings, Action, Permission, Resource};
 use cluster_core::command::{Command, PrincipalCommand, Response};
 use cluster_core::key::RepositoryId;
 use cluster_core::readiness::MetadataState;
 use peer::PeerAddress;
-use proto::identity::RegistryId;
+use proto::identity::{NodeId, RegistryId};
 use proto::name::Tag;
 use serde::de::DeserializeOwned;
 
 use super::external_scans::ExternalScans;
 use super::problem::{AdminError, AdminResult, UNEXPECTED_RESPONSE};
+use super::recent::RecentResult;
 use crate::jobs::bandwidth::BandwidthUsage;
 use crate::jobs::problems::ProblemMonitor;
 use crate::jobs::readiness::ReadinessMonitor;
@@ -57,6 +58,8 @@ pub(crate) struct AdminState {
     pub(crate) readiness: Arc<ReadinessMonitor>,
     /// Looks for problems of the cluster.
     pub(crate) problems: Arc<ProblemMonitor>,
+    /// Statuses of the nodes that respond, shared by all pages of the console.
+    pub(crate) console_statuses: RecentResult<BTreeMap<NodeId, PeerStatus>>,
     /// Id of the cluster, for join tokens.
     pub(crate) cluster_id: [u8; 16],
     /// Address at which other nodes reach this one, for join tokens.

@@ -44,7 +44,7 @@ fn format(format: SbomFormat) -> Format {
 }
 
 /// `GET /api/v1/sbom`.
-pub(super) async fn show(admin: AdminRequest) -> JsonResponse<Value> {
+pub(crate) async fn show(admin: AdminRequest) -> JsonResponse<Value> {
     let query: SbomRequest = admin.query()?;
     let image = find_readable(&admin, &query).await?;
     Ok(Json(sbom_document(&admin, &image, format(query.format)).await?))

@@ -92,7 +92,12 @@ pub(super) async fn change(
         }
         ChangeKind::Protect | ChangeKind::Unprotect => {
             let days = (kind == ChangeKind::Unprotect).then_some(0);
-            let body = Json(ProtectionRequest { registry, target: name, days });
+            // The tag may have moved since the page showed the image.
+            let target = match form.get("current") {
+                "" => name,
+                digest => format!("{}@{digest}", image.repository),
+            };
+            let body = Json(ProtectionRequest { registry, target, days });
             let Json(_) =
                 images::protect(request.admin_request(Method::POST, "/api/v1/protection")?, Ok(body)).await?;
             return Ok(reply::redirect(&frame.link(&path, &[])));

@@ -1,19 +1,19 @@
-//! `/repositories/NAME:TAG`, `/repositories/NAME@DIGEST`: one image, and with `?view=findings` its vulnerabilities.
+//! `/repositories/NAME:TAG`, `/repositories/NAME@DIGEST`: one image, with `?view=findings` its vulnerabilities, and with
+//! `?view=packages` its packages.
 
 use ::console::frame::Section;
-use ::console::pages::{FindingsPage, ImageFacts, ImagePage, ImageRights};
+use ::console::pages::{FindingsPage, ImageFacts, ImagePage, ImageRights, ListedPackage, PackagesPage};
 use ::console::render;
 use axum::http::StatusCode;
 use axum::response::Response;
 use node_core::telemetry::log::now_ms;
 use proto::admin::images::{ImageDetails, PlatformImage};
+use serde_json::Value;
 
 use super::image_name::ImageName;
 use super::reply;
 use super::request::PageRequest;
-use crate::api::admin::{AdminError, AdminRequest, AdminResult, gates, images, scans};
-
-const FINDINGS_ACTION: &str = "ecr:DescribeImageScanFindings";
+use crate::api::admin::{AdminError, AdminRequest, AdminResult, gates, images, sbom, scans};
 
 pub(super) async fn show(request: &PageRequest, image: &ImageName) -> AdminResult<Response> {
     let details = details(request, &image.to_string()).await?;
@@ -24,9 +24,8 @@ pub(super) async fn show(request: &PageRequest, image: &ImageName) -> AdminResul
         None => None,
     };
     let (mut gate, mut scan) = (None, None);
-    let may_change = |action| request.may_change(action, request.repository(&image.repository));
-    let may_read_findings = request.may_run(FINDINGS_ACTION, request.repository(&image.repository))?;
-    if may_read_findings {
+    let rights = rights(request, image)?;
+    if rights.may_read_findings {
         // The page is useful without them, for example while the image was never scanned.
         gate = gates::check(get(request, "/api/v1/gates/check", image)?).await.ok();
         scan = scans::findings(get(request, "/api/v1/findings", image)?).await.ok();
@@ -38,11 +37,7 @@ pub(super) async fn show(request: &PageRequest, image: &ImageName) -> AdminResul
         platform: platform.as_ref(),
         gate: gate.as_deref(),
         scan: scan.as_deref(),
-        rights: ImageRights {
-            may_scan: may_change("ecr:StartImageScan")?,
-            may_delete: may_change("ecr:BatchDeleteImage")?,
-            may_read_findings,
-        },
+        rights,
         address: &request.address,
         now_ms: now_ms(),
     };
@@ -57,10 +52,43 @@ pub(super) async fn findings(request: &PageRequest, image: &ImageName) -> AdminR
         Err(error) => return Err(error),
     };
     let start = request.query.get("after").parse().unwrap_or_default();
-    let may_scan = request.may_change("ecr:StartImageScan", request.repository(&image.repository))?;
+    let rights = rights(request, image)?;
     let frame = request.frame(Section::Repositories);
-    let page = FindingsPage::new(frame, &image.to_string(), result.as_ref(), start, may_scan, now_ms());
+    let page = FindingsPage::new(frame, &image.to_string(), result.as_ref(), start, rights, now_ms());
     Ok(reply::html(StatusCode::OK, render(&page)))
+}
+
+pub(super) async fn packages(request: &PageRequest, image: &ImageName) -> AdminResult<Response> {
+    let (registry, name) = (request.registry.to_string(), image.to_string());
+    let parameters = [("registry", registry.as_str()), ("image", &name), ("format", "cyclonedx")];
+    let document = sbom::show(request.get("/api/v1/sbom", &parameters)?).await?.0;
+    let packages = document["components"].as_array().into_iter().flatten().map(listed_package).collect();
+    let start = request.query.get("after").parse().unwrap_or_default();
+    let page = PackagesPage::new(request.frame(Section::Repositories), &name, packages, start);
+    Ok(reply::html(StatusCode::OK, render(&page)))
+}
+
+/// Reads a component of a CycloneDX document.
+fn listed_package(component: &Value) -> ListedPackage {
+    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+    let mut properties = component["properties"].as_array().into_iter().flatten();
+    let path = properties.find(|property| property["name"] == "shoal:path");
+    ListedPackage {
+        name: text(&component["name"]),
+        version: text(&component["version"]),
+        path: path.map(|path| text(&path["value"])).unwrap_or_default(),
+    }
+}
+
+fn rights(request: &PageRequest, image: &ImageName) -> AdminResult<ImageRights> {
+    let repository = || request.repository(&image.repository);
+    Ok(ImageRights {
+        may_scan: request.may_change("ecr:StartImageScan", repository())?,
+        may_delete: request.may_change("ecr:BatchDeleteImage", repository())?,
+        may_read_findings: request.may_run("ecr:DescribeImageScanFindings", repository())?,
+        may_read_layers: request.may_run("ecr:BatchGetImage", repository())?
+            && request.may_run("ecr:GetDownloadUrlForLayer", repository())?,
+    })
 }
 
 /// Reads an image, such as `team/app:v1`.

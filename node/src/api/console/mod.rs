@@ -26,7 +26,6 @@ mod rights;
 mod route;
 mod session;
 mod sign_in;
-mod status;
 mod submission;
 mod usage;
 mod usage_cache;
@@ -118,6 +117,7 @@ async fn page(request: &PageRequest, route: &Route) -> AdminResult<Response> {
         Route::History(name) => history::show(request, name).await,
         Route::Image(image) => images::show(request, image).await,
         Route::Findings(image) => images::findings(request, image).await,
+        Route::Packages(image) => images::packages(request, image).await,
         Route::ImageChange(image, kind) => image_changes::confirm(request, image, *kind).await,
         Route::SignOut => Ok(reply::redirect("/")),
         Route::Search => {

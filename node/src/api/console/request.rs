@@ -21,21 +21,22 @@ use proto::identity::{AccountId, RegistryId};
 
 use super::form::{Parameters, is_same_origin};
 use super::session::{Cookie, Session};
-use super::status::StatusCache;
 use super::usage_cache::UsageCache;
+use crate::api::admin::recent::RecentResult;
+use crate::api::admin::status;
 use crate::api::admin::{AdminError, AdminRequest, AdminResult, AdminState};
 
 /// State that all pages share.
 pub(crate) struct ConsoleState {
     pub(super) admin: Arc<AdminState>,
     hosts: Hosts,
-    status: StatusCache,
+    status: RecentResult<Arc<Status>>,
     pub(super) usage: UsageCache,
 }
 
 impl ConsoleState {
     pub(crate) fn new(admin: Arc<AdminState>, hosts: Hosts) -> Self {
-        Self { admin, hosts, status: StatusCache::default(), usage: UsageCache::default() }
+        Self { admin, hosts, status: RecentResult::default(), usage: UsageCache::default() }
     }
 }
 
@@ -132,7 +133,8 @@ impl PageRequest {
         if !self.may_run("shoal:ReadMetrics", self.cluster())? {
             return Ok(None);
         }
-        self.state.status.get(self.get("/api/v1/status", &[])?).await.map(Some)
+        let fresh = async { Ok(Arc::new(status::show(self.get("/api/v1/status", &[])?).await?.0)) };
+        self.state.status.get(fresh).await.map(Some)
     }
 
     pub(super) fn frame(&self, section: Section) -> Frame {

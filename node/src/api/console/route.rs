@@ -27,6 +27,7 @@ pub(super) enum Route {
     History(RepositoryName),
     Image(ImageName),
     Findings(ImageName),
+    Packages(ImageName),
     ImageChange(ImageName, ChangeKind),
     Search,
     Cluster,
@@ -81,6 +82,7 @@ impl Route {
         let selected = match &self {
             Self::Repository(name) if view == "history" => Some(Self::History(name.clone())),
             Self::Image(image) if view == "findings" => Some(Self::Findings(image.clone())),
+            Self::Image(image) if view == "packages" => Some(Self::Packages(image.clone())),
             Self::Image(image) => {
                 ChangeKind::parse(change).map(|kind| Self::ImageChange(image.clone(), kind))
             }
@@ -113,6 +115,9 @@ impl Route {
             Self::Image(image) => ("ecr:BatchGetImage", repository_arn(registry, &image.repository)),
             Self::Findings(image) => {
                 ("ecr:DescribeImageScanFindings", repository_arn(registry, &image.repository))
+            }
+            Self::Packages(image) => {
+                ("ecr:GetDownloadUrlForLayer", repository_arn(registry, &image.repository))
             }
             Self::ImageChange(image, kind) => {
                 (needed_action(*kind), repository_arn(registry, &image.repository))

@@ -4,9 +4,9 @@ use askama::Template;
 use proto::admin::scan::{PlatformScan, ScanInfo, ScanResult};
 use proto::finding::{Coverage, Finding, FixState, Report, Severity};
 
+use super::ImageRights;
 use super::change::ChangeKind;
 use super::place::ImagePlace;
-use crate::commands::quote;
 use crate::frame::Frame;
 use crate::link::is_web_address;
 use crate::pages::paging::{PAGE_SIZE, Paging};
@@ -32,7 +32,8 @@ pub struct FindingsPage {
     rows: Vec<FindingRow>,
     /// Parts of the image that were not compared with advisories.
     gaps: Vec<String>,
-    packages: String,
+    /// Whether the page links to the list of packages.
+    has_packages: bool,
     paging: Paging,
 }
 
@@ -61,7 +62,7 @@ impl FindingsPage {
         name: &str,
         result: Option<&ScanResult>,
         start: usize,
-        may_scan: bool,
+        rights: ImageRights,
         now_ms: u64,
     ) -> Self {
         let place = ImagePlace::new(&frame, name);
@@ -79,20 +80,16 @@ impl FindingsPage {
             ),
             findings: counts(&scan.scan),
         };
-        let mut packages = format!("shoal image sbom {}", quote(name));
-        if !frame.registry.is_empty() {
-            packages += &format!(" --registry {}", quote(&frame.registry));
-        }
         Self {
             summary: scan
                 .map_or_else(|| "This image was not scanned yet.".to_owned(), |scan| summary(scan, report)),
             scanned: scan.and_then(|scan| scan.ended_ms).map(|ended_ms| Moment::new(ended_ms, now_ms)),
             is_running: scan.is_some_and(|scan| scan.status == IN_PROGRESS),
-            scan: may_scan.then(|| ChangeKind::Scan.name()),
+            scan: rights.may_scan.then(|| ChangeKind::Scan.name()),
             platforms: result.iter().flat_map(|result| &result.images).map(platform).collect(),
             rows: findings.iter().skip(start).take(PAGE_SIZE).map(finding_row).collect(),
             gaps: report.map(|report| gaps(&report.coverage)).unwrap_or_default(),
-            packages,
+            has_packages: rights.may_read_layers && report.is_some(),
             paging: Paging { first: place.findings.clone(), next, is_later: start > 0 },
             place,
             frame,

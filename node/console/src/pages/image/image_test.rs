@@ -138,8 +138,11 @@ fn an_image_says_how_to_pull_it_what_it_runs_and_what_to_fix() {
         assert!(html.contains(text), "{text}: {html}");
     }
     assert!(!html.contains("name=\"do\"") && !html.contains("Delete…"), "no button without the right");
-    let html =
-        page(&details(""), None, ImageRights { may_scan: true, may_delete: true, may_read_findings: true });
+    let html = page(
+        &details(""),
+        None,
+        ImageRights { may_scan: true, may_delete: true, may_read_findings: true, may_read_layers: true },
+    );
     for text in ["value=\"scan\"", "value=\"protect\"", "do=delete", "value=\"secret\""] {
         assert!(html.contains(text), "{text}: {html}");
     }
@@ -171,7 +174,9 @@ fn an_index_links_to_its_platforms() {
 #[test]
 fn findings_come_in_pages_and_link_only_to_web_addresses() {
     let findings = |result: Option<&ScanResult>, start| {
-        FindingsPage::new(frame(), "team/app:v7", result, start, true, NOW_MS).render().expect("a page")
+        FindingsPage::new(frame(), "team/app:v7", result, start, ImageRights::default(), NOW_MS)
+            .render()
+            .expect("a page")
     };
     let html = findings(Some(&scan(HOSTILE)), 0);
     assert_plain(&html);

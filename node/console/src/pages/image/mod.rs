@@ -4,6 +4,7 @@ mod change;
 mod configuration;
 mod findings;
 mod layers;
+mod packages;
 mod place;
 
 use askama::Template;
@@ -19,6 +20,7 @@ pub use change::ChangeKind;
 use configuration::Configuration;
 pub use findings::FindingsPage;
 use layers::Layers;
+pub use packages::{ListedPackage, PackagesPage};
 use place::ImagePlace;
 pub(super) use place::TextLink;
 
@@ -30,6 +32,7 @@ const MAX_TAGS: usize = 50;
 pub struct ImagePage {
     frame: Frame,
     place: ImagePlace,
+    digest: String,
     summary: String,
     pushed: Moment,
     author: String,
@@ -75,6 +78,7 @@ pub struct ImageRights {
     pub may_scan: bool,
     pub may_delete: bool,
     pub may_read_findings: bool,
+    pub may_read_layers: bool,
 }
 
 struct PlatformLink {
@@ -109,6 +113,7 @@ impl ImagePage {
         let compared =
             scan.and_then(|scan| scan.report.as_ref()).and_then(|report| report.data_changed.get(..10));
         Self {
+            digest: image.digest.clone(),
             summary: size(image.size_bytes),
             pushed: Moment::new(image.pushed_ms, now_ms),
             author: image.pushed_by.as_deref().map(author).unwrap_or_default(),

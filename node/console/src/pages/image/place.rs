@@ -18,6 +18,7 @@ pub(super) struct ImagePlace {
     pub(super) path: String,
     pub(super) image: String,
     pub(super) findings: String,
+    pub(super) packages: String,
     /// History of the tag, or of the repository if the image is named by its digest.
     pub(super) history: String,
 }
@@ -36,6 +37,7 @@ impl ImagePlace {
             reference: short_digest(reference),
             image: frame.link(&path, &[]),
             findings: frame.link(&path, &[("view", "findings")]),
+            packages: frame.link(&path, &[("view", "packages")]),
             path,
         }
     }

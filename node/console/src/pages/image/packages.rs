@@ -1,0 +1,84 @@
+//! Packages that a scan has found in an image.
+
+use askama::Template;
+
+use super::place::ImagePlace;
+use crate::commands::quote;
+use crate::frame::Frame;
+use crate::pages::paging::{PAGE_SIZE, Paging};
+use crate::text::{count, shorten};
+
+#[derive(Template)]
+#[template(path = "packages.html")]
+pub struct PackagesPage {
+    frame: Frame,
+    place: ImagePlace,
+    summary: String,
+    rows: Vec<ListedPackage>,
+    /// Command that prints the whole list.
+    command: String,
+    paging: Paging,
+}
+
+/// A component of the image's bill of materials.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ListedPackage {
+    pub name: String,
+    pub version: String,
+    /// File in which the scan found the package.
+    pub path: String,
+}
+
+impl PackagesPage {
+    /// Shows the packages by name, from number `start` on.
+    pub fn new(frame: Frame, name: &str, mut packages: Vec<ListedPackage>, start: usize) -> Self {
+        let place = ImagePlace::new(&frame, name);
+        packages.sort();
+        let end = start.saturating_add(PAGE_SIZE);
+        let next = (end < packages.len())
+            .then(|| frame.link(&place.path, &[("view", "packages"), ("after", &end.to_string())]));
+        let row = |ListedPackage { name, version, path }: &ListedPackage| ListedPackage {
+            name: shorten(name),
+            version: shorten(version),
+            path: shorten(path),
+        };
+        let mut command = format!("shoal image sbom {}", quote(name));
+        if !frame.registry.is_empty() {
+            command += &format!(" --registry {}", quote(&frame.registry));
+        }
+        Self {
+            summary: count(packages.len() as u64, "package"),
+            rows: packages.iter().skip(start).take(PAGE_SIZE).map(row).collect(),
+            command,
+            paging: Paging { first: place.packages.clone(), next, is_later: start > 0 },
+            place,
+            frame,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn packages_come_in_pages_by_name_and_stay_text() {
+        let package = |number: usize| ListedPackage {
+            name: format!("lib{number:03}"),
+            version: "<b>".to_owned(),
+            path: "usr/\u{202e}".to_owned(),
+        };
+        let page = |start| {
+            let packages = (0..120).rev().map(package).collect();
+            PackagesPage::new(Frame::default(), "team/app:v1", packages, start).render().expect("a page")
+        };
+        let first = page(0);
+        for text in
+            ["120 packages", "lib000", "lib049", "after=50", "[U+202E]", "shoal image sbom team/app:v1"]
+        {
+            assert!(first.contains(text), "{text}: {first}");
+        }
+        assert!(!first.contains("lib050") && !first.contains("<b>"), "{first}");
+        assert!(page(100).contains("lib119") && !page(100).contains("Next"));
+    }
+}
