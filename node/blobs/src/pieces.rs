@@ -25,14 +25,15 @@ pub(crate) fn has_list(size: u64) -> bool {
 /// Computes the piece list and the root of content that arrives in parts of any length. Uses constant memory.
 #[derive(Clone)]
 pub(crate) struct PieceHasher {
-    leaf: blake3::Hasher,
+    /// Boxed, because its 2 KiB would be in every future of an upload several times.
+    leaf: Box<blake3::Hasher>,
     leaf_bytes: u64,
     tree: Tree,
 }
 
 impl PieceHasher {
     pub(crate) fn new() -> Self {
-        Self { leaf: blake3::Hasher::new(), leaf_bytes: 0, tree: Tree::default() }
+        Self { leaf: Box::default(), leaf_bytes: 0, tree: Tree::default() }
     }
 
     /// Number of entries appended to lists so far.
@@ -70,7 +71,7 @@ impl PieceHasher {
         list.extend_from_slice(&value);
         self.tree.push(value);
         // A new hasher, because `reset` in blake3 1.8 keeps the input offset, which makes the next call panic.
-        self.leaf = blake3::Hasher::new();
+        *self.leaf = blake3::Hasher::new();
         self.leaf.set_input_offset(self.tree.leaves * LEAF_SIZE);
         self.leaf_bytes = 0;
     }
