@@ -9,8 +9,8 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use super::commit;
-use super::free_space::{grows_state, has_low_disk};
 use super::leader::{Leader, RaftContext};
+use super::low_disk::{grows_state, has_low_disk};
 use super::membership::Members;
 use super::propose::{MAX_BYTES, MAX_COMMANDS, PROPOSE_TIMEOUT, Proposal, ProposalQueue, ProposeError};
 use super::status::Counters;

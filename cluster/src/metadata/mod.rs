@@ -16,9 +16,9 @@
 mod batcher;
 mod commit;
 mod edge_sync;
-mod free_space;
 mod leader;
 mod log_clock;
+mod low_disk;
 mod membership;
 mod message;
 mod node_report;

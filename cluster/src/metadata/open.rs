@@ -16,8 +16,8 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use super::batcher::Batcher;
-use super::free_space::watch_free_space;
 use super::leader::RaftContext;
+use super::low_disk::watch_free_space;
 use super::membership::{Members, MembershipChanger};
 use super::{Inner, Metadata, ReadError, SharedError, membership, read, status};
 use crate::environment;

@@ -10,8 +10,8 @@ use futures::future::join_all;
 use proto::identity::NodeId;
 use proto::wire::raft as wire;
 
-use super::free_space::has_low_disk;
 use super::leader::Leader;
+use super::low_disk::has_low_disk;
 use super::message::{self, ReplyKind, RequestKind};
 use super::propose::{MAX_COMMANDS, PROPOSE_TIMEOUT, ProposalSource};
 use super::{Inner, ReadError, Unavailable, node_report, status};

@@ -2,7 +2,7 @@
 //!
 //! Each node finds its rules in its own state, so no other node has to instruct it, and an edge continues after an
 //! interruption. Clients have priority: no fetch begins while a client waits for bytes. A prefetched copy belongs to
-//! the blob cache, and the job `cache` does not delete it.
+//! the blob cache, and the job `eviction` does not delete it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -22,7 +22,7 @@ use super::collection::GarbageCollection;
 use super::error::JobError;
 use super::progress::{JobProgress, JobResult};
 use super::replication::{self, JobContext};
-use super::{backfill, backup, export, lifecycle, matching, scan, scanner, signing, webhook};
+use super::{backfill, backup, export, external_scan, lifecycle, matching, scan, signing, webhook};
 use node_core::telemetry::log::{error_chain, now_ms};
 use node_core::telemetry::metrics::{JobLabels, JobMetrics};
 
@@ -169,7 +169,7 @@ impl Run {
             Job::Backup => backup::run(registry, progress).await,
             Job::Scan(repository, digest) => scan::scan(registry, repository, digest).await,
             Job::Scanner(from, name) => {
-                scanner::run(&self.context, (from, name), is_requested, progress).await
+                external_scan::run(&self.context, (from, name), is_requested, progress).await
             }
             Job::Signing(from) => signing::sign(registry, from, progress).await,
             Job::Webhook(from, name) => webhook::run(registry, (from, name), is_requested, progress).await,

@@ -27,7 +27,7 @@ pub mod outbox;
 pub mod prefetch;
 mod propose;
 mod pull;
-mod pulls;
+mod pull_times;
 mod push;
 mod quota;
 mod rate;
@@ -68,7 +68,7 @@ pub use meter::TrafficMeter;
 use outbound::OutboundClient;
 pub use propose::propose_all;
 pub use pull::{FoundManifest, ReferrerRow};
-pub use pulls::PullTimes;
+pub use pull_times::PullTimes;
 pub use push::{EcrPutRefusal, ManifestPut, ManifestRefusal};
 use quota::ExceededQuota;
 use rate::LimitKey;
@@ -108,7 +108,7 @@ pub struct Registry {
 impl Registry {
     /// Records that `caller` pulled an image, unless the registry excludes this caller.
     pub fn record_pull(&self, caller: &Caller, repository: &RepositoryId, digest: &Digest) -> Result<()> {
-        if !pulls::is_excluded(&self.metadata.read_local()?, &repository.registry, caller)? {
+        if !pull_times::is_excluded(&self.metadata.read_local()?, &repository.registry, caller)? {
             self.pulls.record(repository, digest);
         }
         Ok(())
