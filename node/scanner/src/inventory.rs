@@ -11,7 +11,7 @@ use crate::error::LayerError;
 use crate::limits::Limits;
 
 /// Version of [`LayerInventory`] and of the readers. A stored inventory with another version is replaced by a new scan.
-pub const INVENTORY_VERSION: u32 = 3;
+pub const INVENTORY_VERSION: u32 = 4;
 
 /// Approximate maximum memory of an inventory, in bytes. An image with ten thousand packages needs a tenth of it.
 const MAX_BYTES: usize = 48 << 20;
@@ -70,7 +70,7 @@ pub(crate) struct File {
 pub(crate) enum FileLink {
     /// Target as written in the layer: relative to the folder of the link, or absolute.
     Symbolic(String),
-    /// Path of the target from the root. Never a link itself.
+    /// Path of the target from the root, in a lower layer. A link within one layer is stored as a copy of its target.
     Hard(String),
 }
 
@@ -82,7 +82,10 @@ impl LayerInventory {
 
     /// Adds a file. Replaces an earlier one with the same path.
     pub(crate) fn add(&mut self, path: String, file: File) -> Result<(), LayerError> {
-        self.reserve(path.len() + file.bytes + file.text.as_ref().map_or(0, String::len))?;
+        let target = file.link.as_ref().map(|(FileLink::Symbolic(target) | FileLink::Hard(target))| target);
+        let texts =
+            [file.text.as_ref(), file.skipped.as_ref(), target].into_iter().flatten().map(String::len);
+        self.reserve(path.len() + file.bytes + texts.sum::<usize>())?;
         self.files.insert(path, file);
         Ok(())
     }

@@ -24,7 +24,7 @@ use std::io::{self, Read, Seek, SeekFrom};
 use proto::package::Package;
 
 use crate::limits::Limits;
-use crate::path;
+use crate::{evidence, path};
 use package_collector::PackageCollector;
 use program::{Format, Program};
 
@@ -64,6 +64,8 @@ pub(crate) enum Language {
     DotNet,
     /// A program that may list the Go modules or Rust crates from which it was built.
     Program,
+    /// A script or a file without an extension, which may be an archive of Java or Python.
+    ExecutableArchive,
 }
 
 /// Content of a file, with random access.
@@ -76,7 +78,7 @@ impl Language {
     pub(crate) fn of(header: Header<'_>, limits: &Limits) -> Option<(Self, u64)> {
         let (folder, name) = path::split(header.path);
         // Packages contain the lock files that were used for their own development.
-        let is_in_package = || installed::path_in_package(folder).is_some();
+        let is_in_package = || is_in_package(folder);
         let language = match name {
             _ if python::is_metadata(folder, name) => Self::Python,
             _ if python::is_archive(name) => Self::PythonArchive,
@@ -104,9 +106,13 @@ impl Language {
         Some((language, bytes))
     }
 
-    /// Whether a file that starts with these four bytes can be of this kind. Most large files are no programs.
-    pub(crate) fn may_begin_with(self, first: [u8; 4]) -> bool {
-        self != Self::Program || Format::of(first).is_some()
+    /// Returns the kind of an executable or large file by its first four bytes. Most such files list no packages.
+    pub(crate) fn of_content(path: &str, first: &[u8]) -> Option<Self> {
+        match <[u8; 4]>::try_from(first).ok()? {
+            [b'#', b'!', ..] => Some(Self::ExecutableArchive),
+            [b'P', b'K', 3, 4] if evidence::may_be_program(path) => Some(Self::ExecutableArchive),
+            first => Format::of(first).map(|_| Self::Program),
+        }
     }
 
     /// Returns the packages that a file lists. The error is the reason why some may be missing, as text for the user.
@@ -136,8 +142,14 @@ impl Language {
             Self::Php => php::read(&read_text()?, collector),
             Self::DotNet => dotnet::read(&read_text()?, collector),
             Self::Program => read_program(content, collector),
+            Self::ExecutableArchive => read_executable_archive(content, collector),
         }
     }
+}
+
+/// Whether a folder belongs to an installed package of a language.
+pub(crate) fn is_in_package(folder: &str) -> bool {
+    installed::path_in_package(folder).is_some()
 }
 
 /// Converts an error to text for the user.
@@ -172,6 +184,26 @@ fn read_program(content: &mut dyn Content, collector: &mut PackageCollector<'_>)
     go::read(&mut program, collector)?;
     cargo::read(&mut program, collector)?;
     dotnet::read_program(&mut program, collector)
+}
+
+/// Reads the archive at the end of a file. Adds nothing if there is none, as in most scripts.
+fn read_executable_archive(
+    content: &mut dyn Content,
+    collector: &mut PackageCollector<'_>,
+) -> Result<(), String> {
+    // The data at the end of an installer may resemble the end of an archive.
+    if !matches!(zip::Directory::find(content), Ok(Some(_))) {
+        return Ok(());
+    }
+    python::read_archive(content, collector)?;
+    java::read(content, collector)
+}
+
+/// Creates programs and archives for tests.
+#[cfg(test)]
+pub(crate) mod testing {
+    pub(crate) use super::program::testing::elf;
+    pub(crate) use super::zip::testing::zip;
 }
 
 #[cfg(test)]

@@ -1,18 +1,20 @@
 //! Reads a layer once, as a stream.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::io::Read;
+use std::rc::Rc;
 
 use proto::package::SkippedFile;
 
 use crate::detector::{Detector, SpooledFile, guarded};
 use crate::error::{LayerError, ScanError, TimeLimit};
 use crate::inventory::{File, FileLink, LayerInventory};
-use crate::language::Header;
+use crate::language::{Header, Language};
 use crate::stream::LayerStream;
 use crate::system::{self, SystemFile};
 use crate::tar::{Entry, Kind, Tar};
-use crate::{Limits, evidence, path};
+use crate::{Limits, evidence, links, path};
 
 /// Maximum number of entries with invalid names that are reported one by one. Further ones are reported together.
 const MAX_REPORTED_NAMES: usize = 100;
@@ -55,7 +57,8 @@ struct LayerReader<'a> {
     clock: TimeLimit,
     inventory: LayerInventory,
     /// Databases of rpm and their logs. They are read at the end, because either may come first and both are needed.
-    rpm: BTreeMap<String, SpooledFile>,
+    /// Hard links share their content.
+    rpm: BTreeMap<String, Rc<RefCell<SpooledFile>>>,
     /// Number of entries with invalid names.
     invalid_names: usize,
 }
@@ -68,13 +71,26 @@ impl LayerReader<'_> {
             if entries > self.limits.entries {
                 return Err(LayerError::Entries(self.limits.entries));
             }
-            match path::clean(&entry.name, self.limits) {
+            match self.locate(&entry.name) {
                 Ok(path) if path.is_empty() => {}
                 Ok(path) => self.read_entry(tar, path, &entry)?,
                 Err(reason) => self.report_invalid_name(&entry.name, reason),
             }
         }
         Ok(())
+    }
+
+    /// Returns the path at which a runtime writes an entry. It follows the links of this layer in the entry's folders.
+    fn locate(&self, name: &[u8]) -> Result<String, &'static str> {
+        let path = path::clean(name, self.limits)?;
+        let (folder, name) = path::split(&path);
+        let target = links::resolve(folder, |path| self.inventory.files.get(path));
+        let target = target.ok_or("its path has too many links")?;
+        if target == folder {
+            Ok(path)
+        } else {
+            path::clean(format!("{target}/{name}").as_bytes(), self.limits)
+        }
     }
 
     /// Reports an entry that was not read, without a path: unlike other files, it could be a package database.
@@ -112,30 +128,36 @@ impl LayerReader<'_> {
             Kind::Symlink if entry.target.len() > self.limits.path_bytes => self
                 .inventory
                 .add_skipped(path, "it is a link, and the name of its target is too long".to_owned()),
-            Kind::Symlink if system::may_lead_to_system_file(&path) => {
+            Kind::Symlink => {
                 self.inventory.add(path, File::link(FileLink::Symbolic(path::text(&entry.target))))
             }
             Kind::HardLink => self.add_hard_link(path, entry),
-            Kind::Symlink | Kind::Other => self.add_if_relevant(path),
+            Kind::Other => self.add_if_relevant(path),
         }
     }
 
+    /// Adds a hard link with the content that its target has now. A later entry may replace the target.
     fn add_hard_link(&mut self, path: String, entry: &Entry) -> Result<(), LayerError> {
-        let Ok(target) = path::clean(&entry.target, self.limits) else {
+        let Ok(target) = self.locate(&entry.target) else {
             return self.inventory.add_skipped(path, "it is a link to an invalid name".to_owned());
         };
-        let kind_of = |path| (SystemFile::of(path), evidence::by_name(path, self.limits));
-        if kind_of(&path) != (None, None) && kind_of(&path) != kind_of(&target) {
+        let kind = evidence::kind_of(&path, self.limits);
+        if kind != (None, None) && kind != evidence::kind_of(&target, self.limits) {
             return self.inventory.add_skipped(path, format!("it is a link to {target}, which was not read"));
         }
-        if evidence::may_contain_packages(&path, self.limits) || SystemFile::of(&path).is_some() {
-            let target = match self.inventory.files.get(&target).map(|file| &file.link) {
-                Some(Some(FileLink::Hard(first))) => first.clone(),
-                _ => target,
-            };
-            return self.inventory.add(path, File::link(FileLink::Hard(target)));
+        if let Some(content) = self.rpm.get(&target).filter(|_| kind.0.is_some()) {
+            self.rpm.insert(path, Rc::clone(content));
+            return Ok(());
         }
-        Ok(())
+        match self.inventory.files.get(&target) {
+            Some(file) => self.inventory.add(path, file.clone()),
+            None if self.inventory.others.contains(&target)
+                || !evidence::is_relevant(&target, self.limits) =>
+            {
+                self.add_if_relevant(path)
+            }
+            None => self.inventory.add(path, File::link(FileLink::Hard(target))),
+        }
     }
 
     /// Records a removal from lower layers. Files of this layer stay, wherever they are in the archive.
@@ -157,24 +179,23 @@ impl LayerReader<'_> {
     }
 
     fn add_if_relevant(&mut self, path: String) -> Result<(), LayerError> {
-        let name = path.trim_end_matches('/');
-        if evidence::may_contain_packages(name, self.limits) || SystemFile::of(name).is_some() {
+        if evidence::is_relevant(path.trim_end_matches('/'), self.limits) {
             self.inventory.add_path(path)?;
         }
         Ok(())
     }
 
     fn read_file(&mut self, tar: &mut Tar<impl Read>, path: String, entry: &Entry) -> Result<(), LayerError> {
-        let Some((detector, max_bytes)) = Detector::of(header(&path, entry), self.limits) else {
+        let Some((mut detector, max_bytes)) = Detector::of(header(&path, entry), self.limits) else {
             return self.add_if_relevant(path);
         };
         let mut first_bytes = Vec::new();
-        if let Detector::Program(language) = detector {
+        if let Detector::Program(_) = detector {
             tar.take(4).read_to_end(&mut first_bytes)?;
-            if !<[u8; 4]>::try_from(first_bytes.as_slice()).is_ok_and(|first| language.may_begin_with(first))
-            {
+            let Some(language) = Language::of_content(&path, &first_bytes) else {
                 return self.add_if_relevant(path);
-            }
+            };
+            detector = Detector::Program(language);
         }
         if entry.size > max_bytes {
             return self.inventory.add_skipped(path, format!("it has more than {max_bytes} bytes"));
@@ -183,22 +204,23 @@ impl LayerReader<'_> {
         if let Detector::System(SystemFile::Rpm | SystemFile::RpmLog) = detector
             && entry.size > 0
         {
-            self.rpm.insert(path, content);
+            self.rpm.insert(path, Rc::new(RefCell::new(content)));
             return Ok(());
         }
         let mut file = detector.read(&path, &mut content, self.limits);
-        file.is_opaque_program = matches!(detector, Detector::Program(_)) && file.is_empty();
+        file.is_opaque_program = detector == Detector::Program(Language::Program) && file.is_empty();
         if file.is_empty() { self.inventory.add_path(path) } else { self.inventory.add(path, file) }
     }
 
     fn read_rpm(&mut self) -> Result<(), LayerError> {
         let mut files = std::mem::take(&mut self.rpm);
-        while let Some((path, mut content)) = files.pop_first() {
-            let mut log = files.remove(&format!("{path}-wal"));
+        while let Some((path, content)) = files.pop_first() {
+            let log = files.remove(&format!("{path}-wal"));
             let file = guarded(|file| match SystemFile::of(&path) {
                 Some(SystemFile::Rpm) => {
-                    let log = log.as_mut().map(|log| log as _);
-                    system::rpm::read(&path, &mut content, log, self.limits, file)
+                    let mut log = log.as_ref().map(|log| log.borrow_mut());
+                    let log = log.as_deref_mut().map(|log| log as _);
+                    system::rpm::read(&path, &mut *content.borrow_mut(), log, self.limits, file)
                 }
                 // The log's database is not in this layer: otherwise both would have been read together.
                 _ => Err("it changes a database of a lower layer".to_owned()),

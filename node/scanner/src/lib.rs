@@ -13,6 +13,7 @@ mod language;
 mod layer;
 mod limits;
 mod lines;
+mod links;
 mod merge;
 mod path;
 mod precedence;
@@ -23,6 +24,8 @@ mod system;
 pub mod tar;
 #[cfg(test)]
 mod testing;
+#[cfg(test)]
+mod unseen_test;
 
 pub use error::ScanError;
 pub use inventory::{INVENTORY_VERSION, LayerInventory};

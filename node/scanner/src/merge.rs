@@ -1,14 +1,17 @@
 //! Merges the inventories of layers into the inventory of an image.
 
+mod databases;
+mod symlinks;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto::digest::Digest;
 use proto::package::{ImagePackage, Inventory, Package, PackageKind, SkippedFile};
 
 use crate::inventory::{File, FileLink, LayerInventory, remove_below};
-use crate::path::{self, MAX_LINKS};
+use crate::path;
 use crate::precedence::remove_superseded;
-use crate::system::{self, SystemFile, release};
+use crate::system::release;
 
 /// Folders in which distributions install nothing. Their advisories do not cover these files, whichever package owns
 /// them.
@@ -18,18 +21,23 @@ const FOREIGN_FOLDERS: [&str; 3] = ["opt/", "srv/", "usr/local/"];
 /// digest.
 pub fn merge(layers: &[(Digest, LayerInventory)]) -> Inventory {
     let mut files = VisibleFiles::default();
+    let mut skipped = Vec::new();
     for (number, (_, layer)) in layers.iter().enumerate() {
+        skipped.extend(files.entries_below_links(layer));
+        let added = files.added_by(layer);
         let (removed, databases) = files.remove(layer);
         let has_system = !databases.is_empty() && files.has_system();
-        files.add(number, layer, &removed);
-        if has_system && !files.has_database() {
-            files.deleted_databases = databases;
+        files.add(number, added, &removed);
+        if has_system {
+            files.keep_deleted(databases, layer);
         }
     }
-    let mut skipped = files.restore_databases();
+    skipped.extend(files.restore_databases());
     let (release, release_path) = release::detect(|path| files.text(path)).unzip();
-    let packages = files.packages(layers);
+    let owners = files.owners();
+    let packages = files.packages(layers, &owners);
     skipped.extend(files.skipped());
+    skipped.extend(files.unread_targets(&owners));
     skipped.extend(files.missing_packages(release_path, &packages));
     skipped.extend(layers.iter().flat_map(|(_, layer)| layer.skipped.iter().cloned()));
     skipped.sort();
@@ -108,105 +116,40 @@ impl<'a> VisibleFiles<'a> {
         (removed, databases)
     }
 
-    /// Whether there are files of an operating system besides its package database.
-    fn has_system(&self) -> bool {
-        self.files.values().any(|visible| visible.file.is_opaque_program || visible.file.text.is_some())
-    }
-
-    fn has_database(&self) -> bool {
-        self.files.values().any(VisibleFile::is_database)
-    }
-
-    /// Lists the packages of deleted databases again, because the packages themselves are still in the image. Returns
-    /// the reasons why others may be missing.
-    fn restore_databases(&mut self) -> Vec<SkippedFile> {
-        let databases = std::mem::take(&mut self.deleted_databases);
-        let restore = |(path, database): (String, VisibleFile<'a>)| {
-            self.files.entry(path.clone()).or_insert(database);
-            let reason = "a later layer deleted this package database, so packages may be missing".to_owned();
-            SkippedFile { path, reason }
+    /// Returns the files of the next layer. Its hard links have the content that their targets have before the layer.
+    fn added_by(&self, layer: &'a LayerInventory) -> Vec<(&'a String, &'a File)> {
+        let content = |file: &'a File| match &file.link {
+            Some(FileLink::Hard(target)) => self.files.get(target).map_or(file, |visible| visible.file),
+            _ => file,
         };
-        databases.into_iter().map(restore).collect()
+        layer.files.iter().map(|(path, file)| (path, content(file))).collect()
     }
 
-    /// Explains why an image has no system packages, or none at all.
-    fn missing_packages(&self, release_path: Option<&str>, packages: &[ImagePackage]) -> Option<SkippedFile> {
-        if packages.iter().any(|package| package.package.kind.is_system_package()) {
-            return None;
-        }
-        if let Some(path) = release_path {
-            let reason = "it names an operating system, but there is no package database".to_owned();
-            return Some(SkippedFile { path: path.to_owned(), reason });
-        }
-        let (path, _) =
-            self.files.iter().find(|(_, visible)| packages.is_empty() && visible.file.is_opaque_program)?;
-        let reason = "this program does not list its packages, and no other file lists any".to_owned();
-        Some(SkippedFile { path: path.clone(), reason })
-    }
-
-    fn add(&mut self, number: usize, layer: &'a LayerInventory, removed: &RemovedPackages<'a>) {
-        let visible_file = |file: &'a File| {
+    fn add(&mut self, number: usize, files: Vec<(&String, &'a File)>, removed: &RemovedPackages<'a>) {
+        for (path, file) in files {
             let first_layers =
                 file.packages.iter().map(|package| *removed.get(&key(package)).unwrap_or(&number));
-            VisibleFile { file, first_layers: first_layers.collect() }
-        };
-        for (path, file) in &layer.files {
-            self.files.insert(path.clone(), visible_file(file));
+            self.files.insert(path.clone(), VisibleFile { file, first_layers: first_layers.collect() });
         }
-        for (path, file) in &layer.files {
-            if let Some(FileLink::Hard(target)) = &file.link
-                && let Some(file) = self.files.get(target).map(|visible| visible.file)
-            {
-                self.files.insert(path.clone(), visible_file(file));
-            }
-        }
-    }
-
-    /// Follows links and returns the resulting path; `None` if there are too many links.
-    fn resolve(&self, path: &str) -> Option<String> {
-        let mut path = path.to_owned();
-        for _ in 0..=MAX_LINKS {
-            let link =
-                std::iter::once(path.as_str()).chain(path::parents(&path)).find_map(|at| {
-                    match &self.files.get(at)?.file.link {
-                        Some(FileLink::Symbolic(target)) => Some((at.len(), path::target(at, target))),
-                        _ => None,
-                    }
-                });
-            let Some((length, target)) = link else {
-                return Some(path);
-            };
-            path = target + &path[length..];
-        }
-        None
     }
 
     fn text(&self, path: &str) -> Option<&'a str> {
         self.files.get(&self.resolve(path)?)?.file.text.as_deref()
     }
 
-    /// Returns the files that were not read and are still visible, and package databases behind a link to an unknown
-    /// place.
-    fn skipped(&self) -> Vec<SkippedFile> {
+    /// Returns the files that were not read and are still visible.
+    fn skipped(&self) -> impl Iterator<Item = SkippedFile> {
         let files =
             self.files.iter().filter_map(|(path, visible)| Some((path, visible.file.skipped.clone()?)));
-        let links = self.files.iter().filter(|(path, visible)| {
-            let is_system_path = |path: &str| {
-                system::FOLDERS.contains(&path)
-                    || SystemFile::of(path).is_some_and(|file| file != SystemFile::Release)
-            };
-            let is_link = matches!(visible.file.link, Some(FileLink::Symbolic(_)));
-            is_link
-                && is_system_path(path)
-                && !self.resolve(path).is_some_and(|target| is_system_path(&target))
-        });
-        let links =
-            links.map(|(path, _)| (path, "it is a link to an unknown place, which was not read".to_owned()));
-        files.chain(links).map(|(path, reason)| SkippedFile { path: path.clone(), reason }).collect()
+        files.map(|(path, reason)| SkippedFile { path: path.clone(), reason })
     }
 
-    fn packages(&self, layers: &[(Digest, LayerInventory)]) -> Vec<ImagePackage> {
-        let (owners, installed) = (self.owners(), self.system_package_layers());
+    fn packages(
+        &self,
+        layers: &[(Digest, LayerInventory)],
+        owners: &BTreeMap<&str, &str>,
+    ) -> Vec<ImagePackage> {
+        let installed = self.system_package_layers();
         let mut seen = BTreeSet::new();
         let mut packages = Vec::new();
         for (path, visible) in &self.files {

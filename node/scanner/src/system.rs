@@ -23,13 +23,6 @@ pub(crate) const FOLDERS: [&str; 8] = [
     "usr/share/rpm",
 ];
 
-/// Whether a symbolic link at this path may lead to a system file.
-pub(crate) fn may_lead_to_system_file(path: &str) -> bool {
-    let is_above =
-        |folder: &str| folder.strip_prefix(path).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
-    SystemFile::of(path).is_some() || is_above("etc/apk") || FOLDERS.into_iter().any(is_above)
-}
-
 /// Kind of system file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SystemFile {

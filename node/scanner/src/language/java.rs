@@ -8,22 +8,17 @@ mod groups;
 mod identity;
 mod text;
 
-use std::io::{self, Read, Write};
-
 use proto::package::{Evidence, PackageKind};
 
 use super::package_collector::PackageCollector;
-use super::zip::{Budget, Directory, Entry};
+use super::zip::{Budget, Directory};
 use super::{Content, error_text};
 use crate::path;
-use crate::spool::SpoolFile;
 use class_folders::ClassFolders;
 use identity::{ArchiveName, identify};
 use text::{Artifact, Manifest};
 
 const ARCHIVE_EXTENSIONS: [&str; 6] = [".jar", ".war", ".ear", ".par", ".jpi", ".hpi"];
-/// Archives inside archives are unpacked in memory up to this size, and to an unnamed temporary file above it.
-const MEMORY_LIMIT: usize = 8 << 20;
 /// Maximum length of the name of an archive inside an archive, in bytes. Longer names are ignored.
 const MAX_NAME_BYTES: usize = 255;
 
@@ -102,10 +97,7 @@ fn read_archive(
             }
             ArchivePart::Archive => {
                 let depth = depth.checked_sub(1).ok_or("the archives are nested too deeply")?;
-                let mut inner = SpoolFile::new(MEMORY_LIMIT);
-                unpack(content, entry, budget, &mut inner)?;
-                // An entry that only has the name of an archive is ignored.
-                if let Some(directory) = Directory::find(&mut inner).map_err(error_text)? {
+                if let Some((mut inner, directory)) = entry.read_archive(content, budget)? {
                     read_archive(&mut inner, directory, &name, depth, budget, collector)?;
                 }
             }
@@ -122,17 +114,6 @@ fn read_archive(
         package.evidence = Evidence::Guessed;
     }
     Ok(())
-}
-
-fn unpack(
-    content: &mut dyn Content,
-    entry: Entry,
-    budget: &mut Budget,
-    to: &mut dyn Write,
-) -> Result<(), String> {
-    let unpacked = entry.open(content).map_err(error_text)?;
-    let count = io::copy(&mut unpacked.take(budget.bytes.saturating_add(1)), to);
-    budget.spend(entry, count.map_err(error_text)?)
 }
 
 #[cfg(test)]

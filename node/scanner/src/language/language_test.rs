@@ -54,9 +54,9 @@ fn programs_are_executable_or_large() {
     assert_eq!(of("bin/a", 100, true), Some((Language::Program, limits.archive_bytes)));
     assert_eq!(of("lib/a.so", (64 << 10) + 1, false), Some((Language::Program, limits.archive_bytes)));
     assert_eq!(of("lib/a.so", 64 << 10, false), None);
-    assert!(Language::Program.may_begin_with(*b"\x7fELF"));
-    assert!(!Language::Program.may_begin_with(*b"#!/b"));
-    assert!(Language::Java.may_begin_with(*b"#!/b"));
+    assert_eq!(Language::of_content("bin/a", b"\x7fELF"), Some(Language::Program));
+    assert_eq!(Language::of_content("bin/a", b"#!/b"), Some(Language::ExecutableArchive));
+    assert_eq!(Language::of_content("bin/a", b"text"), None);
 }
 
 #[test]

@@ -27,20 +27,40 @@ pub(super) fn is_archive(name: &str) -> bool {
     ARCHIVE_EXTENSIONS.iter().any(|ending| name.ends_with(ending))
 }
 
-/// Reads the distributions in an archive.
+/// Reads the distributions in an archive, and in the wheels and eggs inside it.
 pub(super) fn read_archive(
     content: &mut dyn Content,
     collector: &mut PackageCollector<'_>,
 ) -> Result<(), String> {
     let mut budget = Budget::new(collector.limits);
     let directory = Directory::find(content).map_err(error_text)?.ok_or("it is no archive")?;
+    read_entries(content, directory, collector.limits.archive_depth, &mut budget, collector)
+}
+
+/// `depth` is how many further levels of archives are allowed.
+fn read_entries(
+    content: &mut dyn Content,
+    directory: Directory,
+    depth: u32,
+    budget: &mut Budget,
+    collector: &mut PackageCollector<'_>,
+) -> Result<(), String> {
     let select = |entry: &str| {
         let (folder, name) = path::split(entry);
-        is_metadata(folder, name).then_some(())
+        let is_inner_archive = is_archive(name) || name.ends_with(".whl");
+        (is_inner_archive || is_metadata(folder, name)).then_some(is_inner_archive)
     };
-    for ((), entry) in directory.entries(content, &mut budget.entries, select).map_err(error_text)? {
-        let text = entry.read_text(content, &mut budget, collector.limits)?;
-        read(text.as_bytes(), collector)?;
+    for (is_inner_archive, entry) in
+        directory.entries(content, &mut budget.entries, select).map_err(error_text)?
+    {
+        if is_inner_archive {
+            let depth = depth.checked_sub(1).ok_or("the archives are nested too deeply")?;
+            if let Some((mut inner, directory)) = entry.read_archive(content, budget)? {
+                read_entries(&mut inner, directory, depth, budget, collector)?;
+            }
+        } else {
+            read(entry.read_text(content, budget, collector.limits)?.as_bytes(), collector)?;
+        }
     }
     Ok(())
 }

@@ -12,6 +12,10 @@ use flate2::read::DeflateDecoder;
 use super::fields::Fields;
 use super::{Content, error_text, read_all};
 use crate::limits::Limits;
+use crate::spool::SpoolFile;
+
+/// Archives inside archives are unpacked in memory up to this size, and to an unnamed temporary file above it.
+const MEMORY_LIMIT: usize = 8 << 20;
 
 /// Start of the record that ends the directory. A comment may follow.
 const END_MAGIC: &[u8] = b"PK\x05\x06";
@@ -143,6 +147,20 @@ impl Entry {
             8 => Ok(Box::new(DeflateDecoder::new(packed))),
             _ => Err(invalid_data("an entry in it has an unknown compression")),
         }
+    }
+
+    /// Unpacks an archive inside an archive; `None` if the entry only has the name of one.
+    pub(super) fn read_archive(
+        self,
+        content: &mut dyn Content,
+        budget: &mut Budget,
+    ) -> Result<Option<(SpoolFile, Directory)>, String> {
+        let mut inner = SpoolFile::new(MEMORY_LIMIT);
+        let unpacked = self.open(content).map_err(error_text)?;
+        let count = io::copy(&mut unpacked.take(budget.bytes.saturating_add(1)), &mut inner);
+        budget.spend(self, count.map_err(error_text)?)?;
+        let directory = Directory::find(&mut inner).map_err(error_text)?;
+        Ok(directory.map(|directory| (inner, directory)))
     }
 
     /// Returns the unpacked bytes of an entry with metadata as text.

@@ -29,6 +29,7 @@ pub(crate) fn read(
     file: &mut File,
 ) -> Result<(), String> {
     let mut magic = [0; 16];
+    content.rewind().map_err(|error| error.to_string())?;
     content.read_exact(&mut magic).map_err(|_| "it is too short for a database".to_owned())?;
     let mut headers = Headers { path, limits, file, problem: None };
     match &magic {

@@ -1,7 +1,7 @@
 //! Creates programs for tests.
 
 /// Creates a 64-bit ELF program with these sections. The address of each section is its offset in the file.
-pub(in crate::language) fn elf(sections: &[(&str, &[u8])]) -> Vec<u8> {
+pub(crate) fn elf(sections: &[(&str, &[u8])]) -> Vec<u8> {
     let mut names = vec![0];
     let mut headers = vec![0; 64];
     let mut data = Vec::new();

@@ -6,7 +6,7 @@ use flate2::Compression;
 use flate2::read::DeflateEncoder;
 
 /// Creates an archive with these files, compressed.
-pub(in crate::language) fn zip(files: &[(&str, &[u8])]) -> Vec<u8> {
+pub(crate) fn zip(files: &[(&str, &[u8])]) -> Vec<u8> {
     let (mut archive, mut directory) = (Vec::new(), Vec::new());
     for (name, content) in files {
         let mut packed = Vec::new();

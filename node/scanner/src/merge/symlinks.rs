@@ -1,0 +1,73 @@
+//! Reports the symbolic links that hide files from the scan. A file is read by the name of its entry, but the container
+//! may see it under another name.
+
+use std::collections::BTreeMap;
+
+use proto::package::SkippedFile;
+
+use super::{VisibleFiles, without_usr};
+use crate::inventory::{FileLink, LayerInventory, has_below};
+use crate::system::{self, SystemFile};
+use crate::{Limits, evidence, links};
+
+impl VisibleFiles<'_> {
+    /// Follows links and returns the resulting path; `None` if there are too many links.
+    pub(super) fn resolve(&self, path: &str) -> Option<String> {
+        links::resolve(path, |path| Some(self.files.get(path)?.file))
+    }
+
+    fn symlinks(&self) -> impl Iterator<Item = &String> {
+        let links =
+            self.files.iter().filter(|(_, visible)| matches!(visible.file.link, Some(FileLink::Symbolic(_))));
+        links.map(|(path, _)| path)
+    }
+
+    /// Returns the links that have the name of a file with packages, and lead to a file that was not read as one.
+    /// `owners` has the files of system packages, which the advisories of these packages cover.
+    pub(super) fn unread_targets(&self, owners: &BTreeMap<&str, &str>) -> Vec<SkippedFile> {
+        let kind_of = |path: &str| evidence::by_name(path, &Limits::default());
+        let was_read = |target: &str| {
+            self.files.get(target).is_some_and(|visible| !visible.file.packages.is_empty())
+                || has_below(&self.files, &format!("{target}/"))
+        };
+        let is_unread = |path: &&String| {
+            if is_database_path(path) {
+                return !self.resolve(path).is_some_and(|target| is_database_path(&target));
+            }
+            kind_of(path).is_some()
+                && !owners.contains_key(without_usr(path))
+                && !self
+                    .resolve(path)
+                    .is_some_and(|target| kind_of(&target) == kind_of(path) || was_read(&target))
+        };
+        let reason = "it is a link to an unknown place, which was not read";
+        let unread = self.symlinks().filter(is_unread);
+        unread.map(|path| SkippedFile { path: path.clone(), reason: reason.to_owned() }).collect()
+    }
+
+    /// Returns the entries of the next layer that lie below a link and become files with packages at its target. Some
+    /// runtimes follow such a link, and others replace it by a folder.
+    pub(super) fn entries_below_links(&self, layer: &LayerInventory) -> Vec<SkippedFile> {
+        let kind_of = |path: &str| evidence::kind_of(path, &Limits::default());
+        let mut skipped = Vec::new();
+        for link in self.symlinks() {
+            let folder = format!("{link}/");
+            let is_below = |path: &&String| path.starts_with(&folder);
+            let files = layer.files.range(folder.clone()..).map(|(path, _)| path).take_while(is_below);
+            let others = layer.others.range(folder.clone()..).take_while(is_below);
+            let mut targets = files.chain(others).filter_map(|path| Some((path, self.resolve(path)?)));
+            let hidden = targets.find(|(path, target)| {
+                !path.ends_with('/') && kind_of(target) != (None, None) && kind_of(target) != kind_of(path)
+            });
+            skipped.extend(hidden.map(|(path, target)| SkippedFile {
+                path: path.clone(),
+                reason: format!("it was not read, but a link of a lower layer may turn it into {target}"),
+            }));
+        }
+        skipped
+    }
+}
+
+fn is_database_path(path: &str) -> bool {
+    system::FOLDERS.contains(&path) || SystemFile::of(path).is_some_and(|file| file != SystemFile::Release)
+}
