@@ -176,3 +176,22 @@ fn wheels_inside_python_archives_are_read() {
     let nested = (0..5).fold(wheel, |inner, _| zip(&[("b.whl", &inner)]));
     assert_eq!(seen(&[layer(&[("app.pyz", &nested)])]), ["? app.pyz"]);
 }
+
+#[test]
+fn packed_programs_of_all_formats_are_reported() {
+    for start in [b"MZ\0\0", b"\xcf\xfa\xed\xfe"] {
+        let packed = [start.as_slice(), &[0; 900], b"UPX!"].concat();
+        assert_eq!(seen(&[layer(&[RELEASE, PART]), executable("app", &packed)]), ["x 1", "? app"]);
+    }
+}
+
+#[test]
+fn go_programs_without_a_section_table_are_read() {
+    let mut program = Vec::new();
+    let packed = include_bytes!("language/testdata/go1.26-linux.gz").as_slice();
+    std::io::copy(&mut flate2::read::GzDecoder::new(packed), &mut program).unwrap();
+    let expected = seen(&[executable("app", &program)]);
+    // The position of the section table.
+    program[40..48].fill(0);
+    assert_eq!(seen(&[executable("app", &program)]), expected);
+}

@@ -8,7 +8,7 @@ use proto::package::PackageKind;
 use super::error_text;
 use super::fields::Fields;
 use super::package_collector::PackageCollector;
-use super::program::{Format, Program};
+use super::program::{Format, Program, Section, WRITABLE_SEGMENT};
 
 /// Start of the build information, at a multiple of [`ALIGNMENT`].
 const MAGIC: &[u8] = b"\xff Go buildinf:";
@@ -61,10 +61,19 @@ fn find_header(program: &mut Program<'_>) -> Result<Option<(u64, Vec<u8>)>, Stri
         Format::Pe => ".data",
         Format::MachO => "__go_buildinfo",
     };
-    let Some(section) = program.section(name) else { return Ok(None) };
-    let mut stream = program.stream(section.offset)?.take(section.size);
+    for section in program.section(name).into_iter().chain(program.sections(WRITABLE_SEGMENT)) {
+        if let Some(header) = find_header_in(program, &section)? {
+            return Ok(Some(header));
+        }
+    }
+    Ok(None)
+}
+
+fn find_header_in(program: &mut Program<'_>, section: &Section) -> Result<Option<(u64, Vec<u8>)>, String> {
+    let padding = section.address.wrapping_neg() % ALIGNMENT;
+    let mut offset = section.offset.saturating_add(padding);
+    let mut stream = program.stream(offset)?.take(section.size.saturating_sub(padding));
     let mut header = vec![0; ALIGNMENT as usize];
-    let mut offset = section.offset;
     while stream.read_exact(&mut header).is_ok() {
         if header.starts_with(MAGIC) {
             stream.take(HEADER_BYTES - ALIGNMENT).read_to_end(&mut header).map_err(error_text)?;

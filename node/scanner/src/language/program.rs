@@ -7,7 +7,7 @@ pub(super) mod testing;
 use std::io::{BufReader, Read, SeekFrom};
 
 use super::{Content, error_text, read_at};
-pub(super) use headers::{Format, Section};
+pub(super) use headers::{Format, Section, WRITABLE_SEGMENT};
 
 /// Maximum length of a section that is read, in bytes.
 const SECTION_BYTES: u64 = 64 << 20;
@@ -32,6 +32,11 @@ impl<'a> Program<'a> {
 
     pub(super) fn section(&self, name: &str) -> Option<Section> {
         self.sections.iter().find(|section| section.name == name).cloned()
+    }
+
+    /// Returns the first sections with a name. Their number is limited, because all may cover the same bytes.
+    pub(super) fn sections(&self, name: &str) -> Vec<Section> {
+        self.sections.iter().filter(|section| section.name == name).take(4).cloned().collect()
     }
 
     /// Reads a whole section.

@@ -3,10 +3,13 @@
 use super::super::fields::Fields;
 use super::{Content, bytes_at, read_at};
 
-/// Follows the headers of programs that UPX has packed. They have no sections.
+/// Follows the headers of programs that UPX has packed.
 const UPX_MAGIC: &[u8] = b"UPX!";
 /// Number of bytes at the start of a program in which [`UPX_MAGIC`] is searched.
-const UPX_SEARCH_BYTES: u64 = 1 << 10;
+const UPX_SEARCH_BYTES: u64 = 4 << 10;
+
+/// Name for the writable segments of an ELF program without sections.
+pub(in crate::language) const WRITABLE_SEGMENT: &str = "writable segment";
 
 /// Format of a program.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,10 +49,16 @@ impl Format {
     pub(super) fn sections(self, content: &mut dyn Content) -> Result<Vec<Section>, String> {
         match self {
             Self::Elf => elf(content),
-            Self::Pe => pe(content),
-            Self::MachO => mach_o(content),
+            Self::Pe => check_unpacked(content).and_then(|()| pe(content)),
+            Self::MachO => check_unpacked(content).and_then(|()| mach_o(content)),
         }
     }
+}
+
+fn check_unpacked(content: &mut dyn Content) -> Result<(), String> {
+    let start = read_at(content, 0, UPX_SEARCH_BYTES)?;
+    let is_packed = start.windows(UPX_MAGIC.len()).any(|bytes| bytes == UPX_MAGIC);
+    if is_packed { Err("it is packed with UPX, so its packages are unknown".to_owned()) } else { Ok(()) }
 }
 
 fn elf(content: &mut dyn Content) -> Result<Vec<Section>, String> {
@@ -61,11 +70,9 @@ fn elf(content: &mut dyn Content) -> Result<Vec<Section>, String> {
         if is_wide { (8, [40, 58, 60, 62], [16, 24, 32]) } else { (4, [32, 46, 48, 50], [12, 16, 20]) };
     let header = Fields { bytes: &header, is_big_endian };
     let (table, entry_bytes) = (header.number(table, word), header.length(entry, 2));
-    if table == 0 || entry_bytes == 0 {
-        let start = read_at(content, 0, UPX_SEARCH_BYTES)?;
-        let is_packed = start.windows(UPX_MAGIC.len()).any(|bytes| bytes == UPX_MAGIC);
-        let error = "it is packed with UPX, so its packages are unknown";
-        return if is_packed { Err(error.to_owned()) } else { Ok(Vec::new()) };
+    if table == 0 || entry_bytes == 0 || header.number(count, 2) == 0 || header.number(names, 2) == 0 {
+        check_unpacked(content)?;
+        return elf_segments(content, &header, is_wide);
     }
     let entries = bytes_at(content, table, header.number(entry, 2) * header.number(count, 2))?;
     let parse = |bytes| {
@@ -87,6 +94,31 @@ fn elf(content: &mut dyn Content) -> Result<Vec<Section>, String> {
         section.name = names.name(*name);
     }
     Ok(sections.into_iter().map(|(_, section)| section).collect())
+}
+
+/// Returns the segments that are loaded into memory, in place of sections. A program runs without a section table.
+fn elf_segments(
+    content: &mut dyn Content,
+    header: &Fields<'_>,
+    is_wide: bool,
+) -> Result<Vec<Section>, String> {
+    const LOAD: u64 = 1;
+    const WRITABLE: u64 = 2;
+    let (word, [table, entry, count], [flags, offset, address, size]) =
+        if is_wide { (8, [32, 54, 56], [4, 8, 16, 32]) } else { (4, [28, 42, 44], [24, 4, 8, 16]) };
+    let entries =
+        bytes_at(content, header.number(table, word), header.number(entry, 2) * header.number(count, 2))?;
+    let parse = |bytes| {
+        let fields = Fields { bytes, is_big_endian: header.is_big_endian };
+        let name = if fields.number(flags, 4) & WRITABLE == 0 { "" } else { WRITABLE_SEGMENT };
+        (fields.number(0, 4) == LOAD).then(|| Section {
+            name: name.to_owned(),
+            address: fields.number(address, word),
+            offset: fields.number(offset, word),
+            size: fields.number(size, word),
+        })
+    };
+    Ok(entries.chunks(header.length(entry, 2).max(1)).filter_map(parse).collect())
 }
 
 /// Reads a PE program. DOS programs start with the same bytes, but have no sections.
