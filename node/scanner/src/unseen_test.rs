@@ -195,3 +195,20 @@ fn go_programs_without_a_section_table_are_read() {
     program[40..48].fill(0);
     assert_eq!(seen(&[executable("app", &program)]), expected);
 }
+
+#[test]
+fn libraries_merged_into_an_archive_are_listed_without_a_version() {
+    let class = |name| (name, b"\xca\xfe\xba\xbe".as_slice());
+    let beans = class("org/springframework/beans/BeanUtils.class");
+    let merged = zip(&[class("shop/A.class"), class("shop/B.class"), beans]);
+    assert_eq!(seen(&[layer(&[("app.jar", &merged)])]), ["org.springframework:spring-beans "]);
+    let library = layer(&[("spring-beans-5.3.4.jar", &zip(&[beans]))]);
+    assert_eq!(seen(&[library]), ["org.springframework:spring-beans 5.3.4"]);
+}
+
+#[test]
+fn an_unknown_archive_with_classes_is_listed_by_its_file_name() {
+    let unknown = zip(&[("shop/A.class", b"\xca\xfe\xba\xbe")]);
+    assert_eq!(seen(&[layer(&[("cart-1.2.jar", &unknown)])]), ["cart 1.2"]);
+    assert_eq!(seen(&[layer(&[("icons-1.2.jar", &zip(&[("a.png", b"")]))])]), [""; 0]);
+}

@@ -26,9 +26,9 @@ fn an_archive_in_an_archive_is_read() {
 }
 
 #[test]
-fn an_archive_that_does_not_say_what_it_is_gets_no_name() {
+fn an_archive_that_does_not_say_what_it_is_gets_no_group() {
     let layer = Layer::new().npm("yuicompressor", "2.4.8", "app/node_modules/yuicompressor");
-    check(&[layer.gzip()], &["npm yuicompressor 2.4.8"]);
+    check(&[layer.gzip()], &["npm yuicompressor 2.4.8", "Maven yuicompressor 2.4.8"]);
 }
 
 #[test]

@@ -6,6 +6,7 @@
 mod class_folders;
 mod groups;
 mod identity;
+mod merged;
 mod text;
 
 use proto::package::{Evidence, PackageKind};
@@ -16,6 +17,7 @@ use super::{Content, error_text};
 use crate::path;
 use class_folders::ClassFolders;
 use identity::{ArchiveName, identify};
+use merged::MergedLibraries;
 use text::{Artifact, Manifest};
 
 const ARCHIVE_EXTENSIONS: [&str; 6] = [".jar", ".war", ".ear", ".par", ".jpi", ".hpi"];
@@ -67,9 +69,10 @@ fn read_archive(
     budget: &mut Budget,
     collector: &mut PackageCollector<'_>,
 ) -> Result<(), String> {
-    let mut classes = ClassFolders::default();
+    let (mut classes, mut merged) = (ClassFolders::default(), MergedLibraries::default());
     let select = |entry: &str| {
         classes.add(entry);
+        merged.add(entry);
         let part = ArchivePart::of(entry)?;
         let name = path::split(entry).1;
         let is_used = part == ArchivePart::Archive && name.len() <= MAX_NAME_BYTES;
@@ -80,7 +83,7 @@ fn read_archive(
     let is_alone = parts.iter().filter(|((part, _), _)| *part == ArchivePart::Artifact).count() == 1;
     let archive = ArchiveName::parse(name);
     let mut manifest = Manifest::default();
-    let (mut has_artifacts, mut is_identified) = (false, false);
+    let (mut listed, mut is_identified) = (Vec::new(), false);
     for ((part, name), entry) in parts {
         match part {
             ArchivePart::Manifest => {
@@ -90,7 +93,7 @@ fn read_archive(
             ArchivePart::Artifact => {
                 let text = entry.read_text(content, budget, collector.limits)?;
                 let Some(artifact) = Artifact::parse(&text) else { continue };
-                has_artifacts = true;
+                listed.push(artifact.full_name());
                 is_identified |= archive.is_of(&artifact, is_alone);
                 let license = manifest.license.clone().filter(|_| is_alone);
                 collector.add(PackageKind::Maven, artifact.full_name(), artifact.version, license)?;
@@ -103,15 +106,17 @@ fn read_archive(
             }
         }
     }
-    if is_identified {
-        return Ok(());
-    }
-    let artifact = identify(archive, &manifest, classes.largest());
-    // Without a group, this is probably an application into which the artifacts were merged, so it is not listed.
-    if let Some(artifact) = artifact.filter(|artifact| !has_artifacts || !artifact.group.is_empty()) {
-        let license = manifest.license.filter(|_| !has_artifacts);
+    let artifact = if is_identified { None } else { identify(archive, &manifest, classes.largest()) };
+    let has_others = !listed.is_empty() || !merged.without(&[]).is_empty();
+    // Without a group, this is probably an application into which the others were merged, so it is not listed.
+    if let Some(artifact) = artifact.filter(|artifact| !has_others || !artifact.group.is_empty()) {
+        let license = manifest.license.filter(|_| listed.is_empty());
+        listed.push(artifact.full_name());
         let package = collector.add(PackageKind::Maven, artifact.full_name(), artifact.version, license)?;
         package.evidence = Evidence::Guessed;
+    }
+    for name in merged.without(&listed) {
+        collector.add(PackageKind::Maven, name, "", None)?.evidence = Evidence::Guessed;
     }
     Ok(())
 }

@@ -17,11 +17,11 @@ const fn known(classes: &'static str, artifact: &'static str, since: u64, group:
 
 /// The first matching row is used, so specific rows come first: subfolders before their parent, the newer group before
 /// the older one, and longer names before shorter ones.
-const KNOWN_GROUPS: [KnownGroup; 130] = [
+const KNOWN_GROUPS: [KnownGroup; 131] = [
     known("antlr", "antlr", 0, "antlr"),
     known("arrow", "arrow-", 0, "io.arrow-kt"),
     known("bsh", "bsh", 0, "org.beanshell"),
-    known("co/elastic/clients", "elasticsearch-java", 0, "co.elastic.clients"),
+    known("co/elastic/clients", "elasticsearch-", 0, "co.elastic.clients"),
     known("com/auth0", "java-jwt", 0, "com.auth0"),
     known("com/auth0", "jwks-rsa", 0, "com.auth0"),
     known("com/fasterxml/jackson", "jackson-module-scala", 0, "com.fasterxml.jackson.module"),
@@ -131,6 +131,7 @@ const KNOWN_GROUPS: [KnownGroup; 130] = [
     known("org/springframework/kafka", "spring-kafka", 0, "org.springframework.kafka"),
     known("org/springframework/ldap", "spring-ldap", 0, "org.springframework.ldap"),
     known("org/springframework/plugin", "spring-plugin", 0, "org.springframework.plugin"),
+    known("org/springframework/restdocs", "spring-restdocs", 0, "org.springframework.restdocs"),
     known("org/springframework/retry", "spring-retry", 0, "org.springframework.retry"),
     known("org/springframework/security", "spring-security", 0, "org.springframework.security"),
     known("org/springframework/session", "spring-session", 0, "org.springframework.session"),

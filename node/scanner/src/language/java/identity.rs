@@ -38,13 +38,13 @@ pub(super) struct ArchiveName<'a> {
 
 impl<'a> ArchiveName<'a> {
     /// Parses a file name without folders. The version starts at the first number after a hyphen, except in names such
-    /// as `log4j-1.2-api-2.17.1.jar`.
+    /// as `log4j-1.2-api-2.17.1.jar` and `flink-1.20-1.7.0.jar`.
     pub(super) fn parse(file_name: &'a str) -> Self {
         let name = file_name.rsplit_once('.').map_or(file_name, |(name, _)| name);
         let split = |separator: char| {
             let mut separators = name.match_indices(separator);
             let is_version = |version: &str| {
-                version.starts_with(|first: char| first.is_ascii_digit()) && !version.contains("-api-")
+                version.starts_with(|first: char| first.is_ascii_digit()) && !is_before_version(version)
             };
             let (at, _) = separators.find(|(at, _)| *at > 0 && is_version(&name[at + 1..]))?;
             Some(Self { name, artifact: &name[..at], version: &name[at + 1..] })
@@ -60,7 +60,16 @@ impl<'a> ArchiveName<'a> {
     }
 }
 
-/// Returns the package of an archive. Its group is empty if only the manifest names the package. `classes` is the
+/// Whether a text begins with the version of another product, which is a part of the artifact's name.
+fn is_before_version(text: &str) -> bool {
+    let mut parts = text.split(['-', '_']);
+    let dots = |part: &str| part.matches('.').count();
+    let is_short = parts.next().is_some_and(|part| dots(part) <= 1);
+    let is_full = |part: &str| part.starts_with(|first: char| first.is_ascii_digit()) && dots(part) >= 2;
+    text.contains("-api-") || is_short && parts.any(is_full)
+}
+
+/// Returns the package of an archive. Its group is empty if only its name is known. `classes` is the
 /// folder that has most classes of the archive.
 pub(super) fn identify(archive: ArchiveName<'_>, manifest: &Manifest, classes: &str) -> Option<Artifact> {
     let version = if archive.version.is_empty() { manifest.version() } else { archive.version };
@@ -80,8 +89,11 @@ pub(super) fn identify(archive: ArchiveName<'_>, manifest: &Manifest, classes: &
         let known = known_group(classes, name, major_version).map(str::to_owned);
         known.or_else(|| manifest_group(manifest, name, classes)).or_else(|| folder_group(classes, name))
     };
-    // Quarkus puts the group before the name.
+    // Quarkus puts the group before the name. Eclipse uses the name of the bundle, which has no group.
+    let is_eclipse =
+        archive.artifact.starts_with("org.eclipse.") && manifest.bundle_name() == Some(archive.artifact);
     if let Some((group, name)) = archive.artifact.rsplit_once('.')
+        && !is_eclipse
         && group_of(name).as_deref() == Some(group)
     {
         return Some(artifact(group, name));
@@ -94,7 +106,7 @@ pub(super) fn identify(archive: ArchiveName<'_>, manifest: &Manifest, classes: &
             return Some(artifact(&group, name));
         }
     }
-    let title = manifest.name()?;
+    let title = manifest.name().or((!classes.is_empty()).then_some(archive.artifact))?;
     Some(artifact("", if archive.version.is_empty() { title } else { archive.artifact }))
 }
 
@@ -128,11 +140,24 @@ fn manifest_group(manifest: &Manifest, name: &str, classes: &str) -> Option<Stri
         let is_shared = SHARED_FOLDERS.contains(&group.replace('.', "/").as_str());
         return Some(if is_shared { bundle } else { group }.to_owned());
     }
+    // Names of Java modules cannot have hyphens, so `group.some_name` is a clear sign.
+    let module = manifest.module.as_deref().filter(|_| name.contains('-'));
+    if let Some(group) =
+        module.and_then(|module| module.strip_suffix(&format!(".{}", name.replace('-', "_"))))
+    {
+        return Some(group.to_owned());
+    }
+    // The build tools of Scala write the group as the vendor, and add Scala's version to the name.
+    if name.rsplit_once('_').is_some_and(|(_, scala)| scala == "3" || scala.starts_with("2.1")) {
+        let mut vendors = [&manifest.group, &manifest.vendor].into_iter().flatten();
+        if let Some(group) = vendors.find(|vendor| vendor.contains('.') && !vendor.contains(' ')) {
+            return Some(group.clone());
+        }
+    }
     // Many vendors write something else into this field, so another field has to confirm it.
     let vendor = manifest.group.as_deref().filter(|vendor| vendor.contains('.'))?;
     let folder = vendor.replace('.', "/");
-    // Scala's version follows after the title.
-    let is_title = manifest.title.as_deref().is_some_and(|title| name.split('_').next() == Some(title));
+    let is_title = manifest.title.as_deref() == Some(name);
     let is_group = (is_title || is_in(classes, &folder) || is_in(&bundle.replace('.', "/"), &folder))
         && !SHARED_FOLDERS.contains(&folder.as_str());
     is_group.then(|| vendor.to_owned())

@@ -33,7 +33,7 @@ fn real_archives_have_their_group() {
             unknown.push(package);
         }
     }
-    assert_eq!(unknown, ["com.apollographql.apollo:apollo-api-jvm", "com.typesafe.play:play_2.13"]);
+    assert_eq!(unknown, ["com.apollographql.apollo:apollo-api-jvm"]);
 }
 
 #[test]
@@ -42,6 +42,10 @@ fn names_are_split_before_the_version() {
         ("spring-core-5.3.4.RELEASE.jar", "spring-core", "5.3.4.RELEASE"),
         ("akka-actor_2.13-2.6.20.jar", "akka-actor_2.13", "2.6.20"),
         ("log4j-1.2-api-2.17.1.jar", "log4j-1.2-api", "2.17.1"),
+        ("opentelemetry-aws-sdk-2.2-2.32.0-alpha.jar", "opentelemetry-aws-sdk-2.2", "2.32.0-alpha"),
+        ("iceberg-spark-4.1_2.13-1.12.0.jar", "iceberg-spark-4.1_2.13", "1.12.0"),
+        ("postgresql-9.4-1201-jdbc41.jar", "postgresql", "9.4-1201-jdbc41"),
+        ("symbol-processing-1.9.0-1.0.13.jar", "symbol-processing", "1.9.0-1.0.13"),
         ("org.eclipse.osgi_3.18.0.jar", "org.eclipse.osgi", "3.18.0"),
         ("h2.jar", "h2", ""),
         ("-1.jar", "-1", ""),
@@ -62,6 +66,27 @@ fn renamed_archives_are_identified_by_their_manifest() {
     let manifest = "Manifest-Version: 1.0\n\nName: org/xml/sax/\nImplementation-Version: 2.0.2\n\n\
         Name: org/apache/xerces/impl/\nImplementation-Version: 2.12.2 build 1\n";
     assert_eq!(identified("xercesImpl.jar", manifest, "org/apache/xerces"), "xerces:xercesImpl 2.12.2");
+}
+
+#[test]
+fn build_tools_leave_the_group_in_the_manifest() {
+    for (file, manifest, expected) in [
+        (
+            "cats-kernel_3-2.13.0.jar",
+            "Implementation-Vendor-Id: org.typelevel",
+            "org.typelevel:cats-kernel_3 2.13.0",
+        ),
+        ("pprint_2.13-0.9.6.jar", "Implementation-Vendor: com.lihaoyi", "com.lihaoyi:pprint_2.13 0.9.6"),
+        (
+            "org.eclipse.core.jobs-3.jar",
+            "Bundle-SymbolicName: org.eclipse.core.jobs",
+            "org.eclipse.core.jobs 3",
+        ),
+        ("a-b-1.jar", "Automatic-Module-Name: io.c.d.a_b", "io.c.d:a-b 1"),
+        ("a-1.jar", "Automatic-Module-Name: io.c.a\nImplementation-Vendor: example.com", "a 1"),
+    ] {
+        assert_eq!(identified(file, manifest, "x"), expected);
+    }
 }
 
 #[test]
@@ -90,5 +115,5 @@ fn applications_get_no_group_of_a_library() {
     let title = "Implementation-Title: shop\nImplementation-Version: 1.0\n";
     assert_eq!(identified("shop-1.0.jar", title, "org/springframework/boot"), "shop 1.0");
     assert_eq!(identified("shop.jar", title, "org/apache/kafka"), "shop 1.0");
-    assert_eq!(identified("shop-1.0.jar", "", "shop/web"), "");
+    assert_eq!(identified("shop-1.0.jar", "", "shop/web"), "shop 1.0");
 }

@@ -37,6 +37,9 @@ pub(super) struct Manifest {
     pub(super) title: Option<String>,
     /// Value of `Implementation-Vendor-Id`. It should be the group, but many vendors write something else.
     pub(super) group: Option<String>,
+    pub(super) vendor: Option<String>,
+    /// Value of `Automatic-Module-Name`.
+    pub(super) module: Option<String>,
     version: Option<String>,
     bundle: Option<String>,
     bundle_version: Option<String>,
@@ -55,6 +58,8 @@ impl Manifest {
             let field = match field {
                 "Implementation-Title" => &mut manifest.title,
                 "Implementation-Vendor-Id" => &mut manifest.group,
+                "Implementation-Vendor" => &mut manifest.vendor,
+                "Automatic-Module-Name" => &mut manifest.module,
                 "Implementation-Version" => &mut manifest.version,
                 "Bundle-SymbolicName" => &mut manifest.bundle,
                 "Bundle-Version" => &mut manifest.bundle_version,
