@@ -13,12 +13,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::sync::OnceLock;
 
 use proto::digest::{Algorithm, Digest, Hasher};
 use serde::{Deserialize, Serialize};
 
 use crate::read_at::ReadAt;
-use crate::record::{Advisory, PackageAdvisories, Support, normalize_name};
+use crate::record::{Advisory, PackageAdvisories, Support, maven_artifact, normalize_name};
 use crate::table::{Table, unpack};
 
 /// First bytes of a data set. The number grows with each change of the format.
@@ -70,6 +71,8 @@ pub struct DataSet {
     file: Box<dyn ReadAt>,
     digest: Digest,
     head: Head,
+    /// Names of the Maven packages with advisories, by artifact. Read when first needed.
+    maven_names: OnceLock<BTreeMap<String, Vec<String>>>,
 }
 
 impl std::fmt::Debug for DataSet {
@@ -94,7 +97,7 @@ impl DataSet {
         let length = (size - TRAILER).checked_sub(offset).ok_or(DataError::Damaged)?;
         let head = file.read_at(offset, usize::try_from(length).map_err(|_| DataError::Damaged)?)?;
         let head = serde_json::from_str(&unpack(&head)?)?;
-        Ok(Self { file: Box::new(file), digest, head })
+        Ok(Self { file: Box::new(file), digest, head, maven_names: OnceLock::new() })
     }
 
     /// Returns the digest of the file. The same advisories always have the same digest.
@@ -126,6 +129,26 @@ impl DataSet {
         let key = format!("{ecosystem}\t{}", normalize_name(ecosystem, package));
         let entry = self.head.packages.get(&*self.file, [key.as_str()])?.pop().flatten();
         Ok(entry.map(|entry| serde_json::from_str(&entry)).transpose()?.unwrap_or_default())
+    }
+
+    /// Returns the Maven packages with advisories that have this artifact name, as `group:artifact`.
+    pub(crate) fn maven_names(&self, artifact: &str) -> Result<&[String], DataError> {
+        const PREFIX: &str = "Maven\t";
+        if self.maven_names.get().is_none() {
+            let mut names: BTreeMap<String, Vec<String>> = BTreeMap::new();
+            for entry in self.head.packages.entries_from(&*self.file, PREFIX) {
+                let (key, _) = entry?;
+                match key.strip_prefix(PREFIX) {
+                    Some(name) => {
+                        names.entry(maven_artifact(name).to_owned()).or_default().push(name.to_owned())
+                    }
+                    None if key.as_str() > PREFIX => break,
+                    None => {}
+                }
+            }
+            self.maven_names.get_or_init(|| names);
+        }
+        Ok(self.maven_names.get().and_then(|names| names.get(artifact)).map_or(&[], Vec::as_slice))
     }
 
     /// Returns the advisories with the given ids, in the order of the ids. Pass sorted ids, so that each block is read

@@ -152,3 +152,8 @@ pub(crate) fn normalize_name(ecosystem: &str, name: &str) -> String {
         _ => name.to_owned(),
     }
 }
+
+/// Returns the name of a Maven package without its group.
+pub(crate) fn maven_artifact(name: &str) -> &str {
+    name.split_once(':').map_or(name, |(_, artifact)| artifact)
+}

@@ -60,7 +60,17 @@ impl Table {
         &'a self,
         file: &'a dyn ReadAt,
     ) -> impl Iterator<Item = io::Result<(String, String)>> + 'a {
-        self.blocks.iter().flat_map(|block| {
+        self.entries_from(file, "")
+    }
+
+    /// Iterates over the keys and values in order, from the start of the block that may have `key`.
+    pub(crate) fn entries_from<'a>(
+        &'a self,
+        file: &'a dyn ReadAt,
+        key: &str,
+    ) -> impl Iterator<Item = io::Result<(String, String)>> + use<'a> {
+        let after = self.blocks.partition_point(|block| block.first.as_str() <= key);
+        self.blocks.iter().skip(after.saturating_sub(1)).flat_map(|block| {
             let (lines, error) = match block.read(file) {
                 Ok(lines) => (lines, None),
                 Err(error) => (String::new(), Some(Err(error))),

@@ -1,6 +1,6 @@
 //! Tests how a report is made: coverage, version ranges, severities and merged records.
 
-use proto::package::{OsRelease, Package, PackageKind};
+use proto::package::{Evidence, OsRelease, Package, PackageKind};
 
 use super::*;
 use crate::import::{Import, ShrinkPolicy};
@@ -79,6 +79,32 @@ fn a_report_counts_packages_and_names_the_data() {
             "there are no advisories for docker-ce, because a third party published it"
         ]
     );
+}
+
+#[test]
+fn an_archive_without_a_certain_group_is_a_gap_if_its_namesake_is_vulnerable() {
+    let data = data_of(&[
+        &record("CVE-2024-1", "Maven", "g:cart", "2", ""),
+        &record("CVE-2024-2", "Maven", "g:core", "2", ""),
+        &record("CVE-2024-3", "Go", "h:shop", "2", ""),
+        &record("CVE-2024-4", "npm", "h:shop", "2", ""),
+    ]);
+    let image = |name, version, evidence| {
+        let mut archive = package(PackageKind::Maven, name, version);
+        archive.package.evidence = evidence;
+        inventory("debian", "12", vec![archive])
+    };
+    let gaps = |name, version, evidence| find(&data, &image(name, version, evidence)).coverage.unparsed;
+    assert_eq!(gaps("cart", "1", Evidence::Guessed), ["cart 1 (which may be g:cart)"]);
+    assert_eq!(gaps("h:cart", "1", Evidence::Guessed), ["h:cart 1 (which may be g:cart)"]);
+    assert_eq!(gaps("g:cart", "", Evidence::Guessed), ["g:cart "]);
+    assert!(gaps("h:cart", "1", Evidence::Installed).is_empty());
+    for (name, version) in [("cart", "2"), ("g:cart", "1"), ("core", "1"), ("shop", "1")] {
+        assert!(gaps(name, version, Evidence::Guessed).is_empty(), "{name} {version}");
+    }
+    let changed = [("Maven".to_owned(), "g:cart".to_owned())].into();
+    assert!(has_any_package(&image("cart", "1", Evidence::Guessed), &changed));
+    assert!(!has_any_package(&image("shop", "1", Evidence::Guessed), &changed));
 }
 
 #[test]

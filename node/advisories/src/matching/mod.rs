@@ -6,6 +6,7 @@ mod findings;
 mod key;
 mod module;
 mod name;
+mod namesake;
 mod owner;
 mod query;
 mod range;
@@ -65,6 +66,11 @@ pub fn match_image(
         for (version, packages) in versions {
             if matcher.findings.is_limit_reached() {
                 break;
+            }
+            for package in &packages {
+                if let Some(other) = namesake::vulnerable_namesake(&package.package, data)? {
+                    matcher.unparsed.insert(format!("{} {version} (which may be {other})", key.name));
+                }
             }
             let package_version =
                 PackageVersion { key: &key, version: &version, advisories: &advisories, order };

@@ -5,6 +5,8 @@ use std::collections::BTreeSet;
 use proto::package::{ImagePackage, Inventory};
 
 use super::key::Key;
+use super::namesake::guessed_artifact;
+use crate::record::maven_artifact;
 use crate::version::VersionOrder;
 
 /// Returns whether the image has one of these packages, given by ecosystem and name as [`crate::changed_packages`]
@@ -12,7 +14,13 @@ use crate::version::VersionOrder;
 pub fn has_any_package(inventory: &Inventory, packages: &BTreeSet<(String, String)>) -> bool {
     inventory.packages.iter().any(|package| {
         let (Key { ecosystem, name }, _) = Key::of(&package.package, inventory.release.as_ref());
-        packages.contains(&(ecosystem, name))
+        let has_namesake = |artifact| {
+            let changed = packages.range((ecosystem.clone(), String::new())..);
+            changed
+                .take_while(|(other, _)| *other == ecosystem)
+                .any(|(_, name)| maven_artifact(name) == artifact)
+        };
+        guessed_artifact(&package.package).is_some_and(has_namesake) || packages.contains(&(ecosystem, name))
     })
 }
 
