@@ -14,7 +14,8 @@ from urllib.parse import unquote
 
 from layers import CLIENTS, ROOT, run
 
-SHOAL = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")) / "release/inventory"
+TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
+SHOAL = Path(os.environ.get("SHOAL_INVENTORY", TARGET / "release/inventory"))
 TRIVY = CLIENTS / "bin/trivy-inventory"
 TIMEOUT = 300  # seconds for one image
 

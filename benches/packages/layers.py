@@ -26,6 +26,8 @@ DATA = ROOT / "node"  # test data of the crates
 KEYS = "/usr/share/keyrings/debian-archive-keyring.gpg"
 # Lets mmdebstrap install releases in which /bin is a link.
 MERGED_USR = "/usr/share/mmdebstrap/hooks/maybe-merged-usr"
+# Accepts a mirror that is a snapshot, as `tests/install` does. Signatures are still checked.
+OLD_MIRROR = '--aptopt=Acquire::Check-Valid-Until "false"'
 
 # For each file or tool that only one thread may use.
 locks: defaultdict[str, threading.Lock] = defaultdict(threading.Lock)
@@ -78,8 +80,8 @@ def debian(out: Path, suite: str, *packages: str) -> None:
     mirror = run("apt-get", "indextargets", "--format", "$(REPO_URI)", *filters).split()[0]
     whole = out.with_suffix(".whole")
     include = [f"--include={','.join(packages)}"] if packages else []
-    run("mmdebstrap", "--variant=essential", "--format=tar", f"--hook-dir={MERGED_USR}", *include, suite, whole,
-        f"deb [signed-by={KEYS}] {mirror} {suite} main")
+    run("mmdebstrap", "--variant=essential", "--format=tar", f"--hook-dir={MERGED_USR}", OLD_MIRROR, *include, suite,
+        whole, f"deb [signed-by={KEYS}] {mirror} {suite} main")
     if packages:
         write_difference(out, Layer(debian, (suite,)).path(), whole)
         whole.unlink()
@@ -131,19 +133,37 @@ def npm(out: Path, *packages: str) -> None:
         run("npm", "install", "--ignore-scripts", "--omit=dev", "--no-audit", "--no-fund", *packages, cwd=root / "app")
 
 
-def java(out: Path, *artifacts: str) -> None:
-    """Artifacts of Maven as GROUP:ARTIFACT:VERSION, with all that they depend on."""
+def copy_artifacts(folder: Path, artifacts: tuple[str, ...], exclusions: str = "") -> None:
+    """Fetches artifacts of Maven, given as GROUP:ARTIFACT:VERSION, and the dependencies that are not excluded."""
     def dependency(artifact: str) -> str:
         fields = zip(("groupId", "artifactId", "version"), artifact.split(":"), strict=True)
-        return f"<dependency>{''.join(f'<{field}>{text}</{field}>' for field, text in fields)}</dependency>"
+        return f"<dependency>{''.join(f'<{field}>{text}</{field}>' for field, text in fields)}{exclusions}</dependency>"
 
-    with locks["mvn"], root_folder(out) as root, tempfile.TemporaryDirectory() as project:
+    with locks["mvn"], tempfile.TemporaryDirectory() as project:
         (Path(project) / "pom.xml").write_text(
             "<project><modelVersion>4.0.0</modelVersion>"
             "<groupId>app</groupId><artifactId>app</artifactId><version>1</version>"
             f"<dependencies>{''.join(map(dependency, artifacts))}</dependencies></project>")
         run("mvn", "--batch-mode", "org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy-dependencies",
-            "-DincludeScope=runtime", f"-DoutputDirectory={root}/app/lib", cwd=Path(project))
+            "-DincludeScope=runtime", f"-DoutputDirectory={folder}", f"-Dmdep.useRepositoryLayout={bool(exclusions)}",
+            cwd=Path(project))
+
+
+def java(out: Path, *artifacts: str) -> None:
+    """Artifacts of Maven with all that they depend on."""
+    with root_folder(out) as root:
+        copy_artifacts(root / "app/lib", artifacts)
+
+
+def jars(out: Path, *artifacts: str) -> None:
+    """Artifacts of Maven alone, each in a folder with the name of its group."""
+    exclusions = "<exclusions><exclusion><groupId>*</groupId><artifactId>*</artifactId></exclusion></exclusions>"
+    with root_folder(out) as root, tempfile.TemporaryDirectory() as repository:
+        copy_artifacts(Path(repository), artifacts, exclusions)
+        for jar in Path(repository).rglob("*.jar"):
+            folder = root / "lib" / ".".join(jar.relative_to(repository).parts[:-3])
+            folder.mkdir(parents=True, exist_ok=True)
+            shutil.move(jar, folder)
 
 
 def programs(out: Path, *names: str) -> None:
