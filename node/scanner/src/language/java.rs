@@ -107,9 +107,9 @@ fn read_archive(
         }
     }
     let artifact = if is_identified { None } else { identify(archive, &manifest, classes.largest()) };
-    let has_others = !listed.is_empty() || !merged.without(&[]).is_empty();
-    // Without a group, this is probably an application into which the others were merged, so it is not listed.
-    if let Some(artifact) = artifact.filter(|artifact| !has_others || !artifact.group.is_empty()) {
+    // A name such as `app.jar` says nothing about an archive into which others were merged.
+    let is_wrapper = !archive.has_version() && !merged.without(&[]).is_empty();
+    if let Some(artifact) = artifact.filter(|artifact| !is_wrapper || !artifact.group.is_empty()) {
         let license = manifest.license.filter(|_| listed.is_empty());
         listed.push(artifact.full_name());
         let package = collector.add(PackageKind::Maven, artifact.full_name(), artifact.version, license)?;

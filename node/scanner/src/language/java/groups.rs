@@ -17,7 +17,9 @@ const fn known(classes: &'static str, artifact: &'static str, since: u64, group:
 
 /// The first matching row is used, so specific rows come first: subfolders before their parent, the newer group before
 /// the older one, and longer names before shorter ones.
-const KNOWN_GROUPS: [KnownGroup; 131] = [
+const KNOWN_GROUPS: [KnownGroup; 135] = [
+    // Starters have no classes.
+    known("", "spring-boot-starter", 0, "org.springframework.boot"),
     known("antlr", "antlr", 0, "antlr"),
     known("arrow", "arrow-", 0, "io.arrow-kt"),
     known("bsh", "bsh", 0, "org.beanshell"),
@@ -29,6 +31,7 @@ const KNOWN_GROUPS: [KnownGroup; 131] = [
     known("com/google/crypto", "tink", 0, "com.google.crypto.tink"),
     known("com/google/inject", "guice", 0, "com.google.inject"),
     known("com/ibm/db2", "jcc", 0, "com.ibm.db2"),
+    known("com/ibm/wsdl", "wsdl4j", 0, "wsdl4j"),
     known("com/jayway/jsonpath", "json-path", 0, "com.jayway.jsonpath"),
     known("com/lmax", "disruptor", 0, "com.lmax"),
     known("com/lowagie", "itext", 0, "com.lowagie"),
@@ -74,6 +77,7 @@ const KNOWN_GROUPS: [KnownGroup; 131] = [
     known("org/antlr", "stringtemplate", 0, "org.antlr"),
     known("org/aopalliance", "aopalliance", 0, "aopalliance"),
     known("org/apache/batik", "batik", 0, "org.apache.xmlgraphics"),
+    known("org/apache/commons", "spring-jcl", 0, "org.springframework"),
     known("org/apache/fop", "fop", 0, "org.apache.xmlgraphics"),
     known("org/apache/groovy", "groovy", 4, "org.apache.groovy"),
     known("org/apache/kafka", "connect-", 0, "org.apache.kafka"),
@@ -85,6 +89,7 @@ const KNOWN_GROUPS: [KnownGroup; 131] = [
     known("org/apache/tools", "ant", 0, "org.apache.ant"),
     known("org/apache/xalan", "xalan", 0, "xalan"),
     known("org/apache/xerces", "xerces", 0, "xerces"),
+    known("org/apache/xml", "xml-resolver", 0, "xml-resolver"),
     known("org/apache/xml", "serializer", 0, "xalan"),
     known("org/apache", "tomcat-embed-", 0, "org.apache.tomcat.embed"),
     known("org/apache", "tomcat-", 0, "org.apache.tomcat"),

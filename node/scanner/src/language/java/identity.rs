@@ -52,6 +52,10 @@ impl<'a> ArchiveName<'a> {
         split('-').or_else(|| split('_')).unwrap_or(Self { name, artifact: name, version: "" })
     }
 
+    pub(super) fn has_version(self) -> bool {
+        !self.version.is_empty()
+    }
+
     /// Whether an artifact in the archive is the archive itself, and not one that was merged into it. `is_alone`: the
     /// archive has no other artifact.
     pub(super) fn is_of(self, artifact: &Artifact, is_alone: bool) -> bool {

@@ -90,6 +90,12 @@ fn build_tools_leave_the_group_in_the_manifest() {
 }
 
 #[test]
+fn starters_of_spring_boot_have_a_group_without_classes() {
+    let expected = "org.springframework.boot:spring-boot-starter-web 2.7.14";
+    assert_eq!(identified("spring-boot-starter-web-2.7.14.jar", "", ""), expected);
+}
+
+#[test]
 fn the_program_tomcat_has_short_names() {
     let manifest = |bundle| {
         format!(

@@ -100,7 +100,7 @@ fn an_archive_is_found_beside_those_merged_into_it() {
     let kafka = zip(&[classes, GUAVA]);
     let expected = ["com.google.guava:guava ", "org.apache.kafka:kafka-clients 3.0.0"];
     assert_eq!(names(&zip(&[("kafka-clients-3.0.0.jar", &kafka)])), expected);
-    assert_eq!(names(&zip(&[("shop-3.0.0.jar", &kafka)])), expected[..1]);
+    assert_eq!(names(&zip(&[("shop-3.0.0.jar", &kafka)])), [expected[0], "shop 3.0.0"]);
     assert_eq!(names(&zip(&[("guava-3.0.0.jar", &kafka)])), expected[..1]);
 }
 
