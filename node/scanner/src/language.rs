@@ -147,9 +147,9 @@ impl Language {
     }
 }
 
-/// Whether a folder belongs to an installed package of a language.
-pub(crate) fn is_in_package(folder: &str) -> bool {
-    installed::path_in_package(folder).is_some()
+/// Whether a file or folder belongs to an installed package of a language.
+pub(crate) fn is_in_package(path: &str) -> bool {
+    installed::path_in_package(path).is_some()
 }
 
 /// Converts an error to text for the user.

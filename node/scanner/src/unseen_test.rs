@@ -80,6 +80,12 @@ fn a_deleted_database_is_reported_although_another_one_stays() {
 }
 
 #[test]
+fn a_database_that_a_link_replaces_keeps_its_packages() {
+    let seen = seen(&[layer(&[RELEASE]), status(STATUS, "bash"), symlink(STATUS, "/usr/share/status")]);
+    assert_eq!(seen, ["bash 1".to_owned(), format!("? {STATUS}")]);
+}
+
+#[test]
 fn a_database_that_moves_or_has_a_copy_is_no_gap() {
     let (old, new) = (("lib/apk/db/installed", APK), ("usr/lib/apk/db/installed", APK));
     let deleted = ("lib/.wh.apk", &b""[..]);
@@ -92,6 +98,7 @@ fn a_package_of_a_language_does_not_explain_other_programs() {
     assert_eq!(seen(&[program("server"), layer(&[NPM])]), ["a 1.0.0", "? server"]);
     assert_eq!(seen(&[program("app/node_modules/a/a.node"), layer(&[NPM])]), ["a 1.0.0"]);
     assert_eq!(seen(&[program("app/node_modules/a/a.node")]), ["? app/node_modules/a/a.node"]);
+    assert_eq!(seen(&[program("lib/site-packages/_cffi.so"), layer(&[NPM])]), ["a 1.0.0"]);
     assert_eq!(seen(&[program("server"), layer(&[RELEASE, PART])]), ["x 1"]);
 }
 

@@ -42,7 +42,9 @@ impl<'a> VisibleFiles<'a> {
     pub(super) fn restore_databases(&mut self) -> Vec<SkippedFile> {
         let databases = std::mem::take(&mut self.deleted_databases);
         let restore = |(path, database): (String, VisibleFile<'a>)| {
-            self.files.entry(path.clone()).or_insert(database);
+            if self.files.get(&path).is_none_or(|visible| visible.file.link.is_some()) {
+                self.files.insert(path.clone(), database);
+            }
             let reason = "a later layer deleted this package database, so packages may be missing".to_owned();
             SkippedFile { path, reason }
         };
@@ -67,7 +69,7 @@ impl<'a> VisibleFiles<'a> {
         let dotnet: BTreeSet<&str> = dotnet.map(|package| path::split(&package.package.path).0).collect();
         let is_of_package = |path: &str| {
             let folder = path::split(path).0;
-            !packages.is_empty() && is_in_package(folder)
+            !packages.is_empty() && is_in_package(path)
                 || dotnet.contains(folder)
                 || path::parents(path).any(|folder| dotnet.contains(folder))
         };
