@@ -73,6 +73,8 @@ def common_form(url: str) -> str:
         name += "/" + unquote(subpath).lower()
     elif kind == "pypi":
         name = re.sub("[-_.]+", "-", name)
+    elif kind == "composer":  # only some keep the "v" of a tag
+        version = version.removeprefix("v")
     if kind == "rpm":  # only some write the epoch here
         version = version.rpartition(":")[2]
     return f"pkg:{kind}/{name}{separator}{version}"
