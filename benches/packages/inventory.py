@@ -14,7 +14,8 @@ from urllib.parse import unquote
 
 from layers import CLIENTS, ROOT, run
 
-SHOAL = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")) / "release/inventory"
+TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
+SHOAL = Path(os.environ.get("SHOAL_INVENTORY", TARGET / "release/inventory"))
 TRIVY = CLIENTS / "bin/trivy-inventory"
 TIMEOUT = 300  # seconds for one image
 
@@ -72,6 +73,8 @@ def common_form(url: str) -> str:
         name += "/" + unquote(subpath).lower()
     elif kind == "pypi":
         name = re.sub("[-_.]+", "-", name)
+    elif kind == "composer":  # only some keep the "v" of a tag
+        version = version.removeprefix("v")
     if kind == "rpm":  # only some write the epoch here
         version = version.rpartition(":")[2]
     return f"pkg:{kind}/{name}{separator}{version}"

@@ -6,24 +6,21 @@
 mod class_folders;
 mod groups;
 mod identity;
+mod merged;
 mod text;
-
-use std::io::{self, Read, Write};
 
 use proto::package::{Evidence, PackageKind};
 
 use super::package_collector::PackageCollector;
-use super::zip::{Budget, Directory, Entry};
+use super::zip::{Budget, Directory};
 use super::{Content, error_text};
 use crate::path;
-use crate::spool::SpoolFile;
 use class_folders::ClassFolders;
 use identity::{ArchiveName, identify};
+use merged::MergedLibraries;
 use text::{Artifact, Manifest};
 
 const ARCHIVE_EXTENSIONS: [&str; 6] = [".jar", ".war", ".ear", ".par", ".jpi", ".hpi"];
-/// Archives inside archives are unpacked in memory up to this size, and to an unnamed temporary file above it.
-const MEMORY_LIMIT: usize = 8 << 20;
 /// Maximum length of the name of an archive inside an archive, in bytes. Longer names are ignored.
 const MAX_NAME_BYTES: usize = 255;
 
@@ -72,9 +69,10 @@ fn read_archive(
     budget: &mut Budget,
     collector: &mut PackageCollector<'_>,
 ) -> Result<(), String> {
-    let mut classes = ClassFolders::default();
+    let (mut classes, mut merged) = (ClassFolders::default(), MergedLibraries::default());
     let select = |entry: &str| {
         classes.add(entry);
+        merged.add(entry);
         let part = ArchivePart::of(entry)?;
         let name = path::split(entry).1;
         let is_used = part == ArchivePart::Archive && name.len() <= MAX_NAME_BYTES;
@@ -85,7 +83,7 @@ fn read_archive(
     let is_alone = parts.iter().filter(|((part, _), _)| *part == ArchivePart::Artifact).count() == 1;
     let archive = ArchiveName::parse(name);
     let mut manifest = Manifest::default();
-    let (mut has_artifacts, mut is_identified) = (false, false);
+    let (mut listed, mut is_identified) = (Vec::new(), false);
     for ((part, name), entry) in parts {
         match part {
             ArchivePart::Manifest => {
@@ -95,44 +93,32 @@ fn read_archive(
             ArchivePart::Artifact => {
                 let text = entry.read_text(content, budget, collector.limits)?;
                 let Some(artifact) = Artifact::parse(&text) else { continue };
-                has_artifacts = true;
+                listed.push(artifact.full_name());
                 is_identified |= archive.is_of(&artifact, is_alone);
                 let license = manifest.license.clone().filter(|_| is_alone);
                 collector.add(PackageKind::Maven, artifact.full_name(), artifact.version, license)?;
             }
             ArchivePart::Archive => {
                 let depth = depth.checked_sub(1).ok_or("the archives are nested too deeply")?;
-                let mut inner = SpoolFile::new(MEMORY_LIMIT);
-                unpack(content, entry, budget, &mut inner)?;
-                // An entry that only has the name of an archive is ignored.
-                if let Some(directory) = Directory::find(&mut inner).map_err(error_text)? {
+                if let Some((mut inner, directory)) = entry.read_archive(content, budget)? {
                     read_archive(&mut inner, directory, &name, depth, budget, collector)?;
                 }
             }
         }
     }
-    if is_identified {
-        return Ok(());
-    }
-    let artifact = identify(archive, &manifest, classes.largest());
-    // Without a group, this is probably an application into which the artifacts were merged, so it is not listed.
-    if let Some(artifact) = artifact.filter(|artifact| !has_artifacts || !artifact.group.is_empty()) {
-        let license = manifest.license.filter(|_| !has_artifacts);
+    let artifact = if is_identified { None } else { identify(archive, &manifest, classes.largest()) };
+    // A name such as `app.jar` says nothing about an archive into which others were merged.
+    let is_wrapper = !archive.has_version() && !merged.without(&[]).is_empty();
+    if let Some(artifact) = artifact.filter(|artifact| !is_wrapper || !artifact.group.is_empty()) {
+        let license = manifest.license.filter(|_| listed.is_empty());
+        listed.push(artifact.full_name());
         let package = collector.add(PackageKind::Maven, artifact.full_name(), artifact.version, license)?;
         package.evidence = Evidence::Guessed;
     }
+    for name in merged.without(&listed) {
+        collector.add(PackageKind::Maven, name, "", None)?.evidence = Evidence::Guessed;
+    }
     Ok(())
-}
-
-fn unpack(
-    content: &mut dyn Content,
-    entry: Entry,
-    budget: &mut Budget,
-    to: &mut dyn Write,
-) -> Result<(), String> {
-    let unpacked = entry.open(content).map_err(error_text)?;
-    let count = io::copy(&mut unpacked.take(budget.bytes.saturating_add(1)), to);
-    budget.spend(entry, count.map_err(error_text)?)
 }
 
 #[cfg(test)]
