@@ -157,6 +157,10 @@ pub struct Coverage {
     /// Names of the system packages that a third party published. The distribution's advisories do not cover them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub third_party: Vec<String>,
+    /// Paths of the Java archives whose group is unknown, at most 100. They are no gap, because an application's own
+    /// archives look the same.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unidentified: Vec<String>,
     /// Packages whose versions cannot be compared: `name version`.
     pub unparsed: Vec<String>,
     /// Files that the scan could not read. See [`crate::package::Inventory::skipped`].

@@ -102,6 +102,8 @@ fn an_archive_without_a_certain_group_is_a_gap_if_its_namesake_is_vulnerable() {
     for (name, version) in [("cart", "2"), ("g:cart", "1"), ("core", "1"), ("shop", "1")] {
         assert!(gaps(name, version, Evidence::Guessed).is_empty(), "{name} {version}");
     }
+    let unidentified = |name| find(&data, &image(name, "1", Evidence::Guessed)).coverage.unidentified.len();
+    assert_eq!((unidentified("shop"), unidentified("h:shop")), (1, 0));
     let changed = [("Maven".to_owned(), "g:cart".to_owned())].into();
     assert!(has_any_package(&image("cart", "1", Evidence::Guessed), &changed));
     assert!(!has_any_package(&image("shop", "1", Evidence::Guessed), &changed));

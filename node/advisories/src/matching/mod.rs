@@ -94,6 +94,7 @@ pub fn match_image(
         with_data,
         without_data,
         third_party: owners.third_party(),
+        unidentified: namesake::unidentified(inventory),
         unparsed: unparsed.into_iter().collect(),
         skipped,
         unmatched_statements: unmatched.collect(),

@@ -1,6 +1,8 @@
 //! Finds advisories that may concern a Java archive whose group is unknown or guessed.
 
-use proto::package::{Evidence, Package, PackageKind};
+use std::collections::BTreeSet;
+
+use proto::package::{Evidence, Inventory, Package, PackageKind};
 
 use super::range::{VersionMatch, match_version};
 use crate::data::{DataError, DataSet};
@@ -26,6 +28,19 @@ const COMMON_NAMES: [&str; 16] = [
     "utils",
     "web",
 ];
+
+/// Maximum number of unidentified archives in a report.
+const MAX_UNIDENTIFIED: usize = 100;
+
+/// Returns the paths of the Java archives whose group is unknown, and that belong to no system package.
+pub(super) fn unidentified(inventory: &Inventory) -> Vec<String> {
+    let packages =
+        inventory.packages.iter().filter(|found| found.owner.is_none()).map(|found| &found.package);
+    let unknown =
+        packages.filter(|package| package.kind == PackageKind::Maven && !package.name.contains(':'));
+    let paths: BTreeSet<&String> = unknown.map(|package| &package.path).collect();
+    paths.into_iter().take(MAX_UNIDENTIFIED).cloned().collect()
+}
 
 /// Returns the artifact name of a Maven package whose group does not come from its own metadata.
 pub(super) fn guessed_artifact(package: &Package) -> Option<&str> {

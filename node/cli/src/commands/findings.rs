@@ -158,6 +158,8 @@ fn coverage_notes(coverage: &Coverage) -> Vec<String> {
     }
     let unmatched = coverage.unmatched_statements.iter().take(MAX_GAPS);
     notes.extend(unmatched.map(|text| format!("a VEX statement matches no finding: {}", printable(text))));
+    let unidentified = coverage.unidentified.iter().take(MAX_GAPS);
+    notes.extend(unidentified.map(|path| format!("{}: a Java archive was not identified", printable(path))));
     notes.extend(coverage.gaps().take(MAX_GAPS).map(|gap| printable(&gap.to_string())));
     match coverage.gaps().skip(MAX_GAPS).count() {
         0 => {}
