@@ -119,12 +119,8 @@ async fn fetch_from_upstream(
         Err(AdminError::Denied) => return Ok(()),
         authorized => authorized?,
     };
-    match registry.upstreams.fetch_whole_image(registry, repository, &upstream, image).await {
-        Err(error) if !error.is_outage() => {
-            Err(AdminError::Conflict(advice(&error, upstream.credential.is_some())))
-        }
-        _ => Ok(()),
-    }
+    let fetched = registry.upstreams.fetch_whole_image(registry, repository, &upstream, image).await;
+    fetched.map_err(|error| AdminError::Conflict(advice(&error, upstream.credential.is_some())))
 }
 
 fn refuse_incomplete(missing: &[Digest]) -> AdminResult<()> {

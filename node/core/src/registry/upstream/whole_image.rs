@@ -2,9 +2,11 @@
 //! a copy of what is cached would lack the rest.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use cluster_core::key::RepositoryId;
 use futures::{StreamExt as _, TryStreamExt as _};
+use outgoing::RemoteError;
 use proto::digest::Digest;
 use proto::image_manifests::MAX_MANIFESTS;
 use proto::name::Reference;
@@ -21,8 +23,26 @@ const COSIGN_TAG_ENDINGS: [&str; 3] = ["sig", "att", "sbom"];
 
 impl PullThroughCache {
     /// Fetches the images of an index and the manifests attached to any of them, with their layers. Skips those that
-    /// upstream does not have. Cancel safe: a repeated call fetches nothing twice.
+    /// upstream does not have. If upstream is away or refuses the login, keeps the cached parts: callers check whether
+    /// they are enough. Dropping the future does not stop the fetch, and a repeated call waits for the same one.
     pub async fn fetch_whole_image(
+        &self,
+        registry: &Registry,
+        repository: &RepositoryId,
+        upstream: &Upstream,
+        image: Digest,
+    ) -> UpstreamResult<()> {
+        let (this, registry, upstream) = (self.clone(), registry.clone(), upstream.clone());
+        let (key, repository) = ((repository.clone(), image), repository.clone());
+        let work = move || async move { this.fetch_parts(&registry, &repository, &upstream, image).await };
+        let done = self.0.whole_images.run(&self.0.tasks, key, work).await;
+        match done.unwrap_or_else(|| Err(Arc::new(UpstreamError::Stopping))) {
+            Err(error) if error.is_outage() || is_denial(&error) => Ok(()),
+            done => done,
+        }
+    }
+
+    async fn fetch_parts(
         &self,
         registry: &Registry,
         repository: &RepositoryId,
@@ -66,7 +86,8 @@ impl PullThroughCache {
             (!is_here).then_some(Reference::Digest(digest)).into_iter().chain(tags).collect();
         for reference in references {
             match self.refresh(registry, repository, upstream, &reference).await {
-                Err(error) if error.is_missing() => {}
+                // Some registries answer 400 for a tag that they do not have.
+                Err(error) if error.is_missing() || error.is_unusable() || is_bad_request(&error) => {}
                 refreshed => refreshed?,
             }
         }
@@ -75,7 +96,15 @@ impl PullThroughCache {
     }
 }
 
-/// Returns the manifests of the image that are here, and the entries of its indexes that are not.
+fn is_denial(error: &UpstreamError) -> bool {
+    matches!(error, UpstreamError::Remote { source: RemoteError::Denied(_), .. })
+}
+
+fn is_bad_request(error: &UpstreamError) -> bool {
+    matches!(error, UpstreamError::Remote { source: RemoteError::Refused(_), .. })
+}
+
+/// Returns the cached manifests of the image, and the missing entries of its indexes.
 async fn known_parts(registry: &Registry, repository: &RepositoryId, image: &Digest) -> Result<Vec<Digest>> {
     let manifests = registry.image_manifests(repository, image).await?.unwrap_or_default();
     let missing = registry.missing_entries(repository, &manifests)?;
