@@ -161,7 +161,8 @@ pub struct Coverage {
     /// archives look the same.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unidentified: Vec<String>,
-    /// Packages whose versions cannot be compared: `name version`.
+    /// Packages that cannot be compared: `name version`. The version is empty if it is unknown. If the name is in doubt,
+    /// [`NAMESAKE_INFIX`] and the name of a vulnerable package follow.
     pub unparsed: Vec<String>,
     /// Files that the scan could not read. See [`crate::package::Inventory::skipped`].
     pub skipped: Vec<SkippedFile>,
@@ -174,6 +175,8 @@ pub struct Coverage {
 
 /// Suffix of an ecosystem's name in [`Coverage::without_data`], for packages that a third party published.
 pub const THIRD_PARTY_SUFFIX: &str = ", not its own";
+/// Text before the vulnerable package that a Java archive in [`Coverage::unparsed`] may be.
+pub const NAMESAKE_INFIX: &str = " may be the vulnerable ";
 
 /// Part of an image that was not compared with advisories, so that it may have unknown vulnerabilities.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -185,7 +188,7 @@ pub enum Gap<'a> {
     },
     /// Name of a package from a third party.
     ThirdParty(&'a str),
-    /// Name and version of a package whose version cannot be compared.
+    /// An entry of [`Coverage::unparsed`].
     Unparsed(&'a str),
 }
 
@@ -213,7 +216,11 @@ impl fmt::Display for Gap<'_> {
             Self::ThirdParty(name) => {
                 write!(f, "there are no advisories for {name}, because a third party published it")
             }
-            Self::Unparsed(package) => write!(f, "the version of {package} cannot be compared"),
+            Self::Unparsed(package) => match package.strip_suffix(' ') {
+                Some(name) => write!(f, "the version of {name} is unknown"),
+                None if package.contains(NAMESAKE_INFIX) => write!(f, "{package}: its group is uncertain"),
+                None => write!(f, "the version of {package} cannot be compared"),
+            },
         }
     }
 }

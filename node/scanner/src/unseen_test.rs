@@ -10,7 +10,7 @@ use crate::{Limits, merge, scan_layer};
 
 const RELEASE: (&str, &[u8]) = ("etc/os-release", b"ID=debian\nVERSION_ID=12\n");
 const STATUS: &str = "var/lib/dpkg/status";
-const PART: (&str, &[u8]) = ("var/lib/dpkg/status.d/x", b"Package: x\nVersion: 1\n");
+const STATUS_PART: (&str, &[u8]) = ("var/lib/dpkg/status.d/x", b"Package: x\nVersion: 1\n");
 const APK: &[u8] = b"P:musl\nV:1\n\n";
 const NPM: (&str, &[u8]) = ("app/node_modules/a/package.json", br#"{"name": "a", "version": "1.0.0"}"#);
 
@@ -70,12 +70,12 @@ fn program(path: &str) -> Vec<u8> {
 #[test]
 fn a_deleted_database_is_reported_although_another_one_stays() {
     let deleted = layer(&[("var/lib/dpkg/.wh.status", b"")]);
-    for other in [PART, ("lib/apk/db/installed", APK)] {
+    for other in [STATUS_PART, ("lib/apk/db/installed", APK)] {
         let seen = seen(&[layer(&[RELEASE, other]), status(STATUS, "bash"), deleted.clone()]);
         assert!(seen.contains(&"bash 1".to_owned()) && seen.contains(&format!("? {STATUS}")), "{seen:?}");
     }
     let parts_deleted = layer(&[("var/lib/dpkg/.wh.status.d", b"")]);
-    let seen = seen(&[layer(&[RELEASE, PART]), status(STATUS, "bash"), parts_deleted]);
+    let seen = seen(&[layer(&[RELEASE, STATUS_PART]), status(STATUS, "bash"), parts_deleted]);
     assert_eq!(seen, ["bash 1", "x 1", "? var/lib/dpkg/status.d/x"]);
 }
 
@@ -99,7 +99,7 @@ fn a_package_of_a_language_does_not_explain_other_programs() {
     assert_eq!(seen(&[program("app/node_modules/a/a.node"), layer(&[NPM])]), ["a 1.0.0"]);
     assert_eq!(seen(&[program("app/node_modules/a/a.node")]), ["? app/node_modules/a/a.node"]);
     assert_eq!(seen(&[program("lib/site-packages/_cffi.so"), layer(&[NPM])]), ["a 1.0.0"]);
-    assert_eq!(seen(&[program("server"), layer(&[RELEASE, PART])]), ["x 1"]);
+    assert_eq!(seen(&[program("server"), layer(&[RELEASE, STATUS_PART])]), ["x 1"]);
 }
 
 #[test]
@@ -188,7 +188,7 @@ fn wheels_inside_python_archives_are_read() {
 fn packed_programs_of_all_formats_are_reported() {
     for start in [b"MZ\0\0", b"\xcf\xfa\xed\xfe"] {
         let packed = [start.as_slice(), &[0; 900], b"UPX!"].concat();
-        assert_eq!(seen(&[layer(&[RELEASE, PART]), executable("app", &packed)]), ["x 1", "? app"]);
+        assert_eq!(seen(&[layer(&[RELEASE, STATUS_PART]), executable("app", &packed)]), ["x 1", "? app"]);
     }
 }
 

@@ -95,8 +95,8 @@ fn an_archive_without_a_certain_group_is_a_gap_if_its_namesake_is_vulnerable() {
         inventory("debian", "12", vec![archive])
     };
     let gaps = |name, version, evidence| find(&data, &image(name, version, evidence)).coverage.unparsed;
-    assert_eq!(gaps("cart", "1", Evidence::Guessed), ["cart 1 (which may be g:cart)"]);
-    assert_eq!(gaps("h:cart", "1", Evidence::Guessed), ["h:cart 1 (which may be g:cart)"]);
+    assert_eq!(gaps("cart", "1", Evidence::Guessed), ["cart 1 may be the vulnerable g:cart"]);
+    assert_eq!(gaps("h:cart", "1", Evidence::Guessed), ["h:cart 1 may be the vulnerable g:cart"]);
     assert_eq!(gaps("g:cart", "", Evidence::Guessed), ["g:cart "]);
     assert!(gaps("h:cart", "1", Evidence::Installed).is_empty());
     for (name, version) in [("cart", "2"), ("g:cart", "1"), ("core", "1"), ("shop", "1")] {

@@ -17,7 +17,9 @@ mod vulnerability;
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto::digest::Digest;
-use proto::finding::{Coverage, Finding, FixState, Relevance, Report, Severity, THIRD_PARTY_SUFFIX};
+use proto::finding::{
+    Coverage, Finding, FixState, NAMESAKE_INFIX, Relevance, Report, Severity, THIRD_PARTY_SUFFIX,
+};
 use proto::package::{ImagePackage, Inventory, Package, PackageKind};
 use proto::vendor::PackageVendor;
 
@@ -69,7 +71,7 @@ pub fn match_image(
             }
             for package in &packages {
                 if let Some(other) = namesake::vulnerable_namesake(&package.package, data)? {
-                    matcher.unparsed.insert(format!("{} {version} (which may be {other})", key.name));
+                    matcher.unparsed.insert(format!("{} {version}{NAMESAKE_INFIX}{other}", key.name));
                 }
             }
             let package_version =

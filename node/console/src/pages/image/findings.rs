@@ -2,7 +2,7 @@
 
 use askama::Template;
 use proto::admin::scan::{PlatformScan, ScanInfo, ScanResult};
-use proto::finding::{Coverage, Finding, FixState, Report, Severity};
+use proto::finding::{Coverage, Finding, FixState, Gap, Report, Severity};
 
 use super::ImageRights;
 use super::change::ChangeKind;
@@ -156,7 +156,7 @@ fn gaps(coverage: &Coverage) -> Vec<String> {
         format!("There are no advisories for {} of {}.", count(*packages, "package"), shorten(ecosystem))
     });
     let unparsed = coverage.unparsed.iter();
-    let unparsed = unparsed.map(|package| format!("The version of {} cannot be compared.", shorten(package)));
+    let unparsed = unparsed.map(|package| shorten(&Gap::Unparsed(package).to_string()));
     let skipped = coverage.skipped.iter().map(|file| {
         let path = if file.path.is_empty() { "The rest of a layer" } else { file.path.as_str() };
         format!("{} was not read: {}", shorten(path), shorten(&file.reason))
