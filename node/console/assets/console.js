@@ -42,13 +42,14 @@ function isInUse(part) {
   return part.contains(document.activeElement) || (!selection.isCollapsed && selection.containsNode(part, true));
 }
 
+// Updates the page. Returns the reason if the node refuses.
 async function refresh() {
   // Without a timeout, a node that is gone would end all updates.
   const signal = AbortSignal.timeout(TIMEOUT_MS);
   const response = await fetch(location.href, { headers: { Accept: "text/html" }, signal });
   // The session has ended, or the page has gone.
   if (response.redirected || response.status === 404) return location.reload();
-  if (!response.ok) throw new Error(`status ${response.status}`);
+  if (!response.ok) return `this node responds with status ${response.status}`;
   const page = new DOMParser().parseFromString(await response.text(), "text/html");
   for (const part of [document.getElementById("notice"), ...document.querySelectorAll(PARTS)]) {
     const next = page.getElementById(part.id);
@@ -59,10 +60,10 @@ async function refresh() {
 }
 
 // Without this notice, the page of a dead node would go on saying that all is well.
-function showOutdated(updated) {
+function showOutdated(updated, reason) {
   const notice = document.createElement("p");
   notice.className = "state bad";
-  notice.textContent = `Not updated since ${localTime(updated)}: this node does not respond.`;
+  notice.textContent = `Not updated since ${localTime(updated)}: ${reason}.`;
   const place = document.getElementById("notice");
   // A screen reader would read the same text again.
   if (place.textContent !== notice.textContent) place.replaceChildren(notice);
@@ -73,12 +74,9 @@ async function refreshForever() {
   for (;;) {
     await new Promise((done) => setTimeout(done, REFRESH_MS));
     if (document.hidden) continue;
-    try {
-      await refresh();
-      updated = new Date();
-    } catch {
-      showOutdated(updated);
-    }
+    const reason = await refresh().catch(() => "this node does not respond");
+    if (reason) showOutdated(updated, reason);
+    else updated = new Date();
   }
 }
 

@@ -45,6 +45,12 @@ pub struct BandwidthLimit {
     pub bytes_per_second: u64,
 }
 
+/// Whether an error may mean that the registry accepts no chunks. 408 and 416 concern only this one.
+fn is_refusal_of_chunks(error: &RemoteError) -> bool {
+    matches!(error, RemoteError::Refused(status)
+        if ![StatusCode::REQUEST_TIMEOUT, StatusCode::RANGE_NOT_SATISFIABLE].contains(status))
+}
+
 impl RegistryClient {
     /// Returns whether the repository has the blob. Also false if the registry does not support this request, because
     /// pushing an existing blob again does no harm.
@@ -72,7 +78,7 @@ impl RegistryClient {
     ) -> Result<(), RemoteError> {
         let mut session = self.start_upload(name).await?;
         let (mut offset, mut farthest, mut failures) = (0, 0, 0);
-        let (mut has_failed, mut accepts_chunks) = (false, true);
+        let (mut has_failed, mut refuses_chunks) = (false, false);
         while offset < size {
             // A token can expire during a long push. This small request renews it, so that no whole chunk is rejected
             // and sent twice.
@@ -80,7 +86,7 @@ impl RegistryClient {
             {
                 let _ = self.upload_progress(name, &session).await;
             }
-            let is_chunk = has_failed && accepts_chunks;
+            let is_chunk = has_failed && !refuses_chunks;
             let end = if is_chunk { size.min(offset + CHUNK_SIZE) } else { size };
             match self.push_chunk(name, &session, layer, offset..end, !is_chunk, limit).await {
                 Ok(next) => {
@@ -98,10 +104,9 @@ impl RegistryClient {
                     }
                     tracing::debug!(%digest, offset, reason = %error, "chunk of a layer not sent, trying again");
                     tokio::time::sleep(RETRY_DELAY * failures).await;
-                    // Google's registry refuses every chunk. 416 only says that the offset is wrong.
-                    accepts_chunks &= !(is_chunk
-                        && matches!(error, RemoteError::Refused(status) if status != StatusCode::RANGE_NOT_SATISFIABLE));
-                    if !accepts_chunks {
+                    // Google's registry refuses every chunk. One that has accepted a chunk has another reason.
+                    refuses_chunks |= is_chunk && farthest == 0 && is_refusal_of_chunks(&error);
+                    if refuses_chunks {
                         (session, offset) = (self.start_upload(name).await?, 0);
                         continue;
                     }

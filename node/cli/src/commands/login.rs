@@ -35,7 +35,7 @@ pub struct Login {
     /// File with the certificates (PEM) to trust: the server's own, or its authority's [env: SHOAL_CA_FILE]
     #[arg(long, value_name = "FILE")]
     ca_file: Option<PathBuf>,
-    /// Name of the context [default: that of an earlier login at this address, or the host]
+    /// Name of the context [default: that of an earlier login with this user and these addresses, or the host]
     #[arg(long, value_name = "CONTEXT")]
     name: Option<String>,
     #[command(flatten)]
@@ -96,8 +96,9 @@ pub(crate) fn login(login: Login) -> Result<String, ClientError> {
     let connection = Connection { urls, user, password: Password(password), cluster_key: None, ca_file };
     check(&connection)?;
     let Connection { urls, user, password, ca_file, .. } = connection;
-    // The login of another user keeps its context.
-    let same_login = previous_name.filter(|_| previous.is_some_and(|previous| previous.user == user));
+    // A context with another user or other addresses stays as it is.
+    let is_same_login = previous.is_some_and(|previous| previous.user == user && previous.urls == urls);
+    let same_login = previous_name.filter(|_| is_same_login);
     let name = login.name.or_else(|| same_login.cloned()).unwrap_or_else(|| urls[0].host().to_owned());
     let url = urls[0].clone();
     let context = Context { urls, user: user.clone(), password: Some(password), ca_file };

@@ -66,19 +66,23 @@ enum BlobResult {
 
 /// Makes one backup. If garbage collection drops a blob before it is copied, begins again with the newer metadata.
 pub(super) async fn run(registry: &Registry, progress: &JobProgress) -> Result<JobResult, JobError> {
+    let mut copied_bytes = 0;
     for _ in 0..MAX_RESTARTS {
-        if let Some(result) = attempt(registry, progress, OnDeletion::Restart).await? {
+        if let Some(result) = attempt(registry, progress, OnDeletion::Restart, &mut copied_bytes).await? {
             return Ok(result);
         }
     }
-    attempt(registry, progress, OnDeletion::CountAsMissing).await?.ok_or(RegistryError::Unexpected.into())
+    attempt(registry, progress, OnDeletion::CountAsMissing, &mut copied_bytes)
+        .await?
+        .ok_or(RegistryError::Unexpected.into())
 }
 
-/// Returns `None` if the backup has to begin again.
+/// Returns `None` if the backup has to begin again. `copied_bytes` is the sum of all attempts.
 async fn attempt(
     registry: &Registry,
     progress: &JobProgress,
     on_deletion: OnDeletion,
+    copied_bytes: &mut u64,
 ) -> Result<Option<JobResult>, JobError> {
     let reader = registry.metadata.read().await?;
     let Some(current) = CurrentSchedule::read(&reader)? else {
@@ -113,7 +117,7 @@ async fn attempt(
             progress.done.fetch_add(1, Relaxed);
             match result {
                 BlobResult::Kept => {}
-                BlobResult::Copied => last.copied_bytes += size,
+                BlobResult::Copied => *copied_bytes += size,
                 BlobResult::Deleted if on_deletion == OnDeletion::Restart => return Ok(None),
                 BlobResult::Deleted | BlobResult::Missing => {
                     last.missing_blobs += 1;
@@ -123,6 +127,7 @@ async fn attempt(
             saved.push(SizedDigest { digest, size });
         }
     }
+    last.copied_bytes = *copied_bytes;
     target.finish(&last.name, current.stored.schedule.keep, &saved).await?;
     let summary = cli::describe_backup(&last);
     store_result(registry, &current.stored.schedule.target, last).await?;

@@ -84,18 +84,18 @@ async fn check_consistency(
         edge.check_consistency(RequestKind::Content, audience).await?;
         return Ok(ReadConsistency::LocalOnly);
     }
-    match edge.check_consistency(kind, audience).await {
-        // Clients that push first read the tag with `HEAD`. An outdated response does no harm there.
-        Err(CutOff)
-            if kind == RequestKind::Name
-                && request.is_head()
-                && edge.accepts_pushes()
-                && request.check(Action::PutManifest, operation.repository())? == AccessResult::Allowed =>
-        {
-            Ok(ReadConsistency::Stale(edge.age()))
-        }
-        consistency => Ok(consistency?),
+    // Clients that push first read the tag with `HEAD`. An outdated response does no harm there.
+    let precedes_push = kind == RequestKind::Name
+        && request.is_head()
+        && edge.accepts_pushes()
+        && request.check(Action::PutManifest, operation.repository())? == AccessResult::Allowed;
+    if !precedes_push {
+        return Ok(edge.check_consistency(kind, audience).await?);
     }
+    Ok(match edge.check_consistency(RequestKind::Push, audience).await? {
+        ReadConsistency::Current => ReadConsistency::Current,
+        ReadConsistency::Stale(_) | ReadConsistency::LocalOnly => ReadConsistency::Stale(edge.age()),
+    })
 }
 
 /// Whether `operation` reads content that only this site has.
