@@ -22,8 +22,8 @@ use super::error::JobError;
 use super::progress::{JobProgress, JobResult};
 use super::replication::JobContext;
 use node_core::registry::RegistryError;
-use node_core::registry::copy::{TaggedImage, images};
 use node_core::registry::replication::{Replication, rules};
+use node_core::registry::tagged_images::{TaggedImage, images};
 use node_core::telemetry::log::now_ms;
 
 const MAX_CONCURRENT_COPIES: usize = 8;

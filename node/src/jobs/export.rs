@@ -15,10 +15,10 @@ use proto::settings::DocumentId;
 use super::error::JobError;
 use super::progress::{JobProgress, JobResult};
 use super::replication::PendingEvents;
-use node_core::registry::copy::{TaggedImage, images};
 use node_core::registry::dead_letter;
 use node_core::registry::event_payload::{EventDetail, from_event_info, to_event_info};
 use node_core::registry::export::Exporter;
+use node_core::registry::tagged_images::{TaggedImage, images};
 use node_core::registry::{Registry, RegistryError};
 use node_core::telemetry::log::{error_chain, now_ms};
 

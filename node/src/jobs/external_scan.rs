@@ -16,10 +16,10 @@ use super::error::JobError;
 use super::export::selected_images;
 use super::progress::{JobProgress, JobResult};
 use super::replication::{JobContext, PendingEvents};
-use node_core::registry::copy::TaggedImage;
 use node_core::registry::dead_letter;
 use node_core::registry::event_payload::{EventDetail, to_event_info};
 use node_core::registry::scan::{Adapter, AdapterError};
+use node_core::registry::tagged_images::TaggedImage;
 use node_core::telemetry::log::{error_chain, now_ms};
 
 /// Images scanned in parallel by one scanner.

@@ -11,18 +11,14 @@ mod link;
 
 use std::collections::BTreeSet;
 
-use cluster::StateReader;
 use cluster_core::command::{Author, Condition};
 use cluster_core::key::RepositoryId;
-use cluster_core::plan::replication::TagSelection;
 use cluster_core::record::StorageClass;
-use cluster_core::state::image::ListedImage;
-use cluster_core::state::{self, StateResult};
+use cluster_core::state;
 use futures::future::join_all;
 use proto::digest::{Algorithm, Digest};
-use proto::identity::RegistryId;
 use proto::image_manifests::{ImageManifest, TooManyManifests};
-use proto::name::{RepositoryName, Tag};
+use proto::name::Tag;
 use proto::referrer::is_fallback_tag;
 use proto::referrer_list::is_list;
 use proto::settings::Scenario;
@@ -36,7 +32,6 @@ use fallback_tag::FallbackTags;
 const MAX_CONCURRENT_MANIFESTS: usize = 16;
 /// Number of times that a manifest is copied again because its tags have changed meanwhile.
 const MAX_RETRIES: usize = 10;
-const PAGE_SIZE: usize = 1000;
 
 /// Handling of tags that the target repository does not allow to move.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -256,58 +251,5 @@ impl Registry {
                 done => return Ok(done.map_err(ImageCopyError::Refused)),
             }
         }
-    }
-}
-
-/// Returns those of `tags` that point to the image now.
-pub(super) fn tags_pointing_to(
-    reader: &StateReader,
-    repository: &RepositoryId,
-    digest: &Digest,
-    tags: &TagSelection,
-) -> StateResult<Vec<Tag>, StateReader> {
-    let mut own = state::tag::tags_of_manifest(reader, repository, digest)?;
-    own.retain(|tag| tags.contains(tag));
-    Ok(own)
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TaggedImage {
-    pub repository: RepositoryId,
-    pub digest: Digest,
-    pub tags: BTreeSet<Tag>,
-}
-
-/// Returns all images that can be pulled from the repositories for which `is_wanted` is true.
-pub fn images(
-    reader: &StateReader,
-    registry: &RegistryId,
-    is_wanted: impl Fn(&RepositoryName) -> bool,
-) -> StateResult<Vec<TaggedImage>, StateReader> {
-    let (mut wanted, mut after) = (Vec::new(), None::<String>);
-    loop {
-        let page = state::repository::repositories(reader, registry, after.as_deref(), PAGE_SIZE)?;
-        for name in page.items.iter().filter(|name| is_wanted(name)) {
-            let repository = RepositoryId { registry: registry.clone(), name: name.clone() };
-            let mut next = None;
-            loop {
-                let images = state::image::images(reader, &repository, next.as_ref(), PAGE_SIZE)?;
-                for ListedImage { digest, image, .. } in images.items {
-                    if image.state.class == StorageClass::Active {
-                        let tags = state::tag::tags_of_manifest(reader, &repository, &digest)?;
-                        let (repository, tags) = (repository.clone(), tags.into_iter().collect());
-                        wanted.push(TaggedImage { repository, digest, tags });
-                    }
-                }
-                match images.next {
-                    None => break,
-                    following => next = following,
-                }
-            }
-        }
-        if !page.more {
-            return Ok(wanted);
-        }
-        after = page.items.last().map(ToString::to_string);
     }
 }

@@ -39,6 +39,7 @@ mod staging;
 mod stored_manifest;
 mod system_files;
 mod tag_history;
+pub mod tagged_images;
 pub mod trash;
 mod upload_nodes;
 mod upload_owner;

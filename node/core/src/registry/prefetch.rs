@@ -14,8 +14,8 @@ use proto::digest::Digest;
 use proto::image_manifests::TooManyManifests;
 use proto::prefetch::{ImageSelector, MAX_RULES, Prefetch};
 
-use super::copy::{TaggedImage, images};
 pub use super::fetch::to_blob_copy;
+use super::tagged_images::{TaggedImage, images};
 
 /// A stored rule.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -13,9 +13,10 @@ use proto::replication::{ReplicatedChanges, ReplicationRules};
 use proto::settings::{DocumentId, Scenario};
 
 use super::Registry;
-use super::copy::{ImageCopy, ImageCopyError, ImmutableTags, tags_pointing_to};
+use super::copy::{ImageCopy, ImageCopyError, ImmutableTags};
 use super::error::{RefusableResult, RegistryError, Result};
 use super::push::ManifestRefusal;
+use super::tagged_images::tags_pointing_to;
 use crate::telemetry::log::error_chain;
 
 /// Decides whether the owner of the target registry accepts images of another account.

@@ -11,9 +11,10 @@ use cluster_core::state::principal::account;
 use proto::admin::iam::{AccountInfo, Accounts, Done, NewAccount, NewRootPassword};
 use proto::identity::AccountId;
 
+use super::admin_state::AdminState;
 use super::names::PageQuery;
 use super::problem::{AdminError, AdminResult};
-use super::request::{AdminRequest, AdminState, JsonBody, JsonResponse};
+use super::request::{AdminRequest, JsonBody, JsonResponse};
 use node_core::auth::Secret;
 
 const PAGE_SIZE: usize = 1000;

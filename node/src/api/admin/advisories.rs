@@ -9,8 +9,9 @@ use cluster_core::record::Job;
 use proto::admin::scan::{Advisories, DataSetInfo};
 use serde::Deserialize;
 
+use super::admin_state::AdminState;
 use super::problem::AdminError;
-use super::request::{AdminRequest, AdminState, JsonResponse};
+use super::request::{AdminRequest, JsonResponse};
 use node_core::api::body;
 use node_core::registry::RegistryError;
 use node_core::registry::scan::AdvisoryImportError;

@@ -13,10 +13,11 @@ use proto::admin::backup::{
 };
 use proto::settings::DocumentId;
 
+use super::admin_state::AdminState;
 use super::integration::check_credential;
 use super::nodes;
 use super::problem::{AdminError, AdminResult};
-use super::request::{AdminRequest, AdminState, JsonBody, JsonResponse};
+use super::request::{AdminRequest, JsonBody, JsonResponse};
 use crate::jobs::backup::{CurrentSchedule, RESTORED_SCHEDULE};
 
 const KIND: RegistryDocument = RegistryDocument::Backup;

@@ -16,10 +16,11 @@ use proto::upstream::{MAX_TAG_TTL, TAG_TTL_MEMBER, cache_prefix, default_cache_p
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
+use super::admin_state::AdminState;
 use super::credentials;
 use super::names::parse_image_name;
 use super::problem::{AdminError, AdminResult};
-use super::request::{AdminRequest, AdminState, JsonBody, JsonResponse};
+use super::request::{AdminRequest, JsonBody, JsonResponse};
 use node_core::registry::credential;
 use node_core::registry::upstream::{CacheRuleError, advice};
 use node_core::telemetry::log::error_chain;

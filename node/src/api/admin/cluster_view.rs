@@ -12,8 +12,9 @@ use proto::admin::{self, Node, NodeHealth, RaftRole, VotePin};
 use proto::digest::Digest;
 use proto::identity::NodeId;
 
+use super::admin_state::AdminState;
 use super::problem::AdminResult;
-use super::request::{AdminRequest, AdminState};
+use super::request::AdminRequest;
 
 /// Time limit for a member's status.
 const STATUS_TIMEOUT: Duration = Duration::from_millis(700);

@@ -12,8 +12,9 @@ use proto::settings::DocumentId;
 use proto::upstream::upstream_url;
 use serde::Deserialize;
 
+use super::admin_state::AdminState;
 use super::problem::{AdminError, AdminResult};
-use super::request::{AdminRequest, AdminState, JsonBody, JsonResponse};
+use super::request::{AdminRequest, JsonBody, JsonResponse};
 use node_core::registry::credential;
 
 const WRITE_ACTION: &str = "ecr:CreatePullThroughCacheRule";

@@ -9,8 +9,8 @@ use cluster_core::state::document;
 use proto::identity::RegistryId;
 use proto::settings::DocumentId;
 
+use super::admin_state::AdminState;
 use super::problem::{AdminError, AdminResult, UNEXPECTED_RESPONSE};
-use super::request::AdminState;
 
 impl AdminState {
     pub(super) async fn documents(

@@ -20,9 +20,10 @@ use proto::name::Tag;
 use serde::Deserialize;
 use tokio::time::Instant;
 
+use super::admin_state::AdminState;
 use super::names::page_size;
 use super::problem::{AdminError, AdminResult};
-use super::request::{AdminRequest, AdminState};
+use super::request::AdminRequest;
 use node_core::auth::Identity;
 use node_core::registry::event_payload::{EventDetail, to_event_info};
 

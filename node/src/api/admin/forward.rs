@@ -9,7 +9,8 @@ use node_core::adapters::request_forwarder::ForwardError;
 use proto::identity::NodeId;
 use serde::de::DeserializeOwned;
 
-use super::request::{AdminRequest, AdminState};
+use super::admin_state::AdminState;
+use super::request::AdminRequest;
 
 /// Maximum time for a node to reply with a document.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(3);

@@ -14,10 +14,11 @@ use proto::identity::RegistryId;
 use proto::settings::DocumentId;
 use serde::Deserialize;
 
+use super::admin_state::AdminState;
 use super::documents::if_unchanged;
 use super::names::{NO_IMAGE, find_image};
 use super::problem::{AdminError, AdminResult};
-use super::request::{AdminRequest, AdminState, JsonBody, JsonResponse};
+use super::request::{AdminRequest, JsonBody, JsonResponse};
 use node_core::registry::gate::PublicKey;
 
 const WRITE_ACTION: &str = "ecr:PutRegistryScanningConfiguration";

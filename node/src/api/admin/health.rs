@@ -8,8 +8,9 @@ use axum::response::{IntoResponse, Response};
 use cluster_core::access::Action;
 use cluster_core::readiness::{self, NodeFacts, Obstacle};
 
+use super::admin_state::AdminState;
 use super::problem::AdminResult;
-use super::request::{AdminRequest, AdminState};
+use super::request::AdminRequest;
 use crate::jobs::readiness::lines;
 
 /// `GET /readyz`: whether this node can take pushes; on an edge, whether it can answer pulls.

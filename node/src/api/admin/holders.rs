@@ -13,10 +13,11 @@ use proto::digest::Digest;
 use proto::identity::NodeId;
 use serde::Deserialize;
 
+use super::admin_state::AdminState;
 use super::cluster_view::kind_document;
 use super::names::{NO_IMAGE, find_image};
 use super::problem::AdminError;
-use super::request::{AdminRequest, AdminState, JsonResponse};
+use super::request::{AdminRequest, JsonResponse};
 use node_core::registry::prefetch::{blobs_of_image, to_blob_copy};
 
 /// Maximum number of possible sources in the response.

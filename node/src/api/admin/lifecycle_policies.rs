@@ -9,9 +9,10 @@ use cluster_core::state;
 use proto::admin::lifecycle_policy::{LifecyclePolicyInfo, NewLifecyclePolicy};
 use serde::Deserialize;
 
+use super::admin_state::AdminState;
 use super::names::NO_REPOSITORY;
 use super::problem::{AdminError, AdminResult};
-use super::request::{AdminRequest, AdminState, JsonBody, JsonResponse};
+use super::request::{AdminRequest, JsonBody, JsonResponse};
 use node_core::auth::Identity;
 use node_core::registry::lifecycle_policy::LifecyclePolicyRefusal;
 

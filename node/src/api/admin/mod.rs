@@ -3,6 +3,7 @@
 
 mod accounts;
 mod adapter;
+mod admin_state;
 mod advisories;
 mod audit;
 mod backup;
@@ -52,8 +53,8 @@ mod tokens;
 mod uploads;
 pub(super) mod usage;
 
+pub(crate) use admin_state::AdminState;
 pub(crate) use external_scans::ExternalScans;
 pub(super) use problem::{AdminError, AdminResult};
 pub(super) use request::AdminRequest;
-pub(crate) use request::AdminState;
 pub(crate) use routes::{forwarded_routes, router};

@@ -7,8 +7,9 @@ use proto::digest::Digest;
 use proto::name::{Reference, Tag};
 use serde::Deserialize;
 
+use super::admin_state::refuse_host;
 use super::problem::{AdminError, AdminResult};
-use super::request::{AdminRequest, refuse_host};
+use super::request::AdminRequest;
 
 const DEFAULT_PAGE_SIZE: usize = 100;
 const MAX_PAGE_SIZE: usize = 1000;

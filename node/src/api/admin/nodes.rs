@@ -16,9 +16,10 @@ use proto::admin::{Node, NodeLabelChange, Nodes, VotePin, VotePinRequest};
 use proto::identity::NodeId;
 use serde::Deserialize;
 
+use super::admin_state::AdminState;
 use super::cluster_view::ClusterView;
 use super::problem::{AdminError, AdminResult, UNEXPECTED_RESPONSE};
-use super::request::{AdminRequest, AdminState, JsonBody, JsonResponse};
+use super::request::{AdminRequest, JsonBody, JsonResponse};
 
 pub(super) const NOT_FOUND: AdminError = AdminError::NotFound("there is no such node");
 /// Minimum length of an abbreviated node id, so that a typing error does not name another node.

@@ -7,8 +7,9 @@ use cluster_core::access::Action;
 use proto::admin::outbox::{Outbox, OutboxPush, RetryRequest};
 use proto::name::Reference;
 
+use super::admin_state::AdminState;
 use super::problem::{AdminError, AdminResult};
-use super::request::{AdminRequest, AdminState, JsonBody, JsonResponse};
+use super::request::{AdminRequest, JsonBody, JsonResponse};
 use node_core::registry::outbox::{self, OutboxError};
 use node_core::telemetry::log::error_chain;
 

@@ -15,9 +15,10 @@ use proto::prefetch::{ImageSelector, MAX_RULES, Prefetch};
 use proto::settings::DocumentId;
 use serde::Deserialize;
 
+use super::admin_state::AdminState;
 use super::cluster_view::kind_document;
 use super::problem::{AdminError, AdminResult};
-use super::request::{AdminRequest, AdminState, JsonBody, JsonResponse};
+use super::request::{AdminRequest, JsonBody, JsonResponse};
 use node_core::registry::prefetch::{PrefetchRule, blobs_of, rules};
 use node_core::telemetry::log::now_ms;
 

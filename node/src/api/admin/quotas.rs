@@ -12,8 +12,9 @@ use proto::name::RepositoryName;
 use proto::settings::Quota;
 use serde::Deserialize;
 
+use super::admin_state::AdminState;
 use super::problem::{AdminError, AdminResult};
-use super::request::{AdminRequest, AdminState, JsonBody, JsonResponse};
+use super::request::{AdminRequest, JsonBody, JsonResponse};
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]

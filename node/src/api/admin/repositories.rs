@@ -22,9 +22,10 @@ use proto::name::RepositoryName;
 use proto::scanning::{Frequency, ScanRules};
 use proto::settings::{Mutability, Quota};
 
+use super::admin_state::AdminState;
 use super::names::{NO_REPOSITORY, page_size};
 use super::problem::{AdminError, AdminResult, UNEXPECTED_RESPONSE};
-use super::request::{AdminRequest, AdminState, JsonBody, JsonResponse};
+use super::request::{AdminRequest, JsonBody, JsonResponse};
 use node_core::registry::freed_space::{self, Scope};
 use node_core::registry::repository_deletion::IfNotEmpty;
 

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use futures::{Stream, StreamExt as _};
 use proto::integration::{Export, Scanner, Webhook};
 
-use super::request::AdminState;
+use super::admin_state::AdminState;
 use super::{
     accounts, adapter, advisories, audit, backup, backup_schedule, bandwidth, blobs, caches, credentials,
     events, gates, health, holders, iam, images, integration, jobs, layout, leadership, lifecycle,

@@ -8,9 +8,10 @@ use proto::digest::Digest;
 use scanner::{Format, sbom};
 use serde_json::Value;
 
+use super::admin_state::AdminState;
 use super::names::find_image;
 use super::problem::{AdminError, AdminResult};
-use super::request::{AdminRequest, AdminState, JsonBody, JsonResponse};
+use super::request::{AdminRequest, JsonBody, JsonResponse};
 use super::scans::only_image;
 
 async fn sbom_document(

@@ -11,10 +11,11 @@ use proto::scanning::{Frequency, ScanRules};
 use proto::settings::DocumentId;
 use serde::Deserialize;
 
+use super::admin_state::AdminState;
 use super::documents::if_unchanged;
 use super::names::NO_REPOSITORY;
 use super::problem::{AdminError, AdminResult, UNEXPECTED_RESPONSE};
-use super::request::{AdminRequest, AdminState, JsonBody, JsonResponse};
+use super::request::{AdminRequest, JsonBody, JsonResponse};
 
 const KIND: RegistryDocument = RegistryDocument::Scanning;
 

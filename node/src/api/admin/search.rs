@@ -13,9 +13,10 @@ use proto::digest::Digest;
 use proto::finding::{Finding, FixState};
 use proto::package::ImagePackage;
 
+use super::admin_state::AdminState;
 use super::names::tag_names;
 use super::problem::{AdminError, AdminResult};
-use super::request::{AdminRequest, AdminState, JsonResponse};
+use super::request::{AdminRequest, JsonResponse};
 use super::scans::parse_position;
 use node_core::registry::scan::index_tags;
 

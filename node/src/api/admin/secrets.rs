@@ -11,8 +11,9 @@ use cluster_core::state::principal::access_key;
 use proto::admin::encryption_keys::{EncryptionKey, EncryptionKeys, KeyRotation};
 use proto::credential::AccessKeyId;
 
+use super::admin_state::AdminState;
 use super::problem::{AdminResult, UNEXPECTED_RESPONSE};
-use super::request::{AdminRequest, AdminState, JsonResponse};
+use super::request::{AdminRequest, JsonResponse};
 use node_core::adapters::secrets::SecretsError;
 use node_core::auth::keyring::KeyringError;
 

@@ -13,10 +13,11 @@ use proto::identity::RegistryId;
 use proto::join::JoinToken;
 use proto::repository_pattern::RepositoryPattern;
 
+use super::admin_state::AdminState;
 use super::cluster_view;
 use super::problem::{AdminError, AdminResult, UNEXPECTED_RESPONSE};
 use super::random::random;
-use super::request::{AdminRequest, AdminState, JsonBody, JsonResponse};
+use super::request::{AdminRequest, JsonBody, JsonResponse};
 use node_core::adapters::join::token_members;
 use node_core::registry::scan::ADVISORIES_REPOSITORY;
 

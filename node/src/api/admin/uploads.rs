@@ -16,10 +16,11 @@ use proto::identity::NodeId;
 use proto::upload::UploadId;
 use serde::Deserialize;
 
+use super::admin_state::AdminState;
 use super::forward::{forward, get_document, this_node};
 use super::nodes;
 use super::problem::{AdminError, AdminResult};
-use super::request::{AdminRequest, AdminState, JsonResponse};
+use super::request::{AdminRequest, JsonResponse};
 
 /// Maximum number of uploads in a response.
 const MAX_UPLOADS: usize = 1000;

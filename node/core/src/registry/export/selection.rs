@@ -11,8 +11,8 @@ use proto::image_manifests::{ImageManifest, TooManyManifests};
 use proto::integration::ImageFilter;
 
 use crate::registry::Registry;
-use crate::registry::copy::tags_pointing_to;
 use crate::registry::error::{RefusableResult, Result};
+use crate::registry::tagged_images::tags_pointing_to;
 
 /// Returns everything that belongs to an image, which is last, with the tags to set in the other registry: those of
 /// `tags` that the filter selects. Empty if the filter leaves the image out.

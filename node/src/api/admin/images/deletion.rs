@@ -12,9 +12,10 @@ use proto::digest::Digest;
 use proto::name::Reference;
 use proto::settings::Quota;
 
+use crate::api::admin::admin_state::AdminState;
 use crate::api::admin::names::{NO_IMAGE, parse_image_reference, tag_names};
 use crate::api::admin::problem::{AdminError, AdminResult};
-use crate::api::admin::request::{AdminRequest, AdminState, JsonResponse};
+use crate::api::admin::request::{AdminRequest, JsonResponse};
 use node_core::registry::freed_space::{FreedSpace, Scope};
 use node_core::registry::image_deletion::{DeletionRefusal, ImageDeletion};
 

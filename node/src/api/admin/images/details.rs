@@ -13,9 +13,10 @@ use proto::manifest::Manifest;
 use serde::{Deserialize, Deserializer};
 
 use super::info::ImageReader;
+use crate::api::admin::admin_state::AdminState;
 use crate::api::admin::names::{NO_IMAGE, find_image};
 use crate::api::admin::problem::AdminResult;
-use crate::api::admin::request::{AdminRequest, AdminState, JsonResponse};
+use crate::api::admin::request::{AdminRequest, JsonResponse};
 use node_core::registry::configuration::configuration_of;
 
 /// Maximum number of attached artifacts, and of indexes, in the response.

@@ -18,9 +18,10 @@ use proto::admin::integration::{
 use proto::identity::RegistryId;
 use proto::settings::DocumentId;
 
+use super::admin_state::AdminState;
 use super::documents::if_unchanged;
 use super::problem::{AdminError, AdminResult};
-use super::request::{AdminRequest, AdminState, JsonBody, JsonResponse};
+use super::request::{AdminRequest, JsonBody, JsonResponse};
 use node_core::registry::dead_letter;
 use node_core::telemetry::log::error_chain;
 use settings::IntegrationSettings;

@@ -14,9 +14,9 @@ use proto::settings::DocumentId;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::super::admin_state::AdminState;
 use super::super::problem::{AdminError, AdminResult};
 use super::super::random::random;
-use super::super::request::AdminState;
 use node_core::registry::credential;
 use node_core::registry::export::Exporter;
 use node_core::registry::scan::Adapter;

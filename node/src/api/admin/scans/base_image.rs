@@ -8,8 +8,8 @@ use proto::digest::Digest;
 use proto::manifest::Manifest;
 use serde::Deserialize;
 
+use crate::api::admin::admin_state::AdminState;
 use crate::api::admin::problem::AdminResult;
-use crate::api::admin::request::AdminState;
 
 /// Beginnings of the steps that `debuerreotype` (Debian), Bazel (distroless) and apko (Wolfi) record. Such images are
 /// made to be base images.
