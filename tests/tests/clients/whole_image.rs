@@ -180,6 +180,8 @@ fn a_bundled_list_of_referrers_goes_to_another_registry_without_deleted_ones() {
     let list = json_bytes(&content::index(&[descriptor_of(&deleted), descriptor_of(&kept)]));
     let target = app.digest.replace(':', "-");
     root.put_manifest("team/app", &target, media_type::INDEX, &list).assert_status(201);
+    // The deleted referrer does not make the image incomplete.
+    run(&node, &["image", "copy", "team/app:v1", "prod/app"]);
 
     let file = node.file("bundle").to_string_lossy().into_owned();
     run(&node, &["bundle", "export", &file, "--image", "team/app:v1"]);

@@ -85,7 +85,7 @@ impl Registry {
     }
 
     /// Returns the entries of the indexes among `manifests` that the repository has neither as a manifest nor as a
-    /// layer.
+    /// layer. Lists of referrers are left out, because they go on naming referrers that were deleted.
     pub fn missing_entries(
         &self,
         repository: &RepositoryId,
@@ -95,7 +95,9 @@ impl Registry {
         let present: BTreeSet<Digest> = manifests.iter().map(|manifest| manifest.digest).collect();
         let find = || {
             let mut missing = Vec::new();
-            for digest in &present {
+            for ImageManifest { digest, .. } in
+                manifests.iter().filter(|one| !one.tags.iter().any(is_fallback_tag))
+            {
                 let record = state::manifest::manifest(&reader, repository, digest)?;
                 for entry in record.into_iter().flat_map(|record| record.children) {
                     if !present.contains(&entry) && state::blob::link(&reader, repository, &entry)?.is_none()

@@ -73,10 +73,10 @@ pub(super) async fn copy(
     }
     let manifests = admin.registry.image_manifests(&from, &found.digest).await?;
     let mut manifests = manifests.map_err(AdminError::invalid)?;
+    manifests.last_mut().ok_or(NO_IMAGE)?.tags = tags.clone();
     if from != to {
         refuse_incomplete(&admin.registry.missing_entries(&from, &manifests)?)?;
     }
-    manifests.last_mut().ok_or(NO_IMAGE)?.tags = tags.clone();
     let all_tags: Vec<Tag> = manifests.iter().flat_map(|manifest| manifest.tags.clone()).collect();
     admin.authorize_tags((&to, "ecr:PutImage"), &all_tags, &identity)?;
     let copy = ImageCopy {

@@ -8,7 +8,7 @@ use proto::digest::{Digest, DigestError};
 use proto::image_manifests::{ImageManifest, ManifestLinks, manifests_of_image};
 use proto::manifest::{Descriptor, Kind, Manifest};
 use proto::name::{NameError, Reference, RepositoryName, Tag};
-use proto::referrer::{fallback_tag, is_fallback_tag_of};
+use proto::referrer::{fallback_tag, is_fallback_tag, is_fallback_tag_of};
 
 use crate::client::ClientError;
 use crate::registry::Registry;
@@ -49,6 +49,8 @@ pub(super) struct ImageCollector<'a> {
     pub(super) referrers: BTreeMap<Digest, Option<String>>,
     /// Manifests or blobs that an index or a referrers list names, but that the registry does not have.
     pub(super) absent: BTreeSet<String>,
+    /// Manifests that each index names.
+    children: HashMap<Digest, Vec<Digest>>,
     content_positions: HashMap<Digest, usize>,
     /// Kinds and sizes of the manifests that were read, by repository.
     manifests: HashMap<(RepositoryName, Digest), (Kind, u64)>,
@@ -63,6 +65,7 @@ impl<'a> ImageCollector<'a> {
             contents: Vec::new(),
             referrers: BTreeMap::new(),
             absent: BTreeSet::new(),
+            children: HashMap::new(),
             content_positions: HashMap::new(),
             manifests: HashMap::new(),
             tags: HashMap::new(),
@@ -90,6 +93,18 @@ impl<'a> ImageCollector<'a> {
         };
         self.add_name(&repository, tag, image);
         Ok(true)
+    }
+
+    /// Returns the absent entries that make an image incomplete. Lists of referrers go on naming referrers that were
+    /// deleted, so their entries are left out.
+    pub(super) fn missing_entries(&self) -> Vec<String> {
+        let mut missing = self.absent.clone();
+        for list in self.images.iter().filter(|image| image.tag.as_ref().is_some_and(is_fallback_tag)) {
+            for referrer in self.children.get(&list.digest).into_iter().flatten() {
+                missing.remove(&format!("{}@{referrer}", list.repository));
+            }
+        }
+        missing.into_iter().collect()
     }
 
     fn add_name(&mut self, repository: &RepositoryName, tag: Option<Tag>, digest: Digest) {
@@ -132,8 +147,10 @@ impl<'a> ImageCollector<'a> {
         if manifest.subject.is_some() {
             self.referrers.insert(*digest, manifest.artifact_type);
         }
+        let children: Vec<Digest> = children.iter().map(|child| child.digest).collect();
+        self.children.insert(*digest, children.clone());
         Ok(Some(ManifestLinks {
-            children: children.iter().map(|child| child.digest).collect(),
+            children,
             fallback_tags: self.fallback_tags(name, digest)?,
             referrers: self.registry.referrers(name, digest)?,
         }))

@@ -76,6 +76,7 @@ pub(super) fn run(export: &ExportArgs) -> Result<String, ClientError> {
     let before = read_earlier_bundles(export)?;
     let registry = Registry::open(&export.options.access)?;
     let collected = collect(&registry, export)?;
+    let missing = collected.missing_entries();
 
     let source = export.host.clone().unwrap_or_else(|| registry.host().to_owned());
     let index = index(&collected, &source);
@@ -96,14 +97,14 @@ pub(super) fn run(export: &ExportArgs) -> Result<String, ClientError> {
     write(&export.file, &registry, &statement, [&bytes, signature.as_bytes(), &index])?;
     let signed =
         export.sign.as_ref().map_or("by nobody".to_owned(), |path| format!("with {}", path.display()));
-    let absent = collected.absent.iter().cloned().collect();
+    let absent = collected.absent.into_iter().collect();
     let summary = show::summary(export.options.output, &statement, bundle::bundle_id(&bytes), signed, absent);
-    let Some(first) = collected.absent.first() else { return Ok(summary) };
+    let Some(first) = missing.first() else { return Ok(summary) };
     print(&summary);
     Err(ClientError::refused(format!(
         "the bundle was written, but the registry lacks {} of the entries of its indexes, such as {first}: push them, \
          or export single platforms by their digests",
-        collected.absent.len()
+        missing.len()
     )))
 }
 
