@@ -24,7 +24,7 @@ use std::io::{self, Read, Seek, SeekFrom};
 use proto::package::Package;
 
 use crate::limits::Limits;
-use crate::{evidence, path};
+use crate::path;
 use package_collector::PackageCollector;
 use program::{Format, Program};
 
@@ -110,7 +110,7 @@ impl Language {
     pub(crate) fn of_content(path: &str, first: &[u8]) -> Option<Self> {
         match <[u8; 4]>::try_from(first).ok()? {
             [b'#', b'!', ..] => Some(Self::ExecutableArchive),
-            [b'P', b'K', 3, 4] if evidence::may_be_program(path) => Some(Self::ExecutableArchive),
+            [b'P', b'K', 3, 4] if path::may_be_program(path) => Some(Self::ExecutableArchive),
             first => Format::of(first).map(|_| Self::Program),
         }
     }

@@ -14,7 +14,7 @@ use crate::language::{Header, Language};
 use crate::stream::LayerStream;
 use crate::system::{self, SystemFile};
 use crate::tar::{Entry, Kind, Tar};
-use crate::{Limits, evidence, links, path};
+use crate::{Limits, file_kind, links, path};
 
 /// Maximum number of entries with invalid names that are reported one by one. Further ones are reported together.
 const MAX_REPORTED_NAMES: usize = 100;
@@ -141,8 +141,8 @@ impl LayerReader<'_> {
         let Ok(target) = self.locate(&entry.target) else {
             return self.inventory.add_skipped(path, "it is a link to an invalid name".to_owned());
         };
-        let kind = evidence::kind_of(&path, self.limits);
-        if kind != (None, None) && kind != evidence::kind_of(&target, self.limits) {
+        let kind = file_kind::kind_of(&path, self.limits);
+        if kind != (None, None) && kind != file_kind::kind_of(&target, self.limits) {
             return self.inventory.add_skipped(path, format!("it is a link to {target}, which was not read"));
         }
         if let Some(content) = self.rpm.get(&target).filter(|_| kind.0.is_some()) {
@@ -152,7 +152,7 @@ impl LayerReader<'_> {
         match self.inventory.files.get(&target) {
             Some(file) => self.inventory.add(path, file.clone()),
             None if self.inventory.others.contains(&target)
-                || !evidence::is_relevant(&target, self.limits) =>
+                || !file_kind::is_relevant(&target, self.limits) =>
             {
                 self.add_if_relevant(path)
             }
@@ -179,7 +179,7 @@ impl LayerReader<'_> {
     }
 
     fn add_if_relevant(&mut self, path: String) -> Result<(), LayerError> {
-        if evidence::is_relevant(path.trim_end_matches('/'), self.limits) {
+        if file_kind::is_relevant(path.trim_end_matches('/'), self.limits) {
             self.inventory.add_path(path)?;
         }
         Ok(())

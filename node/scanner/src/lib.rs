@@ -8,6 +8,7 @@
 mod detector;
 mod error;
 mod evidence;
+mod file_kind;
 mod inventory;
 mod language;
 mod layer;

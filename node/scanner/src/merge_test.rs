@@ -1,7 +1,10 @@
 use proto::digest::Algorithm;
 use tar::EntryType;
 
+use proto::package::{Package, PackageKind};
+
 use super::*;
+use crate::inventory::File;
 use crate::testing::{data, layer, links};
 use crate::{Limits, scan_layer};
 

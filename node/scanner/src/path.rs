@@ -5,6 +5,13 @@ use crate::limits::Limits;
 /// Maximum number of symbolic links between a name and its file.
 pub(crate) const MAX_LINKS: usize = 8;
 
+/// Letter-only extensions of programs.
+const PROGRAM_EXTENSIONS: [&str; 6] = ["so", "node", "exe", "dll", "bin", "dylib"];
+
+/// Folders with thousands of files without an extension, none of which is a program.
+const TEXT_FOLDERS: [&str; 5] =
+    ["usr/share/doc/", "usr/share/i18n/", "usr/share/locale/", "usr/share/man/", "usr/share/zoneinfo/"];
+
 /// Normalizes a name as container runtimes do: `./usr//lib/` and `../usr/lib` become `usr/lib`. The root becomes an
 /// empty text.
 ///
@@ -63,9 +70,31 @@ fn normalize<'a>(components: impl Iterator<Item = &'a str>) -> Vec<&'a str> {
     parts
 }
 
+/// Programs and folders have no extension, or one that contains a version.
+pub(crate) fn may_be_program(path: &str) -> bool {
+    let is_text = TEXT_FOLDERS.into_iter().any(|folder| path.starts_with(folder));
+    !is_text
+        && split(path).1.rsplit_once('.').is_none_or(|(name, ending)| {
+            name.is_empty()
+                || PROGRAM_EXTENSIONS.contains(&ending)
+                || !ending.bytes().all(|byte| byte.is_ascii_alphabetic())
+        })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn programs_are_told_from_texts() {
+        for path in ["usr/bin/docker", "bin/python3.11", "app/x.node", "opt/app/.tool", "a/x-1.0.dist-info"] {
+            assert!(may_be_program(path), "{path}");
+        }
+        for path in ["app/index.js", "usr/share/man/man1/ls.1.gz", "a.b/c.py", "usr/share/doc/bash/copyright"]
+        {
+            assert!(!may_be_program(path), "{path}");
+        }
+    }
 
     #[test]
     fn names_lose_what_means_nothing() {

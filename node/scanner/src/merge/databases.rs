@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proto::package::{ImagePackage, PackageKind, SkippedFile};
 
-use super::{VisibleFile, VisibleFiles, key};
+use super::visible::{VisibleFile, VisibleFiles, key};
 use crate::inventory::LayerInventory;
 use crate::language::is_in_package;
 use crate::path;

@@ -5,17 +5,12 @@ use std::collections::BTreeMap;
 
 use proto::package::SkippedFile;
 
-use super::{VisibleFiles, without_usr};
+use super::visible::{VisibleFiles, without_usr};
 use crate::inventory::{FileLink, LayerInventory, has_below};
 use crate::system::{self, SystemFile};
-use crate::{Limits, evidence, links};
+use crate::{Limits, evidence, file_kind};
 
 impl VisibleFiles<'_> {
-    /// Follows links and returns the resulting path; `None` if there are too many links.
-    pub(super) fn resolve(&self, path: &str) -> Option<String> {
-        links::resolve(path, |path| Some(self.files.get(path)?.file))
-    }
-
     fn symlinks(&self) -> impl Iterator<Item = &String> {
         let links =
             self.files.iter().filter(|(_, visible)| matches!(visible.file.link, Some(FileLink::Symbolic(_))));
@@ -48,7 +43,7 @@ impl VisibleFiles<'_> {
     /// Returns the entries of the next layer that lie below a link and become files with packages at its target. Some
     /// runtimes follow such a link, and others replace it by a folder.
     pub(super) fn entries_below_links(&self, layer: &LayerInventory) -> Vec<SkippedFile> {
-        let kind_of = |path: &str| evidence::kind_of(path, &Limits::default());
+        let kind_of = |path: &str| file_kind::kind_of(path, &Limits::default());
         let mut skipped = Vec::new();
         for link in self.symlinks() {
             let folder = format!("{link}/");

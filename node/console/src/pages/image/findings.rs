@@ -4,9 +4,9 @@ use askama::Template;
 use proto::admin::scan::{PlatformScan, ScanInfo, ScanResult};
 use proto::finding::{Coverage, Finding, FixState, Gap, Report, Severity};
 
-use super::ImageRights;
 use super::change::ChangeKind;
 use super::place::ImagePlace;
+use super::rights::ImageRights;
 use crate::frame::Frame;
 use crate::link::is_web_address;
 use crate::pages::paging::{PAGE_SIZE, Paging};

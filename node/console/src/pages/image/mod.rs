@@ -6,6 +6,7 @@ mod findings;
 mod layers;
 mod packages;
 mod place;
+mod rights;
 
 use askama::Template;
 use proto::admin::gate::GateCheck;
@@ -23,6 +24,7 @@ use layers::Layers;
 pub use packages::{ListedPackage, PackagesPage};
 use place::ImagePlace;
 pub(super) use place::TextLink;
+pub use rights::ImageRights;
 
 /// Maximum number of other tags on the page.
 const MAX_TAGS: usize = 50;
@@ -70,15 +72,6 @@ pub struct ImageFacts<'a> {
     pub rights: ImageRights,
     pub address: &'a RegistryAddress,
     pub now_ms: u64,
-}
-
-/// Rights of the user for the image. The page has buttons and links only for what the user may do.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct ImageRights {
-    pub may_scan: bool,
-    pub may_delete: bool,
-    pub may_read_findings: bool,
-    pub may_read_layers: bool,
 }
 
 struct PlatformLink {
