@@ -1,5 +1,6 @@
 //! Tests nodes that find each other with multicast DNS after their addresses have changed.
 
+use tests::blob_files::blob_file;
 use tests::cluster::{CLUSTER_TIMEOUT, Cluster};
 use tests::content::{sha256, unique_bytes};
 use tests::namespace::{Namespace, address};
@@ -42,6 +43,10 @@ fn edges_that_moved_find_each_other_while_the_cluster_is_away_and_then_the_clust
     let bytes = unique_bytes(3 << 20);
     cluster.nodes[0].root().push_blob(REPOSITORY, &bytes);
     wait_until("an edge to serve the blob", CLUSTER_TIMEOUT, || has(&edges[0], &bytes));
+    // A client gets the bytes before they are on the disk.
+    wait_until("the edge to store the blob", CLUSTER_TIMEOUT, || {
+        blob_file(&edges[0].data_dir(), &sha256(&bytes)).is_some()
+    });
     // The other edge must know that the blob exists.
     wait_until("the other edge to know the blob", CLUSTER_TIMEOUT, || {
         let path = format!("/v2/{REPOSITORY}/blobs/{}", sha256(&bytes));
