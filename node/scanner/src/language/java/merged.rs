@@ -46,7 +46,7 @@ impl MergedLibraries {
     }
 }
 
-/// Returns one name for the artifacts that have the same classes. Groups do not count, because forks change them.
+/// Returns one name for the artifacts that have the same classes. Ignores groups, because forks change them.
 fn library(name: &str) -> &str {
     match name.rsplit(':').next().unwrap_or(name) {
         artifact if artifact.starts_with("bcprov") => "bcprov",
