@@ -180,6 +180,18 @@ async fn a_fetch_nobody_holds_stops_and_the_next_one_goes_on() {
 }
 
 #[tokio::test]
+async fn a_blob_is_finished_though_its_reader_leaves_with_the_last_byte() {
+    let (test, net) = (TestBlob::new(1000), TestNet::default());
+    let (sink, fetches) = (TestSink::new(&test, false), fetches(&net));
+    sink.0.leaves.lock().insert(0, test.leaf(0));
+    // The reader has its bytes and is gone before the task of the fetch runs.
+    let bytes = fetches.fetch(test.blob, sink.clone()).read(0..1000).next().await;
+    assert_eq!(bytes.expect("the leaf is stored"), Some(test.leaf(0)));
+    assert!(fetches.shutdown(Duration::from_secs(10)).await);
+    assert_eq!(sink.0.finished.load(Ordering::Relaxed), 1);
+}
+
+#[tokio::test]
 async fn everybody_hears_why_a_fetch_failed() {
     let (test, net) = (TestBlob::new(8 * MIB), TestNet::default());
     let fetches = fetches(&net);

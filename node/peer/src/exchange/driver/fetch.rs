@@ -45,7 +45,7 @@ pub(super) struct FetchManager<C: Connect, S: Sink> {
 }
 
 /// Handle of a running fetch. Clones share it. When the last clone and the last reader are dropped, the fetch stops.
-/// Leaves that were received stay in the sink.
+/// Leaves that were received stay in the sink, and a blob with all its leaves is still made durable.
 #[derive(Clone)]
 pub struct Fetch<S: Sink> {
     pub(super) guard: Arc<FetchGuard<S>>,

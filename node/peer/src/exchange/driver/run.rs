@@ -30,18 +30,7 @@ pub(super) async fn run<C: Connect, S: Sink>(
     manager: Arc<FetchManager<C, S>>,
     seed: u64,
 ) {
-    let stop = state.stop.clone();
-    let fetch = async {
-        if state.blob.size > MAX_BLOB_SIZE {
-            return Err(FetchError::TooLarge);
-        }
-        Run::new(&state, Arc::clone(&manager), seed).until_done().await?;
-        Ok(state.sink.finish().await?)
-    };
-    let outcome = tokio::select! {
-        outcome = fetch => outcome,
-        () = stop.cancelled() => Err(FetchError::Stopped),
-    };
+    let outcome = receive_and_finish(&state, &manager, seed).await;
     let outcome = outcome.map_err(|error| match error {
         FetchError::Failed(_)
             if !manager.bandwidth.may_request_from(PeerLocality::OtherRegion, state.is_awaited()) =>
@@ -59,6 +48,24 @@ pub(super) async fn run<C: Connect, S: Sink>(
         // Idle streams would keep unused connections open.
         manager.streams.close_all();
     }
+}
+
+async fn receive_and_finish<C: Connect, S: Sink>(
+    state: &Arc<FetchState<S>>,
+    manager: &Arc<FetchManager<C, S>>,
+    seed: u64,
+) -> Result<(), FetchError> {
+    if state.blob.size > MAX_BLOB_SIZE {
+        return Err(FetchError::TooLarge);
+    }
+    let receiving = Run::new(state, Arc::clone(manager), seed).until_done();
+    match state.stop.run_until_cancelled(receiving).await {
+        Some(received) => received?,
+        // A reader can get the last leaf and drop its handle before the session learns of that leaf.
+        None if state.stored.lock().is_full() => {}
+        None => return Err(FetchError::Stopped),
+    }
+    Ok(state.sink.finish().await?)
 }
 
 struct Run<'a, C: Connect, S: Sink> {
