@@ -132,8 +132,9 @@ impl From<RegistryError> for OciError {
             RegistryError::ReferencedByIndex(_) => {
                 Self::new(Code::Unsupported, error.to_string()).header(header::ALLOW, "GET, HEAD, PUT")
             }
+            // The client is not at fault: the commit took an hour, or the clock of the leader jumped.
             RegistryError::StagingExpired => {
-                Self::new(Code::BlobUploadInvalid, "the upload took too long: push the blob again")
+                Self::unavailable("the blob was not committed in time: push it again")
             }
             RegistryError::TooFewCopies { copies, zones } => {
                 tracing::warn!(copies, zones, "too few copies to accept a blob");
