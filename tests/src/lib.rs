@@ -9,6 +9,7 @@ pub mod blob_files;
 pub mod cgroup;
 pub mod clock;
 pub mod cluster;
+pub mod console;
 pub mod content;
 pub mod distribution;
 pub mod fsync;

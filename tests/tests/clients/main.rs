@@ -8,6 +8,7 @@
 #![expect(clippy::expect_used, reason = "a test that cannot go on fails")]
 
 mod bundles;
+mod console;
 mod cosign;
 mod crane;
 mod ctr;

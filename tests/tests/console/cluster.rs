@@ -3,10 +3,10 @@
 use std::time::Instant;
 
 use tests::cluster::{CLUSTER_TIMEOUT, Cluster};
+use tests::console::{sign_in_at, submit};
 use tests::wait::wait_for;
 
 use crate::pages::run_scripts;
-use crate::{sign_in_at, submit};
 
 #[test]
 fn users_stay_signed_in_at_every_node_also_while_others_are_down() {

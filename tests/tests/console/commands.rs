@@ -2,17 +2,16 @@
 
 use std::process::Command;
 
+use tests::console::{copied_command, sign_in_at};
 use tests::http::Client;
 use tests::{Server, ServerOptions};
 
-use crate::{node, sign_in, sign_in_at};
+use crate::{node, sign_in};
 
 /// Returns the words after `docker login` in the command on the first page, as a shell reads them.
 fn login_words(client: &Client, cookie: &str) -> String {
-    let page = client.get("/").header("cookie", cookie).send().text().replace("&#39;", "'");
-    // Only this command may run here. Others on the page can be for problems of the machine.
-    let arguments = page.split(">docker login ").nth(1).and_then(|rest| rest.split("</code>").next());
-    let script = format!("printf '%s ' {}", arguments.expect("a command"));
+    let page = client.get("/").header("cookie", cookie).send().text();
+    let script = copied_command(&page, "docker login").replacen("docker login", "printf '%s '", 1);
     let output = Command::new("sh").args(["-c", &script]).output().expect("a shell");
     String::from_utf8_lossy(&output.stdout).into_owned()
 }

@@ -1,16 +1,10 @@
 //! Tests what other sites, users without rights and ended sessions can do: nothing.
 
+use tests::console::{form, submit};
 use tests::principal::{DEFAULT_ACCOUNT, allow, create_user, put_policy};
 use tests::registry::unique_repository;
 
-use crate::{form, get, node, sign_in, submit};
-
-/// Returns the value of the hidden field in the form that signs out.
-fn form_token(cookie: &str) -> String {
-    let page = get("/repositories", cookie).text();
-    let rest = page.split(r#"name="token" value=""#).nth(1).expect("a form");
-    rest.split('"').next().unwrap_or_default().to_owned()
-}
+use crate::{form_token, get, node, sign_in};
 
 #[test]
 fn a_page_asks_visitors_to_sign_in_and_then_opens() {

@@ -4,13 +4,14 @@
 
 mod cluster;
 mod commands;
+mod deletions;
 mod guards;
 mod image_lists;
 mod pages;
 
 use std::sync::LazyLock;
 
-use tests::http::Client;
+use tests::console::sign_in_at;
 use tests::raw::HttpResponse;
 use tests::{Server, ServerOptions, shared};
 
@@ -25,28 +26,14 @@ fn get(path: &str, cookie: &str) -> HttpResponse {
     node().anonymous().get(path).header("cookie", cookie).send()
 }
 
-/// Encodes the fields of a form.
-fn form(fields: &[(&str, &str)]) -> String {
-    let encode = |text: &str| text.bytes().map(|byte| format!("%{byte:02X}")).collect::<String>();
-    let pairs: Vec<String> = fields.iter().map(|(name, value)| format!("{name}={}", encode(value))).collect();
-    pairs.join("&")
-}
-
-/// Sends a form as a page of the console does, with the cookie of a session.
-fn submit(client: &Client, path: &str, cookie: &str, fields: &[(&str, &str)]) -> HttpResponse {
-    let request = client.post(path).header("origin", format!("http://{}", client.host()));
-    request.header("cookie", cookie).body(form(fields)).send()
-}
-
 /// Signs in at the shared node and returns the cookie, as `name=value`.
 fn sign_in(user: &str, password: &str) -> String {
     sign_in_at(&node().anonymous(), user, password)
 }
 
-fn sign_in_at(client: &Client, user: &str, password: &str) -> String {
-    let response = submit(client, "/sign-in", "", &[("user", user), ("password", password)]);
-    response.assert_status(303);
-    let cookie = response.header("set-cookie").expect("a cookie");
-    assert!(cookie.contains("HttpOnly") && cookie.contains("SameSite=Lax"), "{cookie}");
-    cookie.split(';').next().unwrap_or_default().to_owned()
+/// Returns the value of the hidden field in the form that signs out.
+fn form_token(cookie: &str) -> String {
+    let page = get("/repositories", cookie).text();
+    let rest = page.split(r#"name="token" value=""#).nth(1).expect("a form");
+    rest.split('"').next().unwrap_or_default().to_owned()
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use serde_json::json;
 use tests::cluster::run_shoal;
+use tests::console::sign_in_at;
 use tests::content;
 use tests::layout::tar;
 use tests::process::run_command;
@@ -14,7 +15,7 @@ use tests::sandbox::{built_clients, program_path};
 use tests::server::workspace;
 use tests::{Server, ServerOptions};
 
-use crate::{node, sign_in_at};
+use crate::node;
 
 /// Longest time for the scripts of a folder, on a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(300);
@@ -103,4 +104,5 @@ fn the_packages_of_a_scanned_image_are_listed() {
         assert!(listed.contains(text), "{text}: {listed}");
     }
     assert!(!listed.contains("<b>"), "{listed}");
+    run_scripts("scan_scripts", &[&server], "team/app");
 }

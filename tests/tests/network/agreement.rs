@@ -157,7 +157,7 @@ fn push_and_pull(client: &Client, shared: &Shared) -> Result<(), String> {
 
 fn describe(step: &str, answer: Option<HttpResponse>) -> String {
     match answer {
-        Some(answer) => format!("{step} failed with status {}", answer.status),
+        Some(answer) => format!("{step} failed with status {}: {}", answer.status, answer.text()),
         None => format!("{step} got no response"),
     }
 }

@@ -2,6 +2,7 @@
 "use strict";
 
 const assert = require("assert");
+const { checkOpenPage } = require("../accessibility.js");
 const signIn = require("../sign_in.js");
 
 module.exports = async (page, facts) => {
@@ -25,6 +26,7 @@ module.exports = async (page, facts) => {
   await page.getByRole("link", { name: "Delete…" }).click();
   await page.getByRole("button", { name: "Do it" }).click();
   await page.getByRole("heading", { name: "is deleted" }).waitFor();
+  await checkOpenPage(page, facts, "deleted");
   await page.getByRole("button", { name: "Undo" }).click();
   await page.getByRole("heading", { name: "is restored" }).waitFor();
   assert.strictEqual((await page.goto(path)).status(), 200);

@@ -2,6 +2,7 @@
 "use strict";
 
 const assert = require("assert");
+const { checkOpenPage } = require("../accessibility.js");
 const signIn = require("../sign_in.js");
 
 module.exports = async (page, facts) => {
@@ -11,6 +12,7 @@ module.exports = async (page, facts) => {
   await page.getByLabel("Repositories", { exact: true }).fill("team/*");
   await page.getByRole("button", { name: "Create" }).click();
   await page.getByText("It is not shown again.").waitFor();
+  await checkOpenPage(page, facts, "new-token");
   const [password, login] = await page.locator(".command code").allTextContents();
   assert(password.length > 30, "the password has 32 random bytes");
   assert(login.startsWith("docker login ") && login.includes("'robot$"), login);

@@ -1,0 +1,38 @@
+// Checks that a page is accessible and fits the screen: light and dark, on a phone and on a desk. Saves pictures of it.
+"use strict";
+
+const assert = require("assert");
+const path = require("path");
+
+// The dark colours change nothing but contrasts.
+const VIEWS = [
+  { colorScheme: "light", width: 1280, rules: undefined },
+  { colorScheme: "light", width: 360, rules: undefined },
+  { colorScheme: "dark", width: 1280, rules: ["color-contrast"] },
+  { colorScheme: "dark", width: 360, rules: ["color-contrast"] },
+];
+const MAX_BYTES = 40 << 10;
+
+// Checks the page that is open.
+async function checkOpenPage(page, facts, name) {
+  for (const { colorScheme, width, rules } of VIEWS) {
+    await page.emulateMedia({ colorScheme, reducedMotion: "reduce" });
+    await page.setViewportSize({ width, height: 800 });
+    const place = `${name}-${colorScheme}-${width}`;
+    await page.screenshot({ path: path.join(facts.screenshots, `${place}.png`), fullPage: true });
+    const overflow = await page.evaluate(() => document.documentElement.scrollWidth - innerWidth);
+    assert(overflow <= 0, `${place} scrolls sideways by ${overflow} px`);
+    const { violations } = await page.evaluate((runOnly) => axe.run(runOnly ? { runOnly } : {}), rules);
+    const found = violations.map(({ id, nodes }) => `${id}: ${nodes.map((node) => node.html).join(" ")}`);
+    assert.deepStrictEqual(found, [], place);
+  }
+}
+
+async function checkPage(page, facts, name, address) {
+  const response = await page.goto(address);
+  const { length } = await response.body();
+  assert(length <= MAX_BYTES, `${name} has ${length} bytes`);
+  await checkOpenPage(page, facts, name);
+}
+
+module.exports = { checkOpenPage, checkPage };

@@ -1,0 +1,12 @@
+// The pages of a scanned image are accessible and fit the screen.
+"use strict";
+
+const { checkPage } = require("../accessibility.js");
+const signIn = require("../sign_in.js");
+
+module.exports = async (page, facts) => {
+  await page.goto("/sign-in");
+  await signIn(page, facts);
+  await checkPage(page, facts, "packages", `/repositories/${facts.repository}:v1?view=packages`);
+  await checkPage(page, facts, "scanned", `/repositories/${facts.repository}:v1?view=findings`);
+};
