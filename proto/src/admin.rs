@@ -215,6 +215,12 @@ pub struct Status {
     /// Blobs that should have copies in two regions, as their repositories require, but do not.
     #[serde(default)]
     pub blobs_in_one_region: u64,
+    /// Bytes of blobs that nodes sent to others in their region since midnight UTC.
+    #[serde(default)]
+    pub peer_bytes_today: u64,
+    /// Bytes of blobs that nodes sent to other regions since midnight UTC.
+    #[serde(default)]
+    pub other_region_bytes_today: u64,
     /// Edges only: seconds since the edge last confirmed that its data is current.
     pub contact_age_seconds: Option<u64>,
     /// Seconds by which the clock of the responding node is ahead of the cluster's time. Negative if it is behind.

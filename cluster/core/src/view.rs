@@ -156,6 +156,15 @@ impl<V: View> StagedView<V> {
         Self { base, changes: Changes::new() }
     }
 
+    /// Returns the view without the changes.
+    pub fn base(&self) -> &V {
+        &self.base
+    }
+
+    pub fn changes(&self) -> &Changes {
+        &self.changes
+    }
+
     pub fn into_changes(self) -> Changes {
         self.changes
     }

@@ -6,6 +6,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use cluster_core::node_report::NodeReport;
+use cluster_core::state::StateResult;
+use cluster_core::state::totals::Totals;
 use futures::future::join_all;
 use openraft::ServerState;
 use proto::identity::NodeId;
@@ -16,6 +18,7 @@ use super::membership::Members;
 use super::message::{self, ReplyKind, RequestKind};
 use super::{Inner, Metadata, node_report};
 use crate::raft::transport::{Member, Service};
+use crate::storage::StateReader;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
@@ -130,6 +133,15 @@ pub(super) fn edge_positions(inner: &Inner) -> impl Iterator<Item = (NodeId, u64
 }
 
 impl Metadata {
+    /// Returns the totals of this node's state. The first call after the start or a snapshot blocks while it counts
+    /// them.
+    ///
+    /// # Errors
+    /// The state could not be read.
+    pub fn totals(&self) -> StateResult<Totals, StateReader> {
+        self.inner.state.totals()
+    }
+
     /// Whether the disk of the leader is nearly full, so that it accepts only deletions. It reports this with each
     /// current read.
     pub fn is_leader_low(&self) -> bool {

@@ -25,6 +25,7 @@ pub(crate) mod encoding;
 mod engine;
 mod file;
 mod filtered_snapshot;
+mod kept_totals;
 mod log;
 mod offline;
 mod position;

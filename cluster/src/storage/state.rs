@@ -6,8 +6,9 @@ use std::sync::Arc;
 use cluster_core::command::Response;
 use cluster_core::format_level::SupportedLevels;
 use cluster_core::record::{NodeKind, NodeRecord};
-use cluster_core::state;
 use cluster_core::state::filtered::FilteredState;
+use cluster_core::state::totals::{Counters, Totals};
+use cluster_core::state::{self, StateError, StateResult};
 use cluster_core::view::{StagedView, Visit};
 use openraft::{BasicNode, Entry, EntryPayload, LogId, Snapshot, SnapshotMeta, StorageIOError};
 use proto::identity::NodeId;
@@ -20,8 +21,9 @@ use super::awaited_commands::{AppliedCommand, AwaitedCommands};
 use super::disk_space::DiskSpace;
 use super::engine::{Durability, Engine, OtherKeys, Reader};
 use super::filtered_snapshot::{self, ChangedKeys};
+use super::kept_totals::{AtIndex, KeptTotals};
 use super::log::LogStore;
-use super::position::{applied_index, read_position};
+use super::position::{applied_index, position, read_position};
 use super::read_cache::ReadCache;
 use super::release::ReleaseSupport;
 use super::snapshot::{SnapshotFile, SnapshotKind, StateSnapshot};
@@ -43,6 +45,7 @@ pub(crate) struct StateStore {
     pub(crate) apply_notifier: ApplyNotifier,
     pub(crate) awaited_commands: AwaitedCommands,
     changed_keys: ChangedKeys,
+    totals: KeptTotals,
     /// Number of writes since the last sync. Only the clone inside Raft writes, so only its count is used.
     pub(super) writes_since_sync: u32,
 }
@@ -71,12 +74,22 @@ impl StateStore {
             apply_notifier,
             awaited_commands: AwaitedCommands::default(),
             changed_keys,
+            totals: KeptTotals::default(),
             writes_since_sync: 0,
         })
     }
 
     pub(crate) fn reader(&self) -> Result<Reader, StorageError> {
         self.engine.reader()
+    }
+
+    /// Blocks, for long only at the first call after the start or a snapshot.
+    pub(crate) fn totals(&self) -> StateResult<Totals, Reader> {
+        self.totals.get(|| {
+            let reader = self.reader().map_err(StateError::View)?;
+            let index = position(&reader).map_err(StateError::View)?.index;
+            Ok(AtIndex { index, counters: Counters::of_state(&reader)? })
+        })
     }
 
     /// Disk of the log and the state.
@@ -149,15 +162,14 @@ impl StateStore {
         durability: Durability,
     ) -> Result<Vec<Vec<Response>>, StorageIOError<u64>> {
         self.space().wait_for_room();
-        let storage_error = |error: StorageError| StorageIOError::write_state_machine(&error);
-        let stage = || self.reader().map(ReadCache::new).map(StagedView::new).map_err(storage_error);
+        let stage = || self.reader().map(ReadCache::new).map(StagedView::new).map_err(write_error);
         let mut responses = Vec::with_capacity(entries.len());
         let (mut staged, mut staged_bytes) = (stage()?, 0);
         let (mut effects, mut last) = (Effects::default(), None);
         let mut awaited = Vec::new();
         for entry in entries {
             if staged_bytes > MAX_BATCH_BYTES {
-                self.write(staged, last, Durability::Later).map_err(storage_error)?;
+                self.write(staged, last, Durability::Later)?;
                 (staged, staged_bytes) = (stage()?, 0);
             }
             if let EntryPayload::Normal(encoded) = &entry.payload {
@@ -173,7 +185,7 @@ impl StateStore {
             responses.push(entry_responses);
             effects.extend(entry_effects);
         }
-        self.write(staged, last, durability).map_err(storage_error)?;
+        self.write(staged, last, durability)?;
         // Before the notification, so that whoever gets it knows the outcomes of all entries up to `last`.
         self.awaited_commands.record(awaited);
         self.apply_notifier.notify(last, effects);
@@ -186,12 +198,15 @@ impl StateStore {
         staged: StagedView<ReadCache<Reader>>,
         last: Option<LogId<u64>>,
         durability: Durability,
-    ) -> Result<(), StorageError> {
+    ) -> Result<(), StorageIOError<u64>> {
+        let counters = Counters::of_changes(&staged).map_err(write_error)?;
         let changes = staged.into_changes();
         if let Some(last) = last {
             self.changed_keys.record(last, changes.keys());
         }
-        self.engine.write(changes, durability)
+        self.engine.write(changes, durability).map_err(write_error)?;
+        self.totals.record(AtIndex { index: last.map_or(0, |last| last.index), counters });
+        Ok(())
     }
 
     /// Replaces the state, or a part of it, by a received snapshot. Blocks.
@@ -208,8 +223,14 @@ impl StateStore {
         // Before any reader sees the new state.
         self.changed_keys.reset(meta.last_log_id);
         let changes = file.pairs()?.filter_map(|pair| pair.map(filtered_snapshot::to_change).transpose());
-        self.engine.import(changes, other_keys)
+        self.engine.import(changes, other_keys)?;
+        self.totals.reset();
+        Ok(())
     }
+}
+
+fn write_error(error: impl std::error::Error + 'static) -> StorageIOError<u64> {
+    StorageIOError::write_state_machine(&error)
 }
 
 pub(super) fn snapshot_meta(reader: &Reader) -> Result<SnapshotMeta<u64, BasicNode>, StorageError> {

@@ -25,7 +25,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::backup::CurrentSchedule;
 use super::readiness::ReadinessMonitor;
-use super::state_counts::{CopyCounts, StateCounter, StateCounts};
+use super::state_counts::StateCounts;
 
 /// Time between two observations. Longer in large clusters, since each of them asks all full nodes.
 const POLL_INTERVAL: Duration = Duration::from_secs(3);
@@ -37,7 +37,6 @@ pub(crate) struct ProblemMonitor {
     readiness: Arc<ReadinessMonitor>,
     clock: Arc<ClusterClock>,
     metrics: ProblemMetrics,
-    counter: StateCounter,
     /// Time of each node's last response, milliseconds since 1970. For silent nodes that have never responded to this
     /// process, the time of the first request.
     last_responses: Mutex<BTreeMap<NodeId, u64>>,
@@ -51,13 +50,11 @@ impl ProblemMonitor {
         clock: Arc<ClusterClock>,
         metrics: ProblemMetrics,
     ) -> Self {
-        let counter = StateCounter::new(registry.metadata.clone(), clock.clone());
         let monitor = Self {
             registry,
             readiness,
             clock,
             metrics,
-            counter,
             last_responses: Mutex::default(),
             history: Mutex::default(),
         };
@@ -104,12 +101,9 @@ impl ProblemMonitor {
 
     /// Counts in the state of this node. Cancel-safe.
     pub(crate) async fn counts(&self) -> Result<StateCounts, RegistryError> {
-        self.counter.counts().await
-    }
-
-    /// Counts the copies on each node. The result can be old if there are many. Cancel-safe.
-    pub(crate) async fn copies(&self) -> Result<CopyCounts, RegistryError> {
-        self.counter.copies().await
+        let (metadata, now_ms) = (self.registry.metadata.clone(), self.clock.now_ms());
+        let counts = tokio::task::spawn_blocking(move || StateCounts::read(&metadata, now_ms));
+        counts.await.map_err(|_| RegistryError::Unexpected)?
     }
 
     /// Returns the present problems, the most urgent first. `statuses` has the nodes that respond.

@@ -58,6 +58,9 @@ pub struct NodeReport {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RunningFetch {
     pub digest: String,
+    /// First repository of the default registry that has the blob, if any.
+    #[serde(default)]
+    pub repository: Option<String>,
     pub size_bytes: u64,
     pub received_bytes: u64,
     /// Ids of the nodes that have sent a part.

@@ -36,9 +36,12 @@ pub(crate) fn blob(digest: &Digest) -> Vec<u8> {
     [BLOBS, digest.to_bytes().as_slice()].concat()
 }
 
+/// Prefix of every [`copy`] key.
+pub(crate) const COPIES: &[u8] = b"h";
+
 /// Prefix of every [`copy`] key on a node.
 pub(crate) fn copies(node: NodeId) -> Vec<u8> {
-    [b"h".as_slice(), &node.get().to_be_bytes()].concat()
+    [COPIES, &node.get().to_be_bytes()].concat()
 }
 
 pub(crate) fn copy(node: NodeId, digest: &Digest) -> Vec<u8> {

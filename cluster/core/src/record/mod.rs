@@ -237,6 +237,11 @@ impl BlobRecord {
     pub fn is_unused(&self, now_ms: u64) -> bool {
         self.links == 0 && self.lease_until_ms < now_ms
     }
+
+    /// Returns whether a repository links the blob, but no copy is known to be left.
+    pub fn is_lost(&self) -> bool {
+        self.links > 0 && self.copies.is_empty()
+    }
 }
 
 /// Link by which a repository may read a blob.

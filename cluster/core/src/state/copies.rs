@@ -18,7 +18,7 @@ use std::collections::BTreeSet;
 use proto::digest::Digest;
 use proto::identity::{NodeId, Region, Zone};
 
-use super::page::{Page, count_rows, filtered_page, first_page, has_at_least, page};
+use super::page::{Page, filtered_page, first_page, has_at_least, page};
 use super::records::{StateError, StateResult, inconsistent, write};
 use super::{blob, layout};
 use crate::command::node::{ConfirmCopies, Receipt};
@@ -256,11 +256,6 @@ pub fn in_one_region<V: View>(
     page(view, key::IN_ONE_REGION, after.map(Digest::to_bytes), limit, |row| row.digest())
 }
 
-/// Counts the blobs that [`in_one_region`] lists.
-pub fn count_in_one_region<V: View>(view: &V) -> StateResult<u64, V> {
-    count_rows(view, key::IN_ONE_REGION)
-}
-
 /// Returns the next linked blobs after `after` of which no copy is known to be left, in the byte order of their
 /// digests. Reads all blobs that have too few copies.
 pub fn without_copies<V: View>(
@@ -271,7 +266,7 @@ pub fn without_copies<V: View>(
     filtered_page(view, key::TOO_FEW_COPIES, after.map(Digest::to_bytes), limit, |row| {
         let digest = row.digest()?;
         let record = blob::blob(view, &digest)?;
-        let lost = record.filter(|record| record.copies.is_empty() && record.links > 0);
+        let lost = record.filter(BlobRecord::is_lost);
         Ok(lost.map(|record| (digest, record)))
     })
 }
@@ -284,11 +279,6 @@ pub fn copies_on_node<V: View>(
     limit: usize,
 ) -> StateResult<Page<Digest>, V> {
     page(view, &key::copies(node), after.map(Digest::to_bytes), limit, |row| row.digest())
-}
-
-/// Counts the blobs that [`copies_on_node`] lists.
-pub fn count_on_node<V: View>(view: &V, node: NodeId) -> StateResult<u64, V> {
-    count_rows(view, &key::copies(node))
 }
 
 #[cfg(test)]

@@ -37,6 +37,7 @@ pub mod repository;
 pub mod saved_state;
 mod settings;
 pub mod tag;
+pub mod totals;
 pub mod usage;
 
 use image::late_layer::{add_new_to_manifests, add_to_manifests};

@@ -226,16 +226,6 @@ pub(super) fn has_at_least<V: View>(view: &V, prefix: &[u8], count: u64) -> Stat
     Ok(first_page(view, prefix, count, |_| Ok(()))?.items.len() >= count)
 }
 
-/// Returns the number of keys that begin with `prefix`. Reads all of them.
-pub(super) fn count_rows<V: View>(view: &V, prefix: &[u8]) -> StateResult<u64, V> {
-    let mut count = 0;
-    has_match(view, prefix, |_| {
-        count += 1;
-        Ok(false)
-    })?;
-    Ok(count)
-}
-
 /// Returns the first digests under `prefix`: at least one, so that every log entry makes progress.
 pub(super) fn first_digests<V: View>(view: &V, prefix: &[u8], limit: u32) -> StateResult<Page<Digest>, V> {
     first_page(view, prefix, limit.max(1) as usize, |row| row.digest())

@@ -38,8 +38,9 @@ pub(crate) fn show(node: &Node) -> String {
 
 /// Describes a blob that arrives from other nodes.
 fn progress(fetch: &RunningFetch) -> String {
-    let RunningFetch { digest, size_bytes, received_bytes, from } = fetch;
-    format!("{digest}: {} of {} from {}", bytes(*received_bytes), bytes(*size_bytes), join_or_dash(from))
+    let RunningFetch { digest, repository, size_bytes, received_bytes, from } = fetch;
+    let blob = repository.as_ref().map_or_else(|| digest.clone(), |name| format!("{name}@{digest}"));
+    format!("{blob}: {} of {} from {}", bytes(*received_bytes), bytes(*size_bytes), join_or_dash(from))
 }
 
 fn capacity(node: &Node) -> String {

@@ -12,7 +12,7 @@ use super::fetch::{FetchRow, NodeNames, node_name};
 use super::jobs::{JobRow, job_rows};
 use super::overview::{ProblemRow, ServiceState, problem_rows};
 use crate::frame::Frame;
-use crate::text::{count, number};
+use crate::text::{count, number, size};
 
 /// Larger clusters are shown as counts, with only those nodes that have a problem.
 const MAX_NODES: usize = 50;
@@ -30,6 +30,7 @@ pub struct ClusterPage {
     regions: Vec<RegionGroup>,
     fetches: Vec<FetchRow>,
     more_fetches: usize,
+    traffic_today: String,
     /// `None`: the user may not see them.
     rows: Option<Vec<JobRow>>,
     all_jobs: String,
@@ -89,6 +90,11 @@ impl ClusterPage {
                 .take(MAX_FETCHES)
                 .map(|(node, fetch)| FetchRow::new(&node.id, fetch, &names))
                 .collect(),
+            traffic_today: format!(
+                "{} within regions, {} between them",
+                size(status.peer_bytes_today),
+                size(status.other_region_bytes_today)
+            ),
             rows: jobs.map(|jobs| job_rows(&frame, jobs.running.iter().chain(&jobs.failed), now_ms)),
             all_jobs: frame.link("/jobs", &[]),
             frame,

@@ -5,6 +5,7 @@ use super::*;
 fn node(place: usize) -> NodeHealth {
     let fetch = RunningFetch {
         digest: format!("sha256:{}", "c".repeat(64)),
+        repository: Some("team/app".to_owned()),
         size_bytes: 100,
         received_bytes: 71,
         from: vec!["id0".to_owned()],
@@ -57,6 +58,8 @@ fn status(nodes: Vec<NodeHealth>) -> Status {
         contact_age_seconds: None,
         clock_seconds_ahead: 0,
         level: 9,
+        peer_bytes_today: 3 << 30,
+        other_region_bytes_today: 0,
         problems: Vec::new(),
         nodes,
     }
@@ -76,6 +79,8 @@ fn a_cluster_says_how_many_nodes_may_fail_and_which_one_leads() {
         "61 % of 100 GiB",
         "this node",
         "71 % of 100 B",
+        "</code> of team/app",
+        "3.0 GiB within regions, 0 B between them",
         "copies: 3 of each blob; a push waits for 2",
     ] {
         assert!(html.contains(text), "{text}: {html}");

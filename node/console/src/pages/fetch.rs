@@ -15,6 +15,7 @@ pub(super) struct FetchRow {
     /// Node that receives the blob.
     pub(super) node: String,
     pub(super) digest: String,
+    pub(super) repository: Option<String>,
     pub(super) bar: Bar,
     pub(super) progress: String,
     /// Nodes that send it.
@@ -23,13 +24,14 @@ pub(super) struct FetchRow {
 
 impl FetchRow {
     pub(super) fn new(node: &str, fetch: &RunningFetch, names: &NodeNames<'_>) -> Self {
-        let RunningFetch { digest, size_bytes, received_bytes, from } = fetch;
+        let RunningFetch { digest, repository, size_bytes, received_bytes, from } = fetch;
         let progress = format!("{} % of {}", percent(*received_bytes, *size_bytes), size(*size_bytes));
         let received = (format!("{} received", size(*received_bytes)), *received_bytes);
         let sources: Vec<String> = from.iter().map(|source| name_of(source, names)).collect();
         Self {
             node: name_of(node, names),
             digest: short_digest(digest),
+            repository: repository.as_deref().map(shorten),
             bar: Bar::new(format!("Received part of the blob: {progress}"), *size_bytes, [received]),
             progress,
             sources: if sources.is_empty() { "none yet".to_owned() } else { shorten(&sources.join(", ")) },

@@ -90,6 +90,7 @@ mod tests {
 
     fn node(state: NodeState) -> Node {
         let fetch = RunningFetch {
+            repository: None,
             digest: format!("sha256:{}", "b".repeat(64)),
             size_bytes: 200 << 20,
             received_bytes: 142 << 20,

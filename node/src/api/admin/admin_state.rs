@@ -11,6 +11,7 @@ use cluster_core::access::AccessSettings;
 use cluster_core::command::{Command, PrincipalCommand, Response};
 use cluster_core::key::RepositoryId;
 use cluster_core::readiness::MetadataState;
+use cluster_core::state::totals::Totals;
 use peer::PeerAddress;
 use proto::identity::{NodeId, RegistryId};
 
@@ -91,6 +92,11 @@ impl AdminState {
             Some(edge) => edge.age() > MAX_EDGE_AGE,
             None => !(can_read && self.metadata.has_leader().await),
         }
+    }
+
+    /// Returns the totals of this node's state. The first call after the start counts them.
+    pub(super) fn totals(&self) -> AdminResult<Totals> {
+        Ok(tokio::task::block_in_place(|| self.metadata.totals())?)
     }
 
     /// Proposes a command. Fails on an edge, because other nodes would refuse the command with a less clear message.

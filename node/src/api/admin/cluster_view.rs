@@ -5,12 +5,13 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use cluster::{PeerStatus, StateReader, Status};
-use cluster_core::node_report::{NodeReport, RunningFetch};
+use cluster_core::node_report::RunningFetch;
 use cluster_core::record::{NodeKind, NodeRecord, NodeState, VoterPin};
+use cluster_core::state::totals::Totals;
 use cluster_core::state::{self, Page, StateResult};
 use proto::admin::{self, Node, NodeHealth, RaftRole, VotePin};
 use proto::digest::Digest;
-use proto::identity::NodeId;
+use proto::identity::{NodeId, RegistryId};
 
 use super::admin_state::AdminState;
 use super::problem::AdminResult;
@@ -30,6 +31,7 @@ pub(super) struct ClusterView {
     /// Status of each node that responds.
     pub(super) statuses: BTreeMap<NodeId, PeerStatus>,
     roles: BTreeMap<u64, RaftRole>,
+    default_registry: RegistryId,
 }
 
 impl ClusterView {
@@ -55,7 +57,8 @@ impl ClusterView {
             status.learners.iter().map(|node| (*node, RaftRole::Learner)).collect();
         roles.extend(status.voters.iter().map(|node| (*node, RaftRole::Voter)));
         roles.extend(status.leader.map(|node| (node, RaftRole::Leader)));
-        Ok(Self { reader: admin.metadata.read_local()?, status, roles, statuses })
+        let default_registry = admin.access_settings.default_registry.clone();
+        Ok(Self { reader: admin.metadata.read_local()?, status, roles, statuses, default_registry })
     }
 
     pub(super) fn has_responded(&self, node: NodeId) -> bool {
@@ -76,7 +79,29 @@ impl ClusterView {
     }
 
     fn report(&self, node: NodeId) -> admin::NodeReport {
-        self.statuses.get(&node).map(|status| report_document(&status.report)).unwrap_or_default()
+        let Some(PeerStatus { report, .. }) = self.statuses.get(&node) else {
+            return admin::NodeReport::default();
+        };
+        admin::NodeReport {
+            free_bytes: report.disk.map(|disk| disk.free_bytes),
+            disk_full_ms: report.disk.and_then(|disk| disk.full_ms),
+            clock_seconds_ahead: report.clock_seconds_ahead,
+            certificate_expires_ms: report.certificate.map(|certificate| certificate.expires_ms),
+            fetches: report.fetches.iter().map(|fetch| self.fetch(fetch)).collect(),
+        }
+    }
+
+    fn fetch(&self, fetch: &RunningFetch) -> admin::RunningFetch {
+        // The name is only a hint, so an error must not hide the status.
+        let repositories =
+            state::blob::repositories_with_blob(&self.reader, &self.default_registry, &fetch.digest, 1);
+        admin::RunningFetch {
+            digest: fetch.digest.to_string(),
+            repository: repositories.unwrap_or_default().first().map(ToString::to_string),
+            size_bytes: fetch.size_bytes,
+            received_bytes: fetch.received_bytes,
+            from: fetch.from.iter().map(ToString::to_string).collect(),
+        }
     }
 
     pub(super) fn health(&self, node: NodeId, record: &NodeRecord) -> NodeHealth {
@@ -100,17 +125,9 @@ impl ClusterView {
         }
     }
 
-    /// Describes a node. Without `copies`, the number of its copies, this reads at least one key for each.
-    pub(super) fn describe(
-        &self,
-        node: NodeId,
-        record: NodeRecord,
-        copies: Option<u64>,
-    ) -> AdminResult<Node> {
-        let (copies, copies_needed) = tokio::task::block_in_place(|| {
-            let copies = copies.map_or_else(|| state::copies::count_on_node(&self.reader, node), Ok)?;
-            AdminResult::Ok((copies, self.copies_needed(node, record.state, copies)?))
-        })?;
+    pub(super) fn describe(&self, node: NodeId, record: NodeRecord, totals: &Totals) -> AdminResult<Node> {
+        let copies = totals.copies.get(&node).copied().unwrap_or_default();
+        let copies_needed = tokio::task::block_in_place(|| self.copies_needed(node, record.state, copies))?;
         Ok(Node {
             id: node.to_string(),
             name: record.name.clone(),
@@ -162,22 +179,6 @@ impl ClusterView {
             state::needed_copies::needed_copies(reader, node, now_ms, after, PAGE_SIZE)
         };
         count_all(needed).map(Some)
-    }
-}
-
-fn report_document(report: &NodeReport) -> admin::NodeReport {
-    let fetch = |fetch: &RunningFetch| admin::RunningFetch {
-        digest: fetch.digest.to_string(),
-        size_bytes: fetch.size_bytes,
-        received_bytes: fetch.received_bytes,
-        from: fetch.from.iter().map(ToString::to_string).collect(),
-    };
-    admin::NodeReport {
-        free_bytes: report.disk.map(|disk| disk.free_bytes),
-        disk_full_ms: report.disk.and_then(|disk| disk.full_ms),
-        clock_seconds_ahead: report.clock_seconds_ahead,
-        certificate_expires_ms: report.certificate.map(|certificate| certificate.expires_ms),
-        fetches: report.fetches.iter().map(fetch).collect(),
     }
 }
 

@@ -44,17 +44,17 @@ pub(crate) async fn list(admin: AdminRequest) -> JsonResponse<Jobs> {
 /// quorum.
 pub(crate) async fn summary(admin: AdminRequest) -> JsonResponse<JobSummary> {
     admin.authorize_cluster(Action::ManageCluster).await?;
-    let counts = admin.problems.counts().await?;
+    let totals = admin.totals()?;
     let reader = admin.metadata.read_local()?;
     let (mut running, mut failed) = (Vec::new(), Vec::new());
     for (_, job) in state::job::current_runs(&reader)? {
         running.extend(state::job::job(&reader, &job)?.map(|record| short_document(&job, record)));
     }
-    for job in counts.failed_jobs.iter().filter_map(|failed| failed.name.parse::<Job>().ok()) {
+    for job in totals.failed_jobs.iter().filter_map(|name| name.parse::<Job>().ok()) {
         let record = state::job::job(&reader, &job)?.filter(|record| record.run.is_none());
         failed.extend(record.map(|record| short_document(&job, record)));
     }
-    let kinds = counts.jobs.into_iter().map(|(kind, count)| (kind.to_owned(), count)).collect();
+    let kinds = totals.jobs.into_iter().map(|(kind, count)| (kind.to_owned(), count)).collect();
     Ok(Json(JobSummary { running, failed, kinds }))
 }
 

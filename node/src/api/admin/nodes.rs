@@ -1,6 +1,6 @@
 //! `/api/v1/nodes`: lists, changes and removes the nodes of the cluster.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use axum::Json;
@@ -10,7 +10,7 @@ use cluster_core::access::Action;
 use cluster_core::command::node::Removal;
 use cluster_core::command::{Command, NodeCommand, Response};
 use cluster_core::format_level;
-use cluster_core::record::{MAX_LABELS, NodeKind, NodeRecord, NodeState, VoterPin};
+use cluster_core::record::{MAX_LABELS, NodeKind, NodeState, VoterPin};
 use cluster_core::state;
 use proto::admin::{Node, NodeLabelChange, Nodes, VotePin, VotePinRequest};
 use proto::identity::NodeId;
@@ -31,29 +31,19 @@ const REMOVAL_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) async fn list(admin: AdminRequest) -> JsonResponse<Nodes> {
     admin.authorize_cluster(Action::ReadMetrics).await?;
     let view = ClusterView::read(&admin).await?;
-    let counts = admin.problems.copies().await?;
-    let nodes = state::node::nodes(&view.reader)?.into_iter().map(|(node, record)| {
-        let copies = counted_copies(&counts, node, &record);
-        view.describe(node, record, copies)
-    });
+    let totals = admin.totals()?;
+    let nodes = state::node::nodes(&view.reader)?.into_iter();
+    let nodes = nodes.map(|(node, record)| view.describe(node, record, &totals));
     Ok(Json(Nodes { nodes: nodes.collect::<Result<_, _>>()? }))
-}
-
-/// Returns the number of copies on an active node, as last counted. `None` for other nodes: an operator waits until a
-/// drained node has no copies, so these are counted for each request.
-fn counted_copies(counts: &BTreeMap<NodeId, u64>, node: NodeId, record: &NodeRecord) -> Option<u64> {
-    counts.get(&node).copied().filter(|_| record.state == NodeState::Active)
 }
 
 /// `GET /api/v1/nodes/{id}`.
 pub(crate) async fn show(admin: AdminRequest, Path(id): Path<String>) -> JsonResponse<Node> {
     admin.authorize_cluster(Action::ReadMetrics).await?;
     let node = find(&admin.metadata.read_local()?, &id)?;
-    let counts = admin.problems.copies().await?;
     let view = ClusterView::new(&admin, ClusterView::request_statuses(&admin).await)?;
     let record = state::node::node(&view.reader, node)?.ok_or(NOT_FOUND)?;
-    let copies = counted_copies(&counts, node, &record);
-    view.describe(node, record, copies).map(Json)
+    view.describe(node, record, &admin.totals()?).map(Json)
 }
 
 /// `POST /api/v1/nodes/{id}/drain`: moves the node's copies to other nodes.
@@ -240,7 +230,7 @@ fn find_by_prefix(nodes: impl Iterator<Item = NodeId>, text: &str) -> AdminResul
 pub(super) async fn describe_node(admin: &AdminState, node: NodeId) -> AdminResult<Node> {
     let view = ClusterView::read(admin).await?;
     let record = state::node::node(&view.reader, node)?;
-    view.describe(node, record.ok_or(NOT_FOUND)?, None)
+    view.describe(node, record.ok_or(NOT_FOUND)?, &admin.totals()?)
 }
 
 #[cfg(test)]

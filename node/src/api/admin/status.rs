@@ -8,6 +8,7 @@ use cluster_core::plan::problems::Problem;
 use cluster_core::readiness::NodeFacts;
 use cluster_core::record::format_cluster_id;
 use cluster_core::{readiness, state};
+use node_core::telemetry::log::now_ms;
 use proto::admin::{ClusterProblem, Status};
 use proto::identity::{NodeId, Region};
 
@@ -31,6 +32,7 @@ pub(crate) async fn show(admin: AdminRequest) -> JsonResponse<Status> {
     let layout = state::node::layout(reader)?.unwrap_or_default();
     let nodes = state::node::nodes(reader)?;
     let problems = admin.problems.find(&view.statuses, has_quorum, &counts)?;
+    let traffic = state::usage::traffic_between_nodes(reader, state::usage::day(now_ms()))?;
     let voters = status.voters.len() as u64;
     let healthy_zones: Vec<_> = nodes
         .iter()
@@ -68,6 +70,8 @@ pub(crate) async fn show(admin: AdminRequest) -> JsonResponse<Status> {
         clock_seconds_ahead: admin.authenticator.tokens.clock.seconds_ahead(),
         level: state::node::level(reader)?,
         nodes: nodes.iter().map(|(node, record)| view.health(*node, record)).collect(),
+        peer_bytes_today: traffic.near_bytes,
+        other_region_bytes_today: traffic.far_bytes,
         blobs_damaged: counts.blobs.lost,
         problems: problems.into_iter().map(problem_document).collect(),
     }))

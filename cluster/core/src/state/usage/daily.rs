@@ -65,6 +65,6 @@ pub(super) fn usage_of_day<V: View>(
 }
 
 /// Returns the traffic that nodes sent to each other on a day.
-pub(super) fn traffic_between_nodes<V: View>(view: &V, day: u32) -> StateResult<Traffic, V> {
+pub fn traffic_between_nodes<V: View>(view: &V, day: u32) -> StateResult<Traffic, V> {
     Ok(read::<UsageRecord, V>(view, &key::usage(day, None))?.unwrap_or_default().traffic)
 }

@@ -15,7 +15,7 @@ use crate::key::RepositoryId;
 use crate::view::View;
 
 pub(super) use daily::add_traffic;
-pub use daily::{RETENTION_DAYS, day};
+pub use daily::{RETENTION_DAYS, day, traffic_between_nodes};
 pub use report::{UsageReport, UsageSum, report};
 pub use stored::{are_all_counted, registry_bytes, repository_bytes};
 pub(super) use stored::{count_all, count_links, update_sizes};

@@ -1,0 +1,178 @@
+//! Totals over the whole state: copies on each node, blobs that lack copies, and jobs.
+//!
+//! A node counts them once, and then adds the difference that each write makes. So they cost the same at any size of
+//! the state. They are not stored: a release that does not know them would leave stored ones wrong.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::error::Error;
+use std::ops::ControlFlow;
+
+use proto::identity::NodeId;
+
+use super::job;
+use super::page::{Row, try_scan};
+use super::records::{StateError, StateResult};
+use crate::key;
+use crate::record::{BlobRecord, JobRecord};
+use crate::view::{StagedView, View};
+
+/// Maximum length of [`Totals::failed_jobs`].
+const MAX_FAILED_JOBS: usize = 20;
+/// Prefixes of the keys that are counted.
+const PREFIXES: [&[u8]; 5] = [key::BLOBS, key::COPIES, key::TOO_FEW_COPIES, key::IN_ONE_REGION, key::JOBS];
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Totals {
+    /// Number of copies by node, without the nodes that have none.
+    pub copies: BTreeMap<NodeId, u64>,
+    pub blobs_with_too_few_copies: u64,
+    /// Blobs that must survive the loss of a region, but have no copies in a second one.
+    pub blobs_in_one_region: u64,
+    /// Linked blobs of which no copy is known to be left.
+    pub lost_blobs: u64,
+    /// Number of jobs by kind.
+    pub jobs: BTreeMap<&'static str, u64>,
+    /// Names of the first jobs whose last run failed.
+    pub failed_jobs: Vec<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Counter {
+    Copies(NodeId),
+    BlobsWithTooFewCopies,
+    BlobsInOneRegion,
+    LostBlobs,
+    Jobs(&'static str),
+    /// 1 while the job with this name fails. Sorted last, because there can be many.
+    FailedJob(String),
+}
+
+/// Counters of a state, or the difference between those of two states. None of them is 0.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Counters(BTreeMap<Counter, i64>);
+
+impl Counters {
+    /// Counts in a whole state. Reads all blobs, copies and jobs.
+    pub fn of_state<V: View>(view: &V) -> StateResult<Self, V> {
+        let mut counters = Self::default();
+        for prefix in PREFIXES {
+            try_scan(
+                |visit| view.scan(prefix, &key::prefix_end(prefix), visit),
+                |key, value| counters.add_row(Row::new(prefix, key, value), 1).map(ControlFlow::Continue),
+            )?;
+        }
+        Ok(counters)
+    }
+
+    /// Returns the difference that the staged changes make.
+    pub fn of_changes<V: View>(staged: &StagedView<V>) -> StateResult<Self, V> {
+        let mut difference = Self::default();
+        for (key, new) in staged.changes() {
+            let Some(prefix) = PREFIXES.into_iter().find(|prefix| key.starts_with(prefix)) else { continue };
+            if let Some(old) = staged.base().get(key).map_err(StateError::View)? {
+                difference.add_row(Row::new(prefix, key, &old), -1)?;
+            }
+            if let Some(new) = new {
+                difference.add_row(Row::new(prefix, key, new), 1)?;
+            }
+        }
+        Ok(difference)
+    }
+
+    pub fn add(&mut self, difference: Self) {
+        difference.0.into_iter().for_each(|(counter, amount)| self.add_to(counter, amount));
+    }
+
+    /// Returns the totals of the state that these counters belong to.
+    pub fn totals(&self) -> Totals {
+        let mut totals = Totals::default();
+        for (counter, count) in &self.0 {
+            let count = u64::try_from(*count).unwrap_or_default();
+            match counter {
+                Counter::Copies(node) => _ = totals.copies.insert(*node, count),
+                Counter::BlobsWithTooFewCopies => totals.blobs_with_too_few_copies = count,
+                Counter::BlobsInOneRegion => totals.blobs_in_one_region = count,
+                Counter::LostBlobs => totals.lost_blobs = count,
+                Counter::Jobs(kind) => _ = totals.jobs.insert(*kind, count),
+                Counter::FailedJob(_) if totals.failed_jobs.len() == MAX_FAILED_JOBS => break,
+                Counter::FailedJob(name) => totals.failed_jobs.push(name.clone()),
+            }
+        }
+        totals
+    }
+
+    /// Adds `amount` to each counter that counts the row.
+    fn add_row<E: Error>(&mut self, row: Row<'_>, amount: i64) -> Result<(), StateError<E>> {
+        match &row.key[..1] {
+            key::COPIES => {
+                let node = row.id.first_chunk().and_then(|node| NodeId::new(u64::from_be_bytes(*node)));
+                self.add_to(Counter::Copies(row.check(node)?), amount);
+            }
+            key::TOO_FEW_COPIES => self.add_to(Counter::BlobsWithTooFewCopies, amount),
+            key::IN_ONE_REGION => self.add_to(Counter::BlobsInOneRegion, amount),
+            key::BLOBS if row.record::<BlobRecord, E>()?.is_lost() => self.add_to(Counter::LostBlobs, amount),
+            key::JOBS => {
+                let job = job::parse(row.id)?;
+                self.add_to(Counter::Jobs(job.kind()), amount);
+                if row.record::<JobRecord, E>()?.failures > 0 {
+                    self.add_to(Counter::FailedJob(job.to_string()), amount);
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn add_to(&mut self, counter: Counter, amount: i64) {
+        match self.0.entry(counter) {
+            Entry::Vacant(entry) => _ = entry.insert(amount),
+            Entry::Occupied(entry) if entry.get() + amount == 0 => _ = entry.remove(),
+            Entry::Occupied(mut entry) => *entry.get_mut() += amount,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::record::Job;
+    use crate::state::counting_view::CountingView;
+    use crate::view::MemoryView;
+
+    fn lifecycle(number: usize) -> Job {
+        format!("lifecycle/000000000001/home/app{number:04}").parse().unwrap()
+    }
+
+    fn state_with_failed_jobs(count: usize) -> MemoryView {
+        let (mut view, failed) = (MemoryView::default(), JobRecord { failures: 1, ..JobRecord::default() });
+        (0..count).for_each(|number| job::put(&mut view, &lifecycle(number), &failed, &failed));
+        view
+    }
+
+    #[test]
+    fn jobs_are_counted_by_kind_and_the_first_failed_ones_are_named() {
+        let view = state_with_failed_jobs(30);
+        let mut counters = Counters::of_state(&view).unwrap();
+        let mut staged = StagedView::new(&view);
+        let passed = JobRecord::default();
+        job::put(&mut staged, &lifecycle(0), &passed, &passed);
+        job::put(&mut staged, &Job::Collection, &passed, &passed);
+        job::delete(&mut staged, &lifecycle(1)).unwrap();
+        counters.add(Counters::of_changes(&staged).unwrap());
+        assert_eq!(counters, Counters::of_state(&staged).unwrap());
+        let totals = counters.totals();
+        assert_eq!(totals.jobs, BTreeMap::from([("collection", 1), ("lifecycle", 29)]));
+        let first: Vec<String> = (2..22).map(|number| lifecycle(number).to_string()).collect();
+        assert_eq!(totals.failed_jobs, first);
+    }
+
+    #[test]
+    fn a_change_reads_only_its_own_row() {
+        let view = CountingView::new(state_with_failed_jobs(1000));
+        let mut staged = StagedView::new(&view);
+        job::put(&mut staged, &lifecycle(7), &JobRecord::default(), &JobRecord::default());
+        Counters::of_changes(&staged).unwrap();
+        assert_eq!(view.take_rows(), 1);
+    }
+}
