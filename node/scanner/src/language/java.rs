@@ -1,9 +1,11 @@
 //! Java: reads archives of classes, and the archives inside them.
 //!
 //! Maven adds a file for each artifact, even if several were merged into one archive. Without such a file, the package
-//! is derived from the name of the archive, its manifest and the folders of its classes.
+//! is derived from the name of the archive, its manifest and the paths of its entries.
 
 mod class_folders;
+mod group_paths;
+mod group_table;
 mod groups;
 mod identity;
 mod merged;
@@ -16,6 +18,7 @@ use super::zip::{Budget, Directory};
 use super::{Content, error_text};
 use crate::path;
 use class_folders::ClassFolders;
+use group_paths::GroupPaths;
 use identity::{ArchiveName, identify};
 use merged::MergedLibraries;
 use text::{Artifact, Manifest};
@@ -70,9 +73,12 @@ fn read_archive(
     collector: &mut PackageCollector<'_>,
 ) -> Result<(), String> {
     let (mut classes, mut merged) = (ClassFolders::default(), MergedLibraries::default());
+    let archive = ArchiveName::parse(name);
+    let mut paths = GroupPaths::new(archive.artifact);
     let select = |entry: &str| {
         classes.add(entry);
         merged.add(entry);
+        paths.add(entry);
         let part = ArchivePart::of(entry)?;
         let name = path::split(entry).1;
         let is_used = part == ArchivePart::Archive && name.len() <= MAX_NAME_BYTES;
@@ -81,7 +87,6 @@ fn read_archive(
     let mut parts = directory.entries(content, &mut budget.entries, select).map_err(error_text)?;
     parts.sort_by_key(|((part, _), _)| *part);
     let is_alone = parts.iter().filter(|((part, _), _)| *part == ArchivePart::Artifact).count() == 1;
-    let archive = ArchiveName::parse(name);
     let mut manifest = Manifest::default();
     let (mut listed, mut is_identified) = (Vec::new(), false);
     for ((part, name), entry) in parts {
@@ -106,7 +111,7 @@ fn read_archive(
             }
         }
     }
-    let artifact = if is_identified { None } else { identify(archive, &manifest, classes.largest()) };
+    let artifact = if is_identified { None } else { identify(archive, &manifest, classes.largest(), &paths) };
     // A name such as `app.jar` says nothing about an archive into which others were merged.
     let is_wrapper = !archive.has_version() && !merged.without(&[]).is_empty();
     if let Some(artifact) = artifact.filter(|artifact| !is_wrapper || !artifact.group.is_empty()) {

@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use super::group_paths::GroupPaths;
 use super::groups::{is_in, known_group};
 use super::text::{Artifact, Manifest};
 
@@ -26,12 +27,15 @@ const SHARED_FOLDERS: [&str; 17] = [
     "org/jetbrains",
 ];
 
+/// Shared folders in which each project has one group with the name of its folder.
+const REGULAR_FOLDERS: [&str; 4] = ["com/google", "com/netflix", "org/apache", "org/jetbrains"];
+
 /// Name and version in the name of an archive, as `spring-core-5.3.4.jar`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct ArchiveName<'a> {
     /// Without the extension.
     name: &'a str,
-    artifact: &'a str,
+    pub(super) artifact: &'a str,
     /// Empty if the name has none.
     version: &'a str,
 }
@@ -75,13 +79,21 @@ fn is_before_version(text: &str) -> bool {
 
 /// Returns the package of an archive. Its group is empty if only its name is known. `classes` is the
 /// folder that has most classes of the archive.
-pub(super) fn identify(archive: ArchiveName<'_>, manifest: &Manifest, classes: &str) -> Option<Artifact> {
+pub(super) fn identify(
+    archive: ArchiveName<'_>,
+    manifest: &Manifest,
+    classes: &str,
+    paths: &GroupPaths<'_>,
+) -> Option<Artifact> {
     let version = if archive.version.is_empty() { manifest.version() } else { archive.version };
     let artifact = |group: &str, name: &str| Artifact {
         group: group.to_owned(),
         name: name.to_owned(),
         version: version.to_owned(),
     };
+    if let Some(group) = &paths.declared {
+        return Some(artifact(group, archive.artifact));
+    }
     if let Some(name) = tomcat_name(archive.artifact, manifest) {
         let is_embedded = name.starts_with("tomcat-embed-");
         let group = if is_embedded { "org.apache.tomcat.embed" } else { "org.apache.tomcat" };
@@ -90,15 +102,18 @@ pub(super) fn identify(archive: ArchiveName<'_>, manifest: &Manifest, classes: &
     let major_version = version.split(|letter: char| !letter.is_ascii_digit()).next().unwrap_or_default();
     let major_version: u64 = major_version.parse().unwrap_or_default();
     let group_of = |name: &str| {
-        let known = known_group(classes, name, major_version).map(str::to_owned);
-        known.or_else(|| manifest_group(manifest, name, classes)).or_else(|| folder_group(classes, name))
+        known_group(classes, name, major_version)
+            .or_else(|| paths.conventional.clone().filter(|_| name == archive.artifact))
+            .or_else(|| manifest_group(manifest, name, classes))
+            .or_else(|| module_group(manifest, name))
+            .or_else(|| folder_group(classes, name))
     };
     // Quarkus puts the group before the name. Eclipse uses the name of the bundle, which has no group.
     let is_eclipse =
         archive.artifact.starts_with("org.eclipse.") && manifest.bundle_name() == Some(archive.artifact);
     if let Some((group, name)) = archive.artifact.rsplit_once('.')
         && !is_eclipse
-        && group_of(name).as_deref() == Some(group)
+        && group_of(name).map_or_else(|| is_group_of_classes(group, name, classes), |found| found == group)
     {
         return Some(artifact(group, name));
     }
@@ -158,6 +173,13 @@ fn manifest_group(manifest: &Manifest, name: &str, classes: &str) -> Option<Stri
             return Some(group.clone());
         }
     }
+    // sbt writes the group into both fields, also for libraries in Java.
+    if manifest.group == manifest.vendor
+        && let Some(group) =
+            manifest.group.as_ref().filter(|group| group.contains('.') && !group.contains(' '))
+    {
+        return Some(group.clone());
+    }
     // Many vendors write something else into this field, so another field has to confirm it.
     let vendor = manifest.group.as_deref().filter(|vendor| vendor.contains('.'))?;
     let folder = vendor.replace('.', "/");
@@ -167,12 +189,35 @@ fn manifest_group(manifest: &Manifest, name: &str, classes: &str) -> Option<Stri
     is_group.then(|| vendor.to_owned())
 }
 
-/// Returns the group if the folder of the classes ends in the start of the name, as `io/grpc` and `grpc-core`.
+/// Returns the group if the name of the module spells the artifact's name from the group's last part on, as
+/// `me.ahoo.cosid.zookeeper` and `cosid-zookeeper`. With two parts, the result is too often a parent of the group.
+fn module_group(manifest: &Manifest, name: &str) -> Option<String> {
+    let (project, _) = name.split_once('-')?;
+    let owner = manifest.module.as_deref()?.strip_suffix(&name.replace('-', "."))?.strip_suffix('.')?;
+    // The group of a personal account is usually the account alone.
+    (owner.matches('.').count() == 1 && !owner.ends_with(".github")).then(|| format!("{owner}.{project}"))
+}
+
+/// Whether the file name `group.name` has the folder of the classes as its group. Without a hyphen in the name, it is
+/// more likely the name of a bundle.
+fn is_group_of_classes(group: &str, name: &str, classes: &str) -> bool {
+    name.contains('-') && group.contains('.') && is_in(classes, &group.replace('.', "/"))
+}
+
+/// Returns the group if the folder of the classes ends in the first word of the name, as `org/apache/lucene` and
+/// `lucene-core`.
 fn folder_group(classes: &str, name: &str) -> Option<String> {
-    let length = if SHARED_FOLDERS.iter().any(|folder| is_in(classes, folder)) { 3 } else { 2 };
-    let folders: Vec<&str> = classes.split('/').take(length).collect();
-    let last = folders.get(length - 1)?;
-    name.starts_with(last).then(|| folders.join("."))
+    let folders: Vec<&str> = classes.split('/').collect();
+    let (project, module) = name.split_once(['-', '_']).unwrap_or((name, ""));
+    let is_below = |parents: &[&str]| parents.iter().any(|parent| is_in(classes, parent));
+    if is_below(&SHARED_FOLDERS) {
+        return (is_below(&REGULAR_FOLDERS) && folders.get(2) == Some(&project)).then(|| folders.join("."));
+    }
+    // `a-b` with classes in `org/a/b` is about as often in the group `org.a.b` as in `org.a`.
+    let is_ambiguous = folders.get(2).is_some_and(|folder| module.replace('-', "").starts_with(folder));
+    // Without a top-level domain, the folder is no group.
+    let is_domain = folders.first().is_some_and(|domain| domain.len() <= 3);
+    (is_domain && !is_ambiguous && folders.get(1) == Some(&project)).then(|| folders[..2].join("."))
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ const FIELDS: [&str; 5] = [
 
 fn identified(file: &str, manifest: &str, classes: &str) -> String {
     let manifest = Manifest::parse(manifest, classes);
-    let artifact = identify(ArchiveName::parse(file), &manifest, classes);
+    let artifact = identify(ArchiveName::parse(file), &manifest, classes, &GroupPaths::default());
     artifact.map(|artifact| format!("{} {}", artifact.full_name(), artifact.version)).unwrap_or_default()
 }
 
@@ -122,4 +122,77 @@ fn applications_get_no_group_of_a_library() {
     assert_eq!(identified("shop-1.0.jar", title, "org/springframework/boot"), "shop 1.0");
     assert_eq!(identified("shop.jar", title, "org/apache/kafka"), "shop 1.0");
     assert_eq!(identified("shop-1.0.jar", "", "shop/web"), "shop 1.0");
+}
+
+#[test]
+fn folders_give_a_group_only_if_no_other_is_as_likely() {
+    for (file, classes, expected) in [
+        ("cart-core-1.jar", "org/cart/api", "org.cart:cart-core 1"),
+        ("cart-1.jar", "org/cart", "org.cart:cart 1"),
+        ("lucene-core-1.jar", "org/apache/lucene", "org.apache.lucene:lucene-core 1"),
+        ("palantir-java-format-1.jar", "com/palantir/javaformat", "palantir-java-format 1"),
+        ("pkl-codegen-kotlin-1.jar", "org/pkl/codegen", "pkl-codegen-kotlin 1"),
+        ("json-lib-1.jar", "net/sf/json", "json-lib 1"),
+        ("cart-1.jar", "shop/cart", "cart 1"),
+        ("cartography-1.jar", "org/cart", "cartography 1"),
+    ] {
+        assert_eq!(identified(file, "", classes), expected);
+    }
+}
+
+#[test]
+fn modules_of_known_projects_have_their_group() {
+    for (name, classes, group) in [
+        ("grpc-netty", "io/grpc/netty", "io.grpc:"),
+        ("grpc-context", "", "io.grpc:"),
+        ("grpc-spring-boot-starter", "", ""),
+        ("grpc-client-spring", "net/devh/boot", ""),
+        ("mockito-kotlin", "org/mockito/kotlin", "org.mockito.kotlin:"),
+        ("spring-tx", "org/springframework/transaction", "org.springframework:"),
+        ("spring-shell-core", "org/springframework/shell", "org.springframework.shell:"),
+        ("spring-xml", "org/springframework/xml", "org.springframework.ws:"),
+        ("spring-cart", "org/springframework/web", ""),
+        ("hibernate-core", "org/hibernate/boot", "org.hibernate.orm:"),
+        ("hibernate-commons-annotations", "org/hibernate/annotations", "org.hibernate.common:"),
+    ] {
+        let manifest = format!("Implementation-Title: {name}\n");
+        assert_eq!(identified(&format!("{name}-6.jar"), &manifest, classes), format!("{group}{name} 6"));
+    }
+}
+
+#[test]
+fn a_module_that_spells_the_name_gives_the_group() {
+    for (module, expected) in [
+        ("me.ahoo.cosid.zookeeper", "me.ahoo.cosid:cosid-zookeeper 1"),
+        ("me.cosid.zookeeper", "cosid-zookeeper 1"),
+        ("io.github.ahoo.cosid.zookeeper", "cosid-zookeeper 1"),
+        ("me.ahoo.cosid.core", "cosid-zookeeper 1"),
+    ] {
+        let manifest = format!("Automatic-Module-Name: {module}\n");
+        assert_eq!(identified("cosid-zookeeper-1.jar", &manifest, "x"), expected);
+    }
+}
+
+#[test]
+fn sbt_writes_the_group_as_vendor_and_as_its_id() {
+    let found = |vendor: &str| {
+        let manifest = format!("Implementation-Vendor-Id: ch.epfl.scala\nImplementation-Vendor: {vendor}\n");
+        identified("scalafix-interfaces-1.jar", &manifest, "scalafix/interfaces")
+    };
+    assert_eq!(found("ch.epfl.scala"), "ch.epfl.scala:scalafix-interfaces 1");
+    assert_eq!(found("EPFL"), "scalafix-interfaces 1");
+}
+
+#[test]
+fn a_group_in_the_file_name_is_confirmed_by_the_classes() {
+    assert_eq!(identified("org.cart.cart-api-1.jar", "", "org/cart/api"), "org.cart:cart-api 1");
+    assert_eq!(identified("org.cart.cart-api-1.jar", "", "org/shop/api"), "org.cart.cart-api 1");
+    assert_eq!(identified("org.cart.api-1.jar", "", "org/cart/api"), "org.cart.api 1");
+}
+
+#[test]
+fn modules_of_scala_are_not_in_the_group_of_its_library() {
+    let manifest = "Implementation-Vendor-Id: org.scala-lang.modules\n";
+    let expected = "org.scala-lang.modules:scala-swing_3 3.0.0";
+    assert_eq!(identified("scala-swing_3-3.0.0.jar", manifest, "scala/swing"), expected);
 }

@@ -95,6 +95,35 @@ fn archives_without_files_of_maven_are_identified() {
 }
 
 #[test]
+fn paths_with_the_name_of_the_archive_give_its_group() {
+    for (path, expected) in [
+        ("META-INF/maven/com.shop/cart-jvm/pom.xml", "com.shop:cart-jvm 1"),
+        ("META-INF/native-image/com.shop/cart-jvm/reflect-config.json", "com.shop:cart-jvm 1"),
+        ("META-INF/native-image/com/shop/cart-jvm/reflect-config.json", "com.shop:cart-jvm 1"),
+        ("META-INF/com.shop_cart.kotlin_module", "com.shop:cart-jvm 1"),
+        ("META-INF/maven/com.shop/merged/pom.xml", "cart-jvm 1"),
+        ("META-INF/maven/${group}/cart-jvm/pom.xml", "cart-jvm 1"),
+        ("META-INF/native-image/com.shop/merged/reflect-config.json", "cart-jvm 1"),
+        ("META-INF/native-image/generated/cart-jvm/reflect-config.json", "cart-jvm 1"),
+        ("META-INF/native-image/generated/com.shop/cart-jvm/reflect-config.json", "cart-jvm 1"),
+        ("META-INF/shop_cart.kotlin_module", "cart-jvm 1"),
+    ] {
+        let archive = zip(&[(path, b"".as_slice()), ("shop/Cart.class", b"")]);
+        assert_eq!(names(&zip(&[("cart-jvm-1.jar", &archive)])), [expected], "{path}");
+    }
+}
+
+#[test]
+fn only_the_path_of_a_pom_overrides_the_table() {
+    let found = |path: &str| {
+        let archive = zip(&[(path, b"".as_slice()), ("org/h2/A.class", b"")]);
+        names(&zip(&[("h2-1.jar", &archive)]))
+    };
+    assert_eq!(found("META-INF/maven/com.fork/h2/pom.xml"), ["com.fork:h2 1"]);
+    assert_eq!(found("META-INF/native-image/org.h2/h2/reflect-config.json"), ["com.h2database:h2 1"]);
+}
+
+#[test]
 fn an_archive_is_found_beside_those_merged_into_it() {
     let classes = ("org/apache/kafka/clients/A.class", b"\xca\xfe\xba\xbe".as_slice());
     let kafka = zip(&[classes, GUAVA]);
