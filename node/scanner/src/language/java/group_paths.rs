@@ -8,9 +8,9 @@ const MAX_GROUP_BYTES: usize = 200;
 pub(super) struct GroupPaths<'a> {
     /// Name of the archive without its version.
     archive: &'a str,
-    /// From the path of a `pom.xml`, which the build tool chose.
+    /// Group in the path of a `pom.xml`, which the build tool chose.
     pub(super) declared: Option<String>,
-    /// From a path that follows a convention. Some projects write another group there.
+    /// Group in a path that follows a convention. Some projects write another group there.
     pub(super) conventional: Option<String>,
 }
 
