@@ -8,7 +8,7 @@ mod header;
 mod records;
 mod sparse;
 
-use std::io::{self, Read};
+use std::io::{self, BufRead, BufReader, Read};
 
 use self::header::{BLOCK_SIZE, Block, Header, MAX_EXTENSION, read_block, until_zero};
 use self::records::Records;
@@ -17,6 +17,8 @@ use crate::error::LayerError;
 
 /// Maximum number of bytes that are read from the holes of all sparse files. They take no space in the archive.
 const MAX_HOLE_BYTES: u64 = 1 << 30;
+/// Bytes that are read from the source at once. A decompressor copies its window of 32 KiB after each read.
+const BUFFER_SIZE: usize = 256 << 10;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
@@ -44,7 +46,7 @@ pub struct Entry {
 
 /// Reads the entries of an archive, and the content of the current one.
 pub struct Tar<R> {
-    source: R,
+    source: BufReader<R>,
     /// Parts of the current content that were not read yet, the last one first.
     runs: Vec<Run>,
     /// Bytes of the current content that are still to come in the archive.
@@ -65,6 +67,7 @@ struct Extension {
 
 impl<R: Read> Tar<R> {
     pub fn new(source: R) -> Self {
+        let source = BufReader::with_capacity(BUFFER_SIZE, source);
         Self { source, runs: Vec::new(), stored: 0, padding: 0, hole_bytes: 0 }
     }
 
@@ -169,7 +172,7 @@ impl<R: Read> Tar<R> {
     /// Skips the rest of the current entry. Returns `false` if the archive ends within the padding, which is allowed.
     fn skip_rest(&mut self) -> Result<bool, LayerError> {
         let remaining = self.stored + self.padding;
-        let skipped = io::copy(&mut self.source.by_ref().take(remaining), &mut io::sink())?;
+        let skipped = skip(self.source.by_ref().take(remaining))?;
         if skipped < self.stored {
             return Err(LayerError::Tar("the archive ends within an entry"));
         }
@@ -192,6 +195,22 @@ impl<R: Read> Tar<R> {
             }
         }
         Ok(None)
+    }
+}
+
+/// Reads to the end without copying the bytes, and returns their number.
+fn skip(mut source: impl BufRead) -> io::Result<u64> {
+    let mut skipped = 0;
+    loop {
+        match source.fill_buf().map(<[u8]>::len) {
+            Ok(0) => return Ok(skipped),
+            Ok(count) => {
+                source.consume(count);
+                skipped += count as u64;
+            }
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            Err(error) => return Err(error),
+        }
     }
 }
 
