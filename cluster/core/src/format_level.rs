@@ -47,6 +47,8 @@ pub const CHANGE_INDEX: u32 = 9;
 pub const CLIENT_ADDRESSES: u32 = 9;
 /// First level at which a tag can be deleted only if it points to an expected image.
 pub const CONDITIONAL_UNTAGGING: u32 = 9;
+/// First level at which an image with many tags stores an upper bound of their number.
+pub const TAG_BOUNDS: u32 = 9;
 /// Level that 0 stands for in a message: the first release stores 0 instead of its oldest level.
 const UNSPECIFIED: u32 = 2;
 

@@ -31,6 +31,8 @@ pub struct ImageState {
     pub protected_until_ms: Option<u64>,
     /// Whether the image came from an upstream registry, and no client has pushed it here since.
     pub is_from_upstream: bool,
+    /// The image has at most this many tags. `None`: unknown, which is usual for images with few tags.
+    pub tag_bound: Option<u64>,
 }
 
 /// State of an image. Images in their initial state have no such record.
@@ -63,6 +65,7 @@ impl WireField<wire::Image> for ImageRecord {
             activated_ms: self.state.activated_ms,
             protected_until_ms: self.state.protected_until_ms,
             is_from_upstream: self.state.is_from_upstream,
+            tag_bound: self.state.tag_bound,
         }
     }
 
@@ -74,6 +77,7 @@ impl WireField<wire::Image> for ImageRecord {
             activated_ms: image.activated_ms,
             protected_until_ms: image.protected_until_ms,
             is_from_upstream: image.is_from_upstream,
+            tag_bound: image.tag_bound,
         };
         Ok(Self { pushed_ms: image.pushed_ms, state })
     }
@@ -124,6 +128,7 @@ mod tests {
             activated_ms: None,
             protected_until_ms: Some(3),
             is_from_upstream: true,
+            tag_bound: None,
         };
         let image = ImageRecord { pushed_ms: 1, state };
         assert_eq!(image.encode(), [1, 8, 1, 16, 0, 24, 1, 32, 2, 48, 3, 56, 1]);

@@ -7,9 +7,8 @@ use std::collections::BTreeSet;
 use proto::digest::Digest;
 use proto::settings::Quota;
 
-use super::super::page::has_at_least;
 use super::super::records::{StateError, StateResult, read, write};
-use super::super::{blob, quota, tag, usage};
+use super::super::{blob, quota, usage};
 use super::lookup::{image, state};
 use crate::command::PutManifest;
 use crate::key::{self, RepositoryId};
@@ -54,7 +53,7 @@ fn is_counted<V: View>(
     Ok(row.is_some() && state(view, id, digest)?.class == StorageClass::Active)
 }
 
-/// Returns the quota that a push would exceed, if any. Existing images and tags can always be pushed again.
+/// Returns the quota of images or bytes that a push would exceed, if any. Existing images can always be pushed again.
 pub(crate) fn exceeded_quota<V: View>(view: &V, put: &PutManifest) -> StateResult<Option<Quota>, V> {
     let id = &put.repository;
     let stored = image(view, id, &put.digest)?;
@@ -63,22 +62,7 @@ pub(crate) fn exceeded_quota<V: View>(view: &V, put: &PutManifest) -> StateResul
     {
         return Ok(Some(Quota::Images));
     }
-    if let Some(quota) = usage::exceeded_quota(view, id, added_bytes(view, put)?)? {
-        return Ok(Some(quota));
-    }
-    let mut added: u64 = 0;
-    for name in &put.tags {
-        added += u64::from(tag::tag(view, id, name)?.is_none_or(|record| record.digest != put.digest));
-    }
-    if added == 0 {
-        return Ok(None);
-    }
-    let Some(max_present) = quota::repository_limit(view, id, Quota::Tags)?.checked_sub(added) else {
-        return Ok(Some(Quota::Tags));
-    };
-    let tags = key::tags_of_manifest(id, &put.digest);
-    let is_full = has_at_least(view, &tags, max_present.saturating_add(1))?;
-    Ok(is_full.then_some(Quota::Tags))
+    usage::exceeded_quota(view, id, added_bytes(view, put)?)
 }
 
 /// Returns how many bytes a push adds to the repository. Layers that other images of the repository need already are

@@ -18,6 +18,7 @@ pub(super) mod replica;
 mod rows;
 pub(super) mod scan;
 pub(super) mod storage_class;
+mod tag_quota;
 pub(super) mod trash;
 
 use lookup::put_state;

@@ -4,17 +4,18 @@ use std::collections::BTreeSet;
 
 use proto::digest::Digest;
 use proto::name::Tag;
-use proto::settings::TagMutability;
+use proto::settings::{Quota, TagMutability};
 
 use super::super::manifest::{self, manifest};
 use super::super::records::{ApplyContext, StateResult, write};
 use super::super::{blob, layout, link, repository, tag, usage};
 use super::lookup::{image, put_state, state};
+use super::tag_quota::{self, TagCheck};
 use super::{count, rows, scan, trash};
 use crate::command::image::{PushRules, PutImage};
 use crate::command::{ImageRefusal, PutManifest, RepositoryRefusal, Response};
 use crate::format_level;
-use crate::key::{self, RepositoryId};
+use crate::key;
 use crate::record::{ImageState, ManifestRecord, ReferrerRecord, StorageClass, TagRecord};
 use crate::view::{View, ViewMut};
 
@@ -106,6 +107,9 @@ fn put_manifest<V: ViewMut>(
     if let Some(quota) = count::exceeded_quota(view, &put)? {
         return Ok(Response::ImageRefused(ImageRefusal::OverQuota(quota)));
     }
+    let TagCheck::Allowed(tag_bound) = tag_quota::check(view, &put)? else {
+        return Ok(Response::ImageRefused(ImageRefusal::OverQuota(Quota::Tags)));
+    };
     usage::count_links(view, &put.repository)?;
     let created = stored.is_none();
     let record = match stored {
@@ -122,7 +126,7 @@ fn put_manifest<V: ViewMut>(
         };
         tag::point(view, &put.repository, name, &tag)?;
     }
-    update_rows(view, context, &put.repository, &put.digest, &record)?;
+    update_rows(view, context, &put, &record, tag_bound)?;
     Ok(Response::ManifestStored { created, index: context.index })
 }
 
@@ -241,13 +245,14 @@ fn add_new_blobs<V: ViewMut>(
 fn update_rows<V: ViewMut>(
     view: &mut V,
     context: ApplyContext,
-    id: &RepositoryId,
-    digest: &Digest,
+    put: &PutManifest,
     record: &ManifestRecord,
+    tag_bound: Option<u64>,
 ) -> StateResult<(), V> {
+    let (id, digest) = (&put.repository, &put.digest);
     count::change_and_count(view, id, digest, record, |view| {
         rows::write(view, id, digest, record);
-        let mut state = state(view, id, digest)?;
+        let mut state = ImageState { tag_bound, ..state(view, id, digest)? };
         if state.class == StorageClass::Archived {
             state.class = StorageClass::Active;
             state.activated_ms = Some(context.now_ms);

@@ -1,0 +1,102 @@
+//! Keeps the number of an image's tags within its quota.
+//!
+//! Counting the tags at each push would stop all writes for seconds if an image has 200,000. So an image with many tags
+//! stores an upper bound of their number. Only pushes raise the number, and they also raise the bound. The tags are
+//! counted only when the bound would exceed the quota, so every decision is the same as without it.
+
+use proto::settings::Quota;
+
+use super::super::page::first_page;
+use super::super::records::StateResult;
+use super::super::{layout, quota, tag};
+use super::lookup::state;
+use crate::command::PutManifest;
+use crate::view::View;
+use crate::{format_level, key};
+
+/// Number of tags from which on an image stores a bound. Fewer are counted quickly.
+const MIN_STORED_BOUND: u64 = 100;
+
+pub(super) enum TagCheck {
+    /// Has the value of `ImageState::tag_bound` after the push.
+    Allowed(Option<u64>),
+    OverQuota,
+}
+
+/// Checks a push before its tags are set. Tags that point to the image already can always be pushed again.
+pub(super) fn check<V: View>(view: &V, put: &PutManifest) -> StateResult<TagCheck, V> {
+    let id = &put.repository;
+    let mut added: u64 = 0;
+    for name in &put.tags {
+        added += u64::from(tag::tag(view, id, name)?.is_none_or(|record| record.digest != put.digest));
+    }
+    let mut bound = state(view, id, &put.digest)?.tag_bound;
+    if added > 0 {
+        let Some(max_present) = quota::repository_limit(view, id, Quota::Tags)?.checked_sub(added) else {
+            return Ok(TagCheck::OverQuota);
+        };
+        if bound.is_none_or(|bound| bound > max_present) {
+            let limit = usize::try_from(max_present).unwrap_or(usize::MAX);
+            let present = first_page(view, &key::tags_of_manifest(id, &put.digest), limit, |_| Ok(()))?;
+            if present.more {
+                return Ok(TagCheck::OverQuota);
+            }
+            bound = Some(present.items.len() as u64);
+        }
+        bound = bound.map(|bound| bound + added).filter(|bound| *bound >= MIN_STORED_BOUND);
+    }
+    // Older releases drop the bound at each push, and all nodes must write the same record.
+    let is_stored = bound.is_some() && layout::level(view)? >= format_level::TAG_BOUNDS;
+    Ok(TagCheck::Allowed(bound.filter(|_| is_stored)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::{id, manifest, push, restart, set_quota, view};
+    use super::*;
+    use crate::command::Response;
+    use crate::state::counting_view::CountingView;
+    use crate::view::MemoryView;
+
+    fn tagged(numbers: std::ops::Range<u32>) -> PutManifest {
+        let names: Vec<String> = numbers.map(|number| number.to_string()).collect();
+        manifest("a", "x", &[], &names.iter().map(String::as_str).collect::<Vec<_>>())
+    }
+
+    fn is_stored(view: &mut MemoryView, numbers: std::ops::Range<u32>) -> bool {
+        matches!(push(view, 1, tagged(numbers)), Response::ManifestStored { .. })
+    }
+
+    fn view_with_tags(count: u32) -> MemoryView {
+        let mut view = view();
+        restart(&mut view, format_level::TAG_BOUNDS, 2);
+        assert!(is_stored(&mut view, 0..count));
+        view
+    }
+
+    #[test]
+    fn a_push_does_not_read_the_other_tags_of_its_image() {
+        let view = CountingView::new(view_with_tags(2000));
+        assert!(matches!(check(&view, &tagged(2000..2001)), Ok(TagCheck::Allowed(Some(2001)))));
+        assert!(view.take_rows() < 10);
+    }
+
+    #[test]
+    fn deleted_tags_make_room_for_exactly_as_many() {
+        let mut view = view_with_tags(200);
+        set_quota(&mut view, Quota::Tags.as_str(), 200);
+        assert!(!is_stored(&mut view, 200..201));
+        tag::delete(&mut view, &id("a"), &"7".parse().unwrap()).unwrap();
+        assert!(!is_stored(&mut view, 200..202));
+        assert!(is_stored(&mut view, 200..201));
+        assert!(!is_stored(&mut view, 201..202));
+    }
+
+    #[test]
+    fn the_bound_is_dropped_while_an_older_release_runs() {
+        let mut view = view_with_tags(200);
+        restart(&mut view, format_level::TAG_BOUNDS - 1, 3);
+        assert!(is_stored(&mut view, 0..1));
+        assert_eq!(state(&view, &id("a"), &tagged(0..0).digest).unwrap().tag_bound, None);
+    }
+}
