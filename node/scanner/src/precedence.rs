@@ -14,7 +14,11 @@ pub(crate) fn remove_superseded(packages: &mut Vec<ImagePackage>) {
     let locked: BTreeSet<(PackageKind, &str)> =
         with(Evidence::Locked).map(|package| (package.kind, path::split(&package.path).0)).collect();
     let installed: BTreeSet<(PackageKind, &str)> = with(Evidence::Installed)
-        .flat_map(|package| path::parents(&package.path).chain([""]).map(|folder| (package.kind, folder)))
+        .flat_map(|package| {
+            // Everything lies below the root, also the base image's own npm.
+            let root = package.path.starts_with("node_modules/").then_some("");
+            path::parents(&package.path).chain(root).map(|folder| (package.kind, folder))
+        })
         .filter(|folder| locked.contains(folder))
         .collect();
     let detected: BTreeSet<(PackageKind, &str)> = all()
@@ -61,6 +65,14 @@ mod tests {
             ("c", "other/package-lock.json", Evidence::Locked),
         ];
         assert_eq!(left(&packages), ["a", "c"]);
+    }
+
+    #[test]
+    fn a_lock_file_in_the_root_counts_beside_global_packages() {
+        let lock = ("b", "package-lock.json", Evidence::Locked);
+        let global = ("npm", "usr/local/lib/node_modules/npm/package.json", Evidence::Installed);
+        assert_eq!(left(&[global, lock]), ["npm", "b"]);
+        assert_eq!(left(&[("a", "node_modules/a/package.json", Evidence::Installed), lock]), ["a"]);
     }
 
     #[test]

@@ -122,6 +122,12 @@ fn counted_findings(
     let result = findings(client, args, &image_name(image))?;
     let message = || format!("{}: {}", image_name(image), result.scan.description);
     let report = result.report.as_ref().ok_or_else(|| ClientError::refused(message()))?;
+    if report.coverage.gaps().next().is_some() {
+        let name = image_name(image);
+        warn(&format!(
+            "{name} was not scanned completely, so it may have more findings: see `shoal scan show {name}`"
+        ));
+    }
     let counted = report.findings.iter().filter(|finding| finding.is_counted());
     Ok(counted.map(|finding| ((finding.name.clone(), finding.package.clone()), finding.severity)).collect())
 }

@@ -125,8 +125,10 @@ pub(super) fn identify(
             return Some(artifact(&group, name));
         }
     }
-    let title = manifest.name().or((!classes.is_empty()).then_some(archive.artifact))?;
-    Some(artifact("", if archive.version.is_empty() { title } else { archive.artifact }))
+    // Advisories are looked up by this name, so one that can be an artifact's name comes first.
+    let file_name = (!classes.is_empty()).then_some(archive.artifact);
+    let name = title.or(file_name).or(manifest.name())?;
+    Some(artifact("", if archive.version.is_empty() { name } else { archive.artifact }))
 }
 
 /// Returns the artifact name of an archive of Tomcat. In Tomcat's own folder, archives have short names such as
@@ -190,7 +192,8 @@ fn manifest_group(manifest: &Manifest, name: &str, classes: &str) -> Option<Stri
 }
 
 /// Returns the group if the name of the module spells the artifact's name from the group's last part on, as
-/// `me.ahoo.cosid.zookeeper` and `cosid-zookeeper`. With two parts, the result is too often a parent of the group.
+/// `me.ahoo.cosid.zookeeper` and `cosid-zookeeper`. A group of two parts is refused: it is too often the parent of the
+/// real one.
 fn module_group(manifest: &Manifest, name: &str) -> Option<String> {
     let (project, _) = name.split_once('-')?;
     let owner = manifest.module.as_deref()?.strip_suffix(&name.replace('-', "."))?.strip_suffix('.')?;
@@ -198,10 +201,12 @@ fn module_group(manifest: &Manifest, name: &str) -> Option<String> {
     (owner.matches('.').count() == 1 && !owner.ends_with(".github")).then(|| format!("{owner}.{project}"))
 }
 
-/// Whether the file name `group.name` has the folder of the classes as its group. Without a hyphen in the name, it is
-/// more likely the name of a bundle.
+/// Whether the file name `group.name` has the folder of the classes as its group. A name without a hyphen is more
+/// likely the end of a bundle's name, unless it repeats the end of the group.
 fn is_group_of_classes(group: &str, name: &str, classes: &str) -> bool {
-    name.contains('-') && group.contains('.') && is_in(classes, &group.replace('.', "/"))
+    (name.contains('-') || group.ends_with(name))
+        && group.contains('.')
+        && is_in(classes, &group.replace('.', "/"))
 }
 
 /// Returns the group if the folder of the classes ends in the first word of the name, as `org/apache/lucene` and

@@ -117,6 +117,14 @@ fn the_program_tomcat_has_short_names() {
 }
 
 #[test]
+fn an_archive_keeps_the_artifact_name_that_advisories_use() {
+    let quarkus = identified("com.github.junrar.junrar-7.4.0.jar", "", "com/github/junrar");
+    assert_eq!(quarkus, "com.github.junrar:junrar 7.4.0");
+    let manifest = "Implementation-Title: Cart API\nImplementation-Version: 1.2\n";
+    assert_eq!(identified("cart-api.jar", manifest, "org/cart/api"), "cart-api 1.2");
+}
+
+#[test]
 fn applications_get_no_group_of_a_library() {
     let title = "Implementation-Title: shop\nImplementation-Version: 1.0\n";
     assert_eq!(identified("shop-1.0.jar", title, "org/springframework/boot"), "shop 1.0");
