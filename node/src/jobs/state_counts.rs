@@ -1,4 +1,5 @@
-//! Counts of the state that the cluster's status shows. Reading them takes the same time at any size of the state.
+//! Counts of the state that the cluster's status shows. After the first time, reading them takes the same time
+//! at any size of the state.
 
 use cluster::Metadata;
 use cluster_core::plan::problems::FailedJob;

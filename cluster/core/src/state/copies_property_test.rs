@@ -77,6 +77,7 @@ proptest! {
         }
         let totals = counters.totals();
         prop_assert_eq!(totals.blobs_with_too_few_copies, blobs_with_too_few_copies(&view).len() as u64);
+        prop_assert_eq!(totals.lost_blobs, without_copies(&view, None, 100).unwrap().items.len() as u64);
         for node in (1..7).map(id) {
             let listed = copies_on_node(&view, node, None, 100).unwrap().items.len() as u64;
             prop_assert_eq!(totals.copies.get(&node).copied().unwrap_or_default(), listed);

@@ -23,7 +23,7 @@ pub struct IncompleteBlobs {
     pub lost: u64,
 }
 
-/// Counts the blobs with too few copies. `totals` are those of the view.
+/// Counts the blobs with too few copies. `totals` may be slightly older than the view.
 pub fn count<V: View>(view: &V, totals: &Totals, now_ms: u64) -> StateResult<IncompleteBlobs, V> {
     let is_overdue = |record: BlobRecord| {
         !record.is_unused(now_ms) && record.created_ms.saturating_add(COPY_TIMEOUT_MS) <= now_ms

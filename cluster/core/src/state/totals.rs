@@ -3,24 +3,26 @@
 //! A node counts them once, and then adds the difference that each write makes. So they cost the same at any size of
 //! the state. They are not stored: a release that does not know them would leave stored ones wrong.
 
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::ops::ControlFlow;
 
+use proto::digest::Digest;
 use proto::identity::NodeId;
 
-use super::job;
+use super::migration::digest_of_blob;
 use super::page::{Row, try_scan};
 use super::records::{StateError, StateResult};
+use super::{blob, job};
 use crate::key;
-use crate::record::{BlobRecord, JobRecord};
+use crate::record::JobRecord;
 use crate::view::{StagedView, View};
 
 /// Maximum length of [`Totals::failed_jobs`].
 const MAX_FAILED_JOBS: usize = 20;
 /// Prefixes of the keys that are counted.
-const PREFIXES: [&[u8]; 5] = [key::BLOBS, key::COPIES, key::TOO_FEW_COPIES, key::IN_ONE_REGION, key::JOBS];
+const PREFIXES: [&[u8]; 4] = [key::COPIES, key::TOO_FEW_COPIES, key::IN_ONE_REGION, key::JOBS];
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Totals {
@@ -53,13 +55,18 @@ enum Counter {
 pub struct Counters(BTreeMap<Counter, i64>);
 
 impl Counters {
-    /// Counts in a whole state. Reads all blobs, copies and jobs.
+    /// Counts in a whole state. Reads all copies and jobs, and the blobs with too few copies.
     pub fn of_state<V: View>(view: &V) -> StateResult<Self, V> {
         let mut counters = Self::default();
         for prefix in PREFIXES {
             try_scan(
                 |visit| view.scan(prefix, &key::prefix_end(prefix), visit),
-                |key, value| counters.add_row(Row::new(prefix, key, value), 1).map(ControlFlow::Continue),
+                |key, value| {
+                    if let Some(digest) = listed_blob(key) {
+                        counters.add_if_lost(view, &digest, 1)?;
+                    }
+                    counters.add_row(Row::new(prefix, key, value), 1).map(ControlFlow::Continue)
+                },
             )?;
         }
         Ok(counters)
@@ -68,6 +75,12 @@ impl Counters {
     /// Returns the difference that the staged changes make.
     pub fn of_changes<V: View>(staged: &StagedView<V>) -> StateResult<Self, V> {
         let mut difference = Self::default();
+        let blobs =
+            staged.changes().keys().filter_map(|key| digest_of_blob(key).or_else(|| listed_blob(key)));
+        for digest in blobs.collect::<BTreeSet<_>>() {
+            difference.add_if_lost(staged.base(), &digest, -1)?;
+            difference.add_if_lost(staged, &digest, 1)?;
+        }
         for (key, new) in staged.changes() {
             let Some(prefix) = PREFIXES.into_iter().find(|prefix| key.starts_with(prefix)) else { continue };
             if let Some(old) = staged.base().get(key).map_err(StateError::View)? {
@@ -111,7 +124,6 @@ impl Counters {
             }
             key::TOO_FEW_COPIES => self.add_to(Counter::BlobsWithTooFewCopies, amount),
             key::IN_ONE_REGION => self.add_to(Counter::BlobsInOneRegion, amount),
-            key::BLOBS if row.record::<BlobRecord, E>()?.is_lost() => self.add_to(Counter::LostBlobs, amount),
             key::JOBS => {
                 let job = job::parse(row.id)?;
                 self.add_to(Counter::Jobs(job.kind()), amount);
@@ -124,6 +136,15 @@ impl Counters {
         Ok(())
     }
 
+    /// A blob counts as lost only while `copies::without_copies` lists it, so that operators can find it.
+    fn add_if_lost<V: View>(&mut self, view: &V, digest: &Digest, amount: i64) -> StateResult<(), V> {
+        let is_listed = view.get(&key::too_few_copies(digest)).map_err(StateError::View)?.is_some();
+        if is_listed && blob::blob(view, digest)?.is_some_and(|record| record.is_lost()) {
+            self.add_to(Counter::LostBlobs, amount);
+        }
+        Ok(())
+    }
+
     fn add_to(&mut self, counter: Counter, amount: i64) {
         match self.0.entry(counter) {
             Entry::Vacant(entry) => _ = entry.insert(amount),
@@ -131,6 +152,11 @@ impl Counters {
             Entry::Occupied(mut entry) => *entry.get_mut() += amount,
         }
     }
+}
+
+/// Returns the blob that a key lists as having too few copies, or `None` for other keys.
+fn listed_blob(key: &[u8]) -> Option<Digest> {
+    Digest::from_bytes(key.strip_prefix(key::TOO_FEW_COPIES)?)
 }
 
 #[cfg(test)]

@@ -8,7 +8,6 @@ use cluster_core::plan::problems::Problem;
 use cluster_core::readiness::NodeFacts;
 use cluster_core::record::format_cluster_id;
 use cluster_core::{readiness, state};
-use node_core::telemetry::log::now_ms;
 use proto::admin::{ClusterProblem, Status};
 use proto::identity::{NodeId, Region};
 
@@ -32,7 +31,8 @@ pub(crate) async fn show(admin: AdminRequest) -> JsonResponse<Status> {
     let layout = state::node::layout(reader)?.unwrap_or_default();
     let nodes = state::node::nodes(reader)?;
     let problems = admin.problems.find(&view.statuses, has_quorum, &counts)?;
-    let traffic = state::usage::traffic_between_nodes(reader, state::usage::day(now_ms()))?;
+    let today = state::usage::day(admin.authenticator.tokens.clock.now_ms());
+    let traffic = state::usage::traffic_between_nodes(reader, today)?;
     let voters = status.voters.len() as u64;
     let healthy_zones: Vec<_> = nodes
         .iter()

@@ -2,7 +2,8 @@
 //!
 //! Counting the tags at each push would stop all writes for seconds if an image has 200,000. So an image with many tags
 //! stores an upper bound of their number. Only pushes raise the number, and they also raise the bound. The tags are
-//! counted only when the bound would exceed the quota, so every decision is the same as without it.
+//! counted only when the bound would exceed the quota, so every decision is the same as without it. Pushes to
+//! an image that is at its quota still count them.
 
 use proto::settings::Quota;
 
@@ -45,7 +46,7 @@ pub(super) fn check<V: View>(view: &V, put: &PutManifest) -> StateResult<TagChec
         }
         bound = bound.map(|bound| bound + added).filter(|bound| *bound >= MIN_STORED_BOUND);
     }
-    // Older releases drop the bound at each push, and all nodes must write the same record.
+    // Older releases drop the bound at each push, so their nodes would have other records.
     let is_stored = bound.is_some() && layout::level(view)? >= format_level::TAG_BOUNDS;
     Ok(TagCheck::Allowed(bound.filter(|_| is_stored)))
 }
