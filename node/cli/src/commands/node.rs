@@ -38,7 +38,7 @@ pub enum Command {
     Undrain(NodeArgs),
     /// Make another voter the leader, for example before you stop the leader's machine.
     TransferLeadership {
-        /// Id of the next leader, or the beginning of the id. Default: the voter that has the most log entries
+        /// Name or id of the next leader, or the beginning of the id. Default: the voter that has the most log entries
         #[arg(value_name = "NODE", add = crate::complete::node())]
         node: Option<String>,
         #[command(flatten)]
@@ -88,7 +88,7 @@ pub enum Command {
 
 #[derive(Debug, clap::Args)]
 pub struct NodeArgs {
-    /// Id of the node, as `shoal node list` shows it, or the beginning of the id
+    /// Name or id of the node, as `shoal status` shows them, or the beginning of the id
     #[arg(value_name = "NODE", add = crate::complete::node())]
     id: String,
     #[command(flatten)]

@@ -1,13 +1,15 @@
 //! Shows a node as text.
 
 use proto::admin::{Node, NodeKind, NodeState, RunningFetch, VotePin};
+use proto::identity::NodeName;
 
 use crate::output::{api_name, bytes, join_or_dash, or_dash, pairs};
 
-/// Returns the API path of a node. An id consists of letters and digits; any other text must not lead to another path.
-pub(crate) fn node_path(id: &str) -> String {
-    let is_id = !id.is_empty() && id.bytes().all(|byte| byte.is_ascii_alphanumeric());
-    format!("nodes/{}", if is_id { id } else { "-" })
+/// Returns the API path of a node by its id or name. Any other text must not lead to another path.
+pub(crate) fn node_path(node: &str) -> String {
+    // The characters of an id are valid in a name. `.` and `..` are, too.
+    let is_valid = node.parse::<NodeName>().is_ok() && !node.starts_with('.');
+    format!("nodes/{}", if is_valid { node } else { "-" })
 }
 
 pub(crate) fn show(node: &Node) -> String {

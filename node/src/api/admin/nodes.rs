@@ -13,7 +13,7 @@ use cluster_core::format_level;
 use cluster_core::record::{MAX_LABELS, NodeKind, NodeState, VoterPin};
 use cluster_core::state;
 use proto::admin::{Node, NodeLabelChange, Nodes, VotePin, VotePinRequest};
-use proto::identity::NodeId;
+use proto::identity::{NodeId, NodeName};
 use serde::Deserialize;
 
 use super::admin_state::AdminState;
@@ -202,25 +202,26 @@ async fn wait_until_removed(admin: &AdminState, node: NodeId) -> AdminResult<()>
     }
 }
 
-/// Returns the node with this id, or the only one whose id begins with `text`.
+/// Returns the node with this id, or the only one with this name or with an id that begins with `text`.
 pub(super) fn find(reader: &StateReader, text: &str) -> AdminResult<NodeId> {
     let nodes = state::node::nodes(reader)?;
-    find_by_prefix(nodes.into_iter().map(|(node, _)| node), text)
+    find_among(nodes.into_iter().map(|(node, record)| (node, record.name)), text)
 }
 
-fn find_by_prefix(nodes: impl Iterator<Item = NodeId>, text: &str) -> AdminResult<NodeId> {
+fn find_among(nodes: impl Iterator<Item = (NodeId, Option<NodeName>)>, text: &str) -> AdminResult<NodeId> {
     // A node that has just joined may be missing in the state of this one.
     let exact = text.parse::<NodeId>().map_err(|_| NOT_FOUND);
-    if text.len() < MIN_PREFIX {
-        return exact;
-    }
-    let matching: Vec<NodeId> = nodes.filter(|node| node.to_string().starts_with(text)).collect();
+    let is_match = |(node, name): &(NodeId, Option<NodeName>)| {
+        name.as_ref().is_some_and(|name| name.as_str() == text)
+            || (text.len() >= MIN_PREFIX && node.to_string().starts_with(text))
+    };
+    let matching: Vec<NodeId> = nodes.filter(is_match).map(|(node, _)| node).collect();
     match matching[..] {
         [] => exact,
         [node] => Ok(node),
         [first, second, ..] if matching.iter().all(|node| node.to_string() != text) => {
             Err(AdminError::Invalid(format!(
-                "several nodes begin with {text}, such as {first} and {second}: add more characters"
+                "{text} fits several nodes, such as {first} and {second}: give the whole id"
             )))
         }
         _ => exact,
@@ -241,14 +242,23 @@ mod tests {
     fn a_node_is_found_by_the_beginning_of_its_id() {
         let nodes =
             [0xab12_0001, 0xab12_0002, 0xcd34, 0xcd34_5678].map(|id| NodeId::new(id).expect("a node"));
-        let found = |text| find_by_prefix(nodes.into_iter(), text).ok();
+        let found = |text| find_among(nodes.into_iter().map(|node| (node, None)), text).ok();
         assert_eq!(found("ab120002"), Some(nodes[1]));
         assert_eq!(found("cd345"), Some(nodes[3]));
         assert_eq!(found("cd34"), Some(nodes[2]), "the whole id of a node is no abbreviation");
         assert_eq!(found("ab12"), None, "two nodes begin like this");
         assert_eq!(found("ffff"), NodeId::new(0xffff), "it may have just joined");
         assert_eq!(found("zzzz"), None);
-        let refusal = find_by_prefix(nodes.into_iter(), "ab12");
+        let refusal = find_among(nodes.into_iter().map(|node| (node, None)), "ab12");
         assert!(matches!(&refusal, Err(AdminError::Invalid(text)) if text.contains("ab120001 and ab120002")));
+    }
+
+    #[test]
+    fn a_node_is_found_by_a_name_that_fits_no_other_node() {
+        let nodes = [(1, "shoal-0"), (2, "twin"), (3, "twin"), (4, "cafe"), (0xcafe_0001, "shoal-4")];
+        let nodes = nodes.map(|(id, name)| (NodeId::new(id).expect("a node"), name.parse().ok()));
+        let found = |text| find_among(nodes.iter().cloned(), text).ok();
+        assert_eq!(found("shoal-0"), NodeId::new(1));
+        assert_eq!([found("twin"), found("cafe"), found("shoal")], [None; 3]);
     }
 }
