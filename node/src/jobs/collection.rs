@@ -42,6 +42,9 @@ const BATCH_SIZE: usize = 32;
 /// Rows read from the state at once.
 const PAGE_SIZE: usize = 10_000;
 
+/// Finds unused content. Takes the state, the key to continue from, the number of rows and the time.
+type Find<T> = fn(&StateReader, Option<Vec<u8>>, usize, u64) -> StateResult<SweepStep<T>, StateReader>;
+
 /// One run of the garbage collection.
 pub(super) struct GarbageCollection<'a> {
     pub(super) registry: &'a Registry,
@@ -111,6 +114,7 @@ impl GarbageCollection<'_> {
             digest: *digest,
             generation: *generation,
         };
+        self.progress.total.store(self.count_unused_blobs()?, Relaxed);
         let (mut dropped, mut scanned_layers) = (Vec::new(), Vec::new());
         self.sweep(unused_blobs, drop, |(digest, generation, size), response| {
             if response == Response::Dropped {
@@ -127,21 +131,38 @@ impl GarbageCollection<'_> {
         Ok(dropped)
     }
 
+    /// Counts the blobs that can be dropped, so that the job can say how much time is left.
+    fn count_unused_blobs(&self) -> Result<u64, JobError> {
+        let (mut from, mut count) = (None, 0);
+        loop {
+            let page = self.read_page(unused_blobs, from)?;
+            count += page.unused.len() as u64;
+            match page.next {
+                None => return Ok(count),
+                next => from = next,
+            }
+        }
+    }
+
+    /// Returns the unused content among the next rows after `from`.
+    fn read_page<T>(&self, find: Find<T>, from: Option<Vec<u8>>) -> Result<SweepStep<T>, JobError> {
+        let reader = self.registry.metadata.read_local()?;
+        let log_ms = state::log_time(&reader)?;
+        let now_ms = self.clock.map_or(log_ms, |clock| clock.now_ms().min(log_ms));
+        Ok(tokio::task::block_in_place(|| find(&reader, from, PAGE_SIZE, now_ms))?)
+    }
+
     /// Proposes `command` for everything that `find` returns, in batches, and calls `on_response` with each response.
     async fn sweep<T>(
         &self,
-        find: impl Fn(&StateReader, Option<Vec<u8>>, usize, u64) -> StateResult<SweepStep<T>, StateReader>,
+        find: Find<T>,
         command: impl Fn(&T) -> Command,
         mut on_response: impl FnMut(&T, Response),
     ) -> Result<(), JobError> {
         let metadata = &self.registry.metadata;
         let mut from = None;
         loop {
-            let reader = metadata.read_local()?;
-            let log_ms = state::log_time(&reader)?;
-            let now_ms = self.clock.map_or(log_ms, |clock| clock.now_ms().min(log_ms));
-            let page = tokio::task::block_in_place(|| find(&reader, from, PAGE_SIZE, now_ms))?;
-            drop(reader);
+            let page = self.read_page(find, from)?;
             for batch in page.unused.chunks(BATCH_SIZE) {
                 let batch_started = Instant::now();
                 let responses = propose_all(metadata, batch.iter().map(&command)).await?;
