@@ -46,7 +46,7 @@ use peer::{PeerAddress, Peers};
 pub(crate) use process::tune_allocator;
 use process::{print, raise_open_files, watch_signals};
 use proto::identity::NodeId;
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpSocket};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -76,7 +76,7 @@ pub(crate) fn run(config: Config) -> Result<()> {
 async fn serve(config: Config) -> Result<()> {
     let dir = config.data_dir.clone();
     let mut data = tokio::task::spawn_blocking(move || DataDir::open(&dir)).await??;
-    let listener = listen(&config).await?;
+    let listener = listen(&config)?;
     let (join_token, is_forming) = forming::prepare(&config, &mut data)?;
     let key =
         if data.first_start() { NodeKey::open_or_create(data.path()) } else { NodeKey::open(data.path()) }?;
@@ -139,8 +139,15 @@ async fn serve(config: Config) -> Result<()> {
     close(parts, &data, served).await
 }
 
-async fn listen(config: &Config) -> Result<TcpListener> {
-    let listener = TcpListener::bind(config.listen).await;
+fn listen(config: &Config) -> Result<TcpListener> {
+    /// Connections that may wait to be accepted. With the usual 128, clients of a burst would retry after a second.
+    const BACKLOG: u32 = 1024;
+    let socket = if config.listen.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() };
+    let listener = socket.and_then(|socket| {
+        socket.set_reuseaddr(true)?;
+        socket.bind(config.listen)?;
+        socket.listen(BACKLOG)
+    });
     listener.with_context(|| format!("cannot listen on {}; --listen takes another address", config.listen))
 }
 
