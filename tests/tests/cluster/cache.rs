@@ -9,6 +9,7 @@ use tests::content::unique_bytes;
 use tests::journal::random;
 use tests::server::ServerOptions;
 use tests::volume::{FileSystem, Volume};
+use tests::wait::wait_for;
 use tests::{Server, wait_until};
 
 const REPOSITORY: &str = "cached/blobs";
@@ -74,10 +75,13 @@ fn an_edge_keeps_its_cache_within_the_limit_and_what_is_read_most_in_it() {
     for node in &cluster.nodes {
         assert_eq!(cached_bytes(node, &blobs), total, "a permanent copy was deleted");
     }
-    let left = cached_bytes(&limited, &blobs);
-    let evicted = metric(&limited, "shoal_cache_evicted_bytes_total");
-    assert!(left > 0 && left <= LIMIT, "{left} bytes are left");
-    assert!(evicted + left >= total, "{evicted} bytes evicted, {left} left of {total}");
+    // The last blob may be stored after the wait above, and the next eviction follows later.
+    let left = wait_for("the cache to settle below its limit", CLUSTER_TIMEOUT, || {
+        let left = cached_bytes(&limited, &blobs);
+        let evicted = metric(&limited, "shoal_cache_evicted_bytes_total");
+        let is_right = left > 0 && left <= LIMIT && evicted + left >= total;
+        if is_right { Ok(left) } else { Err(format!("{evicted} bytes evicted, {left} left of {total}")) }
+    });
     println!(
         "    cache: {count} blobs of {} MiB pulled twice through {} MiB: at most {} MiB, in the end {} MiB kept",
         total >> 20,

@@ -256,7 +256,8 @@ fn a_node_with_data_announces_its_address_in_the_list_once_it_gets_a_key() {
     let planned = PlannedCluster::new(1);
     let listed = planned.peers[0].replace("127.0.0.1", "localhost");
     let arguments = vec!["--peer-listen".to_owned(), planned.peers[0].clone()];
-    let mut node = Server::start(ServerOptions { arguments, ..ServerOptions::default() });
+    let listen = format!("127.0.0.1:{}", free_port());
+    let mut node = Server::start(ServerOptions { arguments, listen, ..ServerOptions::default() });
     let key_file = planned.key_file().display().to_string();
     node.options_mut().arguments.extend([
         "--peers".into(),

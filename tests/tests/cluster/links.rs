@@ -1,7 +1,7 @@
 //! Tests bandwidth limits and budgets between nodes.
 
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use tests::cluster::{CLUSTER_TIMEOUT, Cluster, run_shoal};
 use tests::content::unique_bytes;
@@ -127,7 +127,11 @@ fn a_metered_edge_takes_no_faster_than_its_rate_and_no_more_than_its_budget() {
     assert!(before >= 8 << 20, "{before}");
 
     // A crash may lose the count of the last second and a thousandth of the budget.
-    thread::sleep(Duration::from_secs(3));
+    wait_until("the used budget to be saved", CLUSTER_TIMEOUT, || {
+        let text = std::fs::read(metered.data_dir().join("link.json")).unwrap_or_default();
+        let saved: serde_json::Value = serde_json::from_slice(&text).unwrap_or_default();
+        saved["bytes"].as_u64() >= Some(before - (64 << 10))
+    });
     metered.kill();
     metered.restart();
     wait_until("the used budget to be restored", CLUSTER_TIMEOUT, || used(&metered) >= before - (64 << 10));

@@ -70,6 +70,8 @@ impl SlowClients {
         let began = Instant::now();
         let mut crowd: Vec<TcpStream> = (0..count).map(|_| open(&root)).collect();
         let opened = Instant::now();
+        // Connections are accepted in order, so the node has all of them once it answers a later one.
+        pull(&root, &digest);
         let (mut memory, mut slowest, mut first) = (Vec::new(), Duration::ZERO, None);
         loop {
             let tick = Instant::now();
