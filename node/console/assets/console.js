@@ -83,7 +83,8 @@ async function refreshForever() {
 document.documentElement.classList.add("has-script");
 document.addEventListener("click", (event) => {
   const button = event.target.closest("button.copy");
-  if (button) copy(button);
+  // A part with the focus is not updated. Only users of a keyboard need it to stay.
+  if (button) copy(button).then(() => event.detail > 0 && button.blur());
 });
 showLocalTimes(document);
 if (document.querySelector(PARTS)) refreshForever();

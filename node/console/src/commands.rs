@@ -8,6 +8,12 @@ pub struct RegistryAddress {
     is_https: bool,
 }
 
+/// All that a user needs for the first push, for `first_push.html`.
+pub(crate) struct FirstPush {
+    pub(crate) commands: Vec<String>,
+    pub(crate) docker_setting: Option<String>,
+}
+
 impl RegistryAddress {
     /// Reads `scheme://host`, with an optional port.
     pub fn new(url: &str) -> Self {
@@ -29,6 +35,11 @@ impl RegistryAddress {
         let target = quote(&format!("{}/{image}", self.host));
         let local = image.rsplit('/').next().unwrap_or(image);
         [format!("docker tag {} {target}", quote(local)), format!("docker push {target}")]
+    }
+
+    pub(crate) fn first_push(&self, user: Option<&str>, image: &str) -> FirstPush {
+        let commands = user.map(|user| self.login(user)).into_iter().chain(self.push(image)).collect();
+        FirstPush { commands, docker_setting: self.docker_setting() }
     }
 
     /// Returns the command that pulls an image, a Helm chart or another artifact. `image` is `repository:tag` or

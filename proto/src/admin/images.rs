@@ -75,6 +75,9 @@ pub struct ImageInfo {
     pub last_pulled_ms: Option<u64>,
     /// Number of findings by severity. Absent: the image was not scanned.
     pub findings: Option<BTreeMap<Severity, u32>>,
+    /// `findings` may be too low: a part of the image, or a platform of an index, was not compared with advisories.
+    #[serde(default)]
+    pub partly_scanned: bool,
     /// An archived image cannot be pulled until it is restored.
     pub archived: bool,
     /// The image cannot be deleted before this time. The largest 64-bit number means: never.

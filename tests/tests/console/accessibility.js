@@ -4,9 +4,10 @@
 const assert = require("assert");
 const path = require("path");
 
-// The dark colours change nothing but contrasts.
+// The dark colours change nothing but contrasts, and a tablet nothing but widths.
 const VIEWS = [
   { colorScheme: "light", width: 1280, rules: undefined },
+  { colorScheme: "light", width: 768, rules: ["scrollable-region-focusable"] },
   { colorScheme: "light", width: 360, rules: undefined },
   { colorScheme: "dark", width: 1280, rules: ["color-contrast"] },
   { colorScheme: "dark", width: 360, rules: ["color-contrast"] },
@@ -15,6 +16,7 @@ const MAX_BYTES = 40 << 10;
 
 // Checks the page that is open.
 async function checkOpenPage(page, facts, name) {
+  await page.waitForLoadState();
   for (const { colorScheme, width, rules } of VIEWS) {
     await page.emulateMedia({ colorScheme, reducedMotion: "reduce" });
     await page.setViewportSize({ width, height: 800 });

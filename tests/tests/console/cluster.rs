@@ -20,6 +20,8 @@ fn users_stay_signed_in_at_every_node_also_while_others_are_down() {
     run_scripts("cluster_scripts", &[&cluster.nodes[leader], &cluster.nodes[follower], &edge], "team/app");
 
     let (user, password) = (cluster.nodes[0].user(), cluster.nodes[0].password().to_owned());
+    let of_edge = sign_in_at(&edge.anonymous(), user, &password);
+    cluster.nodes[0].anonymous().get("/access").header("cookie", of_edge).send().assert_status(303);
     let cookie = sign_in_at(&cluster.nodes[1].anonymous(), user, &password);
     let client = cluster.nodes[0].anonymous();
     let get = |path: &str| client.get(path).header("cookie", &cookie).send();

@@ -8,6 +8,7 @@ mod deletions;
 mod guards;
 mod image_lists;
 mod pages;
+mod sessions;
 
 use std::sync::LazyLock;
 

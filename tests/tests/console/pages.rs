@@ -82,7 +82,12 @@ fn the_packages_of_a_scanned_image_are_listed() {
     let status =
         b"Package: <b>shoaltest\nStatus: install ok installed\nArchitecture: amd64\nVersion: 1.0-1\n\n";
     let release = b"ID=debian\nVERSION_ID=\"12\"\n";
-    let layer = tar(&[("etc/os-release", 0o644, release), ("var/lib/dpkg/status", 0o644, status)]);
+    let layer = tar(&[
+        ("etc/os-release", 0o644, release),
+        ("var/lib/dpkg/status", 0o644, status),
+        ("opt/urllib3-1.24.1.dist-info/METADATA", 0o644, b"Name: urllib3\nVersion: 1.24.1\n"),
+        ("opt/damaged.jar", 0o644, b"PK\x03\x04 and nothing else"),
+    ]);
     for blob in [&layer[..], b"{}"] {
         server.root().push_blob("team/app", blob);
     }
@@ -100,9 +105,11 @@ fn the_packages_of_a_scanned_image_are_listed() {
     assert!(run_shoal(&server, &["scan", "run", "team/app:v1"]).status.success());
     assert!(page("findings").text().contains("All packages"));
     let listed = page("packages").assert_status(200).text();
-    for text in ["1 package<", "shoaltest", "1.0-1", "var/lib/dpkg/status"] {
+    for text in ["2 packages<", "shoaltest", "1.0-1", "var/lib/dpkg/status"] {
         assert!(listed.contains(text), "{text}: {listed}");
     }
     assert!(!listed.contains("<b>"), "{listed}");
+    let image = page("").assert_status(200).text();
+    assert!(image.contains("partly scanned") && image.contains("All packages"), "{image}");
     run_scripts("scan_scripts", &[&server], "team/app");
 }

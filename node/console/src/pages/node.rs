@@ -7,6 +7,7 @@ use super::cluster::{role_text, state_text};
 use super::disk::Disk;
 use super::fetch::{FetchRow, NodeNames};
 use super::operation::{Operation, Operations};
+use crate::commands::quote;
 use crate::frame::Frame;
 use crate::text::{Moment, number, shorten, size};
 
@@ -22,6 +23,8 @@ pub struct NodePage {
     /// Names and values.
     facts: Vec<(&'static str, String)>,
     joined: Moment,
+    /// Command that removes the node. `None`: the node is active, or other nodes need its copies.
+    removal: Option<String>,
     fetches: Vec<FetchRow>,
     operations: Operations,
 }
@@ -46,6 +49,8 @@ impl NodePage {
             disk: Disk::new(node.capacity_bytes, node.report.free_bytes),
             facts: facts(node),
             joined: Moment::new(node.joined_ms, now_ms),
+            removal: (node.copies_needed == Some(0))
+                .then(|| format!("shoal node remove {}", quote(&node.id))),
             fetches: fetches.collect(),
             operations: Operations::new(&frame, &format!("/nodes/{}", node.id), may_change, possible, done),
             name,

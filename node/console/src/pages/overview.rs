@@ -7,7 +7,7 @@ use proto::admin::{ClusterProblem, Status};
 use super::fetch::node_name;
 use super::image::TextLink;
 use super::repository::worst_findings;
-use crate::commands::RegistryAddress;
+use crate::commands::{FirstPush, RegistryAddress};
 use crate::frame::Frame;
 use crate::text::{Moment, author, short_digest, shorten};
 
@@ -20,8 +20,7 @@ pub struct OverviewPage {
     frame: Frame,
     state: ServiceState,
     problems: Vec<ProblemRow>,
-    commands: Vec<String>,
-    docker_setting: Option<String>,
+    first_push: FirstPush,
     changes: Option<Vec<ChangeRow>>,
     all_events: String,
 }
@@ -69,12 +68,10 @@ pub(super) struct ChangeRow {
 impl OverviewPage {
     pub fn new(frame: Frame, facts: &OverviewFacts<'_>) -> Self {
         let OverviewFacts { obstacles, status, events, address, now_ms } = facts;
-        let user = frame.user.clone().unwrap_or_default();
         Self {
             state: ServiceState::new(obstacles, *status),
             problems: status.map(|status| problem_rows(&frame, status, *now_ms)).unwrap_or_default(),
-            commands: [address.login(&user)].into_iter().chain(address.push("team/app:v1")).collect(),
-            docker_setting: address.docker_setting(),
+            first_push: address.first_push(frame.user.as_deref(), "team/app:v1"),
             changes: events
                 .map(|events| events.iter().map(|event| change_row(&frame, event, *now_ms)).collect()),
             all_events: frame.link("/events", &[]),

@@ -5,7 +5,7 @@ use proto::admin::repositories::{RepositoryInfo, RepositoryList};
 
 use super::paging::{PAGE_SIZE, Paging};
 use crate::chart::Bar;
-use crate::commands::RegistryAddress;
+use crate::commands::{FirstPush, RegistryAddress};
 use crate::frame::Frame;
 use crate::text::{Moment, number, shorten, size};
 
@@ -21,7 +21,7 @@ pub struct RepositoriesPage {
     /// Address of the same search anywhere in the names.
     anywhere: Option<String>,
     rows: Vec<RepositoryRow>,
-    commands: Vec<String>,
+    first_push: FirstPush,
     paging: Paging,
     /// Address that continues an unfinished search.
     search_on: Option<String>,
@@ -104,7 +104,7 @@ impl RepositoriesPage {
             everything: frame.link(PATH, &[]),
             anywhere: can_widen.then(|| RepositoryFilter { is_anywhere: true, ..start }.link(&frame)),
             rows: list.repositories.iter().map(row).collect(),
-            commands: address.push("team/app:v1").into(),
+            first_push: address.first_push(frame.user.as_deref(), "team/app:v1"),
             links: links.map(|(_, name, path)| (name, frame.link(path, &[]))).collect(),
             filter,
             paging,

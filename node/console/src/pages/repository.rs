@@ -8,7 +8,7 @@ use proto::admin::repositories::RepositoryInfo;
 use proto::finding::Severity;
 
 use super::paging::Paging;
-use crate::commands::RegistryAddress;
+use crate::commands::{FirstPush, RegistryAddress};
 use crate::frame::Frame;
 use crate::text::{Moment, author, count, short_digest, shorten, size};
 
@@ -32,7 +32,7 @@ pub struct RepositoryPage {
     is_filtered: bool,
     everything: String,
     rows: Vec<ImageRow>,
-    commands: Vec<String>,
+    first_push: FirstPush,
     paging: Paging,
 }
 
@@ -131,7 +131,7 @@ impl RepositoryPage {
             is_filtered: repository.images > 0,
             everything: ImageFilter { shows_untagged: true, ..ImageFilter::default() }.link(&frame, &path),
             rows: rows.collect(),
-            commands: address.push(&format!("{}:v1", repository.name)).into(),
+            first_push: address.first_push(frame.user.as_deref(), &format!("{}:v1", repository.name)),
             paging,
             path,
             frame,
@@ -180,7 +180,11 @@ fn platform_name(platform: &str) -> String {
 }
 
 pub(super) fn finding_counts(image: &ImageInfo) -> String {
-    image.findings.as_ref().map_or_else(|| "not scanned".to_owned(), worst_findings)
+    match &image.findings {
+        None => "not scanned".to_owned(),
+        Some(counts) if image.partly_scanned => format!("{}, partly scanned", worst_findings(counts)),
+        Some(counts) => worst_findings(counts),
+    }
 }
 
 /// Names the two most severe kinds of findings.
@@ -203,6 +207,7 @@ mod tests {
             tags: tags.iter().map(|tag| (*tag).to_owned()).collect(),
             media_type: String::new(),
             artifact_type: None,
+            partly_scanned: false,
             platforms: vec!["linux/amd64".to_owned(), "linux/arm64".to_owned()],
             size_bytes: 0,
             pushed_ms: 0,

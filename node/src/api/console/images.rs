@@ -28,7 +28,8 @@ pub(super) async fn show(request: &PageRequest, image: &ImageName) -> AdminResul
     if rights.may_read_findings {
         // The page is useful without them, for example while the image was never scanned.
         gate = gates::check(get(request, "/api/v1/gates/check", image)?).await.ok();
-        scan = scans::findings(get(request, "/api/v1/findings", image)?).await.ok();
+        let shown = format!("{}@{}", image.repository, platform.as_ref().unwrap_or(&details).image.digest);
+        scan = scans::findings(get(request, "/api/v1/findings", &shown)?).await.ok();
     }
     let name = image.to_string();
     let facts = ImageFacts {
@@ -98,7 +99,7 @@ pub(super) async fn details(request: &PageRequest, image: &str) -> AdminResult<I
     Ok(images::details::show(request.get("/api/v1/images/show", &parameters)?).await?.0)
 }
 
-fn get(request: &PageRequest, path: &str, image: &ImageName) -> AdminResult<AdminRequest> {
+fn get(request: &PageRequest, path: &str, image: &impl ToString) -> AdminResult<AdminRequest> {
     request.get(path, &[("registry", &request.registry.to_string()), ("image", &image.to_string())])
 }
 

@@ -19,7 +19,7 @@ function pages(facts, isEdge) {
     "What is in it?": /^\d+ layers?, /,
     "Who pushed it?": /^Pushed .* by root/,
   };
-  const cluster = { "Which node is full?": /^\d+ % of /, "What do the nodes fetch?": /receiving a blob/ };
+  const cluster = { "Which node is full?": /^\d+ % of /, "What do the nodes fetch?": /^Sent today/ };
   return [
     { steps: [], answers: overview },
     { steps: [{ search: facts.repository }], answers: { "Is my image there?": facts.repository } },

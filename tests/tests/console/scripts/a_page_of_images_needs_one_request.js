@@ -26,6 +26,7 @@ module.exports = async (page, facts) => {
   assert.strictEqual(await row.locator(".command code").textContent(), command);
   await page.context().grantPermissions(["clipboard-read", "clipboard-write"]);
   await row.getByRole("button", { name: "Copy" }).click();
-  await row.getByRole("button", { name: "Copied" }).waitFor();
+  // The button gives up the focus after the copy, so that the page goes on updating itself.
+  await row.locator("button.copy:not(:focus)").waitFor();
   assert.strictEqual(await page.evaluate(() => navigator.clipboard.readText()), command);
 };

@@ -9,7 +9,7 @@ module.exports = async (page, facts) => {
   await signIn(page, facts);
   await checkPage(page, facts, "overview", "/");
   await checkPage(page, facts, "repositories", "/repositories");
-  await checkPage(page, facts, "repository", `/repositories/${facts.repository}`);
+  await checkPage(page, facts, "repository", `/repositories/${facts.repository}?show=all`);
   await checkPage(page, facts, "cluster", "/cluster");
   const node = await page.getByRole("row").filter({ hasText: "this node" }).getByRole("link").getAttribute("href");
   await checkPage(page, facts, "node", node);

@@ -1,7 +1,5 @@
 //! `shoal image list` and `shoal image show`: list the images of a repository, and show one in detail.
 
-use std::collections::BTreeMap;
-
 use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use proto::admin::images::{
     ImageDetails, ImageInfo, ImageListQuery, ImageOrder, ImageQuery, LayerInfo, PlatformImage,
@@ -74,7 +72,7 @@ fn table(repository: &str, images: &[ImageInfo]) -> String {
             format_time(image.pushed_ms),
             or_dash(pushed_by),
             or_dash(image.last_pulled_ms.map(format_time)),
-            findings_summary(image.findings.as_ref()),
+            findings_summary(image),
         ]
     };
     let titles = ["TAGS", "PLATFORMS", "SIZE", "PUSHED", "BY", "LAST PULL", "FINDINGS"];
@@ -96,12 +94,13 @@ pub(super) fn principal_name(arn: &str) -> &str {
 }
 
 /// Summarizes findings of medium severity and above, such as `1 critical, 4 high`.
-fn findings_summary(counts: Option<&BTreeMap<Severity, u32>>) -> String {
-    let Some(counts) = counts else { return "not scanned".to_owned() };
+fn findings_summary(image: &ImageInfo) -> String {
+    let Some(counts) = &image.findings else { return "not scanned".to_owned() };
     let worst = counts.iter().rev().filter(|(severity, count)| **severity >= Severity::Medium && **count > 0);
     let text: Vec<String> =
         worst.map(|(severity, count)| format!("{count} {severity}").to_lowercase()).collect();
-    if text.is_empty() { "none above low".to_owned() } else { text.join(", ") }
+    let found = if text.is_empty() { "none above low".to_owned() } else { text.join(", ") };
+    if image.partly_scanned { format!("{found}, partly scanned") } else { found }
 }
 
 pub(super) fn show(image: ImageArgs) -> Result<String, ClientError> {
@@ -127,7 +126,7 @@ fn describe(details: &ImageDetails) -> String {
         ("Pushed", format_time(image.pushed_ms)),
         ("Pushed by", image.pushed_by.as_deref().map(principal_name).unwrap_or_default().to_owned()),
         ("Last pull", image.last_pulled_ms.map(format_time).unwrap_or_default()),
-        ("Findings", findings_summary(image.findings.as_ref())),
+        ("Findings", findings_summary(image)),
         ("Protected", protected.unwrap_or_default()),
         ("Runs", command),
         ("User", configuration.user.unwrap_or_default()),

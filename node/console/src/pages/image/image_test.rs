@@ -28,6 +28,7 @@ fn details(text: &str) -> ImageDetails {
         registry: String::new(),
         repository: "team/app".to_owned(),
         image: ImageInfo {
+            partly_scanned: false,
             digest: digest("a"),
             tags: vec!["latest".to_owned(), "v7".to_owned()],
             media_type: text.to_owned(),

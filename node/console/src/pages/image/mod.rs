@@ -54,6 +54,8 @@ pub struct ImagePage {
     layers: Option<Layers>,
     findings: String,
     may_read_findings: bool,
+    /// Address of the list of packages. `None`: there is none, or the user may not see it.
+    packages: Option<String>,
     /// Date of the advisories with which the image was compared.
     compared: String,
 }
@@ -126,8 +128,14 @@ impl ImagePage {
             indexes: details.indexes.iter().map(|digest| by_digest(short_digest(digest), digest)).collect(),
             configuration: shown.configuration.as_ref().map(Configuration::new),
             layers: (!shown.layers.is_empty()).then(|| Layers::new(&shown.layers)),
-            findings: findings_summary(image, scan),
+            findings: findings_summary(&shown.image, scan),
             may_read_findings: rights.may_read_findings,
+            packages: (rights.may_read_layers && compared.is_some()).then(|| {
+                frame.link(
+                    &format!("/repositories/{repository}@{}", shown.image.digest),
+                    &[("view", "packages")],
+                )
+            }),
             compared: compared.map(visible).unwrap_or_default(),
             place,
             frame,

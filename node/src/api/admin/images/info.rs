@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use cluster::StateReader;
 use cluster_core::key::RepositoryId;
-use cluster_core::record::StorageClass;
+use cluster_core::record::{EndedScan, ScanState, StorageClass};
 use cluster_core::state::image::Image;
 use cluster_core::state::{self, StateResult};
 use proto::admin::images::ImageInfo;
@@ -39,18 +39,24 @@ impl ImageReader<'_> {
     ) -> StateResult<ImageInfo, StateReader> {
         let (manifest, state) = (&image.manifest, &image.state);
         let origin = manifest.origin.as_ref();
-        let platforms = if manifest.children.is_empty() {
-            let platform = origin.and_then(|origin| origin.platform.as_ref());
-            platform.map(ToString::to_string).into_iter().collect()
+        let mut platforms = Vec::new();
+        let mut scans = Vec::new();
+        if manifest.children.is_empty() {
+            platforms.extend(origin.and_then(|origin| origin.platform.as_ref()).map(ToString::to_string));
+            scans.push(self.scan(digest)?);
         } else {
-            let mut platforms = Vec::new();
-            for PlatformImage { platform, .. } in self.images_of_index(digest, manifest.size)? {
+            for PlatformImage { platform, digest } in self.images_of_index(digest, manifest.size)? {
                 if !platform.is_empty() && !platforms.contains(&platform) {
                     platforms.push(platform);
                 }
+                scans.push(self.scan(&digest)?);
             }
-            platforms
-        };
+            if manifest.size > MAX_INDEX_BYTES {
+                for child in manifest.children.iter().take(MAX_PLATFORMS) {
+                    scans.push(self.scan(child)?);
+                }
+            }
+        }
         Ok(ImageInfo {
             digest: digest.to_string(),
             tags: tag_names(tags),
@@ -64,7 +70,8 @@ impl ImageReader<'_> {
             pushed_ms: manifest.pushed_ms,
             pushed_by: origin.filter(|_| self.shows_authors).map(|origin| origin.pushed_by.clone()),
             last_pulled_ms: state.last_pull_ms,
-            findings: self.findings(digest, &manifest.children)?,
+            findings: worst_findings(&scans),
+            partly_scanned: is_partly_scanned(&scans),
             archived: state.class == StorageClass::Archived,
             protected_until_ms: state.protected_until_ms,
         })
@@ -90,20 +97,38 @@ impl ImageReader<'_> {
         Ok(images)
     }
 
-    /// Returns the findings of an image. For an index: the findings of its most vulnerable image.
-    fn findings(
-        &self,
-        digest: &Digest,
-        children: &[Digest],
-    ) -> StateResult<Option<BTreeMap<Severity, u32>>, StateReader> {
-        let mut worst: Option<[u32; 6]> = None;
-        for digest in std::iter::once(digest).chain(children.iter().take(MAX_PLATFORMS)) {
-            let scan = state::image::scan(self.reader, self.repository, digest)?;
-            // A scan without data says nothing about the image.
-            let ended = scan.and_then(|scan| scan.ended).filter(|ended| ended.data.is_some());
-            let by_severity = |counts: &[u32; 6]| counts.iter().rev().copied().collect::<Vec<_>>();
-            worst = worst.into_iter().chain(ended.map(|ended| ended.counts)).max_by_key(by_severity);
+    /// Returns the last scan of an image. `None` also if it had no advisories, because it then says nothing.
+    fn scan(&self, digest: &Digest) -> StateResult<Option<EndedScan>, StateReader> {
+        let scan = state::image::scan(self.reader, self.repository, digest)?;
+        Ok(scan.and_then(|scan| scan.ended).filter(|ended| ended.data.is_some()))
+    }
+}
+
+/// Returns the findings of the most vulnerable image. `None`: no image was scanned.
+fn worst_findings(scans: &[Option<EndedScan>]) -> Option<BTreeMap<Severity, u32>> {
+    let by_severity = |scan: &&EndedScan| scan.counts.iter().rev().copied().collect::<Vec<_>>();
+    let worst = scans.iter().flatten().max_by_key(by_severity)?;
+    Some(counts_by_severity(&worst.counts).collect())
+}
+
+/// Whether something was scanned, but not everything.
+fn is_partly_scanned(scans: &[Option<EndedScan>]) -> bool {
+    // A complete scan has a reason only if it has gaps.
+    let is_whole = |scan: &EndedScan| scan.state == ScanState::Complete && scan.reason.is_empty();
+    scans.iter().any(Option::is_some) && !scans.iter().all(|scan| scan.as_ref().is_some_and(is_whole))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_image_is_partly_scanned_if_a_scan_has_gaps_or_a_platform_has_none() {
+        let scan = |state, reason: &str| Some(EndedScan::without_findings(state, reason.to_owned()));
+        let whole = || scan(ScanState::Complete, "");
+        assert!(!is_partly_scanned(&[None]) && !is_partly_scanned(&[whole(), whole()]));
+        for other in [None, scan(ScanState::Complete, "1 file was not read"), scan(ScanState::Limited, "")] {
+            assert!(is_partly_scanned(&[whole(), other]));
         }
-        Ok(worst.map(|counts| counts_by_severity(&counts).collect()))
     }
 }
