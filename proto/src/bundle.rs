@@ -2,8 +2,9 @@
 //! *statement*, is signed.
 //!
 //! The file is a tar archive in the form of an OCI image layout (image-spec, image-layout.md), with the statement as an
-//! additional file. The files have the order of the statement: the blobs and images that a manifest contains come before
-//! it, so that a reader can push while it reads. Blobs that an earlier bundle contains can be left out; manifests cannot.
+//! additional file. The files are in the order that the statement lists. The blobs and images that a manifest contains
+//! come before it, so that a reader can push while it reads. Blobs that an earlier bundle contains can be left out;
+//! manifests cannot.
 //!
 //! Statements are untrusted input: [`Statement::read`] refuses inconsistent ones.
 
@@ -20,7 +21,7 @@ use crate::text::consists_of;
 /// Media type of a statement. It keeps a document that was signed with the same key for another purpose from being used
 /// as a statement.
 pub const BUNDLE_TYPE: &str = "application/vnd.shoal.bundle.v1+json";
-/// Maximum size of a statement, and of the list of images for other tools, bytes.
+/// Maximum size of a statement, and of the image layout's `index.json`, in bytes.
 pub const MAX_STATEMENT_BYTES: usize = 64 << 20;
 /// Maximum number of manifests and blobs in a bundle.
 pub const MAX_CONTENTS: usize = 200_000;
@@ -61,7 +62,7 @@ pub struct Statement {
     pub created_ms: u64,
     /// Host name of the registry that wrote the bundle, with its port if needed.
     pub source: String,
-    /// The list of images for other tools, `index.json`.
+    /// The image layout's `index.json`, from which other tools read the list of images.
     pub index: SizedDigest,
     /// The requested images, sorted by repository and tag.
     pub images: Vec<BundledImage>,

@@ -42,7 +42,7 @@ fn is_component(text: &str) -> bool {
 }
 
 text_type! {
-    /// Name of a manifest that can be moved to another one.
+    /// Movable name of a manifest.
     Tag if is_tag, else NameError::Tag
 }
 

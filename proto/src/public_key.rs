@@ -33,7 +33,7 @@ pub enum Scheme {
     Rsa,
 }
 
-/// Parsed public key. Equal keys are equal even if their PEM texts differ.
+/// Parsed public key. Comparison ignores how the PEM text was formatted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PublicKey {
     scheme: Scheme,

@@ -18,7 +18,7 @@ const SIGNATURE_TYPES: [&str; 2] =
 const CONFIG_TYPES: [&str; 2] =
     ["application/vnd.oci.image.config.v1+json", "application/vnd.docker.container.image.v1+json"];
 
-/// Change of a fallback tag to which another manifest is copied. No signature gets lost.
+/// What to do when a manifest is copied to a fallback tag that already exists, so that no signature is lost.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TagChange {
     /// The tag moves to the copied manifest, which has all entries of the old one.
@@ -31,7 +31,7 @@ pub enum TagChange {
         /// New configuration of the manifest, to be stored first.
         config: Option<Vec<u8>>,
     },
-    /// Each manifest has entries that the other one lacks, and they are no lists.
+    /// Each manifest has entries that the other one lacks, and they cannot be joined. Or one is not JSON.
     Conflict,
 }
 
@@ -77,7 +77,7 @@ pub fn is_list(manifest: &[u8]) -> bool {
     serde_json::from_slice::<Value>(manifest).is_ok_and(|manifest| list_member(&manifest).is_some())
 }
 
-/// Returns the member that contains the entries of a list. `None`: the manifest is no list.
+/// Returns the name of the JSON field with the entries of a list. `None`: the manifest is not a list.
 fn list_member(manifest: &Value) -> Option<&'static str> {
     if manifest["manifests"].is_array() {
         return Some("manifests");
@@ -88,14 +88,15 @@ fn list_member(manifest: &Value) -> Option<&'static str> {
     layers.iter().all(is_signature).then_some("layers")
 }
 
-/// Returns a text for each layer and index entry, which is equal for equal ones.
+/// Returns a key for each layer and index entry, by which they are compared.
 fn entries(manifest: &Value) -> BTreeSet<String> {
     let list = |member: &str| manifest[member].as_array().map(Vec::as_slice).unwrap_or_default();
     let children = list("manifests").iter().map(|child| child["digest"].to_string());
     list("layers").iter().map(layer_entry).chain(children).collect()
 }
 
-/// Signatures of the same image by several keys are equal layers. Only their annotations differ.
+/// Returns the key of a layer. It includes the annotations, because signatures of one image by several signers have the
+/// same digest.
 fn layer_entry(layer: &Value) -> String {
     format!("{} {}", layer["digest"], layer["annotations"])
 }
@@ -123,7 +124,7 @@ fn join(mut old: Value, new: &Value, old_entries: &BTreeSet<String>) -> Option<T
 /// cosign copies only layers that the configuration lists. `None`: the manifest has no such configuration.
 fn replace_config(manifest: &mut Value) -> Option<Vec<u8>> {
     let media_type = manifest["config"]["mediaType"].as_str().filter(|kind| CONFIG_TYPES.contains(kind))?;
-    // These layers are not compressed, so both digests are equal.
+    // These layers are not compressed, so their `diff_ids` are their digests.
     let layers: Vec<&Value> = manifest["layers"].as_array()?.iter().map(|layer| &layer["digest"]).collect();
     let rootfs = json!({"type": "layers", "diff_ids": layers});
     let config =

@@ -71,14 +71,14 @@ fn is_tag_filter(text: &str) -> bool {
 }
 
 impl TagFilter {
-    /// Returns whether the filter matches. Time: the sum of both lengths.
+    /// Returns whether the filter matches, in time linear in the lengths of filter and tag.
     pub fn matches(&self, tag: &Tag) -> bool {
         matches_wildcards(&self.0, tag.as_str())
     }
 }
 
-/// Returns whether `pattern` matches the whole text, where `*` matches any run of characters. Time: the sum of both
-/// lengths, because the first match of each part between two `*` is always sufficient.
+/// Returns whether `pattern` matches the whole text, where `*` matches any run of characters. Takes time linear in the
+/// lengths of both: the first match of each part between two `*` is always sufficient, so there is no backtracking.
 pub fn matches_wildcards(pattern: &str, text: &str) -> bool {
     let mut parts = pattern.split('*');
     let Some(mut rest) = text.strip_prefix(parts.next().unwrap_or_default()) else {

@@ -1,7 +1,7 @@
 //! Helpers for texts with a grammar, such as names and ids.
 
-/// Defines a type that contains a text. With a condition, it also implements `FromStr`, which refuses all other texts.
-/// Without one, the caller of the macro must implement `FromStr`.
+/// Defines a newtype of `String`. With a condition, it also implements `FromStr`, which refuses texts that do not meet
+/// the condition. Without one, the caller of the macro must implement `FromStr`.
 macro_rules! text_type {
     ($(#[$doc:meta])* $name:ident if $condition:expr, else $error:ident $(::$variant:ident)?) => {
         $crate::text::text_type! {

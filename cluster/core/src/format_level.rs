@@ -1,9 +1,9 @@
 //! Format levels: which ones a release supports, and which one the cluster uses.
 //!
-//! A *format level*, or short *level*, is a version of the log entries and of the commands in them. Each node's record
-//! has the range of levels that its release supports. The cluster's level is the newest one that all nodes support. A
-//! command of a later level is refused before it is written to the log, because older nodes would stop at such an
-//! entry. It is refused again when it is applied.
+//! A *format level*, or *level* for short, is a version of the log entries and of the commands in them. Each node's
+//! record has the range of levels that its release supports. The cluster's level is the newest one that all nodes
+//! support. A command of a later level is refused before it is written to the log, because older nodes would stop at
+//! such an entry. It is refused again when it is applied.
 
 use derive_more::Display;
 
@@ -23,7 +23,7 @@ pub const MORE_TAGS: u32 = 8;
 pub const CONDITIONAL_POLICIES: u32 = 8;
 /// First level at which a layer can be pushed after the manifest or index that names it, and is then kept with it.
 pub const LATE_LAYERS: u32 = 8;
-/// First level at which replications and exports copy an image again when a layer arrives that it lacked.
+/// First level at which replications and exports copy an image again when a missing layer of it arrives.
 pub const LATE_LAYER_EVENTS: u32 = 9;
 /// First level at which policies can test the account and the organization of the resource.
 pub const RESOURCE_CONDITIONS: u32 = 9;
@@ -37,7 +37,7 @@ pub const FORMING: u32 = 9;
 pub const NODE_NAMES: u32 = 9;
 /// First level at which all nodes keep the ids of commands in the log.
 pub const COMMAND_IDS: u32 = 9;
-/// First level at which a node can be removed although blobs' records still name it, if none needs its copy.
+/// First level at which a node can be removed while blob records still list it, if no blob needs its copy.
 pub const UNNEEDED_COPIES: u32 = 9;
 /// First level at which a repository can require that its blobs survive the loss of a region.
 pub const REGION_LOSS: u32 = 9;

@@ -122,9 +122,9 @@ impl Metadata {
         open::open(config, TransportHandle::new(transport), start).await
     }
 
-    /// Returns the reply to a request from the member `from`. Any bytes get a reply, in bounded memory and within a
-    /// few seconds, except for the last chunk of a snapshot. Dropping the future is safe, but the request may still be
-    /// carried out.
+    /// Returns the reply to a request from the member `from`. Even invalid bytes get a reply, in bounded memory. It
+    /// takes at most a few seconds, except for the last chunk of a snapshot. Dropping the future is safe, but the
+    /// request may still be carried out.
     pub fn handle_request<'a>(
         &'a self,
         service: Service,
@@ -187,9 +187,9 @@ impl Metadata {
         self.inner.state.reader().map_err(|error| ReadError::StorageFailed(Arc::new(error)))
     }
 
-    /// Waits until every node has applied the entries acknowledged before the call. Returns the nodes that have not
-    /// after about a second: full nodes that are unreachable or cut off from the leader, and edges that are late. An
-    /// edge that follows no node is neither waited for nor returned. Cancel safe.
+    /// Waits until every node has applied the entries acknowledged before the call. Gives up after about a second and
+    /// returns the nodes that are behind: full nodes that are unreachable or cut off from the leader, and edges that
+    /// are late. An edge that follows no node is neither waited for nor returned. Cancel safe.
     pub fn wait_until_applied(&self) -> BoxFuture<'_, Vec<NodeId>> {
         wait_until_applied::wait_until_applied(&self.inner).boxed()
     }
@@ -253,9 +253,9 @@ impl Metadata {
         min_interval.max(INTERVAL_PER_NODE.saturating_mul(members))
     }
 
-    /// From now on, syncs committed entries to disk before it applies them. So any state that this node has shown
-    /// survives a crash, even if no other node can be reached. For edges, which answer from their own state. Costs one
-    /// more sync for each step.
+    /// From now on, syncs the commit index to disk before it applies the entries up to it. So any state that this node
+    /// has served survives a crash, even if no other node can be reached. For edges, which answer from their own state.
+    /// Costs one more sync each time the commit index advances.
     pub fn sync_before_apply(&self) {
         self.inner.log.sync_before_apply();
     }
@@ -288,9 +288,9 @@ impl Metadata {
         self.inner.membership_changer.apply_voters(voters).boxed()
     }
 
-    /// Removes a member, after its vote. Works only at the leader. A leader that is to remove itself transfers its
-    /// leadership and returns [`MembershipError::NotLeader`], so that the caller can ask the new leader. Dropping the
-    /// future is as safe as for [`Metadata::apply_voters`].
+    /// Removes a member; a voter is first made a learner. Works only at the leader. A leader that is to remove itself
+    /// transfers its leadership and returns [`MembershipError::NotLeader`], so that the caller can ask the new leader.
+    /// Dropping the future is as safe as for [`Metadata::apply_voters`].
     pub fn remove_member(&self, node: NodeId) -> BoxFuture<'_, Result<(), MembershipError>> {
         self.inner.membership_changer.remove(node).boxed()
     }

@@ -1,6 +1,6 @@
 //! Converts openraft's requests and replies to and from the messages of `proto/wire/raft.proto`.
 //!
-//! Any bytes from another node become a value that Raft can handle, or are rejected, in bounded memory.
+//! Decoding uses bounded memory, and rejects all bytes from another node that are not a value that Raft can handle.
 //! [`super::request_handler`] checks whether the sender may send that value.
 
 use cluster_core::command::Batch;

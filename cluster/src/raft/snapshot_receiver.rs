@@ -46,7 +46,7 @@ struct PartialSnapshot {
     used: Instant,
 }
 
-/// Exclusive use of the slot. When this is dropped, even with its request, the slot gets `snapshot` back.
+/// Exclusive use of the slot. Dropping the guard puts `snapshot` back into the slot, also if the request is cancelled.
 struct SlotGuard<'a> {
     slot: &'a Mutex<TransferSlot>,
     snapshot: Option<Box<PartialSnapshot>>,
@@ -87,7 +87,7 @@ impl IncomingSnapshot {
             {
                 Some(snapshot)
             }
-            // A newer leader has priority, and so does a newer snapshot of the same leader.
+            // An older leader cannot replace an active transfer. The same leader or a newer one can.
             TransferSlot::Receiving(snapshot)
                 if chunk.vote < snapshot.vote && snapshot.used.elapsed() <= REPLACEABLE_AFTER =>
             {
@@ -121,8 +121,8 @@ impl IncomingSnapshot {
         if applied >= chunk.meta.last_log_id {
             return install(raft, chunk, StateSnapshot::Empty).await;
         }
-        // The request that began the installation may have timed out, and this chunk may be meant for the state before
-        // it.
+        // An installation continues after its request has timed out. This chunk may be based on the state that the
+        // installation is replacing.
         if state.installing.is_running() {
             return Err("a snapshot is being installed");
         }

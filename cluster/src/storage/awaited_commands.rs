@@ -1,7 +1,7 @@
 //! Outcomes of the commands that this node has proposed and that are not answered yet.
 //!
-//! The reply of a leader can get lost, above all with the leader. Every node applies every command, so this node learns
-//! the outcome from its own log, where it recognizes the command by its id.
+//! The leader's reply can get lost, especially when the leader fails. Every node applies every command, so this node
+//! learns the outcome from its own log, where it recognizes the command by its id.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 
 use crate::storage::TypeConfig;
 
-/// Clones share the commands.
+/// Awaited commands by id, with `None` until a command is applied. Clones share the map.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct AwaitedCommands(Arc<Mutex<BTreeMap<u64, Option<AppliedCommand>>>>);
 
@@ -30,7 +30,8 @@ pub(crate) enum CommandOutcome {
     /// No entry with the command was applied since [`AwaitedCommands::begin`].
     NotApplied,
     Applied(AppliedCommand),
-    /// The command was not awaited, or a snapshot has replaced the state, which does not show its commands.
+    /// The command was not awaited, or a snapshot has replaced the state. A snapshot does not say which commands it
+    /// includes.
     Unknown,
 }
 
@@ -79,7 +80,7 @@ impl AwaitedCommands {
         }
     }
 
-    /// Makes all outcomes unknown that are not known yet, because a snapshot replaces the state.
+    /// Sets the outcome of all unapplied commands to `Unknown`. Called when a snapshot replaces the state.
     pub(super) fn forget_unapplied(&self) {
         self.0.lock().retain(|_, outcome| outcome.is_some());
     }

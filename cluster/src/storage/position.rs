@@ -9,7 +9,8 @@ use super::StorageError;
 use super::encoding::Storable;
 use super::engine::{Engine, Reader};
 
-/// Key of the id of the last applied entry. Keys of `cluster_core::key` begin with a letter.
+/// Key of the id of the last applied entry. It cannot collide with keys of `cluster_core::key`, which begin with a
+/// letter.
 pub(super) const APPLIED: &[u8] = b"\0applied";
 /// Key of the members of the Raft group.
 pub(super) const MEMBERSHIP: &[u8] = b"\0membership";

@@ -3,8 +3,8 @@
 //! The commands of a batch mostly read the same values: each push reads its repository, its manifest and the quotas
 //! several times. A map in memory is much faster than the storage engine, which also checks each value.
 //!
-//! The values cannot be out of date: the view below never changes, and the changes of the batch are in the `StagedView`
-//! above, which reads them first.
+//! The values cannot be out of date: the wrapped view never changes. The changes of the batch are in the `StagedView`
+//! that wraps this cache, and it looks at them first.
 
 use std::cell::RefCell;
 use std::collections::HashMap;

@@ -40,7 +40,7 @@ impl From<Owner> for Resource {
 }
 
 impl Resource {
-    /// Returns the registry itself, or that of a repository. `None` for accounts and principals.
+    /// Returns the registry that the resource is or belongs to. `None` for accounts and principals.
     pub fn registry(&self) -> Option<&RegistryId> {
         match self {
             Self::Registry(registry) => Some(registry),

@@ -107,7 +107,7 @@ pub enum Removal {
     Forced,
 }
 
-/// Change of a node's part in placement.
+/// Change of a node's state or weight in the placement of blobs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PlacementChange {
     pub node: NodeId,
@@ -134,8 +134,8 @@ pub struct ConfirmCopies {
     pub added: Vec<Receipt>,
     /// Nodes that lost their copy. Always accepted.
     pub lost: Vec<NodeId>,
-    /// Nodes that ask to delete a good copy. In this order, each is removed from the record if enough copies remain
-    /// without its own. The response lists the nodes that are still in the record. These must keep their copies.
+    /// Nodes that ask to delete a good copy. They are checked in order: each is removed from the record if enough other
+    /// copies remain. The response lists the nodes that are still in the record. These must keep their copies.
     pub released: Vec<NodeId>,
 }
 
@@ -156,7 +156,7 @@ pub enum NodeCommand {
     /// Adds and removes labels of a node. If it then has more than `MAX_LABELS`, the last ones in sorted order are
     /// dropped.
     Label { node: NodeId, added: Vec<NodeLabel>, removed: Vec<NodeLabel> },
-    /// Sets the name that a node reports for people.
+    /// Sets the human-readable name that a node reports.
     SetName { node: NodeId, name: NodeName },
     /// Changes which nodes store blobs, and how much each takes. Applied completely or not at all.
     ChangeLayout(ChangeLayout),

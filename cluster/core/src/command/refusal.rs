@@ -32,7 +32,7 @@ pub enum PrincipalRefusal {
 /// Limit of an account or principal. All are constants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Limit {
-    /// Bytes of a name for people, a password's hash or an encrypted secret.
+    /// Bytes of the name of an account or robot token, of a password's hash, or of an encrypted secret.
     Text,
     /// Users in an account.
     Users,

@@ -120,7 +120,7 @@ impl RepositoryCommand {
         }
     }
 
-    /// Returns the length in bytes of the texts that can be long.
+    /// Estimates the bytes that the command's texts, tags and jobs take in the log, including their encoding.
     pub(super) fn text_len(&self) -> usize {
         let of_tags = |tags: &BTreeMap<ResourceTagKey, ResourceTagValue>| -> usize {
             tags.iter().map(|(key, value)| key.as_str().len() + value.as_str().len() + 16).sum()

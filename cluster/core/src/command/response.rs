@@ -13,14 +13,15 @@ use super::repository::RepositoryRefusal;
 /// Response to one command. A batch has them in the order of its commands.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Response {
-    /// The cluster has got its id, default registry and root password, or is complete.
+    /// The cluster now has its id, default registry and root password. Also the response to `CompleteCluster`.
     ClusterInitialized,
     /// The cluster was initialized before, with these values.
     AlreadyInitialized { cluster_id: [u8; 16], registry: RegistryId },
     /// The blob is readable in the repository. Its record has this generation: the command's own, or an older one that
     /// stays.
     BlobLinked { generation: UploadId },
-    /// Nodes may have deleted the staged copies. The client must upload the blob again.
+    /// The commit came after its staging deadline, so nodes may have deleted the uploaded copies. The client must
+    /// upload the blob again.
     StagingExpired,
     /// The blob, which has this many bytes, is readable in the repository.
     Mounted { size: u64 },
@@ -34,7 +35,7 @@ pub enum Response {
     InUse,
     /// The record was deleted. For a blob, its files of that generation may be deleted now.
     Dropped,
-    /// Nothing changed. A blob, for example, has another generation, a link or a lease.
+    /// Nothing changed, for example because the blob to drop has another generation, a link or a lease.
     Unchanged,
     /// The manifest was stored, and the tags were moved, by the log entry at `index`. `created` is false if the
     /// repository had the manifest already.
@@ -43,7 +44,7 @@ pub enum Response {
     MissingBlobs(Vec<Digest>),
     /// Blobs whose size differs from the one in the manifest, with their real sizes.
     SizeMismatch(Vec<(Digest, u64)>),
-    /// The condition is not met: the name points to this manifest, or to none.
+    /// The condition of the push is not met: the tag or digest points to this manifest, or to none.
     ConditionFailed { current: Option<Digest> },
     /// The manifest, tag or document was deleted.
     Deleted,
@@ -59,7 +60,8 @@ pub enum Response {
     TokenRefused(TokenRefusal),
     /// This other node has the key or the id, or is the first node of the cluster.
     NodeExists { node: NodeId },
-    /// The node's record has this incarnation, of a later start. The process that sent the command must stop.
+    /// The node has started again since, and its record has this newer incarnation. The process that sent the command
+    /// must stop.
     StaleIncarnation { recorded: u64 },
     /// The node's record has the new values.
     NodeUpdated,

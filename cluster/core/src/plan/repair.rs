@@ -2,8 +2,8 @@
 //!
 //! A node reads the blobs' records page by page, and compares each page with its own files. It fetches the blobs of
 //! which it is a home, and reports which copies its disk really has. Once all homes of a blob have a copy, other nodes
-//! ask to release theirs. The plan never deletes a file. A node does so only after the entry that released its copy was
-//! applied, and never if the response still names the node.
+//! ask to release theirs. The plan never deletes a file. A node deletes its file only after the entry that released its
+//! copy was applied, and never if the response to that command still lists the node.
 
 use std::collections::BTreeSet;
 
@@ -152,7 +152,8 @@ fn plan_blob(
     let has_file = input.files.contains(&(*digest, record.generation));
     let own_copies = input.placement.own_copies(record);
     let has_too_few_copies = own_copies < own_homes.len().max(1);
-    // A node that is being drained gets a new copy only if no home has one. Otherwise it would never become empty.
+    // A node that is being drained confirms a copy only if no node of `own_region` has one. Otherwise it would never
+    // become empty.
     let may_add_copy = own_copies == 0 || input.placement.contains(input.node);
     match (is_recorded, has_file) {
         // Reported before anything is fetched, because others rely on this copy.

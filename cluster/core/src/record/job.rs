@@ -42,7 +42,7 @@ pub enum Job {
     /// Signs pushed images.
     #[display("signing/{_0}")]
     Signing(RegistryId),
-    /// Has pushed images scanned by a third-party program.
+    /// Asks a third-party scanner to scan each pushed image.
     #[display("scanner/{_0}/{_1}")]
     Scanner(RegistryId, DocumentId),
     /// Makes the scheduled backups of the cluster.
@@ -116,7 +116,7 @@ impl Job {
         }
     }
 
-    /// Returns whether the job exists only as long as this document of its registry.
+    /// Returns whether the job belongs to this document of its registry, and so is deleted with the document.
     pub(crate) fn serves(&self, kind: RegistryDocument, id: &DocumentId) -> bool {
         match self {
             Self::Backup => kind == RegistryDocument::Backup,

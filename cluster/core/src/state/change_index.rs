@@ -1,8 +1,8 @@
 //! Finds the changes of one repository or tag without a search in the whole event log.
 //!
-//! Each repository has an index of its events. Each tag has copies of the events of its last [`MAX_MOVES`] moves, which
-//! stay when the log has dropped the events. The moves of a deleted tag are dropped with the event of its deletion.
-//! Their number is stored, so that a move reads one of them instead of all.
+//! Each repository has an index of its events. For each tag, copies of its last [`MAX_MOVES`] move events are kept,
+//! even after the event log has dropped the originals. The moves of a deleted tag are dropped with the event of its
+//! deletion. The number of kept moves is stored, so that adding a move does not have to count them.
 
 use proto::name::Tag;
 

@@ -1,11 +1,11 @@
 //! Copies of blobs: which nodes have confirmed one, and which blobs have too few.
 //!
-//! A copy counts if its node has a record, is full and active, and its copies are valid. A blob should have
-//! [`LayoutRecord::wanted_copies`] such copies. An index lists the blobs that have fewer, and every log entry updates
-//! it for the blobs that it changes.
+//! A copy counts if it is on an active full node (not an edge) whose copies are not marked as invalid. A blob should
+//! have [`LayoutRecord::wanted_copies`] such copies. An index lists the blobs that have fewer, and every log entry
+//! updates it for the blobs that it changes.
 //!
 //! When the layout changes, the number of wanted copies, or the copies that count, can change for all blobs at once.
-//! One log entry cannot update so many rows. So the layout stores from which blob on the index may be wrong, and
+//! One log entry cannot update so many rows. So the layout stores a cursor, after which the index may be wrong, and
 //! [`recount`] corrects a limited number of blobs in each entry.
 //!
 //! A second index lists the blobs that would be lost with a region although a repository requires that they survive it.
@@ -129,7 +129,7 @@ pub(super) fn update_region_index<V: ViewMut>(
     set_listed(view, key::in_one_region(digest), is_in_one_region)
 }
 
-/// Writes or deletes a row of an index, if it is not as it should be.
+/// Adds a row to an index or deletes it. Writes nothing if the index is already correct.
 fn set_listed<V: ViewMut>(view: &mut V, key: Vec<u8>, should_be_listed: bool) -> StateResult<(), V> {
     let is_listed = view.get(&key).map_err(StateError::View)?.is_some();
     match (should_be_listed, is_listed) {

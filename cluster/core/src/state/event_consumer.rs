@@ -27,8 +27,8 @@ pub(super) fn schedule_idle_jobs<V: ViewMut>(
     Ok(())
 }
 
-/// Returns whether no job needs an event any more. If forced, the jobs that still need it skip it and count it as
-/// missed.
+/// Returns whether no job needs an event any more. With `force`, always true: jobs that have not processed the event
+/// skip it and count it as missed.
 pub(super) fn release_event<V: ViewMut>(
     view: &mut V,
     registry: &RegistryId,

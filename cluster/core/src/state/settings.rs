@@ -1,7 +1,8 @@
 //! Creates repositories, and changes the settings and documents of repositories and registries. Texts are validated
 //! before they are proposed.
 //!
-//! A repository's record also contains the versions of its documents, because it is read anyway.
+//! A repository's record also has the version of each of its documents: the log index of the last change. Requests read
+//! that record anyway, so the versions cost no further read.
 
 use proto::identity::RegistryId;
 use proto::settings::{DocumentId, MAX_RESOURCE_TAGS, Quota};

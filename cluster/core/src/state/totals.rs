@@ -1,7 +1,7 @@
 //! Totals over the whole state: copies on each node, blobs that lack copies, and jobs.
 //!
 //! A node counts them once, and then adds the difference that each write makes. So they cost the same at any size of
-//! the state. They are not stored: a release that does not know them would leave stored ones wrong.
+//! the state. They are not stored, because an older release would not update them.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -55,7 +55,7 @@ enum Counter {
 pub struct Counters(BTreeMap<Counter, i64>);
 
 impl Counters {
-    /// Counts in a whole state. Reads all copies and jobs, and the blobs with too few copies.
+    /// Computes the counters of a whole state. Reads all copies and jobs, and the blobs with too few copies.
     pub fn of_state<V: View>(view: &V) -> StateResult<Self, V> {
         let mut counters = Self::default();
         for prefix in PREFIXES {

@@ -1,4 +1,4 @@
-//! Reads log entries, for followers that lack them and for the state.
+//! Reads log entries, to send them to followers and to apply them to the state.
 
 use std::fmt::Debug;
 use std::ops::{Bound, RangeBounds};
@@ -26,7 +26,7 @@ impl LogStore {
         end.min(start + (fitting.count() as u64).max(1))
     }
 
-    /// Whether the log has the entry with this id, or purged it last.
+    /// Whether the entry with this id is in the log, or is the last purged entry.
     pub(crate) fn contains(&self, log_id: LogId<u64>) -> bool {
         let table = self.table.lock();
         table.location(log_id.index).map(|location| location.log_id).or(table.head.purged) == Some(log_id)

@@ -81,7 +81,7 @@ fn matching_grantee(request: &Request, statement: &Statement) -> Option<Grantee>
 
 /// Matches the caller with Principal or NotPrincipal. NotPrincipal is stricter than in IAM, which only warns about it
 /// (user guide, "NotPrincipal"). A Deny exempts a caller only if it names the caller itself, not just its account or
-/// role. An Allow excludes the caller in all three cases.
+/// role. An Allow excludes the caller if it names the caller, its account or its role.
 fn match_principals(request: &Request, statement: &Statement) -> Option<Grantee> {
     match &statement.principals {
         Element::Only(names) => {

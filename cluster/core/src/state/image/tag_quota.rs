@@ -15,11 +15,11 @@ use crate::command::PutManifest;
 use crate::view::View;
 use crate::{format_level, key};
 
-/// Number of tags from which on an image stores a bound. Fewer are counted quickly.
+/// Smallest bound that is stored. Fewer tags than this are quick to count.
 const MIN_STORED_BOUND: u64 = 100;
 
 pub(super) enum TagCheck {
-    /// Has the value of `ImageState::tag_bound` after the push.
+    /// Contains the value to store in `ImageState::tag_bound`.
     Allowed(Option<u64>),
     OverQuota,
 }
@@ -46,7 +46,8 @@ pub(super) fn check<V: View>(view: &V, put: &PutManifest) -> StateResult<TagChec
         }
         bound = bound.map(|bound| bound + added).filter(|bound| *bound >= MIN_STORED_BOUND);
     }
-    // Older releases drop the bound at each push, so their nodes would have other records.
+    // Older releases drop the bound at each push. Storing it while one of them runs would make the nodes' records
+    // differ.
     let is_stored = bound.is_some() && layout::level(view)? >= format_level::TAG_BOUNDS;
     Ok(TagCheck::Allowed(bound.filter(|_| is_stored)))
 }

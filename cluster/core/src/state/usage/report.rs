@@ -1,7 +1,7 @@
 //! Computes the usage over some days from the records of each day and from the current sizes.
 //!
-//! The state stores how many bytes were added and removed each day. So the size on a past day follows from the current
-//! size, whatever number of days is kept.
+//! The state stores how many bytes were added and removed each day. The size on a past day is computed backwards from
+//! the current size, so it does not depend on older days, whose records may be deleted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -36,8 +36,8 @@ pub struct UsageReport {
     pub between_nodes: Traffic,
 }
 
-/// Adds up the usage on `days`, of one registry or all. `today` is the last day in the state. Reads all days since the
-/// first one, so it must run on a blocking thread.
+/// Adds up the usage on `days`, of one registry or all. `today` is the last day in the state. Reads every day from the
+/// start of `days` until `today`, so it must run on a blocking thread.
 pub fn report<V: View>(
     view: &V,
     days: RangeInclusive<u32>,
