@@ -27,9 +27,9 @@ pub const MAX_STATEMENT_BYTES: usize = 64 << 20;
 pub const MAX_CONTENTS: usize = 200_000;
 /// Maximum size of all contents together, bytes: more than any medium holds, and small enough that sums cannot
 /// overflow.
-const MAX_BYTES: u64 = 1 << 56;
+const MAX_TOTAL_BYTES: u64 = 1 << 56;
 /// Maximum length of a host name with its port, bytes.
-const MAX_SOURCE: usize = 261;
+const MAX_SOURCE_BYTES: usize = 261;
 /// Last time whose year has four digits, milliseconds since 1970.
 const MAX_TIME_MS: u64 = 253_402_300_799_999;
 /// Maximum nesting of objects and lists.
@@ -165,7 +165,7 @@ impl Statement {
             return Err(BundleError::TooLarge);
         }
         let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b".-_:[]".contains(&byte);
-        ensure(consists_of(&self.source, MAX_SOURCE, is_allowed), "the source is not a host name")?;
+        ensure(consists_of(&self.source, MAX_SOURCE_BYTES, is_allowed), "the source is not a host name")?;
         let mut times = self.earlier.iter().map(|earlier| earlier.created_ms).chain([self.created_ms]);
         ensure(times.all(|time| time <= MAX_TIME_MS), "a time is after the year 9999")?;
         ensure(self.index.size <= MAX_STATEMENT_BYTES as u64, "the list of images is too long")?;
@@ -175,7 +175,7 @@ impl Statement {
         let mut bytes = 0_u64;
         for content in &self.contents {
             bytes = bytes.saturating_add(content.size);
-            ensure(bytes <= MAX_BYTES, "the contents are too large")?;
+            ensure(bytes <= MAX_TOTAL_BYTES, "the contents are too large")?;
             ensure(content.is_consistent(&earlier), "an entry is neither a valid manifest nor a valid blob")?;
             ensure(contents.insert(content.digest, content).is_none(), "a digest is listed twice")?;
         }

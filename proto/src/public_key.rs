@@ -79,8 +79,8 @@ pub fn p256_pem(point: &[u8]) -> String {
 /// Returns modulus and exponent of an RSA key. From 2048 bits on, all lengths take two bytes.
 fn parse_rsa(der: &[u8]) -> Option<&[u8]> {
     let length = |bytes: &[u8; 2]| usize::from(u16::from_be_bytes(*bytes));
-    let (whole, rest) = der.strip_prefix(&[0x30, 0x82])?.split_first_chunk()?;
-    let (inner, rest) =
-        rest.strip_prefix(RSA_PREFIX).filter(|_| rest.len() == length(whole))?.split_first_chunk()?;
-    rest.strip_prefix(&[0]).filter(|_| rest.len() == length(inner))
+    let (total_length, rest) = der.strip_prefix(&[0x30, 0x82])?.split_first_chunk()?;
+    let (key_length, rest) =
+        rest.strip_prefix(RSA_PREFIX).filter(|_| rest.len() == length(total_length))?.split_first_chunk()?;
+    rest.strip_prefix(&[0]).filter(|_| rest.len() == length(key_length))
 }

@@ -74,11 +74,11 @@ pub fn referrer_index(digest: &Digest, media_type: &str, content: &[u8]) -> Opti
 
 /// Returns whether a manifest under a fallback tag is a list, to which others may add entries.
 pub fn is_list(manifest: &[u8]) -> bool {
-    serde_json::from_slice::<Value>(manifest).is_ok_and(|manifest| list_member(&manifest).is_some())
+    serde_json::from_slice::<Value>(manifest).is_ok_and(|manifest| list_field(&manifest).is_some())
 }
 
 /// Returns the name of the JSON field with the entries of a list. `None`: the manifest is not a list.
-fn list_member(manifest: &Value) -> Option<&'static str> {
+fn list_field(manifest: &Value) -> Option<&'static str> {
     if manifest["manifests"].is_array() {
         return Some("manifests");
     }
@@ -90,31 +90,31 @@ fn list_member(manifest: &Value) -> Option<&'static str> {
 
 /// Returns a key for each layer and index entry, by which they are compared.
 fn entries(manifest: &Value) -> BTreeSet<String> {
-    let list = |member: &str| manifest[member].as_array().map(Vec::as_slice).unwrap_or_default();
+    let list = |field: &str| manifest[field].as_array().map(Vec::as_slice).unwrap_or_default();
     let children = list("manifests").iter().map(|child| child["digest"].to_string());
-    list("layers").iter().map(layer_entry).chain(children).collect()
+    list("layers").iter().map(layer_key).chain(children).collect()
 }
 
 /// Returns the key of a layer. It includes the annotations, because signatures of one image by several signers have the
 /// same digest.
-fn layer_entry(layer: &Value) -> String {
+fn layer_key(layer: &Value) -> String {
     format!("{} {}", layer["digest"], layer["annotations"])
 }
 
 /// Adds the entries to `old` that only `new` has. `None`: the manifests are not lists of the same kind, or the result
 /// is too long.
 fn join(mut old: Value, new: &Value, old_entries: &BTreeSet<String>) -> Option<TagChange> {
-    let member = list_member(&old).filter(|member| list_member(new) == Some(*member))?;
+    let field = list_field(&old).filter(|field| list_field(new) == Some(*field))?;
     let types = [&old["mediaType"], &new["mediaType"]];
     if types[0] != types[1] && !types.iter().any(|kind| kind.is_null()) {
         return None;
     }
-    let is_known = |entry: &Value| match member {
-        "layers" => old_entries.contains(&layer_entry(entry)),
+    let is_known = |entry: &Value| match field {
+        "layers" => old_entries.contains(&layer_key(entry)),
         _ => old_entries.contains(&entry["digest"].to_string()),
     };
-    let added = new[member].as_array()?.iter().filter(|entry| !is_known(entry)).cloned();
-    old.get_mut(member)?.as_array_mut()?.extend(added);
+    let added = new[field].as_array()?.iter().filter(|entry| !is_known(entry)).cloned();
+    old.get_mut(field)?.as_array_mut()?.extend(added);
     let config = replace_config(&mut old);
     let manifest = old.to_string().into_bytes();
     (manifest.len() <= MAX_MANIFEST_BYTES).then_some(TagChange::Join { manifest, config })

@@ -91,8 +91,9 @@ pub(crate) fn append_from_wire(append: wire::Append) -> Option<AppendEntriesRequ
         entries.push(entry);
         rest = after;
     }
-    let fits = rest.is_empty() && prev_log_id.is_none_or(|prev| prev.leader_id.term <= vote.leader_id.term);
-    fits.then_some(AppendEntriesRequest { vote, prev_log_id, entries, leader_commit })
+    let is_valid =
+        rest.is_empty() && prev_log_id.is_none_or(|prev| prev.leader_id.term <= vote.leader_id.term);
+    is_valid.then_some(AppendEntriesRequest { vote, prev_log_id, entries, leader_commit })
 }
 
 fn entry_from_wire(entry: wire::Entry) -> Option<Entry<TypeConfig>> {
@@ -146,8 +147,8 @@ pub(crate) fn appended_from_wire(
         Outcome::Success(_) => Some(AppendEntriesResponse::Success),
         Outcome::PartialSuccess(partial) => {
             let matching = optional_log_id(partial.matching)?;
-            let fits = matching >= request.prev_log_id && matching <= last;
-            fits.then_some(AppendEntriesResponse::PartialSuccess(matching))
+            let is_valid = matching >= request.prev_log_id && matching <= last;
+            is_valid.then_some(AppendEntriesResponse::PartialSuccess(matching))
         }
         Outcome::Conflict(_) => request.prev_log_id.map(|_| AppendEntriesResponse::Conflict),
         Outcome::HigherVote(vote) => {
@@ -205,13 +206,13 @@ pub(crate) fn chunk_from_wire(chunk: wire::SnapshotChunk) -> Option<(ChunkInfo, 
     let vote = vote_from_wire(chunk.vote?)?;
     let last_membership = StoredMembership::from_wire(chunk.membership?)?;
     let last_log_id = Some(log_id_from_wire(chunk.last?)?);
-    let fits = vote.committed
+    let is_valid = vote.committed
         && (1..=MAX_SNAPSHOT_ID_LEN).contains(&chunk.snapshot_id.len())
         && is_valid_membership(last_membership.membership())
         && *last_membership.log_id() <= last_log_id
         && chunk.offset.checked_add(chunk.data.len() as u64)? <= chunk.size;
     let meta = SnapshotMeta { last_log_id, last_membership, snapshot_id: chunk.snapshot_id };
-    fits.then_some((ChunkInfo { vote, meta, size: chunk.size, offset: chunk.offset }, chunk.data))
+    is_valid.then_some((ChunkInfo { vote, meta, size: chunk.size, offset: chunk.offset }, chunk.data))
 }
 
 pub(crate) fn vote_from_wire(vote: wire::Vote) -> Option<Vote<u64>> {

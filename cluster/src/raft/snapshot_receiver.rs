@@ -43,7 +43,7 @@ struct PartialSnapshot {
     size: u64,
     received: u64,
     file: SnapshotFile,
-    used: Instant,
+    last_used: Instant,
 }
 
 /// Exclusive use of the slot. Dropping the guard puts `snapshot` back into the slot, also if the request is cancelled.
@@ -64,7 +64,8 @@ impl IncomingSnapshot {
     /// Deletes the transfer if it has been idle for too long.
     pub(crate) fn expire(&self) {
         let mut slot = self.slot.lock();
-        if matches!(&*slot, TransferSlot::Receiving(snapshot) if snapshot.used.elapsed() > TRANSFER_TTL) {
+        if matches!(&*slot, TransferSlot::Receiving(snapshot) if snapshot.last_used.elapsed() > TRANSFER_TTL)
+        {
             *slot = TransferSlot::Empty;
         }
     }
@@ -89,7 +90,7 @@ impl IncomingSnapshot {
             }
             // An older leader cannot replace an active transfer. The same leader or a newer one can.
             TransferSlot::Receiving(snapshot)
-                if chunk.vote < snapshot.vote && snapshot.used.elapsed() <= REPLACEABLE_AFTER =>
+                if chunk.vote < snapshot.vote && snapshot.last_used.elapsed() <= REPLACEABLE_AFTER =>
             {
                 *slot = TransferSlot::Receiving(snapshot);
                 return Err("another snapshot is arriving");
@@ -132,7 +133,7 @@ impl IncomingSnapshot {
             None => create_file(state, &chunk).await?,
         };
         snapshot.vote = chunk.vote;
-        snapshot.used = Instant::now();
+        snapshot.last_used = Instant::now();
         if chunk.offset != snapshot.received || data.is_empty() {
             return reply(guard.snapshot.insert(snapshot).received);
         }
@@ -175,7 +176,7 @@ async fn create_file(state: &StateStore, chunk: &ChunkInfo) -> Result<Box<Partia
         Ok(Some(Err(_))) | Err(_) => return Err("the snapshot cannot be written"),
     };
     let (vote, meta) = (chunk.vote, chunk.meta.clone());
-    Ok(Box::new(PartialSnapshot { vote, meta, size, received: 0, file, used: Instant::now() }))
+    Ok(Box::new(PartialSnapshot { vote, meta, size, received: 0, file, last_used: Instant::now() }))
 }
 
 fn write_chunk(

@@ -122,14 +122,14 @@ impl RepositoryCommand {
 
     /// Estimates the bytes that the command's texts, tags and jobs take in the log, including their encoding.
     pub(super) fn text_len(&self) -> usize {
-        let of_tags = |tags: &BTreeMap<ResourceTagKey, ResourceTagValue>| -> usize {
+        let tags_len = |tags: &BTreeMap<ResourceTagKey, ResourceTagValue>| -> usize {
             tags.iter().map(|(key, value)| key.as_str().len() + value.as_str().len() + 16).sum()
         };
         match self {
             Self::Create(create) => {
-                of_tags(&create.settings.tags) + create.documents.values().map(String::len).sum::<usize>()
+                tags_len(&create.settings.tags) + create.documents.values().map(String::len).sum::<usize>()
             }
-            Self::Tag { tags, .. } => of_tags(tags),
+            Self::Tag { tags, .. } => tags_len(tags),
             Self::Untag { keys, .. } => keys.iter().map(|key| key.as_str().len() + 8).sum(),
             Self::SetDocument { text, .. } => text.len(),
             Self::PutRegistryDocument(put) => put.text.len() + 256 * put.jobs.len(),

@@ -149,11 +149,11 @@ fn old_advisories(facts: &ClusterFacts) -> Option<Problem> {
 
 fn old_backup(facts: &ClusterFacts) -> Option<Problem> {
     let ScheduledBackups { last_ms, interval_ms } = facts.backups?;
-    let late_ms = last_ms.saturating_add(interval_ms.saturating_mul(MAX_BACKUP_INTERVALS));
-    (late_ms < facts.now_ms).then(|| Problem {
+    let deadline_ms = last_ms.saturating_add(interval_ms.saturating_mul(MAX_BACKUP_INTERVALS));
+    (deadline_ms < facts.now_ms).then(|| Problem {
         kind: ProblemKind::OldBackup,
         subject: None,
-        since_ms: Some(late_ms),
+        since_ms: Some(deadline_ms),
         summary: format!("no backup was completed since {}", format_hour(last_ms)),
         effect: "If a majority of the disks is lost, newer images and rights are lost, too.".to_owned(),
         remedy: "`shoal backup status` shows why. Fix the cause, then make a backup:".to_owned(),

@@ -33,16 +33,16 @@ pub(super) fn check<V: View>(view: &V, put: &PutManifest) -> StateResult<TagChec
     }
     let mut bound = state(view, id, &put.digest)?.tag_bound;
     if added > 0 {
-        let Some(max_present) = quota::repository_limit(view, id, Quota::Tags)?.checked_sub(added) else {
+        let Some(max_existing) = quota::repository_limit(view, id, Quota::Tags)?.checked_sub(added) else {
             return Ok(TagCheck::OverQuota);
         };
-        if bound.is_none_or(|bound| bound > max_present) {
-            let limit = usize::try_from(max_present).unwrap_or(usize::MAX);
-            let present = first_page(view, &key::tags_of_manifest(id, &put.digest), limit, |_| Ok(()))?;
-            if present.more {
+        if bound.is_none_or(|bound| bound > max_existing) {
+            let limit = usize::try_from(max_existing).unwrap_or(usize::MAX);
+            let existing = first_page(view, &key::tags_of_manifest(id, &put.digest), limit, |_| Ok(()))?;
+            if existing.more {
                 return Ok(TagCheck::OverQuota);
             }
-            bound = Some(present.items.len() as u64);
+            bound = Some(existing.items.len() as u64);
         }
         bound = bound.map(|bound| bound + added).filter(|bound| *bound >= MIN_STORED_BOUND);
     }

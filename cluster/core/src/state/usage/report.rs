@@ -53,7 +53,7 @@ pub fn report<V: View>(
     };
     report.repositories = stored.into_iter().map(to_sum).collect();
     for day in (*days.start()..=today.max(*days.end())).rev() {
-        let is_wanted = days.contains(&day);
+        let is_in_range = days.contains(&day);
         let mut sum_of_day = UsageSum { byte_days: total_bytes, ..UsageSum::default() };
         // Bytes added on this day were not stored on the days before it.
         let earlier_days = u64::from(day.min(days.end() + 1) - days.start());
@@ -62,12 +62,12 @@ pub fn report<V: View>(
             let sum = report.repositories.entry(id).or_default();
             sum.byte_days = (sum.byte_days + earlier_days * usage.removed_bytes)
                 .saturating_sub(earlier_days * usage.added_bytes);
-            if is_wanted {
+            if is_in_range {
                 sum.traffic += usage.traffic;
                 sum_of_day.traffic += usage.traffic;
             }
         }
-        if is_wanted {
+        if is_in_range {
             report.days.insert(day, sum_of_day);
             report.between_nodes += traffic_between_nodes(view, day)?;
         }
