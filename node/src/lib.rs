@@ -1,7 +1,7 @@
 //! The program `shoal`: parses the arguments, runs the command and returns the exit code.
 //!
-//! Exit codes: 0 success, 1 failure, 2 wrong arguments or configuration. [`cli`] has more of them for the operator's
-//! commands.
+//! Exit codes: 0 success, 1 failure, 2 wrong arguments or configuration. The operator's commands in [`cli`] have
+//! further exit codes.
 
 mod api;
 mod app;

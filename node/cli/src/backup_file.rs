@@ -9,8 +9,8 @@ use serde::Serialize;
 
 const CHUNK_SIZE: usize = 1 << 20;
 
-/// Error while reading or writing a backup file. The message contains the reason. So the reason is not a `source` as
-/// well: callers that print the chain of sources would repeat it.
+/// Error while reading or writing a backup file. The reason is part of the message and not a `source`, because
+/// callers that print the chain of sources would repeat it.
 #[derive(Debug, thiserror::Error)]
 pub enum BackupFileError {
     #[error("{} cannot be used: {reason}", .path.display())]

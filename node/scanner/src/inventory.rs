@@ -35,6 +35,7 @@ pub struct LayerInventory {
     pub(crate) opaque: BTreeSet<String>,
     /// Reasons why parts of the layer were not read, other than single files.
     pub(crate) skipped: Vec<SkippedFile>,
+    /// Approximate memory used so far.
     #[serde(skip)]
     bytes: usize,
 }
@@ -45,10 +46,10 @@ pub struct LayerInventory {
 pub(crate) struct File {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) packages: Vec<Package>,
-    /// Files of each system package, limited to those that may contain packages.
+    /// Paths that each system package installed, by its name. Only paths that may contain other packages.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) owned: BTreeMap<String, Vec<String>>,
-    /// Content of a file that describes the release.
+    /// Content of the file, if it describes the release of the operating system.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) text: Option<String>,
     /// Set if the file is a link; the other fields are then empty.
@@ -60,6 +61,7 @@ pub(crate) struct File {
     /// Reason why packages of this file may be missing.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) skipped: Option<String>,
+    /// Approximate memory of `packages` and `owned`; not the size of the file.
     #[serde(skip)]
     pub(crate) bytes: usize,
 }
@@ -181,7 +183,8 @@ impl File {
         Ok(())
     }
 
-    /// Counts memory. The file's size is no limit for it, because a short line can produce a long text.
+    /// Counts memory against [`MAX_FILE_BYTES`]. The file's size does not bound that memory, because a short line can
+    /// produce a long text.
     fn reserve(&mut self, bytes: usize) -> Result<(), String> {
         self.bytes += bytes;
         if self.bytes > MAX_FILE_BYTES {

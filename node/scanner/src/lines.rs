@@ -5,7 +5,7 @@ use std::io::{BufRead, BufReader, Read};
 /// Maximum length of a line, in bytes. The rest of a longer line is skipped.
 const MAX_LINE: u64 = 64 << 10;
 
-/// Reads lines with the memory of one line.
+/// Line reader that keeps only one line in memory.
 pub(crate) struct Lines<R> {
     source: BufReader<R>,
     line: Vec<u8>,

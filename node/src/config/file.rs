@@ -59,7 +59,7 @@ fn setting(
     mistakes: &mut Vec<String>,
 ) -> Option<(&'static str, Value)> {
     let origin = format!("{}: {key}", path.display());
-    // A file cannot name another one.
+    // A configuration file cannot include another one, so `config` is not allowed in it.
     let names: Vec<_> = names.iter().copied().filter(|name| *name != "config").collect();
     let Some(name) = names.iter().copied().find(|name| *name == key) else {
         mistakes.push(format!("{origin}: unknown setting; the known ones are {}", names.join(", ")));

@@ -1,4 +1,4 @@
-//! Parses each setting into a typed value, or adds a mistake that names the expected value.
+//! Parses each setting into a typed value. For an invalid one, adds a message to `mistakes` that says what is expected.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -16,7 +16,7 @@ use node_core::http::registry_host::Hosts;
 /// Minimum size of the audit log in bytes.
 const MIN_AUDIT_SIZE: u64 = 1 << 20;
 
-/// Returns the configuration, or `None` after adding at least one mistake.
+/// Returns the configuration, which is valid only if no mistake was added. `None` always comes with a mistake.
 pub(super) fn resolve(values: &Values, mistakes: &mut Vec<String>) -> Option<Config> {
     let listen =
         parse(values, "listen", "127.0.0.1:5000", "an address and port such as 127.0.0.1:5000", mistakes);
@@ -89,7 +89,8 @@ pub(super) fn resolve(values: &Values, mistakes: &mut Vec<String>) -> Option<Con
     })
 }
 
-/// Returns the texts of all settings. Replaces those that contain a secret; the others name files at most.
+/// Returns the texts of all settings, with secrets hidden. Only `join` contains one: other secrets are in files, and
+/// their settings are only paths.
 fn without_secrets(values: &Values) -> BTreeMap<String, String> {
     const SECRETS: [&str; 1] = ["join"];
     let shown = |name: &str, value: &Value| {
@@ -134,7 +135,7 @@ fn data_dir(values: &Values, mistakes: &mut Vec<String>) -> Option<PathBuf> {
     }
 }
 
-/// Returns the address for other nodes. By default, it has the port after that of HTTP.
+/// Returns the address on which this node listens for other nodes. By default, the HTTP address with the next port.
 fn peer_listen(
     values: &Values,
     listen: Option<SocketAddr>,
@@ -209,6 +210,7 @@ fn audit_size(values: &Values, mistakes: &mut Vec<String>) -> Option<u64> {
 }
 
 /// Refuses plain HTTP on addresses other than loopback, because every request contains a password or a token.
+/// Adds nothing if only one of the two TLS settings is set, because [`tls`] reports that.
 fn refuse_plain_http(listen: SocketAddr, half_tls: bool, mistakes: &mut Vec<String>) {
     if !listen.ip().is_loopback() && !half_tls {
         mistakes.push(format!(

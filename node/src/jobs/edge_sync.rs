@@ -86,7 +86,7 @@ impl EdgeSync {
         let nodes = nodes.unwrap_or_default();
         let mut sources =
             plan::log_sources::nearest_full_nodes(own_node, (&self.location.0, &self.location.1), &nodes);
-        // The state of this node may be missing or older than these nodes.
+        // Adds the nodes that only the address book knows: the local state may be missing, or older than their joins.
         let is_unlisted = |node: &NodeId| *node != own_node && nodes.iter().all(|(listed, _)| listed != node);
         sources.extend(self.address_book.nodes().into_iter().filter(is_unlisted));
         sources

@@ -1,7 +1,7 @@
 //! Detects problems of the cluster: regularly for the log and the metrics, and at each request for its status.
 //! `cluster_core::plan::problems` decides what a problem is.
 //!
-//! Every full node checks regularly, but only the leader writes to the log.
+//! Every full node checks regularly, but only the leader writes log lines about problems.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ use super::backup::CurrentSchedule;
 use super::readiness::ReadinessMonitor;
 use super::state_counts::StateCounts;
 
-/// Time between two observations. Longer in large clusters, since each of them asks all full nodes.
+/// Time between two checks. Longer in large clusters, because each check asks all full nodes.
 const POLL_INTERVAL: Duration = Duration::from_secs(3);
 /// Time limit for the status of a node.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
@@ -99,7 +99,7 @@ impl ProblemMonitor {
         }
     }
 
-    /// Counts in the state of this node. Cancel-safe.
+    /// Reads the counts from the state of this node. Cancel-safe.
     pub(crate) async fn counts(&self) -> Result<StateCounts, RegistryError> {
         let (metadata, now_ms) = (self.registry.metadata.clone(), self.clock.now_ms());
         let counts = tokio::task::spawn_blocking(move || StateCounts::read(&metadata, now_ms));
@@ -156,7 +156,7 @@ impl ProblemMonitor {
         })
     }
 
-    /// Returns the time of each node's last response.
+    /// Records that the nodes in `statuses` have responded now. Returns the time of each node's last response.
     fn record_responses(
         &self,
         nodes: &[(NodeId, NodeRecord)],
@@ -174,7 +174,7 @@ impl ProblemMonitor {
     }
 }
 
-/// Returns the time of the last scheduled backup. `None`: no backups are scheduled.
+/// Returns the time of the last scheduled backup, and the interval. `None`: no backups are scheduled.
 fn scheduled_backups(reader: &StateReader) -> Result<Option<ScheduledBackups>, RegistryError> {
     let Some(CurrentSchedule { stored, created_ms, .. }) = CurrentSchedule::read(reader)? else {
         return Ok(None);
@@ -198,7 +198,7 @@ fn log_changes(changes: ProblemChanges) {
     }
 }
 
-/// Whether the part of the node that handles the problem logs it.
+/// Whether the code that handles this kind of problem already logs it.
 fn has_other_log_line(kind: ProblemKind) -> bool {
     use ProblemKind::{CertificateExpires, ClocksApart, DamagedBlobs, NoQuorum};
     matches!(kind, NoQuorum | DamagedBlobs | CertificateExpires | ClocksApart)

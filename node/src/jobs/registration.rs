@@ -1,6 +1,7 @@
 //! Registers this node at each start: reports its addresses, capacity and release to the cluster. Stops the process if
 //! another start of the same node replaces it, because two processes must not act as one node.
 //!
+//! Each start has an incarnation: the number of starts that the data directory has counted, followed by random bits.
 //! Of two starts, the one with the higher count continues. If the counts are equal, the one that was registered first
 //! continues. The job also asks the voters which starts they know, because only one of the two processes receives the
 //! log.
@@ -21,12 +22,12 @@ use tokio_util::sync::CancellationToken;
 use node_core::adapters::address_gossip::{AddressGossip, GossipResult};
 use node_core::data_dir::mark_removed;
 
-/// Time between searches for another start.
+/// Time between checks whether another start has replaced this one.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Time between attempts to register, and between searches for a leader while none is known.
 const LEADER_SEARCH_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Random bits below the count of starts in an incarnation.
+/// Number of low bits of an incarnation that are random. The higher bits are the count of starts.
 const RANDOM_BITS: u32 = 24;
 
 /// Reason why this process must stop.

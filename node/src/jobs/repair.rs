@@ -1,7 +1,7 @@
-//! Repair: makes sure that every blob has its copies. Every node checks the blobs with too few copies, regularly its
-//! own copies, and all blobs after a change of the layout. It then does what the plan requires of it: fetches or
-//! confirms a copy, reports a lost one, or deletes one that is no longer needed. Missing or damaged copies are handled
-//! at once.
+//! Repair: makes sure that every blob has its copies. In most rounds, a node checks the blobs with too few copies.
+//! Less often it checks its own copies, and after a change of the layout it checks all blobs. It then does what the
+//! plan requires of it: fetches or confirms a copy, reports a lost one, or deletes one that is no longer needed.
+//! Missing or damaged copies are handled at once.
 //!
 //! The job can run on many nodes at once and stop at any point, because the next check finds what was not confirmed.
 
@@ -233,8 +233,8 @@ impl Repair {
         }
     }
 
-    /// Deletes the copy of this node if every home has its own. Asks the homes again first, because a record does not
-    /// show that a disk was lost. Deletes the file after this node has applied the entry that releases the copy.
+    /// Deletes the copy of this node if every home has a copy. Asks the homes first, because the blob's record does not
+    /// show that a disk was lost. Deletes the file only after this node has applied the entry that releases the copy.
     async fn release_copy(&self, digest: Digest, generation: UploadId, homes: &[NodeId]) -> bool {
         let Ok(Some(record)) = self.record(&digest) else { return false };
         let copy = BlobCopy { digest, size: record.size, generation, pieces_root: record.pieces_root };

@@ -44,7 +44,8 @@ pub(super) async fn scan(
     let advisories = scan.data;
     let command = RecordScan { repository: repository.clone(), digest: *digest, scan };
     registry.metadata.propose(ImageCommand::RecordScan(command).into()).await?;
-    // A concurrent import of advisories may have skipped this image, because it had no result yet.
+    // A concurrent import of advisories may have skipped this image, because it had no result yet. So the job runs
+    // again if the advisories have changed.
     registry.metadata.wait_until_current().await?;
     let current = registry.advisories().await?.map(|data| data.digest());
     let is_complete = failures >= MAX_ATTEMPTS || advisories.is_none() || advisories == current;

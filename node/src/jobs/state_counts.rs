@@ -1,5 +1,5 @@
-//! Counts of the state that the cluster's status shows. After the first time, reading them takes the same time
-//! at any size of the state.
+//! Reads the blob counts and the failed jobs that the cluster's status shows. Only the first read takes longer in a
+//! larger state.
 
 use cluster::Metadata;
 use cluster_core::plan::problems::FailedJob;

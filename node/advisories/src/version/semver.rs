@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 
 use super::number::Number;
 
-/// Identifier of a pre-release, the lowest first.
+/// Dot-separated part of a pre-release. The order of the variants matters: numbers sort before texts.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Identifier<'a> {
     Number(Number<'a>),
@@ -20,7 +20,8 @@ pub(super) fn compare_nuget(a: &str, b: &str) -> Option<Ordering> {
     Some(parse(&a, 4)?.cmp(&parse(&b, 4)?))
 }
 
-/// Numbers, whether this is a release, and the identifiers of a pre-release.
+/// Sort key: the numbers, whether this is a release (which sorts after its pre-releases), and the identifiers of a
+/// pre-release.
 type Parsed<'a> = ([Number<'a>; 4], bool, Vec<Identifier<'a>>);
 
 fn parse(text: &str, max_numbers: usize) -> Option<Parsed<'_>> {

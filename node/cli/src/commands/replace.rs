@@ -78,7 +78,7 @@ fn wait_for_voters(client: &Client, old: &str, timeout: Duration) -> Result<(), 
     loop {
         let status: Status = client.get("status")?;
         let is_gone = status.nodes.iter().all(|node| node.id != old);
-        // Up to two nodes all vote; three or four nodes have 3 voters, more have 5.
+        // With one or two full nodes, all vote. Three or four have 3 voters, and more have 5.
         let full = status.nodes.iter().filter(|node| node.kind == NodeKind::Full);
         let full = full.filter(|node| node.state == NodeState::Active && node.applied_index.is_some());
         let wanted = match full.filter(|node| !never_votes(&node.id)).count() {

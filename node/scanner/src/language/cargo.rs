@@ -13,6 +13,7 @@ use super::package_collector::PackageCollector;
 use super::program::Program;
 use super::{json, read_all};
 
+/// Section of a program in which `cargo auditable` lists the crates.
 const SECTION: &str = ".dep-v0";
 /// Text by which the compiler marks programs.
 const RUST_COMPILER: &[u8] = b"rustc version ";

@@ -32,7 +32,7 @@ const ERROR: &str = "application/vnd.scanner.adapter.error; version=1.0";
 /// Seconds after which the client should request the report again.
 const REFRESH_SECONDS: &str = "2";
 
-/// Scan request of Harbor. Other members are ignored.
+/// Scan request of Harbor. Other JSON members are ignored.
 #[derive(Deserialize)]
 pub(super) struct ScanRequest {
     registry: SourceRegistry,
@@ -44,7 +44,7 @@ struct SourceRegistry {
     url: String,
     #[serde(default)]
     authorization: String,
-    /// Other members. Without this field, serde would also read an array of the members' values.
+    /// Ignores other JSON members. Without this field, serde would also accept an array in place of the object.
     #[serde(flatten)]
     _others: IgnoredAny,
 }

@@ -48,7 +48,7 @@ pub(super) struct ImportQuery {
     force: bool,
 }
 
-/// `PUT /api/v1/advisories`: imports a data set of `shoal vulndb import`. With `force`, it may have far fewer
+/// `PUT /api/v1/advisories`: imports a data set that `shoal vulndb import` sends. With `force`, it may have far fewer
 /// advisories than the current one.
 pub(super) async fn import(admin: AdminRequest, body: Body) -> JsonResponse<Advisories> {
     let query: ImportQuery = admin.query()?;

@@ -13,10 +13,10 @@ use super::request::{AdminRequest, JsonResponse};
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct PageQuery {
-    /// Time of the oldest entry.
+    /// Entries before this time are left out.
     #[serde(default)]
     since_ms: u64,
-    /// Value of `next` in the last page.
+    /// Value of `next` in the previous page.
     next: Option<String>,
 }
 

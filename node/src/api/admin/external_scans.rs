@@ -6,8 +6,9 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use proto::admin::scan::VulnerabilityReport;
 
-/// Maximum number of waiting and running scans, and of kept results.
+/// Maximum number of scans that wait or run.
 const MAX_PENDING: usize = 100;
+/// Maximum number of finished scans that are kept.
 const MAX_RESULTS: usize = 8;
 
 #[derive(Clone)]
@@ -17,7 +18,7 @@ pub(super) enum ScanState {
     Failed(String),
 }
 
-/// Scans for other registries, the newest last. Clones share them.
+/// Scans for other registries with their ids, the newest last. Clones share the list.
 #[derive(Clone, Default)]
 pub(crate) struct ExternalScans(Arc<Mutex<VecDeque<(String, ScanState)>>>);
 

@@ -36,7 +36,7 @@ pub(super) async fn create(
     if !(1..=MAX_TTL).contains(&request.ttl_seconds) {
         return Err(AdminError::Invalid(format!("the lifetime of a token is 1 to {MAX_TTL} seconds")));
     }
-    // Advances log time, in which the token expires. Otherwise an idle cluster would shorten its lifetime.
+    // The expiry is in log time, which lags in an idle cluster. Without this tick, the token would expire too early.
     admin.metadata.tick().await?;
     let expires_ms = state::log_time(&admin.metadata.read().await?)? + request.ttl_seconds * 1000;
     let (token_id, secret): (_, [u8; 32]) = (random()?, random()?);
@@ -65,6 +65,7 @@ pub(super) async fn create(
     Ok(Json(IssuedJoinToken { id, token: token.to_string(), expires_ms }))
 }
 
+/// Parses the patterns that limit an edge to some repositories. Empty: no limit.
 fn repositories(admin: &AdminState, request: &JoinTokenRequest) -> AdminResult<Vec<RepositoryPattern>> {
     if request.repositories.is_empty() {
         return Ok(Vec::new());

@@ -83,7 +83,8 @@ pub(super) async fn cancel(admin: AdminRequest, Path(id): Path<String>) -> Admin
     Ok(Json(upload_info(upload)).into_response())
 }
 
-/// Returns the full nodes and this one. Edges have uploads of their own only while they cannot reach the cluster.
+/// Returns this node and the full nodes that are not lost. Other edges are left out: they have uploads of their own
+/// only while they cannot reach the cluster.
 fn nodes_with_uploads(admin: &AdminState) -> AdminResult<Vec<NodeId>> {
     let this = this_node(admin);
     let mut nodes = state::node::nodes(&admin.metadata.read_local()?)?;

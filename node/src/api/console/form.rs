@@ -18,7 +18,7 @@ impl Parameters {
     }
 }
 
-/// Whether a page of this console sent the form. `hosts` are those at which browsers reach it.
+/// Whether a page of this console sent the form. `hosts` are the hosts at which browsers reach the console.
 ///
 /// Browsers send `Sec-Fetch-Site` over HTTPS and on loopback, and `Origin` with every POST.
 pub(super) fn is_same_origin(headers: &HeaderMap, hosts: &[&str]) -> bool {

@@ -1,8 +1,9 @@
 //! The web console: pages for browsers at `/`. Each page calls handlers of the admin API for the signed-in user, and
 //! the crate `console` turns their documents into HTML.
 //!
-//! To add a page: a path in [`router`], a variant in `route`, a file for its noun here, and its struct and template in
-//! the crate. To add a change: a variant in `route`, and a line in `submission`.
+//! A new page needs a path in [`router`], a variant in `route`, a module here that is named after what it shows, and a
+//! struct and a template in the crate `console`. A new form that changes something needs a variant in `route`, and a
+//! line in `submission`.
 
 mod access;
 mod cluster;
@@ -92,7 +93,7 @@ async fn show(State(state): State<Arc<ConsoleState>>, request: Request) -> Respo
     let Some(route) = route else {
         return reply::not_found(request.frame(Section::Overview));
     };
-    // Boxed, because otherwise each future that awaits it would contain it again.
+    // Boxed, so that the size of this future is not added to every future that awaits it.
     let result = Box::pin(page(&request, &route)).await;
     request.respond(&route, result)
 }

@@ -23,7 +23,6 @@ use crate::api::admin::{AdminError, AdminResult};
 
 /// Largest form, in bytes.
 pub(super) const MAX_FORM: usize = 64 << 10;
-/// Says that a sign-out could not be stored in the cluster.
 const NOT_REVOKED: &str = "This browser is signed out, but the cluster could not store that now. If somebody else may \
                            have copied the cookie, change your password.";
 
@@ -106,7 +105,8 @@ async fn start_session(visitor: &Visitor, user: &str, password: &str) -> Result<
 /// Ends the session at all nodes, and deletes the cookie even if that fails.
 pub(super) async fn sign_out(request: &PageRequest) -> AdminResult<Response> {
     let mut response = reply::redirect("/sign-in");
-    // An edge cannot change the cluster. The cookie is deleted, and no other node accepts its tokens.
+    // An edge cannot store the revocation in the cluster, so it only deletes the cookie. No other node accepts tokens
+    // that an edge has issued.
     if !request.is_at_edge() {
         let (id, until_ms) = (request.session.details.id, request.session.details.ends_ms);
         let revoke = PrincipalCommand::RevokeAuthorization { id, until_ms };

@@ -9,8 +9,8 @@ use super::{
     replication, repository, rule, scan, signing, tag, template, upload,
 };
 
-/// Runs the operation. The caller is known and the input is checked. Handlers of images and repositories check the
-/// caller's permissions themselves.
+/// Runs the operation. The caller is already authenticated and the input validated. Handlers of images and repositories
+/// check the caller's permissions themselves.
 pub(super) async fn dispatch(call: &mut EcrRequest<'_>) -> EcrResult<Output> {
     use OperationName as N;
     match call.operation.name() {

@@ -1,4 +1,4 @@
-//! PutImage.
+//! Handles the operation `PutImage`, which pushes a manifest.
 
 use proto::digest::{Algorithm, Digest};
 use proto::ecr::{Exception, Failure, Output};

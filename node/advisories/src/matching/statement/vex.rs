@@ -11,7 +11,7 @@ use super::product::Product;
 /// Maximum characters of a statement's text. The rest is cut off.
 const MAX_REASON: usize = 1024;
 
-/// Maximum characters of a statement's vulnerability and product in a report.
+/// Maximum characters of [`VexStatement::summary`].
 const MAX_SUMMARY: usize = 256;
 
 /// Effect of the vulnerability on the products.
@@ -32,15 +32,15 @@ pub struct VexStatement {
     pub(crate) status: VexStatus,
     /// Author and reasons, to show to users.
     pub(crate) text: String,
-    /// The newest statement is used. `None`: older than all others.
+    /// Time of the statement. Of several statements, the newest is used. `None`: older than all others.
     pub(crate) time: Option<OffsetDateTime>,
     /// Repository of the image to which the document is attached.
     pub(super) repository: Option<String>,
 }
 
 impl VexStatement {
-    /// Returns the statement of a document that is attached to an image in `repository`. It can then name the image by
-    /// its repository, or not at all.
+    /// Records that the statement's document is attached to an image in `repository`. The statement then also covers
+    /// that image if it names only the repository, or no image at all.
     #[must_use]
     pub fn attached_in(self, repository: &str) -> Self {
         Self { repository: Some(repository.to_owned()), ..self }
