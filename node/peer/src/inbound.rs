@@ -85,7 +85,7 @@ impl Inbound {
         ProtocolSet(self.served.load(Relaxed) & ProtocolSet::all_of(class).0)
     }
 
-    /// Waits until all `all` slots are free. Cancel safe.
+    /// Waits until no stream is being served. The argument is the total number of stream slots. Cancel safe.
     pub(crate) async fn wait_until_idle(&self, all: u32) {
         let _ = self.streams.acquire_many(all).await;
     }

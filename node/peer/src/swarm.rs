@@ -35,7 +35,7 @@ use table::{OpenStreamRequest, Table};
 
 /// Maximum number of dial requests that wait for the event loop.
 const MAX_WAITING_DIALS: usize = 1024;
-/// Maximum number of connections tried for one stream. Each of them was open a moment before.
+/// Maximum number of attempts to open one stream. Each attempt either dials or tries an open connection.
 const MAX_ATTEMPTS: usize = 3;
 
 /// Opens streams to peers.
@@ -101,7 +101,8 @@ impl SwarmHandle {
             };
             let (reply, response) = oneshot::channel();
             let sent = connection.send(OpenStreamRequest { protocol, reply }).await;
-            // If the connection ends now, the request is only dropped together with the last sender.
+            // If the connection ends now, the request stays queued until the last sender is dropped. Keeping this
+            // sender could make the wait below endless.
             drop(connection);
             if sent.is_err() {
                 continue;

@@ -26,7 +26,7 @@ const SPECULATIVE_IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 pub(crate) struct IncomingCopies {
     pub(super) disk: Arc<Disk>,
     pub(super) speculative: SpeculativeCopies,
-    /// Locked while files are removed, so other than blocking threads may take the lock only for a lookup.
+    /// Stays locked while files are removed. So async tasks may lock it only for a lookup.
     transfers: Mutex<HashMap<Key, Weak<Transfer>>>,
 }
 
@@ -59,7 +59,7 @@ impl IncomingCopies {
 
     /// Removes a finished or superseded transfer, so that the next one starts anew.
     pub(super) fn remove(&self, ended: &Arc<Transfer>) {
-        // Before the table, because this lock may be held for long, and every request of another node reads the table.
+        // Locked before the table: the wait for this lock can be long, and every request of a peer needs the table.
         let _removing = ended.files_lock.lock();
         let mut table = self.transfers.lock();
         let key = (ended.copy.digest, ended.copy.generation);

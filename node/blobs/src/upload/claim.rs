@@ -15,14 +15,14 @@ use crate::path::SessionPaths;
 pub(super) struct Claim {
     pub(super) uploads: Arc<Uploads>,
     pub(super) session: Arc<Session>,
-    /// Hashes to keep for the next claim. With `None`, it reads the whole file again.
+    /// Hash state that is passed on to the next claim. `None`: the whole file must be hashed again.
     pub(super) progress: Option<Progress>,
     /// Cancelled when a newer request wants the upload, or when the upload is cancelled.
     pub(super) superseded: CancellationToken,
 }
 
 impl Claim {
-    /// Waits for the claim. `phase` is that of the upload while the claim exists.
+    /// Waits for the claim. The upload is in `phase` while the claim exists.
     pub(super) async fn new(
         uploads: &Arc<Uploads>,
         session: &Arc<Session>,
@@ -33,7 +33,7 @@ impl Claim {
         Ok(Self { uploads: Arc::clone(uploads), session: Arc::clone(session), progress, superseded })
     }
 
-    /// Opens the data file. Hashes it again if its length differs from the hashed one. Blocks.
+    /// Opens the data file. Hashes it again if its length differs from the number of hashed bytes. Blocks.
     pub(super) fn prepare(&mut self) -> Result<(File, Progress), BlobError> {
         let path = &self.session.paths.data;
         let file = open_or_create(path).map_err(BlobError::io("open", path))?;

@@ -17,8 +17,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::auth::node_key::derive_node_id;
 
-/// Time for which this node accepts a node that a member reported, but that is not in the membership here. If this node
-/// was away, it catches up with the log in this time. After that, only the membership counts.
+/// How long a node that a member reported is accepted although this node's membership lacks it. A node that was offline
+/// catches up with the log in this time. After that, only the membership counts.
 const REPORTED_MEMBER_TTL: Duration = Duration::from_secs(60);
 
 /// Current addresses of all nodes. Clones share its state.
@@ -28,7 +28,7 @@ pub struct AddressBook {
     addresses: watch::Receiver<Arc<BTreeMap<NodeId, PeerAddress>>>,
 }
 
-/// A start of a node, with its addresses.
+/// A node's addresses since one of its starts. A later start has a higher `incarnation`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeStart {
     pub incarnation: u64,
@@ -149,8 +149,8 @@ impl AddressBookWriter {
 
     /// Publishes the current members, with the addresses in their records.
     ///
-    /// The membership takes over a record's address only while there is a leader, so it may have old addresses of nodes
-    /// that moved since. Without members, as on a node that waits to be added, nothing changes.
+    /// Addresses are copied from the records to the membership only while there is a leader, so the membership may have
+    /// old ones. Does nothing if there are no members, as on a node that waits to be added.
     pub fn publish_members(&self, metadata: &Metadata) {
         let present = metadata.members().borrow().clone();
         let addresses: Vec<PeerAddress> =

@@ -1,5 +1,5 @@
-//! Adds nodes to the cluster when they request it with a join token, and tells nodes without a token whether they were
-//! removed.
+//! Handles join requests. A request with a join token adds the node to the cluster. With a request without a token, a
+//! node finds out whether it was removed.
 //!
 //! These requests come from unknown nodes. The transport limits their size, this module parses them, and the token is
 //! checked when the command is applied.
@@ -57,7 +57,7 @@ pub(super) fn unreadable<E>(_: E) -> Refused {
     refuse_for_now("the metadata cannot be read")
 }
 
-/// Returns the members that a new join token names: this node, then the voters.
+/// Returns the addresses for a new join token: this node's, then those of other members, voters first.
 pub fn token_members(metadata: &Metadata, own_address: &PeerAddress) -> Vec<PeerAddress> {
     let members = metadata.members().borrow().clone();
     let others = members.voters_first().filter_map(|member| member.address.parse::<PeerAddress>().ok());
@@ -65,7 +65,7 @@ pub fn token_members(metadata: &Metadata, own_address: &PeerAddress) -> Vec<Peer
     std::iter::once(own_address.clone()).chain(others).take(MAX_MEMBERS).collect()
 }
 
-/// Asks nodes of this node's cluster whether it was removed. `None` also if none of them knows. Cancel safe.
+/// Asks `nodes` whether this node was removed from their cluster. `None`: none of them confirms it. Cancel safe.
 pub async fn find_removal(peers: &Peers, cluster_id: [u8; 16], nodes: &[PeerAddress]) -> Option<Removed> {
     let request = JoinRequest { version: VERSION, cluster_id: cluster_id.to_vec(), ..JoinRequest::default() };
     let message = request.encode_to_vec();
@@ -92,7 +92,7 @@ async fn handle(metadata: &Metadata, key: PeerKey, message: &[u8]) -> Result<Out
     }
     let node = derive_node_id(key.as_bytes()).ok_or_else(|| refuse("the key cannot be a node's"))?;
     if request.token_id.is_empty() {
-        // A node that is missing from an outdated state may just have been added, so this reads a current one.
+        // Needs the current state: a node that was just added may be missing from the local one.
         let reader = metadata.read().await.map_err(unreadable)?;
         return match state::node::node(&reader, node).map_err(unreadable)? {
             Some(_) => Err(refuse_for_now("the node is a member already")),

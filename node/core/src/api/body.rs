@@ -8,7 +8,7 @@ use futures::{Stream, StreamExt, stream};
 use prometheus_client::metrics::counter::Counter;
 use tokio::time::{Instant, timeout};
 
-/// A client must send [`MIN_BYTES_PER_PERIOD`] in each such period. Only time in which the server waits for bytes counts.
+/// Time in which a client must send [`MIN_BYTES_PER_PERIOD`]. Only time in which the server waits for bytes counts.
 const SPEED_CHECK_PERIOD: Duration = Duration::from_secs(10);
 /// Minimum number of bytes per [`SPEED_CHECK_PERIOD`]: 1 KiB per second.
 const MIN_BYTES_PER_PERIOD: usize = 10 << 10;
@@ -73,7 +73,7 @@ pub fn with_counter(
     })
 }
 
-/// Reads a body of at most `limit` bytes into memory. Stops one frame after the limit.
+/// Reads a body of at most `limit` bytes into memory. Fails at the first frame that exceeds the limit.
 pub async fn read_all(body: Body, limit: usize) -> Result<Bytes, BodyError> {
     let mut body = with_min_speed(body);
     let mut whole = BytesMut::new();

@@ -1,5 +1,5 @@
-//! Traces, counts and logs the requests of all APIs. A refused request has one line with its user, the error code of the
-//! response, and what to do.
+//! Traces, counts and logs the requests of all APIs. A refused request gets one log line with its user, the error code
+//! of the response, and a remedy.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -22,9 +22,9 @@ use crate::telemetry::metrics::RequestMetrics;
 /// Longest path and reason in a log line, in characters.
 const MAX_TEXT: usize = 512;
 
-/// Shortest time between two lines about refusals of the same kind.
+/// Shortest time between two log lines about refusals of the same kind: same client IP, error code and path.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
-/// Maximum number of kinds that get a line in this time, so that clients cannot fill the log.
+/// Maximum number of kinds that get a log line per [`LOG_INTERVAL`], so that clients cannot fill the log.
 const MAX_KINDS: usize = 256;
 
 /// Time of the last line about each kind of refusal, and the number of refusals since then.
@@ -132,7 +132,7 @@ fn log_response(parts: &Parts, remote: Option<SocketAddr>, path: &str, response:
     }
 }
 
-/// Counts a refusal. If a line about its kind is due, returns how many had none since the last line.
+/// Counts a refusal. If a log line about its kind is due, returns the number of refusals omitted since the last one.
 fn count_refusal(counts: &mut RefusalCounts, kind: u64, now: Instant) -> Option<u64> {
     let is_recent = |logged_at: Instant| now.duration_since(logged_at) < LOG_INTERVAL;
     if let Some((logged_at, omitted)) = counts.get_mut(&kind) {

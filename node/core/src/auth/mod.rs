@@ -1,7 +1,7 @@
 //! Authenticates requests and authorizes them.
 //!
-//! [`Authenticator`] turns credentials into an [`Identity`]. [`authorizer`] decides whether that identity may do what the
-//! request wants, with the policies in the replicated state.
+//! [`Authenticator`] turns credentials into an [`Identity`]. [`authorizer`] decides whether that identity may do what
+//! the request wants, with the policies in the replicated state.
 
 pub mod authorizer;
 mod claims;

@@ -11,8 +11,8 @@ use super::token::{SERVICE, TokenError, Tokens};
 const LIFETIME_SECONDS: u64 = 3600;
 
 impl Tokens {
-    /// Issues an access token for pulls from one repository. It can also pull images that a gate refuses. `index`: see
-    /// [`Tokens::issue`].
+    /// Issues an access token for pulls from one repository. It can also pull images that a gate refuses. `index` is a
+    /// log index: a revocation after it also revokes this token (see [`Tokens::issue`]).
     pub fn issue_scan(&self, repository: &RepositoryId, index: u64) -> Result<String, TokenError> {
         let caller = Caller::Root(repository.registry.account.clone());
         let scope = format!("repository:{}:pull", repository.name);

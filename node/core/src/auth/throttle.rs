@@ -8,13 +8,13 @@ use std::time::{Duration, Instant};
 use lru::LruCache;
 use parking_lot::Mutex;
 
-/// Maximum number of pairs that are remembered.
+/// Maximum number of (user, address) pairs that are remembered.
 const PAIRS_CAPACITY: NonZeroUsize = NonZeroUsize::new(10_000).expect("not zero");
 /// Number of wrong passwords for a user from one address that are not slowed down, because people mistype.
 const FREE_ATTEMPTS: u32 = 10;
 /// Minimum time between two attempts after that.
 const ATTEMPT_INTERVAL: Duration = Duration::from_secs(2);
-/// Limits for all users at one address together. Each check takes much processor time, and only few can wait for one.
+/// Limits for all users at one address together. Password checks are expensive, and their queue is short.
 const FREE_ATTEMPTS_PER_ADDRESS: u32 = 200;
 const ATTEMPT_INTERVAL_PER_ADDRESS: Duration = Duration::from_millis(200);
 /// A pair without attempts for this time starts again at 0.

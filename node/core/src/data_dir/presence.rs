@@ -8,7 +8,7 @@ use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 
-/// Files that stay the same as long as a node runs.
+/// Identifies files, by device and inode, that must not be deleted or replaced while the node runs.
 #[derive(Clone, Debug)]
 pub struct DataDirPresence {
     files: Vec<KnownFile>,

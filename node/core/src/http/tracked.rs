@@ -44,7 +44,7 @@ impl Drop for EndOnDrop {
 /// The body of a request or response.
 pub(super) struct TrackedBody<B> {
     body: B,
-    /// Ends with the body.
+    /// Keeps the request in progress until the body is dropped.
     _request: RequestActivity,
     end: Option<BodyEnd>,
 }

@@ -34,7 +34,7 @@ impl Registry {
         Ok(self.propose(command).await?)
     }
 
-    /// Creates a repository if it does not exist, for any reason other than a CreateRepository request.
+    /// Creates a missing repository implicitly, for example for a push. CreateRepository requests do not use this.
     pub async fn ensure_repository(
         &self,
         repository: &RepositoryId,
@@ -56,7 +56,7 @@ impl Registry {
         self.plan_creation(repository, Scenario::CreateOnPush).await.map(|_| ())
     }
 
-    /// Refuses an upload if a storage quota is used up. The manifest is checked exactly when it arrives.
+    /// Refuses an upload if a storage quota is used up. The exact check follows when the manifest is pushed.
     pub fn check_storage_quota(&self, repository: &RepositoryId) -> Result<()> {
         match state::usage::reached_quota(&self.metadata.read_local()?, repository)? {
             Some(quota) => Err(self.over_quota(repository, quota)),

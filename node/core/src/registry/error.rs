@@ -93,7 +93,7 @@ pub enum OutboxError {
          Push again when the cluster can be reached, or start the edge with a larger --outbox"
     )]
     Full { needed: u64, allowed: u64 },
-    /// The push exceeds a number that is limited because all records are kept in memory.
+    /// The outbox would have too many records. Their number is limited because all are kept in memory.
     #[error(
         "the outbox of this site is full: it would have {needed} {records}, and {allowed} are allowed. \
          Push again when the cluster can be reached, or remove pushes with `shoal edge outbox drop`"

@@ -11,8 +11,8 @@
 //! - A slow, silent or malicious holder costs at most two seconds.
 //! - Memory use is limited for a blob of any size.
 //!
-//! Non-goals: fair credit between the nodes of one cluster, finding holders, and hiding from members who has which
-//! blob.
+//! Non-goals: fair credit between the nodes of one cluster, finding holders, and keeping secret from members which
+//! node has which blob.
 
 mod bandwidth_limits;
 mod codec;

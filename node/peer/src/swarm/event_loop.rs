@@ -153,7 +153,7 @@ impl EventLoop {
         let Some(peer) = peer_of(key) else { return self.pause_dialling(key) };
         let Some(Attempt::Running(running)) = self.attempts.get_mut(&key) else { return };
         running.addresses.clone_from(&addresses);
-        // The decision to dial was made by `attempts`. The swarm's own conditions do not know about dead connections.
+        // Always dials: `attempts` already decides when to, and the swarm's conditions do not notice dead connections.
         let dial = DialOpts::peer_id(peer).addresses(addresses).condition(PeerCondition::Always).build();
         let id = dial.connection_id();
         running.dial.get_or_insert(id);
@@ -210,8 +210,8 @@ impl EventLoop {
         }
     }
 
-    /// Counts and logs a failed incoming handshake. Rejected connections are logged where they are rejected, and a node
-    /// may dial itself when it looks for others.
+    /// Counts and logs a failed incoming handshake. Skips rejected connections, which are logged where they are
+    /// rejected, and connections from this node, which may dial itself when it looks for others.
     fn on_failed_handshake(&self, from: &Multiaddr, error: &ListenError) {
         if matches!(error, ListenError::Denied { .. } | ListenError::LocalPeerId { .. }) {
             return;
@@ -262,8 +262,8 @@ impl EventLoop {
         self.table.wake_non_members();
         self.close(self.table.expired_non_members(self.shared.limits.non_member_lifetime));
         self.repeat_slow_dials();
-        // Removes old pauses, and attempts that are stuck. The transport limits every handshake, and the resolver has
-        // the same time.
+        // Removes old pauses, and attempts that are stuck. Resolving host names and the handshake each take at most
+        // `handshake_timeout`, so an attempt that is much older is stuck.
         let now = Instant::now();
         let max_time = self.shared.limits.handshake_timeout * 4;
         self.attempts.retain(|_, attempt| match attempt {

@@ -19,7 +19,7 @@ use crate::auth::authorizer::AccessResult;
 use crate::auth::{AuthMethod, Identity};
 use crate::registry::gate::GateDecision;
 
-/// Warning about an image that is served although its gate has objections.
+/// Warning about an image that is served although it does not pass its gate.
 pub(super) struct GateWarning(Option<String>);
 
 impl GateWarning {

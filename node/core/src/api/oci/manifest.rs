@@ -161,7 +161,7 @@ pub(super) async fn put(
     Ok(response)
 }
 
-/// Returns the tags to move: the one in the path, or those in the parameters (end-7b).
+/// Returns the tags to move: the one in the path, or the `tag` parameters (OCI distribution-spec, end-7b).
 fn tags(request: &OciRequest<'_>, reference: &Reference) -> OciResult<Vec<Tag>> {
     if let Reference::Tag(tag) = reference {
         return Ok(vec![tag.clone()]);

@@ -11,7 +11,7 @@ use super::request::OciRequest;
 use crate::registry::RegistryError;
 
 /// Returns `operation` with the repository's name in this registry. If `ns` names a registry that has a pull-through
-/// cache rule, the name gets that rule's prefix. Any other `ns` is one of this registry's own hosts.
+/// cache rule, the name gets that rule's prefix. Any other `ns` is taken for a host name of this registry.
 pub(super) fn resolve_mirror(request: &OciRequest<'_>, operation: Operation) -> OciResult<Operation> {
     let query = request.query();
     let upstream = query.get("ns").filter(|_| request.parts.method.is_safe()).zip(operation.repository());

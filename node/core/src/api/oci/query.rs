@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use super::error::{Code, OciError, OciResult};
 
-/// Number of entries on a page if the client does not request another one.
+/// Number of entries on a page if the client does not request a page size.
 pub(super) const DEFAULT_PAGE_SIZE: usize = 1000;
 /// Maximum number of entries on a page.
 pub(super) const MAX_PAGE_SIZE: usize = 10_000;
@@ -12,7 +12,7 @@ pub(super) const MAX_PAGE_SIZE: usize = 10_000;
 pub(super) struct Query<'a>(Vec<(Cow<'a, str>, Cow<'a, str>)>);
 
 impl<'a> Query<'a> {
-    /// Parses the text after the `?`. Its length is limited with that of the request target.
+    /// Parses the text after the `?`. The limit on the request target already bounds its length.
     pub(super) fn parse(query: Option<&'a str>) -> Self {
         Self(form_urlencoded::parse(query.unwrap_or_default().as_bytes()).collect())
     }

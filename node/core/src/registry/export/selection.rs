@@ -14,8 +14,8 @@ use crate::registry::Registry;
 use crate::registry::error::{RefusableResult, Result};
 use crate::registry::tagged_images::tags_pointing_to;
 
-/// Returns everything that belongs to an image, which is last, with the tags to set in the other registry: those of
-/// `tags` that the filter selects. Empty if the filter leaves the image out.
+/// Returns all manifests that belong to an image. The image itself comes last, with the tags to set in the other
+/// registry: those of `tags` that the filter selects. Empty if the filter leaves the image out.
 ///
 /// Signatures and other attached manifests have no tag of their own that a filter would match, so they go with the
 /// image that they are attached to.

@@ -66,7 +66,7 @@ impl Layer {
         self.media_type == SIMPLE_SIGNING_TYPE || self.media_type.starts_with(BUNDLE_TYPE_PREFIX)
     }
 
-    /// Returns what the layer signs. `None`: it signs another image, or nothing.
+    /// Parses the layer's `content`. `None`: it is not a signature of one of `images`.
     pub(super) fn signed(&self, content: &[u8], images: &[Digest]) -> Option<SignedMessage> {
         if self.media_type != SIMPLE_SIGNING_TYPE {
             return parse_bundle(content, images);

@@ -76,7 +76,7 @@ pub struct GateDecision {
     pub signers: Vec<String>,
     /// Images that the gate needs scanned.
     pub(super) unscanned: Vec<Digest>,
-    /// See `DocumentRecord::changed_index`.
+    /// Index of the log entry that last changed the gate.
     pub(super) changed_index: u64,
 }
 
@@ -139,7 +139,7 @@ pub(super) fn decide(gate: &Gate, input: &GateInput, today: Day) -> Vec<Reason> 
             }
         }
     }
-    // The images of an index have most findings in common.
+    // Removes duplicates: the images of an index have most findings in common.
     let mut known = Vec::new();
     for reason in reasons {
         if known.len() < MAX_REASONS && !known.contains(&reason) {

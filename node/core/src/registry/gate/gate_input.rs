@@ -48,7 +48,7 @@ enum ManifestKind {
     Image,
     /// Only documents, such as signatures or bills of materials. They cannot be run.
     Documents,
-    /// Another artifact that is no image, such as a Helm chart.
+    /// Neither an image nor documents, such as a Helm chart.
     Artifact,
     /// An image with layers of unknown types.
     UnknownLayers,

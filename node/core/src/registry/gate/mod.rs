@@ -39,7 +39,7 @@ pub use key::PublicKey;
 use outbox_decision::check_queued_image;
 use subject::Subject;
 
-/// Capacity of the cache of decisions, and of the one of blobs that passed.
+/// Maximum number of entries in each of the two caches: decisions, and blobs that passed.
 const CACHE_CAPACITY: NonZeroUsize = NonZeroUsize::new(10_000).unwrap();
 /// Time for which the blobs of an image that passed are served without another decision.
 const PASSED_TTL: Duration = Duration::from_secs(60);
@@ -54,6 +54,7 @@ struct GateCacheKey {
     /// See [`DocumentRecord::changed_index`].
     changed_index: u64,
     subject: Subject,
+    /// Digest of the current advisories.
     advisories: Option<Digest>,
     today: Day,
 }
@@ -68,7 +69,7 @@ pub struct Gates {
     passed: Arc<Mutex<LruCache<PassedBlob, Instant>>>,
     /// Locks that let only one request at a time decide on an image.
     locks: Arc<[tokio::sync::Mutex<()>; MAX_CONCURRENT_DECISIONS]>,
-    /// Number of requests that were refused, and of those that were served although the image does not pass.
+    /// Numbers of requests for images that do not pass: `[refused, served anyway]`.
     counts: Arc<[AtomicU64; 2]>,
 }
 
@@ -166,7 +167,7 @@ impl Registry {
             }
         };
         let reasons = collected.as_ref().map(|collected| decide(&gate, &collected.input, key.today));
-        // Without input, the gate does not apply to the manifest.
+        // `collected` is `None` if the gate is off or does not apply to the manifest. Then the image passes.
         let is_cacheable = collected.as_ref().is_none_or(|collected| collected.is_cacheable);
         let CollectedInput { input, unscanned, .. } = collected.unwrap_or_default();
         let decision = Arc::new(GateDecision {
@@ -185,10 +186,10 @@ impl Registry {
 
     /// Requests scans that the gate needs, once the image's layers are here. The next pull retries failed requests.
     pub async fn scan_for_gate(&self, repository: &RepositoryId, decision: &GateDecision) {
-        // An edge changes nothing. A pull from another node requests the scan.
+        // An edge does not request scans. That happens when a client pulls the image from a full node.
         let is_here =
             |image: &&Digest| self.edge.is_none() && is_complete(self, repository, image).unwrap_or(false);
-        // Another request would reset the number of failed attempts.
+        // Requesting a pending scan again would reset its number of failed attempts.
         let is_requested = |image: &Digest| -> Result<bool> {
             let scan = state::image::scan(&self.metadata.read_local()?, repository, image)?;
             Ok(scan.is_some_and(|scan| scan.is_pending))
@@ -211,7 +212,7 @@ impl Registry {
         decision: &GateDecision,
     ) -> Result<()> {
         let manifest = state::manifest::manifest(&self.metadata.read_local()?, repository, digest)?;
-        // Layers of an upstream image may still be on their way.
+        // Foreign layers count too: the layers of an upstream image may not have arrived yet.
         let all = |manifest: ManifestRecord| manifest.blobs.into_iter().chain(manifest.foreign_layers);
         let blobs = manifest.into_iter().flat_map(all);
         self.gates.remember_passed(blobs.map(|blob| (repository.clone(), blob, decision.changed_index)));

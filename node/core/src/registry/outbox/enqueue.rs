@@ -67,8 +67,8 @@ impl Outbox {
         kept.map(drop)
     }
 
-    /// Adds a manifest whose blobs are here or in the cluster, by this edge's state. Durable when it returns. `host` is
-    /// the registry's host name that the client used.
+    /// Adds a manifest. Its blobs must be in the outbox or, as far as this edge knows, in the cluster. Durable when it
+    /// returns. `host` is the registry's host name that the client used.
     pub async fn add_push(
         &self,
         repository: RepositoryId,

@@ -15,7 +15,7 @@ use crate::telemetry::log::error_chain;
 
 /// Maximum number of retries without [`MIN_PROGRESS`] in between.
 const MAX_RETRIES: u32 = 5;
-/// Bytes after which a download counts as working again. Large layers can outlast many connections.
+/// Bytes between two failures that reset the count of retries. A large layer may need many connections.
 const MIN_PROGRESS: u64 = 1 << 20;
 /// Time before the first retry. It grows with each retry.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
@@ -33,7 +33,7 @@ pub(super) struct RemoteLayer {
 
 struct Download {
     layer: RemoteLayer,
-    /// `None`: the next request continues the download.
+    /// `None`: the next read sends a new request for the bytes from `offset` on.
     response: Option<HttpResponse>,
     offset: u64,
     failures: u32,
@@ -42,7 +42,7 @@ struct Download {
 }
 
 impl RemoteLayer {
-    /// Returns the bytes of `response`, and all that follow. They are not checked.
+    /// Returns the layer's bytes, from `response` and from new requests if it breaks off. The digest is not checked.
     pub(super) fn bytes(
         self,
         response: HttpResponse,

@@ -68,6 +68,7 @@ pub(super) struct FetchGuard<S> {
 pub(super) struct FetchState<S> {
     pub(super) blob: BlobCopy,
     pub(super) layout: PieceLayout,
+    /// Whether a client waits for the blob.
     pub(super) is_awaited: AtomicBool,
     pub(super) sink: S,
     pub(super) stored: Mutex<LeafSet>,
@@ -75,6 +76,7 @@ pub(super) struct FetchState<S> {
     pub(super) arrived: watch::Sender<()>,
     pub(super) outcome: watch::Sender<Option<Result<(), FetchError>>>,
     pub(super) readers: Mutex<Readers>,
+    /// Notified when a reader needs other leaves than before.
     pub(super) readers_moved: Notify,
     pub(super) stop: CancellationToken,
     pub(super) memory: MemoryGauge,
@@ -148,8 +150,8 @@ impl<S: Sink> FetchState<S> {
         self.arrived.send_replace(());
     }
 
-    /// Frees leaves for which readers do not come in time. Runs until the last handle is dropped, because readers may
-    /// continue long after the fetch has ended.
+    /// Frees leaves that have waited in memory for readers for [`MAX_WAIT`]. Runs until the last handle is dropped,
+    /// because readers may continue long after the fetch has ended.
     pub(super) async fn free_unread_leaves(self: Arc<Self>) {
         while timeout(MAX_WAIT, self.stop.cancelled()).await.is_err() {
             self.readers.lock().free_after(MAX_WAIT);

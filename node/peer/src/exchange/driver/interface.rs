@@ -20,8 +20,8 @@ pub trait Connect: Send + Sync + 'static {
     fn open(&self, holder: NodeId) -> impl Future<Output = io::Result<Self::Stream>> + Send;
 
     /// Returns nodes that may have the blob: those in its record, those that requested it from this node
-    /// ([`crate::exchange::BlobServer::recent_requesters`]), and the members among `named`. Those were named by other
-    /// holders and are not trusted. Called repeatedly during a fetch. Must be cancel safe.
+    /// ([`crate::exchange::BlobServer::recent_requesters`]), and the members among `named`. `named` comes from other
+    /// holders and is not trusted. Called repeatedly during a fetch. Must be cancel safe.
     fn find_holders(
         &self,
         blob: &BlobCopy,
@@ -34,7 +34,7 @@ pub trait Connect: Send + Sync + 'static {
 
 /// Checks and stores received leaves.
 pub trait Sink: Clone + Send + Sync + 'static {
-    /// Whether the sink has the proven piece list, or needs none.
+    /// Whether the sink has the verified piece list, or needs none.
     fn has_list(&self) -> bool;
 
     /// Returns the leaves that are stored.
@@ -43,8 +43,8 @@ pub trait Sink: Clone + Send + Sync + 'static {
     /// Stores the piece list if it belongs to this blob. Must be cancel safe.
     fn put_list(&self, list: Bytes) -> impl Future<Output = Result<PieceCheck, SinkError>> + Send;
 
-    /// Checks a leaf, and stores it if it belongs to this blob. Readers get the same bytes, so a leaf that is already
-    /// stored must be checked too. Must be cancel safe.
+    /// Checks a leaf, and stores it if it belongs to this blob. The check is needed even if the leaf is already stored,
+    /// because `leaf` is also passed to readers. Must be cancel safe.
     fn put_leaf(&self, index: u64, leaf: Bytes)
     -> impl Future<Output = Result<PieceCheck, SinkError>> + Send;
 

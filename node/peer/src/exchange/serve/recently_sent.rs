@@ -21,15 +21,15 @@ const BLOB_CAPACITY: usize = 128;
 /// How long a request and a sent leaf are remembered.
 const RETENTION: Duration = Duration::from_secs(60);
 
-/// Number of running responses from which on leaves that were already sent are refused, while others were not sent at
-/// all. On a busy link each leaf is then sent once instead of twice, and a few nodes never occupy all slots.
+/// Number of running responses at which a node counts as busy and refuses the requests that [`was_already_sent`]
+/// selects. On a busy link each leaf is then sent once instead of twice, and a few nodes never occupy all slots.
 pub(in crate::exchange) const BUSY_RESPONSES: usize = 2;
 
 /// Whether a busy node should refuse this request, because it already sent the requested leaf to another node and still
 /// has leaves that it sent to nobody. So the first holder sends each leaf once before it sends any leaf twice.
 ///
-/// Partial copies never refuse: their leaves came from other nodes, which serve them too. A node that is the only one
-/// to request the blob is not refused either: it repeats a request after a failed connection.
+/// Partial copies never refuse: their leaves came from other nodes, which serve them too. The blob's only requester
+/// is never refused: if it requests a leaf again, its connection has failed.
 pub(in crate::exchange) fn was_already_sent(
     status: &HolderStatus,
     part: &PieceRequest,
