@@ -67,8 +67,8 @@ impl BackupReader<BufReader<File>> {
             }
         }
         // Cannot fail: the decoder refuses a backup without a head.
-        let cut = || BackupFileError::Content { path: path.to_owned(), reason: BackupError::Truncated };
-        Ok((head.ok_or_else(cut)?, counts))
+        let truncated = || BackupFileError::Content { path: path.to_owned(), reason: BackupError::Truncated };
+        Ok((head.ok_or_else(truncated)?, counts))
     }
 }
 
@@ -83,20 +83,20 @@ impl<R: Read> BackupReader<R> {
     /// # Errors
     /// See [`BackupFileError`].
     pub fn next_frame(&mut self) -> Result<Option<Frame>, BackupFileError> {
-        let content = |path: &Path, reason| BackupFileError::Content { path: path.to_owned(), reason };
+        let content_error = |path: &Path, reason| BackupFileError::Content { path: path.to_owned(), reason };
         loop {
             let Some(decoder) = &mut self.decoder else { return Ok(None) };
             match decoder.next_frame() {
                 Ok(Some(frame)) => return Ok(Some(frame)),
                 Ok(None) => {}
-                Err(source) => return Err(content(&self.path, source)),
+                Err(source) => return Err(content_error(&self.path, source)),
             }
             let count = self.input.read(&mut self.buffer);
             let count = count.map_err(|reason| BackupFileError::Io { path: self.path.clone(), reason })?;
             if count > 0 {
                 decoder.push(&self.buffer[..count]);
             } else if let Some(decoder) = self.decoder.take() {
-                decoder.finish().map_err(|source| content(&self.path, source))?;
+                decoder.finish().map_err(|source| content_error(&self.path, source))?;
             }
         }
     }

@@ -53,9 +53,9 @@ pub(super) fn resolve(values: &Values, mistakes: &mut Vec<String>) -> Option<Con
     let cluster_key_file = forming::cluster_key_file(values, mistakes);
     let tls = tls(values, mistakes);
     let root_password = root_password(values, mistakes);
-    let half_tls = values.contains_key("tls_cert") || values.contains_key("tls_key");
+    let has_tls_setting = values.contains_key("tls_cert") || values.contains_key("tls_key");
     if let (Some(listen), Some(false), None) = (listen, insecure_http, &tls) {
-        refuse_plain_http(listen, half_tls, mistakes);
+        refuse_plain_http(listen, has_tls_setting, mistakes);
     }
     Some(Config {
         data_dir: data_dir(values, mistakes)?,
@@ -211,8 +211,8 @@ fn audit_size(values: &Values, mistakes: &mut Vec<String>) -> Option<u64> {
 
 /// Refuses plain HTTP on addresses other than loopback, because every request contains a password or a token.
 /// Adds nothing if only one of the two TLS settings is set, because [`tls`] reports that.
-fn refuse_plain_http(listen: SocketAddr, half_tls: bool, mistakes: &mut Vec<String>) {
-    if !listen.ip().is_loopback() && !half_tls {
+fn refuse_plain_http(listen: SocketAddr, has_tls_setting: bool, mistakes: &mut Vec<String>) {
+    if !listen.ip().is_loopback() && !has_tls_setting {
         mistakes.push(format!(
             "listen = {listen}: plain HTTP would send passwords unencrypted over the network; set --tls-cert \
              and --tls-key, or listen on 127.0.0.1, or add --insecure-http if you trust that network"

@@ -29,12 +29,12 @@ use node_core::telemetry::log::error_chain;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// One in this many rounds checks all copies on this node. The other rounds check the blobs with too few copies.
-const OWN_EVERY: u32 = 30;
-/// Like [`OWN_EVERY`], while this node is being drained and others wait until it is empty.
-const OWN_EVERY_IF_DRAINED: u32 = 5;
-/// Like [`OWN_EVERY`], for a check of all blobs. A blob with enough copies may lack one on a home, and other nodes keep
+const OWN_CHECK_ROUNDS: u32 = 30;
+/// Like [`OWN_CHECK_ROUNDS`], while this node is being drained and others wait until it is empty.
+const OWN_CHECK_ROUNDS_IF_DRAINING: u32 = 5;
+/// One in this many rounds checks all blobs. A blob with enough copies may lack one on a home, and other nodes keep
 /// their copies until all homes have theirs. Without this check, a drained node might never become empty.
-const ALL_EVERY: u32 = 600;
+const FULL_CHECK_ROUNDS: u32 = 600;
 /// Blobs read from the state at once.
 const PAGE_SIZE: usize = 256;
 /// Blobs fetched in parallel.
@@ -79,10 +79,11 @@ impl Repair {
                 () = self.copies.blobs.damage_found() => [BlobSet::Damaged, BlobSet::TooFewCopies].as_slice(),
                 () = tokio::time::sleep(POLL_INTERVAL) => {
                     let version = self.layout_version();
-                    let own_every = if self.is_drained() { OWN_EVERY_IF_DRAINED } else { OWN_EVERY };
-                    let set: &[BlobSet] = if round.is_multiple_of(own_every) {
+                    let own_check_rounds =
+                        if self.is_draining() { OWN_CHECK_ROUNDS_IF_DRAINING } else { OWN_CHECK_ROUNDS };
+                    let set: &[BlobSet] = if round.is_multiple_of(own_check_rounds) {
                         &[BlobSet::Own]
-                    } else if version != layout || round % ALL_EVERY == ALL_EVERY - 1 {
+                    } else if version != layout || round % FULL_CHECK_ROUNDS == FULL_CHECK_ROUNDS - 1 {
                         layout = version;
                         &[BlobSet::All]
                     } else {
@@ -110,7 +111,7 @@ impl Repair {
         layout.map(|layout| layout.version)
     }
 
-    fn is_drained(&self) -> bool {
+    fn is_draining(&self) -> bool {
         let own = self.copies.own_receipt().node;
         let record =
             self.metadata.read_local().ok().and_then(|reader| state::node::node(&reader, own).ok()?);

@@ -25,10 +25,10 @@ use super::random::random;
 use super::request::{AdminRequest, JsonBody};
 use node_core::telemetry::log::error_chain;
 
-const METADATA: &str = "application/vnd.scanner.adapter.metadata+json; version=1.0";
-const ACCEPTED: &str = "application/vnd.scanner.adapter.scan.response+json; version=1.0";
-const REPORT: &str = "application/vnd.security.vulnerability.report; version=1.1";
-const ERROR: &str = "application/vnd.scanner.adapter.error; version=1.0";
+const METADATA_MEDIA_TYPE: &str = "application/vnd.scanner.adapter.metadata+json; version=1.0";
+const ACCEPTED_MEDIA_TYPE: &str = "application/vnd.scanner.adapter.scan.response+json; version=1.0";
+const REPORT_MEDIA_TYPE: &str = "application/vnd.security.vulnerability.report; version=1.1";
+const ERROR_MEDIA_TYPE: &str = "application/vnd.scanner.adapter.error; version=1.0";
 /// Seconds after which the client should request the report again.
 const REFRESH_SECONDS: &str = "2";
 
@@ -62,8 +62,8 @@ async fn authorize(admin: &AdminRequest) -> AdminResult<()> {
     admin.authorize_registry(None, "ecr:StartImageScan").await.map(drop)
 }
 
-fn json_response(status: StatusCode, kind: &'static str, body: &impl serde::Serialize) -> Response {
-    (status, [(header::CONTENT_TYPE, kind)], Json(body)).into_response()
+fn json_response(status: StatusCode, media_type: &'static str, body: &impl serde::Serialize) -> Response {
+    (status, [(header::CONTENT_TYPE, media_type)], Json(body)).into_response()
 }
 
 /// `GET /scanner/api/v1/metadata`.
@@ -76,13 +76,17 @@ pub(super) async fn metadata(admin: AdminRequest) -> AdminResult<Response> {
     ];
     let body = json!({
         "scanner": program(),
-        "capabilities": [{ "type": "vulnerability", "consumes_mime_types": consumed, "produces_mime_types": [REPORT] }],
+        "capabilities": [{
+            "type": "vulnerability",
+            "consumes_mime_types": consumed,
+            "produces_mime_types": [REPORT_MEDIA_TYPE],
+        }],
         "properties": {
             "harbor.scanner-adapter/scanner-type": "os-package-vulnerability",
             "harbor.scanner-adapter/vulnerability-database-updated-at": data.map(|data| data.changed().to_owned()),
         },
     });
-    Ok(json_response(StatusCode::OK, METADATA, &body))
+    Ok(json_response(StatusCode::OK, METADATA_MEDIA_TYPE, &body))
 }
 
 fn program() -> ScannerProgram {
@@ -115,7 +119,7 @@ pub(super) async fn scan(admin: AdminRequest, request: JsonBody<ScanRequest>) ->
         };
         scans.end(&scan_id, state);
     });
-    Ok(json_response(StatusCode::ACCEPTED, ACCEPTED, &json!({ "id": id })))
+    Ok(json_response(StatusCode::ACCEPTED, ACCEPTED_MEDIA_TYPE, &json!({ "id": id })))
 }
 
 /// `GET /scanner/api/v1/scan/{id}/report`.
@@ -127,10 +131,10 @@ pub(super) async fn report(admin: AdminRequest, Path(id): Path<String>) -> Admin
             let headers = [(HeaderName::from_static("refresh-after"), REFRESH_SECONDS)];
             Ok((StatusCode::FOUND, headers).into_response())
         }
-        Some(ScanState::Done(report)) => Ok(json_response(StatusCode::OK, REPORT, &*report)),
+        Some(ScanState::Done(report)) => Ok(json_response(StatusCode::OK, REPORT_MEDIA_TYPE, &*report)),
         Some(ScanState::Failed(message)) => {
             let body = json!({ "error": { "message": message } });
-            Ok(json_response(StatusCode::INTERNAL_SERVER_ERROR, ERROR, &body))
+            Ok(json_response(StatusCode::INTERNAL_SERVER_ERROR, ERROR_MEDIA_TYPE, &body))
         }
     }
 }
@@ -153,10 +157,10 @@ fn harbor_report(report: &Report) -> VulnerabilityReport {
         description: Some(finding.description.clone()),
         links: Some(finding.references.clone()),
     };
-    let counting = report.findings.iter().filter(|finding| finding.is_counted());
+    let counted = report.findings.iter().filter(|finding| finding.is_counted());
     VulnerabilityReport {
         generated_at: Some(humantime::format_rfc3339_seconds(std::time::SystemTime::now()).to_string()),
         scanner: Some(program()),
-        vulnerabilities: Some(counting.map(vulnerability).collect()),
+        vulnerabilities: Some(counted.map(vulnerability).collect()),
     }
 }

@@ -34,11 +34,11 @@ impl ExternalScans {
         has_room
     }
 
-    pub(super) fn end(&self, id: &str, end: ScanState) {
+    pub(super) fn end(&self, id: &str, outcome: ScanState) {
         let mut scans = self.0.lock();
         // Moves the scan to the end, so that the results are sorted by completion and the oldest one is removed first.
         scans.retain(|(other, _)| other != id);
-        scans.push_back((id.to_owned(), end));
+        scans.push_back((id.to_owned(), outcome));
         let is_done = |(_, state): &(String, ScanState)| !matches!(state, ScanState::Running);
         if scans.iter().filter(|scan| is_done(scan)).count() > MAX_RESULTS {
             let oldest = scans.iter().position(is_done);

@@ -77,11 +77,11 @@ fn repositories(admin: &AdminState, request: &JoinTokenRequest) -> AdminResult<V
         return Err(AdminError::Invalid(rule));
     }
     let default = &admin.access_settings.default_registry;
-    let read = |text: &String| text.parse().or_else(|_| RepositoryPattern::of(default.clone(), text));
+    let parse = |text: &String| text.parse().or_else(|_| RepositoryPattern::of(default.clone(), text));
     // Gates need the advisories, so every edge receives them.
     let advisories =
         RepositoryPattern::of(RegistryId::system(default.account.clone()), ADVISORIES_REPOSITORY);
-    let all = request.repositories.iter().map(read).chain([advisories]);
+    let all = request.repositories.iter().map(parse).chain([advisories]);
     all.collect::<Result<_, _>>().map_err(AdminError::invalid)
 }
 

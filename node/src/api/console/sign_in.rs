@@ -53,7 +53,7 @@ pub(super) async fn submit(State(state): State<Arc<ConsoleState>>, request: Requ
     };
     let form = match read_all(body, MAX_FORM).await {
         Ok(form) if visitor.sent_own_form(&parts.headers) => Parameters::parse(&form),
-        _ => return reply::error(Frame::default(), foreign_form()),
+        _ => return reply::error(Frame::default(), invalid_form_error()),
     };
     let (user, destination) = (form.get("user").trim(), form.get("to"));
     match start_session(&visitor, user, form.get("password")).await {
@@ -78,7 +78,7 @@ pub(super) async fn submit(State(state): State<Arc<ConsoleState>>, request: Requ
     }
 }
 
-fn foreign_form() -> AdminError {
+fn invalid_form_error() -> AdminError {
     AdminError::Invalid("the form is too large, or not from this page: open the page again".to_owned())
 }
 

@@ -16,10 +16,10 @@ pub(super) async fn put(call: &EcrRequest<'_>) -> EcrResult<Output> {
     call.check_exists(&name).await?;
     let tag: Option<Tag> = call.input.parse_optional("imageTag")?;
     tag.as_ref().map_or(Ok(()), |tag| call.authorize_tag(&name, tag))?;
-    let named: Option<Digest> = call.input.parse_optional("imageDigest")?;
+    let expected_digest: Option<Digest> = call.input.parse_optional("imageDigest")?;
     let content = call.input.text("imageManifest").to_owned();
     let media_type = call.input.optional_text("imageManifestMediaType").map(str::to_owned);
-    let algorithm = named.map_or(Algorithm::Sha256, |digest| digest.algorithm());
+    let algorithm = expected_digest.map_or(Algorithm::Sha256, |digest| digest.algorithm());
     // Parsing and hashing up to 4 MiB must not block other requests on this thread.
     let work = move || {
         let bytes = content.into_bytes();
@@ -39,7 +39,7 @@ pub(super) async fn put(call: &EcrRequest<'_>) -> EcrResult<Output> {
         }
         error => Failure::invalid_parameter("imageManifest", error),
     })?;
-    if let Some(named) = named.filter(|named| *named != digest) {
+    if let Some(named) = expected_digest.filter(|named| *named != digest) {
         let text = format!("The image has the digest '{digest}', not '{named}'");
         return Err(Failure::new(Exception::ImageDigestDoesNotMatch, text));
     }

@@ -91,9 +91,9 @@ fn product(
     }
     // Ranges are ignored, so that no statement covers more versions than it should.
     let is_harmless = matches!(status, VexStatus::NotAffected | VexStatus::Fixed);
-    let covered = if is_harmless { "unaffected" } else { "affected" };
+    let covered_status = if is_harmless { "unaffected" } else { "affected" };
     let covered =
-        versions.iter().filter(|version| version["status"].as_str().unwrap_or("affected") == covered);
+        versions.iter().filter(|version| version["status"].as_str().unwrap_or("affected") == covered_status);
     let path = purl.split(['@', '?', '#']).next().unwrap_or_default();
     let names = covered.filter_map(|version| Some(format!("{path}@{}", version["version"].as_str()?)));
     Some(Product::new(names.collect(), Vec::new()))

@@ -9,7 +9,7 @@ use time::format_description::well_known::Rfc3339;
 use super::product::Product;
 
 /// Maximum characters of a statement's text. The rest is cut off.
-const MAX_REASON: usize = 1024;
+const MAX_TEXT: usize = 1024;
 
 /// Maximum characters of [`VexStatement::summary`].
 const MAX_SUMMARY: usize = 256;
@@ -71,7 +71,7 @@ impl VexStatement {
 /// Joins the author and the reasons of a statement.
 pub(super) fn text<'a>(parts: impl Iterator<Item = &'a str>) -> String {
     let text = parts.filter(|part| !part.is_empty()).collect::<Vec<_>>().join(": ");
-    text.chars().take(MAX_REASON).collect()
+    text.chars().take(MAX_TEXT).collect()
 }
 
 /// Parses the first of these values that is a time.
