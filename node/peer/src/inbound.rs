@@ -85,9 +85,9 @@ impl Inbound {
         ProtocolSet(self.served.load(Relaxed) & ProtocolSet::all_of(class).0)
     }
 
-    /// Waits until no stream is being served. The argument is the total number of stream slots. Cancel safe.
-    pub(crate) async fn wait_until_idle(&self, all: u32) {
-        let _ = self.streams.acquire_many(all).await;
+    /// Waits until no stream is being served. Cancel safe.
+    pub(crate) async fn wait_until_idle(&self, total_slots: u32) {
+        let _ = self.streams.acquire_many(total_slots).await;
     }
 
     /// Serves or refuses a new stream of a peer. Never waits.

@@ -36,12 +36,12 @@ mod tests {
 
     #[test]
     fn the_first_is_told_and_later_ones_together() {
-        let (notice, now) = (LogThrottle::default(), Instant::now());
-        assert_eq!(notice.count(now), Some(1));
+        let (throttle, now) = (LogThrottle::default(), Instant::now());
+        assert_eq!(throttle.count(now), Some(1));
         for _ in 0..41 {
-            assert_eq!(notice.count(now + LOG_INTERVAL / 2), None);
+            assert_eq!(throttle.count(now + LOG_INTERVAL / 2), None);
         }
-        assert_eq!(notice.count(now + LOG_INTERVAL), Some(42));
-        assert_eq!(notice.count(now + LOG_INTERVAL), None);
+        assert_eq!(throttle.count(now + LOG_INTERVAL), Some(42));
+        assert_eq!(throttle.count(now + LOG_INTERVAL), None);
     }
 }

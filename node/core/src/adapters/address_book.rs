@@ -116,14 +116,14 @@ impl AddressBookWriter {
     pub fn publish(&self) {
         let addresses = Arc::new(self.0.known.lock().addresses(Instant::now()));
         let keys: Members = addresses.values().map(PeerAddress::key).collect();
-        self.0.keys.send_if_modified(|present| {
-            let is_new = *present != keys;
-            *present = keys;
+        self.0.keys.send_if_modified(|current| {
+            let is_new = *current != keys;
+            *current = keys;
             is_new
         });
-        self.0.addresses.send_if_modified(|present| {
-            let is_new = *present != addresses;
-            *present = addresses;
+        self.0.addresses.send_if_modified(|current| {
+            let is_new = *current != addresses;
+            *current = addresses;
             is_new
         });
     }
@@ -152,9 +152,9 @@ impl AddressBookWriter {
     /// Addresses are copied from the records to the membership only while there is a leader, so the membership may have
     /// old ones. Does nothing if there are no members, as on a node that waits to be added.
     pub fn publish_members(&self, metadata: &Metadata) {
-        let present = metadata.members().borrow().clone();
+        let current = metadata.members().borrow().clone();
         let addresses: Vec<PeerAddress> =
-            present.members.values().filter_map(|member| member.address.parse().ok()).collect();
+            current.members.values().filter_map(|member| member.address.parse().ok()).collect();
         if addresses.is_empty() {
             return;
         }
@@ -187,7 +187,7 @@ mod tests {
         format!("{}@{hosts}", key.to_string().repeat(64)).parse().expect("an address")
     }
 
-    fn sighting(incarnation: u64, address: PeerAddress) -> NodeStart {
+    fn node_start(incarnation: u64, address: PeerAddress) -> NodeStart {
         NodeStart { incarnation, address }
     }
 
@@ -198,11 +198,11 @@ mod tests {
         let old = address('1', "a:1");
         let node = derive_node_id(old.key().as_bytes()).expect("a node");
         address_writer.set_members([old]);
-        address_writer.report(sighting(2, address('1', "b:1,a:1")));
-        address_writer.report(sighting(1, address('1', "c:1")));
+        address_writer.report(node_start(2, address('1', "b:1,a:1")));
+        address_writer.report(node_start(1, address('1', "c:1")));
         assert_eq!(address_book.address(node), Some(address('1', "b:1,a:1")));
         assert!(keys.borrow().contains(&address('1', "a:1").key()));
-        assert_eq!(address_writer.latest_start(node), Some(sighting(2, address('1', "b:1,a:1"))));
+        assert_eq!(address_writer.latest_start(node), Some(node_start(2, address('1', "b:1,a:1"))));
     }
 
     #[test]
@@ -211,7 +211,7 @@ mod tests {
         let node = derive_node_id(told.key().as_bytes()).expect("a node");
         let now = Instant::now();
         let mut known = KnownNodes::default();
-        known.starts.insert(node, (sighting(1, told.clone()), now));
+        known.starts.insert(node, (node_start(1, told.clone()), now));
         assert_eq!(known.addresses(now).get(&node), Some(&told));
         assert!(known.addresses(now + REPORTED_MEMBER_TTL).is_empty());
         known.members.insert(node, told);

@@ -97,9 +97,9 @@ async fn handle(metadata: &Metadata, key: PeerKey, message: &[u8]) -> Result<Out
         return match state::node::node(&reader, node).map_err(unreadable)? {
             Some(_) => Err(refuse_for_now("the node is a member already")),
             None => {
-                let lacking = state::copies::too_few_copies(&reader, None, 1).map_err(unreadable)?;
+                let under_replicated = state::copies::too_few_copies(&reader, None, 1).map_err(unreadable)?;
                 let is_recounting = state::copies::is_recounting(&reader).map_err(unreadable)?;
-                let has_all_copies = lacking.items.is_empty() && !is_recounting;
+                let has_all_copies = under_replicated.items.is_empty() && !is_recounting;
                 Ok(Outcome::Removed(Removed { has_all_copies }))
             }
         };

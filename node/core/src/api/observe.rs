@@ -20,7 +20,7 @@ use crate::http::server::RequestContext;
 use crate::telemetry::metrics::RequestMetrics;
 
 /// Longest path and reason in a log line, in characters.
-const MAX_TEXT: usize = 512;
+const MAX_LOGGED_CHARS: usize = 512;
 
 /// Shortest time between two log lines about refusals of the same kind: same client IP, error code and path.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
@@ -77,7 +77,7 @@ pub async fn log_request(
     let began = Instant::now();
     let context = parts.extensions.get::<RequestContext>();
     let remote = context.map(|context| context.remote);
-    let path: String = path.chars().take(MAX_TEXT).collect();
+    let path: String = path.chars().take(MAX_LOGGED_CHARS).collect();
     let span = tracing::info_span!(
         "request",
         operation,
@@ -116,7 +116,7 @@ fn log_response(parts: &Parts, remote: Option<SocketAddr>, path: &str, response:
         return;
     };
     let Refusal { code, reason, remedy } = refusal;
-    let reason: String = reason.chars().take(MAX_TEXT).collect();
+    let reason: String = reason.chars().take(MAX_LOGGED_CHARS).collect();
     let mut kind = DefaultHasher::new();
     (remote.map(|remote| remote.ip()), code, path).hash(&mut kind);
     let count = count_refusal(&mut REFUSALS.lock(), kind.finish(), Instant::now());

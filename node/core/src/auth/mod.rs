@@ -51,7 +51,7 @@ use throttle::Throttle;
 use token::Tokens;
 
 /// Longest `Authorization` header that is read, in bytes.
-const MAX_CREDENTIALS: usize = 16 << 10;
+const MAX_AUTHORIZATION_BYTES: usize = 16 << 10;
 
 /// Checks credentials against the replicated state.
 pub struct Authenticator {
@@ -83,7 +83,7 @@ impl Authenticator {
             return Ok(Identity::ANONYMOUS);
         };
         let value = value.to_str().map_err(|_| AuthError::Invalid)?;
-        if values.next().is_some() || value.len() > MAX_CREDENTIALS {
+        if values.next().is_some() || value.len() > MAX_AUTHORIZATION_BYTES {
             return Err(AuthError::Invalid);
         }
         let (scheme, credentials) = value.split_once(' ').ok_or(AuthError::Invalid)?;
@@ -148,7 +148,7 @@ impl Authenticator {
     ) -> Result<Identity, AuthError> {
         let name = LoginName::parse(user, account);
         let login = name.find(&self.metadata.read_local()?)?;
-        let is_correct = self.is_password(&name.to_string(), password, login.as_ref(), address).await?;
+        let is_correct = self.is_correct_password(&name.to_string(), password, login.as_ref(), address).await?;
         match login.filter(|_| is_correct) {
             Some(login) => Ok(Identity::of(login.caller, AuthMethod::Password)),
             None if user.parse::<AccessKeyId>().is_ok() => Err(AuthError::AccessKey),
@@ -189,7 +189,7 @@ impl Authenticator {
     /// After many wrong passwords from an address, all of its clients are slowed down. Behind a proxy, these are many
     /// clients. So a password that was accepted from the address before is never refused, and a job that repeats an old
     /// password counts only once.
-    async fn is_password(
+    async fn is_correct_password(
         &self,
         user: &str,
         password: &Secret,

@@ -48,12 +48,12 @@ impl Throttle {
         self.count_attempt(address_key(address), FREE_ATTEMPTS_PER_ADDRESS, ATTEMPT_INTERVAL_PER_ADDRESS)
     }
 
-    fn count_attempt(&self, pair: (String, IpAddr), free: u32, pace: Duration) -> bool {
+    fn count_attempt(&self, pair: (String, IpAddr), free_attempts: u32, interval: Duration) -> bool {
         let mut pairs = self.0.lock();
         let now = Instant::now();
         let (failures, last) = pairs.get_or_insert_mut(pair, || (0, now));
         let before = if last.elapsed() >= RESET_AFTER { 0 } else { *failures };
-        if before >= free && last.elapsed() < pace {
+        if before >= free_attempts && last.elapsed() < interval {
             return false;
         }
         (*failures, *last) = (before.saturating_add(1), now);

@@ -60,10 +60,10 @@ impl Upgrade {
     /// Creates a certificate that this key signs.
     pub(super) fn new(keypair: &Keypair) -> Result<Self, StartError> {
         let (certificate, key) = certificate::generate(keypair).map_err(tls_failed)?;
-        Self::with(certificate, &key).map_err(tls_failed)
+        Self::with_certificate(certificate, &key).map_err(tls_failed)
     }
 
-    fn with(certificate: CertificateDer<'static>, key: &PrivateKeyDer<'_>) -> Result<Self, rustls::Error> {
+    fn with_certificate(certificate: CertificateDer<'static>, key: &PrivateKeyDer<'_>) -> Result<Self, rustls::Error> {
         let mut provider = aws_lc_rs::default_provider();
         provider.cipher_suites = CIPHER_SUITES.to_vec();
         let provider = Arc::new(provider);
@@ -158,14 +158,14 @@ fn peer(state: &CommonState) -> Result<PeerId, TlsError> {
 struct NodeVerifier;
 
 impl NodeVerifier {
-    fn check(certificate: &CertificateDer<'_>, others: &[CertificateDer<'_>]) -> Result<(), rustls::Error> {
-        if !others.is_empty() {
+    fn check(certificate: &CertificateDer<'_>, intermediates: &[CertificateDer<'_>]) -> Result<(), rustls::Error> {
+        if !intermediates.is_empty() {
             return Err(CertificateError::UnknownIssuer.into());
         }
         certificate::parse(certificate).map(|_| ()).map_err(refused)
     }
 
-    fn signature(
+    fn verify_signature(
         message: &[u8],
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
@@ -186,12 +186,12 @@ impl ServerCertVerifier for NodeVerifier {
     fn verify_server_cert(
         &self,
         certificate: &CertificateDer<'_>,
-        others: &[CertificateDer<'_>],
+        intermediates: &[CertificateDer<'_>],
         _: &ServerName<'_>,
         _: &[u8],
         _: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        Self::check(certificate, others).map(|()| ServerCertVerified::assertion())
+        Self::check(certificate, intermediates).map(|()| ServerCertVerified::assertion())
     }
 
     fn verify_tls12_signature(
@@ -209,7 +209,7 @@ impl ServerCertVerifier for NodeVerifier {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        Self::signature(message, certificate, signed)
+        Self::verify_signature(message, certificate, signed)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
@@ -225,10 +225,10 @@ impl ClientCertVerifier for NodeVerifier {
     fn verify_client_cert(
         &self,
         certificate: &CertificateDer<'_>,
-        others: &[CertificateDer<'_>],
+        intermediates: &[CertificateDer<'_>],
         _: UnixTime,
     ) -> Result<ClientCertVerified, rustls::Error> {
-        Self::check(certificate, others).map(|()| ClientCertVerified::assertion())
+        Self::check(certificate, intermediates).map(|()| ClientCertVerified::assertion())
     }
 
     fn verify_tls12_signature(
@@ -246,7 +246,7 @@ impl ClientCertVerifier for NodeVerifier {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        Self::signature(message, certificate, signed)
+        Self::verify_signature(message, certificate, signed)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {

@@ -119,8 +119,8 @@ pub(super) async fn put(
     let content = read_manifest_body(request, body).await?;
     let operation = OperationLabels { operation: "PutManifest" };
     request.state.metrics.request_bytes.get_or_create(&operation).inc_by(content.len() as u64);
-    let (algorithm, named) = match reference {
-        Reference::Digest(named) => (named.algorithm(), Some(named)),
+    let (algorithm, url_digest) = match reference {
+        Reference::Digest(url_digest) => (url_digest.algorithm(), Some(url_digest)),
         Reference::Tag(_) => (Algorithm::Sha256, None),
     };
     let content_type = request.header(header::CONTENT_TYPE)?.map(str::to_owned);
@@ -136,7 +136,7 @@ pub(super) async fn put(
         parsed.map_err(|_| OciError::unavailable("the node is shutting down"))?
     };
     let manifest = manifest?;
-    if named.is_some_and(|named| named != digest) {
+    if url_digest.is_some_and(|url_digest| url_digest != digest) {
         return Err(OciError::new(Code::DigestInvalid, "the manifest does not match the digest in the URL"));
     }
     let (subject, warnings) = (manifest.subject, manifest.warnings.clone());
@@ -152,7 +152,7 @@ pub(super) async fn put(
     if let Some(subject) = subject {
         reply::set(&mut response, OCI_SUBJECT, &subject.to_string());
     }
-    if named.is_some() && !tags.is_empty() {
+    if url_digest.is_some() && !tags.is_empty() {
         // One list in one header: some clients accept only a few headers.
         let list: Vec<&str> = tags.iter().map(Tag::as_str).collect();
         reply::set(&mut response, OCI_TAG, &list.join(", "));

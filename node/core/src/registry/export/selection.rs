@@ -66,8 +66,8 @@ fn has_selected_tag(
     repository: &RepositoryId,
     image: Digest,
 ) -> Result<bool> {
-    let (mut open, mut seen) = (vec![image], BTreeSet::new());
-    while let Some(digest) = open.pop() {
+    let (mut to_visit, mut seen) = (vec![image], BTreeSet::new());
+    while let Some(digest) = to_visit.pop() {
         if !seen.insert(digest) {
             continue;
         }
@@ -75,12 +75,12 @@ fn has_selected_tag(
             if filter.matches_tag(&tag) {
                 return Ok(true);
             }
-            open.extend(state::image::subject_of_tag(reader, repository, &tag)?);
+            to_visit.extend(state::image::subject_of_tag(reader, repository, &tag)?);
         }
-        open.extend(
+        to_visit.extend(
             state::manifest::manifest(reader, repository, &digest)?.and_then(|record| record.subject),
         );
-        open.extend(state::image::indexes_containing(reader, repository, &digest, usize::MAX)?);
+        to_visit.extend(state::image::indexes_containing(reader, repository, &digest, usize::MAX)?);
     }
     Ok(false)
 }

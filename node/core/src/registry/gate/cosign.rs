@@ -73,8 +73,8 @@ impl Layer {
         }
         let payload: Payload = serde_json::from_slice(content).ok()?;
         let signature = STANDARD.decode(self.annotations.get(SIGNATURE_ANNOTATION)?).ok()?;
-        let is_own = images.contains(&payload.critical.image.digest);
-        is_own.then(|| SignedMessage { message: content.to_vec(), signature })
+        let names_image = images.contains(&payload.critical.image.digest);
+        names_image.then(|| SignedMessage { message: content.to_vec(), signature })
     }
 }
 
@@ -131,14 +131,14 @@ fn parse_bundle(content: &[u8], images: &[Digest]) -> Option<SignedMessage> {
         serde_json::from_slice(content).ok()?;
     let payload = STANDARD.decode(payload).ok()?;
     let statement: Statement = serde_json::from_slice(&payload).ok()?;
-    let is_own = |subject: &Subject| {
+    let names_image = |subject: &Subject| {
         let mut named =
             subject.digest.iter().filter_map(|(algorithm, hex)| format!("{algorithm}:{hex}").parse().ok());
         named.any(|digest: Digest| images.contains(&digest))
     };
     if payload_type != STATEMENT_TYPE
         || statement.predicate_type != SIGNED_PREDICATE_TYPE
-        || !statement.subject.iter().any(is_own)
+        || !statement.subject.iter().any(names_image)
     {
         return None;
     }

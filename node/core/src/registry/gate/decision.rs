@@ -121,9 +121,9 @@ pub(super) fn decide(gate: &Gate, input: &GateInput, today: Day) -> Vec<Reason> 
     }
     let mut reasons = Vec::new();
     if let Some(condition) = &gate.signatures {
-        let counts =
+        let has_signed =
             |key: &&proto::gate::TrustedKey| key.is_valid_on(today) && input.signers.contains(&key.name);
-        let found = condition.keys.iter().filter(counts).count();
+        let found = condition.keys.iter().filter(has_signed).count();
         if found < condition.needed as usize {
             reasons.push(Reason::Signatures { found, needed: condition.needed });
         }
@@ -140,13 +140,13 @@ pub(super) fn decide(gate: &Gate, input: &GateInput, today: Day) -> Vec<Reason> 
         }
     }
     // Removes duplicates: the images of an index have most findings in common.
-    let mut known = Vec::new();
+    let mut distinct = Vec::new();
     for reason in reasons {
-        if known.len() < MAX_REASONS && !known.contains(&reason) {
-            known.push(reason);
+        if distinct.len() < MAX_REASONS && !distinct.contains(&reason) {
+            distinct.push(reason);
         }
     }
-    known
+    distinct
 }
 
 fn check_scan(
@@ -173,7 +173,7 @@ fn check_scan(
             }
         }
     }
-    let Some(least) = condition.severity else { return };
+    let Some(min_severity) = condition.severity else { return };
     let is_excepted = |finding: &Finding| {
         excepted.iter().any(|target| match target {
             ExceptionTarget::Vulnerability(name) => finding.has_id(name),
@@ -183,15 +183,15 @@ fn check_scan(
             ExceptionTarget::Digest(_) => false,
         })
     };
-    let counts = |finding: &&Finding| {
-        finding.severity >= least
+    let is_violation = |finding: &&Finding| {
+        finding.severity >= min_severity
             && finding.state != FixState::NotAffected
             && finding.class == Relevance::Ordinary
             && (!condition.only_fixed || finding.fixed_version.is_some())
             && (!condition.only_exploited || finding.exploited_since.is_some())
             && !is_excepted(finding)
     };
-    reasons.extend(report.findings.iter().filter(counts).take(MAX_REASONS).map(|finding| Reason::Finding {
+    reasons.extend(report.findings.iter().filter(is_violation).take(MAX_REASONS).map(|finding| Reason::Finding {
         severity: finding.severity,
         name: finding.name.clone(),
         package: finding.package.clone(),

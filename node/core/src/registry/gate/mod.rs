@@ -135,8 +135,8 @@ impl Registry {
         let Some((pattern, document)) = self.gate_of(repository)? else { return Ok(None) };
         let subject = Subject::read(&self.metadata.read_local()?, repository, digest)?;
         let Some(subject) = subject else {
-            let is_waiting = self.queued_push(repository, &Reference::Digest(*digest))?.is_some();
-            return if is_waiting { check_queued_image(pattern, &document) } else { Ok(None) };
+            let is_queued = self.queued_push(repository, &Reference::Digest(*digest))?.is_some();
+            return if is_queued { check_queued_image(pattern, &document) } else { Ok(None) };
         };
         let key = GateCacheKey {
             repository: repository.clone(),
@@ -213,8 +213,8 @@ impl Registry {
     ) -> Result<()> {
         let manifest = state::manifest::manifest(&self.metadata.read_local()?, repository, digest)?;
         // Foreign layers count too: the layers of an upstream image may not have arrived yet.
-        let all = |manifest: ManifestRecord| manifest.blobs.into_iter().chain(manifest.foreign_layers);
-        let blobs = manifest.into_iter().flat_map(all);
+        let blobs_of = |manifest: ManifestRecord| manifest.blobs.into_iter().chain(manifest.foreign_layers);
+        let blobs = manifest.into_iter().flat_map(blobs_of);
         self.gates.remember_passed(blobs.map(|blob| (repository.clone(), blob, decision.changed_index)));
         Ok(())
     }
@@ -246,8 +246,8 @@ impl Registry {
             };
             loop {
                 let page = state::image::images(&reader, &id, after.as_ref(), PAGE_SIZE)?;
-                let with = page.items.into_iter().filter(|listed| names_blob(&listed.image.manifest));
-                images.extend(with.map(|listed| listed.digest));
+                let containing = page.items.into_iter().filter(|listed| names_blob(&listed.image.manifest));
+                images.extend(containing.map(|listed| listed.digest));
                 after = page.next;
                 if after.is_none() {
                     return Ok::<_, RegistryError>(images);

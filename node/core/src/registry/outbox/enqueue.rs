@@ -41,22 +41,22 @@ impl Outbox {
     /// fails, the staged bytes are removed.
     pub async fn add_blob(&self, repository: &RepositoryId, copy: BlobCopy) -> Result<(), OutboxError> {
         let queued = QueuedBlob::new(repository, &copy);
-        let kept = self.change(move |outbox| {
+        let added = self.change(move |outbox| {
             if outbox.has_copy(&copy.digest, copy.generation) {
                 return Ok(None);
             }
             outbox.check_room(copy.size)?;
             outbox.0.files.put_blob(&queued)?;
             // The client may push a blob again because the first copy is damaged.
-            let before = outbox.index().add_blob(queued).map(|before| before.copy());
-            if let Some(before) = &before {
-                outbox.0.files.remove_blob(before.generation)?;
+            let replaced = outbox.index().add_blob(queued).map(|replaced| replaced.copy());
+            if let Some(replaced) = &replaced {
+                outbox.0.files.remove_blob(replaced.generation)?;
             }
-            Ok(before)
+            Ok(replaced)
         });
-        let kept = kept.await;
-        let unneeded = match &kept {
-            Ok(before) => *before,
+        let added = added.await;
+        let unneeded = match &added {
+            Ok(replaced) => *replaced,
             Err(_) => Some(copy).filter(|copy| !self.has_copy(&copy.digest, copy.generation)),
         };
         if let Some(copy) = unneeded
@@ -64,7 +64,7 @@ impl Outbox {
         {
             tracing::warn!(digest = %copy.digest, %error, "cannot free outbox blob: the janitor will remove it");
         }
-        kept.map(drop)
+        added.map(drop)
     }
 
     /// Adds a manifest. Its blobs must be in the outbox or, as far as this edge knows, in the cluster. Durable when it
@@ -91,8 +91,8 @@ impl Outbox {
             outbox.check_room(put.content.len() as u64)?;
             let own = put.manifest.blobs.iter().filter(|blob| !blob.foreign);
             let blobs: BTreeSet<Digest> = own.map(|blob| blob.digest).collect();
-            let named: usize = outbox.index().pushes.values().map(|push| push.blobs.len()).sum();
-            check_number("references to blobs", named + blobs.len(), MAX_BLOB_REFERENCES)?;
+            let references: usize = outbox.index().pushes.values().map(|push| push.blobs.len()).sum();
+            check_number("references to blobs", references + blobs.len(), MAX_BLOB_REFERENCES)?;
             let number = outbox.index().last_number + 1;
             let push = QueuedPush {
                 number,
@@ -150,11 +150,11 @@ impl Outbox {
             return Ok(Some(ManifestRefusal::SizeMismatch(wrong_size)));
         }
         let settings = state::repository::repository(reader, repository)?.map(|record| record.settings);
-        let is_fixed = |tag: &&Tag| {
+        let moves_immutable_tag = |tag: &&Tag| {
             let mode = settings.as_ref().map(|settings| settings.mutability.mode_for(tag));
             mode == Some(TagMutability::Immutable) && base.is_some_and(|base| base != put.digest)
         };
-        Ok(put.tags.first().filter(is_fixed).cloned().map(ManifestRefusal::TagImmutable))
+        Ok(put.tags.first().filter(moves_immutable_tag).cloned().map(ManifestRefusal::TagImmutable))
     }
 }
 

@@ -60,21 +60,21 @@ impl RemoteLayer {
     ) -> BoxStream<'static, Result<Bytes, UpstreamError>> {
         let (digest, host) = (self.digest, self.server.remote.host());
         let download = Download::new(self, response, offset).into_stream().fuse().boxed();
-        let last: Option<Bytes> = None;
+        let held_back: Option<Bytes> = None;
         let checked =
-            stream::try_unfold((download, hasher, last), move |(mut download, mut hasher, mut last)| {
+            stream::try_unfold((download, hasher, held_back), move |(mut download, mut hasher, mut held_back)| {
                 let host = host.clone();
                 async move {
                     while let Some(bytes) = download.next().await.transpose()? {
                         hasher.update(&bytes);
-                        if let Some(before) = last.replace(bytes) {
-                            return Ok(Some((before, (download, hasher, last))));
+                        if let Some(before) = held_back.replace(bytes) {
+                            return Ok(Some((before, (download, hasher, held_back))));
                         }
                     }
-                    if last.is_some() && hasher.clone().finish() != digest {
+                    if held_back.is_some() && hasher.clone().finish() != digest {
                         return Err(wrong_digest(host));
                     }
-                    Ok(last.map(|bytes| (bytes, (download, hasher, None))))
+                    Ok(held_back.map(|bytes| (bytes, (download, hasher, None))))
                 }
             });
         checked.boxed()

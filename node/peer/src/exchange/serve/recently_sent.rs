@@ -66,7 +66,7 @@ impl RecentlySent {
     /// Records that `node` requested the blob.
     pub(super) fn record_request(&self, blob: &BlobCopy, node: NodeId) {
         let now = Instant::now();
-        self.with(blob, |entry| {
+        self.update_entry(blob, |entry| {
             entry.requesters.retain(|(other, at)| *other != node && now - *at < RETENTION);
             entry.requesters.push_back((node, now));
             if entry.requesters.len() > MAX_REQUESTERS {
@@ -77,15 +77,15 @@ impl RecentlySent {
 
     /// Records that these leaves are being sent.
     pub(super) fn record_sent(&self, blob: &BlobCopy, leaves: Range<u64>) {
-        self.with(blob, |entry| leaves.for_each(|leaf| _ = entry.sent.insert(leaf)));
+        self.update_entry(blob, |entry| leaves.for_each(|leaf| _ = entry.sent.insert(leaf)));
     }
 
     /// Reverts [`RecentlySent::record_sent`] after a failure.
     pub(super) fn revert_sent(&self, blob: &BlobCopy, leaves: Range<u64>) {
-        self.with(blob, |entry| leaves.for_each(|leaf| entry.sent.remove(leaf)));
+        self.update_entry(blob, |entry| leaves.for_each(|leaf| entry.sent.remove(leaf)));
     }
 
-    fn with(&self, blob: &BlobCopy, change: impl FnOnce(&mut Entry)) {
+    fn update_entry(&self, blob: &BlobCopy, change: impl FnOnce(&mut Entry)) {
         let now = Instant::now();
         let key = (blob.digest, blob.generation);
         let leaves = PieceLayout::of(blob.size).leaves();
