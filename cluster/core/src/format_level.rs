@@ -32,7 +32,7 @@ pub const INEXACT_MEDIA_TYPES: u32 = 9;
 /// First level with scheduled backups.
 pub const SCHEDULED_BACKUPS: u32 = 9;
 /// First level at which a cluster can wait for its planned nodes before it serves clients.
-pub const FORMING: u32 = 9;
+pub const INCOMPLETE_CLUSTERS: u32 = 9;
 /// First level at which nodes have names.
 pub const NODE_NAMES: u32 = 9;
 /// First level at which all nodes keep the ids of commands in the log.

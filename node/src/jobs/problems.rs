@@ -114,7 +114,7 @@ impl ProblemMonitor {
         counts: &StateCounts,
     ) -> Result<Vec<Problem>, RegistryError> {
         let mut problems = find_problems(&self.facts(statuses, has_quorum, counts)?);
-        self.history.lock().add_starts(&mut problems);
+        self.history.lock().fill_since_ms(&mut problems);
         Ok(problems)
     }
 

@@ -209,7 +209,7 @@ impl Repair {
                     tracing::warn!(%digest, %reason, why, "cannot copy a blob to this node");
                     return false;
                 }
-                if reason == Reason::AgainstRegionLoss {
+                if reason == Reason::SecondRegionHome {
                     self.region_loss_bytes.fetch_add(size, Ordering::Relaxed);
                 }
                 (vec![own], Vec::new())

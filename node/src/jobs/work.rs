@@ -9,7 +9,7 @@ use std::pin::pin;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use cluster_core::command::job::MAX_SUMMARY;
+use cluster_core::command::job::MAX_SUMMARY_BYTES;
 use cluster_core::command::{Command, JobChange, JobCommand, Response};
 use cluster_core::record::{Job, JobRun, Outcome};
 use cluster_core::state;
@@ -217,7 +217,7 @@ fn outcome_of(result: Result<JobResult, JobError>) -> (Outcome, String) {
         Ok(JobResult { is_complete: false, summary }) => (Outcome::Unfinished, summary),
         Err(error) => {
             let mut summary = error_chain(&error);
-            summary.truncate(summary.floor_char_boundary(MAX_SUMMARY));
+            summary.truncate(summary.floor_char_boundary(MAX_SUMMARY_BYTES));
             (Outcome::Failed, summary)
         }
     }

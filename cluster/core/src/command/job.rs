@@ -6,7 +6,7 @@ use proto::identity::NodeId;
 use crate::record::{Job, Outcome};
 
 /// Maximum length of a run's summary in bytes. The proposer cuts a longer one.
-pub const MAX_SUMMARY: usize = 1000;
+pub const MAX_SUMMARY_BYTES: usize = 1000;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JobCommand {
@@ -28,7 +28,7 @@ pub enum JobChange {
     /// Reports how much disk space the run has freed since it began, counting one copy of each blob.
     ReportFreedBytes { number: u64, bytes: u64 },
     /// Ends the run. The outcome `Lost` is refused until the run's lease has ended. The summary has at most
-    /// [`MAX_SUMMARY`] bytes.
+    /// [`MAX_SUMMARY_BYTES`] bytes.
     End { number: u64, outcome: Outcome, done: u64, summary: String },
     /// Pauses the job (true) or resumes it (false). A run that is under way continues.
     Pause(bool),

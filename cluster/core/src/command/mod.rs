@@ -117,7 +117,7 @@ impl Command {
                 NodeCommand::SetName { .. } => format_level::NODE_NAMES,
                 _ => format_level::OLDEST,
             },
-            Self::CompleteCluster => format_level::FORMING,
+            Self::CompleteCluster => format_level::INCOMPLETE_CLUSTERS,
             Self::Authored(by) => by.command.required_level(),
             _ => format_level::OLDEST,
         }
@@ -139,7 +139,7 @@ impl Command {
                 _ => &[],
             },
             // Older releases would serve clients at once. Without nodes, the cluster has its lowest level.
-            Self::InitCluster(init) if init.is_incomplete => return format_level::FORMING,
+            Self::InitCluster(init) if init.is_incomplete => return format_level::INCOMPLETE_CLUSTERS,
             Self::Node(command) => match **command {
                 NodeCommand::Remove { removal: node::Removal::Drained, .. } => {
                     &[format_level::UNNEEDED_COPIES]

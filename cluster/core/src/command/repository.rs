@@ -13,7 +13,7 @@ use crate::record::{Job, RegistryDocument, RepositoryDocument, RepositorySetting
 
 /// Maximum length of a document in bytes. The longest ones are catalog data, with up to 57 224 characters of four
 /// bytes. This limit bounds a log entry; the APIs have lower ones.
-pub const MAX_DOCUMENT: usize = 256 << 10;
+pub const MAX_DOCUMENT_BYTES: usize = 256 << 10;
 
 /// Creates a repository with its settings and documents. Unlike most commands, it is refused when it is repeated: a
 /// client that missed the first response learns that the repository exists.
@@ -87,7 +87,7 @@ pub enum RepositoryRefusal {
     /// The registry has reached its limit of repositories, or of documents of this kind.
     LimitReached,
     TooManyTags,
-    /// The text is longer than [`MAX_DOCUMENT`].
+    /// The text is longer than [`MAX_DOCUMENT_BYTES`].
     DocumentTooLong,
     DocumentExists,
     DocumentNotFound,

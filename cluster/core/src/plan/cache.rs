@@ -78,11 +78,11 @@ pub fn keep_reason(node: NodeId, placement: &PlacementNodes, local_copy: &LocalC
     if record.copies.contains(&node) {
         return Some(Reason::Recorded);
     }
-    let homes = placement.own_homes(&local_copy.digest);
+    let homes = placement.primary_homes(&local_copy.digest);
     if homes.contains(&node) || placement.homes_in_other_regions(&local_copy.digest, record).contains(&node) {
         return Some(Reason::Home);
     }
-    (placement.own_copies(record) < homes.len().max(1)).then_some(Reason::TooFewCopies)
+    (placement.primary_copies(record) < homes.len().max(1)).then_some(Reason::TooFewCopies)
 }
 
 /// Chooses the copies to evict.
@@ -148,7 +148,7 @@ mod tests {
     }
 
     fn placement() -> PlacementNodes {
-        PlacementNodes { own_region: (1..=5).map(candidate).collect(), other_regions: BTreeMap::new() }
+        PlacementNodes { primary_region: (1..=5).map(candidate).collect(), other_regions: BTreeMap::new() }
     }
 
     proptest! {
@@ -169,7 +169,7 @@ mod tests {
             let mut remaining_bytes = 0;
             for (index, copy) in copies.iter().enumerate() {
                 let record = copy.record.as_ref().unwrap();
-                let homes = placement.own_homes(&copy.digest);
+                let homes = placement.primary_homes(&copy.digest);
                 let is_needed = record.generation != copy.generation || record.copies.contains(&node(5))
                     || homes.contains(&node(5)) || record.copies.len() < 3;
                 prop_assert!(!(is_needed && evicted.contains(&index)), "a needed copy was evicted");

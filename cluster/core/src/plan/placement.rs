@@ -39,7 +39,7 @@ pub struct Candidate {
 pub struct PlacementNodes {
     /// Nodes in the region of the cluster's default registry, or in all regions if that one has none. Every blob has
     /// homes among them.
-    pub own_region: Vec<Candidate>,
+    pub primary_region: Vec<Candidate>,
     /// Nodes in other regions. They are homes only of blobs that a registry of their region links, or that must survive
     /// the loss of a region.
     pub other_regions: BTreeMap<Region, Vec<Candidate>>,
@@ -51,17 +51,17 @@ impl PlacementNodes {
     /// # Errors
     /// The state could not be read.
     pub fn read<V: View>(view: &V) -> StateResult<Self, V> {
-        let own_homes = state::node::homes(view)?;
+        let primary_homes = state::node::homes(view)?;
         let mut other_regions: BTreeMap<Region, Vec<Candidate>> = BTreeMap::new();
-        for (node, record) in state::node::homes_in_other_regions(view, &own_homes)? {
+        for (node, record) in state::node::homes_in_other_regions(view, &primary_homes)? {
             other_regions.entry(record.region.clone()).or_default().push(candidate(node, &record));
         }
-        Ok(Self { own_region: candidates(&own_homes), other_regions })
+        Ok(Self { primary_region: candidates(&primary_homes), other_regions })
     }
 
-    /// Returns the homes among the nodes of `own_region`, best first.
-    pub fn own_homes(&self, digest: &Digest) -> Vec<NodeId> {
-        homes(digest, &self.own_region, REPLICAS as usize)
+    /// Returns the homes among the nodes of `primary_region`, best first.
+    pub fn primary_homes(&self, digest: &Digest) -> Vec<NodeId> {
+        homes(digest, &self.primary_region, REPLICAS as usize)
     }
 
     /// Returns the homes in another region, best first. Empty if the region has no nodes.
@@ -71,20 +71,20 @@ impl PlacementNodes {
     }
 
     /// Returns the homes in all other regions whose registries link the blob, and the one of
-    /// [`Self::home_against_region_loss`].
+    /// [`Self::second_region_home`].
     pub fn homes_in_other_regions(&self, digest: &Digest, record: &BlobRecord) -> Vec<NodeId> {
         let linked = record.regions.keys().flat_map(|region| self.homes_in_region(region, digest));
-        linked.chain(self.home_against_region_loss(digest, record)).collect()
+        linked.chain(self.second_region_home(digest, record)).collect()
     }
 
     /// Returns the home that a blob has only to survive the loss of a region. `None`: no repository requires that, its
     /// other homes are in two regions already, or there is no second region.
-    pub fn home_against_region_loss(&self, digest: &Digest, record: &BlobRecord) -> Option<NodeId> {
+    pub fn second_region_home(&self, digest: &Digest, record: &BlobRecord) -> Option<NodeId> {
         if record.region_loss_links == 0 {
             return None;
         }
         let linked = record.regions.keys().flat_map(|region| self.homes_in_region(region, digest));
-        let others: Vec<NodeId> = self.own_homes(digest).into_iter().chain(linked).collect();
+        let others: Vec<NodeId> = self.primary_homes(digest).into_iter().chain(linked).collect();
         let is_other = |candidate: &&Candidate| others.contains(&candidate.node);
         let region = &self.candidates().find(is_other)?.region;
         let outside = self.candidates().filter(|candidate| candidate.region != *region);
@@ -102,7 +102,7 @@ impl PlacementNodes {
 
     /// Returns all nodes that may store blobs.
     fn candidates(&self) -> impl Iterator<Item = &Candidate> {
-        self.own_region.iter().chain(self.other_regions.values().flatten())
+        self.primary_region.iter().chain(self.other_regions.values().flatten())
     }
 
     /// Returns whether blobs are placed on the node. `false` for edges and for nodes that are drained or lost.
@@ -110,9 +110,9 @@ impl PlacementNodes {
         self.candidates().any(|candidate| candidate.node == node)
     }
 
-    /// Returns the number of copies on nodes of `own_region`.
-    pub(super) fn own_copies(&self, record: &BlobRecord) -> usize {
-        let is_own = |node: &&NodeId| self.own_region.iter().any(|candidate| candidate.node == **node);
+    /// Returns the number of copies on nodes of `primary_region`.
+    pub(super) fn primary_copies(&self, record: &BlobRecord) -> usize {
+        let is_own = |node: &&NodeId| self.primary_region.iter().any(|candidate| candidate.node == **node);
         record.copies.iter().filter(is_own).count()
     }
 }

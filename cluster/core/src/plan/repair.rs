@@ -78,7 +78,7 @@ pub enum Reason {
     #[display("this node is a home of the blob and has no copy")]
     HomeWithoutCopy,
     #[display("the blob must survive the loss of a region and this node is its home in a second one")]
-    AgainstRegionLoss,
+    SecondRegionHome,
     #[display("this node is a home of the blob and its copy is not confirmed")]
     HomeUnconfirmed,
     #[display("the blob has too few copies and this node has one that is not confirmed")]
@@ -109,7 +109,7 @@ pub fn plan_repair(input: &RepairInput<'_>, limits: Limits) -> Plan {
         if record.is_unused(input.now_ms) {
             continue;
         }
-        let homes = input.placement.own_homes(digest);
+        let homes = input.placement.primary_homes(digest);
         let Some((action, reason)) = plan_blob(input, digest, record, &homes) else { continue };
         let copies = homes.iter().filter(|home| record.copies.contains(home)).count();
         let step = Step { digest: *digest, generation: record.generation, action, reason };
@@ -144,23 +144,23 @@ fn plan_blob(
     input: &RepairInput<'_>,
     digest: &Digest,
     record: &BlobRecord,
-    own_homes: &[NodeId],
+    primary_homes: &[NodeId],
 ) -> Option<(Action, Reason)> {
-    let homes = [own_homes, &input.placement.homes_in_other_regions(digest, record)].concat();
+    let homes = [primary_homes, &input.placement.homes_in_other_regions(digest, record)].concat();
     let is_home = homes.contains(&input.node);
     let is_recorded = record.copies.contains(&input.node);
     let has_file = input.files.contains(&(*digest, record.generation));
-    let own_copies = input.placement.own_copies(record);
-    let has_too_few_copies = own_copies < own_homes.len().max(1);
-    // A node that is being drained confirms a copy only if no node of `own_region` has one. Otherwise it would never
+    let primary_copies = input.placement.primary_copies(record);
+    let has_too_few_copies = primary_copies < primary_homes.len().max(1);
+    // A node that is being drained confirms a copy only if no node of `primary_region` has one. Otherwise it would never
     // become empty.
-    let may_add_copy = own_copies == 0 || input.placement.contains(input.node);
+    let may_add_copy = primary_copies == 0 || input.placement.contains(input.node);
     match (is_recorded, has_file) {
         // Reported before anything is fetched, because others rely on this copy.
         (true, false) => Some((Action::ReportLost, Reason::FileMissing)),
         (true, true) if !is_home && homes.iter().all(|home| record.copies.contains(home)) => {
             // Without any home, no other node would keep the blob.
-            (!own_homes.is_empty()).then_some((Action::Release { to: homes }, Reason::NotAHome))
+            (!primary_homes.is_empty()).then_some((Action::Release { to: homes }, Reason::NotAHome))
         }
         (true, true) => None,
         (false, true) if is_home => Some((Action::Confirm, Reason::HomeUnconfirmed)),
@@ -170,9 +170,8 @@ fn plan_blob(
             let is_source = |node: &NodeId| *node != input.node && input.reachable.contains(node);
             let from = record.copies.iter().copied().filter(is_source).collect();
             let action = Action::Fetch { size: record.size, pieces_root: record.pieces_root, from };
-            let is_second_region =
-                input.placement.home_against_region_loss(digest, record) == Some(input.node);
-            let reason = if is_second_region { Reason::AgainstRegionLoss } else { Reason::HomeWithoutCopy };
+            let is_second_region = input.placement.second_region_home(digest, record) == Some(input.node);
+            let reason = if is_second_region { Reason::SecondRegionHome } else { Reason::HomeWithoutCopy };
             Some((action, reason))
         }
         (false, false) => None,

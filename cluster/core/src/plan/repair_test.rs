@@ -23,7 +23,7 @@ fn placement(nodes: &[u64]) -> PlacementNodes {
     let zone = |id: u64| ["a", "b", "c", "d"][id as usize % 4].parse().unwrap();
     let region = || "home".parse().unwrap();
     let candidate = |id: &u64| Candidate { node: node(*id), region: region(), zone: zone(*id), weight: 1 };
-    PlacementNodes { own_region: nodes.iter().map(candidate).collect(), other_regions: BTreeMap::new() }
+    PlacementNodes { primary_region: nodes.iter().map(candidate).collect(), other_regions: BTreeMap::new() }
 }
 
 fn generation() -> UploadId {
@@ -76,7 +76,7 @@ fn each_situation_has_its_step() {
         pieces_root: [3; 32],
         from: from.iter().map(|id| node(*id)).collect(),
     };
-    let homes = placement(&[1, 2, 3]).own_homes(&digest(1));
+    let homes = placement(&[1, 2, 3]).primary_homes(&digest(1));
     let release = Action::Release { to: homes };
     let cases: [Row; 13] = [
         (1, &[1, 2, 3], &[1, 2, 3], true, None),
@@ -224,7 +224,7 @@ proptest! {
                 blob.copies = copies.into_iter().collect();
             }
         }
-        let mut expected = placement.own_homes(&digest(1));
+        let mut expected = placement.primary_homes(&digest(1));
         expected.sort();
         prop_assert_eq!(blob.copies, expected);
     }
@@ -246,15 +246,15 @@ proptest! {
         // As in `PlacementNodes::read`: if the own region has no nodes, those of all regions replace them.
         let has_own = all.iter().any(|candidate| candidate.region == regions[0]);
         let is_own = |candidate: &Candidate| !has_own || candidate.region == regions[0];
-        let (own_region, others): (Vec<_>, Vec<_>) = all.iter().cloned().partition(is_own);
-        let mut placement = PlacementNodes { own_region, ..PlacementNodes::default() };
+        let (primary_region, others): (Vec<_>, Vec<_>) = all.iter().cloned().partition(is_own);
+        let mut placement = PlacementNodes { primary_region, ..PlacementNodes::default() };
         for other in others {
             placement.other_regions.entry(other.region.clone()).or_default().push(other);
         }
         let linked = is_linked_in_eu.then(|| (regions[1].clone(), 1)).into_iter().collect();
         let record = BlobRecord { regions: linked, region_loss_links: 1, ..record(&[]) };
         let digest = digest(number);
-        let homes = [placement.own_homes(&digest), placement.homes_in_other_regions(&digest, &record)].concat();
+        let homes = [placement.primary_homes(&digest), placement.homes_in_other_regions(&digest, &record)].concat();
         for lost in &regions {
             let remaining: Vec<_> = all.iter().filter(|candidate| candidate.region != *lost).collect();
             let has_home = remaining.iter().any(|candidate| homes.contains(&candidate.node));
@@ -282,5 +282,5 @@ fn one_node_in_a_second_region_fetches_a_blob_that_must_survive() {
         [8, 9].into_iter().filter_map(plan).collect()
     };
     assert!(reasons(0, &[1, 2, 3]).is_empty());
-    assert_eq!(reasons(1, &[1, 2, 3]), [Reason::AgainstRegionLoss]);
+    assert_eq!(reasons(1, &[1, 2, 3]), [Reason::SecondRegionHome]);
 }

@@ -12,7 +12,9 @@ use proto::upload::UploadId;
 use super::*;
 use crate::command::image::{PushRules, PutImage};
 use crate::command::node::{AddNode, Admission, NodeCommand, NodeInfo};
-use crate::command::repository::{CreateRepository, DocumentCondition, MAX_DOCUMENT, PutRegistryDocument};
+use crate::command::repository::{
+    CreateRepository, DocumentCondition, MAX_DOCUMENT_BYTES, PutRegistryDocument,
+};
 use crate::command::{
     Batch, Command, CommitBlob, Condition, ImageCommand, MountBlob, PutManifest, Receipt,
     RepositoryCommand as C, RepositoryRefusal as R,
@@ -226,7 +228,7 @@ fn a_repository_is_made_once_with_all_that_is_set_of_it() {
     let too_many = RepositorySettings { tags: tags(51), ..RepositorySettings::default() };
     cluster
         .refused(C::Create(CreateRepository { settings: too_many, ..create_command("b") }), R::TooManyTags);
-    let documents = BTreeMap::from([(RepositoryDocument::Policy, " ".repeat(MAX_DOCUMENT + 1))]);
+    let documents = BTreeMap::from([(RepositoryDocument::Policy, " ".repeat(MAX_DOCUMENT_BYTES + 1))]);
     cluster.refused(C::Create(CreateRepository { documents, ..create_command("b") }), R::DocumentTooLong);
 }
 
@@ -329,7 +331,7 @@ fn every_change_of_a_document_is_another_version() {
     let mut cluster = TestCluster::new();
     cluster.run(C::Create(create_command("a")));
     cluster.refused(unset_policy("a"), R::DocumentNotFound);
-    cluster.refused(set_policy("a", &" ".repeat(MAX_DOCUMENT + 1)), R::DocumentTooLong);
+    cluster.refused(set_policy("a", &" ".repeat(MAX_DOCUMENT_BYTES + 1)), R::DocumentTooLong);
     let mut versions = vec![cluster.record("a").policy_index];
     for text in ["1", "2", "1"] {
         cluster.now_ms += 10;
@@ -465,7 +467,7 @@ fn documents_of_a_registry_are_made_replaced_and_deleted() {
     use DocumentCondition::{Any, Create, Replace};
     let mut cluster = TestCluster::new();
     let stored = |created_ms, changed_ms| Response::DocumentStored { created_ms, changed_ms };
-    let too_long = " ".repeat(MAX_DOCUMENT + 1);
+    let too_long = " ".repeat(MAX_DOCUMENT_BYTES + 1);
     for kind in RegistryDocument::ALL {
         let put = |text, condition| put_document(kind, "a/", text, condition);
         let remove = || C::DeleteRegistryDocument { registry: registry(), kind, id: "a/".parse().unwrap() };

@@ -15,7 +15,9 @@ use super::records::{ApplyContext, StateResult, write};
 use super::removal::{self, delete_with_job};
 use super::repository::{self, refused, repository, repository_count};
 use super::{event, quota};
-use crate::command::repository::{CreateRepository, DocumentCondition, MAX_DOCUMENT, PutRegistryDocument};
+use crate::command::repository::{
+    CreateRepository, DocumentCondition, MAX_DOCUMENT_BYTES, PutRegistryDocument,
+};
 use crate::command::{RepositoryCommand, RepositoryRefusal, Response};
 use crate::key::{self, RepositoryId};
 use crate::record::{
@@ -122,7 +124,7 @@ fn change_record<V: ViewMut>(
 }
 
 fn is_too_long(text: &str) -> bool {
-    text.len() > MAX_DOCUMENT
+    text.len() > MAX_DOCUMENT_BYTES
 }
 
 /// Creates the record of a new document.

@@ -102,7 +102,8 @@ impl IncomingCopies {
     /// Removes a speculative copy that nobody used for [`SPECULATIVE_IDLE_TIMEOUT`]. Returns whether it was removed.
     fn expire_speculative(&self, upload: UploadId) -> bool {
         let path = self.disk.layout.speculative(upload);
-        let is_abandoned = !self.speculative.is_running(upload) && is_idle(&[&path], SPECULATIVE_IDLE_TIMEOUT);
+        let is_abandoned =
+            !self.speculative.is_running(upload) && is_idle(&[&path], SPECULATIVE_IDLE_TIMEOUT);
         is_abandoned && remove_all(&[&path])
     }
 }

@@ -148,7 +148,8 @@ impl Authenticator {
     ) -> Result<Identity, AuthError> {
         let name = LoginName::parse(user, account);
         let login = name.find(&self.metadata.read_local()?)?;
-        let is_correct = self.is_correct_password(&name.to_string(), password, login.as_ref(), address).await?;
+        let is_correct =
+            self.is_correct_password(&name.to_string(), password, login.as_ref(), address).await?;
         match login.filter(|_| is_correct) {
             Some(login) => Ok(Identity::of(login.caller, AuthMethod::Password)),
             None if user.parse::<AccessKeyId>().is_ok() => Err(AuthError::AccessKey),

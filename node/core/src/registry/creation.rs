@@ -25,7 +25,7 @@ impl Registry {
     ) -> Result<Response> {
         let command = command.with_author(by);
         // In clusters of older versions, the command itself creates the repository with defaults.
-        self.check_push(repository).await?;
+        self.check_may_create_repository(repository).await?;
         let response = self.propose(command.clone()).await?;
         if response != Response::RepositoryRefused(RepositoryRefusal::NotFound) {
             return Ok(response);
@@ -52,7 +52,7 @@ impl Registry {
     }
 
     /// Refuses a push if it may not create the missing repository.
-    pub async fn check_push(&self, repository: &RepositoryId) -> Result<()> {
+    pub async fn check_may_create_repository(&self, repository: &RepositoryId) -> Result<()> {
         self.plan_creation(repository, Scenario::CreateOnPush).await.map(|_| ())
     }
 

@@ -63,7 +63,10 @@ impl Upgrade {
         Self::with_certificate(certificate, &key).map_err(tls_failed)
     }
 
-    fn with_certificate(certificate: CertificateDer<'static>, key: &PrivateKeyDer<'_>) -> Result<Self, rustls::Error> {
+    fn with_certificate(
+        certificate: CertificateDer<'static>,
+        key: &PrivateKeyDer<'_>,
+    ) -> Result<Self, rustls::Error> {
         let mut provider = aws_lc_rs::default_provider();
         provider.cipher_suites = CIPHER_SUITES.to_vec();
         let provider = Arc::new(provider);
@@ -158,7 +161,10 @@ fn peer(state: &CommonState) -> Result<PeerId, TlsError> {
 struct NodeVerifier;
 
 impl NodeVerifier {
-    fn check(certificate: &CertificateDer<'_>, intermediates: &[CertificateDer<'_>]) -> Result<(), rustls::Error> {
+    fn check(
+        certificate: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+    ) -> Result<(), rustls::Error> {
         if !intermediates.is_empty() {
             return Err(CertificateError::UnknownIssuer.into());
         }

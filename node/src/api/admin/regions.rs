@@ -106,7 +106,7 @@ fn sizes_to_copy(
         for digest in &page.items {
             let Some(record) = state::blob::blob(reader, digest)? else { continue };
             let record = BlobRecord { region_loss_links: 1, ..record };
-            let home = nodes.home_against_region_loss(digest, &record);
+            let home = nodes.second_region_home(digest, &record);
             sizes.extend(home.filter(|home| !record.copies.contains(home)).map(|_| record.size));
         }
         if !page.more {

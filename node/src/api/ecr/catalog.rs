@@ -1,6 +1,6 @@
 //! Public descriptions of registries and repositories: DescribeRegistries and the operations on catalog data.
 
-use cluster_core::command::repository::{DocumentCondition, MAX_DOCUMENT, RepositoryCommand};
+use cluster_core::command::repository::{DocumentCondition, MAX_DOCUMENT_BYTES, RepositoryCommand};
 use cluster_core::record::{RegistryDocument, RepositoryDocument};
 use cluster_core::state;
 use proto::digest::Digest;
@@ -88,7 +88,7 @@ pub(super) async fn store(
         members.insert(LOGO.to_owned(), digest.to_string().into());
     }
     let text = Value::Object(members.clone()).to_string();
-    if text.len() > MAX_DOCUMENT {
+    if text.len() > MAX_DOCUMENT_BYTES {
         return Err(Failure::invalid_parameter(CATALOG_DATA, "the texts are too long"));
     }
     let (repository, kind) = (call.repository_id(name), RepositoryDocument::CatalogData);

@@ -107,7 +107,7 @@ async fn gate_refusal(
     if decision.reasons.is_empty() {
         return Ok(None);
     }
-    registry.gates.record_refusal(repository, digest, &decision, decision.is_allowed());
+    registry.gates.record_violation(repository, digest, &decision, decision.is_allowed());
     Ok((!decision.is_allowed()).then(|| decision.to_string()))
 }
 

@@ -19,7 +19,7 @@ pub struct ProblemChanges {
 
 impl ProblemHistory {
     /// Adds the start to problems whose facts do not contain it, if it is known.
-    pub fn add_starts(&self, problems: &mut [Problem]) {
+    pub fn fill_since_ms(&self, problems: &mut [Problem]) {
         for problem in problems {
             let known = self.known.get(&(problem.kind, problem.subject.clone()));
             problem.since_ms = problem.since_ms.or_else(|| known?.since_ms);
@@ -28,7 +28,7 @@ impl ProblemHistory {
 
     /// Replaces the known problems by those that exist at `now_ms`.
     pub fn update(&mut self, mut problems: Vec<Problem>, now_ms: u64) -> ProblemChanges {
-        self.add_starts(&mut problems);
+        self.fill_since_ms(&mut problems);
         let mut changes = ProblemChanges::default();
         let mut before = std::mem::take(&mut self.known);
         for mut problem in problems {

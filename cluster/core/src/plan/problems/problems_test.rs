@@ -225,7 +225,7 @@ fn the_history_knows_since_when_a_problem_exists_and_when_it_ended() {
     assert_eq!((begun.len(), begun[0].since_ms), (1, Some(5)));
     assert_eq!(history.update(two_nodes(), 6), ProblemChanges::default());
     let mut shown = two_nodes();
-    history.add_starts(&mut shown);
+    history.fill_since_ms(&mut shown);
     assert_eq!(shown, begun);
     assert_eq!(history.count(ProblemKind::NoSpareVoter), 1);
     assert_eq!(history.update(Vec::new(), 7).ended, begun);

@@ -12,7 +12,7 @@ use super::product::Product;
 const MAX_TEXT: usize = 1024;
 
 /// Maximum characters of [`VexStatement::summary`].
-const MAX_SUMMARY: usize = 256;
+const MAX_SUMMARY_CHARS: usize = 256;
 
 /// Effect of the vulnerability on the products.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,7 +42,7 @@ impl VexStatement {
     /// Records that the statement's document is attached to an image in `repository`. The statement then also covers
     /// that image if it names only the repository, or no image at all.
     #[must_use]
-    pub fn attached_in(self, repository: &str) -> Self {
+    pub fn with_repository(self, repository: &str) -> Self {
         Self { repository: Some(repository.to_owned()), ..self }
     }
 
@@ -64,7 +64,7 @@ impl VexStatement {
         let vulnerability = self.vulnerabilities.first().map_or("", String::as_str);
         let product = self.products.first().and_then(Product::name).unwrap_or("the image");
         let text = format!("{vulnerability} in {product}");
-        text.chars().filter(|character| !character.is_control()).take(MAX_SUMMARY).collect()
+        text.chars().filter(|character| !character.is_control()).take(MAX_SUMMARY_CHARS).collect()
     }
 }
 

@@ -56,7 +56,7 @@ pub(super) async fn manifest(
             && request.identity.grants.is_some()
             && may_push(request, &request.identity, name)?
         || decision.lacks_signatures() && may_sign(request, name)?;
-    registry.gates.record_refusal(&repository, digest, &decision, is_served);
+    registry.gates.record_violation(&repository, digest, &decision, is_served);
     if is_served { Ok(GateWarning(Some(decision.to_string()))) } else { Err(refusal(&decision)) }
 }
 
@@ -71,7 +71,7 @@ pub(super) async fn blob(
     }
     let registry = &request.state.registry;
     let Some(decision) = registry.check_blob(repository, digest).await? else { return Ok(()) };
-    registry.gates.record_refusal(repository, digest, &decision, false);
+    registry.gates.record_violation(repository, digest, &decision, false);
     Err(refusal(&decision))
 }
 

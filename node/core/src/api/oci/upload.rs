@@ -32,7 +32,7 @@ pub(super) async fn start(request: &OciRequest<'_>, name: &RepositoryName, body:
     // Edges forward this request while they can reach the cluster.
     let is_edge = registry.edge.is_some();
     if !is_edge {
-        registry.check_push(&repository).await?;
+        registry.check_may_create_repository(&repository).await?;
     }
     if let Some(wanted) = query.once("mount")?.filter(|_| !is_edge) {
         let digest = digest(wanted)?;

@@ -40,7 +40,7 @@ pub enum Reason {
     /// The scanner has no result, or one with a gap, for this reason.
     NoScanResult(String),
     /// The image was compared with advisories that are too old.
-    OldAdvisories { days: i32, most: u32 },
+    OldAdvisories { days: i32, max_days: u32 },
     /// Too few of the gate's keys signed the image.
     Signatures { found: usize, needed: u32 },
     /// The image has a vulnerability that the gate does not allow.
@@ -51,8 +51,8 @@ impl fmt::Display for Reason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NoScanResult(reason) => f.write_str(reason),
-            Self::OldAdvisories { days, most } => {
-                write!(f, "the advisories are {days} days old, but at most {most} are allowed")
+            Self::OldAdvisories { days, max_days } => {
+                write!(f, "the advisories are {days} days old, but at most {max_days} are allowed")
             }
             Self::Signatures { found, needed } => {
                 write!(f, "signed by {found} of the trusted keys, but at least {needed} must sign")
@@ -164,10 +164,10 @@ fn check_scan(
         let gaps = report.coverage.gaps().filter(|gap| !gap.package().is_some_and(is_excepted_package));
         reasons.extend(gaps.take(MAX_REASONS).map(|gap| Reason::NoScanResult(gap.to_string())));
     }
-    if let Some(most) = condition.max_age_days {
+    if let Some(max_days) = condition.max_age_days {
         match report.data_changed.get(..10).and_then(|day| day.parse::<Day>().ok()) {
-            Some(changed) if i64::from(today.since(changed)) <= i64::from(most) => {}
-            Some(changed) => reasons.push(Reason::OldAdvisories { days: today.since(changed), most }),
+            Some(changed) if i64::from(today.since(changed)) <= i64::from(max_days) => {}
+            Some(changed) => reasons.push(Reason::OldAdvisories { days: today.since(changed), max_days }),
             None => {
                 reasons.push(Reason::NoScanResult("the advisories do not say how old they are".to_owned()))
             }
@@ -191,12 +191,14 @@ fn check_scan(
             && (!condition.only_exploited || finding.exploited_since.is_some())
             && !is_excepted(finding)
     };
-    reasons.extend(report.findings.iter().filter(is_violation).take(MAX_REASONS).map(|finding| Reason::Finding {
-        severity: finding.severity,
-        name: finding.name.clone(),
-        package: finding.package.clone(),
-        version: finding.version.clone(),
-        fixed: finding.fixed_version.clone(),
+    reasons.extend(report.findings.iter().filter(is_violation).take(MAX_REASONS).map(|finding| {
+        Reason::Finding {
+            severity: finding.severity,
+            name: finding.name.clone(),
+            package: finding.package.clone(),
+            version: finding.version.clone(),
+            fixed: finding.fixed_version.clone(),
+        }
     }));
 }
 

@@ -97,7 +97,7 @@ impl Gates {
     }
 
     /// Counts and logs a request for an image that does not pass.
-    pub fn record_refusal(
+    pub fn record_violation(
         &self,
         repository: &RepositoryId,
         digest: &Digest,

@@ -101,7 +101,7 @@ impl Registry {
                     Ok(statements) => {
                         let repository = repository.name.as_str();
                         found.extend(
-                            statements.into_iter().map(|statement| statement.attached_in(repository)),
+                            statements.into_iter().map(|statement| statement.with_repository(repository)),
                         );
                     }
                     Err(error) => {

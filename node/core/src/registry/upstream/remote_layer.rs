@@ -61,8 +61,9 @@ impl RemoteLayer {
         let (digest, host) = (self.digest, self.server.remote.host());
         let download = Download::new(self, response, offset).into_stream().fuse().boxed();
         let held_back: Option<Bytes> = None;
-        let checked =
-            stream::try_unfold((download, hasher, held_back), move |(mut download, mut hasher, mut held_back)| {
+        let checked = stream::try_unfold(
+            (download, hasher, held_back),
+            move |(mut download, mut hasher, mut held_back)| {
                 let host = host.clone();
                 async move {
                     while let Some(bytes) = download.next().await.transpose()? {
@@ -76,7 +77,8 @@ impl RemoteLayer {
                     }
                     Ok(held_back.map(|bytes| (bytes, (download, hasher, None))))
                 }
-            });
+            },
+        );
         checked.boxed()
     }
 }
