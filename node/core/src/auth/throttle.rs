@@ -33,13 +33,13 @@ impl Throttle {
     /// Whether a password may be checked now. Counts the attempt as wrong until [`Throttle::reset`], so that parallel
     /// attempts are limited too.
     pub fn may_try(&self, user: &str, address: IpAddr) -> bool {
-        self.count_attempt((shorten(user), address), FREE_ATTEMPTS, ATTEMPT_INTERVAL)
+        self.count_attempt(user_key(user, address), FREE_ATTEMPTS, ATTEMPT_INTERVAL)
     }
 
     /// Whether [`Throttle::may_try`] would refuse. Does not count an attempt.
     pub fn is_slowed(&self, user: &str, address: IpAddr) -> bool {
         let pairs = self.0.lock();
-        let known = pairs.peek(&(shorten(user), address));
+        let known = pairs.peek(&user_key(user, address));
         known.is_some_and(|(failures, last)| *failures >= FREE_ATTEMPTS && last.elapsed() < ATTEMPT_INTERVAL)
     }
 
@@ -63,20 +63,25 @@ impl Throttle {
     /// Forgets the wrong passwords after a right one.
     pub fn reset(&self, user: &str, address: IpAddr) {
         let mut pairs = self.0.lock();
-        pairs.pop(&(shorten(user), address));
+        pairs.pop(&user_key(user, address));
         pairs.pop(&address_key(address));
     }
 }
 
-/// Returns the key that counts all users at an address. The empty name belongs to no user. For IPv6 the key is the /64
-/// network, since a client can use all of its addresses.
+/// Returns the key that counts all users at an address. The empty name belongs to no user.
 fn address_key(address: IpAddr) -> (String, IpAddr) {
+    user_key("", address)
+}
+
+/// Returns the key that counts a user at an address. For IPv6 that is the /64 network, since a client can use all of
+/// its addresses.
+fn user_key(user: &str, address: IpAddr) -> (String, IpAddr) {
     // A socket that accepts both versions shows IPv4 addresses as mapped ones.
     let network = match address.to_canonical() {
         IpAddr::V4(address) => address.into(),
         IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() & (u128::MAX << 64)).into(),
     };
-    (String::new(), network)
+    (shorten(user), network)
 }
 
 /// Cuts a user name to a length that still has room for an account and a name of 64 characters.
@@ -100,6 +105,14 @@ mod tests {
         assert!(throttle.may_try("other", bad));
         throttle.reset("root", bad);
         assert!(throttle.may_try("root", bad));
+    }
+
+    #[test]
+    fn other_addresses_of_an_ipv6_network_get_no_more_attempts() {
+        let throttle = Throttle::default();
+        let of = |network: u16, last: u16| IpAddr::from([0x2001, 0xdb8, 0, network, 0, 0, 0, last]);
+        assert!((0..FREE_ATTEMPTS).all(|_| throttle.may_try("root", of(1, 1))));
+        assert!(!throttle.may_try("root", of(1, 2)) && throttle.may_try("root", of(2, 2)));
     }
 
     #[test]
