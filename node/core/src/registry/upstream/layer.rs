@@ -170,6 +170,10 @@ impl PullThroughCache {
     ) -> UpstreamResult<(Option<u64>, ClientStream)> {
         let (layer, response) = self.open_layer(registry, repository, upstream, digest).await?;
         let (size, hasher) = (layer.size, Hasher::new(digest.algorithm()));
+        // A response without a body is complete before its stream can fail.
+        if size == Some(0) && hasher.clone().finish() != digest {
+            return Err(Arc::new(wrong_digest(layer.server.remote.host())));
+        }
         Ok((size, layer.checked_bytes(Some(response), 0, hasher).map_err(Arc::new).boxed()))
     }
 

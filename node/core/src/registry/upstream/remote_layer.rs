@@ -72,7 +72,7 @@ impl RemoteLayer {
                             return Ok(Some((before, (download, hasher, held_back))));
                         }
                     }
-                    if held_back.is_some() && hasher.clone().finish() != digest {
+                    if hasher.clone().finish() != digest {
                         return Err(wrong_digest(host));
                     }
                     Ok(held_back.map(|bytes| (bytes, (download, hasher, None))))
