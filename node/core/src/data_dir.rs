@@ -45,7 +45,7 @@ const SUPERSEDED_FILE: &str = "superseded";
 const MEMBER_FILE: &str = "member";
 const FORMING_FILE: &str = "forming";
 /// Random bits below the start count in an incarnation.
-const RANDOM_BITS: u32 = 24;
+pub const RANDOM_BITS: u32 = 24;
 
 /// A data directory, locked while this value lives.
 #[derive(Debug)]

@@ -20,15 +20,12 @@ use proto::identity::NodeId;
 use tokio_util::sync::CancellationToken;
 
 use node_core::adapters::address_gossip::{AddressGossip, GossipResult};
-use node_core::data_dir::mark_removed;
+use node_core::data_dir::{RANDOM_BITS, mark_removed};
 
 /// Time between checks whether another start has replaced this one.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Time between attempts to register, and between searches for a leader while none is known.
 const LEADER_SEARCH_INTERVAL: Duration = Duration::from_millis(500);
-
-/// Number of low bits of an incarnation that are random. The higher bits are the count of starts.
-const RANDOM_BITS: u32 = 24;
 
 /// Reason why this process must stop.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
