@@ -124,6 +124,17 @@ fn assert_plain(html: &str) {
 }
 
 #[test]
+fn a_clean_platform_does_not_hide_the_findings_of_another() {
+    let index = details("RUN make").image;
+    let clean = ImageInfo { findings: Some([].into()), ..index.clone() };
+    assert_eq!(
+        findings_of_platform(&index, &clean, None),
+        "All platforms: 1 high. This platform: none known"
+    );
+    assert_eq!(findings_of_platform(&index, &index, None), "1 high");
+}
+
+#[test]
 fn an_image_says_how_to_pull_it_what_it_runs_and_what_to_fix() {
     let html = page(&details("RUN make"), Some(&scan("")), ImageRights::default());
     for text in [

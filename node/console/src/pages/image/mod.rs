@@ -128,7 +128,7 @@ impl ImagePage {
             indexes: details.indexes.iter().map(|digest| by_digest(short_digest(digest), digest)).collect(),
             configuration: shown.configuration.as_ref().map(Configuration::new),
             layers: (!shown.layers.is_empty()).then(|| Layers::new(&shown.layers)),
-            findings: findings_summary(&shown.image, scan),
+            findings: findings_of_platform(image, &shown.image, scan),
             may_read_findings: rights.may_read_findings,
             packages: (rights.may_read_layers && compared.is_some()).then(|| {
                 frame.link(
@@ -211,6 +211,15 @@ fn artifact_name(kind: &str) -> String {
         None if kind.is_empty() => "artifact of unknown type".to_owned(),
         None => shorten(kind),
     }
+}
+
+/// Describes the findings of the image that the page shows, and those of its whole index if they differ.
+fn findings_of_platform(index: &ImageInfo, shown: &ImageInfo, scan: Option<&ScanResult>) -> String {
+    let (summary, of_all) = (findings_summary(shown, scan), finding_counts(index));
+    if of_all == finding_counts(shown) {
+        return summary;
+    }
+    format!("All platforms: {of_all}. This platform: {summary}")
 }
 
 /// Describes the findings in one line, with the most severe one.

@@ -49,11 +49,11 @@ impl ImageReader<'_> {
                 if !platform.is_empty() && !platforms.contains(&platform) {
                     platforms.push(platform);
                 }
-                scans.push(self.scan(&digest)?);
+                scans.extend(self.scan_of_child(&digest)?);
             }
             if manifest.size > MAX_INDEX_BYTES {
                 for child in manifest.children.iter().take(MAX_PLATFORMS) {
-                    scans.push(self.scan(child)?);
+                    scans.extend(self.scan_of_child(child)?);
                 }
             }
         }
@@ -95,6 +95,13 @@ impl ImageReader<'_> {
             }
         }
         Ok(images)
+    }
+
+    /// Like [`Self::scan`], for an entry of an index. `None`: scans leave it out, because it is an index too, or is not
+    /// stored, like the platforms of a cached image that nobody has pulled.
+    fn scan_of_child(&self, digest: &Digest) -> StateResult<Option<Option<EndedScan>>, StateReader> {
+        let record = state::manifest::manifest(self.reader, self.repository, digest)?;
+        record.filter(|record| record.children.is_empty()).map(|_| self.scan(digest)).transpose()
     }
 
     /// Returns the last scan of an image. `None` also if it had no advisories, because it then says nothing.
