@@ -114,7 +114,11 @@ impl GarbageCollection<'_> {
             digest: *digest,
             generation: *generation,
         };
-        self.progress.total.store(self.count_unused_blobs()?, Relaxed);
+        let total = self.count_unused_blobs()?;
+        if total == 0 {
+            return Ok(Vec::new());
+        }
+        self.progress.total.store(total, Relaxed);
         let (mut dropped, mut scanned_layers) = (Vec::new(), Vec::new());
         self.sweep(unused_blobs, drop, |(digest, generation, size), response| {
             if response == Response::Dropped {
@@ -131,7 +135,7 @@ impl GarbageCollection<'_> {
         Ok(dropped)
     }
 
-    /// Counts the blobs that can be dropped, so that the job can say how much time is left.
+    /// Counts the blobs that can be dropped, so that the job can report its progress.
     fn count_unused_blobs(&self) -> Result<u64, JobError> {
         let (mut from, mut count) = (None, 0);
         loop {

@@ -136,17 +136,21 @@ fn summary(summary: &JobSummary) -> String {
 
 fn state(job: &JobInfo) -> String {
     match (&job.run, job.due_ms) {
-        (Some(run), _) => progress(run),
+        (Some(run), _) => progress(&job.job, run),
         (None, _) if job.paused => "paused".to_owned(),
         (None, Some(due_ms)) => format!("starts {}", format_time(due_ms)),
         (None, None) => "waiting".to_owned(),
     }
 }
 
-fn progress(run: &JobRunInfo) -> String {
+fn progress(job: &str, run: &JobRunInfo) -> String {
     let JobRunInfo { node, done, total, elapsed_ms, .. } = run;
     if *total == 0 {
         return format!("running at {node}: {done}");
+    }
+    // A collection counts only in its last step, so the time since its start says nothing about its speed.
+    if job == "collection" {
+        return format!("running at {node}: {done}/{total}");
     }
     let time = time_left(*total, total.saturating_sub(*done), Duration::from_millis(*elapsed_ms));
     format!("running at {node}: {done}/{total}{time}")
