@@ -51,7 +51,7 @@ pub struct SetArgs {
     /// Only nodes with this label of `shoal node label`. Can be given several times
     #[arg(long = "label", value_name = "LABEL", add = crate::complete::label())]
     labels: Vec<NodeLabel>,
-    /// Only this node, with the id that `shoal node list` shows. Can be given several times
+    /// Only this node, by its name or id. Can be given several times
     #[arg(long = "node", value_name = "ID", add = crate::complete::node())]
     nodes: Vec<String>,
     /// Only edges

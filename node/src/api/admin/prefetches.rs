@@ -17,6 +17,7 @@ use serde::Deserialize;
 
 use super::admin_state::AdminState;
 use super::cluster_view::kind_document;
+use super::nodes;
 use super::problem::{AdminError, AdminResult};
 use super::request::{AdminRequest, JsonBody, JsonResponse};
 use node_core::registry::prefetch::{PrefetchRule, blobs_of, rules};
@@ -50,8 +51,11 @@ pub(super) async fn set(
     admin: AdminRequest,
     request: JsonBody<NewPrefetch>,
 ) -> JsonResponse<PrefetchProgress> {
-    let Json(request) = request?;
+    let Json(mut request) = request?;
     admin.authorize_cluster(Action::ManageCluster).await?;
+    for node in &mut request.nodes.nodes {
+        *node = nodes::find(&admin.metadata.read_local()?, node)?.to_string();
+    }
     let images = parse_images(&admin, request.registry.as_deref(), &request.images)?;
     let after = |seconds: u64| now_ms().saturating_add(seconds.saturating_mul(1000));
     let prefetch = Prefetch {
