@@ -18,7 +18,7 @@ const SIGNATURE_TYPES: [&str; 2] =
 const CONFIG_TYPES: [&str; 2] =
     ["application/vnd.oci.image.config.v1+json", "application/vnd.docker.container.image.v1+json"];
 
-/// What to do when a manifest is copied to a fallback tag that already exists, so that no signature is lost.
+/// Action for a manifest that is copied to an existing fallback tag. No action loses a signature.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TagChange {
     /// The tag moves to the copied manifest, which has all entries of the old one.

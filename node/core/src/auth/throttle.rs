@@ -1,5 +1,5 @@
 //! Slows down password guessing. Wrong passwords are counted for each user at each address, and for each address as a
-//! whole. So the user can still log in from other addresses.
+//! whole. So the user can still log in from other addresses. For IPv6, a /64 network counts as one address.
 
 use std::net::{IpAddr, Ipv6Addr};
 use std::num::NonZeroUsize;
