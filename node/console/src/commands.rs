@@ -8,7 +8,7 @@ pub struct RegistryAddress {
     is_https: bool,
 }
 
-/// All that a user needs for the first push, for `first_push.html`.
+/// Commands and the docker setting for a first push, for `first_push.html`.
 pub(crate) struct FirstPush {
     pub(crate) commands: Vec<String>,
     pub(crate) docker_setting: Option<String>,
