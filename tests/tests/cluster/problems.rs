@@ -22,11 +22,16 @@ use tests::{Server, clock, wait_until};
 const VOLUME_MIB: u64 = 400;
 const LEFT_BYTES: u64 = 40 << 20;
 
-/// Returns the problem of this kind that `node` reports.
-fn problem(node: &Server, kind: &str) -> Option<Value> {
+/// Returns the problems that `node` reports. `None`: it does not respond.
+fn problems(node: &Server) -> Option<Vec<Value>> {
     let answer = run_shoal(node, &["status", "--output", "json"]);
     let status: Value = serde_json::from_slice(&answer.stdout).ok()?;
-    status["problems"].as_array()?.iter().find(|problem| problem["kind"] == kind).cloned()
+    status["problems"].as_array().cloned()
+}
+
+/// Returns the problem of this kind that `node` reports.
+fn problem(node: &Server, kind: &str) -> Option<Value> {
+    problems(node)?.into_iter().find(|problem| problem["kind"] == kind)
 }
 
 fn wait_for_problem(node: &Server, kind: &str) -> Value {
@@ -151,9 +156,14 @@ fn a_nearly_full_disk_a_wrong_clock_and_another_release_are_shown_until_they_are
     clock::set(&clock, "+0");
     let removed = run_shoal(node, &["node", "remove", &edge.node_id().to_string()]);
     assert!(removed.status.success(), "{}", String::from_utf8_lossy(&removed.stderr));
-    for kind in ["disk-filling", "clocks-apart", "different-releases"] {
+    for kind in ["clocks-apart", "different-releases"] {
         wait_for_solution(node, kind);
     }
+    // The first node has the disk of this machine, which may be nearly full, too.
+    let is_full = |problem: &Value| problem["kind"] == "disk-filling" && problem["subject"] == *other_id;
+    wait_until("the disk to have room", CLUSTER_TIMEOUT, || {
+        problems(node).is_some_and(|problems| !problems.iter().any(is_full))
+    });
 }
 
 /// Issues a new certificate for the node's key. `issuer` is added to the file.
