@@ -1,6 +1,7 @@
 //! Shows the progress of commands that take longer than a second. It is printed to standard error, because standard
 //! output only has the result.
 
+use std::cell::Cell;
 use std::io::{self, IsTerminal as _, Write as _};
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::thread::JoinHandle;
@@ -125,6 +126,21 @@ impl Drop for TransferProgress {
     }
 }
 
+/// Estimates the end of a task from repeated observations of the number of items that are left. Keeps the number from
+/// which they began to fall, with its time.
+#[derive(Default)]
+pub(crate) struct Countdown(Cell<Option<(u64, Instant)>>);
+
+impl Countdown {
+    /// Describes the time until no items are left. Empty at the first observation, and when their number has grown.
+    pub(crate) fn time_left(&self, left: u64, now: Instant) -> String {
+        let begin = self.0.get().filter(|(first, _)| (1..=*first).contains(&left));
+        let (first, start) = begin.unwrap_or((left, now));
+        self.0.set(Some((first, start)));
+        time_left(first, left, now.duration_since(start))
+    }
+}
+
 /// Describes the time for the last `left` of `first` items, at the average rate so far, such as `, about 2m left`.
 /// Empty if no item is done yet.
 pub(crate) fn time_left(first: u64, left: u64, elapsed: Duration) -> String {
@@ -139,6 +155,16 @@ pub(crate) fn time_left(first: u64, left: u64, elapsed: Duration) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_time_left_is_known_once_the_task_moves() {
+        let (countdown, start) = (Countdown::default(), Instant::now());
+        let at = |left, seconds| countdown.time_left(left, start + Duration::from_secs(seconds));
+        assert_eq!([at(0, 0), at(100, 10), at(100, 20)], ["", "", ""]);
+        assert_eq!(at(50, 30), ", about 20s left");
+        assert_eq!(at(200, 40), "", "another disk was lost");
+        assert_eq!(at(100, 50), ", about 10s left");
+    }
 
     #[test]
     fn the_time_left_follows_from_the_rate_so_far() {

@@ -1,21 +1,19 @@
 //! `shoal gc`: runs garbage collection, which frees the disk space of deleted images.
 
-use std::io::Write as _;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use clap::Subcommand;
-use proto::admin::job::{JobAction, JobInfo};
+use proto::admin::job::{JobAction, JobInfo, JobRunInfo};
 use serde::Serialize;
 
 use super::job::run_to_end;
 use crate::CommonArgs;
 use crate::client::ClientError;
 use crate::output::{bytes, format_time, or_dash, pairs, render};
+use crate::progress::{Countdown, StatusLine};
 
 /// Name of the garbage collection job.
 const JOB: &str = "collection";
-/// Time between two lines of progress.
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
@@ -53,14 +51,14 @@ fn collect(now: bool, options: &CommonArgs) -> Result<String, ClientError> {
     let before: JobInfo = client.get(&format!("jobs/{JOB}"))?;
     let last = before.ended.last().map_or(0, |ended| ended.run.number);
     let action = if now { JobAction::RunNow } else { JobAction::Run };
-    let mut shown = Instant::now();
+    let (mut status, countdown) = (StatusLine::new(), Countdown::default());
     let job = run_to_end(&client, JOB, action, |job| {
-        let freed = freed_since(job, last);
-        if freed > 0 && shown.elapsed() >= PROGRESS_INTERVAL {
-            shown = Instant::now();
-            let _ = writeln!(std::io::stderr(), "freed so far: {}", bytes(freed));
+        // A run has a total once it drops blobs, which is its last step.
+        if let Some(run) = job.run.as_ref().filter(|run| run.done < run.total) {
+            status.show(&progress(run, freed_since(job, last), &countdown, Instant::now()));
         }
     })?;
+    drop(status);
     let ended = job.ended.last().filter(|ended| ended.run.number > last);
     let ended = ended.ok_or_else(|| {
         ClientError::refused("garbage collection is paused: `shoal job resume collection` resumes it")
@@ -87,6 +85,11 @@ fn collect(now: bool, options: &CommonArgs) -> Result<String, ClientError> {
     }))
 }
 
+fn progress(run: &JobRunInfo, freed_bytes: u64, countdown: &Countdown, now: Instant) -> String {
+    let time = countdown.time_left(run.total.saturating_sub(run.done), now);
+    format!("freed so far: {}, {} of {} blobs{time}", bytes(freed_bytes), run.done, run.total)
+}
+
 /// Returns the bytes that all runs after number `last` freed.
 fn freed_since(job: &JobInfo, last: u64) -> u64 {
     let ended = job.ended.iter().map(|ended| &ended.run);
@@ -108,4 +111,23 @@ fn describe(job: &JobInfo) -> String {
         ("Freed then", or_dash(last.map(|last| bytes(last.run.freed_bytes)))),
         ("Result", or_dash(last.map(|last| &last.summary))),
     ])
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn the_time_left_of_a_collection_does_not_count_its_earlier_steps() {
+        let (countdown, start) = (Countdown::default(), Instant::now());
+        let at = |done, seconds| {
+            let (node, elapsed_ms) = (String::new(), 3_600_000);
+            let run = JobRunInfo { number: 1, node, started_ms: 0, done, total: 400, elapsed_ms, freed_bytes: 0 };
+            progress(&run, 0, &countdown, start + Duration::from_secs(seconds))
+        };
+        assert_eq!(at(100, 0), "freed so far: 0 B, 100 of 400 blobs");
+        assert_eq!(at(200, 10), "freed so far: 0 B, 200 of 400 blobs, about 20s left");
+    }
 }

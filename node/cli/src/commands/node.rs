@@ -147,8 +147,9 @@ fn list(nodes: &Nodes) -> String {
             node.release.clone(),
             node.newest_level.to_string(),
             node.addresses.join(","),
+            or_dash(node.name.as_ref()),
         ]
     };
-    let titles = ["ID", "ROLE", "STATE", "REGION", "ZONE", "COPIES", "LAG", "RELEASE", "LEVEL", "ADDRESSES"];
+    let titles = ["ID", "ROLE", "STATE", "REGION", "ZONE", "COPIES", "LAG", "RELEASE", "LEVEL", "ADDRESSES", "NAME"];
     columns(&titles, nodes.nodes.iter().map(row))
 }

@@ -1,6 +1,5 @@
 //! `shoal status`: shows whether writes work, how many nodes may fail, and problems with the commands that help.
 
-use std::cell::Cell;
 use std::time::Instant;
 
 use proto::admin::{ClusterProblem, NodeHealth, RegionLoss, Status};
@@ -9,7 +8,7 @@ use crate::WatchArgs;
 use crate::client::ClientError;
 use crate::commands::node_view::shown_state;
 use crate::output::{api_name, bytes, columns, format_time, or_dash, pairs, print, render};
-use crate::progress::time_left;
+use crate::progress::Countdown;
 
 #[derive(Debug, clap::Args)]
 pub struct StatusArgs {
@@ -22,28 +21,13 @@ pub struct StatusArgs {
 
 impl StatusArgs {
     pub(crate) fn run(&self) -> Result<String, ClientError> {
-        let repair = RepairProgress::default();
+        let repair = Countdown::default();
         self.watched.run(|options| {
             let status: Status = options.client()?.get("status")?;
             let time_left = repair.time_left(status.blobs_with_too_few_copies, Instant::now());
             let text = render(options.output, &status, |status| table(status, &time_left));
             if self.check { check(&status, text) } else { Ok(text) }
         })
-    }
-}
-
-/// Number of blobs with too few copies when that number began to fall, and the time. With `--watch`, this gives the
-/// rate of the repair.
-#[derive(Default)]
-struct RepairProgress(Cell<Option<(u64, Instant)>>);
-
-impl RepairProgress {
-    /// Describes the time until no copies are missing. Empty at the first request.
-    fn time_left(&self, missing: u64, now: Instant) -> String {
-        let begin = self.0.get().filter(|(first, _)| (1..=*first).contains(&missing));
-        let (first, start) = begin.unwrap_or((missing, now));
-        self.0.set(Some((first, start)));
-        time_left(first, missing, now.duration_since(start))
     }
 }
 
@@ -183,8 +167,6 @@ fn row(node: &NodeHealth) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     #[test]
@@ -201,16 +183,6 @@ mod tests {
         let lines = "PROBLEM: node 1 does not respond (since 1970-01-01T00:00:00Z)\n  Copies are missing.\n  \
             Start it:\n    systemctl start shoal\n\n";
         assert_eq!(describe(&problem), lines);
-    }
-
-    #[test]
-    fn the_time_left_is_known_once_the_repair_moves() {
-        let (progress, start) = (RepairProgress::default(), Instant::now());
-        let at = |missing, seconds| progress.time_left(missing, start + Duration::from_secs(seconds));
-        assert_eq!([at(0, 0), at(100, 10), at(100, 20)], ["", "", ""]);
-        assert_eq!(at(50, 30), ", about 20s left");
-        assert_eq!(at(200, 40), "", "another disk was lost");
-        assert_eq!(at(100, 50), ", about 10s left");
     }
 
     #[test]
