@@ -7,10 +7,11 @@ mod support;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use cluster::{Metadata, Start};
+use cluster::{Metadata, Service, Start};
 use cluster_core::command::node::{
     AddNode, Admission, CreateJoinToken, DiskState, NodeCommand, NodeInfo, UpdateNode,
 };
+use cluster_core::command::repository::RepositoryCommand;
 use cluster_core::command::{Command, JobChange, JobCommand, Response};
 use cluster_core::format_level::SupportedLevels;
 use cluster_core::record::{Job, NodeKind};
@@ -216,4 +217,21 @@ async fn commands_without_an_answer_do_not_hold_up_later_ones() {
     create_through(&cluster.nodes[&sender], "team/next").await.unwrap();
     // The other commands have no result for ten seconds.
     assert!(started.elapsed() < Duration::from_secs(8), "{:?}", started.elapsed());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn at_the_newest_level_a_lost_request_is_repeated_and_not_executed_again_when_it_arrives() {
+    let cluster = Cluster::with_voters(3).await;
+    create_node_records(&cluster, SupportedLevels::THIS_RELEASE).await;
+    let (leader, follower) = (cluster.leader(), cluster.followers()[0]);
+    cluster.net.hold_next_request("team/late");
+    let created = cluster.nodes[&follower].propose_for_client(create("team/late")).await.unwrap();
+    assert!(matches!(created, Response::RepositoryChanged { .. }), "{created:?}");
+
+    let delete = RepositoryCommand::Delete { repository: repository("team/late"), limit: 1 };
+    leader.propose_for_client(Command::Repository(Box::new(delete))).await.unwrap();
+    let late = cluster.net.take_held_request().unwrap();
+    leader.handle_request(Service::Metadata, node(follower), &late).await;
+    let view = leader.read().await.unwrap();
+    assert_eq!(state::repository::repository(&view, &repository("team/late")).unwrap(), None);
 }

@@ -35,7 +35,7 @@ pub const SCHEDULED_BACKUPS: u32 = 9;
 pub const INCOMPLETE_CLUSTERS: u32 = 9;
 /// First level at which nodes have names.
 pub const NODE_NAMES: u32 = 9;
-/// First level at which all nodes keep the ids of commands in the log.
+/// First level at which all nodes keep the ids of commands in the log, and recognize repeated requests as leaders.
 pub const COMMAND_IDS: u32 = 9;
 /// First level at which a node can be removed while blob records still list it, if no blob needs its copy.
 pub const UNNEEDED_COPIES: u32 = 9;

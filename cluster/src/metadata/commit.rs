@@ -1,6 +1,8 @@
 //! Commits one batch of commands: writes them to the log if this node leads, or sends them to the leader.
 //!
-//! A command is sent again only if the previous attempt certainly had no effect: see [`unanswered`].
+//! No command is executed twice. A request without a reply is repeated once with the same id, which the leader
+//! recognizes: see [`super::repeats`]. Apart from that, a command is sent again only if the previous attempt certainly
+//! had no effect: see [`unanswered`].
 
 use cluster_core::command::{Batch, Command};
 use cluster_core::{format_level, state};
@@ -30,7 +32,7 @@ const NO_LEADER: ProposeError = ProposeError::Unavailable(Unavailable::NoLeader)
 /// the next batch may begin.
 pub(super) async fn commit(group: RaftContext, mut proposals: Vec<Proposal>, slot: OwnedSemaphorePermit) {
     let mut slot = Some(slot);
-    let _awaited = unanswered::await_outcomes(&group, &proposals);
+    let awaited = unanswered::await_outcomes(&group, &proposals);
     loop {
         // The term is read after the leader, so that it is not older than the leader's.
         let (leader, term) = (group.leader(), group.term());
@@ -42,7 +44,21 @@ pub(super) async fn commit(group: RaftContext, mut proposals: Vec<Proposal>, slo
         let results = match leader {
             Leader::ThisNode => Some(write_entry(&group, &proposals, answer_deadline, &mut slot).await),
             Leader::OtherNode(leader) => {
-                forward_to_leader(&group, &leader, term, &proposals, answer_deadline).await
+                let request = propose_request(&group, term, &proposals);
+                let id = request.id;
+                match forward_to_leader(&group, &leader, request, &proposals, answer_deadline).await {
+                    Ok(results) => Some(results),
+                    Err(LeaderCallError::NotExecuted) => None,
+                    Err(LeaderCallError::NoReply) => {
+                        drop(slot.take());
+                        // The leader recognizes repeats from the same level on at which outcomes can be awaited.
+                        let repeated = match awaited {
+                            Some(_) => repeat_request(&group, &leader, term, id, &proposals).await,
+                            None => None,
+                        };
+                        Some(repeated.unwrap_or_else(|| vec![Err(UNKNOWN_OUTCOME); proposals.len()]))
+                    }
+                }
             }
             Leader::Unknown => None,
         };
@@ -168,35 +184,40 @@ async fn write_entry(
     }
 }
 
-/// Sends the commands to the leader of `term` in one request. `None`: the leader certainly did nothing.
+/// Returns the request that passes the proposals to the leader of `term`.
+fn propose_request(group: &RaftContext, term: u64, proposals: &[Proposal]) -> wire::Propose {
+    let commands = commands(proposals);
+    wire::Propose {
+        batch: Batch::encode_commands(clock_ms(group).unwrap_or(0), &commands, format_level::OLDEST),
+        // One tick serves all ticks of the batch: the leader only has to read its clock after they were proposed.
+        tick: commands.is_empty(),
+        command_ids: command_ids(proposals),
+        term,
+        id: environment::random_number(),
+        is_repeat: false,
+    }
+}
+
+/// Sends `request` to the leader, and returns the results of its proposals.
 async fn forward_to_leader(
     group: &RaftContext,
     leader: &Member,
-    term: u64,
+    request: wire::Propose,
     proposals: &[Proposal],
     deadline: Instant,
-) -> Option<Vec<ProposeResult>> {
-    let commands = commands(proposals);
-    // One tick serves all ticks of the batch: the leader only has to read its clock after they were proposed.
-    let (tick, expected) = (commands.is_empty(), commands.len().max(1));
-    let batch = Batch::encode_commands(clock_ms(group).unwrap_or(0), &commands, format_level::OLDEST);
-    let request =
-        RequestKind::Propose(wire::Propose { batch, tick, command_ids: command_ids(proposals), term });
+) -> Result<Vec<ProposeResult>, LeaderCallError> {
+    let expected = request.command_ids.len().max(1);
     let timeout = deadline.saturating_duration_since(Instant::now());
-    let unknown = || Some(vec![Err(UNKNOWN_OUTCOME); proposals.len()]);
-    let proposed = match group.call_leader(leader, request, timeout).await {
-        Ok(ReplyKind::Proposed(proposed)) => proposed,
-        Ok(_) | Err(LeaderCallError::NoReply) => return unknown(),
-        Err(LeaderCallError::NotExecuted) => return None,
-    };
+    let reply = group.call_leader(leader, RequestKind::Propose(request), timeout).await?;
+    let ReplyKind::Proposed(proposed) = reply else { return Err(LeaderCallError::NoReply) };
     let results: Vec<_> = proposed.answers.into_iter().map(message::result_from_wire).collect();
     if results.len() != expected {
-        return unknown();
+        return Err(LeaderCallError::NoReply);
     }
     let is_refused =
         |result: &ProposeResult| matches!(result, Err(ProposeError::Unavailable(Unavailable::NoLeader)));
     if results.iter().all(is_refused) {
-        return None;
+        return Err(LeaderCallError::NotExecuted);
     }
     let last = results.iter().flatten().map(|committed| committed.index).max();
     if last.is_some() {
@@ -211,7 +232,24 @@ async fn forward_to_leader(
         Some(_) => results.next().unwrap_or(Err(UNKNOWN_OUTCOME)),
         None => tick_result.clone(),
     };
-    Some(proposals.iter().map(&mut result).collect())
+    Ok(proposals.iter().map(&mut result).collect())
+}
+
+/// Repeats the request `id`, which got no reply, if its term lasts and a proposal still waits. `None`: no results are
+/// known. A refusal of the repeat says nothing about the first request.
+async fn repeat_request(
+    group: &RaftContext,
+    leader: &Member,
+    term: u64,
+    id: u64,
+    proposals: &[Proposal],
+) -> Option<Vec<ProposeResult>> {
+    let (now, latest) = (Instant::now(), proposals.iter().map(|proposal| proposal.deadline).max()?);
+    if group.term() != term || latest <= now {
+        return None;
+    }
+    let request = wire::Propose { id, is_repeat: true, ..propose_request(group, term, proposals) };
+    forward_to_leader(group, leader, request, proposals, latest.min(now + PROPOSE_TIMEOUT)).await.ok()
 }
 
 /// Wall clock of this node in milliseconds since 1970; `None` if it is before [`MIN_CLOCK_MS`].

@@ -10,6 +10,7 @@ use tokio::time::Instant;
 
 use super::log_clock::LogClock;
 use super::message::{self, ReplyKind, RequestKind};
+use super::repeats::AcceptedRequests;
 use crate::raft::transport::{Member, Service, TransportError, TransportHandle};
 use crate::raft::{self, Raft};
 use crate::storage::StateStore;
@@ -25,6 +26,7 @@ pub(super) struct RaftContext {
     pub(super) transport: TransportHandle,
     pub(super) state: StateStore,
     pub(super) log_clock: Arc<LogClock>,
+    pub(super) accepted_requests: Arc<AcceptedRequests>,
     /// Whether the disk of another node that leads was nearly full at the last current read.
     pub(super) is_leader_low: Arc<AtomicBool>,
 }

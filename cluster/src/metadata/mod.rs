@@ -2,7 +2,6 @@
 //! changes the members.
 //!
 //! Also starts and stops the Raft node and its tasks:
-//!
 //! - [`propose`] queues commands, [`batcher`] collects them into batches, and [`commit`] writes a batch to the log or
 //!   sends it to the leader. [`unanswered`] finds out whether a batch without an answer was applied.
 //! - [`read`] confirms for many readers at once that the state of this node is current.
@@ -26,6 +25,7 @@ mod open;
 mod propose;
 mod propose_for_client;
 mod read;
+mod repeats;
 mod request_handler;
 mod shutdown;
 mod status;

@@ -10,6 +10,7 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use openraft::BasicNode;
 use openraft::error::Fatal;
+use openraft::storage::RaftLogStorage as _;
 use proto::identity::NodeId;
 use tokio::sync::{Mutex, watch};
 use tokio::task::JoinSet;
@@ -19,6 +20,7 @@ use super::batcher::Batcher;
 use super::leader::RaftContext;
 use super::low_disk::watch_free_space;
 use super::membership::{Members, MembershipChanger};
+use super::repeats::AcceptedRequests;
 use super::{Inner, Metadata, ReadError, SharedError, membership, read, status};
 use crate::environment;
 use crate::raft::transport::TransportHandle;
@@ -141,6 +143,8 @@ async fn start_raft(
         leadership_transfer: leadership_transfer.clone(),
     };
     let settings = raft::openraft_config(entries_per_snapshot, entries_kept);
+    let vote = log.clone().read_vote().await.map_err(|error| OpenError::Failed(Arc::new(error)))?;
+    let first_term = vote.map_or(0, |vote| vote.leader_id.term);
     let raft = Raft::new(node.get(), settings, network, log.clone(), state.clone())
         .await
         .map_err(|error| OpenError::Failed(Arc::new(error)))?;
@@ -150,6 +154,7 @@ async fn start_raft(
         transport: transport.clone(),
         state: state.clone(),
         log_clock: Arc::default(),
+        accepted_requests: Arc::new(AcceptedRequests::new(first_term)),
         is_leader_low: Arc::default(),
     };
     let incoming = IncomingSnapshot::default();

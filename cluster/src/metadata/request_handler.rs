@@ -57,6 +57,12 @@ async fn propose(inner: &Inner, from: NodeId, request: &wire::Propose) -> Result
             tracing::warn!(node.id = %from, "refused a command that an edge may not propose");
             return Err("an edge may not propose this");
         }
+        // The ids of edges are not kept, so that edges cannot fill this node's memory with them.
+        if request.is_repeat {
+            return Err("an edge may not repeat a request");
+        }
+    } else if !inner.group.accepted_requests.accept(request, tokio::time::Instant::now()) {
+        return Err("the request may have been accepted before");
     }
     let commands: Vec<Option<Command>> =
         if request.tick { vec![None] } else { commands.into_iter().map(Some).collect() };

@@ -28,6 +28,9 @@ struct NetworkState {
     large_lost: u64,
     /// Total bytes of the replies to each node.
     reply_bytes: BTreeMap<u64, usize>,
+    /// The next proposal that contains this text does not arrive.
+    text_to_hold: Option<&'static str>,
+    held_request: Option<Vec<u8>>,
 }
 
 #[derive(Clone, Default)]
@@ -64,6 +67,14 @@ impl TestNetwork {
 
     pub(crate) fn large_lost(&self) -> u64 {
         self.0.lock().unwrap().large_lost
+    }
+
+    pub(crate) fn hold_next_request(&self, text: &'static str) {
+        self.0.lock().unwrap().text_to_hold = Some(text);
+    }
+
+    pub(crate) fn take_held_request(&self) -> Option<Vec<u8>> {
+        self.0.lock().unwrap().held_request.take()
     }
 
     /// Total bytes of the replies to this node.
@@ -104,6 +115,13 @@ impl Transport for TestTransport {
                     state.large_lost += 1;
                     is_lost = true;
                 }
+            }
+            let is_held = |text: &mut &str| {
+                service == Service::Metadata && String::from_utf8_lossy(&request).contains(*text)
+            };
+            if state.text_to_hold.take_if(is_held).is_some() {
+                state.held_request = Some(request.clone());
+                is_lost = true;
             }
             (state.nodes.get(&to).cloned(), state.delay, is_lost)
         };
