@@ -68,7 +68,7 @@ pub(super) async fn commit(group: RaftContext, mut proposals: Vec<Proposal>, slo
                 // Their outcome may not be known before their deadlines.
                 drop(slot.take());
             }
-            proposals = unanswered::settle(&group, term, unanswered).await;
+            proposals = unanswered::complete_from_log(&group, term, unanswered).await;
             proposals.extend(not_executed);
         }
         if !proposals.is_empty() && !group.wait_for_retry(deadline).await {

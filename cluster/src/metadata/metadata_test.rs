@@ -3,7 +3,7 @@
 use std::error::Error;
 use std::time::Duration;
 
-use cluster_core::command::{Batch, Command, ImageCommand};
+use cluster_core::command::{Batch, Command, ImageCommand, Response};
 use proto::digest::{Algorithm, Digest};
 use proto::identity::NodeId;
 use tempfile::TempDir;

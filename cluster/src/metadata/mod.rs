@@ -2,6 +2,7 @@
 //! changes the members.
 //!
 //! Also starts and stops the Raft node and its tasks:
+//!
 //! - [`propose`] queues commands, [`batcher`] collects them into batches, and [`commit`] writes a batch to the log or
 //!   sends it to the leader. [`unanswered`] finds out whether a batch without an answer was applied.
 //! - [`read`] confirms for many readers at once that the state of this node is current.
@@ -23,7 +24,6 @@ mod message;
 mod node_report;
 mod open;
 mod propose;
-mod propose_for_client;
 mod read;
 mod repeats;
 mod request_handler;
@@ -37,7 +37,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_core::command::{Command, Response};
 use cluster_core::state;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
@@ -49,7 +48,6 @@ use tokio_util::sync::CancellationToken;
 pub use self::membership::{Members, MembershipError};
 pub use self::open::{MetadataConfig, OpenError, Start};
 pub use self::propose::ProposeError;
-use self::propose::{PROPOSE_TIMEOUT, ProposalSource};
 pub use self::read::ReadError;
 pub use self::status::{PeerStatus, ReplicationProgress, Role, Status};
 use crate::raft;
@@ -142,25 +140,6 @@ impl Metadata {
                 }
                 Service::Metadata => request_handler::handle_request(&self.inner, from, request).await,
             }
-        }
-        .boxed()
-    }
-
-    /// Commits one command, applies it and returns its response.
-    ///
-    /// Dropping the future is safe, but the command may still take effect, as after [`Unavailable::TimedOut`].
-    ///
-    /// # Errors
-    /// See [`ProposeError`]. A command that the state refuses is not an error: its [`Response`] says so.
-    pub fn propose(&self, command: Command) -> BoxFuture<'_, Result<Response, ProposeError>> {
-        self.propose_within(command, PROPOSE_TIMEOUT).boxed()
-    }
-
-    /// Advances the log time to the leader's clock and changes nothing else. Cancel safe.
-    pub fn tick(&self) -> BoxFuture<'_, Result<(), ProposeError>> {
-        async move {
-            let ticked = self.inner.proposals.propose(None, ProposalSource::ThisNode, PROPOSE_TIMEOUT).await;
-            ticked.map(drop)
         }
         .boxed()
     }

@@ -1,13 +1,15 @@
-//! Proposals, and the queue in which they wait for the [`Batcher`](super::batcher::Batcher).
+//! Proposes commands. They wait in a queue for the [`Batcher`](super::batcher::Batcher).
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_core::command::{Command, Response};
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::time::Instant;
 
-use super::{SharedError, Unavailable};
+use super::{Metadata, SharedError, Unavailable};
 use crate::environment;
 
 /// Maximum number of commands in one entry.
@@ -19,6 +21,51 @@ pub(super) const MAX_BYTES: usize = 10 << 20;
 const MAX_QUEUED_KIB: u32 = 64 << 10;
 /// Longest time from a proposal to its result. Without a quorum, writers get an error within 2 s.
 pub(super) const PROPOSE_TIMEOUT: Duration = Duration::from_millis(1800);
+/// Longest time from the proposal to its result, if there was a leader in the last seconds. Clients and proxies wait
+/// longer.
+const LEADER_CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
+
+impl Metadata {
+    /// Commits one command, applies it and returns its response.
+    ///
+    /// Dropping the future is safe, but the command may still take effect, as after [`Unavailable::TimedOut`].
+    ///
+    /// # Errors
+    /// See [`ProposeError`]. A command that the state refuses is not an error: its [`Response`] says so.
+    pub fn propose(&self, command: Command) -> BoxFuture<'_, Result<Response, ProposeError>> {
+        self.propose_within(command, PROPOSE_TIMEOUT).boxed()
+    }
+
+    /// Advances the log time to the leader's clock and changes nothing else. Cancel safe.
+    pub fn tick(&self) -> BoxFuture<'_, Result<(), ProposeError>> {
+        async move {
+            let ticked = self.inner.proposals.propose(None, ProposalSource::ThisNode, PROPOSE_TIMEOUT).await;
+            ticked.map(drop)
+        }
+        .boxed()
+    }
+
+    /// Like [`Metadata::propose`], but waits up to ten seconds for a new leader if there was one in the last seconds.
+    /// Some clients give up at the first error: docker ends the whole push if the response for the manifest is 503.
+    ///
+    /// # Errors
+    /// As for [`Metadata::propose`].
+    pub fn propose_for_client(&self, command: Command) -> BoxFuture<'_, Result<Response, ProposeError>> {
+        async move {
+            let was_led = self.inner.group.was_led_lately();
+            let timeout = if was_led { LEADER_CHANGE_TIMEOUT } else { PROPOSE_TIMEOUT };
+            self.propose_within(command, timeout).await
+        }
+        .boxed()
+    }
+
+    async fn propose_within(&self, command: Command, timeout: Duration) -> Result<Response, ProposeError> {
+        let source = ProposalSource::ThisNode;
+        let committed = self.inner.proposals.propose(Some(command), source, timeout).await?;
+        // Every command has a response. Only a tick has none.
+        committed.response.ok_or(ProposeError::Unavailable(Unavailable::TimedOut))
+    }
+}
 
 /// Why a command was not committed, or may not have been.
 #[derive(Clone, Debug, thiserror::Error)]

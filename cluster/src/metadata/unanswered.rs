@@ -21,7 +21,11 @@ pub(super) fn await_outcomes(group: &RaftContext, proposals: &[Proposal]) -> Opt
 
 /// Completes proposals that the leader of `term` did not answer, when their outcome is known or at their deadlines.
 /// Returns those that were certainly not executed.
-pub(super) async fn settle(group: &RaftContext, term: u64, mut proposals: Vec<Proposal>) -> Vec<Proposal> {
+pub(super) async fn complete_from_log(
+    group: &RaftContext,
+    term: u64,
+    mut proposals: Vec<Proposal>,
+) -> Vec<Proposal> {
     let mut applied = group.state.apply_notifier.applied();
     loop {
         // Read before the outcomes: those of all entries up to this one are known.
