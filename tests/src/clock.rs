@@ -12,6 +12,13 @@ pub fn use_clock_file(options: &mut ServerOptions, file: &Path) {
     set_variable(options, "FAKETIME_NO_CACHE", "1");
 }
 
+/// Like [`use_clock_file`], but a change takes up to a second. Costs much less processor time.
+pub fn use_cached_clock_file(options: &mut ServerOptions, file: &Path) {
+    preload(options);
+    set_variable(options, "FAKETIME_TIMESTAMP_FILE", &file.to_string_lossy());
+    set_variable(options, "FAKETIME_CACHE_DURATION", "1");
+}
+
 /// Makes the node's clock run `times` as fast, from each start of the node.
 pub fn speed_up(options: &mut ServerOptions, times: u32) {
     preload(options);
@@ -34,8 +41,8 @@ fn set_variable(options: &mut ServerOptions, name: &str, value: &str) {
     options.environment.push((name.to_owned(), value.to_owned()));
 }
 
-/// Sets the clock, such as to `+25h`. It takes effect immediately, because the node reads the file at each use of its
-/// clock.
+/// Sets the clock, such as to `+25h`. With [`use_clock_file`] it takes effect immediately, because the node reads the
+/// file at each use of its clock.
 pub fn set(file: &Path, clock: &str) {
     let next = file.with_extension("next");
     fs::write(&next, format!("{clock}\n")).expect("a file for the clock");

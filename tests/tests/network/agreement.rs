@@ -1,17 +1,20 @@
 //! A client for each node, which pushes and pulls all the time. It compares what worked with what `/readyz` said.
 
 use std::fmt;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
+use parking_lot::Mutex;
 use tests::content::{media_type, unique_number};
 use tests::http::Client;
 use tests::journal::{Journal, PushCheck, check_push};
 use tests::load::push_blob;
 use tests::raw::HttpResponse;
 use tests::registry::Image;
+
+use crate::report;
 
 const REPOSITORY: &str = "team/day";
 /// Time between the starts of two attempts of a client.
@@ -51,6 +54,8 @@ pub(crate) struct Disagreement {
     fault: String,
     /// The first error although the node was ready. `None`: the attempt worked although it was not.
     failure: Option<String>,
+    /// Start of the first attempt, to find it in the logs of the nodes.
+    began: SystemTime,
     /// End of the first attempt.
     since: Instant,
     /// Time from the end of the first attempt to the start of the last one. Zero for a single slow attempt: the
@@ -71,7 +76,7 @@ impl ReadinessClients {
 
     /// Sets the description of the present fault, for the report.
     pub(crate) fn set_fault(&self, fault: String) {
-        *lock(&self.shared.fault) = fault;
+        *self.shared.fault.lock() = fault;
     }
 
     pub(crate) fn journal(&self) -> &Journal {
@@ -93,7 +98,7 @@ impl ReadinessClients {
             sum.contradictions += of_node.contradictions;
             sum.disagreements.extend(of_node.disagreements);
         }
-        let broken = lock(&self.shared.broken);
+        let broken = self.shared.broken.lock();
         assert!(broken.is_empty(), "wrong or missing content during the faults: {broken:?}");
         sum
     }
@@ -102,7 +107,7 @@ impl ReadinessClients {
 fn compare_until_stopped(node: usize, client: &Client, shared: &Shared) -> Comparison {
     let (mut found, mut was_contradiction) = (Comparison::default(), false);
     while !shared.stop.load(Ordering::Relaxed) {
-        let (began, fault) = (Instant::now(), lock(&shared.fault).clone());
+        let (began, fault) = (Instant::now(), shared.fault.lock().clone());
         let was_ready = is_ready(client);
         let outcome = push_and_pull(client, shared);
         let has_changed = is_ready(client) != was_ready;
@@ -113,7 +118,10 @@ fn compare_until_stopped(node: usize, client: &Client, shared: &Shared) -> Compa
         found.contradictions += usize::from(is_contradiction);
         if is_contradiction && !was_contradiction {
             let (failure, since, duration) = (outcome.err(), Instant::now(), Duration::ZERO);
-            found.disagreements.push(Disagreement { node, fault, failure, since, duration });
+            let began = SystemTime::now() - began.elapsed();
+            let disagreement = Disagreement { node, fault, failure, began, since, duration };
+            report("day", &disagreement.to_string());
+            found.disagreements.push(disagreement);
         }
         if let Some(disagreement) = found.disagreements.last_mut().filter(|_| is_contradiction) {
             disagreement.duration = began.saturating_duration_since(disagreement.since);
@@ -149,7 +157,7 @@ fn push_and_pull(client: &Client, shared: &Shared) -> Result<(), String> {
         PushCheck::Intact => Ok(()),
         PushCheck::Unavailable => Err("a pull failed".to_owned()),
         broken => {
-            lock(&shared.broken).push(format!("{broken:?}: {pushed:?}"));
+            shared.broken.lock().push(format!("{broken:?}: {pushed:?}"));
             Err("a pull returned something else".to_owned())
         }
     }
@@ -162,14 +170,10 @@ fn describe(step: &str, answer: Option<HttpResponse>) -> String {
     }
 }
 
-fn lock<T>(value: &Mutex<T>) -> MutexGuard<'_, T> {
-    value.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl fmt::Display for Disagreement {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { node, fault, failure, duration, .. } = self;
-        write!(f, "node {node} for {duration:.1?}, {fault}: ")?;
+        let Self { node, fault, failure, began, duration, .. } = self;
+        write!(f, "{} node {node} for {duration:.1?}, {fault}: ", humantime::format_rfc3339_millis(*began))?;
         match failure {
             Some(failure) => write!(f, "ready, but {failure}"),
             None => write!(f, "not ready, but a push and a pull worked"),

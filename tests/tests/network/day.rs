@@ -75,7 +75,7 @@ impl Machines {
         let rig = Rig::start_with(count, voters, |node, options| {
             let file = clocks.path().join(node.to_string());
             clock::set(&file, "+0");
-            clock::use_clock_file(options, &file);
+            clock::use_cached_clock_file(options, &file);
             options.data = Some(volumes[node].path().join("data"));
         });
         Self { rig, volumes, clocks, dice }
