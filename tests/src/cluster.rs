@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 use std::process::{Command, Output};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
+
+use parking_lot::Mutex;
 
 use crate::journal::random;
 use crate::namespace;
@@ -234,7 +235,7 @@ pub fn free_port() -> u16 {
         let port = 20_000 + (random() % 12_000) as u16;
         TcpListener::bind((Ipv4Addr::LOCALHOST, port)).ok()?;
         UdpSocket::bind((Ipv4Addr::LOCALHOST, port)).ok()?;
-        RETURNED.lock().unwrap_or_else(PoisonError::into_inner).insert(port).then_some(port)
+        RETURNED.lock().insert(port).then_some(port)
     };
     match (0..100).find_map(|_| free()) {
         Some(port) => port,

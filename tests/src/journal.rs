@@ -4,8 +4,9 @@
 
 use std::fmt::Write;
 use std::io;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
+
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::content::{media_type, sha256, unique_bytes};
 use crate::http::Client;
@@ -147,7 +148,7 @@ impl Journal {
     }
 
     fn lock(&self) -> MutexGuard<'_, Vec<AckedPush>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -10,9 +10,9 @@ use std::io::{BufRead, BufReader};
 use std::net::Ipv4Addr;
 use std::os::fd::AsFd;
 use std::process::{Child, Command, Stdio};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
 use crate::process::run_command;
@@ -164,7 +164,7 @@ impl Namespace {
     }
 
     fn cuts(&self) -> MutexGuard<'_, Vec<(usize, usize)>> {
-        self.cuts.lock().unwrap_or_else(PoisonError::into_inner)
+        self.cuts.lock()
     }
 
     /// Returns the number of packets that the current rules have dropped.

@@ -4,11 +4,12 @@
 //! without a response, the outcome is recorded as unknown.
 
 use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use serde_json::json;
 
 use crate::content::{self, media_type, sha256};
@@ -136,7 +137,7 @@ impl Drop for RegisterLoad {
 
 impl Shared {
     fn record<T>(&self, with: impl FnOnce(&mut Record) -> T) -> T {
-        with(&mut self.record.lock().unwrap_or_else(PoisonError::into_inner))
+        with(&mut self.record.lock())
     }
 
     /// Creates a new manifest and its value, and records which value its digest has.

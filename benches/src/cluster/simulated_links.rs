@@ -5,11 +5,12 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::hash::{BuildHasher, RandomState};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::Context;
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -125,7 +126,7 @@ impl Port {
             };
             let known = {
                 // Valid even if the lock is poisoned: no change under it stops halfway.
-                let mut places = self.places.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut places = self.places.lock();
                 places.insert(sender.to_vec(), self.from);
                 places.get(receiver).copied()
             };

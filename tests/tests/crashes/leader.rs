@@ -1,11 +1,10 @@
 //! The leader is killed while clients push and pull through the other nodes.
 
-use std::sync::Mutex;
-use std::sync::PoisonError;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use tests::cluster::CLUSTER_TIMEOUT;
 use tests::content::{media_type, unique_number};
 use tests::http::Client;
@@ -43,13 +42,13 @@ fn writes_go_on_soon_after_the_leader_is_killed_and_pulls_never_stop() {
         let leader = rig.cluster.leader();
         let round = Round::default();
         kill_and_watch(&mut rig, leader, &image, &round);
-        let mut gaps = std::mem::take(&mut *lock(&round.gaps));
+        let mut gaps = std::mem::take(&mut *round.gaps.lock());
         assert_eq!(gaps.len(), WRITERS, "kill {kill}");
         gaps.sort();
         firsts.extend(gaps.first());
         writers.extend(gaps);
         pulls += round.pulls.load(Ordering::Relaxed);
-        let failures = std::mem::take(&mut *lock(&round.failures));
+        let failures = std::mem::take(&mut *round.failures.lock());
         assert!(failures.is_empty(), "kill {kill}: {failures:?}\n{}", rig.recent_warnings());
         rig.cluster.nodes[leader].restart();
     }
@@ -94,10 +93,10 @@ fn kill_and_watch(rig: &mut TestCluster, leader: usize, image: &Image, round: &R
         }
         thread::sleep(random_time(Duration::from_millis(200), Duration::from_millis(700)));
         rig.cluster.nodes[leader].kill();
-        *lock(&round.killed) = Some(Instant::now());
+        *round.killed.lock() = Some(Instant::now());
         let all_wrote =
             tests::wait::try_wait_for("every writer to complete a write", CLUSTER_TIMEOUT, || {
-                match lock(&round.gaps).len() {
+                match round.gaps.lock().len() {
                     WRITERS => Ok(()),
                     some => Err(format!("{some} did")),
                 }
@@ -118,9 +117,9 @@ fn write_until_resumed(client: &Client, image: &Image, journal: &tests::journal:
             continue;
         }
         journal.record(REPOSITORY, "manifests", &tag, &image.digest);
-        let killed = *lock(&round.killed);
+        let killed = *round.killed.lock();
         if let Some(killed) = killed.filter(|killed| began >= *killed) {
-            lock(&round.gaps).push(killed.elapsed());
+            round.gaps.lock().push(killed.elapsed());
             return;
         }
     }
@@ -132,12 +131,8 @@ fn pull_until_over(client: &Client, promises: &[AckedPush], round: &Round) {
             round.pulls.fetch_add(1, Ordering::Relaxed);
             match check_push(client, promise) {
                 PushCheck::Intact => {}
-                kept => lock(&round.failures).push(format!("{kept:?}: {promise:?}")),
+                kept => round.failures.lock().push(format!("{kept:?}: {promise:?}")),
             }
         }
     }
-}
-
-fn lock<T>(value: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    value.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -4,10 +4,10 @@
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use tests::Server;
 use tests::cgroup::{ControlGroup, Controller};
 use tests::cluster::CLUSTER_TIMEOUT;
@@ -129,13 +129,13 @@ fn push_for(rig: &TestCluster, places: [usize; 2], time: Duration) -> Vec<Durati
                 while Instant::now() < end {
                     let began = Instant::now();
                     if push_image(&client, REPOSITORY, &rig.journal, false).is_ok() {
-                        times.lock().unwrap_or_else(PoisonError::into_inner).push(began.elapsed());
+                        times.lock().push(began.elapsed());
                     }
                 }
             });
         }
     });
-    times.into_inner().unwrap_or_else(PoisonError::into_inner)
+    times.into_inner()
 }
 
 fn percentile(times: &[Duration], part: usize) -> Duration {

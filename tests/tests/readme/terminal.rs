@@ -2,10 +2,11 @@
 
 use std::io::{Read, Write};
 use std::process::{Child, ChildStdin, Command, Stdio};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tests::wait::try_wait_for;
 
 /// bash prints this before each command, followed by the exit code of the last one.
@@ -49,7 +50,7 @@ impl Terminal {
             let mut bytes = [0; 4096];
             while let Ok(count @ 1..) = output.read(&mut bytes) {
                 let text = String::from_utf8_lossy(&bytes[..count]).replace('\r', "");
-                shown.lock().unwrap_or_else(PoisonError::into_inner).push_str(&text);
+                shown.lock().push_str(&text);
             }
         });
         let terminal = Self { child, input, screen, is_busy: false };
@@ -59,7 +60,7 @@ impl Terminal {
 
     /// Returns all output so far.
     pub(crate) fn screen(&self) -> String {
-        self.screen.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.screen.lock().clone()
     }
 
     /// Enters all lines, and `password` if a command asks for one.

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::thread;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use serde_json::Value;
 use tests::amazon::{access_key, run_aws_client};
 use tests::cluster::{CLUSTER_TIMEOUT, Cluster, run_shoal};
@@ -57,7 +57,7 @@ fn kill_nodes(cluster: &Mutex<Cluster>, pushed: &AtomicUsize) {
             pushed => Err(format!("{pushed} pushed")),
         });
         thread::sleep(random_time(Duration::ZERO, Duration::from_millis(300)));
-        let mut cluster = cluster.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cluster = cluster.lock();
         let leader = cluster.leader();
         let victim = if kill % 2 == 0 { leader } else { (leader + 1) % 3 };
         cluster.nodes[victim].kill();
@@ -100,7 +100,7 @@ fn every_image_has_one_right_result_although_nodes_are_killed_while_they_scan() 
         kill_nodes(&cluster, &pushed);
     });
 
-    let cluster = cluster.into_inner().unwrap_or_else(PoisonError::into_inner);
+    let cluster = cluster.into_inner();
     let scans = wait_for("all scans to end", CLUSTER_TIMEOUT * 2, || {
         let answer = run_shoal(&cluster.nodes[0], &["scan", "list", "--output", "json"]);
         let scans: Vec<Value> = serde_json::from_slice(&answer.stdout)

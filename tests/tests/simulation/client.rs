@@ -2,7 +2,7 @@
 //! invariants.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use cluster::{Metadata, ProposeError, Unavailable};
 use cluster_core::command::image::{ImageCommand, PushRules, PutImage};
@@ -12,6 +12,7 @@ use cluster_core::key::RepositoryId;
 use cluster_core::plan::placement;
 use cluster_core::record::{REPLICAS, RepositorySettings};
 use cluster_core::state;
+use parking_lot::Mutex;
 use proto::digest::{Algorithm, Digest};
 use proto::identity::RegistryId;
 use proto::name::Tag;
@@ -20,7 +21,7 @@ use proto::upload::UploadId;
 use super::Mutant;
 use super::homes::STAGING_MS;
 use super::invariants::registers::Register;
-use super::world::{SimulatedCluster, lock, node_id};
+use super::world::{SimulatedCluster, node_id};
 
 const REPOSITORIES: u64 = 2;
 const BLOBS: u64 = 5;
@@ -199,9 +200,9 @@ impl Client {
         }
         if world.random.chance(200) {
             let nodes = copies.iter().map(|receipt| receipt.node.get()).collect();
-            lock(&world.staged).insert(self.number, nodes);
+            world.staged.lock().insert(self.number, nodes);
             tokio::time::sleep(world.random.millis(6000)).await;
-            lock(&world.staged).remove(&self.number);
+            world.staged.lock().remove(&self.number);
         }
         let commit = CommitBlob {
             repository: repository(repo),
@@ -228,7 +229,7 @@ impl Client {
         world.count("blobs acknowledged", 1);
         if generation == copy.1 {
             let until = begun.saturating_add(state::blob::LEASE_MS);
-            let mut known = lock(&self.known);
+            let mut known = self.known.lock();
             let lease = known.leases.entry(digest).or_insert((generation, until));
             *lease =
                 if lease.0 == generation { (generation, lease.1.max(until)) } else { (generation, until) };
@@ -257,7 +258,7 @@ impl Client {
         self.serial += 1;
         let content = format!("manifest {} of {}", self.serial, self.number).into_bytes();
         let digest = Digest::of(Algorithm::Sha256, &content);
-        lock(&self.known).manifests.insert((repo, digest));
+        self.known.lock().manifests.insert((repo, digest));
         let put = PutManifest {
             repository: repository(repo),
             digest,
@@ -279,7 +280,7 @@ impl Client {
     /// Records that the push had no effect, so its manifest must never exist (I8).
     fn refused(&self, repo: u64, digest: Digest) {
         self.world.count("pushes refused", 1);
-        lock(&self.known).refused.insert((repo, digest));
+        self.known.lock().refused.insert((repo, digest));
     }
 
     async fn push(&mut self, on: (u64, u64)) {
@@ -299,7 +300,7 @@ impl Client {
         match self.propose(on, command).await {
             Outcome::Done(Response::ManifestStored { .. }) => {
                 self.world.count("pushes acknowledged", 1);
-                lock(&self.known).acked.insert((repo, digest));
+                self.known.lock().acked.insert((repo, digest));
                 self.pushed.push(digest);
                 self.end(version);
             }
@@ -319,16 +320,16 @@ impl Client {
 
     /// Records the start of a write to its own tag.
     fn begin(&self, value: Option<Digest>) -> usize {
-        lock(&self.known).registers.entry(self.own_tag()).or_default().begin(value)
+        self.known.lock().registers.entry(self.own_tag()).or_default().begin(value)
     }
 
     fn end(&self, version: usize) {
-        lock(&self.known).registers.entry(self.own_tag()).or_default().end(version);
+        self.known.lock().registers.entry(self.own_tag()).or_default().end(version);
     }
 
     /// After a write with an unknown result, the client stops using the tag and takes a new one.
     fn give_up(&mut self) {
-        lock(&self.known).registers.entry(self.own_tag()).or_default().is_given_up = true;
+        self.known.lock().registers.entry(self.own_tag()).or_default().is_given_up = true;
         self.tag += 1;
         self.pushed.clear();
     }
@@ -350,10 +351,10 @@ impl Client {
 
     async fn delete_manifest(&mut self, on: (u64, u64)) {
         let (repo, _) = self.own_tag();
-        let Some(digest) = lock(&self.known).registers.get(&self.own_tag()).and_then(Register::latest) else {
+        let Some(digest) = self.known.lock().registers.get(&self.own_tag()).and_then(Register::latest) else {
             return;
         };
-        lock(&self.known).acked.remove(&(repo, digest));
+        self.known.lock().acked.remove(&(repo, digest));
         let version = self.begin(None);
         let command = Command::from(ImageCommand::DeleteManifest { repository: repository(repo), digest });
         match self.propose(on, command).await {
@@ -369,10 +370,10 @@ impl Client {
     /// Deletes its manifests without a tag. Then unlinks all blobs that no manifest needs.
     async fn delete_untagged(&mut self, on: (u64, u64)) {
         let (repo, _) = self.own_tag();
-        let latest = lock(&self.known).registers.get(&self.own_tag()).and_then(Register::latest);
+        let latest = self.known.lock().registers.get(&self.own_tag()).and_then(Register::latest);
         let old = std::mem::take(&mut self.pushed).into_iter().filter(|digest| Some(*digest) != latest);
         for digest in old {
-            lock(&self.known).acked.remove(&(repo, digest));
+            self.known.lock().acked.remove(&(repo, digest));
             self.propose(
                 on,
                 Command::from(ImageCommand::DeleteManifest { repository: repository(repo), digest }),
@@ -428,7 +429,7 @@ impl Client {
         match self.propose(on, command).await {
             Outcome::Done(Response::ManifestStored { .. }) => {
                 self.world.count("swaps", 1);
-                let mut known = lock(&self.known);
+                let mut known = self.known.lock();
                 known.acked.insert((0, digest));
                 if let Some(other) = known.swaps.insert(base, digest) {
                     self.world.violated("I7", format!("{digest} and {other} both followed {base:?}"));
@@ -469,7 +470,7 @@ impl Client {
     /// Reads a tag of any client.
     async fn read(&mut self, on: (u64, u64)) {
         let tags: Vec<_> = {
-            let known = lock(&self.known);
+            let known = self.known.lock();
             let live = known.registers.iter().filter(|(_, register)| !register.is_given_up);
             live.map(|(tag, register)| (tag.clone(), register.floor())).collect()
         };
@@ -478,7 +479,7 @@ impl Client {
         }
         let (tag, floor) = tags[self.world.random.below(tags.len() as u64) as usize].clone();
         let Some(found) = self.strong_read(on, tag.0, &tag.1).await else { return };
-        let mut known = lock(&self.known);
+        let mut known = self.known.lock();
         let Some(register) = known.registers.get_mut(&tag) else { return };
         if let Err(problem) = register.was_read(floor, found) {
             self.world.violated("I18/I19/I21", format!("tag {}: {problem}", tag.1));
@@ -487,7 +488,7 @@ impl Client {
 
     /// Reads an acknowledged manifest by digest. A strong read must find it (I7).
     async fn read_old(&mut self, on: (u64, u64)) {
-        let acked: Vec<_> = lock(&self.known).acked.iter().copied().collect();
+        let acked: Vec<_> = self.known.lock().acked.iter().copied().collect();
         if acked.is_empty() {
             return;
         }
@@ -495,7 +496,7 @@ impl Client {
         let Some(metadata) = self.world.metadata(on.0) else { return };
         let Ok(reader) = metadata.read().await else { return };
         let found = state::manifest::manifest_content(&reader, &repository(repo), &digest);
-        let is_still = lock(&self.known).acked.contains(&(repo, digest));
+        let is_still = self.known.lock().acked.contains(&(repo, digest));
         if is_still && self.world.lives(on) && !matches!(found, Ok(Some(_))) {
             self.world.violated("I7", format!("the acknowledged manifest {digest} is not found: {found:?}"));
         }

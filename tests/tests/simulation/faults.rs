@@ -9,7 +9,7 @@ use cluster_core::record::NodeState;
 use super::invariants::liveness;
 use super::random::Random;
 use super::run::Driver;
-use super::world::{lock, node_id};
+use super::world::node_id;
 
 /// How long faults are injected, in milliseconds.
 const FAULTS_MS: u64 = 12_000;
@@ -78,7 +78,7 @@ impl Driver {
             weather.twice = random.pick(&[0, 20, 100]);
             weather.delay = random.pick(&[1, 5, 20, 80]);
         }
-        *lock(&world.slowness) = random.pick(&[1, 2, 10, 40]);
+        *world.slowness.lock() = random.pick(&[1, 2, 10, 40]);
         let kinds = kinds(&random);
         let between_us = random.pick(&[300_000, 1_500_000, 1_500_000, 3_000_000]);
         let until = world.elapsed_us() + FAULTS_MS * 1000;
@@ -125,7 +125,7 @@ impl Driver {
             Fault::OneWay => drop(world.network.conditions().cut.insert((one, random.pick(&all)))),
             Fault::Mend => world.network.conditions().cut.clear(),
             Fault::Clock => {
-                let staged: Vec<u64> = lock(&world.staged).values().flatten().copied().collect();
+                let staged: Vec<u64> = world.staged.lock().values().flatten().copied().collect();
                 let (one, seconds) = if staged.is_empty() {
                     (one, random.pick(&[1, 60, 3_600, 90_000, 400 * 86_400, -1, -3_600, -90_000]))
                 } else {
@@ -140,13 +140,13 @@ impl Driver {
                 let hours = random.pick(&[2, 25, 25]);
                 all.iter().for_each(|node| world.jump_clock(*node, hours * 3_600_000));
             }
-            Fault::Slowness => *lock(&world.slowness) = random.pick(&[1, 5, 40, 200]),
+            Fault::Slowness => *world.slowness.lock() = random.pick(&[1, 5, 40, 200]),
             Fault::Weather => {
                 let mut weather = world.network.conditions();
                 weather.delay = random.pick(&[1, 10, 80, 300]);
                 weather.loss = random.pick(&[0, 20, 200]);
             }
-            Fault::LostBlobs if lock(&world.lost_disks).is_empty() => {
+            Fault::LostBlobs if world.lost_disks.lock().is_empty() => {
                 self.crash_and_restart(one);
                 world.lose_blobs(one);
             }

@@ -22,7 +22,7 @@ use proto::upload::UploadId;
 use tokio::task::JoinSet;
 
 use super::Mutant;
-use super::world::{SimulatedCluster, lock, node_id};
+use super::world::{SimulatedCluster, node_id};
 
 /// As in `node`: time from the start of staging until a copy can no longer be committed, in milliseconds.
 pub(crate) const STAGING_MS: u64 = 60 * 60 * 1000;
@@ -100,7 +100,7 @@ impl SimulatedCluster {
     /// Writes and syncs a copy, then gives it its final name. Returns false if the node crashed before that.
     pub(crate) async fn store(self: &Arc<Self>, on: (u64, u64), copy: (Digest, UploadId)) -> bool {
         let early = self.mutant == Some(Mutant::ReceiptBeforeSync);
-        let slowness = *lock(&self.slowness);
+        let slowness = *self.slowness.lock();
         if !early {
             tokio::time::sleep(self.random.millis(4 * slowness)).await;
         }

@@ -29,11 +29,10 @@ mod world;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
+use parking_lot::Mutex;
 use run::RunResult;
-use world::lock;
 
 /// A deliberate bug that the invariants must detect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -126,10 +125,10 @@ fn no_seed_breaks_an_invariant() {
     let started = Instant::now();
     let sum = Mutex::new(RunTotals::default());
     run_all(&seeds, None, |seed, ended| {
-        lock(&sum).add(seed, ended);
+        sum.lock().add(seed, ended);
         true
     });
-    let RunTotals { counts, broken, trace } = sum.into_inner().unwrap_or_else(PoisonError::into_inner);
+    let RunTotals { counts, broken, trace } = sum.into_inner();
     let (count, seconds) = (seeds.len(), started.elapsed().as_secs_f64());
     let pace = count as f64 / seconds;
     eprintln!("{count} seeds in {seconds:.1} s ({pace:.1}/s), trace {trace:x}: {counts:?}");
@@ -169,10 +168,10 @@ fn each_mutant_is_caught_by_its_invariant() {
                 names.split('/').any(|name| invariants.contains(&name))
             };
             let Some(violation) = ended.violations.into_iter().find(is_named) else { return true };
-            *lock(&caught) = Some((seed, violation));
+            *caught.lock() = Some((seed, violation));
             false
         });
-        let Some((seed, violation)) = lock(&caught).take() else {
+        let Some((seed, violation)) = caught.lock().take() else {
             panic!("{most} seeds of {mutant:?} broke none of {invariants:?}")
         };
         eprintln!("{mutant:?} is caught at seed {seed}: {violation}");

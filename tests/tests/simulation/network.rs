@@ -3,10 +3,11 @@
 //! No message passes to or from a stopped node, and a restarted node gets no messages for its earlier run.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use cluster::{Member, Service, Transport, TransportError};
+use parking_lot::{Mutex, MutexGuard};
 use prost::Message;
 use proto::identity::NodeId;
 use proto::wire::raft as wire;
@@ -38,7 +39,7 @@ pub(crate) struct Network(Arc<Mutex<NetworkConditions>>);
 
 impl Network {
     pub(crate) fn conditions(&self) -> MutexGuard<'_, NetworkConditions> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     pub(crate) fn isolate(&self, one: u64, others: &[u64]) {

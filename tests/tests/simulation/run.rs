@@ -17,7 +17,7 @@ use super::Mutant;
 use super::client::{Client, SharedHistory, repository};
 use super::homes::place_of;
 use super::invariants::{Invariants, acked_writes_stay, bytes_are_reclaimed, copies_are_there, liveness};
-use super::world::{SimulatedCluster, lock, node_id};
+use super::world::{SimulatedCluster, node_id};
 
 /// Time between two checks of the nodes.
 const STEP: Duration = Duration::from_millis(40);
@@ -224,7 +224,7 @@ impl Driver {
     async fn heal(&mut self) {
         let world = Arc::clone(&self.world);
         world.network.clear();
-        *lock(&world.slowness) = 1;
+        *world.slowness.lock() = 1;
         for node in world.nodes().values() {
             node.disk.cancel_faults();
         }
@@ -342,7 +342,7 @@ impl Driver {
             return false;
         }
         // The copies on the lost disks are replaced, so these disks are checked again.
-        lock(&world.lost_disks).clear();
+        world.lost_disks.lock().clear();
         self.invariants.check(&world, &self.known);
         if let Some(reader) = liveness::leader(&world).and_then(|leader| leader.read_local().ok()) {
             acked_writes_stay::check(&world, &self.known, &reader);

@@ -4,12 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use cluster::simulation::{self, File, Machine};
 use cluster::{Metadata, MetadataConfig, Start};
 use cluster_core::command::Receipt;
+use parking_lot::{Mutex, MutexGuard};
 use proto::digest::Digest;
 use proto::identity::NodeId;
 use proto::upload::UploadId;
@@ -100,7 +101,7 @@ impl Machine for SimulatedMachine {
     }
 
     fn delay(&self) -> Duration {
-        let slowness = *lock(&self.0.slowness);
+        let slowness = *self.0.slowness.lock();
         self.0.random.millis(slowness)
     }
 
@@ -118,10 +119,6 @@ impl Machine for SimulatedMachine {
         let (node, name) = self.0.place_of(path);
         self.0.nodes()[&node].disk.remove(&name)
     }
-}
-
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl SimulatedCluster {
@@ -160,12 +157,12 @@ impl SimulatedCluster {
     }
 
     pub(crate) fn nodes(&self) -> MutexGuard<'_, BTreeMap<u64, Node>> {
-        lock(&self.nodes)
+        self.nodes.lock()
     }
 
     /// Adds an event to the hash with which runs are compared.
     pub(crate) fn add_to_trace(&self, what: &[u64]) {
-        let mut trace = lock(&self.trace);
+        let mut trace = self.trace.lock();
         for word in what.iter().chain([&self.elapsed_us()]) {
             *trace = (trace.rotate_left(5) ^ word).wrapping_mul(0x0517_cc1b_7272_20a9);
         }
@@ -182,7 +179,7 @@ impl SimulatedCluster {
     }
 
     pub(crate) fn trace(&self) -> u64 {
-        *lock(&self.trace)
+        *self.trace.lock()
     }
 
     pub(crate) fn elapsed_us(&self) -> u64 {
@@ -190,20 +187,20 @@ impl SimulatedCluster {
     }
 
     pub(crate) fn count(&self, what: &'static str, by: u64) {
-        *lock(&self.figures).counts.entry(what).or_default() += by;
+        *self.figures.lock().counts.entry(what).or_default() += by;
     }
 
     pub(crate) fn counters(&self) -> Counters {
-        lock(&self.figures).clone()
+        self.figures.lock().clone()
     }
 
     pub(crate) fn violated(&self, invariant: &str, what: impl std::fmt::Display) {
         let at = self.elapsed_us() / 1000;
-        lock(&self.violations).push(format!("{invariant} at {at} ms: {what}"));
+        self.violations.lock().push(format!("{invariant} at {at} ms: {what}"));
     }
 
     pub(crate) fn violations(&self) -> Vec<String> {
-        lock(&self.violations).clone()
+        self.violations.lock().clone()
     }
 
     pub(crate) fn clock_ms(&self, node: u64) -> u64 {
@@ -252,7 +249,7 @@ impl SimulatedCluster {
     pub(crate) fn record_applied(&self) {
         let applied = |node| self.metadata(node).map(|metadata| metadata.status().applied_index);
         let most = self.up().into_iter().filter_map(applied).max().unwrap_or_default();
-        let mut reached = lock(&self.reached);
+        let mut reached = self.reached.lock();
         *reached = (*reached).max(most);
     }
 
@@ -353,7 +350,7 @@ impl SimulatedCluster {
             node.blobs = BlobFiles::default();
             node.is_emptied = true;
         }
-        lock(&self.lost_disks).insert(id);
+        self.lost_disks.lock().insert(id);
         self.count("disks lost", 1);
     }
 }

@@ -8,10 +8,11 @@ mod connections;
 mod transfers;
 
 use std::collections::HashMap;
-use std::sync::{LazyLock, Mutex, PoisonError};
+use std::sync::LazyLock;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tests::{Server, ServerOptions, shared};
 
 /// The server's time limit of 10 s, and some time for a busy machine.
@@ -36,8 +37,7 @@ fn wait_for(name: &str) {
     static RUNNING: LazyLock<Mutex<HashMap<&str, JoinHandle<()>>>> = LazyLock::new(|| {
         Mutex::new(ROWS.into_iter().map(|(name, row)| (name, thread::spawn(row))).collect())
     });
-    let row =
-        RUNNING.lock().unwrap_or_else(PoisonError::into_inner).remove(name).expect("a row of this name");
+    let row = RUNNING.lock().remove(name).expect("a row of this name");
     if let Err(panic) = row.join() {
         // The test that started all rows has the row's output.
         let text = panic.downcast_ref::<String>().map(String::as_str);

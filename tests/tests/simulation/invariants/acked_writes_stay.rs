@@ -4,10 +4,10 @@ use cluster::StateReader;
 use cluster_core::state;
 
 use crate::client::{SharedHistory, repository};
-use crate::world::{SimulatedCluster, lock};
+use crate::world::SimulatedCluster;
 
 pub(crate) fn check(world: &SimulatedCluster, known: &SharedHistory, reader: &StateReader) {
-    for (repo, digest) in &lock(known).acked {
+    for (repo, digest) in &known.lock().acked {
         let found = state::manifest::manifest_content(reader, &repository(*repo), digest);
         if !matches!(found, Ok(Some(_))) {
             world.violated("I7", format!("the acknowledged manifest {digest} is gone: {found:?}"));

@@ -5,12 +5,12 @@ use cluster::StateReader;
 use cluster_core::record::REPLICAS;
 use cluster_core::state;
 
-use crate::world::{SimulatedCluster, lock};
+use crate::world::SimulatedCluster;
 
 /// At any time, each copy in a record must exist, unless its disk was lost.
 pub(crate) fn check(world: &SimulatedCluster, reader: &StateReader) {
     let Ok(page) = state::blob::blobs(reader, None, usize::MAX) else { return };
-    let lost = lock(&world.lost_disks).clone();
+    let lost = world.lost_disks.lock().clone();
     for (digest, record) in page.items.iter().filter(|(_, record)| record.links > 0) {
         let nodes = world.nodes();
         let is_there = |node: &u64| {

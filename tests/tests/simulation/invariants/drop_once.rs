@@ -3,11 +3,11 @@
 use proto::digest::Digest;
 use proto::upload::UploadId;
 
-use crate::world::{SimulatedCluster, lock};
+use crate::world::SimulatedCluster;
 
 /// Called after each response `Dropped`.
 pub(crate) fn dropped(world: &SimulatedCluster, copy: (Digest, UploadId)) {
-    if !lock(&world.dropped).insert(copy) {
+    if !world.dropped.lock().insert(copy) {
         world.violated("I22", format!("{} was dropped twice", copy.0));
     }
 }

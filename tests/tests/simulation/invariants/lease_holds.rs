@@ -5,11 +5,11 @@ use cluster::StateReader;
 use cluster_core::state;
 
 use crate::client::SharedHistory;
-use crate::world::{SimulatedCluster, lock};
+use crate::world::SimulatedCluster;
 
 pub(crate) fn check(world: &SimulatedCluster, known: &SharedHistory, reader: &StateReader) {
     let Ok(now) = state::log_time(reader) else { return };
-    for (digest, (generation, until)) in &lock(known).leases {
+    for (digest, (generation, until)) in &known.lock().leases {
         let Ok(record) = state::blob::blob(reader, digest) else { continue };
         if now <= *until && record.as_ref().map(|record| record.generation) != Some(*generation) {
             world.violated("I15", format!("{digest} is leased until {until}, at {now} it is {record:?}"));

@@ -30,7 +30,7 @@ use prost::Message;
 use proto::wire::raft::LogId;
 
 use super::client::SharedHistory;
-use super::world::{SimulatedCluster, lock};
+use super::world::SimulatedCluster;
 
 /// State of one node at one time.
 pub(crate) struct NodeSnapshot {
@@ -74,7 +74,7 @@ impl Invariants {
             }
         }
         no_second_sync::check(world);
-        let reached = *lock(&world.reached);
+        let reached = *world.reached.lock();
         if let Some(most) = most.filter(|most| most.applied.index >= reached)
             && let Ok(reader) = most.metadata.read_local()
         {

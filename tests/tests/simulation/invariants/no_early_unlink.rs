@@ -4,7 +4,7 @@ use cluster_core::state;
 use proto::digest::Digest;
 use proto::upload::UploadId;
 
-use crate::world::{SimulatedCluster, lock, node_id};
+use crate::world::{SimulatedCluster, node_id};
 
 /// Called after a file was deleted.
 pub(crate) fn check(world: &SimulatedCluster, node: u64, (digest, generation): (Digest, UploadId)) {
@@ -14,7 +14,7 @@ pub(crate) fn check(world: &SimulatedCluster, node: u64, (digest, generation): (
         let (Ok(reader), applied) = (metadata.read_local(), metadata.status().applied_index) else {
             continue;
         };
-        if applied < *lock(&world.reached) {
+        if applied < *world.reached.lock() {
             continue;
         }
         let Ok(Some(record)) = state::blob::blob(&reader, &digest) else { continue };

@@ -8,7 +8,7 @@ use cluster_core::state;
 use proto::digest::Digest;
 
 use crate::client::{self, SharedHistory, repository};
-use crate::world::{SimulatedCluster, lock};
+use crate::world::SimulatedCluster;
 
 pub(crate) fn check(world: &SimulatedCluster, known: &SharedHistory, reader: &StateReader) {
     if let Err(problem) = recount(known, reader) {
@@ -18,7 +18,7 @@ pub(crate) fn check(world: &SimulatedCluster, known: &SharedHistory, reader: &St
 
 fn recount(known: &SharedHistory, reader: &StateReader) -> Result<(), String> {
     let unreadable = |error: &dyn std::fmt::Debug| format!("{error:?}");
-    let manifests: Vec<_> = lock(known).manifests.iter().copied().collect();
+    let manifests: Vec<_> = known.lock().manifests.iter().copied().collect();
     let mut references: BTreeMap<(u64, Digest), u32> = BTreeMap::new();
     for (repo, digest) in manifests {
         let record = state::manifest::manifest(reader, &repository(repo), &digest);

@@ -4,10 +4,10 @@ use cluster::StateReader;
 use cluster_core::state;
 
 use crate::client::{SharedHistory, repository};
-use crate::world::{SimulatedCluster, lock};
+use crate::world::SimulatedCluster;
 
 pub(crate) fn check(world: &SimulatedCluster, known: &SharedHistory, reader: &StateReader) {
-    for (repo, digest) in &lock(known).refused {
+    for (repo, digest) in &known.lock().refused {
         if !matches!(state::manifest::manifest(reader, &repository(*repo), digest), Ok(None)) {
             world.violated("I8", format!("the refused manifest {digest} is there"));
         }
