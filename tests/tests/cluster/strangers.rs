@@ -1,7 +1,7 @@
 //! Tests malicious members and stolen keys.
 //!
-//! Nodes accept from a member only statements about itself. Whatever it sends, the other nodes must keep their leader,
-//! accept pushes and return the right bytes.
+//! Nodes accept from a member only statements about itself. After any message from it, the other nodes must keep their
+//! leader, accept pushes and return the right bytes.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};

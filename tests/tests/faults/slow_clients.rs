@@ -87,7 +87,7 @@ impl SlowClients {
             memory.push(node.allocated_memory().saturating_sub(memory_before));
             thread::sleep(BYTE_INTERVAL.saturating_sub(tick.elapsed()));
         }
-        // Use the median, so that short peaks do not count.
+        // Use the median, to ignore short peaks.
         memory.sort_unstable();
         let held = memory.get(memory.len() / 2).copied().unwrap_or_default();
         let (first, each) = (first.unwrap_or_default(), held.saturating_sub(MEMORY_VARIATION) / count as u64);
