@@ -32,7 +32,7 @@ use cluster_core::state;
 use forming::Forming;
 use membership::MembershipSetup;
 use node::Node;
-use node_core::adapters::address_book::{self, AddressBook, AddressBookWriter};
+use node_core::adapters::address_book::{self, AddressBook, AddressBookHandles, AddressBookWriter};
 use node_core::adapters::address_gossip::AddressGossip;
 use node_core::adapters::secrets::SecretStore;
 use node_core::adapters::transport::{self, PeerTransport};
@@ -80,7 +80,7 @@ async fn serve(config: Config) -> Result<()> {
     let (join_token, is_forming) = forming::prepare(&config, &mut data)?;
     let key =
         if data.first_start() { NodeKey::open_or_create(data.path()) } else { NodeKey::open(data.path()) }?;
-    let (address_book, address_writer, keys) = address_book::address_book(key.node());
+    let AddressBookHandles { address_book, address_writer, keys } = address_book::address_book(key.node());
     let peers = start_peers(&config, &key, keys)?;
     let (stop, tasks, stopping) = (CancellationToken::new(), TaskTracker::new(), Arc::default());
     tasks.spawn(watch_signals(stop.clone(), Arc::clone(&stopping), config.stop_delay)?);

@@ -52,12 +52,24 @@ struct KnownNodes {
     starts: BTreeMap<NodeId, (NodeStart, Instant)>,
 }
 
-/// Creates an empty address book, its writer, and the accepted keys for [`peer::Peers::start`].
-pub fn address_book(node: NodeId) -> (AddressBook, AddressBookWriter, watch::Receiver<Members>) {
+/// Handles to one address book.
+pub struct AddressBookHandles {
+    pub address_book: AddressBook,
+    pub address_writer: AddressBookWriter,
+    /// Accepted keys, for [`peer::Peers::start`].
+    pub keys: watch::Receiver<Members>,
+}
+
+/// Creates an empty address book.
+pub fn address_book(node: NodeId) -> AddressBookHandles {
     let (keys, known_keys) = watch::channel(Members::default());
     let (addresses, known) = watch::channel(Arc::default());
     let inner = Inner { keys, addresses, known: Mutex::default() };
-    (AddressBook { node, addresses: known }, AddressBookWriter(Arc::new(inner)), known_keys)
+    AddressBookHandles {
+        address_book: AddressBook { node, addresses: known },
+        address_writer: AddressBookWriter(Arc::new(inner)),
+        keys: known_keys,
+    }
 }
 
 impl AddressBook {
@@ -194,7 +206,7 @@ mod tests {
     #[test]
     fn a_member_is_where_it_was_last_heard_of_or_where_the_membership_says() {
         let this = NodeId::new(1).expect("a node");
-        let (address_book, address_writer, keys) = address_book(this);
+        let AddressBookHandles { address_book, address_writer, keys } = address_book(this);
         let old = address('1', "a:1");
         let node = derive_node_id(old.key().as_bytes()).expect("a node");
         address_writer.set_members([old]);

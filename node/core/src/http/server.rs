@@ -87,7 +87,7 @@ pub fn serve(
         let connections = TaskTracker::new();
         let kill = CancellationToken::new();
         while let Some(accepted) = stop.run_until_cancelled(accept(&listener, &permits)).await {
-            let Some((tcp, remote, permit)) = accepted else { continue };
+            let Some(AcceptedConnection { tcp, remote, permit }) = accepted else { continue };
             // Boxed, because the task would contain the future twice: before and after it is first polled.
             let task = Box::pin(connection(shared.clone(), tcp, remote, stop.clone()));
             let kill = kill.clone();
@@ -106,14 +106,17 @@ pub fn serve(
     .boxed()
 }
 
+struct AcceptedConnection {
+    tcp: TcpStream,
+    remote: SocketAddr,
+    permit: OwnedSemaphorePermit,
+}
+
 /// Accepts the next connection once the limit allows it. Returns `None` after an error that may be temporary.
-async fn accept(
-    listener: &TcpListener,
-    permits: &Arc<Semaphore>,
-) -> Option<(TcpStream, SocketAddr, OwnedSemaphorePermit)> {
+async fn accept(listener: &TcpListener, permits: &Arc<Semaphore>) -> Option<AcceptedConnection> {
     let permit = permits.clone().acquire_owned().await.ok()?;
     match listener.accept().await {
-        Ok((tcp, remote)) => Some((tcp, remote, permit)),
+        Ok((tcp, remote)) => Some(AcceptedConnection { tcp, remote, permit }),
         Err(error) => {
             // File descriptors or memory ran out. Only waiting helps; the pause avoids a busy loop.
             tracing::warn!(%error, "cannot accept a connection");

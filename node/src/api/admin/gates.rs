@@ -16,7 +16,7 @@ use serde::Deserialize;
 
 use super::admin_state::AdminState;
 use super::documents::if_unchanged;
-use super::names::{NO_IMAGE, find_image};
+use super::names::{AuthorizedImage, NO_IMAGE, find_image};
 use super::problem::{AdminError, AdminResult};
 use super::request::{AdminRequest, JsonBody, JsonResponse};
 use node_core::registry::gate::PublicKey;
@@ -100,7 +100,7 @@ pub(super) async fn keys(admin: AdminRequest) -> JsonResponse<SigningKeys> {
 /// `GET /api/v1/gates/check`: returns whether a pull would be allowed. Starts no scan.
 pub(crate) async fn check(admin: AdminRequest) -> JsonResponse<GateCheck> {
     let query: ScanRequest = admin.query()?;
-    let (repository, digest, _) =
+    let AuthorizedImage { repository, digest, .. } =
         find_image(&admin, "ecr:DescribeImageScanFindings", query.registry.as_deref(), &query.image).await?;
     state::manifest::manifest(&admin.read().await?, &repository, &digest)?.ok_or(NO_IMAGE)?;
     let decision = admin.registry.check_image(&repository, &digest).await?;

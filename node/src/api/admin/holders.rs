@@ -15,7 +15,7 @@ use serde::Deserialize;
 
 use super::admin_state::AdminState;
 use super::cluster_view::kind_document;
-use super::names::{NO_IMAGE, find_image};
+use super::names::{AuthorizedImage, NO_IMAGE, find_image};
 use super::problem::AdminError;
 use super::request::{AdminRequest, JsonResponse};
 use node_core::registry::prefetch::{blobs_of_image, to_blob_copy};
@@ -58,7 +58,7 @@ pub(super) async fn blob_holders(admin: AdminRequest) -> JsonResponse<BlobHolder
 /// `GET /api/v1/pulls`: sources of an image's blobs for this node.
 pub(super) async fn image_sources(admin: AdminRequest) -> JsonResponse<PullSources> {
     let query: ScanRequest = admin.query()?;
-    let (repository, digest, _) =
+    let AuthorizedImage { repository, digest, .. } =
         find_image(&admin, "ecr:BatchGetImage", query.registry.as_deref(), &query.image).await?;
     let this_node = admin.holdings.holders.address_book.this_node();
     let (copies, holders) = {

@@ -58,6 +58,13 @@ pub(super) fn parse_image_reference(text: &str) -> AdminResult<(&str, Reference)
     Ok((name, reference.ok_or_else(|| AdminError::invalid("which image? Add :TAG or @DIGEST"))?))
 }
 
+pub(super) struct AuthorizedImage {
+    pub(super) repository: RepositoryId,
+    pub(super) digest: Digest,
+    /// Identity of the caller.
+    pub(super) identity: Identity,
+}
+
 /// Returns the named image. Checks first whether the caller may run the ECR action `action` on its repository, so that
 /// others cannot find out whether the image exists.
 pub(super) async fn find_image(
@@ -65,7 +72,7 @@ pub(super) async fn find_image(
     action: &str,
     registry: Option<&str>,
     name: &str,
-) -> AdminResult<(RepositoryId, Digest, Identity)> {
+) -> AdminResult<AuthorizedImage> {
     let (name, reference) = parse_image_reference(name)?;
     let repository = admin.repository(registry, name)?;
     let identity = admin.authorize_repository(&repository, action).await?;
@@ -76,5 +83,5 @@ pub(super) async fn find_image(
             record.ok_or(NO_IMAGE)?.digest
         }
     };
-    Ok((repository, digest, identity))
+    Ok(AuthorizedImage { repository, digest, identity })
 }

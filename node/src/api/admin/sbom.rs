@@ -9,7 +9,7 @@ use scanner::{Format, sbom};
 use serde_json::Value;
 
 use super::admin_state::AdminState;
-use super::names::find_image;
+use super::names::{AuthorizedImage, find_image};
 use super::problem::{AdminError, AdminResult};
 use super::request::{AdminRequest, JsonBody, JsonResponse};
 use super::scans::only_image;
@@ -30,7 +30,7 @@ async fn sbom_document(
 
 /// Finds an image whose layers the caller may read, because the document shows what they contain.
 async fn find_readable(admin: &AdminRequest, request: &SbomRequest) -> AdminResult<(RepositoryId, Digest)> {
-    let (repository, digest, _) =
+    let AuthorizedImage { repository, digest, .. } =
         find_image(admin, "ecr:BatchGetImage", request.registry.as_deref(), &request.image).await?;
     admin.authorize_repository(&repository, "ecr:GetDownloadUrlForLayer").await?;
     let digest = only_image(&admin.metadata.read_local()?, &repository, &digest)?;

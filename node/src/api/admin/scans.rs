@@ -16,7 +16,7 @@ use proto::admin::scan::{PlatformScan, ScanInfo, ScanRequest, ScanResult, Scans,
 use proto::digest::Digest;
 use proto::finding::Severity;
 
-use super::names::{NO_IMAGE, PageQuery, find_image, tag_names};
+use super::names::{AuthorizedImage, NO_IMAGE, PageQuery, find_image, tag_names};
 use super::problem::{AdminError, AdminResult, UNEXPECTED_RESPONSE};
 use super::request::{AdminRequest, JsonBody, JsonResponse};
 use base_image::base_layers;
@@ -142,12 +142,13 @@ fn combined_scan(
 /// `POST /api/v1/scans`: scans an image, or all images of an index. Repeats earlier scans.
 pub(crate) async fn start(admin: AdminRequest, request: JsonBody<ScanRequest>) -> JsonResponse<ScanInfo> {
     let Json(request) = request?;
-    let (repository, digest, by) =
+    let AuthorizedImage { repository, digest, identity } =
         find_image(&admin, "ecr:StartImageScan", request.registry.as_deref(), &request.image).await?;
     let images = images_to_scan(&admin.metadata.read().await?, &repository, &digest)?;
     for image in &images {
         let command = ImageCommand::RequestScan { repository: repository.clone(), digest: image.digest };
-        let command = Command::Image(Box::new(command)).with_author(admin.connection.author(&by.caller));
+        let command =
+            Command::Image(Box::new(command)).with_author(admin.connection.author(&identity.caller));
         match admin.propose(command).await? {
             Response::ImageChanged => {}
             Response::ImageRefused(ImageRefusal::NotFound) => return Err(NO_IMAGE),
@@ -162,7 +163,7 @@ pub(crate) async fn start(admin: AdminRequest, request: JsonBody<ScanRequest>) -
 /// `GET /api/v1/findings`: returns the findings with the current advisories.
 pub(crate) async fn findings(admin: AdminRequest) -> JsonResponse<ScanResult> {
     let query: ScanRequest = admin.query()?;
-    let (repository, digest, _) =
+    let AuthorizedImage { repository, digest, .. } =
         find_image(&admin, "ecr:DescribeImageScanFindings", query.registry.as_deref(), &query.image).await?;
     let (images, scans, scan) = {
         let reader = admin.read().await?;
@@ -193,7 +194,7 @@ pub(crate) async fn findings(admin: AdminRequest) -> JsonResponse<ScanResult> {
 /// `GET /api/v1/findings/others`: returns the reports of external scanners.
 pub(super) async fn external_reports(admin: AdminRequest) -> JsonResponse<ThirdPartyReports> {
     let query: ScanRequest = admin.query()?;
-    let (repository, digest, _) =
+    let AuthorizedImage { repository, digest, .. } =
         find_image(&admin, "ecr:DescribeImageScanFindings", query.registry.as_deref(), &query.image).await?;
     let digest = only_image(&admin.metadata.read_local()?, &repository, &digest)?;
     let reports = admin.registry.third_party_reports(&repository, &digest).await?;

@@ -33,13 +33,19 @@ fn rules(call: &EcrRequest<'_>) -> EcrResult<ScanRules> {
         .map_err(|_| Failure::server())
 }
 
-/// Returns the image of the request, with its last scan.
-async fn requested_image(call: &EcrRequest<'_>) -> EcrResult<(RepositoryName, Digest, Option<ScanRecord>)> {
+struct RequestedImage {
+    name: RepositoryName,
+    digest: Digest,
+    /// Last scan of the image.
+    scan: Option<ScanRecord>,
+}
+
+async fn requested_image(call: &EcrRequest<'_>) -> EcrResult<RequestedImage> {
     let name = call.repository()?;
     let reader = call.read_existing(&name).await?;
     let digest = image_id::requested_digest(&reader, call, &name, call.input.structure("imageId"))?;
     let scan = state::image::scan(&reader, &call.repository_id(&name), &digest).map_err(server_failure)?;
-    Ok((name, digest, scan))
+    Ok(RequestedImage { name, digest, scan })
 }
 
 fn scan_output(
@@ -70,7 +76,7 @@ fn image_status(scan: &ScanRecord, frequency: Frequency) -> Output {
 
 /// `StartImageScan`.
 pub(super) async fn start(call: &EcrRequest<'_>) -> EcrResult<Output> {
-    let (name, digest, scan) = requested_image(call).await?;
+    let RequestedImage { name, digest, scan } = requested_image(call).await?;
     if rules(call)?.scan_type == ScanType::Enhanced && call.account_settings()?.is_strict {
         let text = "This feature is disabled: the registry has enhanced scanning";
         return Err(Failure::new(Exception::Validation, text));
@@ -107,7 +113,7 @@ pub(super) async fn start(call: &EcrRequest<'_>) -> EcrResult<Output> {
 
 /// `DescribeImageScanFindings`: returns the findings with the current advisories.
 pub(super) async fn findings(call: &EcrRequest<'_>) -> EcrResult<Output> {
-    let (name, digest, scan) = requested_image(call).await?;
+    let RequestedImage { name, digest, scan } = requested_image(call).await?;
     let Some(scan) = scan else {
         let image = image_id::display(call.input.structure("imageId"));
         return Err(Failure::scan_not_found(image, &name, &call.registry.account));

@@ -59,8 +59,14 @@ struct GateCacheKey {
     today: Day,
 }
 
-/// Key of a blob that passed: repository, digest, and the log index of the gate's last change.
-type PassedBlob = (RepositoryId, Digest, u64);
+/// Cache key of a blob that passed.
+#[derive(PartialEq, Eq, Hash)]
+struct PassedBlob {
+    repository: RepositoryId,
+    digest: Digest,
+    /// Log index of the gate's last change.
+    changed_index: u64,
+}
 
 /// Caches of this node's decisions. Clones share them.
 #[derive(Clone)]
@@ -215,7 +221,11 @@ impl Registry {
         // Foreign layers count too: the layers of an upstream image may not have arrived yet.
         let blobs_of = |manifest: ManifestRecord| manifest.blobs.into_iter().chain(manifest.foreign_layers);
         let blobs = manifest.into_iter().flat_map(blobs_of);
-        self.gates.remember_passed(blobs.map(|blob| (repository.clone(), blob, decision.changed_index)));
+        self.gates.remember_passed(blobs.map(|digest| PassedBlob {
+            repository: repository.clone(),
+            digest,
+            changed_index: decision.changed_index,
+        }));
         Ok(())
     }
 
@@ -227,7 +237,8 @@ impl Registry {
         digest: &Digest,
     ) -> Result<Option<Arc<GateDecision>>> {
         let Some((pattern, gate)) = self.gate_of(repository)? else { return Ok(None) };
-        let passed = (repository.clone(), *digest, gate.changed_index);
+        let passed =
+            PassedBlob { repository: repository.clone(), digest: *digest, changed_index: gate.changed_index };
         let passed_at = self.gates.passed.lock().get(&passed).copied();
         if passed_at.is_some_and(|since| since.elapsed() < PASSED_TTL) {
             return Ok(None);

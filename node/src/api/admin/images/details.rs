@@ -14,7 +14,7 @@ use serde::{Deserialize, Deserializer};
 
 use super::info::ImageReader;
 use crate::api::admin::admin_state::AdminState;
-use crate::api::admin::names::{NO_IMAGE, find_image};
+use crate::api::admin::names::{AuthorizedImage, NO_IMAGE, find_image};
 use crate::api::admin::problem::AdminResult;
 use crate::api::admin::request::{AdminRequest, JsonResponse};
 use node_core::registry::configuration::configuration_of;
@@ -25,7 +25,7 @@ const MAX_RELATED: usize = 100;
 /// `GET /api/v1/images/show`.
 pub(crate) async fn show(admin: AdminRequest) -> JsonResponse<ImageDetails> {
     let query: ImageQuery = admin.query()?;
-    let (repository, digest, identity) =
+    let AuthorizedImage { repository, digest, identity } =
         find_image(&admin, "ecr:BatchGetImage", query.registry.as_deref(), &query.image).await?;
     let shows_authors = identity.caller.account() == Some(&repository.registry.account);
     let (mut details, manifest) =
