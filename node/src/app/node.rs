@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use anyhow::Result;
-use cluster::Metadata;
 use cluster_core::access::AccessSettings;
 use cluster_core::record::ClusterRecord;
 use futures::FutureExt as _;
@@ -20,7 +19,6 @@ use node_core::http::server;
 use node_core::http::tls::Certificate;
 use node_core::registry::edge::Edge;
 use node_core::registry::prefetch::PinnedBlobsCache;
-use node_core::telemetry::audit::AuditLog;
 use node_core::telemetry::metrics::Metrics;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
@@ -65,23 +63,12 @@ pub(super) struct Node {
     stop_signal: StopSignal,
 }
 
-/// Builds the parts that authenticate and authorize requests.
-fn build_auth(
-    config: &Config,
-    metadata: &Metadata,
-    key: &NodeKey,
-    cluster: &ClusterRecord,
-    audit: Arc<AuditLog>,
-) -> (Arc<Authenticator>, Arc<Authorizer>, AccessSettings) {
-    let default_registry = cluster.registry.clone();
-    let tokens = Tokens::new(key, cluster.cluster_id, default_registry.clone());
-    let authenticator = Authenticator::new(metadata.clone(), tokens, config.cluster_key_file.clone());
-    let access_settings = AccessSettings {
+fn access_settings(config: &Config, cluster: &ClusterRecord) -> AccessSettings {
+    AccessSettings {
         anonymous_pull: config.anonymous_pull,
-        default_registry,
+        default_registry: cluster.registry.clone(),
         organization_id: config.organization_id.clone(),
-    };
-    (authenticator, Arc::new(Authorizer::new(access_settings.clone(), audit)), access_settings)
+    }
 }
 
 impl Node {
@@ -114,8 +101,10 @@ impl Node {
         let bandwidth = BandwidthUsage::new(config.bandwidth.clone(), metadata.clone());
         let pins = PinnedBlobsCache::default();
         let region_loss_bytes = Arc::new(AtomicU64::new(0));
-        let (authenticator, authorizer, access_settings) =
-            build_auth(config, metadata, key, cluster, audit.clone());
+        let tokens = Tokens::new(key, cluster.cluster_id, cluster.registry.clone());
+        let authenticator = Authenticator::new(metadata.clone(), tokens, config.cluster_key_file.clone());
+        let access_settings = access_settings(config, cluster);
+        let authorizer = Arc::new(Authorizer::new(access_settings.clone(), audit.clone()));
         let load = |files: &TlsFiles| Certificate::load(&files.cert, &files.key);
         let certificate = config.tls.as_ref().map(load).transpose()?;
         let observed = ObservedJobs {
