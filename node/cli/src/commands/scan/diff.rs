@@ -14,8 +14,16 @@ use crate::output::{columns, render, warn};
 /// Severities by name of the vulnerability and affected package.
 type Findings = BTreeMap<(String, String), Severity>;
 
-/// Finding that only one image has: `+` or `-`, vulnerability, package and severity.
-type Difference = (&'static str, String, String, Severity);
+/// Finding that only one image has. The output is sorted by the fields, in this order.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct Difference {
+    /// `+` if only the new image has the finding, `-` if only the old one has it.
+    sign: &'static str,
+    /// Name of the vulnerability.
+    name: String,
+    package: String,
+    severity: Severity,
+}
 
 /// Images to compare.
 #[derive(Debug, Default)]
@@ -51,7 +59,7 @@ pub(super) fn run(image: &ImageArgs, other: &str) -> Result<String, ClientError>
         let (old, new) = (counted_findings(&client, args, old)?, counted_findings(&client, args, new)?);
         differences.extend(difference(&old, &new));
     }
-    let row = |(sign, name, package, severity): Difference| {
+    let row = |Difference { sign, name, package, severity }| {
         vec![sign.to_owned(), severity.to_string(), name, package]
     };
     let rows: Vec<Vec<String>> = differences.into_iter().map(row).collect();
@@ -136,7 +144,12 @@ fn difference(old: &Findings, new: &Findings) -> Vec<Difference> {
     let only = |these: &Findings, those: &Findings, sign: &'static str| {
         let missing = these.iter().filter(|(key, _)| !those.contains_key(*key));
         missing
-            .map(|((name, package), severity)| (sign, name.clone(), package.clone(), *severity))
+            .map(|((name, package), severity)| Difference {
+                sign,
+                name: name.clone(),
+                package: package.clone(),
+                severity: *severity,
+            })
             .collect::<Vec<_>>()
     };
     [only(new, old, "+"), only(old, new, "-")].concat()
@@ -194,7 +207,8 @@ mod tests {
             names.iter().map(|name| (((*name).to_owned(), "tar".to_owned()), Severity::High)).collect()
         };
         let difference = difference(&findings(&["CVE-1", "CVE-2"]), &findings(&["CVE-2", "CVE-3"]));
-        let signs: Vec<_> = difference.iter().map(|(sign, name, ..)| format!("{sign}{name}")).collect();
+        let signs: Vec<_> =
+            difference.iter().map(|Difference { sign, name, .. }| format!("{sign}{name}")).collect();
         assert_eq!(signs, ["+CVE-3", "-CVE-1"]);
     }
 }
