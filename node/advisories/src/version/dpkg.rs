@@ -11,25 +11,31 @@ type Part<'a> = (Vec<u16>, Number<'a>);
 /// End of the non-digits. It sorts after `~` and before all other characters.
 const END: u16 = 1;
 
+struct Version<'a> {
+    epoch: Number<'a>,
+    upstream: Vec<Part<'a>>,
+    revision: Vec<Part<'a>>,
+}
+
 pub(super) fn compare(a: &str, b: &str) -> Option<Ordering> {
-    let ((epoch_a, upstream_a, revision_a), (epoch_b, upstream_b, revision_b)) = (parse(a)?, parse(b)?);
+    let (a, b) = (parse(a)?, parse(b)?);
     let missing = (vec![END], Number::default());
     Some(
-        epoch_a
-            .cmp(&epoch_b)
-            .then_with(|| compare_padded(&upstream_a, &upstream_b, &missing))
-            .then_with(|| compare_padded(&revision_a, &revision_b, &missing)),
+        a.epoch
+            .cmp(&b.epoch)
+            .then_with(|| compare_padded(&a.upstream, &b.upstream, &missing))
+            .then_with(|| compare_padded(&a.revision, &b.revision, &missing)),
     )
 }
 
-fn parse(text: &str) -> Option<(Number<'_>, Vec<Part<'_>>, Vec<Part<'_>>)> {
+fn parse(text: &str) -> Option<Version<'_>> {
     let (epoch, rest) = text.split_once(':').unwrap_or(("0", text));
     let (upstream, revision) = rest.rsplit_once('-').unwrap_or((rest, ""));
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b".+-~:_".contains(&byte);
     if upstream.is_empty() || epoch.is_empty() || !rest.bytes().all(is_allowed) {
         return None;
     }
-    Some((Number::parse(epoch)?, parts(upstream), parts(revision)))
+    Some(Version { epoch: Number::parse(epoch)?, upstream: parts(upstream), revision: parts(revision) })
 }
 
 fn parts(mut text: &str) -> Vec<Part<'_>> {

@@ -16,15 +16,23 @@ enum Part<'a> {
     Digits(Number<'a>),
 }
 
+/// Versions compare by their fields, in this order.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Version<'a> {
+    epoch: Number<'a>,
+    version: Vec<Part<'a>>,
+    release: Vec<Part<'a>>,
+}
+
 pub(super) fn compare(a: &str, b: &str) -> Option<Ordering> {
     Some(parse(a)?.cmp(&parse(b)?))
 }
 
-fn parse(text: &str) -> Option<(Number<'_>, Vec<Part<'_>>, Vec<Part<'_>>)> {
+fn parse(text: &str) -> Option<Version<'_>> {
     let epoch = text.split_once(':').and_then(|(epoch, rest)| Some((Number::parse(epoch)?, rest)));
     let (epoch, rest) = epoch.unwrap_or((Number::default(), text));
     let (version, release) = rest.split_once('-').unwrap_or((rest, ""));
-    Some((epoch, parts(version), parts(release)))
+    Some(Version { epoch, version: parts(version), release: parts(release) })
 }
 
 /// Splits a version. Other characters only separate the parts.
