@@ -36,7 +36,7 @@ impl Records {
         // The first format of sparse files has two records for each part of the file, and no map.
         let (mut map, mut numbers) = (Vec::new(), 0);
         while !text.is_empty() {
-            let (key, value, rest) = split_record(text).ok_or(MALFORMED)?;
+            let SplitRecord { key, value, rest } = split_record(text).ok_or(MALFORMED)?;
             text = rest;
             if matches!(key, b"GNU.sparse.offset" | b"GNU.sparse.numbytes") {
                 let is_offset = key == b"GNU.sparse.offset";
@@ -79,8 +79,15 @@ impl Records {
     }
 }
 
-/// Returns key and value of the first record, and the text after it.
-fn split_record(text: &[u8]) -> Option<(&[u8], &[u8], &[u8])> {
+struct SplitRecord<'a> {
+    key: &'a [u8],
+    value: &'a [u8],
+    /// Text after the record.
+    rest: &'a [u8],
+}
+
+/// Splits off the first record.
+fn split_record(text: &[u8]) -> Option<SplitRecord<'_>> {
     let blank = text.iter().position(|byte| *byte == b' ')?;
     let length = decimal::<usize>(&text[..blank])?;
     let (record, rest) = text.split_at_checked(length)?;
@@ -89,7 +96,7 @@ fn split_record(text: &[u8]) -> Option<(&[u8], &[u8], &[u8])> {
     let (key, value) = (&record[..equals], &record[equals + 1..]);
     let is_string = matches!(key, b"path" | b"linkpath" | b"uname" | b"gname");
     let has_zero = key.contains(&0) || (is_string && value.contains(&0));
-    (!key.is_empty() && !has_zero).then_some((key, value, rest))
+    (!key.is_empty() && !has_zero).then_some(SplitRecord { key, value, rest })
 }
 
 pub(super) fn decimal<T: FromStr>(text: &[u8]) -> Option<T> {
