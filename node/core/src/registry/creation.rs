@@ -24,7 +24,7 @@ impl Registry {
         by: &Author,
     ) -> Result<Response> {
         let command = command.with_author(by);
-        // In clusters of older versions, the command itself creates the repository with defaults.
+        // Saves a log entry if the repository is missing and the push may not create it.
         self.check_may_create_repository(repository).await?;
         let response = self.propose(command.clone()).await?;
         if response != Response::RepositoryRefused(RepositoryRefusal::NotFound) {
