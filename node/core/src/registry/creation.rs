@@ -15,25 +15,6 @@ use super::account_setting::AccountSettings;
 use super::error::{RegistryError, Result};
 
 impl Registry {
-    /// Proposes the command of a push to `repository`. If the repository is missing, it is created first. This happens
-    /// only after all other checks, so a refused push leaves no repository behind.
-    pub(super) async fn propose_push(
-        &self,
-        repository: &RepositoryId,
-        command: Command,
-        by: &Author,
-    ) -> Result<Response> {
-        let command = command.with_author(by);
-        // Saves a log entry if the repository is missing and the push may not create it.
-        self.check_may_create_repository(repository).await?;
-        let response = self.propose(command.clone()).await?;
-        if response != Response::RepositoryRefused(RepositoryRefusal::NotFound) {
-            return Ok(response);
-        }
-        self.ensure_repository(repository, Scenario::CreateOnPush, by).await?;
-        Ok(self.propose(command).await?)
-    }
-
     /// Creates a missing repository implicitly, for example for a push. CreateRepository requests do not use this.
     pub async fn ensure_repository(
         &self,
