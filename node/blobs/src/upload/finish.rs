@@ -8,25 +8,14 @@ use proto::blob::BlobCopy;
 use proto::digest::{Digest, Hasher};
 
 use super::claim::Claim;
-use super::session::{Phase, Progress, Session, remove_files};
-use super::table::Uploads;
+use super::session::{Progress, Session, remove_files};
 use super::write::{sync_data, write_leaves};
 use crate::disk::Disk;
 use crate::error::BlobError;
 use crate::file::{read_from, read_whole, remove_if_exists};
 use crate::pieces;
 
-pub(super) async fn finish(
-    uploads: &Arc<Uploads>,
-    session: &Arc<Session>,
-    digest: Digest,
-) -> Result<BlobCopy, BlobError> {
-    uploads.disk.volume.ensure_healthy()?;
-    let claim = Claim::new(uploads, session, Phase::Finishing).await?;
-    uploads.disk.blocking(move || finish_claimed(claim, digest)).await
-}
-
-fn finish_claimed(mut claim: Claim, digest: Digest) -> Result<BlobCopy, BlobError> {
+pub(super) fn finish_claimed(mut claim: Claim, digest: Digest) -> Result<BlobCopy, BlobError> {
     let (file, progress) = claim.prepare()?;
     if claim.session.is_cancelled() {
         return Err(BlobError::UploadUnknown);

@@ -1,6 +1,6 @@
 //! Resumable uploads: bytes arrive in several requests and become a staged copy.
 //!
-//! Only one request at a time writes to an upload: the newest. It holds a [`claim::Claim`], which moves into the task
+//! Only one request at a time writes to an upload: the newest. It holds a [`Claim`], which moves into the task
 //! that does the work, so that a dropped request never leaves two writers. An unfinished upload may be lost in a crash,
 //! so nothing waits for an fsync before the end.
 
@@ -25,8 +25,9 @@ use proto::upload::UploadId;
 
 use crate::error::BlobError;
 
-use session::Session;
+use claim::Claim;
 pub use session::{OpenUpload, UploadOwner};
+use session::{Phase, Session};
 use table::MIN_ABANDONED_TIME;
 pub(crate) use table::Uploads;
 pub use tail::Tail;
@@ -90,7 +91,9 @@ impl Upload {
     ///
     /// Dropping the future is safe: the work continues, and [`crate::BlobStore::finished`] returns its result.
     pub async fn finish(&self, digest: Digest) -> Result<BlobCopy, BlobError> {
-        finish::finish(&self.uploads, &self.session, digest).await
+        self.uploads.disk.volume.ensure_healthy()?;
+        let claim = Claim::new(&self.uploads, &self.session, Phase::Finishing).await?;
+        self.uploads.disk.blocking(move || finish::finish_claimed(claim, digest)).await
     }
 
     /// Opens the upload for reading while it is being written.
