@@ -38,7 +38,9 @@ impl Registry {
         repository: &RepositoryId,
         reference: &Reference,
     ) -> Result<Option<FoundManifest>> {
-        if let Some(push) = self.queued_push(repository, reference)? {
+        if let Some(outbox) = &self.outbox
+            && let Some(push) = outbox.find_push(&self.metadata, repository, reference)?
+        {
             return Ok(Some((&push).into()));
         }
         self.read_by_reference(reference, |reader| find_in(reader, repository, reference)).await
@@ -50,7 +52,9 @@ impl Registry {
         repository: &RepositoryId,
         reference: &Reference,
     ) -> Result<Option<(FoundManifest, Vec<u8>)>> {
-        if let Some(waiting) = self.read_queued_manifest(repository, reference).await? {
+        if let Some(outbox) = &self.outbox
+            && let Some(waiting) = outbox.read_manifest(&self.metadata, repository, reference).await?
+        {
             return Ok(Some(waiting));
         }
         let read = |reader: &StateReader| {
@@ -80,7 +84,9 @@ impl Registry {
         repository: &RepositoryId,
         digest: &Digest,
     ) -> Result<Option<(BlobCopy, BlobRecord)>> {
-        if let Some(queued) = self.queued_blob(repository, digest) {
+        if let Some(outbox) = &self.outbox
+            && let Some(queued) = outbox.find_blob(self.copies.own_receipt().node, repository, digest)
+        {
             return Ok(Some(queued));
         }
         let found = self.local_first(|reader| state::blob::linked_blob(reader, repository, digest)).await?;

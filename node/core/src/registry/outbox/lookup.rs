@@ -7,28 +7,49 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 
 use blobs::BlobCopy;
+use cluster::Metadata;
 use cluster_core::key::RepositoryId;
 use cluster_core::record::BlobRecord;
 use cluster_core::state;
 use proto::digest::Digest;
+use proto::identity::NodeId;
 use proto::name::Reference;
 
+use super::Outbox;
 use super::push::QueuedPush;
 use crate::registry::Registry;
 use crate::registry::error::{OutboxError, Result};
 use crate::registry::pull::FoundManifest;
 
 impl Registry {
-    /// Returns the push to which `reference` points at this site. `None`: it points to the same manifest as in the
-    /// cluster.
+    /// Like [`Outbox::find_push`], for any node. `None` if the node has no outbox.
     pub fn queued_push(
         &self,
         repository: &RepositoryId,
         reference: &Reference,
     ) -> Result<Option<QueuedPush>> {
         let Some(outbox) = &self.outbox else { return Ok(None) };
-        let reader = self.metadata.read_local()?;
-        let index = outbox.index();
+        outbox.find_push(&self.metadata, repository, reference)
+    }
+
+    /// Whether only this site has the blob in this repository, by this edge's state.
+    pub fn is_blob_local_only(&self, repository: &RepositoryId, digest: &Digest) -> Result<bool> {
+        let is_held = self.outbox.as_ref().is_some_and(|outbox| outbox.blob(repository, digest).is_some());
+        Ok(is_held && state::blob::link(&self.metadata.read_local()?, repository, digest)?.is_none())
+    }
+}
+
+impl Outbox {
+    /// Returns the push to which `reference` points at this site. `None`: it points to the same manifest as in the
+    /// cluster.
+    pub(in crate::registry) fn find_push(
+        &self,
+        metadata: &Metadata,
+        repository: &RepositoryId,
+        reference: &Reference,
+    ) -> Result<Option<QueuedPush>> {
+        let reader = metadata.read_local()?;
+        let index = self.index();
         let push = match reference {
             Reference::Tag(tag) => {
                 let current = state::tag::tag(&reader, repository, tag)?.map(|record| record.digest);
@@ -45,29 +66,31 @@ impl Registry {
         Ok(push.cloned())
     }
 
-    /// Returns the manifest of [`Self::queued_push`] with its bytes.
-    pub(in crate::registry) async fn read_queued_manifest(
+    /// Returns the manifest of [`Self::find_push`] with its bytes.
+    pub(in crate::registry) async fn read_manifest(
         &self,
+        metadata: &Metadata,
         repository: &RepositoryId,
         reference: &Reference,
     ) -> Result<Option<(FoundManifest, Vec<u8>)>> {
-        let (Some(push), Some(outbox)) = (self.queued_push(repository, reference)?, &self.outbox) else {
+        let Some(push) = self.find_push(metadata, repository, reference)? else {
             return Ok(None);
         };
-        match outbox.content(&push).await {
+        match self.content(&push).await {
             // The push was just delivered.
             Err(OutboxError::Io(error)) if error.kind() == ErrorKind::NotFound => Ok(None),
             content => Ok(Some(((&push).into(), content?))),
         }
     }
 
-    /// Returns the blob if it was pushed to this repository on this edge.
-    pub(in crate::registry) fn queued_blob(
+    /// Returns the blob if it was pushed to this repository on this edge, whose id is `node`.
+    pub(in crate::registry) fn find_blob(
         &self,
+        node: NodeId,
         repository: &RepositoryId,
         digest: &Digest,
     ) -> Option<(BlobCopy, BlobRecord)> {
-        let copy = self.outbox.as_ref()?.blob(repository, digest)?;
+        let copy = self.blob(repository, digest)?;
         let record = BlobRecord {
             size: copy.size,
             generation: copy.generation,
@@ -76,17 +99,11 @@ impl Registry {
             // The blob is kept until its manifest arrives, or for a day.
             lease_until_ms: u64::MAX,
             created_ms: 0,
-            copies: vec![self.copies.own_receipt().node],
+            copies: vec![node],
             regions: BTreeMap::new(),
             region_loss_links: 0,
         };
         Some((copy, record))
-    }
-
-    /// Whether only this site has the blob in this repository, by this edge's state.
-    pub fn is_blob_local_only(&self, repository: &RepositoryId, digest: &Digest) -> Result<bool> {
-        let is_held = self.outbox.as_ref().is_some_and(|outbox| outbox.blob(repository, digest).is_some());
-        Ok(is_held && state::blob::link(&self.metadata.read_local()?, repository, digest)?.is_none())
     }
 }
 
