@@ -1,4 +1,4 @@
-//! Plans what a lifecycle policy does to the images of a repository, and executes it.
+//! Sets the lifecycle policy of a repository, plans what it does to the images, and executes the plan.
 //!
 //! `cluster_core::plan::lifecycle` makes the plan from the state at one log index. Each command checks again whether
 //! its image is unchanged: an image that was tagged, untagged or restored meanwhile stays. Repeated commands have no
@@ -8,17 +8,18 @@ use std::collections::HashMap;
 
 use cluster::{Metadata, StateReader};
 use cluster_core::command::image::{DeleteOrArchive, ImageCommand};
-use cluster_core::command::{Author, Command, Response};
+use cluster_core::command::{Author, Command, RepositoryCommand, RepositoryRefusal, Response};
 use cluster_core::key::RepositoryId;
 use cluster_core::plan::lifecycle::{DueImage, LifecycleDecision, LifecycleImage, due, evaluate};
-use cluster_core::record::StorageClass;
+use cluster_core::record::{RepositoryDocument, StorageClass};
 use cluster_core::state::image::ParentIndexes;
 use cluster_core::state::{self, StateResult};
 use proto::digest::{Algorithm, Digest};
-use proto::lifecycle::{Action, LifecyclePolicy};
+use proto::lifecycle::{Action, LifecyclePolicy, LifecyclePolicyError};
 use proto::name::Tag;
 use tokio::sync::Semaphore;
 
+use super::Registry;
 use super::error::{RegistryError, Result};
 use super::freed_space::{FreedSpace, Scope};
 use super::propose::propose_all;
@@ -26,6 +27,38 @@ use super::propose::propose_all;
 /// Number of images that are expired or archived in parallel. Each may move 4 MiB to the trash.
 const MAX_CONCURRENT_STEPS: usize = 8;
 const PAGE_SIZE: usize = 1000;
+
+#[derive(Debug, thiserror::Error)]
+pub enum LifecyclePolicyRefusal {
+    #[error(transparent)]
+    Invalid(#[from] LifecyclePolicyError),
+    #[error("there is no such repository")]
+    NoRepository,
+    #[error(transparent)]
+    Registry(#[from] RegistryError),
+}
+
+impl Registry {
+    /// Stores the policy `text`. A job applies it regularly from then on.
+    pub async fn set_lifecycle_policy(
+        &self,
+        repository: &RepositoryId,
+        text: &str,
+        author: &Author,
+    ) -> Result<(), LifecyclePolicyRefusal> {
+        LifecyclePolicy::parse(text, self.account_settings(&repository.registry)?.extensions())?;
+        let (repository, kind) = (repository.clone(), RepositoryDocument::LifecyclePolicy);
+        let set = RepositoryCommand::SetDocument { repository, kind, text: text.to_owned() };
+        let command = Command::Repository(Box::new(set)).with_author(author);
+        match self.metadata.propose(command).await.map_err(RegistryError::from)? {
+            Response::RepositoryRefused(RepositoryRefusal::NotFound) => {
+                Err(LifecyclePolicyRefusal::NoRepository)
+            }
+            Response::RepositoryRefused(_) => Err(RegistryError::Unexpected.into()),
+            _ => Ok(()),
+        }
+    }
+}
 
 /// Decisions of a policy about the images of a repository.
 pub struct RepositoryPlan {

@@ -20,7 +20,6 @@ pub mod gate;
 pub mod image_deletion;
 mod layer;
 pub mod lifecycle;
-pub mod lifecycle_policy;
 mod meter;
 pub mod outbound;
 pub mod outbox;

@@ -14,7 +14,7 @@ use super::names::NO_REPOSITORY;
 use super::problem::{AdminError, AdminResult};
 use super::request::{AdminRequest, JsonBody, JsonResponse};
 use node_core::auth::Identity;
-use node_core::registry::lifecycle_policy::LifecyclePolicyRefusal;
+use node_core::registry::lifecycle::LifecyclePolicyRefusal;
 
 const KIND: RepositoryDocument = RepositoryDocument::LifecyclePolicy;
 

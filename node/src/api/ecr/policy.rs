@@ -15,7 +15,7 @@ use super::document::{self, DocumentKey};
 use super::failure::{EcrResult, server_failure};
 use super::repository_change;
 use super::request::EcrRequest;
-use node_core::registry::lifecycle_policy::LifecyclePolicyRefusal;
+use node_core::registry::lifecycle::LifecyclePolicyRefusal;
 use node_core::telemetry::log::error_chain;
 
 /// `lastEvaluatedAt` of a policy that never ran. Scripts fail if the member is missing.
