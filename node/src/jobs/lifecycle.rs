@@ -12,7 +12,7 @@ use proto::policy::Extensions;
 use super::clock::SteadyClock;
 use super::error::JobError;
 use super::progress::{JobProgress, JobResult};
-use node_core::registry::lifecycle::{LifecycleCounts, RepositoryPlan, execute_steps, lifecycle_step};
+use node_core::registry::lifecycle::{LifecycleCounts, RepositoryPlan, execute_steps};
 
 /// Maximum number of images in one run. The next run continues.
 const MAX_IMAGES: usize = 10_000;
@@ -35,10 +35,9 @@ pub(super) async fn apply_policy(
     let now_ms = clock.now_ms().min(state::log_time(&reader)?);
     drop(reader);
     let plan = RepositoryPlan::new(metadata, repository, policy, now_ms).await?;
-    let due = plan.due();
+    let due = plan.steps(repository);
     let is_complete = due.len() <= MAX_IMAGES;
-    let steps: Vec<_> = due.iter().take(MAX_IMAGES).map(|due| lifecycle_step(repository, due)).collect();
-    drop(due);
+    let steps: Vec<_> = due.take(MAX_IMAGES).collect();
     drop(plan);
     progress.total.store(steps.len() as u64, Relaxed);
     let add_progress = |count: usize| {

@@ -96,6 +96,22 @@ impl RepositoryPlan {
         due(&self.images, &self.decisions)
     }
 
+    /// Returns the priority of the rule and the command for each due image, as input for [`execute_steps`].
+    pub fn steps(&self, repository: &RepositoryId) -> impl ExactSizeIterator<Item = (u32, DeleteOrArchive)> {
+        self.due().into_iter().map(move |due| {
+            let image = DeleteOrArchive {
+                repository: repository.clone(),
+                digest: due.image.digest,
+                tags: due.image.tags.clone(),
+                pushed_ms: due.image.pushed_ms,
+                activated_ms: due.image.state.activated_ms,
+                last_pull_ms: due.image.state.last_pull_ms,
+                action: due.action,
+            };
+            (due.priority, image)
+        })
+    }
+
     /// Returns a hash that is equal for plans that do the same to the same images.
     pub fn fingerprint(&self) -> String {
         let mut text = String::new();
@@ -171,20 +187,6 @@ pub struct LifecycleCounts {
     pub archived: u64,
     /// Number of images that have changed since they were planned and were kept.
     pub kept: u64,
-}
-
-/// Returns the priority of the rule and the command for one image of a plan.
-pub fn lifecycle_step(repository: &RepositoryId, due: &DueImage<'_>) -> (u32, DeleteOrArchive) {
-    let image = DeleteOrArchive {
-        repository: repository.clone(),
-        digest: due.image.digest,
-        tags: due.image.tags.clone(),
-        pushed_ms: due.image.pushed_ms,
-        activated_ms: due.image.state.activated_ms,
-        last_pull_ms: due.image.state.last_pull_ms,
-        action: due.action,
-    };
-    (due.priority, image)
 }
 
 /// Expires and archives images in this order, on behalf of `by`. Calls `on_progress` with the number of images after

@@ -22,7 +22,7 @@ use super::problem::{AdminError, AdminResult};
 use super::request::{AdminRequest, JsonBody, JsonResponse};
 use node_core::registry::ManifestRefusal;
 use node_core::registry::account_setting::AccountSettings;
-use node_core::registry::lifecycle::{LifecycleCounts, RepositoryPlan, execute_steps, lifecycle_step};
+use node_core::registry::lifecycle::{LifecycleCounts, RepositoryPlan, execute_steps};
 use node_core::registry::trash::RestoreError;
 use node_core::telemetry::log::{error_chain, now_ms};
 
@@ -81,7 +81,7 @@ pub(super) async fn plan(
         if document.archive > 0 {
             admin.authorize_repository(&repository, "ecr:UpdateImageStorageClass").await?;
         }
-        let steps: Vec<_> = plan.due().iter().map(|due| lifecycle_step(&repository, due)).collect();
+        let steps: Vec<_> = plan.steps(&repository).collect();
         drop(plan);
         let LifecycleCounts { expired, archived, kept } =
             execute_steps(&admin.metadata, &steps, &admin.connection.author(&identity.caller), |_| ())
