@@ -96,7 +96,7 @@ pub fn author(actor: &str) -> String {
 
 /// A time, as `time.html` shows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Moment {
+pub struct DisplayTime {
     /// Age, such as `3 min ago`.
     pub age: String,
     /// RFC 3339, for the script.
@@ -105,7 +105,7 @@ pub struct Moment {
     pub text: String,
 }
 
-impl Moment {
+impl DisplayTime {
     /// Describes a time, as seen at `now_ms`. Both are milliseconds since 1970.
     pub fn new(time_ms: u64, now_ms: u64) -> Self {
         let day = Day::of_ms(time_ms);
@@ -189,8 +189,8 @@ mod tests {
     #[test]
     fn times_are_ages_with_the_exact_time_beside_them() {
         let now = 1_798_761_599_000;
-        let at = |ago: u64| Moment::new(now - ago, now);
-        let exact = Moment::new(now, now);
+        let at = |ago: u64| DisplayTime::new(now - ago, now);
+        let exact = DisplayTime::new(now, now);
         assert_eq!(
             (exact.utc.as_str(), exact.text.as_str()),
             ("2026-12-31T23:59:59Z", "2026-12-31 23:59 UTC")
@@ -205,7 +205,7 @@ mod tests {
         ] {
             assert_eq!(at(ago).age, age);
         }
-        assert_eq!(Moment::new(now + 15 * HOUR_MS, now).age, "in 15 h");
-        assert_eq!(Moment::new(now + 1, now).age, "just now");
+        assert_eq!(DisplayTime::new(now + 15 * HOUR_MS, now).age, "in 15 h");
+        assert_eq!(DisplayTime::new(now + 1, now).age, "just now");
     }
 }

@@ -7,7 +7,7 @@ use proto::grant::Grant;
 use super::change::{ChangeForm, ChangePage};
 use crate::commands::{RegistryAddress, quote};
 use crate::frame::Frame;
-use crate::text::{Moment, shorten};
+use crate::text::{DisplayTime, shorten};
 
 const PATH: &str = "/access";
 /// Value of the parameter and form field `do` that creates a robot token.
@@ -30,7 +30,7 @@ pub struct AccessPage {
     frame: Frame,
     caller: String,
     /// End of the session.
-    moment: Moment,
+    time: DisplayTime,
     login: String,
     actions: Vec<ActionOption>,
     repository: String,
@@ -82,8 +82,8 @@ struct CheckResult {
 struct TokenRow {
     name: String,
     rights: String,
-    created: Moment,
-    expires: Option<Moment>,
+    created: DisplayTime,
+    expires: Option<DisplayTime>,
     is_expired: bool,
     revoke: String,
 }
@@ -93,8 +93,8 @@ impl AccessPage {
         let row = |token: &RobotTokenInfo| TokenRow {
             name: shorten(&token.name),
             rights: rights(token),
-            created: Moment::new(token.created_ms, facts.now_ms),
-            expires: token.expires_ms.map(|expires_ms| Moment::new(expires_ms, facts.now_ms)),
+            created: DisplayTime::new(token.created_ms, facts.now_ms),
+            expires: token.expires_ms.map(|expires_ms| DisplayTime::new(expires_ms, facts.now_ms)),
             is_expired: token.is_expired,
             revoke: frame.link(PATH, &[("do", REVOKE_TOKEN), ("id", token.id.as_str())]),
         };
@@ -106,7 +106,7 @@ impl AccessPage {
         };
         Self {
             caller: shorten(facts.caller),
-            moment: Moment::new(facts.session_ends_ms, facts.now_ms),
+            time: DisplayTime::new(facts.session_ends_ms, facts.now_ms),
             login: facts.address.login(frame.user.as_deref().unwrap_or_default()),
             actions: CHECKED_ACTIONS.into_iter().map(option).collect(),
             repository: facts.check.map(|check| check.repository.clone()).unwrap_or_default(),
@@ -152,7 +152,7 @@ pub struct NewTokenPage {
     name: String,
     login: String,
     password: String,
-    expires: Option<Moment>,
+    expires: Option<DisplayTime>,
     access: String,
 }
 
@@ -162,7 +162,7 @@ impl NewTokenPage {
             name: shorten(name),
             login: address.login(&token.user),
             password: token.password.clone(),
-            expires: token.expires_ms.map(|expires_ms| Moment::new(expires_ms, now_ms)),
+            expires: token.expires_ms.map(|expires_ms| DisplayTime::new(expires_ms, now_ms)),
             access: frame.link(PATH, &[]),
             frame,
         }

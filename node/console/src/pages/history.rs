@@ -7,7 +7,7 @@ use proto::admin::images::{ImageChange, ImageHistory};
 use super::image::{ChangeKind, TextLink};
 use super::paging::Paging;
 use crate::frame::Frame;
-use crate::text::{Moment, author, short_digest, shorten};
+use crate::text::{DisplayTime, author, short_digest, shorten};
 
 #[derive(Template)]
 #[template(path = "history.html")]
@@ -25,7 +25,7 @@ pub struct HistoryPage {
 }
 
 struct HistoryRow {
-    time: Moment,
+    time: DisplayTime,
     tag: Option<TextLink>,
     text: String,
     previous: Option<TextLink>,
@@ -34,7 +34,7 @@ struct HistoryRow {
     /// Link to the page on which the user confirms that the change is undone.
     undo: Option<TextLink>,
     /// End of the time in which the image can be restored.
-    restorable_until: Option<Moment>,
+    restorable_until: Option<DisplayTime>,
 }
 
 impl HistoryPage {
@@ -94,7 +94,7 @@ fn row(frame: &Frame, path: &str, change: &ImageChange, may_change: bool, now_ms
         None => author(actor),
     };
     HistoryRow {
-        time: Moment::new(*time_ms, now_ms),
+        time: DisplayTime::new(*time_ms, now_ms),
         tag: tag.as_ref().map(|tag| TextLink {
             text: shorten(tag),
             address: frame.link(path, &[("view", "history"), ("tag", tag)]),
@@ -104,7 +104,7 @@ fn row(frame: &Frame, path: &str, change: &ImageChange, may_change: bool, now_ms
         image: digest.as_ref().map(image),
         author: by,
         undo: undo(frame, path, change).filter(|_| may_change),
-        restorable_until: change.restorable_until_ms.map(|until_ms| Moment::new(until_ms, now_ms)),
+        restorable_until: change.restorable_until_ms.map(|until_ms| DisplayTime::new(until_ms, now_ms)),
     }
 }
 

@@ -7,7 +7,7 @@ use super::jobs::{LastRun, has_failed, job_path, job_state, progress_bar};
 use super::operation::{Operation, Operations};
 use crate::chart::Bar;
 use crate::frame::Frame;
-use crate::text::{Moment, count, shorten, visible};
+use crate::text::{DisplayTime, count, shorten, visible};
 
 #[derive(Template)]
 #[template(path = "job.html")]
@@ -63,7 +63,7 @@ fn run_row(ended: &EndedJobRun, now_ms: u64) -> RunRow {
     RunRow {
         node: shorten(&ended.run.node),
         end: LastRun {
-            ended: Moment::new(ended.ended_ms, now_ms),
+            ended: DisplayTime::new(ended.ended_ms, now_ms),
             outcome: shorten(&ended.outcome),
             has_failed: has_failed(&ended.outcome),
             // Not shortened: only this page shows the whole reason of a failure.

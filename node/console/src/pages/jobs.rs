@@ -8,7 +8,7 @@ use super::paging::Paging;
 use crate::chart::Bar;
 use crate::frame::Frame;
 use crate::link;
-use crate::text::{Moment, number, shorten};
+use crate::text::{DisplayTime, number, shorten};
 
 const PATH: &str = "/jobs";
 
@@ -39,7 +39,7 @@ pub(super) struct JobRow {
 }
 
 pub(super) struct LastRun {
-    pub(super) ended: Moment,
+    pub(super) ended: DisplayTime,
     pub(super) outcome: String,
     pub(super) has_failed: bool,
     pub(super) summary: String,
@@ -102,7 +102,7 @@ pub(super) fn job_rows<'a>(
         state: job_state(job, now_ms),
         progress: job.run.as_ref().and_then(progress_bar),
         last: job.ended.last().map(|ended| LastRun {
-            ended: Moment::new(ended.ended_ms, now_ms),
+            ended: DisplayTime::new(ended.ended_ms, now_ms),
             outcome: shorten(&ended.outcome),
             has_failed: has_failed(&ended.outcome),
             summary: shorten(&ended.summary),
@@ -126,7 +126,7 @@ pub(super) fn job_state(job: &JobInfo, now_ms: u64) -> String {
         (Some(run), _) => format!("running, {} %", percent(run.done, run.total)),
         (None, _) if job.paused => "paused".to_owned(),
         (None, Some(due_ms)) if due_ms <= now_ms => "starts now".to_owned(),
-        (None, Some(due_ms)) => format!("starts {}", Moment::new(due_ms, now_ms).age),
+        (None, Some(due_ms)) => format!("starts {}", DisplayTime::new(due_ms, now_ms).age),
         (None, None) => "waits for work".to_owned(),
     }
 }

@@ -9,7 +9,7 @@ use super::fetch::{FetchRow, NodeNames};
 use super::operation::{Operation, Operations};
 use crate::commands::quote;
 use crate::frame::Frame;
-use crate::text::{Moment, number, shorten, size};
+use crate::text::{DisplayTime, number, shorten, size};
 
 #[derive(Template)]
 #[template(path = "node.html")]
@@ -22,7 +22,7 @@ pub struct NodePage {
     disk: Option<Disk>,
     /// Names and values.
     facts: Vec<(&'static str, String)>,
-    joined: Moment,
+    joined: DisplayTime,
     /// Command that removes the node. `None`: the node is active, or other nodes need its copies.
     removal: Option<String>,
     fetches: Vec<FetchRow>,
@@ -48,7 +48,7 @@ impl NodePage {
             is_good: state.is_good,
             disk: Disk::new(node.capacity_bytes, node.report.free_bytes),
             facts: facts(node),
-            joined: Moment::new(node.joined_ms, now_ms),
+            joined: DisplayTime::new(node.joined_ms, now_ms),
             removal: (node.copies_needed == Some(0))
                 .then(|| format!("shoal node remove {}", quote(&node.id))),
             fetches: fetches.collect(),

@@ -9,7 +9,7 @@ use super::image::TextLink;
 use super::repository::worst_findings;
 use crate::commands::{FirstPush, RegistryAddress};
 use crate::frame::Frame;
-use crate::text::{Moment, author, short_digest, shorten};
+use crate::text::{DisplayTime, author, short_digest, shorten};
 
 /// Maximum number of problems on a page. The most urgent ones come first.
 const MAX_PROBLEMS: usize = 10;
@@ -52,13 +52,13 @@ pub(super) struct ProblemRow {
     pub(super) effect: String,
     pub(super) remedy: String,
     pub(super) command: String,
-    pub(super) since: Option<Moment>,
+    pub(super) since: Option<DisplayTime>,
     /// The node that has the problem. The summary has its id.
     pub(super) node: Option<TextLink>,
 }
 
 pub(super) struct ChangeRow {
-    pub(super) time: Moment,
+    pub(super) time: DisplayTime,
     pub(super) place: String,
     pub(super) address: String,
     pub(super) text: String,
@@ -127,7 +127,7 @@ pub(super) fn problem_rows(frame: &Frame, status: &Status, now_ms: u64) -> Vec<P
         effect: shorten(&problem.effect),
         remedy: shorten(&problem.remedy),
         command: problem.command.clone(),
-        since: problem.since_ms.map(|since_ms| Moment::new(since_ms, now_ms)),
+        since: problem.since_ms.map(|since_ms| DisplayTime::new(since_ms, now_ms)),
         node: status.nodes.iter().find(|node| problem.subject.as_ref() == Some(&node.id)).map(|node| {
             TextLink { text: node_name(node), address: frame.link(&format!("/nodes/{}", node.id), &[]) }
         }),
@@ -160,7 +160,7 @@ pub(super) fn change_row(frame: &Frame, event: &EventInfo, now_ms: u64) -> Chang
     let history = event.tag.as_ref().map(|tag| [("view", "history"), ("tag", tag.as_str())]);
     let parameters = history.as_ref().map(|history| history.as_slice()).unwrap_or_default();
     ChangeRow {
-        time: Moment::new(event.time_ms, now_ms),
+        time: DisplayTime::new(event.time_ms, now_ms),
         place: shorten(&format!("{}{tag}", event.repository)),
         address: frame.link(&format!("/repositories/{}", event.repository), parameters),
         text,

@@ -7,7 +7,7 @@ use super::paging::{PAGE_SIZE, Paging};
 use crate::chart::Bar;
 use crate::commands::{FirstPush, RegistryAddress};
 use crate::frame::Frame;
-use crate::text::{Moment, number, shorten, size};
+use crate::text::{DisplayTime, number, shorten, size};
 
 const PATH: &str = "/repositories";
 
@@ -54,7 +54,7 @@ struct RepositoryRow {
     size: String,
     /// Size in comparison with the largest repository on the page.
     share: Bar,
-    last_push: Option<Moment>,
+    last_push: Option<DisplayTime>,
 }
 
 impl RepositoryFilter {
@@ -84,7 +84,7 @@ impl RepositoriesPage {
                 largest,
                 [(size(info.size_bytes), info.size_bytes)],
             ),
-            last_push: info.last_push_ms.map(|pushed_ms| Moment::new(pushed_ms, now_ms)),
+            last_push: info.last_push_ms.map(|pushed_ms| DisplayTime::new(pushed_ms, now_ms)),
         };
         let start = RepositoryFilter { after: String::new(), ..filter.clone() };
         let next = |next: &String| RepositoryFilter { after: next.clone(), ..start.clone() }.link(&frame);

@@ -10,7 +10,7 @@ use proto::finding::Severity;
 use super::paging::Paging;
 use crate::commands::{FirstPush, RegistryAddress};
 use crate::frame::Frame;
-use crate::text::{Moment, author, count, short_digest, shorten, size};
+use crate::text::{DisplayTime, author, count, short_digest, shorten, size};
 
 /// Maximum number of tags in one row. The page of the image shows all.
 const MAX_TAGS: usize = 8;
@@ -61,9 +61,9 @@ struct ImageRow {
     has_hidden_tags: bool,
     platforms: String,
     size: String,
-    pushed: Moment,
+    pushed: DisplayTime,
     author: String,
-    last_pull: Option<Moment>,
+    last_pull: Option<DisplayTime>,
     findings: String,
     pull: String,
     is_archived: bool,
@@ -165,9 +165,9 @@ fn image_row(
         has_hidden_tags: image.tags.len() > 1 + MAX_TAGS,
         platforms: shorten(&platforms.join(" ")),
         size: size(image.size_bytes),
-        pushed: Moment::new(image.pushed_ms, now_ms),
+        pushed: DisplayTime::new(image.pushed_ms, now_ms),
         author: image.pushed_by.as_deref().map(author).unwrap_or_default(),
-        last_pull: image.last_pulled_ms.map(|pulled_ms| Moment::new(pulled_ms, now_ms)),
+        last_pull: image.last_pulled_ms.map(|pulled_ms| DisplayTime::new(pulled_ms, now_ms)),
         findings: finding_counts(image),
         pull: address.pull(&reference, image.artifact_type.as_deref()),
         is_archived: image.archived,

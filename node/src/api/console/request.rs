@@ -6,7 +6,7 @@ use std::sync::Arc;
 use ::console::commands::RegistryAddress;
 use ::console::frame::{Frame, Section};
 use ::console::link::link;
-use ::console::text::Moment;
+use ::console::text::DisplayTime;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, Method};
 use cluster_core::access::Caller;
@@ -88,7 +88,7 @@ impl Visitor {
 
     /// Says how old the data of this node is.
     fn age_notice(&self) -> AdminResult<String> {
-        let age = Moment::new(self.state.admin.metadata.applied_log_time()?, now_ms()).age;
+        let age = DisplayTime::new(self.state.admin.metadata.applied_log_time()?, now_ms()).age;
         Ok(format!("This node has no contact to a majority of the voters. It shows what it knew {age}."))
     }
 

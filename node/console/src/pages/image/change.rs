@@ -6,7 +6,7 @@ use proto::admin::lifecycle::Restored;
 use crate::commands::quote;
 use crate::frame::Frame;
 use crate::pages::change::{ChangeForm, ChangePage};
-use crate::text::{Moment, count, short_digest, shorten, size};
+use crate::text::{DisplayTime, count, short_digest, shorten, size};
 
 /// Changes of an image. Their names are values of the parameter and form field `do`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -121,7 +121,8 @@ impl ChangePage {
     ) -> Self {
         let mut facts = deletion_facts(planned, now_ms);
         if let Some(pulled_ms) = last_pulled_ms {
-            facts.insert(0, format!("The image was last pulled {}.", Moment::new(pulled_ms, now_ms).age));
+            facts
+                .insert(0, format!("The image was last pulled {}.", DisplayTime::new(pulled_ms, now_ms).age));
         }
         if !name.contains('@') {
             facts.push(TAG_CONDITION.to_owned());
@@ -210,7 +211,9 @@ fn deletion_facts(deletion: &ImageDeletion, now_ms: u64) -> Vec<String> {
     }
     facts.push(format!("This frees {}.", size(deletion.freed.bytes)));
     facts.push(match deletion.restorable_until_ms {
-        Some(until_ms) => format!("The image can be restored until {}.", Moment::new(until_ms, now_ms).text),
+        Some(until_ms) => {
+            format!("The image can be restored until {}.", DisplayTime::new(until_ms, now_ms).text)
+        }
         None => "The image cannot be restored.".to_owned(),
     });
     facts

@@ -10,7 +10,7 @@ use super::rights::ImageRights;
 use crate::frame::Frame;
 use crate::link::is_web_address;
 use crate::pages::paging::{PAGE_SIZE, Paging};
-use crate::text::{Moment, count, shorten};
+use crate::text::{DisplayTime, count, shorten};
 
 /// Status of a scan that waits or runs.
 pub(super) const IN_PROGRESS: &str = "IN_PROGRESS";
@@ -23,7 +23,7 @@ pub struct FindingsPage {
     frame: Frame,
     place: ImagePlace,
     summary: String,
-    scanned: Option<Moment>,
+    scanned: Option<DisplayTime>,
     /// Whether the page updates itself.
     is_running: bool,
     /// Value of the button that scans the image. `None`: the user may not scan it.
@@ -83,7 +83,7 @@ impl FindingsPage {
         Self {
             summary: scan
                 .map_or_else(|| "This image was not scanned yet.".to_owned(), |scan| summary(scan, report)),
-            scanned: scan.and_then(|scan| scan.ended_ms).map(|ended_ms| Moment::new(ended_ms, now_ms)),
+            scanned: scan.and_then(|scan| scan.ended_ms).map(|ended_ms| DisplayTime::new(ended_ms, now_ms)),
             is_running: scan.is_some_and(|scan| scan.status == IN_PROGRESS),
             scan: rights.may_scan.then(|| ChangeKind::Scan.name()),
             platforms: result.iter().flat_map(|result| &result.images).map(platform).collect(),

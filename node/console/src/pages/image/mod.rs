@@ -16,7 +16,7 @@ use proto::admin::scan::ScanResult;
 use super::repository::finding_counts;
 use crate::commands::RegistryAddress;
 use crate::frame::Frame;
-use crate::text::{Moment, author, short_digest, shorten, size, visible};
+use crate::text::{DisplayTime, author, short_digest, shorten, size, visible};
 pub use change::ChangeKind;
 use configuration::Configuration;
 pub use findings::FindingsPage;
@@ -36,9 +36,9 @@ pub struct ImagePage {
     place: ImagePlace,
     digest: String,
     summary: String,
-    pushed: Moment,
+    pushed: DisplayTime,
     author: String,
-    last_pull: Option<Moment>,
+    last_pull: Option<DisplayTime>,
     other_tags: Vec<TextLink>,
     notes: Vec<String>,
     buttons: Vec<ChangeButton>,
@@ -110,9 +110,9 @@ impl ImagePage {
         Self {
             digest: image.digest.clone(),
             summary: size(image.size_bytes),
-            pushed: Moment::new(image.pushed_ms, now_ms),
+            pushed: DisplayTime::new(image.pushed_ms, now_ms),
             author: image.pushed_by.as_deref().map(author).unwrap_or_default(),
-            last_pull: image.last_pulled_ms.map(|pulled_ms| Moment::new(pulled_ms, now_ms)),
+            last_pull: image.last_pulled_ms.map(|pulled_ms| DisplayTime::new(pulled_ms, now_ms)),
             other_tags: other_tags.map(|tag| link(shorten(tag), &format!(":{tag}"))).collect(),
             notes: notes(image, gate, now_ms),
             buttons: buttons(image, rights, now_ms),
@@ -157,7 +157,7 @@ fn notes(image: &ImageInfo, gate: Option<&GateCheck>, now_ms: u64) -> Vec<String
     }
     if is_protected(image, now_ms) {
         let until = image.protected_until_ms.filter(|until_ms| *until_ms < u64::MAX);
-        let until = until.map(|until_ms| format!(" until {}", Moment::new(until_ms, now_ms).text));
+        let until = until.map(|until_ms| format!(" until {}", DisplayTime::new(until_ms, now_ms).text));
         notes.push(format!("This image is protected from deletion{}.", until.unwrap_or_default()));
     }
     notes
