@@ -2,7 +2,6 @@
 //! module authenticates and authorizes each request.
 
 mod accounts;
-mod adapter;
 mod admin_state;
 mod advisories;
 mod audit;
@@ -18,6 +17,7 @@ pub(super) mod events;
 mod external_scans;
 mod forward;
 pub(super) mod gates;
+mod harbor_scanner;
 pub(super) mod health;
 mod holders;
 pub(super) mod iam;

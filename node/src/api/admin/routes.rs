@@ -14,8 +14,8 @@ use proto::integration::{Export, Scanner, Webhook};
 
 use super::admin_state::AdminState;
 use super::{
-    accounts, adapter, advisories, audit, backup, backup_schedule, bandwidth, blobs, caches, credentials,
-    events, gates, health, holders, iam, images, integration, jobs, layout, leadership, lifecycle,
+    accounts, advisories, audit, backup, backup_schedule, bandwidth, blobs, caches, credentials, events,
+    gates, harbor_scanner, health, holders, iam, images, integration, jobs, layout, leadership, lifecycle,
     lifecycle_policies, nodes, outbox, prefetches, quotas, regions, repositories, sbom, scan_on_push, scans,
     scrub, search, secrets, status, support, tokens, uploads, usage,
 };
@@ -67,9 +67,9 @@ pub(crate) fn router(admin: Arc<AdminState>) -> Router {
         .route("/api/v1/gates/exceptions", post(gates::set_exception))
         .route("/api/v1/gates/check", get(gates::check))
         .route("/api/v1/gates/keys", get(gates::keys))
-        .route("/scanner/api/v1/metadata", get(adapter::metadata))
-        .route("/scanner/api/v1/scan", post(adapter::scan))
-        .route("/scanner/api/v1/scan/{id}/report", get(adapter::report))
+        .route("/scanner/api/v1/metadata", get(harbor_scanner::metadata))
+        .route("/scanner/api/v1/scan", post(harbor_scanner::scan))
+        .route("/scanner/api/v1/scan/{id}/report", get(harbor_scanner::report))
         .route("/api/v1/sbom", get(sbom::show).post(sbom::attach))
         .route("/api/v1/blobs/damaged", get(blobs::damaged))
         .route("/api/v1/blobs/holders", get(holders::blob_holders))
