@@ -137,7 +137,7 @@ async fn store_gate(
     let keys = gate.signatures.iter().flat_map(|condition| &condition.keys);
     let keys: Vec<PublicKey> =
         keys.map(|key| PublicKey::read(&key.pem)).collect::<Result<_, _>>().map_err(AdminError::invalid)?;
-    if (0..keys.len()).any(|index| keys[..index].iter().any(|other| other.is(&keys[index]))) {
+    if (0..keys.len()).any(|index| keys[..index].contains(&keys[index])) {
         return Err(AdminError::invalid("a key is listed twice: its signature would count twice"));
     }
     let text = serde_json::to_string(&gate).map_err(AdminError::invalid)?;

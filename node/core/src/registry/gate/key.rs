@@ -8,7 +8,8 @@ use ring::signature::{
 pub(crate) use proto::public_key::KeyError;
 pub(in crate::registry) use proto::public_key::p256_pem as pem;
 
-#[derive(Clone)]
+/// Two keys are equal even if their PEM is formatted differently.
+#[derive(Clone, PartialEq, Eq)]
 pub struct PublicKey(public_key::PublicKey);
 
 impl PublicKey {
@@ -24,10 +25,5 @@ impl PublicKey {
             Scheme::Rsa => &RSA_PKCS1_2048_8192_SHA256,
         };
         UnparsedPublicKey::new(algorithm, self.0.bytes()).verify(message, signature).is_ok()
-    }
-
-    /// Whether both are the same key, even if their PEM differs.
-    pub fn is(&self, other: &Self) -> bool {
-        self.0 == other.0
     }
 }
