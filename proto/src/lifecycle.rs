@@ -84,10 +84,11 @@ pub enum TagStatus {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum StorageClass {
-    /// Images that can be pulled.
+    /// The image can be pulled. Lifecycle policies call this class `standard`.
     #[default]
-    Standard,
-    Archive,
+    Active,
+    /// The image cannot be pulled until it is active again. Lifecycle policies call this class `archive`.
+    Archived,
 }
 
 /// Selects the images on which a rule acts. All numbers are at least 1.
@@ -100,7 +101,7 @@ pub enum Count {
     /// Images not pulled for this many days. Without extensions the action must be [`Action::Archive`].
     DaysSincePulled(u32),
     /// Images archived more than this many days ago, at least [`MIN_ARCHIVED_DAYS`]. The class must be
-    /// [`StorageClass::Archive`], which allows no other count, and the action [`Action::Expire`].
+    /// [`StorageClass::Archived`], which allows no other count, and the action [`Action::Expire`].
     DaysSinceTransitioned(u32),
 }
 

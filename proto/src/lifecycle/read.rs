@@ -96,7 +96,7 @@ fn selection(
     }
     check_members(members, &required, &optional)?;
     check_no_null(members)?;
-    let classes = [StorageClass::Standard, StorageClass::Archive];
+    let classes = [StorageClass::Active, StorageClass::Archived];
     let class = members.get("storageClass").map(|value| choice(value, &["standard", "archive"], &classes));
     Ok(Selection {
         tags: tags(members)?,
@@ -144,7 +144,7 @@ fn check_combination(
     extensions: Extensions,
 ) -> Result<(), LifecyclePolicyError> {
     match (selection.count, selection.class, action) {
-        (Count::DaysSinceTransitioned(_), StorageClass::Standard, _) => {
+        (Count::DaysSinceTransitioned(_), StorageClass::Active, _) => {
             Err(LifecyclePolicyError::TransitionedClass)
         }
         (.., None) => Ok(()),
@@ -154,8 +154,8 @@ fn check_combination(
         (Count::DaysSinceTransitioned(days), ..) if days < MIN_ARCHIVED_DAYS => {
             Err(LifecyclePolicyError::TransitionedDays)
         }
-        (Count::DaysSinceTransitioned(_), StorageClass::Archive, Some(Action::Expire)) => Ok(()),
-        (_, StorageClass::Archive, _) => Err(LifecyclePolicyError::Shape),
+        (Count::DaysSinceTransitioned(_), StorageClass::Archived, Some(Action::Expire)) => Ok(()),
+        (_, StorageClass::Archived, _) => Err(LifecyclePolicyError::Shape),
         (Count::DaysSincePulled(_), _, Some(Action::Expire)) if extensions == Extensions::Refused => {
             Err(LifecyclePolicyError::PulledExpire)
         }

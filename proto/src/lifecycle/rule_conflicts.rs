@@ -11,7 +11,7 @@ pub(super) fn check(rules: &[Rule]) -> Result<(), LifecyclePolicyError> {
     if let Some([rule, ..]) = rules.windows(2).find(same) {
         return Err(LifecyclePolicyError::SamePriority(rule.priority));
     }
-    for class in [StorageClass::Standard, StorageClass::Archive] {
+    for class in [StorageClass::Active, StorageClass::Archived] {
         let selections = rules.iter().filter(|rule| rule.action.is_some()).map(|rule| &rule.selection);
         let alike = selections
             .filter(|one| one.class == class && one.excluded.is_empty() && one.artifact_types.is_empty());

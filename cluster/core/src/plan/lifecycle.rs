@@ -20,7 +20,7 @@ use proto::lifecycle::{
 use proto::name::Tag;
 use proto::referrer::{fallback_tag, subject_of_fallback_tag};
 
-use crate::record::{self, ImageState};
+use crate::record::ImageState;
 use crate::state::image::ParentIndexes;
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
@@ -61,8 +61,8 @@ impl LifecycleImage {
     /// Rules count images, and act on them, in the order of this time.
     pub fn in_class_since_ms(&self) -> u64 {
         let moved_ms = match self.state.class {
-            record::StorageClass::Active => self.state.activated_ms,
-            record::StorageClass::Archived => self.state.archived_ms,
+            StorageClass::Active => self.state.activated_ms,
+            StorageClass::Archived => self.state.archived_ms,
         };
         moved_ms.unwrap_or(self.pushed_ms)
     }
@@ -207,7 +207,7 @@ pub fn due<'a>(images: &'a [LifecycleImage], decisions: &[LifecycleDecision]) ->
         }
         if let LifecycleDecision::Due { priority, action } = decisions[index]
             && image.blocking_index(action).is_none()
-            && (action, image.state.class) != (Action::Archive, record::StorageClass::Archived)
+            && (action, image.state.class) != (Action::Archive, StorageClass::Archived)
         {
             due.push(DueImage { image, priority, action });
         }
@@ -217,11 +217,7 @@ pub fn due<'a>(images: &'a [LifecycleImage], decisions: &[LifecycleDecision]) ->
 }
 
 fn selects(selection: &Selection, image: &LifecycleImage) -> bool {
-    let class = match image.state.class {
-        record::StorageClass::Active => StorageClass::Standard,
-        record::StorageClass::Archived => StorageClass::Archive,
-    };
-    selection.class == class
+    selection.class == image.state.class
         && match &selection.tags {
             TagStatus::Any => true,
             TagStatus::Untagged => image.tags.is_empty(),

@@ -47,7 +47,7 @@ fn index_containing(
 ) -> Option<Digest> {
     let mut naming = images.iter().filter(|image| {
         indexes.get(&image.digest).is_some_and(|children| children.contains(&child))
-            && (!is_active || image.state.class == record::StorageClass::Active)
+            && (!is_active || image.state.class == StorageClass::Active)
     });
     naming.next().map(|image| image.digest)
 }
@@ -264,7 +264,7 @@ fn images_that_nobody_pulls_are_archived_and_go_in_the_end() {
     let with = |name, pushed_days, state| (name, LifecycleImage { state, ..image(name, &[], pushed_days) });
     let pulled = |days| ImageState { last_pull_ms: Some(ago(days)), ..ImageState::default() };
     let archived = |days| ImageState {
-        class: record::StorageClass::Archived,
+        class: StorageClass::Archived,
         archived_ms: Some(ago(days)),
         ..ImageState::default()
     };
@@ -314,7 +314,7 @@ fn images_from_an_upstream_registry_age_from_their_last_pull() {
 
 #[test]
 fn children_are_archived_once_their_index_is() {
-    let archived = ImageState { class: record::StorageClass::Archived, ..ImageState::default() };
+    let archived = ImageState { class: StorageClass::Archived, ..ImageState::default() };
     let index = digest("ix");
     let child = |active| LifecycleImage {
         parent_indexes: ParentIndexes { any: Some(index), active },
@@ -372,9 +372,9 @@ fn is_selected(selection: &Selection, image: &LifecycleImage) -> bool {
             all.iter().filter(|one| !image.tags.iter().any(|tag| one.matches(tag))).count() == 0
         }
     };
-    let is_archived = image.state.class == record::StorageClass::Archived;
+    let is_archived = image.state.class == StorageClass::Archived;
     is_tagged_so
-        && is_archived == (selection.class == StorageClass::Archive)
+        && is_archived == (selection.class == StorageClass::Archived)
         && !selection.excluded.iter().any(has)
         && (selection.artifact_types.is_empty() || selection.artifact_types.iter().any(is_it))
 }
@@ -455,7 +455,7 @@ fn evaluate_directly(
             followed = subject;
         }
         let (priority, action) = *marked.get(&followed.digest)?;
-        let is_done = action == Action::Archive && image.state.class == record::StorageClass::Archived;
+        let is_done = action == Action::Archive && image.state.class == StorageClass::Archived;
         (!is_done && !is_protected(&image.digest, action)).then_some((image.digest, priority))
     };
     images.iter().filter_map(follows).collect()
@@ -474,8 +474,7 @@ fn any_images() -> impl Strategy<Value = (Vec<LifecycleImage>, Indexes)> {
             // A manifest can only name digests that existed before it.
             let earlier =
                 |link: Option<usize>| link.filter(|to| *to < number).map(|to| digest(&to.to_string()));
-            let class =
-                if is_archived { record::StorageClass::Archived } else { record::StorageClass::Active };
+            let class = if is_archived { StorageClass::Archived } else { StorageClass::Active };
             let [last_pull_ms, archived_ms, activated_ms] =
                 [pulled, archived, activated].map(|days| days.map(ago));
             let protected_until_ms = pushed_days.is_multiple_of(7).then(|| ago(0) + pushed_days);

@@ -1,21 +1,13 @@
 //! Records of images, in addition to those of their manifests.
 
 use proto::digest::Digest;
+use proto::lifecycle::StorageClass;
 use proto::name::Tag;
 use proto::settings::DocumentId;
 use proto::wire::record as wire;
 
 use super::{Record, record};
 use crate::codec::{WireError, WireField, choice};
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum StorageClass {
-    /// The image can be pulled.
-    #[default]
-    Active,
-    /// The image cannot be pulled until it is active again.
-    Archived,
-}
 
 /// State of an image that can change while its manifest stays the same.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -34,7 +34,7 @@ pub use document::{DocumentRecord, RegistryDocument};
 pub(crate) use event::EventRangeRecord;
 pub use event::{Change, EventRecord};
 pub(crate) use image::{CountRecord, ImageRecord};
-pub use image::{ImageState, ReplicaRecord, StorageClass, TrashRecord};
+pub use image::{ImageState, ReplicaRecord, TrashRecord};
 pub use job::{Job, JobError};
 pub use join_token::JoinTokenRecord;
 pub(crate) use node::NodeLevels;
@@ -44,6 +44,7 @@ pub use node::{
 pub use principal::{
     AccountRecord, Entity, EntityHead, EntityKind, GroupRecord, Owner, PolicyRecord, RoleRecord, UserRecord,
 };
+pub use proto::lifecycle::StorageClass;
 pub use redacted::Redacted;
 pub use repository::{RepositoryDocument, RepositoryRecord, RepositorySettings};
 pub use run::{EndedRun, JobRecord, JobRun, Outcome};

@@ -59,8 +59,8 @@ fn in_days(days: u32) -> String {
 
 fn selected(selection: &Selection) -> String {
     let class = match selection.class {
-        StorageClass::Standard => "",
-        StorageClass::Archive => "archived ",
+        StorageClass::Active => "",
+        StorageClass::Archived => "archived ",
     };
     let tags = match &selection.tags {
         TagStatus::Any => String::new(),
