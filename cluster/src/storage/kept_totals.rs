@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use cluster_core::state::totals::{Counters, Totals};
+use cluster_core::state::totals::{Subtotals, Totals};
 use parking_lot::Mutex;
 
 /// Clones share the totals.
@@ -25,11 +25,11 @@ enum Phase {
     Counted(AtIndex),
 }
 
-/// Counters of a state or of a write, with the index of its last log entry.
+/// Subtotals of a state or of a write, with the index of its last log entry.
 #[derive(Debug)]
 pub(super) struct AtIndex {
     pub(super) index: u64,
-    pub(super) counters: Counters,
+    pub(super) subtotals: Subtotals,
 }
 
 impl AtIndex {
@@ -37,7 +37,7 @@ impl AtIndex {
         // The count may have seen the write already.
         if write.index > self.index {
             self.index = write.index;
-            self.counters.add(write.counters);
+            self.subtotals.add(write.subtotals);
         }
     }
 }
@@ -61,18 +61,18 @@ impl KeptTotals {
     pub(super) fn get<E>(&self, count: impl FnOnce() -> Result<AtIndex, E>) -> Result<Totals, E> {
         let _counting = self.counting.lock();
         match &mut *self.phase.lock() {
-            Phase::Counted(state) => return Ok(state.counters.totals()),
+            Phase::Counted(state) => return Ok(state.subtotals.totals()),
             phase => *phase = Phase::Counting(Vec::new()),
         }
         let counted = count();
         let mut phase = self.phase.lock();
         let Phase::Counting(writes) = std::mem::take(&mut *phase) else {
             // The count may be of the state before a snapshot, so it is not kept.
-            return Ok(counted?.counters.totals());
+            return Ok(counted?.subtotals.totals());
         };
         let mut state = counted?;
         writes.into_iter().for_each(|write| state.add(write));
-        let totals = state.counters.totals();
+        let totals = state.subtotals.totals();
         *phase = Phase::Counted(state);
         Ok(totals)
     }
@@ -84,11 +84,11 @@ mod tests {
 
     use super::*;
 
-    /// Returns counters of this many blobs with too few copies.
+    /// Returns subtotals of this many blobs with too few copies.
     fn blobs(index: u64, count: u8) -> AtIndex {
         let mut view = MemoryView::default();
         (0..count).for_each(|number| view.put(vec![b'u', number], Vec::new()));
-        AtIndex { index, counters: Counters::of_state(&view).unwrap() }
+        AtIndex { index, subtotals: Subtotals::of_state(&view).unwrap() }
     }
 
     fn total(kept: &KeptTotals, count: impl FnOnce() -> Result<AtIndex, ()>) -> Result<u64, ()> {

@@ -7,7 +7,7 @@ use cluster_core::command::Response;
 use cluster_core::format_level::SupportedLevels;
 use cluster_core::record::{NodeKind, NodeRecord};
 use cluster_core::state::filtered::FilteredState;
-use cluster_core::state::totals::{Counters, Totals};
+use cluster_core::state::totals::{Subtotals, Totals};
 use cluster_core::state::{self, StateError, StateResult};
 use cluster_core::view::{StagedView, Visit};
 use openraft::{BasicNode, Entry, EntryPayload, LogId, Snapshot, SnapshotMeta, StorageIOError};
@@ -88,7 +88,7 @@ impl StateStore {
         self.totals.get(|| {
             let reader = self.reader().map_err(StateError::View)?;
             let index = position(&reader).map_err(StateError::View)?.index;
-            Ok(AtIndex { index, counters: Counters::of_state(&reader)? })
+            Ok(AtIndex { index, subtotals: Subtotals::of_state(&reader)? })
         })
     }
 
@@ -199,13 +199,13 @@ impl StateStore {
         last: Option<LogId<u64>>,
         durability: Durability,
     ) -> Result<(), StorageIOError<u64>> {
-        let counters = Counters::of_changes(&staged).map_err(write_error)?;
+        let subtotals = Subtotals::of_changes(&staged).map_err(write_error)?;
         let changes = staged.into_changes();
         if let Some(last) = last {
             self.changed_keys.record(last, changes.keys());
         }
         self.engine.write(changes, durability).map_err(write_error)?;
-        self.totals.record(AtIndex { index: last.map_or(0, |last| last.index), counters });
+        self.totals.record(AtIndex { index: last.map_or(0, |last| last.index), subtotals });
         Ok(())
     }
 

@@ -4,7 +4,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::command::node::Removal;
-use crate::state::totals::Counters;
+use crate::state::totals::Subtotals;
 use crate::view::StagedView;
 
 fn any_command() -> impl Strategy<Value = Command> {
@@ -67,22 +67,22 @@ proptest! {
         commands in prop::collection::vec((any_command(), 0u64..(2 * 60 * 60 * 1000)), 1..40)
     ) {
         let (mut view, mut now) = (five_nodes(), 1000);
-        let mut counters = Counters::of_state(&view).unwrap();
+        let mut subtotals = Subtotals::of_state(&view).unwrap();
         for (command, later) in commands {
             now += later;
             let mut staged = StagedView::new(&view);
             apply(&mut staged, 1, Batch { time_ms: now, commands: vec![command.clone()] }).unwrap();
-            counters.add(Counters::of_changes(&staged).unwrap());
+            subtotals.add(Subtotals::of_changes(&staged).unwrap());
             run_at(&mut view, now, command);
         }
-        let totals = counters.totals();
+        let totals = subtotals.totals();
         prop_assert_eq!(totals.blobs_with_too_few_copies, blobs_with_too_few_copies(&view).len() as u64);
         prop_assert_eq!(totals.lost_blobs, without_copies(&view, None, 100).unwrap().items.len() as u64);
         for node in (1..7).map(id) {
             let listed = copies_on_node(&view, node, None, 100).unwrap().items.len() as u64;
             prop_assert_eq!(totals.copies.get(&node).copied().unwrap_or_default(), listed);
         }
-        prop_assert_eq!(counters, Counters::of_state(&view).unwrap());
+        prop_assert_eq!(subtotals, Subtotals::of_state(&view).unwrap());
     }
 
     /// Releasing copies never leaves fewer than wanted.

@@ -40,7 +40,7 @@ pub struct Totals {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Counter {
+enum SubtotalKey {
     Copies(NodeId),
     BlobsWithTooFewCopies,
     BlobsInOneRegion,
@@ -50,26 +50,26 @@ enum Counter {
     FailedJob(String),
 }
 
-/// Counters of a state, or the difference between those of two states. None of them is 0.
+/// Subtotals of a state, or the difference between those of two states. None of them is 0.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Counters(BTreeMap<Counter, i64>);
+pub struct Subtotals(BTreeMap<SubtotalKey, i64>);
 
-impl Counters {
-    /// Computes the counters of a whole state. Reads all copies and jobs, and the blobs with too few copies.
+impl Subtotals {
+    /// Computes the subtotals of a whole state. Reads all copies and jobs, and the blobs with too few copies.
     pub fn of_state<V: View>(view: &V) -> StateResult<Self, V> {
-        let mut counters = Self::default();
+        let mut subtotals = Self::default();
         for prefix in PREFIXES {
             try_scan(
                 |visit| view.scan(prefix, &key::prefix_end(prefix), visit),
                 |key, value| {
                     if let Some(digest) = listed_blob(key) {
-                        counters.add_if_lost(view, &digest, 1)?;
+                        subtotals.add_if_lost(view, &digest, 1)?;
                     }
-                    counters.add_row(Row::new(prefix, key, value), 1).map(ControlFlow::Continue)
+                    subtotals.add_row(Row::new(prefix, key, value), 1).map(ControlFlow::Continue)
                 },
             )?;
         }
-        Ok(counters)
+        Ok(subtotals)
     }
 
     /// Returns the difference that the staged changes make.
@@ -94,41 +94,41 @@ impl Counters {
     }
 
     pub fn add(&mut self, difference: Self) {
-        difference.0.into_iter().for_each(|(counter, amount)| self.add_to(counter, amount));
+        difference.0.into_iter().for_each(|(subtotal, amount)| self.add_to(subtotal, amount));
     }
 
-    /// Returns the totals of the state that these counters belong to.
+    /// Returns the totals of the state that these subtotals belong to.
     pub fn totals(&self) -> Totals {
         let mut totals = Totals::default();
-        for (counter, count) in &self.0 {
+        for (subtotal, count) in &self.0 {
             let count = u64::try_from(*count).unwrap_or_default();
-            match counter {
-                Counter::Copies(node) => _ = totals.copies.insert(*node, count),
-                Counter::BlobsWithTooFewCopies => totals.blobs_with_too_few_copies = count,
-                Counter::BlobsInOneRegion => totals.blobs_in_one_region = count,
-                Counter::LostBlobs => totals.lost_blobs = count,
-                Counter::Jobs(kind) => _ = totals.jobs.insert(*kind, count),
-                Counter::FailedJob(_) if totals.failed_jobs.len() == MAX_FAILED_JOBS => break,
-                Counter::FailedJob(name) => totals.failed_jobs.push(name.clone()),
+            match subtotal {
+                SubtotalKey::Copies(node) => _ = totals.copies.insert(*node, count),
+                SubtotalKey::BlobsWithTooFewCopies => totals.blobs_with_too_few_copies = count,
+                SubtotalKey::BlobsInOneRegion => totals.blobs_in_one_region = count,
+                SubtotalKey::LostBlobs => totals.lost_blobs = count,
+                SubtotalKey::Jobs(kind) => _ = totals.jobs.insert(*kind, count),
+                SubtotalKey::FailedJob(_) if totals.failed_jobs.len() == MAX_FAILED_JOBS => break,
+                SubtotalKey::FailedJob(name) => totals.failed_jobs.push(name.clone()),
             }
         }
         totals
     }
 
-    /// Adds `amount` to each counter that counts the row.
+    /// Adds `amount` to each subtotal that counts the row.
     fn add_row<E: Error>(&mut self, row: Row<'_>, amount: i64) -> Result<(), StateError<E>> {
         match &row.key[..1] {
             key::COPIES => {
                 let node = row.id.first_chunk().and_then(|node| NodeId::new(u64::from_be_bytes(*node)));
-                self.add_to(Counter::Copies(row.check(node)?), amount);
+                self.add_to(SubtotalKey::Copies(row.check(node)?), amount);
             }
-            key::TOO_FEW_COPIES => self.add_to(Counter::BlobsWithTooFewCopies, amount),
-            key::IN_ONE_REGION => self.add_to(Counter::BlobsInOneRegion, amount),
+            key::TOO_FEW_COPIES => self.add_to(SubtotalKey::BlobsWithTooFewCopies, amount),
+            key::IN_ONE_REGION => self.add_to(SubtotalKey::BlobsInOneRegion, amount),
             key::JOBS => {
                 let job = job::parse(row.id)?;
-                self.add_to(Counter::Jobs(job.kind()), amount);
+                self.add_to(SubtotalKey::Jobs(job.kind()), amount);
                 if row.record::<JobRecord, E>()?.failures > 0 {
-                    self.add_to(Counter::FailedJob(job.to_string()), amount);
+                    self.add_to(SubtotalKey::FailedJob(job.to_string()), amount);
                 }
             }
             _ => {}
@@ -140,13 +140,13 @@ impl Counters {
     fn add_if_lost<V: View>(&mut self, view: &V, digest: &Digest, amount: i64) -> StateResult<(), V> {
         let is_listed = view.get(&key::too_few_copies(digest)).map_err(StateError::View)?.is_some();
         if is_listed && blob::blob(view, digest)?.is_some_and(|record| record.is_lost()) {
-            self.add_to(Counter::LostBlobs, amount);
+            self.add_to(SubtotalKey::LostBlobs, amount);
         }
         Ok(())
     }
 
-    fn add_to(&mut self, counter: Counter, amount: i64) {
-        match self.0.entry(counter) {
+    fn add_to(&mut self, subtotal: SubtotalKey, amount: i64) {
+        match self.0.entry(subtotal) {
             Entry::Vacant(entry) => _ = entry.insert(amount),
             Entry::Occupied(entry) if entry.get() + amount == 0 => _ = entry.remove(),
             Entry::Occupied(mut entry) => *entry.get_mut() += amount,
@@ -179,15 +179,15 @@ mod tests {
     #[test]
     fn jobs_are_counted_by_kind_and_the_first_failed_ones_are_named() {
         let view = state_with_failed_jobs(30);
-        let mut counters = Counters::of_state(&view).unwrap();
+        let mut subtotals = Subtotals::of_state(&view).unwrap();
         let mut staged = StagedView::new(&view);
         let passed = JobRecord::default();
         job::put(&mut staged, &lifecycle(0), &passed, &passed);
         job::put(&mut staged, &Job::Collection, &passed, &passed);
         job::delete(&mut staged, &lifecycle(1)).unwrap();
-        counters.add(Counters::of_changes(&staged).unwrap());
-        assert_eq!(counters, Counters::of_state(&staged).unwrap());
-        let totals = counters.totals();
+        subtotals.add(Subtotals::of_changes(&staged).unwrap());
+        assert_eq!(subtotals, Subtotals::of_state(&staged).unwrap());
+        let totals = subtotals.totals();
         assert_eq!(totals.jobs, BTreeMap::from([("collection", 1), ("lifecycle", 29)]));
         let first: Vec<String> = (2..22).map(|number| lifecycle(number).to_string()).collect();
         assert_eq!(totals.failed_jobs, first);
@@ -198,7 +198,7 @@ mod tests {
         let view = CountingView::new(state_with_failed_jobs(1000));
         let mut staged = StagedView::new(&view);
         job::put(&mut staged, &lifecycle(7), &JobRecord::default(), &JobRecord::default());
-        Counters::of_changes(&staged).unwrap();
+        Subtotals::of_changes(&staged).unwrap();
         assert_eq!(view.take_rows(), 1);
     }
 }
