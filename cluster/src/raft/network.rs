@@ -52,8 +52,13 @@ pub(crate) struct MemberClient {
     last_heartbeat: Option<(HeartbeatContent, Instant)>,
 }
 
-/// Content of a request without entries: vote, last entry and last committed entry.
-type HeartbeatContent = (Vote<u64>, Option<LogId<u64>>, Option<LogId<u64>>);
+/// Content of a request without entries.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct HeartbeatContent {
+    vote: Vote<u64>,
+    last_entry: Option<LogId<u64>>,
+    committed: Option<LogId<u64>>,
+}
 
 type AppendResult = Result<AppendEntriesResponse<u64>, CallError>;
 
@@ -129,7 +134,11 @@ impl MemberClient {
         request: AppendEntriesRequest<TypeConfig>,
         ttl: Duration,
     ) -> AppendResult {
-        let content = (request.vote, request.prev_log_id, request.leader_commit);
+        let content = HeartbeatContent {
+            vote: request.vote,
+            last_entry: request.prev_log_id,
+            committed: request.leader_commit,
+        };
         let is_recent = self
             .last_heartbeat
             .is_some_and(|(last, time)| last == content && time.elapsed() < LEARNER_HEARTBEAT_INTERVAL);

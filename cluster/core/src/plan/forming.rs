@@ -76,39 +76,47 @@ pub enum Completion {
     Stop(String),
 }
 
+/// Member of a cluster that was found behind an address.
+struct FoundMember {
+    /// Position in the list of addresses.
+    index: usize,
+    cluster: ClusterId,
+    is_complete: bool,
+}
+
 /// Returns the next step of a node that is not a member of any cluster. `token` is the cluster of its join token, and
 /// `key_age` the age of the cluster key in days.
 pub fn next_step(addresses: &[Address], token: Option<ClusterId>, key_age: i32) -> Step {
-    let members: Vec<(usize, ClusterId, bool)> = addresses.iter().enumerate().filter_map(member).collect();
+    let members: Vec<FoundMember> = addresses.iter().enumerate().filter_map(member).collect();
     if let Some(token) = token {
-        return match members.iter().find(|(_, cluster, _)| *cluster == token) {
-            Some((index, ..)) => Step::Join(*index),
+        return match members.iter().find(|member| member.cluster == token) {
+            Some(member) => Step::Join(member.index),
             None => unclear_addresses(addresses).map_or(Step::DeleteToken, Step::Wait),
         };
     }
-    let mut complete = members.iter().filter(|(_, _, is_complete)| *is_complete);
-    if let Some((index, cluster, _)) = complete.next() {
-        return match complete.find(|(_, other, _)| other != cluster) {
-            Some((other_index, other, _)) => Step::Stop(format!(
+    let mut complete = members.iter().filter(|member| member.is_complete);
+    if let Some(first) = complete.next() {
+        return match complete.find(|other| other.cluster != first.cluster) {
+            Some(other) => Step::Stop(format!(
                 "{} is in cluster {}, {} in cluster {}: list the nodes of one cluster in --peers",
-                addresses[*index].host,
-                format_cluster_id(*cluster),
-                addresses[*other_index].host,
-                format_cluster_id(*other),
+                addresses[first.index].host,
+                format_cluster_id(first.cluster),
+                addresses[other.index].host,
+                format_cluster_id(other.cluster),
             )),
-            None => Step::Join(*index),
+            None => Step::Join(first.index),
         };
     }
     match members.first() {
-        Some((index, ..)) => Step::Join(*index),
+        Some(member) => Step::Join(member.index),
         None => create_or_wait(addresses, key_age),
     }
 }
 
-fn member((index, address): (usize, &Address)) -> Option<(usize, ClusterId, bool)> {
+fn member((index, address): (usize, &Address)) -> Option<FoundMember> {
     match address.state {
         AddressState::Node { member_state, .. } | AddressState::Several(member_state) => match member_state {
-            MemberState::Member { cluster, is_complete } => Some((index, cluster, is_complete)),
+            MemberState::Member { cluster, is_complete } => Some(FoundMember { index, cluster, is_complete }),
             _ => None,
         },
         _ => None,
@@ -149,8 +157,9 @@ fn create_or_wait(addresses: &[Address], key_age: i32) -> Step {
 /// Decides whether an incomplete cluster with this number of voters can serve clients.
 pub fn completion(addresses: &[Address], own: ClusterId, voters: usize) -> Completion {
     let members = addresses.iter().enumerate().filter_map(member);
-    let others = members.filter(|(_, cluster, _)| *cluster != own);
-    if let Some((index, cluster, is_complete)) = others.max_by_key(|(_, _, is_complete)| *is_complete) {
+    let others = members.filter(|member| member.cluster != own);
+    if let Some(FoundMember { index, cluster, is_complete }) = others.max_by_key(|member| member.is_complete)
+    {
         let (host, own, other) = (&addresses[index].host, format_cluster_id(own), format_cluster_id(cluster));
         return match is_complete {
             true => Completion::Stop(format!(

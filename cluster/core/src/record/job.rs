@@ -55,6 +55,14 @@ pub enum Job {
 #[error("no such job: `shoal job list` shows the names of all jobs")]
 pub struct JobError;
 
+/// Registry document to which a job belongs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct JobDocument<'a> {
+    pub registry: &'a RegistryId,
+    pub kind: RegistryDocument,
+    pub id: DocumentId,
+}
+
 impl Job {
     /// All results of [`Job::kind`].
     pub const KINDS: [&str; 11] = [
@@ -120,22 +128,23 @@ impl Job {
     pub(crate) fn serves(&self, kind: RegistryDocument, id: &DocumentId) -> bool {
         match self {
             Self::Backup => kind == RegistryDocument::Backup,
-            _ => self.document().is_some_and(|(_, own_kind, own_id)| own_kind == kind && own_id == *id),
+            _ => self.document().is_some_and(|own| own.kind == kind && own.id == *id),
         }
     }
 
     /// Returns the registry document to which the job belongs.
-    pub fn document(&self) -> Option<(&RegistryId, RegistryDocument, DocumentId)> {
+    pub fn document(&self) -> Option<JobDocument<'_>> {
+        let document = |registry, kind, id| Some(JobDocument { registry, kind, id });
         match self {
             Self::Collection | Self::Lifecycle(_) | Self::Matching | Self::Scan(..) | Self::Backup => None,
             Self::Replication(registry, _) => {
-                Some((registry, RegistryDocument::Replication, DocumentId::singleton()))
+                document(registry, RegistryDocument::Replication, DocumentId::singleton())
             }
-            Self::Signing(registry) => Some((registry, RegistryDocument::Signing, DocumentId::singleton())),
-            Self::Backfill(registry, id) => Some((registry, RegistryDocument::Backfill, id.clone())),
-            Self::Export(registry, id) => Some((registry, RegistryDocument::Export, id.clone())),
-            Self::Webhook(registry, id) => Some((registry, RegistryDocument::Webhook, id.clone())),
-            Self::Scanner(registry, id) => Some((registry, RegistryDocument::Scanner, id.clone())),
+            Self::Signing(registry) => document(registry, RegistryDocument::Signing, DocumentId::singleton()),
+            Self::Backfill(registry, id) => document(registry, RegistryDocument::Backfill, id.clone()),
+            Self::Export(registry, id) => document(registry, RegistryDocument::Export, id.clone()),
+            Self::Webhook(registry, id) => document(registry, RegistryDocument::Webhook, id.clone()),
+            Self::Scanner(registry, id) => document(registry, RegistryDocument::Scanner, id.clone()),
         }
     }
 

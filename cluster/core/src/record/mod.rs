@@ -35,7 +35,7 @@ pub(crate) use event::EventRangeRecord;
 pub use event::{Change, EventRecord};
 pub(crate) use image::{CountRecord, ImageRecord};
 pub use image::{ImageState, ReplicaRecord, TrashRecord};
-pub use job::{Job, JobError};
+pub use job::{Job, JobDocument, JobError};
 pub use join_token::JoinTokenRecord;
 pub(crate) use node::NodeLevels;
 pub use node::{

@@ -3,7 +3,7 @@
 use proto::digest::{Algorithm, Digest};
 
 use super::*;
-use crate::record::{CountRecord, TagRecord};
+use crate::record::{CountRecord, JobDocument, TagRecord};
 use crate::state::{job, settings, tag};
 use crate::view::MemoryView;
 
@@ -57,7 +57,7 @@ fn the_deletion_of_a_repository_is_found_behind_many_events() {
 fn events_wait_for_who_follows_them_but_not_for_ever() {
     let mut view = MemoryView::default();
     let follower: Job = "replication/000000000001/home/000000000001/x".parse().unwrap();
-    let (registry, kind, id) = follower.document().unwrap();
+    let JobDocument { registry, kind, id } = follower.document().unwrap();
     let context = ApplyContext::for_test(1, 1);
     settings::sync_jobs(&mut view, context, registry, kind, &id, std::slice::from_ref(&follower)).unwrap();
     let mut push = |name, times: usize| {

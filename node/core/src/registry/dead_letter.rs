@@ -18,9 +18,9 @@ const MAX_LETTERS: usize = 1000;
 
 /// Returns the registry that stores a job's dead letters, and the prefix of their ids.
 fn location(job: &Job) -> Option<(&RegistryId, String)> {
-    let (registry, _, name) = job.document()?;
+    let document = job.document()?;
     // Names of integrations contain no slash, so one prefix cannot begin another.
-    Some((registry, format!("{}/{name}/", job.kind())))
+    Some((document.registry, format!("{}/{}/", job.kind(), document.id)))
 }
 
 /// Returns the dead letters of a job, the oldest first.
@@ -60,8 +60,8 @@ fn surplus(mut letters: Vec<(DocumentId, DeadLetter)>) -> impl Iterator<Item = D
 }
 
 pub async fn remove(metadata: &Metadata, job: &Job, id: &DocumentId) -> Result<()> {
-    let Some((registry, ..)) = job.document() else { return Ok(()) };
-    let (registry, kind, id) = (registry.clone(), DOCUMENT_KIND, id.clone());
+    let Some(document) = job.document() else { return Ok(()) };
+    let (registry, kind, id) = (document.registry.clone(), DOCUMENT_KIND, id.clone());
     let delete = RepositoryCommand::DeleteRegistryDocument { registry, kind, id };
     metadata.propose(Command::Repository(Box::new(delete))).await?;
     Ok(())

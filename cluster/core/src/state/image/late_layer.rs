@@ -83,6 +83,7 @@ mod tests {
     use crate::command::image::ImageCommand;
     use crate::command::repository::{DocumentCondition, PutRegistryDocument};
     use crate::command::{Batch, Command, MountBlob, PutManifest, RepositoryCommand};
+    use crate::record::JobDocument;
     use crate::state::apply_entry;
     use crate::view::MemoryView;
 
@@ -98,7 +99,7 @@ mod tests {
     /// Creates a job that copies images to another registry.
     fn replicate(view: &mut MemoryView) {
         let job: Job = "replication/000000000001/home/000000000001/x".parse().unwrap();
-        let (registry, kind, document) = job.document().unwrap();
+        let JobDocument { registry, kind, id: document } = job.document().unwrap();
         let put = PutRegistryDocument {
             registry: registry.clone(),
             kind,
