@@ -1,6 +1,6 @@
 //! Applies a log entry to the state.
 
-use cluster_core::command::Response;
+use cluster_core::command::{Batch, Response};
 use cluster_core::state;
 use cluster_core::view::{StagedView, View, ViewMut};
 use openraft::{Entry, EntryPayload, StorageIOError, StoredMembership};
@@ -26,8 +26,9 @@ pub(super) fn apply_entry(
             staged.put(MEMBERSHIP.to_vec(), StoredMembership::new(Some(log_id), membership).encode());
         }
         EntryPayload::Normal(encoded) => {
-            let decoded = release.decode_entry(log_id.index, &encoded.0);
-            let (level, batch) = decoded.map_err(|error| StorageIOError::apply(log_id, &error))?;
+            let (level, batch) = Batch::decode_entry(release.levels, &encoded.0)
+                .inspect_err(|error| release.record_unsupported(log_id.index, error))
+                .map_err(|error| StorageIOError::apply(log_id, &error))?;
             let possible_effects = Effects::possible(&batch);
             let responses = state::apply_entry(staged, log_id.index, level, batch)
                 .map_err(|error| StorageIOError::apply(log_id, &error))?;

@@ -1,8 +1,7 @@
-//! Checks which log entries this release supports, and remembers the first one that it does not.
+//! The levels that this release supports, and the first log entry that it does not.
 
 use std::sync::{Arc, OnceLock};
 
-use cluster_core::command::Batch;
 use cluster_core::command::encoding::DecodeError;
 use cluster_core::format_level::SupportedLevels;
 
@@ -16,12 +15,6 @@ pub(crate) struct ReleaseSupport {
 impl ReleaseSupport {
     pub(crate) fn new(levels: SupportedLevels) -> Self {
         Self { levels, unsupported: Arc::default() }
-    }
-
-    /// Decodes the level and the batch of the entry at `index`, which is about to be applied. An error is recorded,
-    /// and the node stops there.
-    pub(super) fn decode_entry(&self, index: u64, bytes: &[u8]) -> Result<(u32, Batch), DecodeError> {
-        Batch::decode_entry(self.levels, bytes).inspect_err(|error| self.record_unsupported(index, error))
     }
 
     /// Records that this release does not support the entry at `index`.
