@@ -118,15 +118,18 @@ fn apply_to_images<V: ViewMut>(
     match command {
         ImageCommand::CommitBlob(commit) => {
             let response = link::commit(view, context, &commit)?;
-            add_new_to_manifests(view, context, &commit.repository, &commit.digest, response)
+            add_new_to_manifests(view, context, &commit.repository, &commit.digest)?;
+            Ok(response)
         }
         ImageCommand::MountBlob(mount) => {
             let response = link::mount(view, context, &mount)?;
-            add_new_to_manifests(view, context, &mount.repository, &mount.digest, response)
+            add_new_to_manifests(view, context, &mount.repository, &mount.digest)?;
+            Ok(response)
         }
         ImageCommand::LinkBlob { repository, digest } => {
             let response = link::link_existing(view, context, &repository, &digest)?;
-            add_to_manifests(view, &repository, &digest, response)
+            add_to_manifests(view, &repository, &digest)?;
+            Ok(response)
         }
         ImageCommand::RecordReplica(result) => image::replica::record_result(view, context, result),
         ImageCommand::RequestScan { repository, digest } => {

@@ -6,7 +6,6 @@ use super::super::manifest::manifest;
 use super::super::records::{ApplyContext, StateResult, write};
 use super::super::{blob, event, event_consumer, layout, link};
 use super::rows;
-use crate::command::Response;
 use crate::format_level;
 use crate::key::{self, RepositoryId};
 use crate::record::{Change, Job};
@@ -15,16 +14,15 @@ use crate::view::ViewMut;
 /// Maximum number of manifests that one new link changes. Deletions and copies find the others by their index rows.
 const MAX_MANIFESTS: usize = 64;
 
-/// Makes a layer a part of the manifests that name it, so that it is copied and kept with them. Returns `response`
-/// unchanged: the response to the command that may have linked the layer.
+/// Makes a layer a part of the manifests that name it, so that it is copied and kept with them. Does nothing
+/// if the repository does not link the layer.
 pub(in crate::state) fn add_to_manifests<V: ViewMut>(
     view: &mut V,
     id: &RepositoryId,
     digest: &Digest,
-    response: Response,
-) -> StateResult<Response, V> {
+) -> StateResult<(), V> {
     add(view, id, digest)?;
-    Ok(response)
+    Ok(())
 }
 
 /// Like [`add_to_manifests`], for a layer that a client pushed or mounted. Replications and exports may have copied the
@@ -34,11 +32,10 @@ pub(in crate::state) fn add_new_to_manifests<V: ViewMut>(
     context: ApplyContext,
     id: &RepositoryId,
     digest: &Digest,
-    response: Response,
-) -> StateResult<Response, V> {
+) -> StateResult<(), V> {
     let changed = add(view, id, digest)?;
     if changed.is_empty() || context.entry_level < format_level::LATE_LAYER_EVENTS {
-        return Ok(response);
+        return Ok(());
     }
     let copies_images = |job: &Job| matches!(job, Job::Replication(..) | Job::Export(..));
     if event_consumer::event_consumers(view, &id.registry)?.iter().any(copies_images) {
@@ -46,7 +43,7 @@ pub(in crate::state) fn add_new_to_manifests<V: ViewMut>(
             event::record_change(view, context, id, Change::ImagePushed(manifest))?;
         }
     }
-    Ok(response)
+    Ok(())
 }
 
 /// Adds a layer to the manifests that name it. Returns those that lack no other layer. Images of upstream registries
@@ -82,7 +79,7 @@ mod tests {
     use super::*;
     use crate::command::image::ImageCommand;
     use crate::command::repository::{DocumentCondition, PutRegistryDocument};
-    use crate::command::{Batch, Command, MountBlob, PutManifest, RepositoryCommand};
+    use crate::command::{Batch, Command, MountBlob, PutManifest, RepositoryCommand, Response};
     use crate::record::JobDocument;
     use crate::state::apply_entry;
     use crate::view::MemoryView;
