@@ -306,7 +306,7 @@ fn responses_can_be_decoded_by_another_node() {
         Response::CopiesConfirmed { copies: vec![node] },
         Response::TooFewCopies { copies: 1, zones: 1 },
         Response::InvalidReceipts(vec![node]),
-        Response::LayoutChanged { version: 8 },
+        Response::StaleLayout { version: 8 },
         Response::Recounted { is_done: true },
     ];
     for response in responses {

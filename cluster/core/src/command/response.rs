@@ -68,7 +68,7 @@ pub enum Response {
     /// The node and its key were removed from the cluster.
     NodeRemoved,
     /// The layout changed since the command was planned, and has this version now.
-    LayoutChanged { version: u64 },
+    StaleLayout { version: u64 },
     /// The command needs a later level than that of the cluster, because not all nodes support it yet.
     NotSupportedYet { needed: u32, level: u32 },
     /// The node's release is too old or too new for a cluster of this level.

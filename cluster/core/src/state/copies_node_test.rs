@@ -208,7 +208,7 @@ fn a_planned_change_is_made_as_a_whole_and_only_for_the_layout_that_it_was_plann
         |number, bytes| PlacementChange { node: id(number), state: None, assigned_bytes: Some(bytes) };
     let change = |version, changes| NodeCommand::ChangeLayout(ChangeLayout { version, changes });
     let old = change(version - 1, vec![drain(1)]);
-    assert_eq!(run_node(&mut view, old), Response::LayoutChanged { version });
+    assert_eq!(run_node(&mut view, old), Response::StaleLayout { version });
     let unknown = change(version, vec![drain(1), drain(9)]);
     assert_eq!(run_node(&mut view, unknown), Response::NotFound);
     let nobody_left = change(version, (1..=5).map(drain).collect());

@@ -27,7 +27,7 @@ pub(super) fn change<V: ViewMut>(view: &mut V, change: &ChangeLayout) -> StateRe
     }
     let version = layout(view)?.map_or(0, |layout| layout.version);
     if version != change.version {
-        return Ok(Response::LayoutChanged { version });
+        return Ok(Response::StaleLayout { version });
     }
     if !after.iter().any(|(_, record)| may_be_home(record)) {
         return Ok(Response::StillNeeded { example: None });

@@ -57,7 +57,7 @@ pub(super) async fn apply(
             let layout = state::node::layout(&admin.metadata.read().await?)?.unwrap_or_default();
             Ok(Json(Layout { version: layout.version }))
         }
-        Response::LayoutChanged { version: now } => Err(AdminError::Conflict(format!(
+        Response::StaleLayout { version: now } => Err(AdminError::Conflict(format!(
             "the plan is for version {version} of the layout, which has version {now} now: plan again"
         ))),
         Response::NotSupportedYet { needed, level } => Err(AdminError::Conflict(format!(
