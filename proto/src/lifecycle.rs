@@ -22,9 +22,9 @@ pub use pattern::{ArtifactType, TagPattern, TagPrefix};
 pub const MAX_LIFECYCLE_POLICY: usize = 30_720;
 /// Maximum number of rules in a policy.
 pub const MAX_RULES: usize = 50;
-/// Maximum number of patterns or prefixes in a rule. ECR has no such limit; this one bounds the time to evaluate a
-/// policy.
-pub const MAX_TAGS: usize = 100;
+/// Maximum number of patterns, prefixes or artifact types in one list of a rule. ECR has no such limit; this one
+/// bounds the time to evaluate a policy.
+pub const MAX_LIST_ITEMS: usize = 100;
 /// Maximum number of `*` in a pattern.
 pub const MAX_WILDCARDS: usize = 4;
 /// Minimum number of days that an image is archived before a rule may expire it.

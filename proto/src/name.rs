@@ -13,7 +13,7 @@ use crate::text::{consists_of, text_type};
 /// Maximum length of a repository name in bytes.
 pub const MAX_REPOSITORY_NAME: usize = 255;
 /// Maximum length of a tag in bytes.
-pub const MAX_TAG: usize = 128;
+pub const MAX_TAG_LENGTH: usize = 128;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NameError {
@@ -48,7 +48,7 @@ text_type! {
 
 fn is_tag(text: &str) -> bool {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte);
-    consists_of(text, MAX_TAG, is_allowed) && !text.starts_with(['.', '-'])
+    consists_of(text, MAX_TAG_LENGTH, is_allowed) && !text.starts_with(['.', '-'])
 }
 
 /// Tag or digest by which a client names a manifest.

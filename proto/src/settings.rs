@@ -19,7 +19,7 @@ pub use template::{CreationTemplate, Scenario, TemplateError};
 /// Maximum number of tag filters in a repository.
 pub const MAX_TAG_FILTERS: usize = 5;
 /// Maximum length of a tag filter in bytes.
-pub const MAX_TAG_FILTER: usize = 128;
+pub const MAX_TAG_FILTER_LENGTH: usize = 128;
 /// Maximum number of resource tags of a repository.
 pub const MAX_RESOURCE_TAGS: usize = 50;
 /// Maximum length of a resource tag's key in characters.
@@ -33,7 +33,7 @@ pub const MAX_DOCUMENT_ID: usize = 256;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SettingsError {
-    #[error("a tag filter has 1 to {MAX_TAG_FILTER} characters of [0-9a-zA-Z._*-]")]
+    #[error("a tag filter has 1 to {MAX_TAG_FILTER_LENGTH} characters of [0-9a-zA-Z._*-]")]
     TagFilter,
     #[error("a repository has at most {MAX_TAG_FILTERS} tag filters")]
     TagFilters,
@@ -67,7 +67,7 @@ text_type! {
 }
 
 fn is_tag_filter(text: &str) -> bool {
-    consists_of(text, MAX_TAG_FILTER, |byte| byte.is_ascii_alphanumeric() || b"._*-".contains(&byte))
+    consists_of(text, MAX_TAG_FILTER_LENGTH, |byte| byte.is_ascii_alphanumeric() || b"._*-".contains(&byte))
 }
 
 impl TagFilter {

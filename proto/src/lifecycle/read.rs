@@ -7,8 +7,8 @@ use std::str::FromStr;
 use serde_json::{Map, Value};
 
 use crate::lifecycle::{
-    Action, Count, LifecyclePolicy, LifecyclePolicyError, MAX_LIFECYCLE_POLICY, MAX_NUMBER, MAX_RULES,
-    MAX_TAGS, MIN_ARCHIVED_DAYS, Rule, Selection, StorageClass, TagStatus, rule_conflicts,
+    Action, Count, LifecyclePolicy, LifecyclePolicyError, MAX_LIFECYCLE_POLICY, MAX_LIST_ITEMS, MAX_NUMBER,
+    MAX_RULES, MIN_ARCHIVED_DAYS, Rule, Selection, StorageClass, TagStatus, rule_conflicts,
 };
 use crate::policy::Extensions;
 use crate::strict_json;
@@ -204,14 +204,14 @@ fn text(value: &Value) -> Result<&str, LifecyclePolicyError> {
     value.as_str().ok_or_else(|| wrong_type(value, "string"))
 }
 
-/// Parses a list of 1 to [`MAX_TAGS`] texts.
+/// Parses a list of 1 to [`MAX_LIST_ITEMS`] texts.
 fn texts<T: FromStr<Err = LifecyclePolicyError>>(value: &Value) -> Result<Vec<T>, LifecyclePolicyError> {
     let values = value.as_array().ok_or_else(|| wrong_type(value, "array"))?;
     if values.is_empty() {
         return Err(LifecyclePolicyError::Empty);
     }
-    if values.len() > MAX_TAGS {
-        return Err(LifecyclePolicyError::Long { most: MAX_TAGS, found: values.len() });
+    if values.len() > MAX_LIST_ITEMS {
+        return Err(LifecyclePolicyError::Long { most: MAX_LIST_ITEMS, found: values.len() });
     }
     values.iter().map(|value| text(value)?.parse()).collect()
 }

@@ -7,7 +7,7 @@ use std::fmt;
 use std::str::FromStr;
 
 /// Maximum length of a tag's key in characters (ECR API, TagKey).
-pub const MAX_TAG_KEY: usize = 128;
+pub const MAX_TAG_KEY_LENGTH: usize = 128;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeyError {
@@ -158,13 +158,13 @@ impl FromStr for ConditionKey {
             return Ok(key.clone());
         }
         let (family, tag) = text.split_once('/').unwrap_or((text, ""));
-        let fits = (1..=MAX_TAG_KEY).contains(&tag.chars().count());
+        let fits = (1..=MAX_TAG_KEY_LENGTH).contains(&tag.chars().count());
         match family.to_ascii_lowercase().as_str() {
             "aws:resourcetag" | "ecr:resourcetag" if fits => Ok(Self::ResourceTag(tag.to_owned())),
             "aws:requesttag" if fits => Ok(Self::RequestTag(tag.to_owned())),
             family => match UNSUPPORTED.iter().find(|(key, _)| key.eq_ignore_ascii_case(family)) {
                 Some(&(key, reason)) => Err(KeyError::Unsupported { key, reason }),
-                None => Err(KeyError::Unknown(text.chars().take(MAX_TAG_KEY).collect())),
+                None => Err(KeyError::Unknown(text.chars().take(MAX_TAG_KEY_LENGTH).collect())),
             },
         }
     }
