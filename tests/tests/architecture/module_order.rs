@@ -1,7 +1,8 @@
 //! Checks that the modules of each folder import each other in one direction only, and that none of them imports the
 //! file that contains them (`lib.rs`, `mod.rs`), which is above all of them.
 //!
-//! Reads the paths in the source code that begin with `crate::`, `super::` or `self::`. Tests are left out.
+//! Reads the paths in the source code that begin with `crate::`, `super::` or `self::`. Tests are left out, and so
+//! is `pub(in …)`, which imports nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -23,12 +24,11 @@ const SOURCES: [&str; 12] = [
 ];
 
 /// Folders of which a module still imports the file above it. Add none.
-const KNOWN_IMPORTS_FROM_ABOVE: [&str; 40] = [
+const KNOWN_IMPORTS_FROM_ABOVE: [&str; 39] = [
     "cluster/core/src/access",
     "cluster/core/src/access/policy",
     "cluster/core/src/command",
     "cluster/core/src/record",
-    "cluster/core/src/state",
     "cluster/src/metadata",
     "cluster/src/raft",
     "cluster/src/storage",
@@ -103,7 +103,8 @@ fn paths(code: &str) -> Vec<Vec<String>> {
     for root in ["crate::", "super::", "self::"] {
         for (at, _) in code.match_indices(root) {
             let is_inside = code[..at].ends_with(|c: char| is_name(c) || c == ':' || c == '$');
-            if !is_inside {
+            let is_visibility = code[..at].ends_with("pub(in ");
+            if !is_inside && !is_visibility {
                 spell_out(&code[at..], &[], &mut found);
             }
         }
@@ -212,4 +213,9 @@ fn paths_are_found_in_lists() {
     let code = "use super::{a, b::{self, C}, D as E};\nfn f() { crate::g::h(); x::super_::y }";
     let found: Vec<String> = paths(code).iter().map(|path| path.join("::")).collect();
     assert_eq!(found, ["crate::g::h", "super::a", "super::b::self", "super::b::C", "super::D"]);
+}
+
+#[test]
+fn a_visibility_is_not_an_import() {
+    assert_eq!(paths("pub(in crate::a) fn f(_: crate::b::C) {}"), [["crate", "b", "C"]]);
 }
