@@ -13,7 +13,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::LEADER_LEASE;
+use super::config::LEADER_LEASE;
 
 /// Time after which a node without a reply no longer counts for the quorum. Eight heartbeats, and longer than any
 /// round trip, since the next heartbeat waits for the reply to the last.

@@ -9,9 +9,10 @@ use prost::Message as _;
 use proto::wire::raft as wire;
 use wire::follow_reply::Kind;
 
+use super::config::Raft;
+use super::message;
 use super::request_handler::RaftRequestHandler;
 use super::transport::{Member, Service, TransportError, TransportHandle};
-use super::{Raft, message};
 use crate::storage::Storable;
 
 /// Why entries could not be fetched from a node. Another node may have them.

@@ -24,9 +24,10 @@ use tokio::time::Instant;
 use wire::follow_reply::Kind;
 
 use super::check_quorum::QuorumCheck;
+use super::config::{LEARNER_HEARTBEAT_INTERVAL, Raft};
 use super::edge_progress::EdgeProgress;
 use super::transport::TransportHandle;
-use super::{LEARNER_HEARTBEAT_INTERVAL, Raft, message, snapshot_sender};
+use super::{election, message, snapshot_sender};
 use crate::environment;
 use crate::storage::{LogStore, SnapshotFile, StateStore};
 
@@ -125,7 +126,7 @@ impl EdgeLogSender {
         let vote = raft.server_metrics().borrow().vote;
         // Raft does not respond while the disk hangs.
         let has_leader =
-            tokio::time::timeout(LEARNER_HEARTBEAT_INTERVAL, super::has_leader(raft, self.node)).await;
+            tokio::time::timeout(LEARNER_HEARTBEAT_INTERVAL, election::has_leader(raft, self.node)).await;
         if !vote.committed || self.quorum_check.is_silent() || has_leader != Ok(true) {
             return Err(NO_LEADER);
         }

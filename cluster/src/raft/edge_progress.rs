@@ -11,7 +11,7 @@ use proto::identity::NodeId;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
-use super::LEARNER_HEARTBEAT_INTERVAL;
+use super::config::LEARNER_HEARTBEAT_INTERVAL;
 
 /// An edge that sends no request for this long follows another node or is cut off. An edge sends the next request once
 /// it has applied the last reply. A reply takes up to [`LEARNER_HEARTBEAT_INTERVAL`] without new entries, and seconds

@@ -19,10 +19,10 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::call::call;
+use super::config::{HEARTBEAT_INTERVAL, LEADER_LEASE, LEARNER_LEASE, Raft};
 use super::leader_log::LeaderLog;
 use super::message::{self, ElectionReason, ReplyKind, RequestKind};
 use super::transport::{Member, TransportHandle};
-use super::{HEARTBEAT_INTERVAL, LEADER_LEASE, LEARNER_LEASE, Raft};
 use crate::environment;
 use crate::storage::{LogStore, StateSnapshot};
 

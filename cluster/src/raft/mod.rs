@@ -1,5 +1,6 @@
 //! The Raft group: its settings and its network traffic.
 //!
+//! - [`config`] has the timing and the settings for openraft.
 //! - [`network`] sends Raft's requests with [`call`], [`request_handler`] answers them, and [`transport`] carries the
 //!   bytes.
 //! - [`election`] sends heartbeats and starts elections. [`check_quorum`] silences a leader without a quorum.
@@ -9,6 +10,7 @@
 
 mod call;
 mod check_quorum;
+mod config;
 mod edge_log_receiver;
 mod edge_log_sender;
 mod edge_progress;
@@ -22,11 +24,7 @@ mod snapshot_sender;
 mod transfer;
 pub(crate) mod transport;
 
-use std::sync::Arc;
-use std::time::Duration;
-
-use openraft::SnapshotPolicy;
-
+pub(crate) use self::config::{Raft, openraft_config};
 pub use self::edge_log_receiver::FetchEntriesError;
 pub(crate) use self::edge_log_sender::EdgeLogSender;
 pub(crate) use self::election::{ElectionTask, LeadershipTransfer, has_leader, was_led_lately};
@@ -34,45 +32,3 @@ pub(crate) use self::network::Network;
 pub(crate) use self::request_handler::RaftRequestHandler;
 pub(crate) use self::snapshot_receiver::IncomingSnapshot;
 pub(crate) use self::transfer::transfer_leadership;
-use crate::storage::TypeConfig;
-
-/// The Raft node of this process.
-pub(crate) type Raft = openraft::Raft<TypeConfig>;
-
-/// Time between two heartbeats to voters.
-pub(crate) const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(100);
-/// A node that has heard from a leader within this time votes for no other node. Six heartbeats, since a busy machine
-/// or a slow disk may delay some. Not more, since a new leader must be elected well within 2 s.
-pub(crate) const LEADER_LEASE: Duration = Duration::from_millis(600);
-/// Time between two heartbeats to learners, if there is nothing new. Also the longest time that an edge's request for
-/// new entries stays open.
-pub(crate) const LEARNER_HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
-/// Lease of a leader for learners: a heartbeat, a request and a little more. Not longer, since a new voter that still
-/// takes itself for a learner also uses it, and would delay an election.
-const LEARNER_LEASE: Duration = Duration::from_millis(1700);
-/// Longest time for a Raft request: a round trip between continents, and a sync of a slow disk.
-const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
-
-/// Smallest number of entries that are purged at once.
-const MIN_PURGE_BATCH: u64 = 256;
-
-/// openraft's settings for the group. The arguments are those of `MetadataConfig`.
-pub(crate) fn openraft_config(entries_per_snapshot: u64, entries_kept: u64) -> Arc<openraft::Config> {
-    let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
-    Arc::new(openraft::Config {
-        cluster_name: "shoal".to_owned(),
-        // openraft also uses this as the timeout of a request. The heartbeats come from `election`.
-        heartbeat_interval: millis(REQUEST_TIMEOUT),
-        // openraft only uses the maximum, as the lease. `election` decides when to start an election.
-        election_timeout_min: millis(LEADER_LEASE) - 1,
-        election_timeout_max: millis(LEADER_LEASE),
-        enable_elect: false,
-        enable_heartbeat: false,
-        snapshot_policy: SnapshotPolicy::LogsSinceLast(entries_per_snapshot),
-        max_in_snapshot_log_to_keep: entries_kept,
-        // A log that keeps few entries is purged in smaller steps.
-        purge_batch_size: MIN_PURGE_BATCH.min(entries_per_snapshot),
-        max_payload_entries: 64,
-        ..openraft::Config::default()
-    })
-}

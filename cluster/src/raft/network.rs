@@ -19,10 +19,11 @@ use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::call::{CallError, call};
+use super::config::{HEARTBEAT_INTERVAL, LEARNER_HEARTBEAT_INTERVAL, REQUEST_TIMEOUT};
 use super::election::LeadershipTransfer;
 use super::message::{self, ElectionReason, ReplyKind, RequestKind};
+use super::snapshot_sender;
 use super::transport::{Member, TransportError, TransportHandle};
-use super::{HEARTBEAT_INTERVAL, LEARNER_HEARTBEAT_INTERVAL, REQUEST_TIMEOUT, snapshot_sender};
 use crate::storage::{LogStore, OutgoingSnapshot, TypeConfig};
 
 /// Timeout of a request with few entries. A lost request is repeated after this time.

@@ -8,7 +8,7 @@ use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest};
 use proto::identity::NodeId;
 use proto::wire::raft as wire;
 
-use super::Raft;
+use super::config::Raft;
 use super::edge_log_sender::EdgeLogSender;
 use super::election::{self, LeadershipTransfer};
 use super::message::{self, ElectionReason, ReplyKind, RequestKind};

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use proto::wire::raft as wire;
 use tokio::time::Instant;
 
-use super::Raft;
+use super::config::Raft;
 use super::message::ChunkInfo;
 use crate::environment;
 use crate::storage::{SnapshotFile, StateSnapshot, StateStore, Storable, StorageError};

@@ -5,8 +5,8 @@ use std::time::Duration;
 use openraft::{BasicNode, RaftMetrics};
 use proto::wire::raft as wire;
 
-use super::Raft;
 use super::call::call;
+use super::config::Raft;
 use super::election::{REPLY_TIMEOUT, TRANSFER_TIMEOUT};
 use super::message::RequestKind;
 use super::transport::{Member, TransportHandle};

@@ -24,13 +24,12 @@ const SOURCES: [&str; 12] = [
 ];
 
 /// Folders of which a module still imports the file above it. Add none.
-const KNOWN_IMPORTS_FROM_ABOVE: [&str; 39] = [
+const KNOWN_IMPORTS_FROM_ABOVE: [&str; 38] = [
     "cluster/core/src/access",
     "cluster/core/src/access/policy",
     "cluster/core/src/command",
     "cluster/core/src/record",
     "cluster/src/metadata",
-    "cluster/src/raft",
     "cluster/src/storage",
     "cluster/src/storage/engine",
     "cluster/src/storage/log",
