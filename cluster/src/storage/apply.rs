@@ -5,12 +5,12 @@ use cluster_core::state;
 use cluster_core::view::{StagedView, View, ViewMut};
 use openraft::{Entry, EntryPayload, StorageIOError, StoredMembership};
 
-use super::StorageError;
 use super::apply_notifier::Effects;
 use super::encoding::Storable;
+use super::error::StorageError;
 use super::position::{APPLIED, MEMBERSHIP};
 use super::release::ReleaseSupport;
-use crate::storage::TypeConfig;
+use super::type_config::TypeConfig;
 
 /// Returns the responses to the commands of the entry, and the effects to notify receivers of.
 pub(super) fn apply_entry(

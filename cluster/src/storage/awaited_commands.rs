@@ -10,7 +10,7 @@ use cluster_core::command::Response;
 use openraft::{Entry, EntryPayload};
 use parking_lot::Mutex;
 
-use crate::storage::TypeConfig;
+use super::type_config::TypeConfig;
 
 /// Awaited commands by id, with `None` until a command is applied. Clones share the map.
 #[derive(Clone, Debug, Default)]

@@ -7,10 +7,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::engine::Engine;
+use super::error::StorageError;
+use super::file;
 use super::log::{LogHead, LogStore};
 use super::snapshot_transfer::InstallStatus;
 use super::state::StateStore;
-use super::{StorageError, file};
 
 const FORMAT: &str = "shoal-metadata 2\n";
 

@@ -3,16 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use openraft::{
-    BasicNode, CommittedLeaderId, Entry, EntryPayload, LogId, Membership, StoredMembership, Vote,
-};
+use openraft::{BasicNode, CommittedLeaderId, LogId, Membership, StoredMembership, Vote};
 use prost::Message;
 use prost::bytes::Bytes;
 use proto::wire::command::CommandIds;
 use proto::wire::raft as wire;
-use wire::entry::Payload;
 
-use super::{StorageError, TypeConfig};
+use super::error::StorageError;
 
 const VERSION: u8 = 1;
 
@@ -107,28 +104,6 @@ impl Storable for LogId<u64> {
     }
 }
 
-impl Storable for Entry<TypeConfig> {
-    type Wire = wire::Entry;
-
-    fn to_wire(&self) -> wire::Entry {
-        let payload = match &self.payload {
-            EntryPayload::Blank => Payload::Blank(wire::Blank {}),
-            EntryPayload::Normal(batch) => Payload::Batch(batch.0.clone()),
-            EntryPayload::Membership(membership) => Payload::Membership(membership_to_wire(membership)),
-        };
-        wire::Entry { log_id: Some(self.log_id.to_wire()), payload: Some(payload) }
-    }
-
-    fn from_wire(wire: wire::Entry) -> Option<Self> {
-        let payload = match wire.payload? {
-            Payload::Blank(wire::Blank {}) => EntryPayload::Blank,
-            Payload::Batch(batch) => EntryPayload::Normal(EncodedBatch(batch)),
-            Payload::Membership(membership) => EntryPayload::Membership(membership_from_wire(membership)?),
-        };
-        Some(Self { log_id: LogId::from_wire(wire.log_id?)?, payload })
-    }
-}
-
 impl Storable for StoredMembership<u64, BasicNode> {
     type Wire = wire::StoredMembership;
 
@@ -144,7 +119,7 @@ impl Storable for StoredMembership<u64, BasicNode> {
     }
 }
 
-fn membership_to_wire(membership: &Membership<u64, BasicNode>) -> wire::Membership {
+pub(super) fn membership_to_wire(membership: &Membership<u64, BasicNode>) -> wire::Membership {
     let voters = |nodes: &BTreeSet<u64>| wire::VoterSet { nodes: nodes.iter().copied().collect() };
     let member =
         |(node, basic): (&u64, &BasicNode)| wire::Member { node: *node, address: basic.addr.clone() };
@@ -154,7 +129,7 @@ fn membership_to_wire(membership: &Membership<u64, BasicNode>) -> wire::Membersh
     }
 }
 
-fn membership_from_wire(wire: wire::Membership) -> Option<Membership<u64, BasicNode>> {
+pub(super) fn membership_from_wire(wire: wire::Membership) -> Option<Membership<u64, BasicNode>> {
     let members: BTreeMap<u64, BasicNode> =
         wire.members.into_iter().map(|member| (member.node, BasicNode { addr: member.address })).collect();
     let configs: Vec<_> = wire.configs.into_iter().map(|set| set.nodes.into_iter().collect()).collect();

@@ -24,8 +24,8 @@ use redb::{ReadableDatabase, TableDefinition};
 use self::checksum::{add_checksum, remove_checksum};
 use self::silent_panic::catch_silently;
 use self::waiting_file::{WaitingFile, wait_while_full};
-use super::StorageError;
 use super::disk_space::DiskSpace;
+use super::error::StorageError;
 
 const TABLE: TableDefinition<'static, &'static [u8], &'static [u8]> = TableDefinition::new("data");
 /// Size up to which a file is verified when it is opened. This takes well below a second.

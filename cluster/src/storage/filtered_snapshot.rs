@@ -12,9 +12,9 @@ use cluster_core::view::{Pair, View, Visit};
 use openraft::LogId;
 use parking_lot::Mutex;
 
-use super::StorageError;
 use super::encoding::Storable;
 use super::engine::{Change, Reader};
+use super::error::StorageError;
 use super::position::{APPLIED, MEMBERSHIP};
 
 /// Key of the position of the state that the changes apply to.

@@ -30,13 +30,14 @@ use self::disk_sync::Syncer;
 pub(super) use self::entry_table::LogHead;
 use self::entry_table::{EntryLocation, EntryTable, Record};
 use self::segments::{AppendedRecords, Segments};
+use super::blocking::blocking;
 use super::disk_space::DiskSpace;
 use super::encoding::Storable;
 use super::engine::{Durability, Engine};
+use super::error::StorageError;
 use super::position::applied_index;
 use super::snapshot_transfer::InstallStatus;
-use super::{StorageError, blocking};
-use crate::storage::TypeConfig;
+use super::type_config::TypeConfig;
 
 /// Total size up to which records are encoded and hashed on the calling thread, in bytes. This takes well below a
 /// millisecond. Larger ones go to a thread that may block.

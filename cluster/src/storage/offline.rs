@@ -16,14 +16,15 @@ use openraft::{BasicNode, CommittedLeaderId, LogId, Membership, RaftLogReader, S
 use proto::identity::NodeId;
 
 use super::apply::apply_entry;
+use super::blocking::blocking;
 use super::directory::{Directory, DirectoryError, write_format_file};
 use super::encoding::Storable;
 use super::engine::{Engine, OtherKeys, Reader};
+use super::error::StorageError;
 use super::log::{LogHead, LogStore};
 use super::position::{APPLIED, MEMBERSHIP, Position, position_in};
 use super::release::ReleaseSupport;
 use super::snapshot::AFTER_ALL_KEYS;
-use super::{StorageError, blocking};
 
 /// Maximum memory for pages of the state, in bytes.
 const CACHE_BYTES: usize = 64 << 20;

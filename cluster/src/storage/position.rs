@@ -5,9 +5,9 @@ use std::path::Path;
 use cluster_core::view::View;
 use openraft::{BasicNode, LogId, StoredMembership};
 
-use super::StorageError;
 use super::encoding::Storable;
 use super::engine::{Engine, Reader};
+use super::error::StorageError;
 
 /// Key of the id of the last applied entry. It cannot collide with keys of `cluster_core::key`, which begin with a
 /// letter.

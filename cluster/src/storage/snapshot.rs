@@ -22,16 +22,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use cluster_core::view::{View, Visit};
 use openraft::{BasicNode, LogId, SnapshotMeta, StoredMembership};
 
-use super::StorageError;
 use super::disk_space::DiskSpace;
 use super::encoding::Storable;
 use super::engine::Reader;
+use super::error::StorageError;
 use super::filtered_snapshot::BASE_POSITION;
 use super::position::{APPLIED, MEMBERSHIP};
-use pairs::PairReader;
+use pairs::{END_MARKER, HEADER, PairReader};
 
-const HEADER: &[u8] = b"shoal-state 1\n";
-const END_MARKER: u32 = u32::MAX;
 /// Bytes of a snapshot that are written between two checks of the free space.
 const SPACE_CHECK_BYTES: usize = 4 << 20;
 /// Key after all others.

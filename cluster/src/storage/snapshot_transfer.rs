@@ -9,10 +9,11 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use super::blocking::blocking;
 use super::disk_space::DiskSpace;
+use super::error::StorageError;
 use super::snapshot::{SnapshotFile, StateSnapshot};
-use super::{StorageError, blocking};
-use crate::storage::TypeConfig;
+use super::type_config::TypeConfig;
 
 /// Idle time after which a snapshot that is being sent is deleted.
 const TRANSFER_TTL: Duration = Duration::from_secs(60);

@@ -14,12 +14,12 @@ use openraft::{BasicNode, Entry, EntryPayload, LogId, Snapshot, SnapshotMeta, St
 use proto::identity::NodeId;
 use proto::repository_pattern::RepositoryPattern;
 
-use super::StorageError;
 use super::apply::apply_entry;
 use super::apply_notifier::{ApplyNotifier, Effects};
 use super::awaited_commands::{AppliedCommand, AwaitedCommands};
 use super::disk_space::DiskSpace;
 use super::engine::{Durability, Engine, OtherKeys, Reader};
+use super::error::StorageError;
 use super::filtered_snapshot::{self, ChangedKeys};
 use super::kept_totals::{AtIndex, KeptTotals};
 use super::log::LogStore;
@@ -28,7 +28,7 @@ use super::read_cache::ReadCache;
 use super::release::ReleaseSupport;
 use super::snapshot::{SnapshotFile, SnapshotKind, StateSnapshot};
 use super::snapshot_transfer::{InstallStatus, OutgoingSnapshot};
-use crate::storage::TypeConfig;
+use super::type_config::TypeConfig;
 
 /// Size of the applied commands, in bytes, above which their changes are written before the next entry is applied.
 const MAX_BATCH_BYTES: usize = 16 << 20;

@@ -10,13 +10,14 @@ use openraft::{
     StorageError as RaftStorageError, StorageIOError,
 };
 
+use super::blocking::blocking;
 use super::engine::{Durability, Reader};
+use super::error::StorageError;
 use super::position::{AppliedPosition, read_position};
 use super::snapshot::StateSnapshot;
 use super::state::{StateStore, snapshot_meta};
-use super::{StorageError, blocking};
+use super::type_config::TypeConfig;
 use crate::environment;
-use crate::storage::TypeConfig;
 
 /// Number of writes between two syncs. Limits how much is applied again after a crash, and the disk space that redb
 /// cannot reuse before the next sync.

@@ -24,16 +24,14 @@ const SOURCES: [&str; 12] = [
 ];
 
 /// Folders of which a module still imports the file above it. Add none.
-const KNOWN_IMPORTS_FROM_ABOVE: [&str; 38] = [
+const KNOWN_IMPORTS_FROM_ABOVE: [&str; 36] = [
     "cluster/core/src/access",
     "cluster/core/src/access/policy",
     "cluster/core/src/command",
     "cluster/core/src/record",
     "cluster/src/metadata",
-    "cluster/src/storage",
     "cluster/src/storage/engine",
     "cluster/src/storage/log",
-    "cluster/src/storage/snapshot",
     "node/advisories/src/import",
     "node/cli/src",
     "node/cli/src/bundle_file",

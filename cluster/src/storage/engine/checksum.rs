@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::super::StorageError;
+use super::super::error::StorageError;
 
 const CHECKSUM_LEN: usize = 8;
 

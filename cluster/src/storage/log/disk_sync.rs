@@ -13,7 +13,8 @@ use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::super::{StorageError, blocking};
+use super::super::blocking::blocking;
+use super::super::error::StorageError;
 use super::LogStore;
 use super::segments::Segments;
 

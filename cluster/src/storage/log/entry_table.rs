@@ -8,11 +8,11 @@ use openraft::{Entry, EntryPayload, LogId, Vote};
 use proto::wire::raft as wire;
 use wire::log_record::Record as WireRecord;
 
-use super::super::StorageError;
 use super::super::encoding::{Storable, optional_from_wire};
+use super::super::error::StorageError;
+use super::super::type_config::TypeConfig;
 use super::frame::SegmentOffset;
 use super::recent_entries::RecentEntries;
-use crate::storage::TypeConfig;
 
 /// Change of the log.
 #[derive(Clone, Debug)]

@@ -8,7 +8,8 @@ use std::sync::atomic::Ordering;
 
 use openraft::LogId;
 
-use super::super::{StorageError, blocking};
+use super::super::blocking::blocking;
+use super::super::error::StorageError;
 use super::LogStore;
 
 impl LogStore {

@@ -5,10 +5,11 @@ use std::ops::{Bound, RangeBounds};
 
 use openraft::{Entry, LogId, OptionalSend, RaftLogReader, StorageError as RaftStorageError, StorageIOError};
 
-use super::super::{StorageError, blocking};
+use super::super::blocking::blocking;
+use super::super::error::StorageError;
+use super::super::type_config::TypeConfig;
 use super::LogStore;
 use super::entry_table::{EntryLocation, Record};
-use crate::storage::TypeConfig;
 
 /// Maximum bytes of entries in one message to a follower, unless the first entry has more.
 const MAX_READ_BYTES: u64 = 4 << 20;

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use openraft::Entry;
 
-use crate::storage::TypeConfig;
+use super::super::type_config::TypeConfig;
 
 /// Maximum bytes of the kept records, unless the newest alone has more.
 const MAX_BYTES: usize = 4 << 20;

@@ -21,8 +21,8 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use super::super::StorageError;
 use super::super::disk_space::DiskSpace;
+use super::super::error::StorageError;
 use super::super::file::{self, File};
 use super::frame::{self, SegmentOffset};
 use super::sync_mark;

@@ -3,7 +3,7 @@
 use openraft::Vote;
 use proto::identity::NodeId;
 
-use super::super::StorageError;
+use super::super::error::StorageError;
 use super::{LogStore, Record, SyncMode};
 
 impl LogStore {

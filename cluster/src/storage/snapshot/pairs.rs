@@ -4,9 +4,10 @@
 use std::fs::File;
 use std::io::{self, BufReader, Read};
 
-use super::{END_MARKER, HEADER};
-use crate::storage::StorageError;
+use super::super::error::StorageError;
 
+pub(super) const HEADER: &[u8] = b"shoal-state 1\n";
+pub(super) const END_MARKER: u32 = u32::MAX;
 /// Maximum size of a key, in bytes. An account, region, name and two digests need far less.
 const MAX_KEY: u32 = 4 << 10;
 /// Maximum size of a value, in bytes. The largest manifest needs far less.
