@@ -23,6 +23,7 @@ mod layout;
 pub mod lifecycle;
 pub mod lifecycle_policy;
 mod node_health;
+mod node_role;
 pub mod outbox;
 pub mod prefetch;
 pub mod quota;
@@ -41,6 +42,7 @@ use crate::repository_pattern::RepositoryPattern;
 pub use cluster_problem::ClusterProblem;
 pub use layout::{ApplyLayoutRequest, Layout, LayoutChange, LayoutPlan, LayoutPlanRequest, LayoutTraffic};
 pub use node_health::{NodeHealth, NodeReport, RunningFetch};
+pub use node_role::{NodeKind, NodeState, RaftRole};
 pub use token::{IssuedJoinToken, JoinTokenInfo, JoinTokenRequest, JoinTokenRevoked, JoinTokens};
 
 /// Body of an error response.
@@ -48,38 +50,6 @@ pub use token::{IssuedJoinToken, JoinTokenInfo, JoinTokenRequest, JoinTokenRevok
 pub struct Problem {
     /// Cause and remedy, for people.
     pub message: String,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum NodeKind {
-    /// Stores copies of blobs and can be a voter.
-    Full,
-    /// Follows the log without a vote and caches blobs.
-    Edge,
-}
-
-/// Role of a node in the Raft group.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum RaftRole {
-    Leader,
-    Voter,
-    /// Receives the log without a vote.
-    Learner,
-    /// Has a record in the cluster, but is not a member of the Raft group now.
-    Outside,
-}
-
-/// Whether a node receives new copies.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum NodeState {
-    Active,
-    /// Receives no new copies. Its copies are moved to other nodes, so that it can be removed.
-    Draining,
-    /// Unreachable for too long. Its copies are not counted until it returns.
-    Lost,
 }
 
 /// Operator override of a node's vote.

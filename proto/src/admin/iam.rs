@@ -1,46 +1,19 @@
 //! JSON documents of accounts and principals. The calls follow Amazon's IAM API where it has them, without the parts
 //! that Shoal does not need. Names of principals include their path.
 
+mod entity;
 mod grant;
 mod response;
 
-use derive_more::Display;
 use serde::{Deserialize, Serialize};
-
-use crate::json_object::refuse_arrays;
 
 pub use response::{
     AccessKey, AccessKeyInfo, AccessKeys, AccountInfo, Accounts, Done, Entities, Entity, EntityInfo,
     NewAccount, NewRootPassword, PolicyText, RobotToken, RobotTokenInfo, RobotTokens, SimulationResult,
 };
 
+pub use entity::{IamEntityKind, IamEntityRef};
 pub use grant::{AllowedPrincipal, AllowedPrincipals, GrantRequest, GrantTarget, RobotGrant, WhoCanRequest};
-
-/// Kind of principal, or of another owner of policies.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, Display)]
-#[serde(rename_all = "lowercase")]
-pub enum IamEntityKind {
-    /// Person or machine with its own credentials.
-    #[display("user")]
-    User,
-    /// Set of users. Its policies apply to all of them.
-    #[display("group")]
-    Group,
-    /// Principal that others can assume for a limited time.
-    #[display("role")]
-    Role,
-}
-
-/// User, group or role in the account of the caller.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Display)]
-#[serde(remote = "Self", deny_unknown_fields)]
-#[display("{kind}/{name}")]
-pub struct IamEntityRef {
-    pub kind: IamEntityKind,
-    pub name: String,
-}
-
-refuse_arrays!(IamEntityRef);
 
 /// Request body of `POST /api/v1/iam`. If an optional `user` is absent, the call applies to the caller, which is the
 /// account's root or a user.

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::NodeState;
+use super::node_role::NodeState;
 use crate::json_object::refuse_arrays;
 
 /// Change of one node's role in the placement of copies.

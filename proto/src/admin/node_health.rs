@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{NodeKind, NodeState, RaftRole};
+use super::node_role::{NodeKind, NodeState, RaftRole};
 use crate::identity::NodeName;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::NodeKind;
+use super::node_role::NodeKind;
 use crate::daily_window::DailyWindow;
 use crate::prefetch::{NodeSelector, Prefetch};
 

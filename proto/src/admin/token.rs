@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::NodeKind;
+use super::node_role::NodeKind;
 use crate::repository_pattern::RepositoryPattern;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

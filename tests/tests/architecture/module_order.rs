@@ -24,7 +24,7 @@ const SOURCES: [&str; 12] = [
 ];
 
 /// Folders of which a module still imports the file above it. Add none.
-const KNOWN_IMPORTS_FROM_ABOVE: [&str; 36] = [
+const KNOWN_IMPORTS_FROM_ABOVE: [&str; 34] = [
     "cluster/core/src/access",
     "cluster/core/src/access/policy",
     "cluster/core/src/command",
@@ -55,8 +55,6 @@ const KNOWN_IMPORTS_FROM_ABOVE: [&str; 36] = [
     "node/src/config",
     "node/src/jobs/collection",
     "node/src/jobs/outbox",
-    "proto/src/admin",
-    "proto/src/admin/iam",
     "proto/src/lifecycle",
     "proto/src/policy",
     "proto/src/settings",

@@ -5,7 +5,7 @@ use std::str::FromStr;
 use derive_more::Display;
 use serde::{Deserialize, Serialize};
 
-use super::{IamEntityKind, IamEntityRef};
+use super::entity::{IamEntityKind, IamEntityRef};
 use crate::arn::EntityName;
 use crate::grant::{GrantPattern, Right};
 use crate::identity::AccountId;

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::IamEntityKind;
+use super::entity::IamEntityKind;
 use crate::grant::Grant;
 
 /// Response without content: the call succeeded.
