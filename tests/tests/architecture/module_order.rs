@@ -24,8 +24,7 @@ const SOURCES: [&str; 12] = [
 ];
 
 /// Folders of which a module still imports the file above it. Add none.
-const KNOWN_IMPORTS_FROM_ABOVE: [&str; 34] = [
-    "cluster/core/src/access",
+const KNOWN_IMPORTS_FROM_ABOVE: [&str; 33] = [
     "cluster/core/src/access/policy",
     "cluster/core/src/command",
     "cluster/core/src/record",

@@ -5,76 +5,16 @@
 mod action;
 pub mod policy;
 mod request;
+mod resource;
 
-use proto::arn::Arn;
-use proto::identity::{AccountId, NodeId, RegistryId};
-use proto::policy::action::ActionName;
+use proto::identity::NodeId;
 
 use crate::command::node::Admission;
 use crate::command::{Command, ImageCommand, NodeCommand};
-use crate::key::RepositoryId;
-use crate::record::{Entity, EntityKind, Owner};
 pub use action::{Action, Verb};
 pub use policy::{AllowReason, Caller, Context, Decision, DenyReason, Policies};
 pub use request::{AccessSettings, ConditionRefusal, Permission, Request, decide};
-
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Resource {
-    Registry(RegistryId),
-    /// Repository, existing or not.
-    Repository(RepositoryId),
-    Account(AccountId),
-    /// The root user of an account, with its password and keys.
-    Root(AccountId),
-    /// User, group or role, existing or not, with its credentials and policies.
-    Entity(Entity),
-}
-
-impl From<Owner> for Resource {
-    fn from(owner: Owner) -> Self {
-        match owner {
-            Owner::Root(account) => Self::Root(account),
-            Owner::User(account, name) => Self::Entity(Entity { account, kind: EntityKind::User, name }),
-        }
-    }
-}
-
-impl Resource {
-    /// Returns the registry that the resource is or belongs to. `None` for accounts and principals.
-    pub fn registry(&self) -> Option<&RegistryId> {
-        match self {
-            Self::Registry(registry) => Some(registry),
-            Self::Repository(repository) => Some(&repository.registry),
-            Self::Account(_) | Self::Root(_) | Self::Entity(_) => None,
-        }
-    }
-
-    pub fn account(&self) -> &AccountId {
-        match self {
-            Self::Registry(registry) => &registry.account,
-            Self::Repository(repository) => &repository.registry.account,
-            Self::Account(account) | Self::Root(account) => account,
-            Self::Entity(entity) => &entity.account,
-        }
-    }
-
-    /// Returns the resource as policies name it. The ARN of a repository contains the service of `action`, such as
-    /// `ecr`. Policies name a whole registry or account only by `*`.
-    pub fn to_policy_resource(&self, action: &ActionName) -> policy::Resource {
-        match self {
-            Self::Registry(RegistryId { account, .. }) | Self::Account(account) => {
-                policy::Resource::account(account.clone())
-            }
-            Self::Repository(RepositoryId { registry, name }) => {
-                policy::Resource::repository(action, registry, name)
-            }
-            Self::Root(account) => {
-                policy::Resource::with_arn(account.clone(), Arn::principal(account, "root"))
-            }
-            Self::Entity(entity) => policy::Resource::with_arn(entity.account.clone(), entity.arn()),
-        }
-    }
-}
+pub use resource::Resource;
 
 /// Checks whether the edge `node` may propose a command. An edge often runs in a place that nobody guards. So it may
 /// only report about itself, report pulls and traffic, renew leases of blobs, and forward join requests with a token.
@@ -106,12 +46,14 @@ pub fn edge_may_propose(node: NodeId, level: u32, command: &Command) -> bool {
 #[cfg(test)]
 mod tests {
     use proto::digest::{Algorithm, Digest};
+    use proto::identity::RegistryId;
     use proto::upload::UploadId;
 
     use super::*;
     use crate::command::image::ImageIdentifier;
     use crate::command::node::{DiskState, NodeInfo, Removal, UpdateNode};
     use crate::command::{ConfirmCopies, PrincipalCommand, Receipt, RepositoryCommand};
+    use crate::key::RepositoryId;
     use crate::record::StorageClass;
 
     fn registry(account: &str) -> RegistryId {

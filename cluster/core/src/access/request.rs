@@ -8,8 +8,9 @@ use proto::policy::Policy;
 use proto::policy::action::ActionName;
 use proto::policy::key::ConditionKey;
 
+use super::action::{Action, Verb};
 use super::policy::{self, AllowReason, Caller, Context, Decision, DenyReason, Policies, evaluate};
-use super::{Action, Resource, Verb};
+use super::resource::Resource;
 use crate::format_level;
 
 /// Region of services without regions, such as IAM and public registries (IAM user guide, `aws:RequestedRegion`).
