@@ -124,7 +124,8 @@ mod tests {
         let (countdown, start) = (Countdown::default(), Instant::now());
         let at = |done, seconds| {
             let (node, elapsed_ms) = (String::new(), 3_600_000);
-            let run = JobRunInfo { number: 1, node, started_ms: 0, done, total: 400, elapsed_ms, freed_bytes: 0 };
+            let run =
+                JobRunInfo { number: 1, node, started_ms: 0, done, total: 400, elapsed_ms, freed_bytes: 0 };
             progress(&run, 0, &countdown, start + Duration::from_secs(seconds))
         };
         assert_eq!(at(100, 0), "freed so far: 0 B, 100 of 400 blobs");

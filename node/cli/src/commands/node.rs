@@ -150,6 +150,7 @@ fn list(nodes: &Nodes) -> String {
             or_dash(node.name.as_ref()),
         ]
     };
-    let titles = ["ID", "ROLE", "STATE", "REGION", "ZONE", "COPIES", "LAG", "RELEASE", "LEVEL", "ADDRESSES", "NAME"];
+    let titles =
+        ["ID", "ROLE", "STATE", "REGION", "ZONE", "COPIES", "LAG", "RELEASE", "LEVEL", "ADDRESSES", "NAME"];
     columns(&titles, nodes.nodes.iter().map(row))
 }
