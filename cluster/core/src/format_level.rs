@@ -35,7 +35,8 @@ pub const SCHEDULED_BACKUPS: u32 = 9;
 pub const INCOMPLETE_CLUSTERS: u32 = 9;
 /// First level at which nodes have names.
 pub const NODE_NAMES: u32 = 9;
-/// First level at which all nodes keep the ids of commands in the log, and recognize repeated requests as leaders.
+/// First level at which all nodes keep the ids of commands in the log, so that any leader recognizes a repeated
+/// request.
 pub const COMMAND_IDS: u32 = 9;
 /// First level at which a node can be removed while blob records still list it, if no blob needs its copy.
 pub const UNNEEDED_COPIES: u32 = 9;
@@ -49,7 +50,7 @@ pub const CLIENT_ADDRESSES: u32 = 9;
 pub const CONDITIONAL_UNTAGGING: u32 = 9;
 /// First level at which an image with many tags stores an upper bound of their number.
 pub const TAG_BOUNDS: u32 = 9;
-/// Level that 0 stands for in a message: the first release stores 0 instead of its oldest level.
+/// Oldest level that the first release supports. That release encodes it as 0, so 0 in a message means this level.
 const UNSPECIFIED: u32 = 2;
 
 /// Range of format levels that a release supports.

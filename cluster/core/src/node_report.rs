@@ -31,8 +31,8 @@ pub struct NodeReport {
 pub struct DiskReport {
     /// Bytes that uploads can still use, including the space of cached copies.
     pub free_bytes: u64,
-    /// Time at which nothing is free any more, at the rate of the last day, milliseconds since 1970. `None`: never, or
-    /// not known yet.
+    /// Time at which the disk will be full if it keeps filling as during the last day, in milliseconds since 1970.
+    /// `None`: never, or not known yet.
     pub full_ms: Option<u64>,
 }
 
@@ -49,7 +49,7 @@ pub struct RunningFetch {
     pub digest: Digest,
     pub size_bytes: u64,
     pub received_bytes: u64,
-    /// Nodes that have sent a part.
+    /// Nodes that have sent a part of the blob.
     pub from: Vec<NodeId>,
 }
 

@@ -1,7 +1,8 @@
 //! Defines when a node can take a push, when it can answer a pull, and when only a restart helps it.
 //!
 //! Every part of Shoal that says whether a node works uses these functions: `/readyz`, `/healthz`, the metrics, the log
-//! and `shoal status`. A new fact is a field whose default is that of a node that works, and an [`Obstacle`].
+//! and `shoal status`. To add a condition, add an [`Obstacle`], and a field to [`NodeFacts`] whose default describes a
+//! healthy node.
 
 use derive_more::Display;
 

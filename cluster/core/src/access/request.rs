@@ -28,8 +28,8 @@ pub struct Permission {
 }
 
 impl Permission {
-    /// Creates the permission for a request of the OCI or admin API. In a public registry, `ecr-public` has the policy
-    /// actions. It has none for pulls, which are open to everybody.
+    /// Creates the permission for a request of the OCI or admin API. In a public registry, the policy actions are those
+    /// of the service `ecr-public`. That service has no actions for pulls, which are open to everybody.
     pub fn for_action(action: Action, resource: Resource) -> Self {
         let is_public = resource.registry().is_some_and(RegistryId::is_public);
         let policy_action = |name: &&str| match name.strip_prefix("ecr:") {

@@ -21,8 +21,8 @@ macro_rules! wire_field {
     };
 }
 
-/// Converts a struct to and from a message with the same fields. After the semicolon follow fields with another name in
-/// the message. A field after `split` takes two fields of the message.
+/// Converts a struct to and from a message with the same fields. Fields after the semicolon have another name in the
+/// message: `field = name_in_message`. Each field in `split` is stored as two fields of the message.
 macro_rules! message {
     ($own:ty = $message:ident {
         $($field:ident),* $(,)?
@@ -99,8 +99,8 @@ macro_rules! pair {
 }
 
 /// Converts an enum to and from a `oneof`. Each line has a variant and its counterpart, with the same names for their
-/// values. `in` names a message that has only this `oneof`. Other variants have a match arm of their own in each
-/// direction.
+/// values. `in` names a message that has only this `oneof`. Variants that do not fit this form need a match arm in both
+/// `to_wire` and `from_wire`.
 macro_rules! oneof {
     ($own:ident = $oneof:ident $(in $message:ident)? {
         $($variant:ident $({ $($field:ident),* })? $(($($value:ident),+))? = $kind:ident $content:tt),* $(,)?

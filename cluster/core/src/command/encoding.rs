@@ -47,8 +47,8 @@ impl Batch {
         self.encode_for_log(format_level::OLDEST)
     }
 
-    /// Encodes the batch for the log of a cluster of this level. Only releases that apply its commands in the same way
-    /// can read it.
+    /// Encodes the batch for the log of a cluster at `cluster_level`. A release that would apply the commands
+    /// differently refuses to decode the entry.
     pub fn encode_for_log(&self, cluster_level: u32) -> Vec<u8> {
         let commands: Vec<_> = self.commands.iter().collect();
         Self::encode_commands(self.time_ms, &commands, cluster_level)

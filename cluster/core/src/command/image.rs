@@ -42,8 +42,8 @@ pub enum ImageIdentifier {
 }
 
 /// Moves an image to the trash or archives it, by the rules of [`ImageCommand::Delete`] or
-/// [`ImageCommand::SetStorageClass`]. Refused if the image changed since the command was planned: the fields from
-/// `tags` to `last_pull_ms` have its state at that time.
+/// [`ImageCommand::SetStorageClass`]. Refused if the image changed since the command was planned. The fields from
+/// `tags` to `last_pull_ms` describe the image as the planner saw it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeleteOrArchive {
     pub repository: RepositoryId,
@@ -61,7 +61,7 @@ pub struct DeleteOrArchive {
 pub struct Pull {
     pub repository: RepositoryId,
     pub digest: Digest,
-    /// Time of the pull. A time after log time counts as log time.
+    /// Time of the pull. A time later than the log time is replaced by the log time.
     pub at_ms: u64,
 }
 
@@ -81,7 +81,7 @@ pub struct RecordReplica {
 pub struct RecordScan {
     pub repository: RepositoryId,
     pub digest: Digest,
-    /// The time in it is ignored. The time of the log entry takes its place.
+    /// [`EndedScan::at_ms`] is ignored: the time of the log entry is stored instead.
     pub scan: EndedScan,
 }
 
@@ -113,7 +113,7 @@ pub enum ImageCommand {
     /// Archives an image, or makes it active again.
     SetStorageClass { repository: RepositoryId, digest: Digest, target: StorageClass },
     /// Protects an image from being deleted or archived, or a repository from being deleted if there is no `digest`.
-    /// The protection ends at this log time; `None`: now.
+    /// The protection ends at the log time `until_ms`. `None` removes it.
     Protect { repository: RepositoryId, digest: Option<Digest>, until_ms: Option<u64> },
     /// Records the last pulls of images, at most [`MAX_USAGE_ENTRIES`]. Missing images are ignored, and a recorded time
     /// never decreases.
@@ -128,8 +128,8 @@ pub enum ImageCommand {
     UnlinkUnused { repository: RepositoryId, digest: Digest },
     /// Unlinks a blob that nothing in the repository needs, even before its lease ends. The proposer has checked that
     /// no push can need the blob. `lease_until_ms` is the end of the lease at the time of that check. If the lease was
-    /// renewed since, a push uses the blob, and the link stays. Deleting the last link shortens the lease to
-    /// `state::blob::STAGING_MS`.
+    /// renewed since, a push uses the blob, and the link stays. Deleting the last link shortens the lease, so that it
+    /// ends `state::blob::STAGING_MS` after its last renewal.
     ReleaseLink { repository: RepositoryId, digest: Digest, lease_until_ms: u64 },
     /// Deletes an image from the trash if its time there has ended.
     DeleteExpiredTrash { repository: RepositoryId, digest: Digest },

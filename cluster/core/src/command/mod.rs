@@ -64,11 +64,11 @@ pub enum Command {
     Node(Box<NodeCommand>),
     /// Updates the list of nodes with a copy of a blob.
     ConfirmCopies(ConfirmCopies),
-    /// Continues to count the copies of blobs after a change of the nodes: of at most `limit` blobs.
+    /// Recounts the copies of the next `limit` blobs at most. Needed after the nodes have changed.
     RecountCopies { limit: u32 },
     /// Changes accounts, users, groups, roles or their credentials.
     Principal(Box<PrincipalCommand>),
-    /// Changes images and the rows about them.
+    /// Changes images, their tags, their links to blobs, or their usage records.
     Image(Box<ImageCommand>),
     /// Changes settings of repositories and registries, or creates and deletes repositories.
     Repository(Box<RepositoryCommand>),
@@ -118,7 +118,7 @@ impl Command {
                 _ => format_level::OLDEST,
             },
             Self::CompleteCluster => format_level::INCOMPLETE_CLUSTERS,
-            Self::Authored(by) => by.command.required_level(),
+            Self::Authored(authored) => authored.command.required_level(),
             _ => format_level::OLDEST,
         }
     }
@@ -126,7 +126,7 @@ impl Command {
     /// Returns the level of a log entry with this command. An older release may know the command, but not its effects
     /// in a cluster of this level. It must stop at the entry, because it would store something else than other nodes.
     pub(crate) fn entry_level(&self, cluster_level: u32) -> u32 {
-        // Levels from which on the command has other effects. `MORE_TAGS` is the same level as `LATE_LAYERS`.
+        // Levels at which the effects of the command changed. `MORE_TAGS` is the same level as `LATE_LAYERS`.
         let new_effects: &[u32] = match self {
             Self::Image(command) => match **command {
                 ImageCommand::CommitBlob(_) | ImageCommand::MountBlob(_) => {
@@ -138,7 +138,8 @@ impl Command {
                 ImageCommand::RecordPulls(_) | ImageCommand::RecordScan(_) => &[format_level::CHANGE_INDEX],
                 _ => &[],
             },
-            // Older releases would serve clients at once. Without nodes, the cluster has its lowest level.
+            // Older releases would serve clients at once. `cluster_level` is ignored, because it is always the oldest
+            // level before the first node has joined.
             Self::InitCluster(init) if init.is_incomplete => return format_level::INCOMPLETE_CLUSTERS,
             Self::Node(command) => match **command {
                 NodeCommand::Remove { removal: node::Removal::Drained, .. } => {
@@ -148,7 +149,7 @@ impl Command {
             },
             Self::Authored(authored) => {
                 let level = authored.command.entry_level(cluster_level);
-                // `CLIENT_ADDRESSES`, from which events also have addresses, is the same level.
+                // This also covers `CLIENT_ADDRESSES`, which is the same level as `CHANGE_INDEX`.
                 let is_indexed = cluster_level >= format_level::CHANGE_INDEX;
                 return if is_indexed { level.max(format_level::CHANGE_INDEX) } else { level };
             }

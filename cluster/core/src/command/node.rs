@@ -23,7 +23,7 @@ pub struct CreateJoinToken {
     pub token: [u8; 16],
     /// SHA-256 of the secret, which has 32 random bytes. The log never has the secret itself.
     pub secret_hash: [u8; 32],
-    /// Log time.
+    /// In log time.
     pub expires_ms: u64,
     pub kind: NodeKind,
     /// See `NodeRecord::repositories`.
@@ -71,7 +71,7 @@ pub struct NodeInfo {
 pub struct AddNode {
     /// Id of the node. Each key belongs to one id.
     pub node: NodeId,
-    /// ed25519.
+    /// Ed25519 key.
     pub public_key: PeerKey,
     /// The region of a node never changes.
     pub region: Region,

@@ -140,8 +140,8 @@ pub enum PrincipalCommand {
     PutPolicy { entity: Entity, name: PolicyName, text: String },
     /// Deletes a policy of a user, group or role.
     DeletePolicy { entity: Entity, name: PolicyName },
-    /// Replaces the policy `before`, or none, by `text`, or deletes it. Refused if the policy is not `before` any more.
-    /// From level [`CONDITIONAL_POLICIES`](crate::format_level::CONDITIONAL_POLICIES).
+    /// Compare-and-swap: replaces the policy text `before` by `text`. In both, `None` means no policy. Refused if the
+    /// stored policy equals neither. Needs level [`CONDITIONAL_POLICIES`](crate::format_level::CONDITIONAL_POLICIES).
     ReplacePolicy { entity: Entity, name: PolicyName, before: Option<String>, text: Option<String> },
     /// Creates an access key for a user or root.
     CreateAccessKey(CreateAccessKey),
@@ -181,19 +181,19 @@ impl PrincipalCommand {
 
     /// Returns the length in bytes of the texts that can be long.
     pub(super) fn text_len(&self) -> usize {
-        let long = |text: &Option<String>| text.as_ref().map_or(0, String::len);
+        let len = |text: &Option<String>| text.as_ref().map_or(0, String::len);
         let password = |hash: &Option<Redacted<String>>| hash.as_ref().map_or(0, |hash| hash.0.len());
         match self {
             Self::CreateAccount(create) => create.name.len() + create.root_password_hash.0.len(),
             Self::SetLogin(SetLogin { password: PasswordChange::Set(hash), .. }) => hash.0.len(),
             Self::CreateUser(create) => password(&create.password_hash),
             Self::CreateRole(create) => create.trust_policy.len(),
-            Self::UpdateRole(update) => long(&update.trust_policy),
+            Self::UpdateRole(update) => len(&update.trust_policy),
             Self::PutPolicy { text, .. } => text.len(),
-            Self::ReplacePolicy { before, text, .. } => long(before) + long(text),
+            Self::ReplacePolicy { before, text, .. } => len(before) + len(text),
             Self::CreateAccessKey(CreateAccessKey { secret, .. })
             | Self::ReencryptAccessKey { secret, .. } => secret.bytes.0.len(),
-            Self::CreateRobotToken(create) => create.name.len() + long(&create.policy),
+            Self::CreateRobotToken(create) => create.name.len() + len(&create.policy),
             _ => 0,
         }
     }

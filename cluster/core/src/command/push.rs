@@ -20,7 +20,7 @@ pub struct CommitBlob {
     pub generation: UploadId,
     /// Root of the hash tree over the blob's pieces.
     pub pieces_root: [u8; 32],
-    /// The command is refused after this log time, because nodes may delete the staged copies then.
+    /// The command is refused after this log time, because nodes may then delete the uploaded, uncommitted copies.
     pub staging_deadline_ms: u64,
     /// Receipts of the nodes that have the blob on disk, the uploading node first.
     pub copies: Vec<Receipt>,
@@ -62,7 +62,8 @@ pub struct PutManifest {
     pub tags: Vec<Tag>,
     /// Condition on each of `tags` or, without tags, on the manifest itself.
     pub condition: Option<Condition>,
-    /// Layers that may be stored elsewhere. Those that the repository has are kept as long as the manifest.
+    /// Layers that may be stored outside this registry. Those that the repository links are kept as long as the
+    /// manifest.
     pub foreign_layers: Vec<Digest>,
     /// Only in clusters of level [`crate::format_level::MANIFEST_ORIGINS`] or later.
     pub origin: Option<ManifestOrigin>,

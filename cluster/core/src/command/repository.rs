@@ -31,7 +31,8 @@ pub struct PutRegistryDocument {
     pub id: DocumentId,
     pub text: String,
     pub condition: DocumentCondition,
-    /// All jobs that serve this document. Other jobs of the document are deleted.
+    /// All jobs that belong to this document, such as the job of a webhook. Missing jobs are created, and other jobs of
+    /// the document are deleted.
     pub jobs: Vec<Job>,
 }
 

@@ -17,8 +17,8 @@ pub enum Response {
     ClusterInitialized,
     /// The cluster was initialized before, with these values.
     AlreadyInitialized { cluster_id: [u8; 16], registry: RegistryId },
-    /// The blob is readable in the repository. Its record has this generation: the command's own, or an older one that
-    /// stays.
+    /// The blob is readable in the repository. Its record has this generation: that of the command, or that of an
+    /// earlier upload if the blob was already stored.
     BlobLinked { generation: UploadId },
     /// The commit came after its staging deadline, so nodes may have deleted the uploaded copies. The client must
     /// upload the blob again.
@@ -73,12 +73,12 @@ pub enum Response {
     NotSupportedYet { needed: u32, level: u32 },
     /// The node's release is too old or too new for a cluster of this level.
     IncompatibleRelease { level: u32 },
-    /// The node must stay, because blobs need its copies. `example` is one of them; `None`: no other node could store
+    /// The node must stay, because blobs need its copies. `example` is such a blob; `None`: no other node could store
     /// blobs.
     StillNeeded { example: Option<Digest> },
     /// The blob's record was updated, and names these nodes.
     CopiesConfirmed { copies: Vec<NodeId> },
-    /// The valid receipts are from too few nodes or zones: only this many.
+    /// The valid receipts come from only `copies` nodes in `zones` zones, which is too few.
     TooFewCopies { copies: u32, zones: u32 },
     /// No receipt is valid. Each of these nodes is unknown, an edge or lost, or has got a new disk since.
     InvalidReceipts(Vec<NodeId>),

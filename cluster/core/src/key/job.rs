@@ -71,7 +71,8 @@ pub(crate) fn job(job: &Job) -> Vec<u8> {
 /// Prefix of every [`due_job`] key.
 pub(crate) const DUE_JOBS: &[u8] = b"e";
 
-/// Scans have a range of their own, because an account can have one for each image and they would delay its other jobs.
+/// Scans have a key range of their own: an account can have a scan job for each image, and these would delay its other
+/// jobs.
 pub(crate) fn due_job(due_ms: u64, job: &Job) -> Vec<u8> {
     let account = job.account().map_or("", AccountId::as_str);
     let queue = if job.is_scan() { b"/scans\0".as_slice() } else { b"\0" };

@@ -13,7 +13,7 @@
 //! h           node digest                                           empty: the node has a confirmed copy of the blob
 //! v           node                                                  empty: all copies on the node are invalid
 //! u           digest                                                empty: the blob has fewer copies than wanted
-//! 1           digest                                                empty: the blob would be lost with a region, and must not be
+//! 1           digest                                                empty: the blob needs a copy in a second region
 //! r           account 0 region 0 name                               record Repository
 //! t           account 0 region 0 name 0 tag                         record Tag
 //! m           account 0 region 0 name 0 digest                      record Manifest
@@ -32,7 +32,7 @@
 //! z           account 0 region 0 name 0 digest                      bytes of the manifest in the trash
 //! N           account 0 region 0                                    record Count: repositories, once counted
 //! B           account 0 region 0 name 0                             record RepositoryBytes, once counted
-//! H           account 0 region 0                                    record Stored: bytes of its repositories
+//! H           account 0 region 0                                    record RegistryBytes: bytes of its repositories
 //! Q           day since 1970, 4 bytes big endian, [account/region/name]  record Usage; without a name: between nodes
 //! w           -                                                     record SizeCount: progress of counting B and H
 //! d           account 0 region 0 name 0 kind, 1 byte                record Document
@@ -56,9 +56,9 @@
 //! 3           account 0 region 0 name 0 number, 8 bytes big endian  empty: the event changed the repository
 //! 2           account 0 region 0 name 0 tag                         record Count: rows with moves of the tag
 //! 2           account 0 region 0 name 0 tag 0 number, 8 bytes       record Event: one of the tag's last moves
-//! F           account 0 region 0 job                                empty: the job serves a document of the registry
+//! F           account 0 region 0 job                                empty: the job belongs to a registry document
 //! x           -                                                     record RevokedCount
-//! x           id of an authorization token, 16 bytes                record Revoked
+//! x           id of an authorization token, 16 bytes                record RevokedAuthorization
 //! X           until_ms, 8 bytes big endian, id of that token        empty: record x may be deleted after this time
 //! ```
 //!

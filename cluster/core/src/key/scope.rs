@@ -49,8 +49,8 @@ pub(crate) fn scope(key: &[u8]) -> KeyScope<'_> {
     scope.unwrap_or(KeyScope::UnrestrictedNodes)
 }
 
-/// Whether all edges get the registry's documents of this kind. They need those that decide on requests, but none with
-/// secrets and none that only jobs read.
+/// Whether all edges get the registry's documents of this kind. Edges need the documents that decide on requests. They
+/// get no documents with secrets, and none that only jobs read.
 fn is_for_all_nodes(document: Option<u8>) -> bool {
     use RegistryDocument::{Backfill, Backup, Credential, DeadLetter, Export, Scanner, SigningKey, Webhook};
     let hidden = [Backfill, Backup, Credential, DeadLetter, Export, Scanner, SigningKey, Webhook];

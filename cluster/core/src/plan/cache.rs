@@ -3,8 +3,8 @@
 //!
 //! A copy belongs to the cache if the blob's record names its generation but not this node, this node is not a home of
 //! the blob, and the blob has enough copies without it. Other copies are never evicted, whatever the limit: the janitor
-//! removes staged files, and repair handles copies that this node must keep. Copies pinned by a prefetch rule count
-//! towards the limit. They are evicted last, and only to make room for a push.
+//! removes uncommitted uploads, and repair handles copies that this node must keep. Copies pinned by a prefetch rule
+//! count towards the limit. They are evicted last, and only to make room for a push.
 
 use derive_more::Display;
 use proto::digest::Digest;

@@ -1,16 +1,16 @@
 //! Decides how nodes with the same list of addresses become one cluster, whatever the order in which they start.
 //!
 //! A cluster that formed itself is *incomplete* at first, and serves no clients. It becomes complete once the node
-//! behind every address has reported that it is a member, as its disk shows. A disk never changes its cluster. So a
-//! second cluster can only become complete after the disks of all these nodes were lost. This holds for all clocks,
-//! for any number of nodes, and for every order in which they start.
+//! behind every address has reported that it is a member, according to its data directory. A data directory never moves
+//! to another cluster. So a second cluster can only become complete after the disks of all these nodes were lost. This
+//! holds for all clocks, for any number of nodes, and for every order in which they start.
 
 use proto::identity::{HostPort, PeerKey};
 
 use crate::record::format_cluster_id;
 
 /// Maximum age in days of a key with which a cluster can be created. If all disks of a cluster are lost, only the age
-/// of the key shows that there was one.
+/// of the key shows that the cluster existed.
 pub const MAX_FOUNDING_AGE: i32 = 7;
 /// Maximum number of voters for which a new cluster waits.
 const MAX_AWAITED_VOTERS: usize = 3;
@@ -38,7 +38,8 @@ pub enum AddressState {
         key: PeerKey,
         member_state: MemberState,
     },
-    /// Several nodes respond at the address, and others may be down. The state is that of a member, if there is one.
+    /// Several nodes respond at the address, and more may be behind it but down. Has the state of a cluster member, if
+    /// one of them is a member.
     Several(MemberState),
     /// No node is known at the address. The text says why, such as `does not resolve`.
     Missing(String),

@@ -10,13 +10,14 @@ use proto::identity::{AccountId, NodeId};
 
 use crate::record::Job;
 
-/// Runs of one node at the same time, without scans.
+/// Maximum concurrent runs on one node, not counting scans.
 const MAX_RUNS_PER_NODE: usize = 4;
-/// Scans of one node at the same time. More than other runs, because a short scan spends most of its time waiting.
+/// Maximum concurrent scans on one node. Higher than for other runs, because a short scan spends most of its time
+/// waiting.
 const MAX_SCANS_PER_NODE: usize = 16;
 /// Maximum number of jobs from one waiting list that [`assign`] gives to one node.
 pub const MAX_JOBS_PER_NODE: usize = MAX_SCANS_PER_NODE;
-/// Runs of one account at the same time on all nodes. Scans are counted separately.
+/// Maximum concurrent runs of one account on all nodes. Scans are counted separately.
 pub const MAX_RUNS_PER_ACCOUNT: usize = 32;
 
 /// Assigns waiting jobs to nodes that have a free slot.

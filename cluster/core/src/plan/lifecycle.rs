@@ -102,8 +102,8 @@ impl LifecycleImage {
 }
 
 /// Decides what `policy` does to each image at `now_ms`. `images` must be all images of the repository; the result is
-/// in their order. `log_ms` is the log time, by which images are dated. It is later than `now_ms` for a while after the
-/// clock of a leader was ahead.
+/// in their order. `log_ms` is the log time, by which images are dated. If a leader's clock was ahead, `log_ms` stays
+/// later than `now_ms` for a while.
 ///
 /// Cost: the images are sorted once, and each rule compares all tags with all its patterns.
 pub fn evaluate(
@@ -168,7 +168,7 @@ fn decide(
             Some(index) => LifecycleDecision::BlockedByIndex { priority, index },
             None => LifecycleDecision::Due { priority, action },
         }),
-        // The action is `retain`, which protects only the other images.
+        // The action is `retain`, which protects only the images that are not due.
         None if is_due => None,
         // The referrer still shares the decision of its subject.
         Some(_) if subject.is_some() => None,
@@ -245,7 +245,7 @@ fn matches_any(patterns: &[TagPattern], image: &LifecycleImage) -> bool {
 /// without the platforms of indexes.
 fn is_due(count: Count, image: &LifecycleImage, newer: usize, (now_ms, log_ms): (u64, u64)) -> bool {
     let is_past = |days: u32, since_ms: u64| {
-        // While the log time is ahead, only it can tell the age of an image that was dated by it.
+        // An image is dated by the log time. If that date is ahead of the clock, its age is measured in log time, too.
         let now_ms = if since_ms > now_ms { log_ms } else { now_ms };
         now_ms.saturating_sub(since_ms) > u64::from(days) * DAY_MS
     };

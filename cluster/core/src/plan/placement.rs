@@ -37,8 +37,8 @@ pub struct Candidate {
 /// Nodes that may store blobs, by region.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PlacementNodes {
-    /// Nodes in the region of the cluster's default registry, or in all regions if that one has none. Every blob has
-    /// homes among them.
+    /// Nodes in the region of the cluster's default registry, or in all regions if that region has no such nodes. Every
+    /// blob has homes among them.
     pub primary_region: Vec<Candidate>,
     /// Nodes in other regions. They are homes only of blobs that a registry of their region links, or that must survive
     /// the loss of a region.
@@ -70,15 +70,15 @@ impl PlacementNodes {
         homes(digest, candidates, REPLICAS_IN_OTHER_REGION)
     }
 
-    /// Returns the homes in all other regions whose registries link the blob, and the one of
+    /// Returns the homes in all other regions whose registries link the blob, and the result of
     /// [`Self::second_region_home`].
     pub fn homes_in_other_regions(&self, digest: &Digest, record: &BlobRecord) -> Vec<NodeId> {
         let linked = record.regions.keys().flat_map(|region| self.homes_in_region(region, digest));
         linked.chain(self.second_region_home(digest, record)).collect()
     }
 
-    /// Returns the home that a blob has only to survive the loss of a region. `None`: no repository requires that, its
-    /// other homes are in two regions already, or there is no second region.
+    /// Returns the additional home that lets a blob survive the loss of a region. `None`: no repository requires that,
+    /// its other homes are in two regions already, or there is no second region.
     pub fn second_region_home(&self, digest: &Digest, record: &BlobRecord) -> Option<NodeId> {
         if record.region_loss_links == 0 {
             return None;
@@ -112,8 +112,9 @@ impl PlacementNodes {
 
     /// Returns the number of copies on nodes of `primary_region`.
     pub(super) fn primary_copies(&self, record: &BlobRecord) -> usize {
-        let is_own = |node: &&NodeId| self.primary_region.iter().any(|candidate| candidate.node == **node);
-        record.copies.iter().filter(is_own).count()
+        let is_primary =
+            |node: &&NodeId| self.primary_region.iter().any(|candidate| candidate.node == **node);
+        record.copies.iter().filter(is_primary).count()
     }
 }
 
@@ -132,8 +133,8 @@ fn candidate(node: NodeId, record: &NodeRecord) -> Candidate {
     Candidate { node, region, zone, weight: (capacity >> 30).max(1) }
 }
 
-/// Returns the homes of a blob, best first: `replicas` nodes, or all if there are fewer. Each home is in a zone with as
-/// few of the others as possible. The order of `candidates` does not matter, but each node may occur only once.
+/// Returns the homes of a blob, best first: `replicas` nodes, or all if there are fewer. The homes are spread over the
+/// zones as evenly as possible. The order of `candidates` does not matter, but each node may occur only once.
 pub fn homes(digest: &Digest, candidates: &[Candidate], replicas: usize) -> Vec<NodeId> {
     let hash = hash_prefix(digest);
     let mut ranked: Vec<Ranked<'_>> = candidates.iter().map(|candidate| rank(hash, candidate)).collect();

@@ -1,7 +1,7 @@
 //! Finds the problems of a cluster, each with its beginning, its effect and the command that helps.
 //!
-//! `GET /api/v1/status`, `shoal status` and the web console show them. A new kind is a fact, a [`ProblemKind`] and a
-//! function that returns the [`Problem`].
+//! `GET /api/v1/status`, `shoal status` and the web console show them. To add a kind of problem, add a field to
+//! [`ClusterFacts`], a [`ProblemKind`], and a function that returns the [`Problem`].
 
 mod cluster;
 mod facts;

@@ -14,7 +14,7 @@ pub const SAMPLE_SIZE: usize = 10_000;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LostBlobs {
     pub blobs: u64,
-    /// Counting one copy of each blob.
+    /// Total size, counting one copy of each blob.
     pub bytes: u64,
 }
 
@@ -42,8 +42,8 @@ pub fn lost_blobs(
     lost
 }
 
-/// Converts a number for the blobs up to `last` to one for all blobs. Hashes are evenly distributed, so the last one
-/// shows which share of the blobs was read.
+/// Extrapolates `number` from the blobs up to `last` to all blobs. Hashes are evenly distributed, so `last` shows which
+/// share of the blobs was read.
 fn scale_up(number: u64, last: &Digest) -> u64 {
     // All SHA-256 digests come before the others, which are rare.
     if last.algorithm() != Algorithm::Sha256 {

@@ -6,7 +6,7 @@
 //! voters remain, which survive one more failure.
 //!
 //! The leader keeps its vote if it may vote, because writes stop for a moment when another node takes over. Only pinned
-//! nodes come before it.
+//! nodes have precedence over the leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -48,7 +48,7 @@ pub enum RegistryDocument {
     Export,
     /// Receiver of the registry's events, one for each name.
     Webhook,
-    /// Event that could not be delivered to an export or a webhook, one for each of their names and event numbers.
+    /// Event that could not be delivered to an export or a webhook, one for each receiver and event number.
     DeadLetter,
     /// Rule that decides which images may be pulled, one for each repository pattern.
     Gate,

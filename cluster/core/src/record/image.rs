@@ -91,7 +91,7 @@ pub struct ReplicaRecord {
 
 record!(ReplicaRecord = Replica { at_ms, failure, backfill });
 
-/// Expired image that can be restored.
+/// Image in the trash: a lifecycle rule or a user deleted it, but it can still be restored.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TrashRecord {
     pub media_type: String,

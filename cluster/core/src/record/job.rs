@@ -199,7 +199,7 @@ impl FromStr for Job {
     }
 }
 
-/// Splits a text into a registry and what follows it.
+/// Parses `account/region/rest` into the registry and the rest.
 fn split_registry<T: FromStr>(text: &str) -> Option<(RegistryId, T)> {
     let (middle, _) = text.match_indices('/').nth(1)?;
     Some((text[..middle].parse().ok()?, text[middle + 1..].parse().ok()?))

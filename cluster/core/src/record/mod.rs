@@ -226,8 +226,8 @@ pub struct BlobRecord {
     /// Nodes that have confirmed a synced copy of the generation: sorted, without duplicates. Some copies may no longer
     /// count, see [`crate::state::copies`].
     pub copies: Vec<NodeId>,
-    /// Number of links from registries of each region outside the cluster's own one. The blob has homes in these
-    /// regions, too.
+    /// Number of links by the region of the linking registry, except the region of the cluster's default registry. The
+    /// blob has homes in these regions, too.
     pub regions: BTreeMap<Region, u64>,
     /// Number of links with [`LinkRecord::survives_region_loss`]. With one or more, the blob has homes in two regions.
     pub region_loss_links: u64,
@@ -248,7 +248,7 @@ impl BlobRecord {
 /// Link by which a repository may read a blob.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LinkRecord {
-    /// Number of manifests of the repository that need the blob.
+    /// Number of manifests of the repository that need the blob, including those in the trash.
     pub references: u32,
     /// Copy of [`RepositoryRecord::survives_region_loss`] from the time when the blob was last linked.
     pub survives_region_loss: bool,

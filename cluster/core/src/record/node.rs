@@ -73,7 +73,7 @@ pub struct NodeRecord {
     pub labels: BTreeSet<NodeLabel>,
     /// Repositories that an edge may access. Empty: all.
     pub repositories: Vec<RepositoryPattern>,
-    /// Name for people, which other nodes can have, too.
+    /// Human-readable name. Not unique.
     pub name: Option<NodeName>,
 }
 
@@ -91,8 +91,8 @@ impl NodeRecord {
         self.repositories.is_empty() || self.repositories.iter().any(includes)
     }
 
-    /// Returns whether this is the node of an earlier record, which lost its disk and joined again. Other nodes can
-    /// have the same name, but not also the same address.
+    /// Returns whether this node is `earlier`, which lost its disk and joined again under a new id. Different nodes can
+    /// share a name, but not both a name and an address.
     pub fn replaces(&self, earlier: &Self) -> bool {
         self.joined_ms > earlier.joined_ms
             && self.kind == earlier.kind
@@ -112,7 +112,7 @@ impl NodeRecord {
     }
 }
 
-/// Levels in a [`NodeRecord`]. Reading only them allocates no memory.
+/// Only the `levels` of a [`NodeRecord`]. Unlike the whole record, they are decoded without allocating memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct NodeLevels {
     pub(crate) levels: SupportedLevels,
@@ -141,7 +141,7 @@ impl LayoutRecord {
         self.homes.clamp(1, REPLICAS)
     }
 
-    /// Returns in how many zones these copies should be at least.
+    /// Returns the minimum number of zones over which a blob's copies should be spread.
     pub fn wanted_zones(&self) -> u32 {
         self.zones.clamp(1, 2)
     }

@@ -53,7 +53,7 @@ record!(SizeCountRecord = SizeCount { next });
 pub struct UsageRecord {
     /// Size of the layers that the repository's images began to need on that day.
     pub added_bytes: u64,
-    /// Size of the layers that they stopped needing on that day.
+    /// Size of the layers that the repository's images stopped needing on that day.
     pub removed_bytes: u64,
     pub traffic: Traffic,
 }

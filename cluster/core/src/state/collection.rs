@@ -1,6 +1,6 @@
 //! Garbage collection: finds links, blobs and images in the trash that are no longer needed, and deletes them.
 //!
-//! A finding may be outdated when its deletion is proposed, so each command checks it again.
+//! An item may be needed again by the time its deletion is applied, so each command checks it again.
 
 use std::ops::ControlFlow;
 
@@ -15,7 +15,7 @@ use crate::key::{self, RepositoryId};
 use crate::record::{BlobRecord, LinkRecord, RepositoryDocument, TrashRecord};
 use crate::view::{View, ViewMut, Visit, key_after};
 
-/// Findings of one step of a sweep.
+/// Unused items that one step of a sweep over the state has found.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SweepStep<T> {
     pub unused: Vec<T>,

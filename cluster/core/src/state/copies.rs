@@ -8,7 +8,7 @@
 //! One log entry cannot update so many rows. So the layout stores a cursor, after which the index may be wrong, and
 //! [`recount`] corrects a limited number of blobs in each entry.
 //!
-//! A second index lists the blobs that would be lost with a region although a repository requires that they survive it.
+//! A second index lists the blobs that must survive the loss of a region, but have no copies in a second one.
 //!
 //! The copies of a node that was removed, or that came back with an empty disk, are invalid at once. [`recount`] then
 //! deletes them from the records. Until that is done, no new copies can be confirmed for the node.
@@ -119,7 +119,7 @@ pub(super) fn set_copies<V: ViewMut>(
     update_region_index(view, digest, record)
 }
 
-/// Updates the index of the blobs that would be lost with a region, but must survive it.
+/// Updates the index of the blobs that need a copy in a second region.
 pub(super) fn update_region_index<V: ViewMut>(
     view: &mut V,
     digest: &Digest,

@@ -1,7 +1,7 @@
 //! Event log: changes of repositories, images and tags by users and by the cluster itself.
 //!
-//! The newest [`RETAINED_EVENTS`] events are kept. Others are kept while a job still has to process them
-//! ([`event_consumer`]), up to ten times as many.
+//! The newest [`RETAINED_EVENTS`] events are kept. Older events are kept while a job still has to process them
+//! ([`event_consumer`]), until the log is ten times that long.
 
 use proto::digest::Digest;
 use proto::identity::RegistryId;
@@ -94,7 +94,7 @@ fn append<V: ViewMut>(
         }
         first += 1;
     }
-    // An event that is not indexed removes the field, as older releases do, because the index now has a gap.
+    // An event that is not indexed clears `indexed_from`, as older releases do, because the index now has a gap.
     let indexed_from = is_indexed.then(|| indexed_from.unwrap_or(next));
     write(view, key::EVENT_RANGE.to_vec(), &EventRangeRecord { first, next: next + 1, indexed_from });
     Ok(())
@@ -144,7 +144,8 @@ pub fn newest_number<V: View>(view: &V) -> StateResult<u64, V> {
     Ok(range(view)?.next - 1)
 }
 
-/// Returns the next events after number `after` for which `is_wanted` is true, with their numbers. They begin with 1.
+/// Returns the next events after number `after` for which `is_wanted` is true, with their numbers. Event numbers begin
+/// at 1.
 pub fn events<V: View>(
     view: &V,
     after: u64,
@@ -202,7 +203,8 @@ pub fn newest_events_of_registry<V: ReverseView>(
     read_events(view, numbers)
 }
 
-/// Like [`newest_events_of_registry`], for the changes of one repository. Lacks some of those before [`unindexed_end`].
+/// Like [`newest_events_of_registry`], for the changes of one repository. Events before [`unindexed_end`] may be
+/// missing.
 pub(super) fn newest_indexed_events<V: ReverseView>(
     view: &V,
     repository: &RepositoryId,

@@ -1,8 +1,8 @@
 //! Part of the state that an edge may access if it is limited to some repositories: these repositories with their
 //! contents, the blobs that they link, and everything that belongs to no repository, such as nodes, users and policies.
 //!
-//! This part depends only on the current whole state, not on its history. So to update it, it is enough to know which
-//! keys have changed since it was created.
+//! This part depends only on the current whole state, not on its history. So an edge's copy can be updated from just
+//! the keys that have changed since the copy was made.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;

@@ -1,4 +1,4 @@
-//! Finds out how many of the blobs with too few copies are a problem.
+//! Counts the blobs with too few copies, and how many of them are overdue or lost.
 
 use super::blob;
 use super::copies;

@@ -1,9 +1,9 @@
 //! Jobs: when each starts, which node runs it, and how its runs ended.
 //!
 //! The job of a lifecycle policy exists as long as the policy, and jobs that process events as long as their documents
-//! ([`super::event_consumer`]). Jobs of the cluster are created by the first request for them. A run is identified by
-//! the log entry that started it, and reports are accepted for the current run only. So a node whose run was given up
-//! as lost can no longer change the job, and its other commands are checked when they are applied.
+//! ([`super::event_consumer`]). The jobs `collection` and `matching` are created by the first request for them. A run
+//! is identified by the log entry that started it, and reports are accepted for the current run only. So a node whose
+//! run was given up as lost can no longer change the job, and its other commands are checked when they are applied.
 
 use proto::identity::NodeId;
 
@@ -38,7 +38,7 @@ pub(super) fn apply<V: ViewMut>(
         if !matches!(job, Job::Collection | Job::Matching) || !(change == JobChange::Request || is_urgent) {
             return Ok(Response::JobRefused(JobRefusal::NotFound));
         }
-        // Here, only urgent requests come from a person. The cluster itself sends the others.
+        // The request that creates a job counts as a person's only if it is urgent. The cluster sends the others.
         let due_ms = Some(context.now_ms);
         let record = JobRecord {
             due_ms,

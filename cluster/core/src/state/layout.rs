@@ -69,7 +69,7 @@ pub(super) enum CountedCopies {
     Changed,
 }
 
-/// Updates the layout, and has all copies counted again if the result may differ.
+/// Updates the layout. Starts a recount of all copies if other blobs may now have too few.
 pub(super) fn update_layout<V: ViewMut>(view: &mut V, counted_copies: CountedCopies) -> StateResult<(), V> {
     let before = layout(view)?;
     let homes = homes(view)?;
@@ -94,12 +94,12 @@ pub(super) fn update_layout<V: ViewMut>(view: &mut V, counted_copies: CountedCop
 }
 
 /// Returns the nodes on which blobs are placed: active full nodes in the region of the cluster's default registry, or
-/// in all regions if that one has none. Replication rules bring blobs to other regions.
+/// in all regions if that region has no such nodes. Replication rules bring blobs to other regions.
 pub fn homes<V: View>(view: &V) -> StateResult<Vec<(NodeId, NodeRecord)>, V> {
     homes_among(view, nodes(view)?)
 }
 
-/// Returns the nodes outside `homes` that may store blobs. They store those of the registries of their own regions.
+/// Returns the nodes outside `homes` that may store blobs. They store the blobs of the registries in their own regions.
 pub fn homes_in_other_regions<V: View>(
     view: &V,
     homes: &[(NodeId, NodeRecord)],

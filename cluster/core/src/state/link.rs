@@ -25,7 +25,7 @@ pub(super) fn commit<V: ViewMut>(
     }
     let stored = blob(view, &commit.digest)?;
     // A stored blob keeps the generation of its first commit, so receipts for another generation say nothing about its
-    // copies. A node that adopts its copy for the recorded generation confirms it afterwards.
+    // copies. A node may relabel its copy with the recorded generation, and then confirms it separately.
     let nodes = if stored.as_ref().is_some_and(|record| record.generation != commit.generation) {
         BTreeSet::new()
     } else {
@@ -72,8 +72,8 @@ pub(super) fn mount<V: ViewMut>(
     Ok(Response::NotMounted)
 }
 
-/// Returns whether the repository's registry is in another region than the cluster's own one, and that region can have
-/// nodes.
+/// Returns whether the repository's registry is in another region than the cluster's default registry, and that region
+/// can have nodes.
 fn is_in_other_region<V: View>(view: &V, id: &RepositoryId) -> StateResult<bool, V> {
     let cluster = cluster::cluster(view)?;
     let region = &id.registry.region;

@@ -1,6 +1,6 @@
 //! Copies that keep a node in the cluster: which blobs would lack a copy if the node were removed.
 //!
-//! New blobs have fewer copies than wanted for a moment, but none of them on a drained or lost node. So a removal never
+//! A new blob has too few copies for a moment, but none of its copies is on a drained or lost node. So a removal never
 //! waits for blobs that are pushed meanwhile.
 
 use proto::digest::Digest;
@@ -13,7 +13,7 @@ use crate::key;
 use crate::record::BlobRecord;
 use crate::view::View;
 
-/// Maximum number of blobs with too few copies that one log entry checks. With more, the node stays.
+/// Maximum number of blobs with too few copies that one log entry checks. If there are more, the node is not removed.
 const MAX_CHECKED: usize = 50_000;
 
 /// Returns the next blobs after `after` that have a copy on this node and too few on active ones. Blobs that will be

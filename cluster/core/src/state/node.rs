@@ -223,7 +223,7 @@ fn blob_that_needs<V: View>(
 ) -> StateResult<Option<Digest>, V> {
     let copies = copies::copies_on_node(view, id, None, 1)?;
     let Some(first) = copies.items.first() else { return Ok(None) };
-    // The copies of an active node count, so no index has the blobs that need them.
+    // Copies on an active node still count, so the blobs that need them are not listed as having too few copies.
     let is_known = state != NodeState::Active
         && context.entry_level >= format_level::UNNEEDED_COPIES
         && !copies::is_recounting(view)?;

@@ -44,7 +44,7 @@ impl<'a> Row<'a> {
         decode(self.key, self.value)
     }
 
-    /// Returns the id, if it is a text of this type.
+    /// Parses the id as text.
     pub(super) fn parse<T: FromStr, E: Error>(self) -> Result<T, StateError<E>> {
         self.check(std::str::from_utf8(self.id).ok().and_then(|text| text.parse().ok()))
     }
@@ -61,7 +61,7 @@ impl<'a> Row<'a> {
         self.check(NodeId::new(self.number()?))
     }
 
-    /// Returns what was parsed from the key, or an error if there is nothing.
+    /// Unwraps a value that was parsed from the key. `None` becomes an error that names the key.
     pub(super) fn check<T, E: Error>(self, parsed: Option<T>) -> Result<T, StateError<E>> {
         parsed.ok_or_else(|| inconsistent(self.key.to_vec(), "the key is invalid"))
     }

@@ -33,8 +33,9 @@ pub type StateResult<T, V> = Result<T, StateError<<V as View>::Error>>;
 pub(super) struct ApplyContext {
     pub(super) now_ms: u64,
     pub(super) index: u64,
-    /// Decides between old and new effects of a command, see `Command::entry_level`. The level of the cluster could
-    /// have risen after the leader wrote the entry, so that an older release can still read it.
+    /// Decides between old and new effects of a command, see `Command::entry_level`. The cluster's level cannot decide
+    /// this: it may have risen after the leader wrote the entry, and an older release would apply that entry with the
+    /// old effects.
     pub(super) entry_level: u32,
 }
 

@@ -49,7 +49,7 @@ pub fn is_empty<V: View>(view: &V, id: &RepositoryId) -> StateResult<bool, V> {
     Ok(!has_at_least(view, &key::manifests(id), 1)?)
 }
 
-/// Returns the next names of a registry after `after`, which may be any text.
+/// Returns the next repository names of a registry after `after`, which may be any text.
 pub fn repositories<V: View>(
     view: &V,
     registry: &RegistryId,
@@ -72,13 +72,13 @@ pub struct NameSearch<'a> {
     pub limit: usize,
 }
 
-/// Returns the next names that match, and the value of `after` that continues the search. Without a match, it reads all
-/// names with the prefix, until `is_over` returns true.
+/// Returns the next names that match, and the value of `after` that continues the search. It may read all names with
+/// the prefix, but ends the page early when `should_stop` returns true.
 pub fn search<V: View>(
     view: &V,
     registry: &RegistryId,
     search: NameSearch<'_>,
-    is_over: impl Fn() -> bool,
+    should_stop: impl Fn() -> bool,
 ) -> StateResult<(Vec<RepositoryName>, Option<String>), V> {
     let prefix = key::repositories(registry);
     let (from, to) = range_of_names(&prefix, search.prefix, search.after);
@@ -96,7 +96,7 @@ pub fn search<V: View>(
             if std::str::from_utf8(row.id).ok().is_none_or(|name| name.contains(search.part)) {
                 names.push(row.parse()?);
             }
-            if names.len() == search.limit || is_over() {
+            if names.len() == search.limit || should_stop() {
                 last_read = Some(String::from_utf8_lossy(row.id).into_owned());
             }
             Ok(ControlFlow::Continue(()))

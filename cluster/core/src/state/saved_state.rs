@@ -171,7 +171,7 @@ impl SavedRepository {
         }
     }
 
-    /// Returns all manifests whose content is there. Those that contain others come last.
+    /// Returns all manifests whose content was saved. Indexes come last.
     ///
     /// # Errors
     /// A value is damaged.

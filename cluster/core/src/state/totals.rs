@@ -1,7 +1,7 @@
 //! Totals over the whole state: copies on each node, blobs that lack copies, and jobs.
 //!
-//! A node counts them once, and then adds the difference that each write makes. So they cost the same at any size of
-//! the state. They are not stored, because an older release would not update them.
+//! A node counts the totals once, and then adds the difference that each write makes. So reading them takes the same
+//! time at any size of the state. They are not stored, because an older release would not update them.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};

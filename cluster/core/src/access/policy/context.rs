@@ -28,8 +28,8 @@ impl Context {
         };
     }
 
-    /// Returns the values of a key, empty if it is absent. Tag keys match in any letter case. An exact match goes
-    /// first, so that a second tag, which differs only in case, cannot hide the right one.
+    /// Returns the values of a key, empty if it is absent. Tag keys match in any letter case. An exact match has
+    /// precedence, so that a second tag, which differs only in case, cannot hide the right one.
     pub(super) fn get(&self, key: &ConditionKey) -> &[String] {
         let same_tag =
             || self.values.iter().find(|(other, _)| is_same_tag(key, other)).map(|(_, values)| values);

@@ -48,10 +48,11 @@ pub enum DenyReason<'p> {
     /// The caller and the resource are in one account.
     #[display("no identity-based or resource-based policy allows the action")]
     NoAllow,
-    /// Needed because the resource is in another account.
+    /// The caller needs a policy of its own: the resource is in another account, or the role's trust policy names only
+    /// the caller's account.
     #[display("no identity-based policy allows the action")]
     NoIdentityAllow,
-    /// Needed because the caller is of another account, or of none.
+    /// The resource needs a policy that allows the caller, because the caller is in another account or has none.
     #[display("no resource-based policy allows the action")]
     NoResourceAllow,
     /// Anonymous callers must log in first.

@@ -4,7 +4,8 @@
 //! logic"). Pure and total: every request gets a decision, whatever the policies are.
 //!
 //! Cost: one pass over each policy. Matching a pattern takes at worst the product of the lengths of pattern and text
-//! (an ARN, an action, a value of the request), so the size of the policies bounds a decision. Only variables allocate.
+//! (an ARN, an action, a value of the request), so the size of the policies bounds the time of a decision. Only policy
+//! variables allocate memory.
 
 mod caller;
 mod condition;
@@ -186,8 +187,8 @@ fn allow_reason(statement: MatchedStatement<'_>) -> AllowReason<'_> {
     AllowReason::Statement(statement.ruling)
 }
 
-/// Returns the Allow of the repository's or the registry's policy. An Allow for the caller itself goes before one for
-/// its account.
+/// Returns the Allow of the repository's or the registry's policy. An Allow for the caller itself has precedence over
+/// an Allow for its account.
 fn strongest_allow<'p>(
     repository: Option<PolicyOutcome<'p>>,
     registry: Option<PolicyOutcome<'p>>,

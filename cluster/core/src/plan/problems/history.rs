@@ -18,7 +18,7 @@ pub struct ProblemChanges {
 }
 
 impl ProblemHistory {
-    /// Adds the start to problems whose facts do not contain it, if it is known.
+    /// Sets each missing `since_ms` to the start of the same problem in the history, if there is one.
     pub fn fill_since_ms(&self, problems: &mut [Problem]) {
         for problem in problems {
             let known = self.known.get(&(problem.kind, problem.subject.clone()));

@@ -8,11 +8,11 @@ use crate::record::{NodeKind, NodeState};
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 /// Used share of a disk, in percent, above which it is a problem.
 const MAX_DISK_PERCENT: u128 = 85;
-/// Latest time, from now, that a forecast names. The growth of one day says little about later times.
+/// Maximum time ahead for which a full disk is forecast. The growth of one day says little about later times.
 const MAX_FORECAST_MS: u64 = 90 * DAY_MS;
-/// Largest difference between the clocks of two nodes.
+/// Largest tolerated difference between the clocks of two nodes.
 const MAX_CLOCK_DIFFERENCE_SECONDS: u64 = 30;
-/// Time before the end of a certificate at which it is a problem. Tools renew certificates weeks before their end.
+/// A certificate that expires within this time is a problem. Tools renew certificates weeks before they expire.
 const CERTIFICATE_WARNING_MS: u64 = 5 * DAY_MS;
 
 /// Returns the problems of one node.

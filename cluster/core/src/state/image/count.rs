@@ -1,6 +1,6 @@
-//! Number of images in a repository that can be pulled, and the quotas that a push must keep.
+//! Counts the active images of a repository, and checks pushes against the quotas of images and bytes.
 //!
-//! An image exists while it has the row with its push time ([`super::rows`]).
+//! An image is counted while it is not archived and has its row in the push order ([`super::rows`]).
 
 use std::collections::BTreeSet;
 

@@ -62,7 +62,7 @@ pub(super) fn delete_image<V: ViewMut>(
     Ok(Response::ImagesDeleted(names.into_iter().map(|tag| (digest, tag)).collect()))
 }
 
-/// Deletes a manifest with its tags, even if an index lists it.
+/// Deletes a manifest with its tags, even if an index lists it. Refused if the image is protected.
 pub(in crate::state) fn delete_unprotected<V: ViewMut>(
     view: &mut V,
     context: ApplyContext,

@@ -11,7 +11,8 @@ use crate::key::{self, RepositoryId};
 use crate::record::{Change, Job};
 use crate::view::ViewMut;
 
-/// Maximum number of manifests that one new link changes. Deletions and copies find the others by their index rows.
+/// Maximum number of manifests whose records one new link updates. For further manifests, garbage collection and
+/// [`crate::state::manifest::manifest_with_late_layers`] still find that they need the layer.
 const MAX_MANIFESTS: usize = 64;
 
 /// Makes a layer a part of the manifests that name it, so that it is copied and kept with them. Does nothing
@@ -26,7 +27,7 @@ pub(in crate::state) fn add_to_manifests<V: ViewMut>(
 }
 
 /// Like [`add_to_manifests`], for a layer that a client pushed or mounted. Replications and exports may have copied the
-/// manifests without it, so an event has them copied again.
+/// manifests without it, so an `ImagePushed` event makes these jobs copy each completed manifest again.
 pub(in crate::state) fn add_new_to_manifests<V: ViewMut>(
     view: &mut V,
     context: ApplyContext,
@@ -46,11 +47,12 @@ pub(in crate::state) fn add_new_to_manifests<V: ViewMut>(
     Ok(())
 }
 
-/// Adds a layer to the manifests that name it. Returns those that lack no other layer. Images of upstream registries
-/// get all their layers late.
+/// Adds a layer to the manifests that name it. Returns only the manifests that now have all their foreign layers,
+/// because images from upstream registries get all their layers late, one by one.
 fn add<V: ViewMut>(view: &mut V, id: &RepositoryId, digest: &Digest) -> StateResult<Vec<Digest>, V> {
     let mut complete = Vec::new();
-    // Without a link, the command was refused. With references, all manifests that name the layer already have it.
+    // Without a link, the command was refused. With references, the layer is not new and was added to the manifests
+    // before.
     if blob::link(view, id, digest)?.is_none_or(|link| link.references > 0) {
         return Ok(complete);
     }

@@ -80,8 +80,8 @@ pub fn size<V: View>(view: &V, id: &RepositoryId, record: &ManifestRecord) -> St
     SizeCalculation { reads_left: MAX_READS, seen: BTreeSet::new() }.size(view, id, record, MAX_DEPTH)
 }
 
-/// Maximum number of records read for one response: an index can contain another one 30 000 times, and that one a
-/// third.
+/// Maximum number of records read for one response: an index can list another index 30 000 times, which can list a
+/// third index as often.
 pub(super) const MAX_READS: usize = 10_000;
 
 /// State of the calculation in [`size`].

@@ -22,12 +22,12 @@ pub fn manifests<V: View>(
     id: &RepositoryId,
     digest: &Digest,
 ) -> StateResult<Result<Vec<ImageManifest>, TooManyManifests>, V> {
-    manifests_of_image(*digest, |one| {
-        let Some(found) = image(view, id, one)?.filter(|found| found.state.class == StorageClass::Active)
+    manifests_of_image(*digest, |digest| {
+        let Some(found) = image(view, id, digest)?.filter(|found| found.state.class == StorageClass::Active)
         else {
             return Ok(None);
         };
-        manifest_links(view, id, one, found.manifest.children).map(Some)
+        manifest_links(view, id, digest, found.manifest.children).map(Some)
     })
 }
 

@@ -1,5 +1,5 @@
 //! Rows that are derived from manifests: the order in which they were pushed, and the indexes that contain each child.
-//! Manifests have such rows for their foreign layers, too.
+//! A manifest's foreign layers get the same rows as an index's children.
 
 use proto::digest::Digest;
 
@@ -28,9 +28,9 @@ pub(super) fn remove(view: &mut impl ViewMut, id: &RepositoryId, digest: &Digest
 /// Indexes of a repository that contain an image.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ParentIndexes {
-    /// One of the indexes. The image cannot be deleted before it.
+    /// Any of the indexes. It must be deleted before the image can be deleted.
     pub any: Option<Digest>,
-    /// One of the indexes that can be pulled. The image cannot be archived before it.
+    /// Any of the indexes that is not archived. It must be archived before the image can be archived.
     pub active: Option<Digest>,
 }
 

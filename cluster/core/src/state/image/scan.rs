@@ -44,7 +44,8 @@ pub fn frequency<V: View>(view: &V, id: &RepositoryId) -> StateResult<Frequency,
     Ok(scan_rules(view, &id.registry)?.frequency(&id.name, scans_on_push).0)
 }
 
-/// Returns the rules that decide which images of the registry are scanned. Lists read them once, not for each row.
+/// Returns the rules that decide which images of the registry are scanned. A listing calls this once instead of calling
+/// [`frequency`] for each row.
 pub fn scan_rules<V: View>(view: &V, registry: &RegistryId) -> StateResult<ScanRules, V> {
     let document = document::document(view, registry, RegistryDocument::Scanning, &DocumentId::singleton())?;
     // The text was validated before it was stored.

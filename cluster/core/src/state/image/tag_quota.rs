@@ -2,8 +2,8 @@
 //!
 //! Counting the tags at each push would stop all writes for seconds if an image has 200,000. So an image with many tags
 //! stores an upper bound of their number. Only pushes raise the number, and they also raise the bound. The tags are
-//! counted only when the bound would exceed the quota, so every decision is the same as without it. Pushes to
-//! an image that is at its quota still count them.
+//! counted only when the bound would exceed the quota, so the bound never changes a decision. At the quota, each push
+//! of a new tag still counts all tags.
 
 use proto::settings::Quota;
 

@@ -27,9 +27,9 @@ impl<E: std::error::Error + 'static> From<PrincipalRefusal> for CommandError<E> 
 /// Result of a part of a command. A command is refused only before its first change.
 pub(super) type CommandResult<T, V> = Result<T, CommandError<<V as View>::Error>>;
 
-/// Returns an error if `bytes` exceeds the limit.
-pub(super) fn check_limit(bytes: usize, limit: Limit) -> Result<(), PrincipalRefusal> {
-    let fits = u32::try_from(bytes).is_ok_and(|bytes| bytes <= limit.max_value());
+/// Returns an error if `amount` exceeds the limit.
+pub(super) fn check_limit(amount: usize, limit: Limit) -> Result<(), PrincipalRefusal> {
+    let fits = u32::try_from(amount).is_ok_and(|amount| amount <= limit.max_value());
     if fits { Ok(()) } else { Err(PrincipalRefusal::LimitExceeded(limit)) }
 }
 
@@ -38,7 +38,7 @@ pub(super) fn check_capacity(present: usize, limit: Limit) -> Result<(), Princip
     check_limit(present.saturating_add(1), limit)
 }
 
-/// Returns the log index from which on tokens are valid after a command.
+/// Returns the value of `tokens_valid_from_index` after a command.
 pub(super) fn tokens_valid_from(recorded_index: u64, tokens: TokenChange, context: ApplyContext) -> u64 {
     match tokens {
         TokenChange::Keep => recorded_index,

@@ -1,8 +1,9 @@
-//! Accounts, their principals, and the credentials of these.
+//! Accounts with their principals and credentials.
 //!
-//! Every account has a record of its root user. The default account has it since `InitCluster`, and gets an account
-//! record only when something in it is counted. Policies have rows of their own, so that [`principal_info`] reads only
-//! small records. Their version is the index of the log entry that last changed them.
+//! Every account has a record of its root user. `InitCluster` writes only this record for the default account. Its
+//! account record is written with the first change, such as a new user. Policies have rows of their own, so that
+//! [`principal_info`] reads only small records. The version of policies is the index of the log entry that last changed
+//! them.
 
 pub mod access_key;
 pub mod account;

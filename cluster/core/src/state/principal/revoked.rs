@@ -8,8 +8,7 @@ use crate::key;
 use crate::record::{RevokedCountRecord, RevokedRecord};
 use crate::view::{View, ViewMut};
 
-/// Maximum number of records that one log entry deletes. It is more than one entry adds, so that expired records do not
-/// pile up.
+/// Maximum number of expired records that one revocation deletes. It adds only one, so expired records do not pile up.
 const EXPIRY_BATCH_SIZE: usize = 64;
 
 pub(super) fn revoke<V: ViewMut>(

@@ -20,7 +20,7 @@ const BATCH_SIZE: usize = 500;
 /// Maximum number of manifests that one command processes.
 const MAX_MANIFESTS: u32 = 10_000;
 
-/// Counts the repositories of the next manifests, if they need it.
+/// Counts the sizes of the repositories that the next `limit` manifests belong to, unless they are counted already.
 pub(in super::super) fn count_all<V: ViewMut>(view: &mut V, limit: u32) -> StateResult<Response, V> {
     let from = match read(view, key::SIZE_COUNT)? {
         Some(SizeCountRecord { next: None }) => return Ok(Response::Recounted { is_done: true }),
@@ -48,8 +48,8 @@ pub fn are_all_counted<V: View>(view: &V) -> StateResult<bool, V> {
     Ok(read(view, key::SIZE_COUNT)? == Some(SizeCountRecord { next: None }))
 }
 
-/// Counts the next links of a repository whose size is missing, incomplete or outdated. Returns whether the repository
-/// is complete.
+/// Counts the next links of a repository whose size is missing, incomplete or outdated. Returns whether all its links
+/// are now counted.
 pub(in super::super) fn count_links<V: ViewMut>(view: &mut V, id: &RepositoryId) -> StateResult<bool, V> {
     let mut record = match size_record(view, id)? {
         Some(record) if !record.is_outdated => record,
@@ -109,7 +109,7 @@ fn add_to_day<V: ViewMut>(
     })
 }
 
-/// Returns the repository's record, if its size includes the layer whenever an image needs it.
+/// Returns the repository's size record, unless it is outdated or [`count_links`] has not reached this layer yet.
 fn counted_record<V: View>(
     view: &V,
     id: &RepositoryId,
