@@ -94,7 +94,7 @@ impl<V: View> View for &V {
     }
 }
 
-/// Map in memory, for tests and the model.
+/// Map in memory, for tests and the model checker.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct MemoryView(BTreeMap<Vec<u8>, Vec<u8>>);
 
