@@ -17,14 +17,14 @@ use super::status::Counters;
 use crate::storage::{LogStore, OutgoingSnapshot};
 
 /// Number of entries that the leader writes at once. The other nodes get an entry only when they have the previous one,
-/// so further commands can join it until then.
+/// so the next entry can collect further commands until then.
 const MAX_CONCURRENT_ENTRIES: usize = 1;
-/// Number of requests to the leader in progress: it applies the commands of one while it writes those of the next.
-/// Requests that it did not answer in time no longer count.
+/// Maximum number of open requests to the leader, which applies the commands of one request while it writes those of
+/// the next. A request that is not answered in time frees its slot.
 const MAX_CONCURRENT_REQUESTS: usize = 2;
 /// Longest time between two checks of the log's size.
 const LOG_CHECK_INTERVAL: Duration = Duration::from_secs(15);
-/// Log size above which entries are purged, in bytes. The others are kept for nodes that were offline.
+/// Log size above which entries are purged, in bytes. Up to this size, entries are kept for nodes that were offline.
 const PURGE_BYTES: u64 = 64 << 20;
 /// As [`PURGE_BYTES`], for the only node of a cluster. No other node needs its entries, and it reads the whole log at
 /// each start.
@@ -42,7 +42,7 @@ pub(super) struct Batcher {
 }
 
 impl Batcher {
-    /// Starts the task. It runs until `stop` is cancelled and completes the writes in progress. Those that wait for a
+    /// Starts the task. It runs until `stop` is cancelled and completes the writes in progress. Writes that wait for a
     /// new leader are abandoned.
     pub(super) fn start(mut self, tasks: &mut JoinSet<()>, stop: CancellationToken) -> ProposalQueue {
         let (queue, mut proposals) = ProposalQueue::new();
@@ -51,7 +51,7 @@ impl Batcher {
             let _ = stop.run_until_cancelled(self.run(&mut proposals, &mut writes)).await;
             drop(proposals);
             let completed = async { while writes.join_next().await.is_some() {} };
-            // Proposals of other nodes have reached their deadlines before.
+            // By the end of this timeout, the proposals of other nodes have reached their deadlines.
             let _ = tokio::time::timeout(PROPOSE_TIMEOUT + Duration::from_millis(200), completed).await;
         });
         queue

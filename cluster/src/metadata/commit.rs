@@ -51,7 +51,7 @@ pub(super) async fn commit(group: RaftContext, mut proposals: Vec<Proposal>, slo
                     Err(LeaderCallError::NotExecuted) => None,
                     Err(LeaderCallError::NoReply) => {
                         drop(slot.take());
-                        // The leader recognizes repeats from the same level on at which outcomes can be awaited.
+                        // `awaited` is `Some` from format level `COMMAND_IDS` on, where leaders also recognize repeats.
                         let repeated = match awaited {
                             Some(_) => repeat_request(&group, &leader, term, id, &proposals).await,
                             None => None,
@@ -137,7 +137,7 @@ fn commands(proposals: &[Proposal]) -> Vec<&Command> {
     proposals.iter().filter_map(|proposal| proposal.command.as_ref()).collect()
 }
 
-/// Returns the ids of these commands.
+/// Returns the ids of the proposals' commands, without ticks.
 fn command_ids(proposals: &[Proposal]) -> Vec<u64> {
     proposals.iter().filter(|proposal| proposal.command.is_some()).map(|proposal| proposal.id).collect()
 }
@@ -235,8 +235,8 @@ async fn forward_to_leader(
     Ok(proposals.iter().map(&mut result).collect())
 }
 
-/// Repeats the request `id`, which got no reply, if its term lasts and a proposal still waits. `None`: no results are
-/// known. A refusal of the repeat says nothing about the first request.
+/// Repeats the request `id`, which got no reply, if the term is still `term` and a proposal still waits. `None`: no
+/// results are known. A refusal of the repeat says nothing about the first request.
 async fn repeat_request(
     group: &RaftContext,
     leader: &Member,

@@ -27,7 +27,7 @@ pub(super) struct RaftContext {
     pub(super) state: StateStore,
     pub(super) log_clock: Arc<LogClock>,
     pub(super) accepted_requests: Arc<AcceptedRequests>,
-    /// Whether the disk of another node that leads was nearly full at the last current read.
+    /// Whether the leader, if it is another node, reported a nearly full disk with its last read index.
     pub(super) is_leader_low: Arc<AtomicBool>,
 }
 
@@ -76,8 +76,8 @@ impl RaftContext {
         }
     }
 
-    /// Whether this node leads with a quorum, or has heard from a leader in the last seconds. Then the next leader is
-    /// probably elected soon.
+    /// Whether this node leads with a quorum, or has heard from a leader in the last seconds. If so, a lost leader is
+    /// probably replaced soon.
     pub(super) fn was_led_lately(&self) -> bool {
         self.leader() == Leader::ThisNode || raft::was_led_lately(&self.transport)
     }
@@ -89,7 +89,7 @@ impl RaftContext {
 
     /// Waits a moment before the leader is looked up again. `false`: the deadline has passed or Raft has stopped.
     pub(super) async fn wait_for_retry(&self, deadline: Instant) -> bool {
-        /// Raft's metrics often change while the leader stays, so this polls them.
+        /// Polling is used because most changes of Raft's metrics are not a change of the leader.
         const POLL_INTERVAL: Duration = Duration::from_millis(20);
         if self.raft.metrics().borrow().running_state.is_err() {
             return false;

@@ -139,7 +139,7 @@ impl MembershipChanger {
         if !current.contains(&own) || voters.contains(&own) {
             return self.set_voters(voters).await;
         }
-        // Without a vote this leader would keep leading, and would count majorities that it is not part of. So
+        // Without a vote this leader would keep leading, and would commit with majorities that it is not part of. So
         // another node takes over first and makes the change.
         if current.len() == 1 {
             return self.set_voters(voters.into_iter().chain([own]).collect()).await;

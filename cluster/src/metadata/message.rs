@@ -48,7 +48,8 @@ pub(super) fn result_to_wire(result: ProposeResult) -> wire::Answer {
     wire::Answer { index, kind: Some(kind) }
 }
 
-/// Decodes the result of a command. An invalid one is an unknown outcome, since the command may have been carried out.
+/// Decodes the result of a command. An invalid result is an unknown outcome, since the command may have been carried
+/// out.
 pub(super) fn result_from_wire(result: wire::Answer) -> ProposeResult {
     let unknown = ProposeError::Unavailable(Unavailable::TimedOut);
     let response = match result.kind {

@@ -1,7 +1,7 @@
 //! Handle to the replicated metadata for the rest of the node: proposes commands, reads, reports the status and
 //! changes the members.
 //!
-//! Also starts and stops the Raft node and its tasks:
+//! Also starts and stops the Raft node and its tasks. The main parts:
 //!
 //! - [`propose`] queues commands, [`batcher`] collects them into batches, and [`commit`] writes a batch to the log or
 //!   sends it to the leader. [`unanswered`] finds out whether a batch without an answer was applied.
@@ -168,13 +168,13 @@ impl Metadata {
 
     /// Waits until every node has applied the entries acknowledged before the call. Gives up after about a second and
     /// returns the nodes that are behind: full nodes that are unreachable or cut off from the leader, and edges that
-    /// are late. An edge that follows no node is neither waited for nor returned. Cancel safe.
+    /// are late. An edge that currently fetches entries from no node is neither waited for nor returned. Cancel safe.
     pub fn wait_until_applied(&self) -> BoxFuture<'_, Vec<NodeId>> {
         wait_until_applied::wait_until_applied(&self.inner).boxed()
     }
 
     /// Reports each blob that a new entry drops, once this node has applied the entry. The node can then delete its
-    /// files of that generation. A receiver that is far behind misses some.
+    /// files of that generation. A receiver that is far behind misses some reports.
     pub fn dropped_blobs(&self) -> broadcast::Receiver<DroppedBlob> {
         self.inner.state.apply_notifier.dropped_blobs()
     }

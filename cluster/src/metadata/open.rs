@@ -58,9 +58,10 @@ pub struct MetadataConfig {
     /// Number of entries between two snapshots. A snapshot makes the state durable, so that older entries can be
     /// purged.
     pub entries_per_snapshot: u64,
-    /// Levels that this release supports. Log entries of later levels are refused.
+    /// Format levels that this release supports. Log entries of later levels are refused.
     pub levels: SupportedLevels,
-    /// Number of entries to keep from before a snapshot, for nodes that were offline. Their bytes are limited, too.
+    /// Number of entries to keep from before a snapshot, for nodes that were offline. Fewer are kept if the log has too
+    /// many bytes.
     pub entries_kept: u64,
 }
 

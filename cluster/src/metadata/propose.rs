@@ -100,7 +100,7 @@ pub(super) type ProposeResult = Result<Committed, ProposeError>;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ProposalSource {
     ThisNode,
-    /// Another node, which took this one for the leader. Its proposals are never forwarded.
+    /// Another node, which believes that this node leads. Its proposals are never forwarded.
     OtherNode {
         /// Id that the other node gave the command; 0: none.
         command_id: u64,

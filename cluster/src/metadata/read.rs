@@ -1,4 +1,4 @@
-//! Current reads: one confirmation serves all readers that wait for it.
+//! Current (linearizable) reads. One *round* confirms that this node's state is current, for all waiting readers.
 //!
 //! A reader is answered only by a round that began after its request. Rounds use Raft's read index, not leases by
 //! clock. The leader confirms with a quorum that it still leads. Every other node requests the read index from the

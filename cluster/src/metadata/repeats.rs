@@ -13,7 +13,8 @@ const RETENTION: Duration = Duration::from_secs(30);
 /// Ids of the requests that this node has accepted as the leader.
 #[derive(Debug)]
 pub(super) struct AcceptedRequests {
-    /// Term at the start of this process. An earlier process may have led in it, and accepted unknown requests.
+    /// Term at the start of this process. An earlier process may have led in that term, and the ids that it accepted
+    /// are lost.
     first_term: u64,
     ids: Mutex<Ids>,
 }

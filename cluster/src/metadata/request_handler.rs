@@ -71,8 +71,8 @@ async fn propose(inner: &Inner, from: NodeId, request: &wire::Propose) -> Result
         let source = ProposalSource::OtherNode { command_id, term: request.term };
         inner.proposals.propose(command, source, PROPOSE_TIMEOUT)
     }));
-    // These futures start and queue in order, so the commands of one sender keep their order. With tokio's budget,
-    // those after about the 60th would start later and in reverse.
+    // These futures start and queue in order, so the commands of one sender keep their order. With tokio's cooperative
+    // scheduling budget, the futures after about the 60th would start later and in reverse.
     let results = tokio::task::coop::unconstrained(results).await;
     let answers = results.into_iter().map(message::result_to_wire).collect();
     Ok(ReplyKind::Proposed(wire::Proposed { answers }))

@@ -38,7 +38,8 @@ impl Metadata {
 }
 
 impl Drop for Inner {
-    /// A start that fails does not call [`Metadata::shutdown`]. The process ends only when no write waits for space.
+    /// Ends all waits for disk space, which would keep the process from exiting. Needed because a start that fails may
+    /// not call [`Metadata::shutdown`].
     fn drop(&mut self) {
         self.state.space().stop_waiting();
     }

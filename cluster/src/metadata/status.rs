@@ -142,8 +142,8 @@ impl Metadata {
         self.inner.state.totals()
     }
 
-    /// Whether the disk of the leader is nearly full, so that it accepts only deletions. It reports this with each
-    /// current read.
+    /// Whether the disk of the leader is nearly full, so that it accepts only deletions. Another node that leads
+    /// reports this with each read index.
     pub fn is_leader_low(&self) -> bool {
         let group = &self.inner.group;
         match group.leader() {
@@ -162,7 +162,7 @@ impl Metadata {
     pub fn has_crashed(&self) -> bool {
         let metrics = self.inner.group.raft.metrics();
         let has_ended = metrics.has_changed().is_err();
-        // A task that ends in any other way gives its reason first.
+        // Unless it panics, Raft's task stores an error in `running_state` before it ends.
         let has_reason = metrics.borrow().running_state.is_err();
         has_ended && !has_reason
     }

@@ -7,7 +7,8 @@ use proto::identity::NodeId;
 use super::{Metadata, leader};
 use crate::raft;
 
-/// Maximum number of attempts. While there are many writes, the other node may just lack the last of them.
+/// Maximum number of attempts. While there are many writes, an attempt can fail because the new leader lacks the newest
+/// entry.
 const MAX_ATTEMPTS: usize = 5;
 
 impl Metadata {

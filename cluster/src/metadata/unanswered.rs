@@ -1,8 +1,8 @@
 //! Finds out whether commands were applied although the leader did not answer, mostly because it was killed.
 //!
-//! Once an entry of a later leader is committed, no further entry of the earlier one can be. So as soon as this node
-//! has applied such an entry, it knows for each of its commands whether it was applied, and the others can be sent
-//! again. The leader refuses a request that arrives in another term than the sender expects.
+//! Once an entry of a later leader is committed, no further entry of the earlier leader can be. So as soon as this node
+//! has applied such an entry, it knows which of its commands were applied, and can send the others again. The leader
+//! refuses a request that arrives in another term than the sender expects.
 
 use cluster_core::{format_level, state};
 
@@ -28,7 +28,7 @@ pub(super) async fn complete_from_log(
 ) -> Vec<Proposal> {
     let mut applied = group.state.apply_notifier.applied();
     loop {
-        // Read before the outcomes: those of all entries up to this one are known.
+        // Read before the outcomes are, so that they include all entries up to `last`.
         let last = *applied.borrow_and_update();
         proposals = complete_known(group, proposals);
         if last.is_some_and(|last| last.leader_id.term > term) {

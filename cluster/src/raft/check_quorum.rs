@@ -18,12 +18,12 @@ use super::config::LEADER_LEASE;
 /// Time after which a node without a reply no longer counts for the quorum. Eight heartbeats, and longer than any
 /// round trip, since the next heartbeat waits for the reply to the last.
 pub(super) const QUORUM_TIMEOUT: Duration = Duration::from_millis(800);
-/// Time between two messages of a silent leader to the same node. The others have elected a new leader before the
-/// second.
+/// Time between two messages of a silent leader to the same node. Long enough for the other nodes to elect a new leader
+/// in between.
 const PROBE_INTERVAL: Duration = LEADER_LEASE.saturating_mul(2);
 
 /// Nodes that have replied lately, whether this node is silent as a leader, and when it last heard from another leader.
-/// Clones share it.
+/// Clones share this state.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct QuorumCheck(Arc<Mutex<QuorumCheckState>>);
 

@@ -18,8 +18,8 @@ pub(super) const LEADER_LEASE: Duration = Duration::from_millis(600);
 /// Time between two heartbeats to learners, if there is nothing new. Also the longest time that an edge's request for
 /// new entries stays open.
 pub(super) const LEARNER_HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
-/// Lease of a leader for learners: a heartbeat, a request and a little more. Not longer, since a new voter that still
-/// takes itself for a learner also uses it, and would delay an election.
+/// Lease of a leader for learners: [`LEARNER_HEARTBEAT_INTERVAL`], [`REQUEST_TIMEOUT`] and a margin. Not longer, since
+/// a new voter uses it until it learns of its vote, and would delay an election.
 pub(super) const LEARNER_LEASE: Duration = Duration::from_millis(1700);
 /// Longest time for a Raft request: a round trip between continents, and a sync of a slow disk.
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);

@@ -4,8 +4,8 @@
 //! leader would send every entry to each edge. Hundreds of edges would be too many for that.
 //!
 //! An edge sends its next request as soon as it has applied the last reply. If there is nothing new, the request waits
-//! here. So a reply has all entries since the last one: in a busy cluster, these are many at once. Only entries that
-//! this node has applied are sent. They are never taken back, so any full node can send them.
+//! here. So a reply has the entries since the previous reply, which are many in a busy cluster. Only entries that this
+//! node has applied are sent. They are never taken back, so any full node can send them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -41,7 +41,7 @@ const MAX_REPLY_DELAY: Duration = Duration::from_millis(100);
 /// this much between two interruptions.
 const MAX_REPLY_BYTES: u64 = 256 << 10;
 
-/// Maximum number of filtered states that are created in parallel.
+/// Maximum number of filtered snapshots that are created in parallel.
 const MAX_CONCURRENT_SNAPSHOTS: usize = 4;
 /// Idle time after which a transfer starts again from the beginning.
 const TRANSFER_TTL: Duration = Duration::from_secs(60);
@@ -89,8 +89,8 @@ impl EdgeLogSender {
         }
     }
 
-    /// Returns the reply to a request of an edge. Waits little longer than [`LEARNER_HEARTBEAT_INTERVAL`] before it
-    /// begins to send. Cancel safe.
+    /// Returns the reply to a request of an edge. Waits for new entries for about [`LEARNER_HEARTBEAT_INTERVAL`] at
+    /// most. Cancel safe.
     pub(crate) async fn handle_request(&self, raft: &Raft, edge: NodeId, request: &[u8]) -> Vec<u8> {
         let reply = self.reply(raft, edge, request).await;
         let refused = |reason: &str| Kind::Refused(wire::Refused { reason: reason.to_owned() });
@@ -112,7 +112,7 @@ impl EdgeLogSender {
         self.next_entries(raft, edge, record.repositories, request).await
     }
 
-    /// Returns the entries behind those that the edge has, or a part of a snapshot.
+    /// Returns the entries after those that the edge has, or a part of a snapshot.
     async fn next_entries(
         &self,
         raft: &Raft,
@@ -155,8 +155,8 @@ impl EdgeLogSender {
         Ok(Kind::Entries(message::append_to_wire(&append)))
     }
 
-    /// Waits for an entry behind `after`, for at most [`LEARNER_HEARTBEAT_INTERVAL`]. Returns the last entry that this
-    /// node has applied.
+    /// Waits for an entry later than `after`, for at most [`LEARNER_HEARTBEAT_INTERVAL`]. Returns the last entry that
+    /// this node has applied.
     async fn wait_for_entries(&self, after: Option<LogId<u64>>) -> Option<LogId<u64>> {
         let mut applied = self.state.apply_notifier.applied();
         if *applied.borrow() <= after {
@@ -224,7 +224,7 @@ impl EdgeLogSender {
     }
 }
 
-/// Returns the chunk of a snapshot behind the bytes that the edge has; the first chunk if it has another snapshot.
+/// Returns the chunk that follows the bytes that the edge has; the first chunk if these are of another snapshot.
 async fn next_chunk(
     vote: Vote<u64>,
     meta: &SnapshotMeta<u64, BasicNode>,

@@ -41,8 +41,8 @@ impl EdgeProgress {
         current.map(|(edge, (applied, _))| (*edge, *applied)).collect()
     }
 
-    /// Waits until all edges that follow this node have applied the entry at `index`. Returns those that have not
-    /// within the timeout. Edges without a state are ignored, since they serve nothing yet. Cancel safe.
+    /// Waits until all edges that follow this node have applied the entry at `index`. Returns the edges that are still
+    /// behind after `max_delay`. Edges without a state are ignored, since they serve nothing yet. Cancel safe.
     pub(crate) async fn late_edges(&self, index: u64, max_delay: Duration) -> Vec<NodeId> {
         let is_late = |applied: u64| (1..index).contains(&applied);
         let all_applied = |positions: &Positions| {

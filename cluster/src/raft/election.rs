@@ -36,7 +36,7 @@ const ELECTION_RETRY_DELAY: Duration = Duration::from_millis(150);
 pub(super) const REPLY_TIMEOUT: Duration = Duration::from_millis(300);
 /// A leader's disk counts as stuck when writing the log takes this long. Proposals time out earlier.
 const DISK_TIMEOUT: Duration = Duration::from_secs(2);
-/// Shortest silence of a leader with a stuck disk, so that the others elect a new one even if it responds at times.
+/// Shortest silence of a leader with a stuck disk, so that a new leader is elected even if the disk responds at times.
 const STUCK_DISK_SILENCE: Duration = LEADER_LEASE.saturating_mul(3);
 /// Longest time from a transfer of leadership to the new leader.
 pub(super) const TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -114,7 +114,7 @@ impl ElectionTask {
     pub(crate) async fn run(self) {
         let mut pause = Duration::ZERO;
         let (mut last_heartbeat, mut stuck_until) = (Instant::now(), Instant::now());
-        // The wait for a leader begins at the start.
+        // The first wait for a leader begins when this task starts.
         let start = Instant::now();
         let mut wait_start = start;
         let (mut random_delay, mut vote) = (environment::random_duration(MAX_RANDOM_DELAY), None);
@@ -174,8 +174,8 @@ impl ElectionTask {
         }
     }
 
-    /// Silences a leader that hears no quorum, so that another node is elected. The same for a leader whose disk was
-    /// stuck lately, if the other nodes have a quorum without it. See [`super::check_quorum`].
+    /// Silences a leader that hears no quorum, so that another node is elected. Also silences a leader whose disk was
+    /// stuck lately, unless it is the only voter. See [`super::check_quorum`].
     fn update_silence(&self, state: &ElectionState, stuck_until: Instant) {
         let (quorum_check, now) = (&self.transport.quorum_check, Instant::now());
         let voters = || state.membership.voter_ids();

@@ -1,6 +1,6 @@
 //! Sends Raft's requests over a [`TransportHandle`].
 //!
-//! openraft gives a request the time between two heartbeats, then sends it again. A large entry may take longer over a
+//! openraft waits [`REQUEST_TIMEOUT`] for a reply, then sends the request again. A large entry may take longer over a
 //! slow link. So a request in progress is not cancelled: its repetition waits for the same reply. Meanwhile, empty
 //! requests keep the follower from starting an election.
 
@@ -26,7 +26,8 @@ use super::snapshot_sender;
 use super::transport::{Member, TransportError, TransportHandle};
 use crate::storage::{LogStore, OutgoingSnapshot, TypeConfig};
 
-/// Timeout of a request with few entries. A lost request is repeated after this time.
+/// Timeout of a request with entries, without the extra time for their size. A lost request is repeated after this
+/// time.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(1);
 /// Slowest link that can carry large entries, in bytes per second.
 const MIN_BYTES_PER_SECOND: u64 = 256 << 10;

@@ -16,7 +16,7 @@ use super::message::ChunkInfo;
 use crate::environment;
 use crate::storage::{SnapshotFile, StateSnapshot, StateStore, Storable, StorageError};
 
-/// Idle time after which another transfer may replace this one.
+/// Idle time after which even a transfer from an older leader may replace the current transfer.
 const REPLACEABLE_AFTER: Duration = Duration::from_secs(10);
 /// Idle time after which a transfer is deleted.
 const TRANSFER_TTL: Duration = Duration::from_secs(120);
@@ -70,7 +70,8 @@ impl IncomingSnapshot {
         }
     }
 
-    /// Id of the snapshot that is being received, and the number of received bytes. Without one, empty and 0.
+    /// Id of the snapshot that is being received, and the number of received bytes. Empty and 0 if no transfer waits
+    /// for its next chunk.
     pub(super) fn progress(&self) -> (String, u64) {
         match &*self.slot.lock() {
             TransferSlot::Receiving(snapshot) => (snapshot.meta.snapshot_id.clone(), snapshot.received),

@@ -19,7 +19,7 @@ const CHUNK_BYTES: usize = 1 << 20;
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
 /// Longest time for the receiver to verify and install the snapshot.
 const INSTALL_TIMEOUT: Duration = Duration::from_secs(300);
-/// Time before a snapshot is written again that did not fit on the disk.
+/// Time before a retry after the snapshot file could not be written, for example because the disk is full.
 const FILE_RETRY_DELAY: Duration = Duration::from_secs(10);
 
 type SendError = StreamingError<TypeConfig, Fatal<u64>>;
@@ -66,7 +66,7 @@ pub(super) async fn send_snapshot(
             return Ok(SnapshotResponse::new(vote));
         }
         // The first chunk is empty and asks how much the receiver has. After that, a wrong count means that another
-        // transfer came in between or that the received data was deleted. The next try starts from the beginning.
+        // transfer came in between or that the received data was deleted. The next try asks for the count again.
         if reply.received >= size || (chunk_len > 0 && reply.received != offset + chunk_len) {
             return Err(CallError::InvalidReply.into());
         }
@@ -76,7 +76,7 @@ pub(super) async fn send_snapshot(
     }
 }
 
-/// Reads the bytes of `file` from `offset` on, up to the given number.
+/// Reads up to `max_len` bytes of `file` from `offset` on.
 pub(super) async fn read_chunk(
     file: &Arc<SnapshotFile>,
     offset: u64,
@@ -89,7 +89,8 @@ pub(super) async fn read_chunk(
     if data.is_empty() { Err(CallError::InvalidReply.into()) } else { Ok(data) }
 }
 
-/// Raft stops at a storage error, so only a damaged state is one. For other reasons the snapshot is sent again.
+/// Reports only a damaged state as a storage error, because that stops Raft. After an error of the snapshot file, the
+/// snapshot is sent again.
 fn send_error(error: &StorageError) -> SendError {
     match error {
         StorageError::Snapshot { .. } => Unreachable::new(error).into(),

@@ -22,7 +22,7 @@ pub(crate) async fn transfer_leadership(
     to: Option<u64>,
     transport: &TransportHandle,
 ) -> bool {
-    /// Longest wait until that voter has all entries.
+    /// Longest wait until the successor has all entries.
     const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(100);
     let has_caught_up = |metrics: &Metrics| successors(metrics, node, to).is_none_or(|(_, lag)| lag == 0);
     let caught_up = raft.wait(Some(CATCH_UP_TIMEOUT)).metrics(has_caught_up, "equal logs").await;
@@ -47,7 +47,7 @@ pub(crate) async fn transfer_leadership(
     false
 }
 
-/// The voter `to`, or else the voters with the most log entries, and the number that they lack. `None`: this node does
+/// The voter `to`, or else the voters with the most log entries, and how many entries they lack. `None`: this node does
 /// not lead, or there is no such voter.
 fn successors(metrics: &Metrics, node: u64, to: Option<u64>) -> Option<(Vec<Member>, u64)> {
     let replication = metrics.replication.as_ref().filter(|_| metrics.current_leader == Some(node))?;

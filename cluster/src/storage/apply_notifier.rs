@@ -24,7 +24,7 @@ pub(crate) struct ApplyNotifier {
 /// Effects of log entries that receivers are notified of.
 #[derive(Debug, Default)]
 pub(super) struct Effects {
-    /// For each command, the blob that it drops. After [`Effects::confirmed`], only if it did.
+    /// For each command, the blob that it drops. After [`Effects::confirmed`], only blobs that were really dropped.
     drops: Vec<Option<DroppedBlob>>,
     /// Whether a node was added, changed or removed.
     changes_nodes: bool,

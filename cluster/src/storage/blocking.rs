@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use super::error::StorageError;
 use crate::environment;
 
-/// Runs `work` on a thread that may block. A panic counts as one of the storage engine; `path` is its file.
+/// Runs `work` on a thread that may block. A panic becomes [`StorageError::EnginePanicked`] for the file `path`.
 pub(super) async fn blocking<T: Send + 'static>(
     path: PathBuf,
     work: impl FnOnce() -> Result<T, StorageError> + Send + 'static,

@@ -82,7 +82,7 @@ impl Directory {
             write_format_file(dir, &format).map_err(io_error(dir))?;
         }
         let snapshots = dir.join("snapshot");
-        // It has only incomplete snapshots. If removing them fails, the next line reports the problem, if there is one.
+        // The directory has only incomplete snapshots. A failed removal matters only if the next line fails, too.
         let _ = fs::remove_dir_all(&snapshots);
         fs::create_dir_all(&snapshots).map_err(io_error(&snapshots))?;
         let installing = InstallStatus::default();

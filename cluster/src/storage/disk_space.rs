@@ -36,7 +36,7 @@ struct SpaceState {
     is_stopping: AtomicBool,
 }
 
-/// In bytes.
+/// Result of one measurement, in bytes.
 struct Measured {
     free: u64,
     reserve: u64,
@@ -75,7 +75,7 @@ impl DiskSpace {
         self.measure().is_some_and(|space| bytes <= space.free)
     }
 
-    /// Waits until at least an eighth of the default reserve is free. Blocks.
+    /// Waits until an eighth of the reserve is free, or an eighth of [`MAX_RESERVE`] if that is less. Blocks.
     ///
     /// Called before a change of the state. redb holds locks while it writes. If it waited for space then, readers
     /// would wait, too.
@@ -127,7 +127,7 @@ impl DiskSpace {
         result
     }
 
-    /// Measures the free space. If there is enough, the ballast takes up half of the reserve again. Blocks.
+    /// Measures the free space. If there is enough, grows the ballast back to half the size of the reserve. Blocks.
     pub(crate) fn refresh(&self) {
         let Some(Measured { free, reserve }) = self.measure() else { return };
         let size = reserve / 2;

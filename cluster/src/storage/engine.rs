@@ -4,8 +4,8 @@
 //! consistent views, and was slower and larger in tests.
 //!
 //! redb does not verify its checksums when it reads. So every value has its own checksum over its key and content, and
-//! a flipped byte is a read error, never another value. A flipped byte in the tree above the values could still hide
-//! one. So opening verifies the whole file, unless that would take too long.
+//! a flipped byte is a read error, never another value. A flipped byte in redb's B-tree could still hide a value. So
+//! opening verifies the whole file, unless that would take too long.
 
 mod checksum;
 mod silent_panic;
@@ -56,7 +56,7 @@ pub(super) struct Engine {
 }
 
 impl Drop for Engine {
-    /// redb writes when it is closed. That must not wait for space, and it frees more without an open view.
+    /// redb writes when it is closed. That write must not wait for space, and frees more pages if no view is open.
     fn drop(&mut self) {
         self.space.stop_waiting();
         *self.current_view.get_mut() = None;

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-/// Why the metadata on this node's disk cannot be used. Always fatal for the node.
+/// Why the metadata on this node's disk cannot be used. Fatal for the node, except for errors of snapshot files.
 #[derive(Debug, thiserror::Error)]
 pub enum StorageError {
     /// The disk is broken, or the file is damaged.

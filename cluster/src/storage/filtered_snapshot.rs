@@ -1,8 +1,8 @@
 //! Content of the state for an edge that may see only some repositories.
 //!
-//! Such an edge gets no log entries, since these name all repositories. It gets its part of the state, then the
-//! changes to that part. Both are snapshots for Raft. In a snapshot with changes, the first pair names the state that
-//! they apply to, and a key with the prefix [`DELETED_PREFIX`] is deleted.
+//! Such an edge gets no log entries, since these name all repositories. It gets its part of the state, then the changes
+//! to that part. Both are snapshots for Raft. In a snapshot with changes, the key [`BASE_POSITION`] names the state
+//! that they apply to, and the prefix [`DELETED_PREFIX`] marks a deleted key.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -24,8 +24,8 @@ const DELETED_PREFIX: &[u8] = b"\0gone";
 
 /// Maximum memory for the keys that changed last, in bytes. Enough for some thousand pushes.
 const MAX_BYTES: usize = 8 << 20;
-/// As [`MAX_BYTES`], until an edge requests changes from this node. Most nodes never get such a request. An edge sends
-/// one about every second.
+/// As [`MAX_BYTES`], until an edge requests changes from this node. Most nodes never get such a request. An edge that
+/// follows this node sends a request about every second.
 const MAX_BYTES_UNUSED: usize = 2 << 20;
 /// Memory for a key beside its own bytes.
 const KEY_OVERHEAD_BYTES: usize = 48;
@@ -86,7 +86,7 @@ fn bytes(keys: &[Vec<u8>]) -> usize {
     keys.iter().map(|key| key.len() + KEY_OVERHEAD_BYTES).sum()
 }
 
-/// Calls `visit` for the pairs that an edge needs whose state is at `after`.
+/// Calls `visit` for each pair that an edge needs. `after`: the last entry that the edge has applied.
 pub(super) fn scan(
     filter: FilteredState<'_>,
     reader: &Reader,

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use cluster_core::state::totals::{Subtotals, Totals};
 use parking_lot::Mutex;
 
-/// Clones share the totals.
+/// Totals of the state, counted on first use. Clones share them.
 #[derive(Clone, Debug, Default)]
 pub(super) struct KeptTotals {
     phase: Arc<Mutex<Phase>>,
@@ -67,7 +67,7 @@ impl KeptTotals {
         let counted = count();
         let mut phase = self.phase.lock();
         let Phase::Counting(writes) = std::mem::take(&mut *phase) else {
-            // The count may be of the state before a snapshot, so it is not kept.
+            // A snapshot replaced the state during the count, so the result is not kept.
             return Ok(counted?.subtotals.totals());
         };
         let mut state = counted?;

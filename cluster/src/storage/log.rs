@@ -49,7 +49,7 @@ pub(crate) struct LogStore {
     segments: Arc<Segments>,
     table: Arc<Mutex<EntryTable>>,
     syncer: Arc<Syncer>,
-    /// Made durable before the log entries that it has applied are purged.
+    /// File of the state. Synced before the log entries that it has applied are purged.
     state: Arc<Engine>,
     installing: InstallStatus,
     /// Whether the index of the last committed entry is synced to disk before the entry is applied.
@@ -120,7 +120,8 @@ impl LogStore {
     }
 
     /// From now on, syncs the index of the last committed entry before that entry is applied. After a crash, the node
-    /// can then restore the state that it has shown without any other node. Costs one more sync for each step.
+    /// can then restore the state that it has shown without any other node. Costs one more sync each time the commit
+    /// index advances.
     pub(crate) fn sync_before_apply(&self) {
         self.syncs_before_apply.store(true, Ordering::Relaxed);
     }
@@ -152,7 +153,7 @@ impl LogStore {
     fn write_blocking(&self, records: &[Record], sync: SyncMode) -> Result<(), StorageError> {
         if self.segments.is_full() {
             let rotated = self.segments.rotate(&Record::Head(self.head()).encode());
-            // A failure can stop all writes, which callers that wait for a sync must learn.
+            // A failed rotation can stop all writes. Callers that wait for a sync must then get an error.
             rotated.inspect_err(|_| self.syncer.publish(&self.segments.sync()))?;
         }
         let payloads: Vec<_> = records.iter().map(Storable::encode).collect();
@@ -266,7 +267,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         written.map_err(|error| StorageIOError::write_logs(&error).into())
     }
 
-    /// Without IO, if the state with the entries is on disk: see [`purged_files`].
+    /// Needs no IO if the state on disk already has the purged entries: see [`purged_files`].
     async fn purge(&mut self, log_id: LogId<u64>) -> Result<(), RaftStorageError<u64>> {
         let purgeable =
             self.installing.wait_until_purgeable(log_id.index, || applied_index(&self.state)).await;

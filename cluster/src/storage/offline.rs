@@ -32,7 +32,7 @@ const CACHE_BYTES: usize = 64 << 20;
 const PAGE_BYTES: usize = 1 << 20;
 
 /// All data on the disk of one node: its state, and the effects of all entries in its log, committed or not. Includes
-/// everything that was acknowledged with the vote of this node.
+/// every acknowledged write whose quorum included this node.
 #[derive(Debug)]
 pub struct OfflineState {
     state: StagedView<Reader>,
@@ -131,7 +131,7 @@ impl View for OfflineState {
     }
 }
 
-/// Only member and position of a new group that starts with an existing state.
+/// The single member and the log position of a new group that starts with an existing state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BootstrapConfig {
     pub node: NodeId,
@@ -139,7 +139,7 @@ pub struct BootstrapConfig {
     pub position: Position,
 }
 
-/// Creates the metadata directory `dir` for a group of one whose state is `pairs`, durably. Replaces the rest of an
+/// Creates the metadata directory `dir` for a group of one whose state is `pairs`, durably. Deletes the files of an
 /// earlier try. Not cancel safe: the work continues, and leaves an incomplete directory.
 ///
 /// # Errors

@@ -56,7 +56,7 @@ fn applied_in(
     view.get(APPLIED)?.map(|value| LogId::decode(path, APPLIED, &value)).transpose()
 }
 
-/// Index of the last entry that the state in `engine` has. Each request reads it, so this does not read the members.
+/// Index of the last entry that the state in `engine` has. Called for each request, so it skips decoding the members.
 pub(super) fn applied_index(engine: &Engine) -> Option<u64> {
     let applied = applied_in(&engine.reader().ok()?, &engine.path).ok()?;
     applied.map(|log_id| log_id.index)

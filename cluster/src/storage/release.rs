@@ -1,4 +1,4 @@
-//! The levels that this release supports, and the first log entry that it does not.
+//! The format levels that this release supports, and the first log entry that it cannot apply.
 
 use std::sync::{Arc, OnceLock};
 

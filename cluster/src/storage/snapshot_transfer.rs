@@ -131,7 +131,7 @@ impl InstallStatus {
         end: u64,
         mut applied: impl FnMut() -> Option<u64>,
     ) -> Result<(), StorageError> {
-        /// The state does not notify anybody of its progress, so this polls it.
+        /// Time between two calls of `applied`. There is no notification to wait for here.
         const POLL_INTERVAL: Duration = Duration::from_millis(2);
         loop {
             let phase = *self.0.borrow();

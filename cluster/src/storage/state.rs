@@ -83,7 +83,7 @@ impl StateStore {
         self.engine.reader()
     }
 
-    /// Blocks, for long only at the first call after the start or a snapshot.
+    /// Blocks. Only the first call after the start or a snapshot is slow, because it counts the whole state.
     pub(crate) fn totals(&self) -> StateResult<Totals, Reader> {
         self.totals.get(|| {
             let reader = self.reader().map_err(StateError::View)?;
@@ -107,7 +107,7 @@ impl StateStore {
         self.node(node).is_some_and(|record| record.kind == NodeKind::Edge)
     }
 
-    /// Index of the last applied entry. `None` also if it cannot be read, which `Directory` rejects.
+    /// Index of the last applied entry. `None` also if it cannot be read; `Directory::open` fails in that case.
     pub(crate) fn applied_index(&self) -> Option<u64> {
         applied_index(&self.engine)
     }
@@ -140,8 +140,8 @@ impl StateStore {
     }
 
     /// The snapshot that is being sent, if the log still has the entries after it. A snapshot that was built at the
-    /// start of the transfer may have let the log purge them. The receiver of the older one would then request it
-    /// forever.
+    /// start of the transfer may have let the log purge them. The receiver would then need a snapshot again, and get
+    /// the same old one forever.
     pub(super) fn current_outgoing(&self) -> Option<Snapshot<TypeConfig>> {
         let sent = self.outgoing.current()?;
         if sent.meta.last_log_id.map(|log_id| log_id.index) >= self.log.purged_index() {
@@ -186,7 +186,7 @@ impl StateStore {
             effects.extend(entry_effects);
         }
         self.write(staged, last, durability)?;
-        // Before the notification, so that whoever gets it knows the outcomes of all entries up to `last`.
+        // Before the notification, so that its receivers know the outcomes of all entries up to `last`.
         self.awaited_commands.record(awaited);
         self.apply_notifier.notify(last, effects);
         Ok(responses)

@@ -73,7 +73,7 @@ impl RaftStateMachine<TypeConfig> for StateStore {
     {
         let responses = self.apply_all(entries.into_iter().collect()).await;
         if responses.is_err() {
-            // Otherwise the log would wait until the state reaches the next snapshot.
+            // Otherwise a purge of the log could wait forever for a snapshot to be installed.
             self.installing.fail();
         }
         responses

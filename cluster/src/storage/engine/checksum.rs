@@ -1,4 +1,4 @@
-//! Checksums of the values in the storage engine: 8 bytes behind each value, over its key and content.
+//! Checksums of the values in the storage engine: 8 bytes after each value, over its key and content.
 
 use std::path::Path;
 

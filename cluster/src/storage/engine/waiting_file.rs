@@ -19,7 +19,7 @@ thread_local! {
     static MAY_WAIT: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Returns the result of `change`. Its writes wait while the disk is full.
+/// Runs `change`. Meanwhile, writes of this thread to a [`WaitingFile`] wait while the disk is full.
 pub(super) fn wait_while_full<T>(change: impl FnOnce() -> T) -> T {
     let could_wait = MAY_WAIT.replace(true);
     let result = change();

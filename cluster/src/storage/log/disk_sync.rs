@@ -1,7 +1,7 @@
 //! Tracks how much of the log is on disk.
 //!
-//! A leader sends an entry to the others while its own disk still writes it, as Raft allows (thesis, 10.2.1). But
-//! openraft counts the leader's copy at once. So everything that follows from a commit waits here for the disk: to
+//! A leader sends an entry to the others while its own disk still writes it, as Raft allows (Ongaro's thesis, 10.2.1).
+//! But openraft counts the leader's copy at once. So everything that follows from a commit waits here for the disk: to
 //! apply the entry, to answer its proposer and to tell other nodes of the commit.
 
 use std::sync::{Arc, OnceLock};
@@ -124,8 +124,8 @@ impl LogStore {
     }
 
     /// Returns `committed`, or the last entry before it that is on disk. An entry of an earlier leader counts as
-    /// committed only with a later one of this leader (Raft paper, 5.4.2). Without such an entry on disk, returns
-    /// `None`.
+    /// committed only together with a later entry of this leader (Raft paper, 5.4.2). Without such an entry on disk,
+    /// returns `None`.
     pub(crate) fn committed_on_disk(&self, committed: Option<LogId<u64>>) -> Option<LogId<u64>> {
         let synced = (*self.syncer.shared.synced.borrow()).unwrap_or_default();
         let last = self.table.lock().last_synced(synced);

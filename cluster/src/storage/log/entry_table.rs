@@ -41,7 +41,7 @@ impl Record {
     }
 }
 
-/// Values of the log beside its entries.
+/// Everything that the log stores apart from its entries.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(in crate::storage) struct LogHead {
     pub(in crate::storage) owner: Option<u64>,
@@ -59,7 +59,7 @@ pub(super) struct EntryLocation {
     pub(super) start: SegmentOffset,
     /// Size of the record, in bytes.
     pub(super) len: usize,
-    /// The entry is on disk once this many bytes of the log are. Counted from the start of the process.
+    /// Number of synced bytes at which the entry is on disk. Counts the bytes appended since the process started.
     pub(super) end: u64,
 }
 
@@ -158,7 +158,7 @@ impl EntryTable {
         self.locations(index, index.saturating_add(1)).next()
     }
 
-    /// Whether the entry is this node's own, written as the leader that it still is.
+    /// Whether this node leads and wrote the entry in its current term.
     pub(super) fn is_own_entry(&self, log_id: LogId<u64>) -> bool {
         self.head.vote.is_some_and(|vote| {
             vote.committed
@@ -168,7 +168,7 @@ impl EntryTable {
         })
     }
 
-    /// Returns the last entry that is on disk once `synced` bytes of the log are.
+    /// Returns the last entry that is on disk when `synced` bytes are synced, counted as in [`EntryLocation::end`].
     pub(super) fn last_synced(&self, synced: u64) -> Option<LogId<u64>> {
         let count = self.locations.partition_point(|location| location.end <= synced);
         match count.checked_sub(1) {

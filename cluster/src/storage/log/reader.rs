@@ -15,8 +15,8 @@ use super::entry_table::{EntryLocation, Record};
 const MAX_READ_BYTES: u64 = 4 << 20;
 
 impl LogStore {
-    /// Returns the end of the longest range that starts at `start`, ends at `end` at the latest, and is within the
-    /// given number of bytes. It has at least one entry.
+    /// Returns the end of the longest range that starts at `start`, ends at `end` at the latest, and has at most
+    /// `max_bytes`. The range has at least one entry.
     pub(crate) fn batch_end(&self, start: u64, end: u64, max_bytes: u64) -> u64 {
         let table = self.table.lock();
         let mut bytes = 0;

@@ -317,7 +317,7 @@ fn create_segment(dir: &Path, number: u64, head: &[u8]) -> io::Result<Segment> {
     Ok(Segment { file: Arc::new(file), len, reserved: len })
 }
 
-/// Calls `visit` for each valid frame. Returns the offset behind the last one.
+/// Calls `visit` for each valid frame. Returns the offset after the last one.
 fn read_frames(
     path: &Path,
     segment: u64,

@@ -1,4 +1,4 @@
-//! Ends the leadership of an earlier process at the start.
+//! At the start of a node, ends the leadership that it had before the restart.
 
 use openraft::Vote;
 use proto::identity::NodeId;
