@@ -115,7 +115,7 @@ impl DataSet {
         &self.head.ecosystems
     }
 
-    /// Returns the last day on which a distribution supports a release.
+    /// Returns the last day on which a distribution supports a release. `id` is the `ID` of `os-release`.
     pub fn supported_until(&self, id: &str, version: &str) -> Option<&str> {
         let matches = |support: &&Support| support.id == id && support.version == version;
         self.head.support.iter().find(matches).map(|support| support.until.as_str())

@@ -92,7 +92,7 @@ pub struct Affected {
     pub urgency: Option<String>,
 }
 
-/// Affected versions, given by the events at which the state changes.
+/// Affected versions, given by the versions at which the vulnerability begins and ends.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Range {
     /// Whether the versions follow semantic versioning, instead of the ecosystem's order.
@@ -103,7 +103,8 @@ pub struct Range {
     pub events: Vec<Event>,
 }
 
-/// Change of the state from a version on. The order of the variants is the order of events at the same version.
+/// Version at which an affected range begins or ends. The order of the variants is the order of events at the same
+/// version.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Event {
     /// Affected from this version on. `0` is below all versions.

@@ -9,10 +9,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::read_at::ReadAt;
 
-/// Uncompressed size from which a block is complete. Larger blocks compress better but are slower to search.
+/// Uncompressed size in bytes from which a block is complete. Larger blocks compress better but are slower to search.
 const BLOCK_SIZE: usize = 64 * 1024;
 
-/// Maximum uncompressed size of a block. It also limits the value of one key.
+/// Maximum uncompressed size of a block, in bytes. It also limits the value of one key.
 const MAX_BLOCK_SIZE: usize = 128 * 1024 * 1024;
 
 /// Compression level of zstd. Higher levels take much longer and save little.

@@ -55,7 +55,8 @@ pub(super) fn parse_support(file: impl Read) -> Result<Vec<Support>, ImportError
     Ok(support)
 }
 
-/// Parses `alpine-not-affected.json`, `{package: {cve: [branch]}}`. Returns the CVE ids by ecosystem, tab, package.
+/// Parses `alpine-not-affected.json`, `{package: {cve: [branch]}}`. Returns the CVE ids under the key
+/// `<ecosystem>\t<package>`.
 pub(super) fn parse_not_affected(file: impl Read) -> Result<BTreeMap<String, Vec<String>>, ImportError> {
     let packages: BTreeMap<String, BTreeMap<String, Vec<String>>> =
         serde_json::from_str(&read_text(file)?).map_err(|_| ImportError::Enrichment)?;

@@ -18,7 +18,7 @@ pub enum ImportError {
     TooLarge,
     #[error("the file of scores, ends of support or unaffected packages is invalid")]
     Enrichment,
-    /// Ecosystem with less than nine tenths of its earlier advisories.
+    /// Ecosystem that has less than 90 % of its earlier number of advisories.
     #[error("the new data set has only {now} advisories for {ecosystem}, the current one has {before}")]
     TooFewAdvisories {
         /// Name, such as `Debian`.

@@ -55,8 +55,8 @@ pub(super) struct Record {
     /// Time of the latest change, RFC 3339, in whole seconds.
     pub(super) changed: String,
     pub(super) advisory: Advisory,
-    /// Affected versions by ecosystem, tab, package. Empty: the advisory was withdrawn, or affects no supported
-    /// ecosystem.
+    /// Affected versions, each with its key `<ecosystem>\t<package>`. Empty: the advisory was withdrawn, or affects no
+    /// supported ecosystem.
     pub(super) affected: Vec<(String, Affected)>,
 }
 
@@ -75,7 +75,7 @@ pub(super) fn read(json: &[u8]) -> Option<Record> {
         .collect();
     let aliases = aliases(&osv);
     let is_about_security = !aliases.is_empty() || !is_other_update(&osv);
-    // Debian announces no minor vulnerabilities, so one without a CVE id is at least medium.
+    // Debian announces no minor vulnerabilities, so an announcement without a CVE id is at least medium.
     let is_unnumbered = aliases.is_empty() && begins_with(&osv.id, &DEBIAN_PREFIXES);
     let severity = own_severity(&osv, &affected, &severities).or(is_unnumbered.then_some(Severity::Medium));
     let advisory = Advisory {

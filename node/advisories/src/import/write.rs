@@ -102,7 +102,7 @@ fn with_enrichments(
     advisory
 }
 
-/// Advisories by ecosystem, tab, package.
+/// Advisories by the key `<ecosystem>\t<package>`, and statistics by ecosystem.
 #[derive(Default)]
 struct Packages {
     packages: BTreeMap<String, PackageAdvisories>,
@@ -148,7 +148,7 @@ fn family(ecosystem: &str) -> &str {
     ecosystem.split(':').next().unwrap_or(ecosystem)
 }
 
-/// Compares whole ecosystems only, because single releases can end.
+/// Compares whole ecosystems only, such as `Debian`, because the advisories of one release can disappear at its end.
 fn check_ecosystems(
     before: &BTreeMap<String, EcosystemStats>,
     now: &BTreeMap<String, EcosystemStats>,

@@ -64,7 +64,7 @@ fn backport(package: &Package, release: Option<&OsRelease>) -> Option<(Key, Stri
     Some((Key { ecosystem, name }, version.to_owned()))
 }
 
-/// Returns the ecosystem. For a distribution without published advisories, this is its own name.
+/// Returns the ecosystem. For a distribution without published advisories, this is `<id>:<version>` of the release.
 fn ecosystem(kind: PackageKind, release: Option<&OsRelease>) -> String {
     let name = match kind {
         PackageKind::PyPi => "PyPI",

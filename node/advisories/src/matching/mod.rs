@@ -36,7 +36,7 @@ use range::VersionMatch;
 pub use statement::{VexError, VexStatement, VexStatus};
 use vulnerability::{Hit, Vulnerability};
 
-/// Maximum number of statements without a finding that a report lists.
+/// Maximum number of VEX statements that a report lists as matching no finding.
 const MAX_UNMATCHED_STATEMENTS: usize = 100;
 
 /// Matches an image's packages with the data set. `today` (`2026-12-19`) decides whether its distribution is still
@@ -143,7 +143,7 @@ struct Matcher<'a> {
 
 impl<'a> Matcher<'a> {
     /// Groups the packages by the key and version under which advisories list them, since many come from one source
-    /// package. Packages of languages that the distribution installed are left out, because its advisories cover them.
+    /// package. Leaves out language packages that the distribution installed, which its advisories cover.
     fn package_versions(&self) -> BTreeMap<Key, BTreeMap<String, Vec<&'a ImagePackage>>> {
         let release = self.inventory.release.as_ref();
         let mut groups: BTreeMap<Key, BTreeMap<_, Vec<_>>> = BTreeMap::new();

@@ -82,7 +82,7 @@ fn is_alike(version: &str, fixed: &str, modules: &[&str]) -> bool {
         return is_of(&version, stream);
     }
     let has_number = |stream: &&str| stream.starts_with(|first: char| first.is_ascii_digit());
-    // The stream `rhel` of `virt` has all major versions, one after the other.
+    // A stream without a number, such as `virt:rhel`, moves from one major version to the next.
     (!streams.is_empty() && !streams.iter().any(has_number))
         || version.split('.').next() == fixed.split('.').next()
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::record::Advisory;
 
-/// Prefixes of ids that other databases reuse, the most common first.
+/// Prefixes of ids that other databases list as aliases, the most common first.
 const ID_PREFIXES: [&str; 2] = ["CVE-", "GHSA-"];
 
 pub(super) fn cves(advisory: &Advisory) -> BTreeSet<&str> {

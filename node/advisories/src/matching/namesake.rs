@@ -1,4 +1,5 @@
-//! Finds advisories that may concern a Java archive whose group is unknown or guessed.
+//! Finds advisories that may concern a Java archive whose Maven group is unknown or guessed. A *namesake* is a package
+//! with the same artifact name in another group.
 
 use std::collections::BTreeSet;
 

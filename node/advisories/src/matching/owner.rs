@@ -1,4 +1,4 @@
-//! Decides which advisories apply to packages that a package of the operating system installed.
+//! Decides which advisories apply to a package that has an *owner*: the system package that installed it.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -36,8 +36,8 @@ pub(super) fn match_version(affected: &Affected, version: &str, order: VersionOr
     result
 }
 
-/// Returns the lowest fixed version above a listed one. Ranges begin at a release, so its release candidates are only
-/// in the list of versions.
+/// Returns the lowest fixed version above `version`, which an advisory lists outside of its ranges. This happens for
+/// release candidates, because a range begins at the release.
 fn next_fixed(ranges: &[Range], version: &str, order: VersionOrder) -> Option<String> {
     let is_fixed = |event: &&Event| matches!(event, Event::Fixed(_));
     let fixed = ranges.iter().flat_map(|range| range.events.iter().filter(is_fixed)).map(Event::version);

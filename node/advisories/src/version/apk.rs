@@ -18,7 +18,7 @@ enum Part<'a> {
     Revision(Number<'a>),
     PostRelease(usize, Number<'a>),
     Letter(u8, Number<'a>),
-    /// Later number with a leading zero. It compares as text, and is below all other numbers.
+    /// Number with a leading zero, other than the first number. It compares as text, and is below all other numbers.
     Zero(&'a str),
     Number(Number<'a>),
 }

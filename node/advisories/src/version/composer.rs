@@ -38,7 +38,7 @@ fn parse(text: &str) -> Option<Vec<Part<'_>>> {
     Some(parts)
 }
 
-/// Adds a part. Removes trailing zeros of the first numbers, because they equal missing ones.
+/// Adds a part. Before the first part that is no number, removes trailing zeros, because `1.0` equals `1`.
 fn push<'a>(parts: &mut Vec<Part<'a>>, part: Part<'a>) {
     let ends_numbers =
         !matches!(part, Part::Number(_)) && parts.iter().all(|part| matches!(part, Part::Number(_)));

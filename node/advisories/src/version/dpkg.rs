@@ -41,16 +41,16 @@ fn parse(text: &str) -> Option<Version<'_>> {
 fn parts(mut text: &str) -> Vec<Part<'_>> {
     let mut parts = Vec::new();
     while !text.is_empty() {
-        let (signs, rest) = split_while(text, |character| !character.is_ascii_digit());
+        let (non_digits, rest) = split_while(text, |character| !character.is_ascii_digit());
         let (number, rest) = split_number(rest);
-        parts.push((signs.bytes().map(weight).chain([END]).collect(), number));
+        parts.push((non_digits.bytes().map(weight).chain([END]).collect(), number));
         text = rest;
     }
     parts
 }
 
-fn weight(sign: u8) -> u16 {
-    match sign {
+fn weight(byte: u8) -> u16 {
+    match byte {
         b'~' => 0,
         letter if letter.is_ascii_alphabetic() => u16::from(letter),
         other => u16::from(other) + 256,

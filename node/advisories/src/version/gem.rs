@@ -34,7 +34,7 @@ fn parse(text: &str) -> Option<Vec<Segment<'_>>> {
     Some(segments)
 }
 
-/// Adds a segment. Removes zeros before the first word, because they equal missing ones.
+/// Adds a segment. Removes zeros before the first word, because `1.0.a` equals `1.a`.
 fn push<'a>(segments: &mut Vec<Segment<'a>>, segment: Segment<'a>) {
     let is_first_word = matches!(segment, Segment::Word(_))
         && segments.iter().all(|segment| matches!(segment, Segment::Number(_)));

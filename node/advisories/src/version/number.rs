@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-/// Number as its digits without leading zeros, so that a longer one is greater. Zero has no digits.
+/// Number stored as its digits without leading zeros, so that more digits mean a greater number. Zero has no digits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Number<'a> {
     length: usize,
