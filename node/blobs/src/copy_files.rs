@@ -50,7 +50,7 @@ impl Disk {
         Ok(())
     }
 
-    /// Gives a staged copy the generation of the record and replaces the file that has it now.
+    /// Renames a staged copy to the `generation` of the blob's record. Replaces an existing file of that generation.
     pub(crate) fn adopt(&self, staged: &BlobCopy, generation: UploadId) -> Result<BlobCopy, BlobError> {
         self.volume.ensure_healthy()?;
         let digest = staged.digest;

@@ -34,8 +34,8 @@ impl Damage {
     }
 
     /// Locks the file names of all copies while a file is replaced. Otherwise a reader that found damage could
-    /// quarantine the new file. Only for blocking threads. The holder must not wait for an incoming copy, because
-    /// finishing one takes this lock.
+    /// quarantine the new file. Only for blocking threads. Do not wait for an incoming copy with this lock held,
+    /// because finishing the copy takes it, too.
     pub(crate) fn lock_names(&self) -> MutexGuard<'_, ()> {
         self.names_lock.lock()
     }

@@ -1,5 +1,5 @@
-//! The directory of the blob store, and everything that its files have in common. Below uploads, readers and incoming
-//! copies, which do not know each other.
+//! The directory of the blob store, and the state that uploads, readers and incoming copies share. Those modules use
+//! this one, and not each other.
 
 use std::path::Path;
 use std::sync::atomic::AtomicBool;

@@ -13,7 +13,8 @@ pub enum BlobError {
     /// No open upload with this id belongs to this owner. Start a new one.
     #[error("no open upload with this id belongs to this owner")]
     UploadUnknown,
-    /// A newer request has taken the upload over. This one kept only the bytes that were written before.
+    /// A newer request has taken the upload over. Of the older request, only the bytes that were already written are
+    /// kept.
     #[error("a newer request continues this upload")]
     Superseded,
     /// The body does not begin where the upload ends. Continue from `offset`.

@@ -45,8 +45,9 @@ pub(crate) fn read_from(file: &File, mut offset: u64, mut part: impl FnMut(&[u8]
     }
 }
 
-/// Makes later reads of a file come from the disk. After a failed write, the kernel keeps the bytes in the page cache as
-/// if they were written, and no later fsync reports them. If it ignores the advice, reads may still show such bytes.
+/// Makes later reads of a file come from the disk. After a failed write, the kernel keeps the bytes in the page cache
+/// as if they were written, and no later fsync reports them. If the kernel ignores this call, reads may still show such
+/// bytes.
 pub(crate) fn forget_cached_pages(path: &Path) {
     _ = open_regular(path).map(|file| fadvise(&file, 0, None, Advice::DontNeed));
 }

@@ -27,7 +27,7 @@ pub struct Metrics {
     pub evicted_bytes: Counter,
     /// Bytes that [`crate::BlobStore::evict`] could remove, as its caller last counted them.
     pub cache_bytes: AtomicU64,
-    /// Bytes that were missing when a copy did not fit, until the eviction of cached copies resets the number.
+    /// Bytes of free space that were lacking when a copy did not fit. The eviction of cached copies resets the number.
     pub shortage_bytes: AtomicU64,
     /// Calls of fsync and fdatasync.
     pub fsyncs: Counter,

@@ -13,7 +13,7 @@
 //! <root>/quarantine/<algorithm>-<hex>.<generation>          a copy that failed its check; marks it as damaged
 //! ```
 //!
-//! A generation is the id of the upload that the copy came from. After a crash, every `.ahead` file is removed, and so
+//! A generation is the id of the upload that the copy came from. At each start, every `.ahead` file is removed, and so
 //! are `.data` and `.leaves` files without a `.session`. An `.incoming` file can be continued, because each of its
 //! leaves can be checked again. Only the caller knows which copies are staged, so only the caller removes them.
 

@@ -25,7 +25,7 @@ pub(crate) fn has_list(size: u64) -> bool {
 /// Computes the piece list and the root of content that arrives in parts of any length. Uses constant memory.
 #[derive(Clone)]
 pub(crate) struct PieceHasher {
-    /// Boxed, because its 2 KiB would be in every future of an upload several times.
+    /// Boxed, because each future of an upload would otherwise hold several copies of its 2 KiB.
     leaf: Box<blake3::Hasher>,
     leaf_bytes: u64,
     tree: Tree,

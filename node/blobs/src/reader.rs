@@ -18,7 +18,7 @@ use crate::pieces::{self, LEAF_SIZE, PieceHasher, PieceList};
 use crate::quarantine::WRONG_CONTENT;
 use crate::verification_cache::{FileState, VERIFY_BLOCK_SIZE, VerifiedCopy};
 
-/// Blocks that are checked while the one before them is sent. One core checks slower than another one sends.
+/// Number of blocks that are checked ahead of the block being sent. Checking a block takes longer than sending it.
 const BLOCKS_AHEAD: usize = 2;
 
 /// An open copy. It keeps working after the copy's file is removed.
@@ -64,7 +64,7 @@ impl Reader {
     }
 
     /// Returns the parts of `range` in order, each when its bytes may be sent from [`Reader::file`]. A part has at most
-    /// [`VERIFY_BLOCK_SIZE`] bytes. Meanwhile, other threads check the next [`BLOCKS_AHEAD`] blocks and end. So a slow
+    /// [`VERIFY_BLOCK_SIZE`] bytes. Meanwhile, short blocking tasks check the next [`BLOCKS_AHEAD`] blocks. So a slow
     /// client holds no thread, and no memory.
     ///
     /// # Errors
@@ -78,11 +78,11 @@ impl Reader {
             let block = block_range(block, ahead.size());
             ahead.ensure_verified(block.start.max(range.start)..block.end.min(range.end))
         });
-        // A slow client may get to a part only when its check is no longer valid.
+        // Checked again if needed: the first check may have expired by the time a slow client reaches the part.
         stream::iter(parts).buffered(1 + BLOCKS_AHEAD).and_then(move |part| reader.ensure_verified(part))
     }
 
-    /// Whether all blocks of `range` have a check that is still valid. Blocks past the end are never fresh.
+    /// Whether all blocks of `range` are *fresh*: their last check is still valid. Blocks past the end are never fresh.
     pub(crate) fn is_fresh(&self, range: Range<u64>) -> bool {
         let (blocks, now) = (blocks_of(&range), self.disk.clock.now());
         FileState::of(&self.file).is_ok_and(|state| self.verified.is_fresh(state, blocks, now))

@@ -77,8 +77,8 @@ impl BlobStore {
         &self.disk.volume.metrics
     }
 
-    /// Starts an upload. `algorithm` is the expected one of its digest; with another one, `finish` reads the bytes
-    /// again.
+    /// Starts an upload. `algorithm` is the expected digest algorithm. If the final digest uses another algorithm,
+    /// `finish` reads the bytes again.
     ///
     /// # Errors
     /// [`BlobError::TooManyUploads`], [`BlobError::Full`], [`BlobError::VolumeFailed`].
@@ -209,8 +209,8 @@ impl BlobStore {
     /// Returns whether the file of a copy exists, or [`BlobError::Io`]. Does not check its content.
     pub async fn has_copy(&self, digest: &Digest, generation: UploadId) -> Result<bool, BlobError> {
         let path = self.disk.layout.copy(digest, generation);
-        let look = move || path.try_exists().map_err(BlobError::io("check for", &path));
-        self.disk.blocking(look).await
+        let exists = move || path.try_exists().map_err(BlobError::io("check for", &path));
+        self.disk.blocking(exists).await
     }
 
     /// Opens a copy that this node may have evicted. A missing copy is `None` and is not marked as damaged.
@@ -243,8 +243,8 @@ impl BlobStore {
         self.disk.blocking(move || disk.volume.measure()).await
     }
 
-    /// Returns how many bytes uploads can still get, also in place of cached copies and abandoned uploads. Changes
-    /// nothing.
+    /// Returns how many bytes uploads can still use, including the space of cached copies and abandoned uploads.
+    /// Changes nothing.
     pub async fn available_bytes(&self) -> Result<u64, BlobError> {
         let uploads = Arc::clone(&self.uploads);
         self.disk.blocking(move || uploads.available_bytes()).await

@@ -44,7 +44,8 @@ impl IncomingCopy {
         self.transfer.list().map(|list| list.to_bytes())
     }
 
-    /// Whether the copy can receive leaves: it is neither finished nor superseded by a pushed copy.
+    /// Whether the copy can receive leaves: it is neither finished nor replaced by a copy that a client pushed to this
+    /// node.
     pub fn is_open(&self) -> bool {
         self.transfer.is_open()
     }

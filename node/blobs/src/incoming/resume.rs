@@ -28,12 +28,12 @@ impl Transfer {
             let found = read_list(&self.paths.list, self.copy.size).ok();
             self.state.lock().list = found.and_then(|list| prove_list(&self.copy, &list));
         }
-        let left = match self.list() {
+        let checked = match self.list() {
             Some(list) => self.check_leaves(&file, &list),
             // Without the piece list the leaves cannot be checked yet; `put_list` does that.
             None => Ok(()),
         };
-        left.map_err(BlobError::io("read", path))?;
+        checked.map_err(BlobError::io("read", path))?;
         _ = self.file.set(file);
         Ok(())
     }

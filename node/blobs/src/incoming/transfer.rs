@@ -106,8 +106,8 @@ impl Transfer {
         Ok(())
     }
 
-    /// Starts an fdatasync, so that the reader of the last leaf does not wait for the disk. Waits for the one before,
-    /// which limits dirty memory if the disk cannot keep up.
+    /// Starts an fdatasync in the background, so that the writer of this leaf does not wait for the disk. First waits
+    /// for the previous fdatasync, which limits dirty memory if the disk cannot keep up.
     fn sync_in_background(self: &Arc<Self>, disk: &Arc<Disk>) {
         drop(self.sync_lock.lock());
         let (transfer, syncing) = (Arc::clone(self), Arc::clone(disk));

@@ -28,8 +28,8 @@ use crate::pieces::LEAF_SIZE;
 /// one being processed.
 const BUFFER_SIZE: usize = LEAF_SIZE as usize;
 
-/// How long a worker keeps its thread while it waits for a buffer. To return the thread and get another one takes three
-/// wake-ups of threads instead of one, for each buffer.
+/// How long a worker keeps its thread while it waits for a buffer. Returning the thread and getting a new one would
+/// cost three thread wake-ups for each buffer instead of one.
 const MAX_THREAD_WAIT: Duration = Duration::from_millis(5);
 
 type Buffer = Arc<Vec<u8>>;
@@ -75,7 +75,7 @@ where
 {
     let disk = &uploads.disk;
     disk.volume.ensure_healthy()?;
-    // Before the claim, which may have to hash all received bytes again. So a full volume is cheap to detect.
+    // Detects a full volume before `Claim::prepare`, which may have to hash all received bytes again.
     match disk.volume.claim_space(0) {
         Err(BlobError::Full) => {
             let (uploads, id) = (Arc::clone(uploads), session.id);
