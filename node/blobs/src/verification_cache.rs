@@ -1,5 +1,5 @@
-//! Caches for recently read copies which blocks were checked and when, and the proven piece list. In memory, with a
-//! limit on entries and bytes. Accesses files only with `fstat`.
+//! Cache for recently read copies: the verified piece list of each, and when each of its blocks was checked. In memory,
+//! with a limit on entries and bytes. Accesses files only with `fstat`.
 
 use std::fs::File;
 use std::io;
@@ -20,8 +20,8 @@ use crate::pieces::PieceList;
 /// Bytes that are checked together; a multiple of the leaf size.
 pub const VERIFY_BLOCK_SIZE: u64 = 1024 * 1024;
 
-/// How long a check is valid while the file's time stamps do not change. They do not reveal damage of the disk, which
-/// reaches clients once the kernel has evicted the pages and read them again.
+/// How long a check is valid while the file's time stamps do not change. Time stamps do not reveal damage of the disk,
+/// which reaches clients once the kernel has evicted the pages and read them again.
 const VERIFICATION_TTL: Duration = Duration::from_secs(60);
 
 /// Kernels update time stamps in ticks of up to 10 ms. A file changed this recently could change again without a new
@@ -29,7 +29,7 @@ const VERIFICATION_TTL: Duration = Duration::from_secs(60);
 const TIMESTAMP_GRANULARITY: Duration = Duration::from_millis(20);
 
 const MAX_COPIES: NonZeroUsize = NonZeroUsize::new(4096).expect("not zero");
-/// Copies whose last use is cached. For others, the file's time stamp is used.
+/// Maximum number of copies whose time of last use is cached. For other copies, the file's time stamp is used.
 const MAX_LAST_USES: NonZeroUsize = NonZeroUsize::new(65_536).expect("not zero");
 const MAX_BYTES: usize = 32 * 1024 * 1024;
 
@@ -65,7 +65,7 @@ impl FileState {
     }
 }
 
-/// Cached data of one copy: its proven piece list and the times of the checks.
+/// Cached data of one copy: its verified piece list and the times of the checks.
 pub(crate) struct VerifiedCopy {
     pub(crate) list: PieceList,
     checked: Mutex<BlockChecks>,
@@ -138,7 +138,7 @@ impl VerificationCache {
         entries.copies.get(key).cloned()
     }
 
-    /// Returns when the copy was last opened; 0 if unknown.
+    /// Returns when the copy was last opened, in milliseconds since 1970; 0 if unknown.
     pub(crate) fn last_use_ms(&self, key: &Key) -> u64 {
         self.0.lock().last_uses.peek(key).copied().unwrap_or(0)
     }
@@ -179,14 +179,14 @@ mod tests {
         FileState { device: 1, inode: 1, size: VERIFY_BLOCK_SIZE + 1, modified: (0, 0), changed }
     }
 
-    fn knowledge(state: FileState) -> VerifiedCopy {
+    fn cache_entry(state: FileState) -> VerifiedCopy {
         VerifiedCopy::new(PieceList::prove(0, [0; 32], &[]).expect("an empty list"), state)
     }
 
     #[test]
     fn a_check_is_valid_for_a_minute_and_for_one_state_of_the_file() {
         let (then, changed) = (state(10), state(5));
-        let known = knowledge(then);
+        let known = cache_entry(then);
         assert!(!known.is_fresh(then, 0..1, NOW), "nothing is trusted before a check");
         known.record_check(then, then, 0, NOW);
         assert!(known.is_fresh(then, 0..1, NOW));
@@ -202,7 +202,7 @@ mod tests {
     fn a_check_during_a_change_is_not_remembered() {
         let (then, changed, future) = (state(10), state(5), state(-1000));
         for (before, after) in [(then, changed), (future, future)] {
-            let known = knowledge(before);
+            let known = cache_entry(before);
             known.record_check(before, after, 0, NOW);
             assert!(!known.is_fresh(before, 0..1, NOW) && !known.is_fresh(after, 0..1, NOW));
         }
@@ -222,7 +222,7 @@ mod tests {
         let copies = VerificationCache::new();
         let digest = Digest::of(Algorithm::Sha256, b"");
         let key = |n: u128| (digest, UploadId::new(NodeId::new(1).expect("not zero"), n));
-        let large = Arc::new(knowledge(FileState { size: VERIFY_BLOCK_SIZE * 100_000, ..state(10) }));
+        let large = Arc::new(cache_entry(FileState { size: VERIFY_BLOCK_SIZE * 100_000, ..state(10) }));
         for n in 0..100 {
             copies.insert(key(n), &large);
             copies.insert(key(n), &large);

@@ -18,7 +18,7 @@ use tokio::sync::oneshot;
 use crate::error::BlobError;
 use crate::metrics::Metrics;
 
-/// How long a measurement of the free space is used, minus the bytes written since.
+/// How long a measurement of the free space is used. Bytes that are claimed meanwhile are subtracted from it.
 const SPACE_CACHE_TTL: Duration = Duration::from_secs(1);
 
 /// Headroom for pushes: the volume's size divided by this.
@@ -134,8 +134,8 @@ impl Volume {
         Ok(needed.saturating_sub(available))
     }
 
-    /// Sleeps shortly so that copies can be evicted. Returns false if nothing can be evicted or the time since `began`
-    /// is up.
+    /// Sleeps shortly so that copies can be evicted. Returns false, without sleeping, if nothing can be evicted or
+    /// [`EVICTION_TIMEOUT`] has passed since `began`.
     pub(crate) async fn wait_for_eviction(&self, began: Instant) -> bool {
         let can_evict = self.can_evict(began);
         if can_evict {
@@ -168,7 +168,7 @@ impl Volume {
         Ok(available.saturating_add(removable).saturating_sub(self.reserve))
     }
 
-    /// Returns the size of the volume and its free space with the reserve, in bytes.
+    /// Returns the size of the volume and its free space including the reserve, in bytes.
     fn size_and_available(&self) -> Result<(u64, u64), BlobError> {
         let stat = rustix::fs::statvfs(&self.root)
             .map_err(|error| BlobError::io("measure", &self.root)(error.into()))?;

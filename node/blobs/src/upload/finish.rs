@@ -49,8 +49,8 @@ pub(super) fn finish_claimed(mut claim: Claim, digest: Digest) -> Result<BlobCop
     Ok(copy)
 }
 
-/// After a timeout, some clients send a whole body again without saying where it begins. If the newest such body, which
-/// began at `begin`, has the digest, removes the bytes before it. Returns whether it did.
+/// After a timeout, some clients send a whole body again without saying where it begins. If the bytes from offset
+/// `begin` on, where the newest such body began, match `digest`, removes the bytes before them. Returns whether it did.
 fn keep_last_body(claim: &mut Claim, file: &File, begin: u64, digest: Digest) -> Result<bool, BlobError> {
     let paths = &claim.session.paths;
     let mut hasher = Hasher::new(digest.algorithm());

@@ -126,7 +126,7 @@ pub(crate) async fn start(
     let session = Arc::new(Session::new(disk, id, owner, algorithm));
     if let Err(error) = uploads.insert(&session) {
         if !uploads.end_longest_idle(&session.owner.principal) {
-            // Perhaps all of them began within this time, and were abandoned at once.
+            // The principal's uploads may be abandoned, but not yet idle for long enough: wait and try again.
             tokio::time::sleep(MIN_ABANDONED_TIME).await;
             if !uploads.end_longest_idle(&session.owner.principal) {
                 return Err(error);

@@ -27,7 +27,7 @@ const MAX_DESCRIPTION: u64 = 64 * 1024;
 struct Description {
     version: u32,
     algorithm: String,
-    /// Descriptions of the first release have no creation times.
+    /// In descriptions of the first release, the owner has no creation times.
     #[serde(flatten)]
     owner: UploadOwner,
 }
@@ -55,8 +55,8 @@ impl Uploads {
         let mut others = Vec::new();
         for entry in fs::read_dir(layout.uploads())? {
             let name = entry?.file_name();
-            // The earlier process may have ended because a write failed. Uploads and incoming copies continue with the
-            // bytes that they read here.
+            // The earlier process may have ended because a write failed. Uploads and incoming copies must continue from
+            // the bytes on disk, not from cached pages that never reached it.
             forget_cached_pages(&layout.uploads().join(&name));
             match path::parse_session(&name) {
                 Some(id) => sessions.extend(restore_session(disk, id)),

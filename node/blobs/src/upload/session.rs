@@ -16,14 +16,15 @@ use crate::file::remove_all;
 use crate::path::SessionPaths;
 use crate::pieces::PieceHasher;
 
-/// Owner of an upload. Only the same owner finds the upload again. This crate does not interpret the two texts.
-/// The fields are stored under their names.
+/// Owner of an upload. Only the same owner finds the upload again. This crate does not interpret `principal` and
+/// `repository`. The field names are part of the stored format.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct UploadOwner {
     /// User who uploads. The number of open uploads is limited for each principal.
     pub principal: String,
     pub repository: String,
-    /// Time at which the principal was created. Tells it from an earlier one of the same name. `None`: unknown.
+    /// Time at which the principal was created. Distinguishes it from a deleted principal of the same name. `None`:
+    /// unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub principal_created_ms: Option<u64>,
     /// Like `principal_created_ms`. Also `None` if the first push to the repository has only begun.
@@ -47,7 +48,7 @@ impl UploadOwner {
         }
     }
 
-    /// Returns whether `now` may continue what this owner began.
+    /// Returns whether `now`, the owner in a later request, may continue an upload that this owner began.
     pub(super) fn is_continued_by(&self, now: &Self) -> bool {
         let is_same = |then: Option<u64>, now: Option<u64>| then.is_none() || then == now;
         (&self.principal, &self.repository) == (&now.principal, &now.repository)
@@ -81,8 +82,8 @@ pub(crate) struct Session {
 
 struct State {
     phase: Phase,
-    /// Belongs to the newest request that writes or wants to. Cancelled when a newer one arrives, or when the upload is
-    /// cancelled.
+    /// Token of the newest request that holds the claim or waits for it. Cancelled when a newer request arrives, or
+    /// when the upload is cancelled.
     superseded: CancellationToken,
     offset: u64,
     /// `None` while claimed, and if this process has not hashed the bytes on disk.
@@ -120,7 +121,7 @@ pub(super) struct Progress {
     pub(super) len: u64,
     pub(super) content: Hasher,
     pub(super) pieces: PieceHasher,
-    /// Offset at which the newest body began whose request named none.
+    /// Start offset of the newest body that was sent without an offset; 0 if there is none.
     pub(super) last_body: u64,
 }
 
@@ -180,8 +181,8 @@ impl Session {
     /// Claims the upload for one request, and returns the hashes of its bytes if they are known. `phase` is
     /// [`Phase::Claimed`] or [`Phase::Finishing`].
     ///
-    /// The newest request wins: `superseded` tells the earlier one to stop waiting for its client, whose connection may
-    /// be dead. This waits until the earlier one has written what it received. Dropping the future is safe.
+    /// The newest request wins: `superseded` tells the earlier request to stop waiting for its client, whose connection
+    /// may be dead. This function waits until that request has written what it received. Dropping the future is safe.
     pub(super) async fn claim(
         &self,
         superseded: &CancellationToken,

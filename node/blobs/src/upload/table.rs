@@ -20,8 +20,8 @@ use crate::error::BlobError;
 /// Number of finished uploads whose results are kept.
 const FINISHED_CAPACITY: NonZeroUsize = NonZeroUsize::new(4096).expect("not zero");
 
-/// Shortest idle time after which an upload can end because others need its place or its disk space. Clients that are
-/// pushing pause for less between two requests.
+/// Shortest idle time after which an upload may be ended to free disk space, or because its principal has too many open
+/// uploads. Clients that are pushing pause for less time between two requests.
 pub(super) const MIN_ABANDONED_TIME: Duration = Duration::from_secs(2);
 
 /// Like [`MIN_ABANDONED_TIME`], for uploads whose id is a UUID: those of Amazon ECR's API. Its requests name the upload
@@ -77,7 +77,7 @@ impl Uploads {
         let mut own = self.all();
         own.retain(|session| session.owner.principal == principal);
         own.sort_by_key(|session| Reverse(session.idle_time(now)));
-        // An upload that a stalled request still holds stays.
+        // A claimed upload is not ended, even if its request has stalled.
         let ended = own.into_iter().find(|session| session.close_if_idle(now, min_abandoned_time(session)));
         if let Some(session) = &ended {
             self.remove_files_in_background(session);
@@ -86,8 +86,8 @@ impl Uploads {
         ended.is_some()
     }
 
-    /// Claims `bytes` on the volume for the upload `writing`. If they do not fit, waits until cached copies are evicted,
-    /// then ends abandoned uploads. Blocks.
+    /// Claims `bytes` on the volume for the upload `writing`. If they do not fit, waits until cached copies are
+    /// evicted, then ends abandoned uploads. Blocks.
     pub(super) fn claim_space(&self, writing: UploadId, bytes: u64) -> Result<(), BlobError> {
         let (volume, began) = (&self.disk.volume, Instant::now());
         loop {
@@ -101,8 +101,9 @@ impl Uploads {
         volume.claim_space(bytes)
     }
 
-    /// Ends abandoned uploads if `bytes` from another source do not fit on the volume, even without the cached copies,
-    /// which are evicted first because they can be fetched again. Returns whether an upload ended.
+    /// Ends abandoned uploads if `bytes` that do not belong to an upload would not fit on the volume even after all
+    /// cached copies are evicted. Cached copies go first because they can be fetched again. Returns whether an upload
+    /// ended.
     pub(crate) async fn make_room(self: &Arc<Self>, bytes: u64) -> Result<bool, BlobError> {
         let cached = self.disk.volume.metrics.cache_bytes.load(Ordering::Relaxed);
         let uploads = Arc::clone(self);
@@ -153,7 +154,8 @@ impl Uploads {
         abandoned
     }
 
-    /// Returns the free space and that of cached copies and abandoned uploads, which make room for new ones. Blocks.
+    /// Returns the free bytes plus the bytes of cached copies and abandoned uploads, which can be removed to make room.
+    /// Blocks.
     pub(crate) fn available_bytes(&self) -> Result<u64, BlobError> {
         let volume = &self.disk.volume;
         let cached = volume.metrics.cache_bytes.load(Ordering::Relaxed);

@@ -93,14 +93,14 @@ impl UploadWriter {
     }
 }
 
-/// Makes the data file durable. The kernel reports a failed write to one fdatasync only, so `finish` must not overtake
-/// one that runs in the background.
+/// Makes the data file durable. The kernel reports a failed write to one fdatasync only, so finishing an upload must
+/// wait for an fdatasync that runs in the background.
 pub(super) fn sync_data(disk: &Disk, session: &Session, file: &File) -> Result<(), BlobError> {
     let _syncing = session.sync_lock.lock();
     disk.volume.sync_file(file, &session.paths.data)
 }
 
-/// Writes entries of the piece list after the first `entries`.
+/// Writes `list` to the piece list file, after the `entries` entries that the file already has.
 pub(super) fn write_leaves(session: &Session, list: &[u8], entries: u64) -> Result<(), BlobError> {
     if list.is_empty() {
         return Ok(());
