@@ -13,7 +13,7 @@ const INFIX: &str = ".shoal-";
 const SUFFIX: &str = ".new";
 
 /// Writes a file that only its owner may read. It appears at `path` only after `fill` wrote all of it and it was synced
-/// to disk. Blocks.
+/// to disk. `failed` converts I/O errors. Blocks.
 pub(crate) fn write_atomically<E>(
     path: &Path,
     failed: impl Fn(io::Error) -> E,

@@ -107,7 +107,7 @@ impl<R: Read> BackupReader<R> {
 pub struct BackupCounts {
     pub repositories: u64,
     pub tags: u64,
-    /// Manifests. One that two repositories have counts twice.
+    /// A manifest that is in two repositories counts twice.
     pub manifests: u64,
     #[serde(skip)]
     pub access_keys: u64,

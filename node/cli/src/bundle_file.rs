@@ -1,8 +1,8 @@
 //! Reads and writes bundle files: tar archives with a signed statement of their contents (`proto::bundle`).
 //!
-//! The statement fixes every byte of the archive. A reader computes the offset and header of each entry from it and
-//! compares them with the file, so it never trusts a tar header. Sparse files, links, names with `..`, and repeated,
-//! cut or moved entries all fail this comparison.
+//! The statement fixes every byte of the archive. A reader computes the offset and header of each entry from the
+//! statement and compares them with the file, so it never trusts a tar header. Sparse files, links, names with `..`,
+//! and repeated, cut or moved entries all fail this comparison.
 
 mod reader;
 
@@ -150,7 +150,7 @@ impl<R: Read> VerifyingReader<R> {
     /// # Errors
     /// The error that stopped reading.
     pub(crate) fn check_rest(mut self) -> io::Result<ContentCheck> {
-        // An error of the copy is also the result of the check.
+        // A read error is kept in `self.failure`, and `check` returns it.
         let _ = io::copy(&mut BufReader::with_capacity(CHUNK_SIZE, &mut self), &mut io::sink());
         self.check()
     }

@@ -41,8 +41,8 @@ fn request_timeout(given: Option<Duration>) -> Duration {
     given.map_or(REQUEST_TIMEOUT, |given| given.max(MIN_REQUEST_TIMEOUT))
 }
 
-/// Checks that the node responds, with any status. A separate short request finds a node that hangs sooner than the
-/// request of the command, which may take long.
+/// Checks that the node responds, with any status. This short request detects a hanging node sooner than the command's
+/// own request, whose time limit may be long.
 fn check_node(agent: &Agent, url: &ServerUrl, timeout: Duration) -> Result<(), ureq::Error> {
     let request = agent.get(format!("{url}/healthz")).config().timeout_global(Some(timeout));
     let mut response = request.build().call()?;
@@ -57,7 +57,7 @@ pub(crate) struct Client {
     url: ServerUrl,
     credentials: Credentials,
     shows_progress: bool,
-    /// Longest time for a response that is read at once.
+    /// Longest time for a GET request whose response is not streamed.
     timeout: Duration,
 }
 

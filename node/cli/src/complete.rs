@@ -256,8 +256,8 @@ fn text_before(typed: &str) -> String {
     text
 }
 
-/// Reads the field `name` of all entries in `list`, a field of the response from `path`. The response is about the
-/// registry in `--registry`.
+/// Reads the field `name` of all entries in `list`, a field of the response from `path`. The request names the registry
+/// in `--registry`.
 fn entries(path: &str, list: &str, name: &str) -> Option<Vec<String>> {
     let registry = typed_option("--registry").map(|registry| format!("?registry={registry}"));
     let document: Value = client()?.get(&format!("{path}{}", registry.unwrap_or_default())).ok()?;

@@ -81,7 +81,7 @@ fn read_password_once(path: &Path) -> Result<String, ClientError> {
 
 fn read_cluster_key(path: &Path) -> Result<ClusterKey, ClientError> {
     let text = std::fs::read_to_string(path);
-    // The path may be the key itself, so it is not repeated.
+    // The path may be the key itself, so the message does not repeat it.
     let text = text.map_err(|error| {
         ClientError::refused(format!(
             "the cluster key file cannot be read: {error}; give the name of a file, not the key"
@@ -97,7 +97,7 @@ pub(crate) struct Connection {
     pub(crate) urls: Vec<ServerUrl>,
     pub(crate) user: String,
     pub(crate) password: Password,
-    /// Replaces the password.
+    /// If set, requests use this key instead of the password.
     pub(crate) cluster_key: Option<ClusterKey>,
     pub(crate) ca_file: Option<PathBuf>,
 }
@@ -117,8 +117,8 @@ impl Connection {
             ([], None) => contexts.current(),
             (urls, _) => contexts.find_by_urls(urls),
         };
-        // `shoal serve` reads this variable too, so it may not be meant for this command. An explicit user or password
-        // therefore comes first.
+        // `shoal serve` reads `SHOAL_CLUSTER_KEY_FILE` too, so it may not be meant for this command. An explicit user
+        // or password therefore comes first.
         let is_user_given = given.is_some() || access.user.is_some();
         let key_file = access.cluster_key_file.clone().or_else(|| {
             let path = environment_variable("SHOAL_CLUSTER_KEY_FILE").filter(|_| !is_user_given);

@@ -75,7 +75,7 @@ pub(crate) enum ContextError {
 }
 
 impl Contexts {
-    /// Reads the logins of this user. Returns none if the file does not exist, or if it belongs to another user.
+    /// Reads the logins of this user. There are no logins if the file does not exist, or if this user may not read it.
     pub(crate) fn load() -> Result<Self, ContextError> {
         match contexts_path() {
             Ok(path) => Self::read(&path),

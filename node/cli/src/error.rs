@@ -22,10 +22,10 @@ pub(crate) enum ClientError {
     /// None of a cluster's addresses responds.
     #[error("no address of the cluster can be reached: {}", .0.join("; "))]
     AllUnreachable(Vec<String>),
-    /// The node rejected the request.
+    /// The node rejected the request, or the command itself cannot go on.
     #[error("{message}")]
     Refused {
-        /// Reason from the node's response.
+        /// Reason from the node's response, or from the command.
         message: String,
     },
     /// The response does not come from a Shoal node, or comes from a very different release.

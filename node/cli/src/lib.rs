@@ -1,7 +1,7 @@
 //! Administration commands of `shoal`. Each sends requests to a running node and prints the response.
 //!
 //! This crate never opens a node's data directory and uses only the public HTTP APIs. The only files that it writes are
-//! backups, bundles, keys, containerd's registry configuration and saved logins.
+//! backups, bundles, support bundles, keys, containerd's registry configuration and saved logins.
 //!
 //! For exit codes, see [`EXIT_CODES`].
 

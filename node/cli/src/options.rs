@@ -78,7 +78,7 @@ impl CommonArgs {
 
 impl WatchArgs {
     /// Runs `request` and returns its text. With `--watch`, prints the text again and again until `request` fails or
-    /// standard output is closed. Continues while no node responds, because the user may be watching their restart.
+    /// standard output is closed. Continues while no node responds, because the user may be watching the nodes restart.
     pub(crate) fn run(
         &self,
         request: impl Fn(&CommonArgs) -> Result<String, ClientError>,

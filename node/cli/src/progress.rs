@@ -126,13 +126,14 @@ impl Drop for TransferProgress {
     }
 }
 
-/// Estimates the end of a task from repeated observations of the number of items that are left. Keeps the number from
-/// which they began to fall, with its time.
+/// Estimates the end of a task from repeated observations of the number of items that are left. Keeps the observation
+/// from which the rate is measured: the number of items and its time.
 #[derive(Default)]
 pub(crate) struct Countdown(Cell<Option<(u64, Instant)>>);
 
 impl Countdown {
-    /// Describes the time until no items are left. Empty at the first observation, and when their number has grown.
+    /// Describes the time until no items are left. Empty at the first observation, and when the number has grown above
+    /// that of the kept observation.
     pub(crate) fn time_left(&self, left: u64, now: Instant) -> String {
         let begin = self.0.get().filter(|(first, _)| (1..=*first).contains(&left));
         let (first, start) = begin.unwrap_or((left, now));

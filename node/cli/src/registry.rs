@@ -38,7 +38,7 @@ pub(crate) struct StoredManifest {
 /// Result of storing a manifest under a tag.
 pub(crate) enum TagResult {
     Done,
-    /// The tag has another digest than expected: this one, or none.
+    /// The tag does not point to the expected manifest. Contains its current digest, if the response names one.
     Changed(Option<Digest>),
     /// The registry rejected the manifest, with this reason.
     Refused(String),
@@ -94,8 +94,8 @@ impl Registry {
         Ok(Some(StoredManifest { media_type, bytes }))
     }
 
-    /// Returns the digests of all manifests whose subject is this one, in ascending order. Empty if the registry has no
-    /// referrers API: then the index under the fallback tag lists them.
+    /// Returns the digests of all manifests whose subject is `subject`, in ascending order. Empty if the registry has
+    /// no referrers API: then the index under the fallback tag lists them.
     pub(crate) fn referrers(
         &self,
         name: &RepositoryName,
@@ -213,7 +213,6 @@ impl Registry {
         self.check_status(response).map(drop)
     }
 
-    /// Cancels an upload.
     pub(crate) fn cancel_upload(&self, session: &str) -> Result<(), ClientError> {
         self.request(&Method::DELETE, session, &[], &[]).map(drop)
     }
@@ -240,7 +239,7 @@ impl Registry {
         Ok(header_value(&response, "oci-subject").is_some())
     }
 
-    /// Moves a tag to a manifest if its current digest is `current`.
+    /// Moves a tag to a manifest if the tag still points to `current`. `None`: the tag must not exist.
     pub(crate) fn put_tag(
         &self,
         name: &RepositoryName,

@@ -36,7 +36,6 @@ pub(crate) enum KeyError {
     /// The file has no public key.
     #[error("{} cannot be used: {source}", .path.display())]
     InvalidPublicKey { path: PathBuf, source: public_key::KeyError },
-    /// The system returned no random numbers.
     #[error("the key cannot be used: the system returned no random numbers")]
     NoRandomness,
 }
@@ -69,12 +68,12 @@ impl SigningKey {
         let text = pem.trim().strip_prefix(BEGIN)?.strip_suffix(END)?;
         let der = STANDARD.decode(text.split_ascii_whitespace().collect::<String>()).ok()?;
         // openssl writes Ed25519 keys without the public key, so ring cannot check that the two match.
-        let edwards = Ed25519KeyPair::from_pkcs8_maybe_unchecked(&der).map(Self::Ed25519);
-        let weierstrass = || {
+        let ed25519 = Ed25519KeyPair::from_pkcs8_maybe_unchecked(&der).map(Self::Ed25519);
+        let p256 = || {
             EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_ASN1_SIGNING, &der, &SystemRandom::new())
                 .map(Self::P256)
         };
-        edwards.or_else(|_| weierstrass()).ok()
+        ed25519.or_else(|_| p256()).ok()
     }
 
     /// Signs `message` and returns the signature in base64.

@@ -47,14 +47,16 @@ impl UnverifiedBundle {
     /// Opens a file and reads its statement and signature.
     pub(crate) fn open(path: &Path) -> Result<Self, BundleFileError> {
         let io = |source| BundleFileError::Io { path: path.to_owned(), source };
-        let foreign = || BundleFileError::NotABundle(path.to_owned());
+        let not_a_bundle = || BundleFileError::NotABundle(path.to_owned());
         let mut file = File::open(path).map_err(io)?;
         if !file.metadata().map_err(io)?.is_file() {
-            return Err(foreign());
+            return Err(not_a_bundle());
         }
-        let mut read = |name, most| read_small_entry(&mut file, name, most).map_err(io)?.ok_or_else(foreign);
+        let mut read = |name, max_size| {
+            read_small_entry(&mut file, name, max_size).map_err(io)?.ok_or_else(not_a_bundle)
+        };
         if read(OCI_LAYOUT_FILE.0, BLOCK_SIZE)? != OCI_LAYOUT_FILE.1 {
-            return Err(foreign());
+            return Err(not_a_bundle());
         }
         let statement = read(STATEMENT_FILE, MAX_STATEMENT_BYTES as u64)?;
         let signature = read(SIGNATURE_FILE, MAX_SIGNATURE)?;
@@ -160,11 +162,11 @@ impl Bundle {
     ) -> Result<VerifyingReader<impl Read + use<'_>>, BundleFileError> {
         let BundleEntry { at, part } = entry;
         let mut file = &self.file;
-        let is_there = file
+        let header_matches = file
             .seek(SeekFrom::Start(at))
             .and_then(|_| next_bytes_match(&mut file, &entry_header(&entry_name(&part.digest), part.size)?))
             .map_err(|source| self.io(source))?;
-        if is_there {
+        if header_matches {
             Ok(VerifyingReader::new(file.take(part.size), part))
         } else {
             Err(self.damaged(&part.digest.to_string()))
@@ -187,7 +189,7 @@ impl Bundle {
         if is_end { Ok(()) } else { Err(self.damaged("its end")) }
     }
 
-    /// Returns an error that names this file and `what` is damaged in it.
+    /// Returns an error that names this file and its damaged part, `what`.
     pub(crate) fn damaged(&self, what: &str) -> BundleFileError {
         BundleFileError::Damaged { path: self.path.clone(), what: what.to_owned() }
     }

@@ -30,8 +30,8 @@ pub struct Command {
 
 impl Command {
     fn matches(&self, entry: &AuditEntry) -> bool {
-        let is_theirs = self.principal.as_ref().is_none_or(|principal| *principal == entry.principal);
-        is_theirs && !(self.denied && entry.is_allowed)
+        let matches_principal = self.principal.as_ref().is_none_or(|principal| *principal == entry.principal);
+        matches_principal && !(self.denied && entry.is_allowed)
     }
 
     fn show(&self, page: &AuditPage) -> String {

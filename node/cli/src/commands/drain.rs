@@ -62,7 +62,7 @@ pub(crate) fn drain_and_remove(client: &Client, id: &str, timeout: Duration) -> 
         std::thread::sleep(POLL_INTERVAL);
         let status: Status = client.get("status")?;
         if status.nodes.iter().all(|node| node.id != drained.id) {
-            // The node was removed, but had its vote for some time after that.
+            // The node is gone despite the refusal: a removed node keeps its vote for some time.
             return Ok(drained);
         }
         if attempts == MAX_REMOVALS {

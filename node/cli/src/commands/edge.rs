@@ -25,7 +25,7 @@ const MARKER: &str =
     "# Written by `shoal edge containerd install`, which keeps what was here before beside it.";
 const HOSTS_FILE: &str = "hosts.toml";
 const BACKUP_FILE: &str = "hosts.toml.before-shoal";
-/// Docker Hub's image names begin with another host than its API.
+/// Docker Hub's host in image names, and the URL of its API, which is on another host.
 const DOCKER_HUB: (&str, &str) = ("docker.io", "https://registry-1.docker.io");
 
 #[derive(Debug, Subcommand)]

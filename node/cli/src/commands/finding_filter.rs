@@ -24,7 +24,7 @@ pub struct FindingFilter {
 pub(super) struct HiddenFindings {
     less_severe: BTreeMap<Severity, usize>,
     without_fix: usize,
-    /// Findings that no count includes. See [`proto::finding::Finding::is_counted`].
+    /// Harmless findings, which totals leave out. See [`proto::finding::Finding::is_counted`].
     not_counted: usize,
 }
 
@@ -35,7 +35,7 @@ pub(super) fn severity(text: &str) -> Result<Severity, String> {
 }
 
 impl FindingFilter {
-    /// Removes findings, and the updates that fix none of the others.
+    /// Removes the findings that the filter hides, and the updates that fix nothing of at least the filter's severity.
     pub(super) fn apply(&self, result: &mut ScanResult) -> HiddenFindings {
         let mut hidden = HiddenFindings::default();
         if let Some(report) = &mut result.report {
@@ -79,7 +79,7 @@ impl HiddenFindings {
         }
     }
 
-    /// Says which findings are not shown. `None`: all are.
+    /// Says which findings are not shown. `None`: all are shown.
     pub(super) fn note(&self) -> Option<String> {
         let less_severe = self.less_severe.iter().rev();
         let mut parts: Vec<String> =

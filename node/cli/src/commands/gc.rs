@@ -53,7 +53,7 @@ fn collect(now: bool, options: &CommonArgs) -> Result<String, ClientError> {
     let action = if now { JobAction::RunNow } else { JobAction::Run };
     let (mut status, countdown) = (StatusLine::new(), Countdown::default());
     let job = run_to_end(&client, JOB, action, |job| {
-        // A run has a total once it drops blobs, which is its last step.
+        // `total` is known only in the last step of a run, which deletes blobs.
         if let Some(run) = job.run.as_ref().filter(|run| run.done < run.total) {
             status.show(&progress(run, freed_since(job, last), &countdown, Instant::now()));
         }
@@ -90,7 +90,7 @@ fn progress(run: &JobRunInfo, freed_bytes: u64, countdown: &Countdown, now: Inst
     format!("freed so far: {}, {} of {} blobs{time}", bytes(freed_bytes), run.done, run.total)
 }
 
-/// Returns the bytes that all runs after number `last` freed.
+/// Returns the bytes that the runs with a number above `last` freed.
 fn freed_since(job: &JobInfo, last: u64) -> u64 {
     let ended = job.ended.iter().map(|ended| &ended.run);
     ended.chain(&job.run).filter(|run| run.number > last).map(|run| run.freed_bytes).sum()

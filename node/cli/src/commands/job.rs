@@ -148,7 +148,8 @@ fn progress(job: &str, run: &JobRunInfo) -> String {
     if *total == 0 {
         return format!("running at {node}: {done}");
     }
-    // A collection counts only in its last step, so the time since its start says nothing about its speed.
+    // Garbage collection counts its progress only in its last step, so the time since its start says nothing about its
+    // speed.
     if job == "collection" {
         return format!("running at {node}: {done}/{total}");
     }

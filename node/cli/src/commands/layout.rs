@@ -59,22 +59,22 @@ impl ChangeArgs {
             return Err(ClientError::refused("each --node needs one --capacity"));
         }
         let change = |node: &String| LayoutChange { node: node.clone(), state: None, capacity_bytes: None };
-        let weighed = self.node.iter().zip(&self.capacity);
-        let weighed =
-            weighed.map(|(node, bytes)| LayoutChange { capacity_bytes: Some(*bytes), ..change(node) });
+        let resized = self.node.iter().zip(&self.capacity);
+        let resized =
+            resized.map(|(node, bytes)| LayoutChange { capacity_bytes: Some(*bytes), ..change(node) });
         let to = |state| move |node| LayoutChange { state: Some(state), ..change(node) };
         let drained = self.drain.iter().map(to(NodeState::Draining));
         let undrained = self.undrain.iter().map(to(NodeState::Active));
-        Ok(weighed.chain(drained).chain(undrained).collect())
+        Ok(resized.chain(drained).chain(undrained).collect())
     }
 
     /// Formats the changes as command line arguments.
     fn arguments(&self) -> String {
-        let weighed = self.node.iter().zip(&self.capacity);
-        let weighed = weighed.map(|(node, bytes)| format!(" --node {node} --capacity {bytes}"));
+        let resized = self.node.iter().zip(&self.capacity);
+        let resized = resized.map(|(node, bytes)| format!(" --node {node} --capacity {bytes}"));
         let drained = self.drain.iter().map(|node| format!(" --drain {node}"));
         let undrained = self.undrain.iter().map(|node| format!(" --undrain {node}"));
-        weighed.chain(drained).chain(undrained).collect()
+        resized.chain(drained).chain(undrained).collect()
     }
 }
 

@@ -5,9 +5,9 @@ use proto::identity::NodeName;
 
 use crate::output::{api_name, bytes, join_or_dash, or_dash, pairs};
 
-/// Returns the API path of a node by its id or name. Any other text must not lead to another path.
+/// Returns the API path of a node by its id or name. Invalid text becomes `-`, so that it cannot lead to another path.
 pub(crate) fn node_path(node: &str) -> String {
-    // The characters of an id are valid in a name. `.` and `..` are, too.
+    // Every id is also a valid name. So are `.` and `..`, which would change the path.
     let is_valid = node.parse::<NodeName>().is_ok() && !node.starts_with('.');
     format!("nodes/{}", if is_valid { node } else { "-" })
 }

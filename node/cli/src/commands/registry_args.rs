@@ -9,7 +9,7 @@ use crate::CommonArgs;
 use crate::client::{Client, ClientError};
 use crate::query::{percent_encoded, with_query};
 
-/// Repositories or images that one request reads. The API allows no more.
+/// Number of repositories or images that one request reads. The API allows no more.
 const PAGE_SIZE: usize = 1000;
 
 #[derive(Debug, clap::Args)]

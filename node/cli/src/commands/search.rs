@@ -7,7 +7,8 @@ use crate::client::{Client, ClientError};
 use crate::output::columns;
 use crate::query::percent_encoded;
 
-/// Returns all images with a package, optionally below a version, or with a vulnerability.
+/// Returns all images with a package, optionally below a version, or with a vulnerability. `wanted` has the package,
+/// the version and the vulnerability, in this order.
 pub(super) fn find(client: &Client, wanted: [&Option<String>; 3]) -> Result<SearchHits, ClientError> {
     let given = ["package", "below", "vulnerability"].into_iter().zip(wanted);
     let given =

@@ -31,7 +31,7 @@ impl StatusArgs {
     }
 }
 
-/// Fails with the reasons if the node is not ready for clients. Prints the status in any case.
+/// Fails with the reasons if the node is not ready for clients. In that case prints `text` first.
 fn check(status: &Status, text: String) -> Result<String, ClientError> {
     let reasons = not_ready(status);
     if reasons.is_empty() {
@@ -134,7 +134,7 @@ fn clock_difference(seconds_ahead: i64) -> Option<String> {
     (seconds >= 20).then_some(text)
 }
 
-/// Shows the cluster's level, and the nodes whose old release prevents a newer one.
+/// Shows the cluster's format level, and the nodes whose old release prevents a higher level.
 fn level(status: &Status) -> String {
     let newest = status.nodes.iter().map(|node| node.newest_level).max().unwrap_or(status.level);
     if newest <= status.level {

@@ -53,7 +53,7 @@ pub(crate) fn run(args: &SupportBundleArgs) -> Result<String, ClientError> {
     Ok(render(args.options.output, &written, describe))
 }
 
-/// Reads everything. A node that does not respond is missing in the archive.
+/// Reads the cluster's documents and the report of each node. A node that does not respond is missing in the archive.
 fn collect(client: &Client) -> Result<Contents, ClientError> {
     let status: Status = client.get("status")?;
     let mut contents = Contents::default();

@@ -72,7 +72,7 @@ impl Prices {
 struct UsageLine {
     #[serde(flatten)]
     used: UsageRow,
-    /// Average over the days.
+    /// Average over the days that the line covers.
     stored_bytes: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
     amount: Option<f64>,

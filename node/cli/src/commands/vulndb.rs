@@ -73,7 +73,7 @@ fn read_advisories(from: &str, ecosystems: Vec<String>) -> Result<(ImportSummary
         import.add_zip(BufReader::new(zip)).map_err(broken)?;
     }
     let mut bytes = Vec::new();
-    // The node compares the number with that of its current advisories.
+    // Only the node can check whether there are far fewer advisories than before.
     let imported = import.write(None, ShrinkPolicy::Allow, &mut bytes).map_err(broken)?;
     if imported.ecosystems.is_empty() {
         let message = format!("there are no advisories in {from}: it should have <ecosystem>/all.zip");

@@ -20,9 +20,10 @@ const MAX_PAGES: usize = 10_000;
 /// Largest error response in bytes. It may name many blobs.
 const MAX_ERROR_BYTES: u64 = 1 << 20;
 
-/// Sleeps before the next attempt: 2 s after the first one, and up to 16 s.
-pub(crate) fn sleep_before_retry(tries: u32) {
-    sleep(Duration::from_secs(1 << tries.min(4)));
+/// Sleeps before the next attempt: 1 s before the first retry, then twice as long each time, at most 16 s. `retries` is
+/// the number of retries so far.
+pub(crate) fn sleep_before_retry(retries: u32) {
+    sleep(Duration::from_secs(1 << retries.min(4)));
 }
 
 /// Returns whether a later attempt may succeed.

@@ -111,7 +111,7 @@ fn copy_blob<R: Read>(
     Ok(CopyResult::Copied)
 }
 
-/// Writes a blob to a file. `failed` turns an error of the file into the result.
+/// Writes a blob to a file and checks its digest. `failed` converts errors of writing the file.
 pub(super) fn write_verified(
     from: impl Read,
     blob: SizedDigest,

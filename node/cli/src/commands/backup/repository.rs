@@ -56,7 +56,7 @@ struct RestoredTag {
     outcome: TagOutcome,
 }
 
-/// Pushes manifests with their blobs and tags. Manifests that contain others must come last.
+/// Pushes manifests with their blobs and tags. In `images`, an index must come after the manifests that it lists.
 pub(crate) fn run(args: &RestoreRepository, images: &[SavedManifest]) -> Result<String, ClientError> {
     let registry = Registry::open(&args.options.access)?;
     let mut restored = Restored { missing: push_blobs(&registry, args, images)?, ..Restored::default() };

@@ -95,8 +95,8 @@ impl<'a> ImageCollector<'a> {
         Ok(true)
     }
 
-    /// Returns the absent entries that make an image incomplete. Lists of referrers go on naming referrers that were
-    /// deleted, so their entries are left out.
+    /// Returns the absent entries that make an image incomplete. Entries of referrer lists are left out, because these
+    /// lists still name referrers that were deleted.
     pub(super) fn missing_entries(&self) -> Vec<String> {
         let mut missing = self.absent.clone();
         for list in self.images.iter().filter(|image| image.tag.as_ref().is_some_and(is_fallback_tag)) {
@@ -112,8 +112,8 @@ impl<'a> ImageCollector<'a> {
         self.images.insert(BundledImage { repository, tag, digest, replaces });
     }
 
-    /// Reads a manifest, adds its blobs, and returns its links. `None`: the registry has no such manifest. Then it can
-    /// be a layer, because the entries of an index may lack their media type.
+    /// Reads a manifest, adds its blobs, and returns its children, fallback tags and referrers. `None`: the registry
+    /// has no such manifest. Then `digest` may name a layer, because the entries of an index may lack their media type.
     fn read_manifest(
         &mut self,
         name: &RepositoryName,
@@ -156,7 +156,7 @@ impl<'a> ImageCollector<'a> {
         }))
     }
 
-    /// Adds a layer that an index lists, as those of build caches do.
+    /// Adds a layer that an index lists, as the indexes of build caches do.
     fn add_layer(&mut self, name: &RepositoryName, digest: &Digest) -> Result<(), ClientError> {
         match self.registry.blob_size(name, digest)? {
             Some(size) => {

@@ -28,7 +28,7 @@ use crate::signing::SigningKey;
 
 const WRITE_BUFFER_SIZE: usize = 1 << 20;
 
-/// Contents of earlier bundles, which the other side has imported.
+/// Contents of earlier bundles, which the target registry has imported.
 #[derive(Default)]
 struct EarlierBundles {
     /// The bundle that has each blob.
@@ -40,7 +40,7 @@ impl EarlierBundles {
     fn add(&mut self, statement: Statement, known: EarlierBundle) {
         let earlier: BTreeMap<_, _> =
             statement.earlier.iter().map(|earlier| (earlier.id, *earlier)).collect();
-        // Bytes that the other side has only as a manifest cannot be used as a blob there.
+        // Bytes that the target registry has only as a manifest cannot be used as a blob there.
         for content in statement.contents.into_iter().filter(|content| !content.blob_of.is_empty()) {
             let from = content.earlier.and_then(|id| earlier.get(&id).copied()).unwrap_or(known);
             self.contents.entry(content.digest).or_insert(from);
@@ -52,7 +52,7 @@ impl EarlierBundles {
         }
     }
 
-    /// Leaves out blobs that the other side has, and records from which digests each tag may move.
+    /// Leaves out blobs that the target registry has, and records from which digests each tag may move.
     fn apply_to(&self, statement: &mut Statement) {
         let mut earlier = BTreeSet::new();
         for content in statement.contents.iter_mut().filter(|content| content.manifest_of.is_empty()) {

@@ -1,5 +1,5 @@
-//! `shoal bundle import`: checks that blobs of earlier bundles are there, pushes the contents in the order of the file,
-//! and moves tags last.
+//! `shoal bundle import`: checks that the registry has the blobs of earlier bundles, pushes the contents in the order
+//! of the file, and moves tags last.
 //!
 //! It checks before each push whether the registry has the content, so an interrupted import can simply be repeated.
 
@@ -52,16 +52,17 @@ pub(super) fn run(import: &ImportArgs) -> Result<String, ClientError> {
 
     let mut progress = TransferProgress::new(Some(entries.iter().map(|entry| entry.part.size).sum()));
     let contents = || bundle.statement.included_contents().zip(entries.iter().copied());
-    let is_both = |content: &BundledContent| !content.blob_of.is_empty() && !content.manifest_of.is_empty();
+    let is_blob_and_manifest =
+        |content: &BundledContent| !content.blob_of.is_empty() && !content.manifest_of.is_empty();
     for (content, entry) in contents() {
         bundle_import.push_blobs(content, entry)?;
-        if !is_both(content) {
+        if !is_blob_and_manifest(content) {
             bundle_import.push_manifests(content, entry)?;
         }
         progress.add(content.size);
     }
     // Manifests that are also layers of another image may come before their own blobs in the file, so push them last.
-    for (content, entry) in contents().filter(|(content, _)| is_both(content)) {
+    for (content, entry) in contents().filter(|(content, _)| is_blob_and_manifest(content)) {
         bundle_import.push_manifests(content, entry)?;
     }
     let manifests = contents().filter(|(content, _)| !content.manifest_of.is_empty());
@@ -154,7 +155,7 @@ impl BundleImport<'_> {
         Ok(())
     }
 
-    /// Sends a manifest to all repositories that need it. Its blobs must be there.
+    /// Sends a manifest to all repositories that need it. They must already have its blobs.
     fn push_manifests(&mut self, content: &BundledContent, entry: BundleEntry) -> Result<(), ClientError> {
         if content.manifest_of.is_empty() {
             return Ok(());
@@ -179,8 +180,8 @@ impl BundleImport<'_> {
     }
 
     /// Returns whether a manifest is only an index of referrers, which is stored when its tag moves. Some registries
-    /// refuse an index with deleted entries. These can be left out if only a tag names the index, but not if its digest
-    /// must stay.
+    /// refuse an index with deleted entries. Leaving such entries out changes the digest of the index, so that is
+    /// possible only if nothing but fallback tags name it.
     fn is_list_of_referrers(&self, name: &RepositoryName, content: &BundledContent) -> bool {
         let images = self.bundle.statement.images.iter();
         let mut tags = images
@@ -214,7 +215,7 @@ impl BundleImport<'_> {
             let mut from = self.bundle.read(entry)?;
             let sent = self.registry.upload(&session, entry.part, &mut from);
             // The registry refuses wrong bytes too, but only this check can tell that the file is damaged.
-            if self.name_read_error(entry, from.check())? == ContentCheck::Mismatch {
+            if self.map_read_error(entry, from.check())? == ContentCheck::Mismatch {
                 return Err(self.bundle.damaged(&entry.part.digest.to_string()).into());
             }
             tries += 1;
@@ -241,13 +242,13 @@ impl BundleImport<'_> {
         let mut from = self.bundle.read(entry)?;
         // The check below returns the error.
         let _ = from.read_to_end(&mut bytes);
-        if self.name_read_error(entry, from.check())? != ContentCheck::Valid {
+        if self.map_read_error(entry, from.check())? != ContentCheck::Valid {
             return Err(self.bundle.damaged(&entry.part.digest.to_string()).into());
         }
         Ok(StoredManifest { media_type: content.media_type.clone().unwrap_or_default(), bytes })
     }
 
-    fn name_read_error(
+    fn map_read_error(
         &self,
         entry: BundleEntry,
         check: io::Result<ContentCheck>,

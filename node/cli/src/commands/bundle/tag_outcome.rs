@@ -57,8 +57,8 @@ fn decide_tag(image: &BundledImage, current: Option<Digest>, force: bool) -> Tag
     }
 }
 
-/// Returns the digest of an image, or `None` if it may not be pulled: a gate may refuse an image that this import
-/// replaces. If pushing is denied as well, the push reports it.
+/// Returns the digest of an image, or `None` if it does not exist or may not be pulled: a gate may refuse an image that
+/// this import replaces. If pushing is denied as well, the push reports it.
 pub(super) fn find_digest(
     registry: &Registry,
     name: &RepositoryName,
@@ -116,8 +116,8 @@ pub(crate) fn move_tag(
     Ok(TagOutcome::Refused { reason: "other clients keep moving it".to_owned() })
 }
 
-/// Decides whether to move the tag of a list of signatures that has changed in the target registry. Also returns the
-/// list to store, if both sides have signatures that the other lacks.
+/// Decides whether to move a fallback tag whose list of signatures or referrers has changed in the target registry.
+/// Also returns the merged list to store, if each side has entries that the other lacks.
 fn join_list(
     registry: &Registry,
     name: &RepositoryName,

@@ -37,19 +37,19 @@ pub(super) fn list(gates: &Gates) -> String {
 
 /// Describes each condition of a gate in a few words.
 fn conditions(gate: &Gate) -> Vec<String> {
-    let mut asked = Vec::new();
+    let mut texts = Vec::new();
     if let Some(scan) = &gate.scan {
         let only = |is_so, text| if is_so { text } else { "" };
         let fixed = only(scan.only_fixed, " with a fix");
         let exploited = only(scan.only_exploited, " that is exploited");
-        asked
+        texts
             .extend(scan.severity.map(|severity| format!("no finding from {severity} on{fixed}{exploited}")));
-        asked.extend(scan.max_age_days.map(|days| format!("advisories of the last {days} days")));
-        asked.extend((gate.fail == FailMode::Open).then(|| "or no scan".to_owned()));
+        texts.extend(scan.max_age_days.map(|days| format!("advisories of the last {days} days")));
+        texts.extend((gate.fail == FailMode::Open).then(|| "or no scan".to_owned()));
     }
     if let Some(SignatureCondition { needed, keys }) = &gate.signatures {
         let names: Vec<&str> = keys.iter().map(|key| key.name.as_str()).collect();
-        asked.push(format!("{needed} signatures of {}", names.join("|")));
+        texts.push(format!("{needed} signatures of {}", names.join("|")));
     }
-    asked
+    texts
 }

@@ -43,7 +43,8 @@ pub(super) fn delete(delete: DeleteArgs) -> Result<String, ClientError> {
         images.iter().zip(&plans).map(|(image, plan)| planned_text(image, plan)).collect();
     let question = if permanent { "Delete for good?" } else { "Delete?" };
     confirmation.ask(&format!("{}. {question}", texts.join("; ")))?;
-    // A push may move a tag while the question waits. With the digest, the server then deletes nothing.
+    // A push may move a tag before the user confirms. The request names the planned digest, so that the server then
+    // deletes nothing.
     let done: Result<Vec<ImageDeletion>, _> =
         images.iter().zip(&plans).map(|(image, plan)| send(image, Some(&plan.digest), false)).collect();
     Ok(render(args.options.output, &done?, |done| {

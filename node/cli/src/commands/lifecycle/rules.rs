@@ -74,7 +74,7 @@ impl RuleArgs {
             }
             // Without this rule, an image would stay forever after its only tag moved to another image. Untagged images
             // are counted apart from tagged ones. Otherwise the platform images of an index, which have no tags, would
-            // use up the number.
+            // count towards `--keep-last`.
             (None, Some(number)) if self.tags.is_empty() && self.expire_unpulled_after.is_none() => {
                 rules.push((merged(json!({"tagStatus": "untagged"}), more_than(number)), "expire"));
             }

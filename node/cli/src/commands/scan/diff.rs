@@ -1,4 +1,4 @@
-//! `shoal scan diff`: compares the findings of two images. Of indexes, it compares the images for the same platforms.
+//! `shoal scan diff`: compares the findings of two images. For indexes, compares the images of matching platforms.
 
 use std::collections::{BTreeMap, BTreeSet};
 
