@@ -1,6 +1,6 @@
 //! Bars, drawn as SVG by `bar.html`. A page with a bar must also show its figures as text.
 
-/// Full width of a bar in its own units.
+/// Full width of a bar in SVG units.
 const WIDTH: u64 = 1000;
 /// Number of colours, which the parts use in turn (`console.css`).
 const COLORS: usize = 4;

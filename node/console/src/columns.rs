@@ -1,6 +1,6 @@
 //! Column charts, drawn as SVG by `columns.html`. A page with a chart must also show its figures in a table.
 
-/// Size of the drawing in its own units, see `columns.html`.
+/// Size of the drawing in SVG units, see `columns.html`.
 const WIDTH: u64 = 1000;
 const HEIGHT: u64 = 100;
 

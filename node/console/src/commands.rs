@@ -19,7 +19,7 @@ impl RegistryAddress {
     pub fn new(url: &str) -> Self {
         let (scheme, host) = url.split_once("://").unwrap_or(("https", url));
         let (is_https, mut host) = (scheme == "https", host.to_owned());
-        // Docker takes the first part of an image name for a host only if it has one of these characters.
+        // Docker takes the first part of an image name for a host only if it contains `.` or `:`, or is `localhost`.
         if !host.contains(['.', ':']) && host != "localhost" {
             host += if is_https { ":443" } else { ":80" };
         }
@@ -74,7 +74,7 @@ impl RegistryAddress {
     }
 }
 
-/// Returns a text as one word of a shell command.
+/// Quotes a text, if needed, so that a shell reads it as one word.
 pub fn quote(text: &str) -> String {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._/:@+=,%".contains(&byte);
     if !text.is_empty() && text.bytes().all(is_plain) {

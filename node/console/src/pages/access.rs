@@ -35,7 +35,7 @@ pub struct AccessPage {
     actions: Vec<ActionOption>,
     repository: String,
     result: Option<CheckResult>,
-    /// `None`: the user may not see them.
+    /// `None`: the user may not list robot tokens.
     tokens: Option<Vec<TokenRow>>,
     can_create: bool,
     can_revoke: bool,

@@ -19,7 +19,7 @@ pub struct ChangePage {
 
 /// Form that makes a change, or undoes one.
 pub(super) struct ChangeForm {
-    /// Address to which the form is sent: that of the page about what changes, such as an image.
+    /// Address to which the form is sent: the page of the image or other resource that changes.
     pub(super) address: String,
     /// Names and values of the hidden fields. The field `do` names the change.
     pub(super) fields: Vec<(&'static str, String)>,

@@ -25,13 +25,13 @@ pub struct ClusterPage {
     summary: String,
     state: ServiceState,
     problems: Vec<ProblemRow>,
-    /// Empty if the page names all nodes.
+    /// Counts by zone. Empty if the page lists all nodes.
     zones: Vec<ZoneRow>,
     regions: Vec<RegionGroup>,
     fetches: Vec<FetchRow>,
     more_fetches: usize,
     traffic_today: String,
-    /// `None`: the user may not see them.
+    /// Running and failed jobs. `None`: the user may not see jobs.
     rows: Option<Vec<JobRow>>,
     all_jobs: String,
 }
@@ -121,7 +121,7 @@ fn zone_rows(nodes: &[NodeHealth]) -> Vec<ZoneRow> {
         zones.entry((node.region.as_str(), node.zone.as_str())).or_default().push(node);
     }
     let row = |((region, zone), nodes): ((&str, &str), Vec<&NodeHealth>)| {
-        // The disks of silent nodes are left out.
+        // Nodes that reported no free space, such as those that do not respond, are left out.
         let known = nodes.iter().filter_map(|node| Some((node.capacity_bytes, node.report.free_bytes?)));
         let (capacity, free) = known.fold((0_u64, 0_u64), |(capacity, free), (more_capacity, more_free)| {
             (capacity.saturating_add(more_capacity), free.saturating_add(more_free))

@@ -14,6 +14,7 @@ const PATH: &str = "/events";
 pub struct EventsPage {
     frame: Frame,
     repository: String,
+    /// Address of this page without the repository filter.
     everything: String,
     changes: Vec<ChangeRow>,
     paging: Paging,

@@ -19,6 +19,7 @@ pub struct HistoryPage {
     images: String,
     path: String,
     tag: String,
+    /// Address of this page without the tag filter.
     everything: String,
     rows: Vec<HistoryRow>,
     paging: Paging,
@@ -38,7 +39,8 @@ struct HistoryRow {
 }
 
 impl HistoryPage {
-    /// Shows the changes before the number `before`, or the newest if it is empty. With a tag, only its changes.
+    /// Shows the changes before the event number `before`, or the newest if `before` is empty. If `tag` is not empty,
+    /// shows only the changes of that tag.
     pub fn new(
         frame: Frame,
         repository: &str,

@@ -63,7 +63,7 @@ impl ChangeKind {
     }
 }
 
-/// Shown before a change that is made only while the tag names the same image as on the page.
+/// Note on the confirmation page of a change that is made only if the tag has not moved since the page was shown.
 const TAG_CONDITION: &str = "If somebody else moves the tag first, nothing changes.";
 
 /// Makes a form for the image `name`, such as `team/app:v1`.
@@ -72,8 +72,8 @@ fn change_form(frame: &Frame, name: &str, kind: ChangeKind, button: &'static str
     ChangeForm { address, fields: vec![("do", kind.name().to_owned())], button, typed: None }
 }
 
-/// Makes the form that moves a tag to the image `to`, provided that it still names `current`. An empty digest stands
-/// for no image.
+/// Makes the form that moves a tag to the image `to`, provided that the tag still names `current`. An empty digest
+/// stands for no image.
 fn put_back_form(frame: &Frame, name: &str, (to, current): (&str, &str), button: &'static str) -> ChangeForm {
     let mut form = change_form(frame, name, ChangeKind::PutBack, button);
     form.fields.extend([("to", to.to_owned()), ("current", current.to_owned())]);

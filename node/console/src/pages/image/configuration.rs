@@ -5,7 +5,7 @@ use proto::admin::images::ImageConfiguration;
 use crate::commands::quote;
 use crate::text::{count, shorten};
 
-/// Maximum number of variables, and of labels.
+/// Maximum number of variables that are shown. The same limit applies to labels.
 const MAX_ENTRIES: usize = 100;
 
 pub(super) struct Configuration {

@@ -26,7 +26,7 @@ pub struct FindingsPage {
     scanned: Option<DisplayTime>,
     /// Whether the page updates itself.
     is_running: bool,
-    /// Value of the button that scans the image. `None`: the user may not scan it.
+    /// Value of `do` for the button that scans the image. `None`: the user may not scan it.
     scan: Option<&'static str>,
     platforms: Vec<PlatformRow>,
     rows: Vec<FindingRow>,
