@@ -45,7 +45,7 @@ fn is_invisible(c: char) -> bool {
             | '\u{2060}'..='\u{206f}' | '\u{feff}' | '\u{fff9}'..='\u{fffb}' | '\u{e0000}'..='\u{e007f}')
 }
 
-/// Writes a number of bytes with three significant digits, such as `14.2 GiB`.
+/// Writes a number of bytes with at most three significant digits, such as `14.2 GiB`.
 pub fn size(bytes: u64) -> String {
     const UNITS: [&str; 6] = ["KiB", "MiB", "GiB", "TiB", "PiB", "EiB"];
     if bytes < 1024 {
@@ -84,8 +84,8 @@ pub fn short_digest(digest: &str) -> String {
     format!("{algorithm}:{}", hash.chars().take(12).collect::<String>())
 }
 
-/// Returns the name of the user or role in an ARN. Changes that the cluster made itself have a text that is no ARN.
-/// The text is empty for readers who may not know the author.
+/// Returns the name of the user or role in an ARN. `actor` is no ARN if the cluster made the change itself, and empty
+/// if the reader may not know the author.
 pub fn author(actor: &str) -> String {
     match actor.strip_prefix("arn:").and_then(|arn| arn.rsplit([':', '/']).next()) {
         Some(name) => shorten(name),
@@ -99,7 +99,7 @@ pub fn author(actor: &str) -> String {
 pub struct DisplayTime {
     /// Age, such as `3 min ago`.
     pub age: String,
-    /// RFC 3339, for the script.
+    /// The time in RFC 3339 format, for the page's JavaScript.
     pub utc: String,
     /// Such as `2026-12-31 23:59 UTC`.
     pub text: String,

@@ -30,7 +30,7 @@ struct HitRow {
     image: String,
     address: String,
     tags: Vec<String>,
-    /// Registry of the image, unless it is that of the page.
+    /// Registry of the image. `None`: the page shows the same registry.
     registry: Option<String>,
     package: String,
     version: String,
@@ -38,7 +38,7 @@ struct HitRow {
 }
 
 impl ImageSearchPage {
-    /// `hits` is `None` until the user searches. `registry` is that of the page, written as `account/region`.
+    /// `hits` is `None` until the user searches. `registry` is the page's registry, written as `account/region`.
     pub fn new(frame: Frame, search: &PackageSearch, hits: Option<&SearchHits>, registry: &str) -> Self {
         let text = |value: &Option<String>| value.clone().unwrap_or_default();
         let (vulnerability, package, below) =

@@ -45,7 +45,7 @@ pub(super) struct LastRun {
     pub(super) summary: String,
 }
 
-/// Jobs whose names begin with a text.
+/// Jobs whose names begin with `prefix`.
 #[derive(Template)]
 #[template(path = "job_search.html")]
 pub struct JobSearchPage {

@@ -10,6 +10,6 @@ pub struct MessagePage {
     pub frame: Frame,
     pub title: String,
     pub text: String,
-    /// Command that helps.
+    /// Shell command that the page suggests.
     pub command: Option<String>,
 }

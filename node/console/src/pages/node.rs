@@ -59,7 +59,7 @@ impl NodePage {
     }
 }
 
-/// Returns what is known about the node.
+/// Returns the node's properties as names and values, without those that are unknown.
 fn facts(node: &Node) -> Vec<(&'static str, String)> {
     let copies = match node.copies_needed {
         None => number(node.copies),

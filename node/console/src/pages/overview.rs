@@ -53,7 +53,7 @@ pub(super) struct ProblemRow {
     pub(super) remedy: String,
     pub(super) command: String,
     pub(super) since: Option<DisplayTime>,
-    /// The node that has the problem. The summary has its id.
+    /// The node that has the problem. `summary` names it by its id.
     pub(super) node: Option<TextLink>,
 }
 

@@ -32,11 +32,11 @@ pub struct RepositoriesPage {
 /// Parameters in the address of the page.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RepositoryFilter {
-    /// Text in the names.
+    /// Text to search for in the names of repositories.
     pub text: String,
     /// Whether the text can be anywhere in a name, instead of at its beginning.
     pub is_anywhere: bool,
-    /// `next` of the page before.
+    /// Paging cursor: `next` of the previous page's list.
     pub after: String,
 }
 

@@ -12,7 +12,7 @@ use crate::commands::{FirstPush, RegistryAddress};
 use crate::frame::Frame;
 use crate::text::{DisplayTime, author, count, short_digest, shorten, size};
 
-/// Maximum number of tags in one row. The page of the image shows all.
+/// Maximum number of tags in one row, besides the first. The page of the image shows more.
 const MAX_TAGS: usize = 8;
 
 #[derive(Template)]
@@ -43,7 +43,7 @@ pub struct ImageFilter {
     pub order: ImageOrder,
     /// Also show images without a tag.
     pub shows_untagged: bool,
-    /// `next` of the page before.
+    /// Paging cursor: `next` of the previous page's list.
     pub after: String,
 }
 
@@ -139,7 +139,7 @@ impl RepositoryPage {
     }
 }
 
-/// A row is named after its first tag, and copies the command that pulls it.
+/// Moves the tags that match the search to the front, because a row's name and pull command use the first tag.
 fn with_searched_tags_first(image: &ImageInfo, filter: &ImageFilter) -> ImageInfo {
     let mut image = image.clone();
     image.tags.sort_by_key(|tag| !tag.starts_with(&filter.tag_prefix));
@@ -174,7 +174,7 @@ fn image_row(
     }
 }
 
-/// Leaves out the operating system of most images.
+/// Removes the prefix `linux/`, which most platforms have.
 fn platform_name(platform: &str) -> String {
     platform.strip_prefix("linux/").unwrap_or(platform).to_owned()
 }
@@ -187,7 +187,7 @@ pub(super) fn finding_counts(image: &ImageInfo) -> String {
     }
 }
 
-/// Names the two most severe kinds of findings.
+/// Returns the counts of the two highest severities that have findings, such as `1 critical, 3 high`.
 pub(super) fn worst_findings(counts: &BTreeMap<Severity, u32>) -> String {
     let counts = counts.iter().rev().filter(|(_, count)| **count > 0).take(2);
     let texts: Vec<String> =

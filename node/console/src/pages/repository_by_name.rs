@@ -10,9 +10,9 @@ pub struct RepositoryByNamePage {
     pub frame: Frame,
     /// Text in the field.
     pub name: String,
-    /// Right that the list needs.
+    /// Right that the user needs to list repositories.
     pub needed: String,
-    /// Command that shows an administrator why the user lacks it.
+    /// Command that shows an administrator why the user lacks that right.
     pub command: String,
 }
 

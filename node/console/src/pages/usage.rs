@@ -29,7 +29,7 @@ pub struct UsagePage {
     charts: [UsageChart; 2],
     orders: [Order; 2],
     repositories: Vec<RepositoryRow>,
-    /// Says how many repositories are missing. `command` shows them.
+    /// Says how many repositories the table leaves out. `command` lists them all.
     rest: Option<String>,
     command: String,
     /// The newest first.
@@ -70,7 +70,7 @@ struct PeriodRow {
 /// One or more days.
 struct Period {
     name: String,
-    /// Average over the days.
+    /// Stored bytes, averaged over the days.
     stored: u64,
     sent: u64,
     pulls: u64,

@@ -54,7 +54,7 @@ pub struct ImagePage {
     layers: Option<Layers>,
     findings: String,
     may_read_findings: bool,
-    /// Address of the list of packages. `None`: there is none, or the user may not see it.
+    /// Address of the list of packages. `None`: the image has no scan report, or the user may not read its layers.
     packages: Option<String>,
     /// Date of the advisories with which the image was compared.
     compared: String,
@@ -174,7 +174,7 @@ fn buttons(image: &ImageInfo, rights: ImageRights, now_ms: u64) -> Vec<ChangeBut
     scan.into_iter().chain(rights.may_delete.then_some(protection)).collect()
 }
 
-/// Returns links to the images of an index. `shown` is the one on the page.
+/// Returns links to the images of an index. `shown` is the image that the page shows.
 fn platform_links(
     frame: &Frame,
     path: &str,

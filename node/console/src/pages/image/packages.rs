@@ -30,7 +30,7 @@ pub struct ListedPackage {
 }
 
 impl PackagesPage {
-    /// Shows the packages by name, from number `start` on.
+    /// Shows one page of the packages, sorted by name. `start` is the number of packages to skip.
     pub fn new(frame: Frame, name: &str, mut packages: Vec<ListedPackage>, start: usize) -> Self {
         let place = ImagePlace::new(&frame, name);
         packages.sort();
