@@ -44,7 +44,7 @@ const NEW_DISK_FILE: &str = "new-disk";
 const SUPERSEDED_FILE: &str = "superseded";
 const MEMBER_FILE: &str = "member";
 const FORMING_FILE: &str = "forming";
-/// Random bits below the start count in an incarnation.
+/// Number of low bits of an incarnation that are random. The higher bits are the start count.
 pub const RANDOM_BITS: u32 = 24;
 
 /// A data directory, locked while this value lives.
@@ -96,8 +96,8 @@ impl DataDir {
         self.first_start
     }
 
-    /// Returns the number of this start. It is larger than those of earlier starts. Two copies of one directory get
-    /// different numbers, so the cluster can tell which of them is newer.
+    /// Returns the number that identifies this start. It is larger than the numbers of earlier starts. Two copies of
+    /// one directory get different numbers, so the cluster can tell which of them is newer.
     pub fn incarnation(&self) -> u64 {
         self.incarnation
     }
@@ -245,7 +245,7 @@ fn lock(path: &Path) -> Result<File, DataDirError> {
         let _ = (&lock).take(20).read_to_string(&mut holder);
         return Err(DataDirError::InUse { path: path.to_owned(), holder: holder.trim().to_owned() });
     }
-    // Every start writes some files. Other programs may have filled the disk.
+    // Frees the reserved disk space: every start writes some files, and other programs may have filled the disk.
     cluster::release_ballast(&path.join("metadata"));
     lock.set_len(0).and_then(|()| lock.rewind()).map_err(failed)?;
     writeln!(lock, "{}", std::process::id()).map_err(failed)?;

@@ -147,7 +147,7 @@ impl AddressBookWriter {
         self.publish();
     }
 
-    /// Adds a start that the node itself, a member or a record reports. It is ignored if a later one is known.
+    /// Adds a node's start, as reported by that node or by another member. It is ignored if a later start is known.
     pub fn report(&self, start: NodeStart) {
         if self.0.known.lock().record(start) {
             self.publish();

@@ -1,9 +1,9 @@
 //! Address gossip: nodes regularly tell each other their addresses and incarnations.
 //!
 //! A node that returns with a new address calls the other nodes, so they find it before a leader has recorded the
-//! address. A node without a leader gets the addresses of all nodes in reply. Two processes with the same identity also
-//! learn of each other this way, whichever of them the leader sends the log to. An edge that follows a full node sends
-//! nothing, because the log contains the same information.
+//! address. A node without a leader gets the addresses of all nodes in reply. Two processes that run as the same node
+//! also learn of each other this way, no matter which of them gets the log from the leader. An edge that follows a full
+//! node sends nothing, because the log contains the same information.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -43,7 +43,7 @@ pub struct AddressGossip {
     pub incarnation: u64,
     /// Further addresses where other nodes may be, as the operator gave them.
     pub extra_addresses: Vec<HostPort>,
-    /// Number of rounds without a leader. Each round calls other nodes.
+    /// Number of rounds without a leader so far. Makes each round call different non-voters.
     pub rounds: usize,
 }
 
@@ -102,7 +102,7 @@ impl AddressGossip {
             let Some(reply) = reply else { continue };
             // These numbers can stop this node, so only voters are trusted with them.
             if is_voter {
-                // The voter's address book accepts a removed node for up to a minute. Until then, it replies.
+                // A voter still replies to a removed node for up to a minute, while its address book has that node.
                 result.may_be_removed |= reply.registered == 0;
                 result.registered_incarnation = result.registered_incarnation.max(reply.registered);
                 result.reported_incarnation = result.reported_incarnation.max(reply.heard);
@@ -123,7 +123,8 @@ impl AddressGossip {
         result
     }
 
-    /// Asks the voters whether this node was removed from the cluster. `None` also if none of them knows. Cancel safe.
+    /// Asks the voters whether this node was removed from the cluster. `None`: no voter confirms a removal. Cancel
+    /// safe.
     pub async fn find_removal(&self) -> Option<wire::Removed> {
         let cluster =
             self.metadata.read_local().ok().and_then(|reader| state::cluster::cluster(&reader).ok()?);
@@ -156,7 +157,7 @@ impl AddressGossip {
         self.metadata.members().borrow().voters.clone()
     }
 
-    /// Tries the given addresses and the local network while any node is not connected.
+    /// Dials `extra_addresses` and searches the local network if any known node is not connected.
     async fn find_missing(&self) {
         let is_missing = |node: NodeId| {
             let address = self.address_book.address(node);

@@ -1,8 +1,8 @@
 //! Copies of a new blob on other nodes, made before the blob is committed.
 //!
 //! Copies are pulled: a node that gets a copy request fetches the bytes from the node that sent the request. It checks
-//! each leaf, syncs file and directory, and replies with a receipt. If the blob is never committed, the janitor (a job
-//! of each node) removes the copy like any other staged file.
+//! each leaf (the bytes under one hash of the piece list), syncs file and directory, and replies with a receipt. If the
+//! blob is never committed, the janitor (a job of each node) removes the copy like any other staged file.
 
 use std::time::Duration;
 
@@ -27,12 +27,12 @@ use super::exchange::{Fetches, StoreSink};
 
 /// Version of the requests that this release sends and accepts.
 pub(super) const VERSION: u32 = 1;
-/// Maximum time for an empty copy. Blobs get more by their size, see [`MIN_BYTES_PER_SECOND`].
+/// Timeout for copying an empty blob. It grows with the blob's size, see [`MIN_BYTES_PER_SECOND`].
 const BASE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Largest blob whose piece list is sent with the request, in bytes. The list has 32 bytes for each 256 KiB and must
 /// fit into a request.
 const MAX_SIZE_WITH_PIECE_LIST: u64 = 8 << 30;
-/// Time after which another home gets the request too. Blobs get more by their size, see
+/// Time after which another home gets the request too. It grows with the blob's size, see
 /// [`EXPECTED_BYTES_PER_SECOND`].
 const HEDGE_DELAY: Duration = Duration::from_millis(300);
 /// Time between two checks whether any other node still has the blob.
@@ -44,7 +44,7 @@ const MIN_BYTES_PER_SECOND: u64 = 4 << 20;
 /// Value of the staging deadline in requests for a committed blob, which has no deadline.
 pub(super) const NO_STAGING_DEADLINE: u64 = u64::MAX;
 
-/// Makes copies on other nodes, and here when they request it. Clones share its state.
+/// Requests copies from other nodes, and makes the copies that they request from this node. Clones share its state.
 #[derive(Clone)]
 pub struct CopyService {
     pub peers: Peers,
@@ -81,7 +81,7 @@ impl CopyService {
         let (own_zone, mut waiting) = self.candidates(&copy.digest);
         let mut receipts: Vec<Receipt> = own_zone.iter().map(|_| self.own_receipt()).collect();
         let mut zones: Vec<Zone> = own_zone.into_iter().collect();
-        // The target of the speculative copy has most of the bytes already, so it is the first.
+        // The target of the speculative copy has most of the bytes already, so it gets the first request.
         if let Some(ahead) = self.speculative_target(copy.generation, copy.size) {
             waiting.retain(|other| *other != ahead);
             waiting.insert(0, ahead);
@@ -221,8 +221,8 @@ impl CopyService {
         }
     }
 
-    /// Waits until the record of `copy` names no other node; forever if there is no record. Without this, nodes that
-    /// have lost their copies and fetch from each other would wait forever.
+    /// Waits until the record of `copy` names no other node; forever if there is no record. Without this check, nodes
+    /// that have lost their copies and fetch from each other would wait forever.
     pub async fn wait_until_unavailable(&self, copy: &BlobCopy) {
         let this = self.address_book.this_node();
         let is_nowhere = || {

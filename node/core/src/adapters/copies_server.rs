@@ -43,8 +43,8 @@ impl CopyService {
             .ok_or("the request is invalid")?;
         self.is_registered().then_some(()).ok_or("this start of the node is not registered yet")?;
         if request.staging_deadline_ms != NO_STAGING_DEADLINE {
-            // The janitor of this node compares the deadline with the log time that this node has applied. So that time
-            // must not be behind the one from which the deadline was computed.
+            // The janitor of this node compares the deadline with the log time that this node has applied. So this node
+            // first catches up with the log, from whose time the deadline was computed.
             self.metadata.read().await.map_err(|error| error.to_string())?;
         }
         // After the deadline the janitor may remove the copy at any time.

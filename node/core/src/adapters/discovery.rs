@@ -51,7 +51,7 @@ fn reply_text(receiver: PeerKey, caller: PeerKey, randoms: [&[u8]; 2], state: &[
     [&receiver.as_bytes()[..], caller.as_bytes(), randoms[0], randoms[1], state].concat()
 }
 
-/// The answer of this node about its cluster.
+/// Whether this node belongs to a cluster, as it reports to other nodes.
 #[derive(Clone)]
 pub enum Membership {
     /// The node is not a member of any cluster.
@@ -126,7 +126,7 @@ fn outside(member_state: MemberState) -> FormState {
     FormState { cluster_id, ..FormState::default() }
 }
 
-/// Describes the cluster of this node. Creates a join token for a node of the kind `invited`.
+/// Describes the cluster of this node. If `invited` is set, also creates a join token for a node of that kind.
 async fn member(
     metadata: &Metadata,
     own_address: &PeerAddress,

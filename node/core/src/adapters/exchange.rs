@@ -84,8 +84,8 @@ impl Connect for Holders {
             (record.generation == blob.generation).then_some(record.copies)
         });
         let recorded = recorded.unwrap_or_default();
-        // A staged copy has no record yet. The node that requested it from this one has it, and so does the node with
-        // the upload.
+        // A staged copy has no record yet. It may be on the node that received the upload, and on nodes that recently
+        // requested it from this node.
         let uploader = blob.generation.node();
         let requesters = self.server.recent_requesters(blob);
         let others = named.into_iter().chain(requesters).chain([uploader]);
@@ -165,7 +165,7 @@ pub enum ServedCopy {
 }
 
 impl StoreSource {
-    /// Whether `requester` may have this blob.
+    /// Whether `requester` may fetch this blob.
     ///
     /// An edge that is limited to some repositories gets only the blobs that these link. The size and the hash in the
     /// request must be those of the blob's record; otherwise this node's copy would be taken for damaged.
@@ -175,7 +175,7 @@ impl StoreSource {
         let Ok(known) = state::blob::blob(&reader, &blob.digest) else { return false };
         let is_right = match known.filter(|record| record.generation == blob.generation) {
             Some(record) => (record.size, record.pieces_root) == (blob.size, blob.pieces_root),
-            // The blob was just pushed and has no record, so only nodes that store copies may have it.
+            // The blob was just pushed and has no record, so only full nodes may fetch it.
             None => requester.kind == NodeKind::Full,
         };
         let is_known = || {

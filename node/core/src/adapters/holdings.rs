@@ -20,7 +20,7 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of blobs in one request.
 const MAX_BLOBS: usize = 1000;
 
-/// Sends and answers these requests. Clones share its state.
+/// Sends and answers requests about held bytes and open uploads. Clones share its state.
 #[derive(Clone)]
 pub struct HoldingsClient {
     pub holders: Holders,

@@ -1,10 +1,10 @@
 //! Hole punching: connects two nodes behind address translators (NAT) with the help of a full node to which both are
 //! connected.
 //!
-//! The full node tells each of them the other's public address, and both connect at the same time. The packets of each
-//! open its own translator for those of the other (RFC 5128, section 3.3). Edges use these connections to exchange
-//! pieces of blobs, so that neighbours fetch them only once over the wide area network. Nothing is relayed: a node that
-//! cannot connect gets the same pieces from full nodes.
+//! The full node tells each of them the other's public address, and both connect at the same time. Each node's outgoing
+//! packets open its translator for the other node's packets (RFC 5128, section 3.3). Edges use these connections to
+//! exchange pieces of blobs, so that neighbours fetch them only once over the wide area network. Nothing is relayed: a
+//! node that cannot connect gets the same pieces from full nodes.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -42,8 +42,8 @@ pub fn serve(holders: Holders) {
 }
 
 impl Holders {
-    /// Opens a stream for pieces of blobs. It uses TCP; if an edge is not reachable that way, the connection for calls
-    /// is used too. Cancel safe.
+    /// Opens a stream for pieces of blobs. It uses TCP. For an edge that may not be reachable that way, the control
+    /// connection (QUIC) is tried too. Cancel safe.
     pub(super) async fn open_blob_stream(&self, node: NodeId) -> io::Result<ByteStream> {
         let address = self.address_book.address(node).ok_or(io::ErrorKind::NotFound)?;
         let direct = self.peers.open(&address, Protocol::Blob, CONNECT_TIMEOUT);
@@ -53,7 +53,7 @@ impl Holders {
         let are_edges = edges.contains(&node) && edges.contains(&self.address_book.this_node());
         let are_neighbours = are_edges && self.locality(node) != PeerLocality::OtherRegion;
         let is_wanted = are_neighbours || (is_translated && edges.contains(&node));
-        // Between full nodes, calls must not wait behind blob bytes.
+        // Full nodes use only TCP for blobs, so that calls on the control connection do not wait behind blob bytes.
         if !is_wanted || self.peers.is_connected(ConnectionClass::Bulk, &address.key()) {
             return direct.await.map_err(io::Error::other);
         }
@@ -135,7 +135,7 @@ impl Holders {
     }
 }
 
-/// Whether the node itself lists the address at which it is seen.
+/// Whether `address` includes `seen`, the address from which the node's packets arrive.
 fn lists_address(address: &PeerAddress, seen: SocketAddr) -> bool {
     let is_there =
         |host: &peer::HostPort| host.port() == seen.port() && host.ip().is_none_or(|ip| ip == seen.ip());

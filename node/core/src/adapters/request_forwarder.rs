@@ -64,7 +64,6 @@ impl RequestForwarder {
         Self { peers, address_book, tasks }
     }
 
-    /// Returns false for this node.
     pub fn is_other_node(&self, node: NodeId) -> bool {
         node != self.address_book.this_node()
     }
@@ -94,8 +93,8 @@ impl RequestForwarder {
         Ok(Response::from_parts(head, Body::new(body)))
     }
 
-    /// Sends a request of this node itself to `node`, with its credentials. Dropping the future acts as in
-    /// [`RequestForwarder::forward`].
+    /// Sends a request that this node created to `node`. The request must carry its own credentials. Dropping the
+    /// future acts as in [`RequestForwarder::forward`].
     pub async fn send(&self, node: NodeId, request: Request) -> Result<Response, ForwardError> {
         let (parts, body) = request.into_parts();
         // Nodes use TLS between each other.

@@ -153,15 +153,15 @@ impl SecretStore {
         Ok(replied)
     }
 
-    /// Makes sure that there is a key and that most voters have the newest one. Once confirmed, further calls are
-    /// cheap.
+    /// Makes sure that there is a key and that most voters have the newest one. Once they have confirmed it, further
+    /// calls send no request.
     async fn ensure_shared_key(&self) -> Result<(), SecretsError> {
         let newest = |keyring: &Keyring| keyring.keys().last().map_or(0, |key| key.number);
         let confirmed = self.confirmed_key.load(Relaxed);
         if confirmed != 0 && confirmed == newest(&self.keyring) {
             return Ok(());
         }
-        // Another node may have created a key already. Two would work, but one is simpler.
+        // Another node may have created a key already. Two keys would work, but one is simpler.
         self.exchange().await?;
         if newest(&self.keyring) == 0 {
             let keyring = self.keyring.clone();

@@ -1,9 +1,9 @@
 //! Speculative copies: sends the bytes of an upload to another node while they still arrive.
 //!
 //! Often the digest, and so the blob's homes, is known only at the end of an upload. The other node is therefore chosen
-//! by the upload's id. It stores the bytes apart and does not trust them: when it must make the copy, it checks them
-//! against the piece list and fetches the rest. An error here therefore only costs time. Sending stops at the first
-//! error or delay, so that a slow node does not slow down the client.
+//! by the upload's id. That node stores the bytes separately and does not trust them: when it must make the copy, it
+//! checks them against the piece list and fetches the rest. An error here therefore only costs time. Sending stops at
+//! the first error or delay, so that a slow node does not slow down the client.
 
 use std::time::Duration;
 
@@ -79,8 +79,8 @@ impl CopyService {
         })
     }
 
-    /// Returns the node that gets the bytes of `upload` early, if the upload will be larger than `size` bytes: the
-    /// first node in another zone, in this region if possible.
+    /// Returns the node that gets the bytes of `upload` early: the first candidate in another zone. `None` if the
+    /// upload's `size` is at most [`SKIPPED_BYTES`].
     pub(super) fn speculative_target(&self, upload: UploadId, size: u64) -> Option<(NodeId, Zone)> {
         // An edge accepts uploads itself only while it cannot reach other nodes.
         if size <= SKIPPED_BYTES || self.is_edge(self.address_book.this_node()) {

@@ -45,7 +45,7 @@ pub struct Refusal {
 }
 
 impl Refusal {
-    /// Remedy for a user without a right.
+    /// Remedy for a request that no policy allows.
     pub const GRANT: &str =
         "`shoal audit --denied` shows the missing action and why, `shoal grant` gives rights";
     /// Remedy for wrong passwords that slow down other clients.
@@ -153,8 +153,8 @@ fn count_refusal(counts: &mut RefusalCounts, kind: u64, now: Instant) -> Option<
     Some(0)
 }
 
-/// Whether clients get such a response although all is well: they look for content before they push it, and learn from
-/// a request without credentials how to log in.
+/// Whether an error response is a normal step: clients check for content before they push it, and learn from a request
+/// without credentials how to log in.
 fn is_routine(parts: &Parts, status: StatusCode, response: &HeaderMap) -> bool {
     match status {
         StatusCode::NOT_FOUND => parts.method == Method::HEAD,

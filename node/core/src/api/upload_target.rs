@@ -29,8 +29,8 @@ const SEARCH_TIMEOUT: Duration = Duration::from_secs(5);
 /// `size` is 0 if it is unknown.
 ///
 /// # Errors
-/// [`BlobError::Full`] if neither this node nor another one has room, or if a full node sent the request and this one
-/// does not have the room either.
+/// [`BlobError::Full`] if neither this node nor another one has room, or if a node whose disk is nearly full sent the
+/// request and this node has no room either.
 pub async fn start_elsewhere(
     registry: &Registry,
     forwarder: Option<&RequestForwarder>,
@@ -58,7 +58,7 @@ pub async fn start_elsewhere(
         for node in nodes {
             match forwarder.forward(node, &parts, connection, Body::from(body.clone())).await {
                 Ok(response) if response.status().is_success() => return Ok(Some((node, response))),
-                // The client may not begin the upload. The caller tries it here and returns the same error.
+                // The client's request is refused. The caller then tries it on this node and gets the same error.
                 Ok(response) if response.status().is_client_error() => return Ok(None),
                 Ok(response) => {
                     are_all_full &= response.status() == StatusCode::INSUFFICIENT_STORAGE;
@@ -108,7 +108,7 @@ mod tests {
         };
         assert_eq!([needed(50, 0), needed(49, 0)], [None, Some(50)]);
         assert_eq!([needed(300, 300), needed(299, 300)], [None, Some(300)]);
-        // A full node takes any other that has room.
+        // A node whose disk is full accepts any other node that has room.
         assert_eq!([needed(1, 0), needed(9, 10), needed(11, 10)], [Some(1), Some(10), Some(50)]);
     }
 

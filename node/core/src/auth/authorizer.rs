@@ -64,8 +64,8 @@ impl Authorizer {
         Self { settings, policies: PolicyCache::default(), audit }
     }
 
-    /// Authorizes a request. Denials and allowed changes are written to the audit log, here only. A missing login or
-    /// scope is not logged, since clients begin that way.
+    /// Authorizes a request. Denials and allowed changes are written to the audit log, by this method only. A missing
+    /// login or scope is not logged, since a client's first request usually lacks them.
     pub fn authorize<V: View>(
         &self,
         view: &V,
@@ -157,7 +157,7 @@ impl Authorizer {
         Ok(self.decide_with(identity, &policies, context, permission, |decision| decision.is_allowed()))
     }
 
-    /// Decides, and then applies the scope of the token. A token never allows less than an anonymous caller has.
+    /// Decides, and then applies the scope of the token. Actions that anonymous callers may do need no scope.
     fn check_access<V: View>(
         &self,
         view: &V,

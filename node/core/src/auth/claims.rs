@@ -34,20 +34,21 @@ pub(super) struct Claims {
     /// In authorization tokens: the only region where the token is valid.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) region: Option<String>,
-    /// In authorization tokens, and in access tokens issued for one: the access key that signed the request for it.
+    /// In authorization tokens, and in access tokens issued for one: the access key that signed the request for the
+    /// authorization token.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) key: Option<String>,
-    /// In access tokens: id of the authorization token for which this one was issued.
+    /// In access tokens: id of the authorization token with which the client logged in.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) authorization: Option<String>,
-    /// In access tokens: id of the robot token for which this one was issued.
+    /// In access tokens: id of the robot token with which the client logged in.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) robot: Option<String>,
     /// In access tokens: whether the token was issued to a third-party scanner.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) scans: bool,
-    /// Log index of the state that issued the token, or an older one. Tokens of old releases have 0 and become invalid
-    /// with the first change of their principal's login.
+    /// Log index that the issuing node had applied before it checked the login. Tokens of old releases have 0 and
+    /// become invalid with the first change of their principal's login.
     #[serde(default)]
     pub(super) index: u64,
 }
@@ -147,7 +148,7 @@ mod tests {
             assert!(caller.is_none() || caller == Some(user(DEFAULT_ACCOUNT, "alice")));
             caller.is_some()
         };
-        // A token of an earlier user of the same name; one issued at once; one of an old release.
+        // Three tokens: of an earlier user of the same name, issued right after the creation, of an old release.
         assert!(!counts(&state, made - 1) && counts(&state, made) && !counts(&state, 0));
         let owner = Owner::User(account(DEFAULT_ACCOUNT), "alice".parse().expect("a name"));
         let (password, tokens) = (PasswordChange::Keep, TokenChange::Invalidate);

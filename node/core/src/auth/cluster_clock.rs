@@ -1,7 +1,8 @@
 //! The cluster's time. Tokens are issued and expire by this time, so a token of one node is valid at all others, even
 //! if their clocks differ.
 //!
-//! The leader's clock sets the time of log entries. Between two entries, the monotonic clock of this node counts.
+//! The leader's clock sets the time of log entries. Between two entries, the time advances with this node's monotonic
+//! clock.
 
 use std::time::Instant;
 
@@ -21,7 +22,7 @@ impl ClusterClock {
         *self.reference.lock() = Some((log_ms, Instant::now()));
     }
 
-    /// Returns milliseconds since 1970. Until this process knows a current log time, by the clock of this node.
+    /// Returns milliseconds since 1970. Uses this node's clock until this process knows a current log time.
     pub fn now_ms(&self) -> u64 {
         let reference = *self.reference.lock();
         reference.map_or_else(log::now_ms, |(log_ms, since)| {

@@ -51,7 +51,7 @@ impl LoginName {
 }
 
 impl fmt::Display for LoginName {
-    /// Writes every form of a name in the same way.
+    /// Writes `<account>/<name>`, whether or not the client gave the account.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}/{}", self.account, self.name)
     }

@@ -133,7 +133,7 @@ impl Authenticator {
             ),
             PasswordKind::RefreshToken => {
                 let identity = self.tokens.verify_refresh(&self.metadata.read_local()?, password.expose())?;
-                // The admin API and new refresh tokens need the password itself.
+                // A refresh token that is sent as a password gives neither the admin API nor new refresh tokens.
                 Ok(Identity { auth_method: AuthMethod::Token, ..identity })
             }
         }
@@ -188,8 +188,8 @@ impl Authenticator {
     /// Whether `password` is that of `login`. If there is no login, the check takes as long as with a wrong password.
     ///
     /// After many wrong passwords from an address, all of its clients are slowed down. Behind a proxy, these are many
-    /// clients. So a password that was accepted from the address before is never refused, and a job that repeats an old
-    /// password counts only once.
+    /// clients. So a password that was accepted from the address before is never refused, and a client that repeats an
+    /// outdated password counts as one wrong attempt.
     async fn is_correct_password(
         &self,
         user: &str,

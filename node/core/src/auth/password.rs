@@ -1,7 +1,7 @@
 //! Hashes and checks passwords with argon2id.
 //!
-//! At most [`MAX_CONCURRENT_CHECKS`] checks run at a time. Their results are remembered, so that no password is hashed
-//! again.
+//! At most [`MAX_CONCURRENT_CHECKS`] checks run at a time. Recent results are cached, so that a repeated login needs no
+//! hashing.
 //!
 //! A check continues after its client has given up, so the check owns its permit. Its memory is not reused: the
 //! allocator returns blocks of this size to the system (see `allocator_settings` in `node/src/app/process.rs`).
@@ -94,7 +94,7 @@ impl Passwords {
         self.refused.lock().get(&tag).map(|()| false)
     }
 
-    /// Whether [`Passwords::remember_address`] was called with the same values.
+    /// Whether this password was accepted from `address` before (see [`Passwords::remember_address`]).
     pub(super) fn was_accepted_from(
         &self,
         address: IpAddr,

@@ -7,7 +7,7 @@ use super::claims::Claims;
 use super::scope::Grant;
 use super::token::{SERVICE, TokenError, Tokens};
 
-/// Lifetime of such a token, in seconds. The scanner may have other images to scan first.
+/// Lifetime of a scanner's token, in seconds. The scanner may have other images to scan first.
 const LIFETIME_SECONDS: u64 = 3600;
 
 impl Tokens {

@@ -12,12 +12,12 @@ use parking_lot::Mutex;
 const PAIRS_CAPACITY: NonZeroUsize = NonZeroUsize::new(10_000).expect("not zero");
 /// Number of wrong passwords for a user from one address that are not slowed down, because people mistype.
 const FREE_ATTEMPTS: u32 = 10;
-/// Minimum time between two attempts after that.
+/// Minimum time between two attempts once [`FREE_ATTEMPTS`] are used up.
 const ATTEMPT_INTERVAL: Duration = Duration::from_secs(2);
 /// Limits for all users at one address together. Password checks are expensive, and their queue is short.
 const FREE_ATTEMPTS_PER_ADDRESS: u32 = 200;
 const ATTEMPT_INTERVAL_PER_ADDRESS: Duration = Duration::from_millis(200);
-/// A pair without attempts for this time starts again at 0.
+/// Time without attempts after which the count of wrong passwords starts again at 0.
 const RESET_AFTER: Duration = Duration::from_secs(15 * 60);
 
 /// Wrong passwords per user and address, with the time of the last one.

@@ -28,7 +28,7 @@ use crate::telemetry::log::now_ms;
 
 /// Service name in challenges, and audience of access tokens.
 pub const SERVICE: &str = "shoal";
-/// Audience of refresh tokens. They replace a password, but not for the admin API.
+/// Audience of refresh tokens. Such a token replaces a password, except for the admin API.
 const REFRESH_AUDIENCE: &str = "shoal-refresh";
 /// Audience of authorization tokens, which GetAuthorizationToken returns as docker's password.
 const AUTHORIZATION_AUDIENCE: &str = "shoal-password";
@@ -66,7 +66,7 @@ pub struct Tokens {
 }
 
 impl Tokens {
-    /// Creates tokens for the cluster `cluster_id`, signed with this node's `key`.
+    /// Creates the issuer of tokens for the cluster `cluster_id`. It signs them with this node's `key`.
     pub fn new(key: &NodeKey, cluster_id: [u8; 16], default: RegistryId) -> Self {
         Self {
             node: key.node(),
@@ -266,8 +266,8 @@ impl Tokens {
     }
 }
 
-/// Checks whether a token is valid now. Its signature must have been verified: the errors tell more than those about
-/// forged tokens.
+/// Checks whether a token is valid now. Its signature must have been verified: these errors reveal more than a forged
+/// token should.
 fn check_times(claims: &Claims, now_s: u64) -> Result<(), AuthError> {
     if claims.exp.saturating_add(LEEWAY_SECONDS) <= now_s {
         return Err(AuthError::NoLongerValid);

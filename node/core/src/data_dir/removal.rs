@@ -6,7 +6,7 @@ use std::path::Path;
 use super::error::DataDirError;
 use super::private_file::{remove, write_private};
 
-/// Exists once this node was removed from its cluster, which needs none of its copies.
+/// Marker file: the cluster has removed this node and needs none of its copies.
 pub(super) const REMOVED_FILE: &str = "removed";
 /// Everything that a node got from its cluster. All else stays: the number of starts must never decrease, and operators
 /// may keep files here too, such as keys.
@@ -21,7 +21,7 @@ const CLUSTER_FILES: [&str; 9] = [
     "forming",
     "new-disk",
 ];
-/// Part of the name of each push in the outbox.
+/// Part of the file name of each push in the outbox.
 const PUSH_MARK: &str = ".push-";
 
 /// Records durably that the cluster removed this node and needs none of its copies. Blocks.

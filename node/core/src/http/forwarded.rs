@@ -1,4 +1,4 @@
-//! Finds out whether a client uses https when a proxy in front of this node ends TLS.
+//! Finds out whether a client uses https when a proxy in front of this node terminates TLS.
 //!
 //! Any client can send the headers of proxies. They are therefore only used to change http to https in the response to
 //! the same request. The host name is never taken from them.

@@ -1,4 +1,4 @@
-//! HTTP connections: accepts them, ends TLS, applies deadlines, drains them at shutdown and sends files without
+//! HTTP connections: accepts them, terminates TLS, applies deadlines, drains them at shutdown and sends files without
 //! copying.
 //!
 //! This module passes each request to one service and writes its response. It contains no registry logic.

@@ -47,7 +47,7 @@ impl SelfWakePoller {
         let waker = Waker::from(Arc::clone(&self.0));
         task.take();
         for _ in 0..MAX_POLLS {
-            // Unlike a store, this makes visible to `poll` what another thread wrote before it woke the future.
+            // Unlike a store, a swap lets `poll` see the writes that another thread made before it woke the future.
             is_woken.swap(false, Ordering::SeqCst);
             if let Poll::Ready(output) = poll(&mut Context::from_waker(&waker)) {
                 return Poll::Ready(output);

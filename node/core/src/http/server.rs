@@ -139,7 +139,7 @@ async fn connection(shared: Arc<Shared>, tcp: TcpStream, remote: SocketAddr, sto
         remote,
         tls: shared.tls.is_some(),
         frames: shared.tls.is_none().then_some(frames),
-        // Each request gets its own id.
+        // A placeholder: `serve_request` gives each request its own id.
         request_id: RequestId::next(),
     };
     match &shared.tls {
@@ -271,7 +271,7 @@ async fn serve_request(
     // Browsers must not take pushed bytes for a page or a script.
     response.headers_mut().insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     if is_http1 && !end.is_reached() {
-        // The rest of the body comes before the next request. If it has not arrived yet, hyper closes the connection.
+        // The request's body was not read to its end. If the rest has not arrived yet, hyper closes the connection.
         // Without this header, the client would send its next request on the closed connection.
         response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
     }

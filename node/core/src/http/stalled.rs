@@ -85,7 +85,7 @@ impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for StreamE
                 if request.as_mut().poll(cx).is_ready() {
                     return Poll::Ready(());
                 }
-                // Unless the timer woke this task, the request did: its client has read or sent something.
+                // If the timer did not wake this task, the request made progress: its client has read or sent bytes.
                 if !timer.next_check.is_elapsed() {
                     timer.restart();
                 }
@@ -123,7 +123,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn an_http2_request_ends_only_if_it_stalls() {
         let stalled = StalledResponses::default();
-        // As if all room were taken.
+        // The limit of stalled responses is reached already.
         stalled.0.store(MAX_STALLED, Ordering::Relaxed);
         let executor = StreamExecutor(stalled.clone());
         let (slow_end, slow) = oneshot::channel();

@@ -1,4 +1,4 @@
-//! Bandwidth policy: limits the speed of this node's transfers by the hour, and its traffic with other regions per
+//! Bandwidth policy: limits the speed of this node's transfers by time of day, and its traffic with other regions per
 //! month.
 //!
 //! Pure functions of the settings, the time and the use so far. `jobs/bandwidth` measures the use and applies the

@@ -17,7 +17,7 @@ const MAX_CONFIGURATION_BYTES: u64 = 1 << 20;
 /// Maximum time for which a push waits for a configuration on another node.
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Returns the configuration of a container image. `None`: the manifest is an index or another artifact.
+/// Returns the digest of a container image's configuration. `None`: the manifest is an index or another artifact.
 pub fn configuration_of(manifest: &Manifest) -> Option<&Digest> {
     let first = manifest.blobs.first()?;
     CONFIGURATION_TYPES.contains(&first.media_type.as_str()).then_some(&first.digest)

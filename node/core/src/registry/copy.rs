@@ -74,7 +74,7 @@ pub enum ImageCopyError {
 }
 
 impl Registry {
-    /// Returns everything that belongs to an image, which is last. Empty if the image cannot be pulled.
+    /// Returns all manifests that belong to an image. The image itself is last. Empty if the image cannot be pulled.
     pub async fn image_manifests(
         &self,
         repository: &RepositoryId,
@@ -147,7 +147,8 @@ impl Registry {
         let Some(stored) = self.stored_manifest(copy.from, &image.digest)? else {
             return Ok(Err(ImageCopyError::NotFound));
         };
-        // A list of signatures can itself be the copied image. It must not replace a longer one.
+        // A list of signatures can itself be the copied image. It must not replace a longer list in the target
+        // repository.
         let is_list_tag = |tag: &Tag| is_fallback_tag(tag) && is_list(&stored.content);
         let (list_tags, tags): (Vec<Tag>, Vec<Tag>) = image.tags.iter().cloned().partition(is_list_tag);
         if !list_tags.is_empty() {

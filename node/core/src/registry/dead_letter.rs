@@ -23,7 +23,7 @@ fn location(job: &Job) -> Option<(&RegistryId, String)> {
     Some((document.registry, format!("{}/{}/", job.kind(), document.id)))
 }
 
-/// Returns the dead letters of a job, the oldest first.
+/// Returns the dead letters of a job, in the order of their ids.
 pub fn list(reader: &StateReader, job: &Job) -> Result<Vec<(DocumentId, DeadLetter)>> {
     let Some((registry, prefix)) = location(job) else { return Ok(Vec::new()) };
     let after: DocumentId = prefix.parse().map_err(|_| RegistryError::Unexpected)?;

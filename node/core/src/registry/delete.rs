@@ -43,7 +43,8 @@ impl Registry {
             }
             Err(_) => return Err(RegistryError::Unexpected),
         }
-        // Reads by tag never use a state that may be outdated, so only deletions by digest must reach all nodes first.
+        // Reads by digest may use an outdated state, so this deletion must reach all nodes before the response. Reads
+        // by tag never do, so deletions of tags need not wait.
         self.wait_until_applied().await;
         if let Some(before) = before {
             self.rescan_after_vex_change(repository, before.artifact_type.as_deref(), before.subject).await;

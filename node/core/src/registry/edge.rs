@@ -158,7 +158,7 @@ impl Edge {
         true
     }
 
-    /// Returns as soon as the leader has not confirmed this node's state for two seconds. Cancel safe.
+    /// Returns once the leader fails to confirm this node's state within two seconds. Cancel safe.
     pub async fn wait_until_cut_off(&self) {
         while self.confirm(SLOW_LINK_TIMEOUT).await {
             tokio::time::sleep(CONFIRM_INTERVAL).await;

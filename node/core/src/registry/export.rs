@@ -64,7 +64,7 @@ pub enum ExportError {
         #[source]
         source: RemoteError,
     },
-    /// The image may have come from the other registry.
+    /// The image may have come from the other registry, so exporting it could start a cycle.
     #[error("the repository's name already contains the export's prefix: the image may have come from there")]
     Cycle,
     #[error("the export's prefix makes the repository's name invalid")]
@@ -97,7 +97,8 @@ pub struct Exporter<'a> {
     remote: RegistryClient,
     /// Blobs of the images that are being sent, by their repository in the other registry.
     blobs: SharedWork<(RepositoryName, Digest), ()>,
-    /// Manifests of these images with the tags to set, and the result of [`store_manifest`].
+    /// Manifests of the images that are being sent, with the tags to set. The value is the result of
+    /// [`store_manifest`].
     manifests: SharedWork<(RepositoryName, Digest, Vec<Tag>), Option<Tag>>,
 }
 

@@ -98,7 +98,8 @@ impl Registry {
         record.copies.iter().any(|node| *node != this)
     }
 
-    /// Whether another node has the blob, by `record` or by the newest one, since a push may have replaced it.
+    /// Whether another node has the blob, according to `record` or to the current record, which a push may have
+    /// changed.
     async fn is_on_other_node(&self, copy: &BlobCopy, record: &BlobRecord) -> bool {
         if self.has_other_holders(record) {
             return true;

@@ -24,7 +24,7 @@ pub enum Scope {
 /// Blobs that nothing needs after a deletion.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct FreedSpace {
-    /// Counting one copy of each blob.
+    /// Total size of the blobs, each counted once however many copies it has.
     pub bytes: u64,
     /// End of the last lease of these blobs: until then a push may need them.
     leased_until_ms: u64,

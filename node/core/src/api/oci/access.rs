@@ -127,7 +127,7 @@ fn tags(
         | Operation::DeleteManifest(_, Reference::Tag(tag))
         | Operation::PutManifest(_, Reference::Tag(tag)) => vec![tag.clone()],
         Operation::PutManifest(_, Reference::Digest(_)) => {
-            // Invalid and surplus tags are rejected later.
+            // The push is rejected later if a tag is invalid or there are too many.
             request.query().all("tag").take(MAX_TAGS_PER_PUSH).filter_map(|tag| tag.parse().ok()).collect()
         }
         // This removes all tags of the image. A quota limits their number.

@@ -95,7 +95,7 @@ async fn respond(request: &OciRequest<'_>, copy: BlobCopy, record: &BlobRecord, 
     Ok(with_location(request, response))
 }
 
-/// Ollama fetches a blob from the URL in the header `Location`, and expects the header even without a redirect.
+/// Adds the header `Location`. Ollama fetches a blob from that URL, and expects the header even without a redirect.
 fn with_location(request: &OciRequest<'_>, mut response: Response) -> Response {
     if response.status() == StatusCode::OK && !request.is_head() {
         reply::set(&mut response, header::LOCATION, request.parts.uri.path());

@@ -46,8 +46,8 @@ pub(super) struct BlobSource {
 /// Sends `segments` in order. Returns once the first bytes of the blob are available and checked.
 ///
 /// If this node's copy fails, the rest comes from other nodes. If no other node has the blob, the body ends early and
-/// the connection is closed. Between frames this holds at most [`MAX_COPIED_FRAME`] bytes of this node's copy, none
-/// with `frames`, and one leaf of a copy that is being fetched.
+/// the connection is closed. Between frames, the body keeps in memory at most [`MAX_COPIED_FRAME`] bytes of this node's
+/// copy (none with sendfile), or one leaf of a copy that is being fetched.
 pub(super) async fn body(
     sending: BlobSource,
     opened: OpenBlob,
@@ -83,7 +83,7 @@ struct BodyState {
     segments: std::vec::IntoIter<Segment>,
     /// Rest of the current segment.
     remaining: Option<ByteRange>,
-    /// Stream of this rest, from `opened`.
+    /// Stream of the bytes of `remaining`, read from `opened`.
     arriving: Option<BoxStream<'static, Result<Bytes, RegistryError>>>,
     /// Whether fetching from other nodes has failed, so that only this node's copy is left.
     has_fetch_failed: bool,

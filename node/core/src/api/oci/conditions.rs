@@ -8,7 +8,7 @@ use proto::digest::Digest;
 
 use super::error::{Code, OciError, OciResult};
 
-/// Maximum number of entity tags read from one header.
+/// Maximum number of entity tags in `If-Match`. A write with more is refused.
 const MAX_ENTITY_TAGS: usize = 256;
 
 pub(super) fn etag(digest: &Digest) -> String {

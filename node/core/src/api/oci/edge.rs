@@ -135,8 +135,8 @@ fn audience(request: &OciRequest<'_>, operation: &Operation) -> OciResult<Audien
     Ok(if result == AccessResult::Allowed { Audience::Public } else { Audience::Private })
 }
 
-/// Returns the node that answers instead of this edge: the leader, for changes. Requests about uploads find their node
-/// themselves.
+/// Returns the node that answers instead of this edge: the leader, for changes. Requests about an existing upload are
+/// forwarded later, to the node that its id names.
 fn node_for_change(request: &OciRequest<'_>, operation: &Operation) -> OciResult<Option<NodeId>> {
     let is_upload = matches!(operation, Operation::Upload { .. });
     let is_change = matches!(request_kind(operation), Some(RequestKind::Push | RequestKind::Change));
@@ -153,7 +153,7 @@ pub(super) async fn forward(request: &OciRequest<'_>, leader: NodeId, body: Body
     Ok(forwarder.forward(leader, request.parts, request.connection, body).await?)
 }
 
-/// Adds the age of a stale response. Errors get it too, since the missing content may be new.
+/// Adds the age of a stale response. Errors get it too: content that is missing here may have been pushed since.
 pub(super) fn add_consistency_headers(
     request: &OciRequest<'_>,
     consistency: ReadConsistency,

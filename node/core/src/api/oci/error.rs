@@ -64,7 +64,7 @@ impl Code {
     }
 }
 
-/// Result of a step in handling a request. Without a type, the step returns the response.
+/// Result of a step in handling a request. By default, `T` is the response.
 pub(super) type OciResult<T = Response> = Result<T, OciError>;
 
 /// An error response. Clients see its texts, so they must contain nothing secret or internal.
@@ -123,7 +123,7 @@ impl OciError {
         Self { remedy: Some(remedy), ..self }
     }
 
-    /// Returns what the log says, with the digests that the response names.
+    /// Returns the refusal for the log, with the first digests that the response names.
     fn refusal(&self) -> Refusal {
         let digests = self.details.iter().filter_map(|detail| detail["digest"].as_str());
         let digests: Vec<&str> = digests.take(LOGGED_DETAILS).collect();
@@ -134,7 +134,7 @@ impl OciError {
         Refusal { code: self.code.name_and_status().0, reason, remedy: self.remedy }
     }
 
-    /// Adds a header. A value that no header can contain is left out.
+    /// Adds a header, unless `value` is no valid header value.
     pub(super) fn header(mut self, name: HeaderName, value: &str) -> Self {
         if let Ok(value) = HeaderValue::from_str(value) {
             self.headers.insert(name, value);

@@ -3,8 +3,8 @@
 //! Third-party scanners can pull every image, because gates depend on their findings.
 //!
 //! Two kinds of manifest requests are allowed although the gate refuses the image. Clients that push check whether
-//! their tag exists (`HEAD`, with a token for pushes), and clients that add a signature read what they sign. Neither
-//! can read a layer, so nobody can run the image.
+//! their tag exists (`HEAD`, with a token for pushes), and clients that add a signature read the manifest that they
+//! sign. Neither can read a layer, so nobody can run the image.
 
 use axum::response::Response;
 use cluster_core::access::Action;

@@ -9,8 +9,8 @@ use cluster_core::record::Traffic;
 use super::error::OciResult;
 use super::request::OciRequest;
 
-/// Counts a response to a client, with the size that it announces. Forwarded requests are counted by the node that the
-/// client called.
+/// Counts a response to a client, with the size in its `Content-Length`. Forwarded requests are counted by the node
+/// that the client called.
 pub(super) fn count_response(
     request: &OciRequest<'_>,
     repository: &RepositoryId,

@@ -61,7 +61,7 @@ pub(super) async fn continue_local_push(
     }
 }
 
-/// Refuses a push if this edge may not know the repository and so cannot check it.
+/// Refuses a push if this edge is limited to other repositories: it then lacks the state to check the push.
 pub(super) fn check_known(request: &OciRequest<'_>, repository: Option<&RepositoryId>) -> OciResult<()> {
     let registry = &request.state.registry;
     let reader = registry.metadata.read_local()?;
@@ -113,7 +113,7 @@ pub(super) async fn finish_again(
     Ok(is_staged)
 }
 
-/// Stores a manifest.
+/// Stores a manifest in the outbox. Refuses a push with a condition or with several tags.
 pub(super) async fn put(
     request: &OciRequest<'_>,
     outbox: &Outbox,

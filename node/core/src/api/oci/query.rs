@@ -21,7 +21,8 @@ impl<'a> Query<'a> {
         self.all(name).next()
     }
 
-    /// Returns the value of a parameter that may be given only once: servers disagree on which of several ones counts.
+    /// Returns the value of a parameter that may be given only once: servers disagree on which of several values
+    /// counts.
     pub(super) fn once(&self, name: &str) -> OciResult<Option<&str>> {
         let mut values = self.all(name);
         let value = values.next();

@@ -23,7 +23,8 @@ pub(super) struct RemoteUpload {
 }
 
 impl RemoteUpload {
-    /// Begins a session at another node if this node's disk is nearly full. `length` is that of the request's body.
+    /// Begins a session at another node if this node's disk is nearly full. `length` is the size of the request's body,
+    /// in bytes.
     pub(super) async fn start(
         request: &OciRequest<'_>,
         name: &RepositoryName,

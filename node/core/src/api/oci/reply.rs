@@ -47,7 +47,7 @@ pub(super) fn document(status: StatusCode, media_type: &'static str, text: Strin
     (status, [(header::CONTENT_TYPE, media_type)], text).into_response()
 }
 
-/// Adds a header. A value that no header can contain is left out.
+/// Adds a header, unless `value` is no valid header value.
 pub(super) fn set(response: &mut Response, name: HeaderName, value: &str) {
     if let Ok(value) = HeaderValue::from_str(value) {
         response.headers_mut().append(name, value);
@@ -89,7 +89,7 @@ fn with_common_headers(mut response: Response) -> Response {
     response
 }
 
-/// Sets the headers that every response about this content has.
+/// Sets the headers that every response about a blob has.
 pub(super) fn set_blob_headers(response: &mut Response, digest: &Digest) {
     set(response, CONTENT_DIGEST, &digest.to_string());
     set(response, header::ETAG, &conditions::etag(digest));

@@ -49,7 +49,7 @@ pub(super) struct OciRequest<'a> {
 }
 
 impl<'a> OciRequest<'a> {
-    /// Reads the registry from the request's host.
+    /// Creates a request that is still anonymous. Its host decides which registry it is for.
     pub(super) fn begin(api: &'a OciState, parts: &'a Parts) -> OciResult<Self> {
         let connection = parts.extensions.get::<RequestContext>().ok_or_else(|| {
             OciError::unavailable("internal error: the connection of the request is unknown")
@@ -86,7 +86,7 @@ impl OciRequest<'_> {
         self.check_identity(&self.identity, action, name)
     }
 
-    /// Whether `identity` may do that.
+    /// Like [`Self::check`], but for `identity` instead of the caller.
     pub(super) fn check_identity(
         &self,
         identity: &Identity,

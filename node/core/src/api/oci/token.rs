@@ -160,8 +160,8 @@ fn issue(
     Ok(response)
 }
 
-/// Returns the requested scopes that are allowed. Each request is authorized again, so a scope for a verb that is only
-/// partly allowed gives no further rights.
+/// Returns the requested scopes that are allowed. A verb such as `push` is granted if any of its actions is allowed.
+/// This gives no further rights, because each request is authorized again.
 fn allowed_grants(
     request: &OciRequest<'_>,
     reader: &StateReader,

@@ -29,7 +29,7 @@ pub(super) async fn start(request: &OciRequest<'_>, name: &RepositoryName, body:
     request.refuse_encoding()?;
     let (registry, repository) = (&request.state.registry, request.repository(name));
     let query = request.query();
-    // Edges forward this request while they can reach the cluster.
+    // An edge gets here only while it is cut off: otherwise it forwards this request to the leader.
     let is_edge = registry.edge.is_some();
     if !is_edge {
         registry.check_may_create_repository(&repository).await?;
@@ -251,7 +251,7 @@ fn blob_path(name: &RepositoryName, digest: &Digest) -> String {
     format!("/v2/{name}/blobs/{digest}")
 }
 
-/// Returns the path of a session and the range of its bytes. There is no empty range: `0-0` is no byte or one byte.
+/// Returns the path of a session and the range of its bytes. An empty upload has the range `0-0` too.
 fn position(name: &RepositoryName, upload: &Upload) -> (String, String) {
     let last = upload.offset().saturating_sub(1);
     (format!("/v2/{name}/blobs/uploads/{}", upload.id()), format!("0-{last}"))

@@ -70,7 +70,7 @@ pub(super) async fn check_upstream(
     if wants_newest {
         registry.upstreams.forget_missing(&repository, reference);
     }
-    // The content of a digest never changes, so it needs no comparison even then.
+    // The content of a digest never changes, so it needs no comparison even if the client wants the newest content.
     let may_use_cached = matches!(reference, Reference::Digest(_)) || !wants_newest;
     let is_fresh = found.is_some() && is_fresh.unwrap_or_default() && may_use_cached;
     // `HEAD` requests need no layers.
@@ -126,7 +126,7 @@ pub(super) async fn refresh_content(
     Ok(serve_cached())
 }
 
-/// Outages and missing images are not logged here, but elsewhere, with one line for many pulls.
+/// Logs a failed refresh. Outages and missing images are logged elsewhere, with one line for many pulls.
 fn log_refresh_error(repository: &RepositoryId, error: &Arc<UpstreamError>) {
     if !error.is_outage() && !error.is_missing() && STALE_LOG.count(tokio::time::Instant::now()).is_some() {
         let reason = crate::telemetry::log::error_chain(error);

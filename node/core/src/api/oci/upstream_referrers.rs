@@ -50,7 +50,7 @@ pub(super) async fn check_signatures(
     let decision = registry.check_image(&repository, digest).await?;
     let reference = Reference::Digest(*digest);
     let age = registry.upstreams.age(&repository, &reference).map(|(age, _)| age);
-    // Signatures may follow an image, so they are checked more often than tags.
+    // Signatures may be pushed after their image, so they are checked more often than tags.
     let is_fresh = age.is_some_and(|age| age < MISSING_SIGNATURES_TTL);
     if is_fresh
         || !decision.is_some_and(|decision| decision.lacks_signatures())

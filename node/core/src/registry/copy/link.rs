@@ -17,8 +17,9 @@ use crate::registry::propose::{BATCH_SIZE, propose_all};
 const MAX_COPY_ATTEMPTS: usize = 5;
 
 impl Registry {
-    /// Links blobs in a repository, and makes sure that its region has them. Blobs for which both is true already cost
-    /// no request: most images share layers. Returns the digest of a blob that no node has, if there is one.
+    /// Links blobs in a repository, and makes sure that its region has them. Blobs that are already in use there and in
+    /// the region cost no request: most images share layers. Returns the digest of a blob that no node has, if there is
+    /// one.
     pub(super) async fn link_blobs(
         &self,
         to: &RepositoryId,

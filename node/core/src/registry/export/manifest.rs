@@ -19,8 +19,8 @@ pub(super) async fn store_manifest(
     let (fallback_tags, tags): (Vec<&Tag>, Vec<&Tag>) =
         manifest.tags.iter().partition(|tag| is_fallback_tag(tag));
     let mut names: Vec<Reference> = tags.into_iter().cloned().map(Reference::Tag).collect();
-    // A list of referrers is stored only under its tag, by which clients find it. Some registries refuse deleted
-    // entries, which can be left out there, but not under a digest.
+    // A list of referrers is stored only under its tag, by which clients find it. Some registries refuse a list that
+    // names deleted manifests. Under a tag these entries can be left out, but under a digest the content cannot change.
     if names.is_empty() && (fallback_tags.is_empty() || media_type != OCI_INDEX) {
         names.push(Reference::Digest(manifest.digest));
     }

@@ -1,4 +1,4 @@
-//! Sends what several images have in common, such as a layer, once if they are exported at the same time.
+//! Makes sure that a layer or manifest is sent only once if several images that share it are exported at the same time.
 
 use std::collections::HashMap;
 use std::hash::Hash;
