@@ -1,6 +1,7 @@
 //! Deletes images as users see them: an index with its images, and an image with its attached artifacts.
 //!
-//! These images go to the trash first. OCI and ECR clients delete single manifests at once (`delete`).
+//! These images go to the trash first. OCI and ECR clients bypass the trash and delete single manifests (module
+//! `delete`).
 
 use std::collections::BTreeSet;
 
@@ -22,7 +23,8 @@ use super::error::{RefusableResult, RegistryError, Result};
 const MAX_INDEXES: usize = 1000;
 /// Number of manifests that are deleted in parallel. Each may move 4 MiB to the trash.
 const MAX_CONCURRENT_DELETIONS: usize = 8;
-/// Maximum number of attempts to delete a part of a deleted image. An attempt fails if the part is pulled meanwhile.
+/// Maximum number of attempts to delete a part: an image of a deleted index, or an attached artifact. An attempt fails
+/// if the part is pulled meanwhile.
 const MAX_ATTEMPTS: usize = 10;
 
 /// A planned deletion, or its result.
@@ -54,7 +56,7 @@ impl ImageDeletion {
         self.manifests.iter().map(|manifest| manifest.digest)
     }
 
-    /// Returns the tags that the deletion removes, with those of attached artifacts.
+    /// Returns the tags that the deletion removes, including the tags of attached artifacts.
     pub fn all_tags(&self) -> Vec<Tag> {
         if self.manifests.is_empty() {
             return self.removed_tags.clone();

@@ -20,8 +20,8 @@ use super::fetch::to_blob_copy;
 use super::quota::ExceededQuota;
 use crate::telemetry::log::error_chain;
 
-/// Number of nodes, in different zones, that must have synced a blob before the push is acknowledged. Fewer if the
-/// cluster has fewer.
+/// Number of nodes, in different zones, that must have synced a blob before the push is acknowledged. A cluster with
+/// fewer nodes or zones requires fewer.
 pub const COPIES_AT_PUSH: u32 = 2;
 /// Maximum time from staging a copy to its commit, in milliseconds of log time.
 pub const STAGING_MS: u64 = state::blob::STAGING_MS;
@@ -35,7 +35,7 @@ const PUSHED_COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time between two attempts to commit a layer.
 const COMMIT_RETRY_DELAY: Duration = Duration::from_millis(500);
 
-/// Returns for how long a failed commit of a layer is repeated.
+/// Returns how long the commit of a layer is retried after this error.
 fn retry_time(error: &RegistryError, rules: PushRules) -> Duration {
     match (error, rules) {
         (
@@ -83,7 +83,7 @@ impl Registry {
             }
         };
         self.staging.end(copy.generation);
-        // If the blob has an older record, that record stays. This node's copy for it may be damaged, so the new copy
+        // If the blob has an older record, that record stays. This node's old copy may be damaged, so the new copy
         // replaces it.
         self.blobs.adopt(&copy, generation).await?;
         if generation == copy.generation {
@@ -112,7 +112,7 @@ impl Registry {
         let digest = copy.digest;
         let record = state::blob::blob(&self.metadata.read_local()?, &digest)?;
         let copies = match record {
-            // An existing blob has the copies in its record, whatever is uploaded now.
+            // The blob exists already and keeps the copies in its record, so this upload is not copied to other nodes.
             Some(record) if record.generation != copy.generation => vec![self.copies.own_receipt()],
             // `Some`: this upload was committed, but the response was lost. The state checks the receipts again.
             _ => self.copies.collect_receipts(copy, COPIES_AT_PUSH as usize, staging_deadline_ms).await,
@@ -194,8 +194,8 @@ impl Registry {
         }
     }
 
-    /// Reports the copy that was adopted here, if the blob has too few others. Otherwise other nodes could not find the
-    /// bytes until the repair reports it.
+    /// Adds this node's adopted copy to the blob's record, if the blob has too few other copies. Without this, other
+    /// nodes could not find the bytes until the repair job reports the copy.
     async fn confirm_adopted(&self, digest: &Digest, generation: UploadId) -> Result<()> {
         let own = self.copies.own_receipt();
         let (record, others, layout, is_drained) = {
@@ -223,8 +223,8 @@ impl Registry {
         if others + 1 >= needed {
             return Ok(());
         }
-        // Too few other nodes have the blob, so this push must also store it there. The deadline makes these nodes read
-        // a state that already names this copy.
+        // Too few other nodes have the blob, so this push must also copy it to further nodes. The deadline makes these
+        // nodes read a state that already names this copy.
         let deadline_ms = self.metadata.applied_log_time()?.saturating_add(STAGING_MS);
         let added =
             self.copies.collect_receipts(&to_blob_copy(*digest, &record), needed as usize, deadline_ms).await;

@@ -71,8 +71,8 @@ pub struct RepositoryPlan {
 static PLAN_PERMIT: Semaphore = Semaphore::const_new(1);
 
 impl RepositoryPlan {
-    /// Makes a plan once all earlier plans are made. If the future is dropped, a computation that has begun still runs
-    /// to its end.
+    /// Waits for earlier plans, then makes a plan for the time `at_ms`. If the future is dropped, a computation that
+    /// has begun still runs to its end.
     pub async fn new(
         metadata: &Metadata,
         repository: &RepositoryId,

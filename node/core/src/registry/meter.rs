@@ -1,7 +1,7 @@
 //! Counts the traffic of this node by repository, in memory, and reports it to the cluster regularly.
 //!
-//! A crash loses the traffic since the last report. So does a lost response of the cluster, so that nothing is counted
-//! twice.
+//! A crash loses the traffic since the last report. A report whose response is lost is not repeated either, so that
+//! nothing is counted twice.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -17,12 +17,12 @@ use super::error::Result;
 /// Maximum number of repositories between two reports. The traffic of further ones is not counted.
 const MAX_REPOSITORIES: usize = 100_000;
 
-/// Traffic since the last report. `None` stands for traffic to other nodes. Clones share the counts.
+/// Traffic since the last report. The key `None` stands for traffic to other nodes. Clones share the counts.
 #[derive(Clone, Default)]
 pub struct TrafficMeter(Arc<Mutex<HashMap<Option<RepositoryId>, Traffic>>>);
 
 impl TrafficMeter {
-    /// Adds traffic of a repository that exists, or to other nodes.
+    /// Adds traffic of an existing repository or, if `repository` is `None`, traffic to other nodes.
     pub fn record(&self, repository: Option<&RepositoryId>, traffic: Traffic) {
         let (mut counts, key) = (self.0.lock(), repository.cloned());
         if traffic != Traffic::default() && (counts.len() < MAX_REPOSITORIES || counts.contains_key(&key)) {
@@ -35,11 +35,11 @@ impl TrafficMeter {
     pub async fn report(&self, metadata: &Metadata) -> Result<()> {
         let counts = std::mem::take(&mut *self.0.lock());
         let all: Vec<_> = counts.into_iter().collect();
-        for (place, some) in all.chunks(MAX_USAGE_ENTRIES).enumerate() {
-            let command = ImageCommand::RecordTraffic(some.to_vec());
+        for (batch_index, batch) in all.chunks(MAX_USAGE_ENTRIES).enumerate() {
+            let command = ImageCommand::RecordTraffic(batch.to_vec());
             if let Err(error) = metadata.propose(command.into()).await {
-                let is_unsure = matches!(error, ProposeError::Unavailable(Unavailable::TimedOut));
-                let left = all.iter().skip((place + usize::from(is_unsure)) * MAX_USAGE_ENTRIES);
+                let may_be_stored = matches!(error, ProposeError::Unavailable(Unavailable::TimedOut));
+                let left = all.iter().skip((batch_index + usize::from(may_be_stored)) * MAX_USAGE_ENTRIES);
                 left.for_each(|(repository, traffic)| self.record(repository.as_ref(), *traffic));
                 return Err(error.into());
             }

@@ -140,9 +140,8 @@ impl Registry {
         Ok(state::document::document(&self.metadata.read_local()?, registry, kind, id)?)
     }
 
-    /// Returns the state for reads of tags and listings. These reads are linearizable, except on an edge: there,
-    /// [`edge::Edge::check_consistency`] was called before, and has made this node's state current or allowed an older
-    /// one.
+    /// Returns the state for reads of tags and listings. These reads are linearizable, except on an edge. An edge reads
+    /// its local state, which [`edge::Edge::check_consistency`] has already brought up to date or accepted as stale.
     async fn state_for_names(&self) -> Result<StateReader, ReadError> {
         match self.edge {
             Some(_) => self.metadata.read_local(),

@@ -28,7 +28,7 @@ pub enum OutboundError {
     /// The credential does not exist or cannot be decrypted.
     #[error("the credential for the server cannot be used")]
     Credential(#[from] CredentialError),
-    /// Stored settings that this release does not accept; an older one did.
+    /// The stored settings are invalid for this release, although an older release accepted them.
     #[error("the stored settings cannot be used: set them again")]
     Settings,
 }

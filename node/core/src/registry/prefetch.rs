@@ -29,7 +29,7 @@ pub struct PrefetchRule {
     pub changed_index: u64,
 }
 
-/// Returns all rules, sorted by their images. A rule of a newer release that this one cannot read is left out.
+/// Returns all rules, sorted by their images. Rules that only a newer release can read are left out.
 pub fn rules(reader: &StateReader) -> StateResult<Vec<PrefetchRule>, StateReader> {
     let Some(cluster) = state::cluster::cluster(reader)? else { return Ok(Vec::new()) };
     let kind = RegistryDocument::Prefetch;

@@ -13,7 +13,7 @@ use super::error::Result;
 pub(super) const BATCH_SIZE: usize = 64;
 
 impl Registry {
-    /// Proposes the command of a client. If the leader is lost, the request waits for the next one. An edge does not
+    /// Proposes the command of a client. If the leader is lost, the request waits for a new leader. An edge does not
     /// wait: it can keep pushes in its outbox.
     pub(super) async fn propose(&self, command: Command) -> Result<Response, ProposeError> {
         match self.edge {

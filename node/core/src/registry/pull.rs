@@ -21,14 +21,14 @@ pub struct FoundManifest {
     pub media_type: String,
     /// Size in bytes.
     pub size: u64,
-    /// Time at which the tag was last pushed or, for a lookup by digest, the manifest first.
+    /// Time of the tag's last push or, for a lookup by digest, of the manifest's first push.
     pub pushed_ms: u64,
 }
 
 pub type ReferrerRow = (Digest, ReferrerRecord);
 
-/// Minimum time between two renewals of a lease on a blob that no manifest needs. An urgent collection waits longer
-/// than this, so it notices the renewals of a running push.
+/// Minimum time between two renewals of a lease on a blob that no manifest needs. An urgent garbage collection, which
+/// frees blobs before their leases end, waits longer than this, so it notices the renewals of a running push.
 const RENEWAL_INTERVAL_MS: u64 = 5000;
 
 impl Registry {
@@ -105,16 +105,16 @@ impl Registry {
         record: &BlobRecord,
     ) -> Result<bool> {
         let left_ms = record.lease_until_ms.saturating_sub(self.metadata.applied_log_time()?);
-        let has_half = left_ms >= state::blob::LEASE_MS / 2;
+        let has_half_lease = left_ms >= state::blob::LEASE_MS / 2;
         let link = state::blob::link(&self.metadata.read_local()?, repository, &digest)?;
         let is_needed = link.is_some_and(|link| link.references > 0);
-        if has_half && (is_needed || left_ms >= state::blob::LEASE_MS - RENEWAL_INTERVAL_MS) {
+        if has_half_lease && (is_needed || left_ms >= state::blob::LEASE_MS - RENEWAL_INTERVAL_MS) {
             return Ok(true);
         }
         let renewed = match self.propose(Command::RenewLease { digest }).await {
             Ok(renewed) => renewed,
             // A blob that a manifest needs, or with half of its lease left, stays long enough without a renewal.
-            Err(error) => return if is_needed || has_half { Ok(true) } else { Err(error.into()) },
+            Err(error) => return if is_needed || has_half_lease { Ok(true) } else { Err(error.into()) },
         };
         match renewed {
             // The link may have been collected before the renewal.
@@ -161,8 +161,8 @@ impl Registry {
         Ok(state::blob::repositories_with_blob(&reader, registry, digest, limit)?)
     }
 
-    /// Returns referrers of `subject` after `after`, of one type or all, up to about `max_bytes` together. The second
-    /// value is the digest of the last one if more follow.
+    /// Returns about `max_bytes` of the referrers of `subject`, from the digest after `after` on, filtered by
+    /// `artifact_type` if given. If more follow, the second value is the `after` of the next page.
     ///
     /// All come from the same log index. They are read on a blocking thread, because a filter also reads the referrers
     /// that it leaves out.
@@ -183,7 +183,7 @@ impl Registry {
                 let page =
                     state::referrer::referrers(&reader, &repository, &subject, kind, from, BATCH_SIZE)?;
                 for row in page.items {
-                    let size = size_of(&row);
+                    let size = estimated_size(&row);
                     if bytes + size > max_bytes && !rows.is_empty() {
                         return Ok((rows, after));
                     }
@@ -205,7 +205,7 @@ impl Registry {
 const BATCH_SIZE: usize = 4;
 
 /// Estimates the size of a referrer in a response, in bytes.
-fn size_of((_, row): &ReferrerRow) -> usize {
+fn estimated_size((_, row): &ReferrerRow) -> usize {
     let texts: usize = row.annotations.iter().map(|(key, value)| key.len() + value.len() + 8).sum();
     texts + row.media_type.len() + row.artifact_type.as_ref().map_or(0, String::len) + 256
 }

@@ -20,7 +20,7 @@ use proto::identity::RegistryId;
 use super::error::Result;
 use crate::telemetry::log::now_ms;
 
-/// Maximum number of images between two reports.
+/// Maximum number of images whose pulls are recorded between two reports.
 const MAX_IMAGES: usize = 10_000;
 /// Minimum time between two recorded pulls of an image, in milliseconds.
 const MIN_RECORD_INTERVAL_MS: u64 = 60 * 60 * 1000;

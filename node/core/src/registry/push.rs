@@ -83,7 +83,8 @@ impl Registry {
         Ok(result)
     }
 
-    /// Stores a manifest from an upstream registry in an existing repository. Tags that a client has moved here stay.
+    /// Stores a manifest from an upstream registry in an existing repository. Tags that a client has pushed to this
+    /// cluster do not move.
     pub async fn put_cached(
         &self,
         repository: &RepositoryId,
@@ -129,8 +130,8 @@ impl Registry {
         }))
     }
 
-    /// Returns who pushes an image, and its platform. `None`: the image is stored already, so its origin stays, or a
-    /// node runs a release that cannot store origins.
+    /// Returns who pushes an image, and its platform. `None` if the image is stored already and keeps its origin, or if
+    /// a node runs a release that cannot store origins.
     async fn origin(&self, repository: &RepositoryId, put: &ManifestPut) -> Result<Option<ManifestOrigin>> {
         let stored = state::manifest::manifest(&self.metadata.read_local()?, repository, &put.digest)?;
         if stored.is_some() || !self.stores_origins()? {

@@ -66,7 +66,7 @@ impl Registry {
             }
             (Quota::RepositoryBytes, _) => state::usage::repository_bytes(&reader, repository)?,
             (Quota::Bytes, _) => state::usage::registry_bytes(&reader, &repository.registry)?.bytes,
-            // The other quotas do not limit a total, so there is no use to report.
+            // The other quotas do not limit a total, so there is no usage to report.
             _ => 0,
         };
         let name = Some(&repository.name);

@@ -18,7 +18,7 @@ pub enum LimitKey {
 }
 
 struct Bucket {
-    /// Number of requests that were left at `since`.
+    /// Tokens in the bucket at the time `since`. Each request takes one.
     left: f64,
     since: Instant,
 }

@@ -49,19 +49,19 @@ impl<A: Admission> Replication<'_, A> {
     /// Executes a replication step if the rules include it. Cancel safe and idempotent.
     ///
     /// # Errors
-    /// Temporary ones. A permanent failure is stored with the image instead.
+    /// Only temporary failures. A permanent failure is stored with the image instead.
     pub async fn execute(&self, step: Step) -> Result<()> {
         let (Step::Copy { repository, .. }
         | Step::Untag { repository, .. }
         | Step::Delete { repository, .. }) = &step;
-        let Some(repeated) = self.rules.replicated_changes(&repository.name, self.target) else {
+        let Some(replicated_kinds) = self.rules.replicated_changes(&repository.name, self.target) else {
             return Ok(());
         };
         let there = RepositoryId { registry: self.target.clone(), name: repository.name.clone() };
         if let Step::Copy { repository, digest, tags } = &step {
             return self.copy(repository, *digest, tags, &there).await.map(drop);
         }
-        if repeated == ReplicatedChanges::Pushes || !self.admission.admits(self.source, &there)? {
+        if replicated_kinds == ReplicatedChanges::Pushes || !self.admission.admits(self.source, &there)? {
             return Ok(());
         }
         let Some(deletion) = self.deletion(&step, there)? else { return Ok(()) };
@@ -81,25 +81,25 @@ impl<A: Admission> Replication<'_, A> {
         let (is_needed, command) = match step {
             Step::Copy { .. } => return Ok(None),
             Step::Untag { repository, tag, digest } => {
-                let is_back = state::tag::tag(&reader, repository, tag)?.is_some();
+                let is_back_in_source = state::tag::tag(&reader, repository, tag)?.is_some();
                 let current = state::tag::tag(&reader, &target_repository, tag)?;
                 let is_unchanged = current.is_some_and(|record| record.digest == *digest);
                 let (repository, tag, digest) = (target_repository, tag.clone(), Some(*digest));
                 let delete = ImageCommand::DeleteTag { repository, tag, digest };
-                (!is_back && is_unchanged, delete)
+                (!is_back_in_source && is_unchanged, delete)
             }
             Step::Delete { repository, digest } => {
-                let is_back = state::manifest::manifest(&reader, repository, digest)?.is_some();
-                let is_there = state::manifest::manifest(&reader, &target_repository, digest)?.is_some();
+                let is_back_in_source = state::manifest::manifest(&reader, repository, digest)?.is_some();
+                let is_in_target = state::manifest::manifest(&reader, &target_repository, digest)?.is_some();
                 let delete = ImageCommand::DeleteManifest { repository: target_repository, digest: *digest };
-                (!is_back && is_there, delete)
+                (!is_back_in_source && is_in_target, delete)
             }
         };
         Ok(is_needed.then_some(command))
     }
 
-    /// Copies an image with those of `tags` that point to it. Returns the reason if it cannot be copied, and stores it
-    /// with the image. Does nothing if the image was deleted.
+    /// Copies an image with those of `tags` that point to it. If the image cannot be copied, returns the failure code
+    /// and stores it with the image. Does nothing if the image was deleted.
     pub async fn copy(
         &self,
         repository: &RepositoryId,

@@ -14,7 +14,7 @@ const MAX_TAGS: usize = 10_000;
 /// Maximum number of attempts. The deletion starts again if a client pushes to the repository meanwhile.
 const MAX_ATTEMPTS: usize = 5;
 
-/// Tells whether images prevent the deletion of their repository.
+/// Action to take if the repository still has images.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum IfNotEmpty {
     Refuse,

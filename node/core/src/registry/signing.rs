@@ -34,7 +34,7 @@ pub enum SigningError {
     Refused(#[from] ManifestRefusal),
     #[error(transparent)]
     Registry(#[from] RegistryError),
-    /// Stored settings that this release does not accept, or damaged ones.
+    /// The stored settings are damaged, or invalid for this release.
     #[error("the signing configuration or key cannot be used: store the configuration again")]
     Unusable,
 }
@@ -44,8 +44,9 @@ pub enum SigningError {
 struct StoredKey {
     /// Public key, in PEM.
     pem: String,
-    /// The encrypted private key, and the number of the encryption key.
+    /// The encrypted private key.
     sealed: Vec<u8>,
+    /// Number of the key that encrypted `sealed`.
     by: u32,
 }
 
@@ -83,8 +84,8 @@ impl Registry {
             return Ok(());
         }
         let stored = self.stored_manifest(repository, image)?;
-        let is_own = stored.is_some_and(|stored| stored.record.subject.is_none());
-        if !is_own || self.is_document(repository, image).await? {
+        let is_standalone = stored.is_some_and(|stored| stored.record.subject.is_none());
+        if !is_standalone || self.is_document(repository, image).await? {
             return Ok(());
         }
         let keys = self.signing_keys(&repository.registry)?;

@@ -8,7 +8,7 @@ use lru::LruCache;
 use parking_lot::Mutex;
 use proto::upload::UploadId;
 
-/// Number of remembered uploads. Repeated requests for forgotten ones fail, and their clients push again.
+/// Number of remembered uploads. A repeated request for a forgotten upload fails, and its client pushes again.
 const CAPACITY: NonZeroUsize = NonZeroUsize::new(4096).unwrap();
 
 /// Deadlines in log time for the commits of uploads. Clones share them.

@@ -38,8 +38,8 @@ impl Registry {
         Ok(RepositoryId { registry: RegistryId::system(cluster.registry.account), name })
     }
 
-    /// Stores `bytes` under `name` and returns their digest. Replaces the earlier content; after a crash, either the
-    /// earlier or the new content is there. `created` is the time of the content (RFC 3339), see
+    /// Stores `bytes` under the tag `name` and returns their digest. Replaces the earlier content; after a crash,
+    /// either the earlier or the new content is there. `created` is the time of the content (RFC 3339), see
     /// [`Registry::system_file_time_ms`].
     pub async fn store_system_file(
         &self,
@@ -57,7 +57,7 @@ impl Registry {
         let content = artifact_manifest(media_type, &descriptor, &descriptor, None, annotation);
         let named = self.put(&repository, content, vec![name.clone()], by).await?;
         let named = named.map_err(|_| RegistryError::Unexpected)?;
-        // Content without a name is no longer needed.
+        // The old content is no longer needed if it has no other tag.
         if let Some(old) = old.filter(|old| *old != named)
             && state::tag::tags_of_manifest(&self.metadata.read().await?, &repository, &old)?.is_empty()
         {
@@ -134,7 +134,7 @@ impl Registry {
     /// Deletes the content under `name`.
     pub async fn delete_system_file(&self, repository: &str, name: &Tag) -> Result<()> {
         let repository = self.system_repository(repository)?;
-        // If the same content has other names, these are deleted too. The content can be created again.
+        // If the same content has other tags, these are deleted too. The content can be created again.
         if let Some(tag) = state::tag::tag(&self.metadata.read_local()?, &repository, name)? {
             let delete = ImageCommand::DeleteManifest { repository, digest: tag.digest };
             self.metadata.propose(delete.into()).await?;
@@ -205,7 +205,7 @@ fn created_ms(manifest: &[u8]) -> Option<u64> {
     u64::try_from(created_s).ok()?.checked_mul(1000)
 }
 
-/// Returns the manifest of an artifact. The order of its members is fixed, so the same artifact always has the same
+/// Returns the manifest of an artifact. The order of its JSON fields is fixed, so the same artifact always has the same
 /// digest.
 fn artifact_manifest(
     artifact_type: &str,

@@ -23,7 +23,7 @@ impl Registry {
 
     /// Moves a tag back to the image `to`, and returns that image. Without `to`, this is the image to which the tag
     /// pointed before its last change, so that a second call reverts the first. An image that has expired comes back
-    /// from the trash. If `condition` is not met by the image to which the tag points now, nothing changes.
+    /// from the trash. Nothing changes if the tag's current image does not meet `condition`.
     pub async fn restore_tag(
         &self,
         repository: &RepositoryId,

@@ -33,8 +33,8 @@ impl Registry {
     /// Restores an image from the trash, and returns its restored tags: `only_tag`, or all of its tags. Tags that point
     /// to another image now are not restored.
     ///
-    /// First it restores everything in the trash that belongs to the image. For lifecycle policies, all of this counts
-    /// as pushed now. After a crash, some may still be in the trash; a repeated call continues.
+    /// First it restores everything in the trash that belongs to the image. Lifecycle policies treat all restored
+    /// manifests as pushed now. After a crash, some manifests may still be in the trash; a repeated call continues.
     pub async fn restore(
         &self,
         repository: &RepositoryId,
@@ -156,7 +156,8 @@ fn trashed(
     Ok(record.zip(state::image::trashed_content(reader, repository, digest)?))
 }
 
-/// Returns an image in the trash after everything there that belongs to it. Empty if the image is not in the trash.
+/// Returns the manifests in the trash that belong to an image, followed by the image itself. Empty if the image is not
+/// in the trash.
 fn related_images(
     reader: &StateReader,
     repository: &RepositoryId,

@@ -1,4 +1,4 @@
-//! Chooses other nodes for uploads that do not fit on the disk of this one.
+//! Chooses other nodes for uploads that do not fit on this node's disk.
 
 use cluster_core::plan::placement;
 use cluster_core::state;

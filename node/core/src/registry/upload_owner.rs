@@ -10,8 +10,9 @@ use super::Registry;
 use super::error::Result;
 
 impl Registry {
-    /// Returns who may continue an upload that `caller` begins now: the same principal, in the same repository. If one
-    /// of them is deleted, nobody can continue the upload, even if a new principal or repository gets the same name.
+    /// Returns who may continue an upload that `caller` begins now: the same principal, in the same repository. If the
+    /// principal or the repository is deleted, nobody can continue the upload, even if a new principal or repository
+    /// gets the same name.
     pub fn upload_owner(&self, caller: &Caller, repository: &RepositoryId) -> Result<UploadOwner> {
         let reader = self.metadata.read_local()?;
         let principal_created_ms = match caller {

@@ -1,7 +1,7 @@
 //! Sends events of a registry to webhooks.
 //!
-//! Requests are signed by Standard Webhooks 1.0. An event keeps its id when it is sent again, so that receivers can
-//! recognise repeated ones.
+//! Requests are signed as Standard Webhooks 1.0 specifies. An event keeps its id when it is sent again, so that
+//! receivers can recognise repeated ones.
 
 use std::time::Duration;
 
@@ -26,7 +26,7 @@ use super::error::RegistryError;
 use super::outbound::OutboundError;
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
-/// Maximum number of bytes that are read of a response. They are ignored.
+/// Maximum number of bytes that are read of a response's body. The body is ignored.
 const MAX_RESPONSE_SIZE: usize = 64 << 10;
 
 #[derive(Debug, thiserror::Error)]
@@ -34,7 +34,7 @@ pub enum WebhookError {
     /// The receiver will never accept this event.
     #[error("the webhook's receiver refused the event with status {0}")]
     EventRefused(StatusCode),
-    /// The receiver may accept other events. This one is sent again for a limited time.
+    /// The receiver failed on this event, but may accept others. The event is retried for a limited time.
     #[error("the webhook's receiver failed with status {0}")]
     ReceiverFailed(StatusCode),
     /// The receiver accepts no events at the moment.

@@ -27,7 +27,7 @@ const QUEUE_CAPACITY: usize = 16_384;
 const SYNC_INTERVAL: Duration = Duration::from_secs(1);
 /// Number of files that are kept.
 const MAX_FILES: u64 = 16;
-/// Smallest size at which a new file is started.
+/// Lower limit of the file size at which a new file is started, in bytes.
 const MIN_FILE_SIZE: u64 = 64 << 10;
 /// Longest line that is read, in bytes.
 const MAX_LINE_SIZE: u64 = 64 << 10;
@@ -35,7 +35,7 @@ const MAX_LINE_SIZE: u64 = 64 << 10;
 const MAX_REASON: usize = 512;
 /// Maximum number of entries of one page.
 const PAGE_SIZE: usize = 1000;
-/// Number of bytes read from the files after which a page ends.
+/// A page ends once this many bytes were read from the files.
 const PAGE_BYTES: u64 = 1 << 20;
 const FILE_SUFFIX: &str = ".jsonl";
 

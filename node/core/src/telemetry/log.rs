@@ -54,7 +54,7 @@ pub fn start(format: LogFormat) {
     };
 }
 
-/// Repeats the directives for `shoal` for this crate, because users see both as one program.
+/// Copies each filter directive for the crate `shoal` to `node_core`, because users see both as one program.
 fn add_node_core_directives(filter: &str) -> String {
     let ours = filter.split(',').filter_map(|directive| directive.trim().strip_prefix("shoal"));
     ours.map(|rest| format!("node_core{rest},")).collect::<String>() + filter

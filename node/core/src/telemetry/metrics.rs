@@ -94,7 +94,7 @@ pub struct JobMetrics {
     pub runs: Family<JobLabels, Counter>,
     /// Images or blobs that the jobs processed.
     pub items: Family<JobLabels, Counter>,
-    /// Disk space that collections on this node have freed, counting one copy of each blob.
+    /// Disk space that garbage collections on this node have freed, counting one copy of each blob.
     pub freed_bytes: Counter,
 }
 

@@ -30,14 +30,14 @@ pub(super) struct GateInput {
 pub(super) enum ScanResult {
     /// Findings of the scan, by the current advisories.
     Report(Arc<Report>),
-    /// There is no result, for this reason.
+    /// There is no scan result. The text says why.
     Unavailable(String),
 }
 
 /// Reasons why an image does not pass.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reason {
-    /// The scanner has no result, or one with a gap, for this reason.
+    /// The scan result is missing or does not cover the whole image. The text says why.
     NoScanResult(String),
     /// The image was compared with advisories that are too old.
     OldAdvisories { days: i32, max_days: u32 },
@@ -86,7 +86,7 @@ impl GateDecision {
         self.reasons.is_empty() || self.mode != GateMode::Enforce
     }
 
-    /// Whether signatures are missing. Clients that add one must be able to read what they sign.
+    /// Whether signatures are missing. A client that wants to sign the image must still be able to read it.
     pub fn lacks_signatures(&self) -> bool {
         self.reasons.iter().any(|reason| matches!(reason, Reason::Signatures { .. }))
     }

@@ -54,7 +54,7 @@ enum ManifestKind {
     UnknownLayers,
 }
 
-/// Collects the input of `gate`. `None`: gates do not apply to this manifest.
+/// Collects the input of `gate`. `None`: the manifest contains only documents, so gates do not apply to it.
 pub(super) async fn collect(
     registry: &Registry,
     repository: &RepositoryId,
@@ -142,7 +142,7 @@ impl<'a> ImageReader<'a> {
         Self { registry, repository, is_cacheable: true, scan_deadline: Instant::now() + SCAN_RESULT_TIMEOUT }
     }
 
-    /// Reads a blob. `None`: no node sends it at the moment.
+    /// Reads a blob. `None`: the repository does not have it yet, so the decision must not be cached.
     async fn read(&mut self, blob: &Digest) -> Result<Option<Vec<u8>>> {
         let content = self.registry.read_whole(self.repository, blob).await?;
         self.is_cacheable &= content.is_some();

@@ -73,7 +73,7 @@ struct PassedBlob {
 pub struct Gates {
     decisions: Arc<Mutex<LruCache<GateCacheKey, Arc<GateDecision>>>>,
     passed: Arc<Mutex<LruCache<PassedBlob, Instant>>>,
-    /// Locks that let only one request at a time decide on an image.
+    /// Locks that let only one request at a time decide on an image. The digest's last byte selects the lock.
     locks: Arc<[tokio::sync::Mutex<()>; MAX_CONCURRENT_DECISIONS]>,
     /// Numbers of requests for images that do not pass: `[refused, served anyway]`.
     counts: Arc<[AtomicU64; 2]>,
@@ -192,7 +192,7 @@ impl Registry {
 
     /// Requests scans that the gate needs, once the image's layers are here. The next pull retries failed requests.
     pub async fn scan_for_gate(&self, repository: &RepositoryId, decision: &GateDecision) {
-        // An edge does not request scans. That happens when a client pulls the image from a full node.
+        // An edge does not request scans. A full node does, when a client pulls the image from it.
         let is_here =
             |image: &&Digest| self.edge.is_none() && is_complete(self, repository, image).unwrap_or(false);
         // Requesting a pending scan again would reset its number of failed attempts.

@@ -27,7 +27,7 @@ pub(super) struct Subject {
     pub(super) digests: BTreeSet<Digest>,
     /// The image itself, or the images of the index that are in the repository, at most [`MAX_IMAGES`].
     pub(super) images: Vec<Image>,
-    /// Whether `images` contains all of them.
+    /// Whether `images` is complete. False if the index exceeds [`MAX_IMAGES`] or [`MAX_MANIFESTS`].
     pub(super) is_whole: bool,
     /// An index that lists layers directly, as build caches do. Such layers cannot be scanned.
     pub(super) index_of_layers: Option<Digest>,
@@ -39,7 +39,7 @@ pub(super) struct Subject {
 pub(super) struct Image {
     pub(super) digest: Digest,
     pub(super) scan_progress: ScanProgress,
-    /// Attached documents that can change its findings, with the number of their blobs.
+    /// Attached VEX documents, which can change the image's findings, each with the number of its blobs.
     vex_documents: Vec<(Digest, usize)>,
 }
 
@@ -66,8 +66,8 @@ impl Subject {
         let mut digests = BTreeSet::from([*digest]);
         digests.extend(state::image::indexes_containing(reader, repository, digest, MAX_INDEXES)?);
         let (mut images, mut known) = (BTreeSet::new(), BTreeSet::from([*digest]));
-        let (mut open, mut index_of_layers) = (vec![(*digest, *digest)], None);
-        while let Some((digest, index)) = open.pop() {
+        let (mut unvisited, mut index_of_layers) = (vec![(*digest, *digest)], None);
+        while let Some((digest, index)) = unvisited.pop() {
             let Some(manifest) = state::manifest::manifest(reader, repository, &digest)? else {
                 // An image that is not in the repository cannot be pulled, but a layer can.
                 if state::blob::link(reader, repository, &digest)?.is_some() {
@@ -80,7 +80,7 @@ impl Subject {
             }
             let room = (MAX_MANIFESTS + 1).saturating_sub(known.len());
             let children = manifest.children.into_iter().filter(|child| known.insert(*child)).take(room);
-            open.extend(children.map(|child| (child, digest)));
+            unvisited.extend(children.map(|child| (child, digest)));
         }
         let is_whole = images.len() <= MAX_IMAGES && known.len() <= MAX_MANIFESTS;
         let images = images.into_iter().take(MAX_IMAGES);

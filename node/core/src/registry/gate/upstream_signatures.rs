@@ -40,8 +40,8 @@ impl Registry {
         documents.try_for_each_concurrent(MAX_CONCURRENT_SIGNATURES, fetch).await
     }
 
-    /// Returns the manifests whose layers a gate reads: the signatures of an image, and `image` itself if it is another
-    /// small artifact, which may be a signature.
+    /// Returns the manifests whose layers a gate reads: the signatures of an image, and `image` itself if it is a small
+    /// artifact and no container image, because it may be a signature.
     async fn gate_documents(&self, repository: &RepositoryId, image: &Digest) -> Result<Vec<Digest>> {
         let subject = Subject::read(&self.metadata.read_local()?, repository, image)?;
         let mut documents = subject.map(|subject| subject.signatures).unwrap_or_default();

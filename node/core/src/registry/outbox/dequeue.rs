@@ -22,7 +22,7 @@ impl Outbox {
             outbox.0.files.remove_push(number)?;
             let mut index = outbox.index();
             index.pushes.remove(&number);
-            // Other blobs may belong to a push whose manifest has not arrived yet.
+            // Only this push's blobs are removed: others may belong to a push whose manifest has not arrived yet.
             let released = index.remove_unneeded(|blob, _| {
                 blob.repository == push.repository && push.blobs.contains(&blob.copy().digest)
             });
@@ -36,7 +36,7 @@ impl Outbox {
     }
 
     /// Marks a push as refused or, if `refused` is `None`, schedules it for another delivery. With `is_forced`, this
-    /// delivery moves the tag wherever it points. Returns `None` if there is no push of that number.
+    /// delivery moves the tag even if it has changed in the cluster. Returns `None` if there is no push of that number.
     pub async fn set_refused(
         &self,
         number: u64,

@@ -22,7 +22,7 @@ const MAX_BLOBS: usize = 100_000;
 /// Maximum number of blobs that all manifests together name.
 const MAX_BLOB_REFERENCES: usize = 500_000;
 
-/// Fails if the outbox would have too many `records`.
+/// Fails if `needed` exceeds `allowed`. `records` names what is counted, for the error message.
 fn check_number(records: &'static str, needed: usize, allowed: usize) -> Result<(), OutboxError> {
     if needed > allowed { Err(OutboxError::TooManyRecords { records, needed, allowed }) } else { Ok(()) }
 }

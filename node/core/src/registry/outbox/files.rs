@@ -34,7 +34,7 @@ pub(super) struct Files {
     has_failed: AtomicBool,
 }
 
-/// Content of the outbox at the start.
+/// Pushes and blobs that were on disk when the outbox was opened.
 #[derive(Debug, Default)]
 pub(super) struct StoredEntries {
     /// In no particular order.

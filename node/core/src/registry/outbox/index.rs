@@ -34,6 +34,7 @@ pub struct OutboxStats {
     pub waiting: u64,
     /// Number of pushes that the cluster refused.
     pub refused: u64,
+    /// Age of the oldest push that is still to be delivered.
     pub oldest_seconds: u64,
 }
 
@@ -79,7 +80,8 @@ impl Index {
         self.pushes.values().filter(|push| push.refused.is_none())
     }
 
-    /// Returns the push to which a tag points at this site. `None`: it points to `current`, as in the cluster.
+    /// Returns the push to which a tag points at this site. `None`: the tag points to `current`, its image in the
+    /// cluster.
     pub(super) fn push_of_tag(
         &self,
         repository: &RepositoryId,

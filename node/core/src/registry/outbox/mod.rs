@@ -41,7 +41,7 @@ struct Inner {
     limit: u64,
     metadata: Metadata,
     blobs: BlobStore,
-    /// Held while files and index change, which takes as long as the disk. Readers lock only the index.
+    /// Held while files and index change, including the slow disk writes. Readers lock only the index.
     write_lock: Mutex<()>,
     index: Mutex<Index>,
 }

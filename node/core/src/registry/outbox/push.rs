@@ -28,13 +28,14 @@ pub struct QueuedPush {
     pub size: u64,
     /// Digest to which the tag pointed at this site before the push.
     pub base: Option<Digest>,
-    /// An operator decided to deliver the push wherever the tag points.
+    /// An operator decided to deliver the push even if the tag has changed in the cluster.
     pub is_forced: bool,
     /// The manifest was sent to the cluster, maybe without success.
     #[serde(default)]
     pub is_sent: bool,
     /// Digests of the layers and the configuration.
     pub blobs: Vec<Digest>,
+    /// Name of the principal that pushed.
     pub by: String,
     /// Time of the push in milliseconds since 1970, by the wall clock. Only for display.
     pub pushed_ms: u64,
@@ -89,8 +90,8 @@ impl fmt::Display for QueuedPush {
     }
 }
 
-/// Returns the push to which a tag will point after delivery of `pushes`, which are in order. `None`: it stays at
-/// `current`, to which it points in the cluster.
+/// Returns the push to which a tag will point after delivery of `pushes`, which are in order. `None`: the tag keeps
+/// pointing to `current`, its image in the cluster.
 pub(super) fn effective_push<'a>(
     pushes: impl Iterator<Item = &'a QueuedPush>,
     mut current: Option<Digest>,

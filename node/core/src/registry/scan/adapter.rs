@@ -40,7 +40,7 @@ const MAX_SCAN_TIME: Duration = Duration::from_secs(30 * 60);
 const POLL_INTERVAL_RANGE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
 /// Largest report, in bytes.
 const MAX_REPORT_SIZE: usize = 32 << 20;
-/// Largest other response, in bytes.
+/// Largest response that is not a report, in bytes.
 const MAX_RESPONSE_SIZE: usize = 64 << 10;
 /// Maximum length of an adapter's error message, in characters.
 const MAX_ERROR_LENGTH: usize = 300;
@@ -58,7 +58,7 @@ pub enum AdapterError {
     InvalidResponse(&'static str),
     #[error("the repository does not accept the scanner's report")]
     ReportRefused(#[from] ManifestRefusal),
-    /// The scanner works for no image at the moment.
+    /// The scanner cannot scan any image at the moment.
     #[error("the scanner responded with status {0}")]
     Unavailable(StatusCode),
     #[error("the scanner cannot be reached")]

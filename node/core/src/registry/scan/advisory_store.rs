@@ -77,7 +77,7 @@ impl Registry {
     pub async fn import_advisories(
         &self,
         bytes: Vec<u8>,
-        losses: ShrinkPolicy,
+        shrink_policy: ShrinkPolicy,
     ) -> RefusableResult<(), AdvisoryImportError> {
         let copy = Bytes::from(bytes.clone());
         let data = match open(bytes).await? {
@@ -88,7 +88,7 @@ impl Registry {
             if current.digest() == data.digest() {
                 return Ok(Ok(()));
             }
-            if losses == ShrinkPolicy::Refuse
+            if shrink_policy == ShrinkPolicy::Refuse
                 && let Err(loss) = check_update(&current, &data)
             {
                 return Ok(Err(AdvisoryImportError::Refused(loss)));
@@ -109,7 +109,7 @@ impl Registry {
     }
 
     /// Stores `next` as the current data set and the current one as the previous. A crash in between leaves the old
-    /// data set under both names. `changed` is the time of the newest advisory.
+    /// data set under both tags. `changed` is the time of the newest advisory.
     async fn replace_advisories(&self, next: Bytes, changed: &str) -> Result<()> {
         if let Some(current) = self.advisories_digest()?
             && let Some(bytes) = self.read_system_file(ADVISORIES_REPOSITORY, &current).await?

@@ -14,7 +14,7 @@ use serde_json::Value;
 use super::ScanError;
 use crate::registry::error::{RefusableResult, RegistryError, Result};
 
-/// Maximum number of images in an index. Larger ones are not scanned.
+/// Maximum number of images in an index. Larger indexes are not scanned.
 const MAX_IMAGES: usize = 100;
 /// Maximum number of indexes whose tags are returned for an image.
 const MAX_INDEXES: usize = 8;

@@ -27,12 +27,12 @@ impl Registry {
     ) -> Result<Option<(LayerInventory, usize)>> {
         let name = inventory_tag(layer)?;
         let lock = self.scans.layer_lock(layer);
-        let _alone = lock.lock().await;
-        let kept = match self.system_file_digest(REPOSITORY, &name)? {
-            Some(kept) => self.read_system_file(REPOSITORY, &kept).await?.map(Bytes::from),
+        let _guard = lock.lock().await;
+        let stored_result = match self.system_file_digest(REPOSITORY, &name)? {
+            Some(digest) => self.read_system_file(REPOSITORY, &digest).await?.map(Bytes::from),
             None => self.scans.edge_inventories.lock().get(layer).cloned(),
         };
-        if let Some(bytes) = kept {
+        if let Some(bytes) = stored_result {
             let size = bytes.len();
             let read = move || serde_json::from_slice::<LayerInventory>(&bytes);
             let read = tokio::task::spawn_blocking(read).await.map_err(|_| RegistryError::Unexpected)?;
@@ -45,8 +45,8 @@ impl Registry {
         let permit = self.scans.layer_permits.clone().acquire_owned().await;
         let (size_bytes, began) = (reader.size(), std::time::Instant::now());
         let source = LayerReader { reader, runtime: Handle::current(), offset: 0, next: Bytes::new() };
-        // Edges may not store anything for the cluster, and some may not read stored results. So they keep their own
-        // results in memory.
+        // Edges may not store anything for the cluster, and some edges may not read stored results. So they keep their
+        // own results in memory.
         let (layer_here, scans) = (*layer, self.edge.is_some().then(|| self.scans.clone()));
         let scan = move || {
             let _permit = permit;
@@ -73,7 +73,7 @@ impl Registry {
     pub fn is_layer_scanned(&self, layer: &Digest) -> bool {
         inventory_tag(layer)
             .and_then(|name| self.system_file_digest(REPOSITORY, &name))
-            .is_ok_and(|kept| kept.is_some())
+            .is_ok_and(|digest| digest.is_some())
     }
 
     /// Deletes the stored result of a layer that the cluster no longer has. If a crash prevents this, the result stays,

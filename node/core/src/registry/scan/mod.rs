@@ -1,8 +1,8 @@
 //! Scans images for vulnerabilities.
 //!
 //! Each layer is read only once in the whole cluster, and the list of its packages is stored (`system_files`). The
-//! findings follow from these lists and the advisories. Only their counts are stored: computing them again takes
-//! milliseconds and uses the newest advisories.
+//! findings follow from these lists and the advisories. Only their counts are stored: computing the findings again
+//! takes milliseconds and uses the newest advisories.
 
 mod adapter;
 mod advisory_store;
@@ -48,7 +48,7 @@ const MAX_LAYER_SIZE: u64 = 10 << 30;
 const MAX_IMAGE_SIZE: u64 = 40 << 30;
 /// Maximum number of layers. Docker creates at most 127, but a manifest can name the same layer many times.
 const MAX_LAYERS: usize = 500;
-/// Maximum size of the package lists of all layers of an image, in bytes. Even large images need only a hundredth.
+/// Maximum size of the package lists of all layers of an image, in bytes. Even large images need only 1 % of it.
 const MAX_INVENTORY_SIZE: usize = 128 << 20;
 const MAX_CONCURRENT_IMAGES: usize = 4;
 /// Number of layers whose package lists an edge keeps in memory.
@@ -81,7 +81,7 @@ struct ReportKey {
     advisories: Digest,
     /// See [`vex_documents`].
     documents: Vec<(Digest, usize)>,
-    /// Documents can name the image by its repository. `None`: there are none.
+    /// VEX documents can name the image by its repository. `None`: there are no documents.
     repository: Option<RepositoryId>,
 }
 

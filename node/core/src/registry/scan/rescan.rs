@@ -31,8 +31,8 @@ impl Registry {
         changed.map(Some).map_err(RegistryError::Advisories)
     }
 
-    /// If the new advisories cannot change the findings of a scan, returns the scan with their digest. `None`: the
-    /// image must be scanned again.
+    /// If the new advisories cannot change the findings of a scan, returns the scan, updated to name the new
+    /// advisories. `None`: the image must be scanned again.
     pub async fn update_unaffected_scan(
         &self,
         (repository, digest): (&RepositoryId, &Digest),
@@ -43,7 +43,7 @@ impl Registry {
             return Ok(None);
         }
         let Ok(inventory) = self.inventory(repository, digest).await? else { return Ok(None) };
-        let is_right = !has_any_package(&inventory, &changed.packages);
-        Ok(is_right.then(|| EndedScan { data: Some(changed.to), ..ended.clone() }))
+        let is_unaffected = !has_any_package(&inventory, &changed.packages);
+        Ok(is_unaffected.then(|| EndedScan { data: Some(changed.to), ..ended.clone() }))
     }
 }

@@ -22,7 +22,7 @@ pub fn status(scan: &ScanRecord) -> (&'static str, &str) {
     };
     let (status, default_text) = match ended.state {
         ScanState::Complete if ended.data.is_none() => {
-            // Clients wait for every other status than COMPLETE and FAILED.
+            // Clients keep waiting until the status is COMPLETE or FAILED.
             ("FAILED", "The image was read, but there are no advisories: `shoal vulndb import` adds some.")
         }
         ScanState::Complete => ("COMPLETE", "The scan was completed successfully."),
@@ -59,11 +59,12 @@ pub fn count_by_severity(severities: impl Iterator<Item = Severity>) -> BTreeMap
 pub fn summarize(report: &Report) -> EndedScan {
     let Coverage { release, with_data, without_data, skipped, unparsed, .. } = &report.coverage;
     let system = release.as_ref().map(|release| release.name.clone().unwrap_or_else(|| release.id.clone()));
-    // Most ecosystems of operating systems have a name with a colon and a release, such as `Debian:12`. These do not.
+    // Most ecosystems of operating systems have a name with a colon and a release, such as `Debian:12`. The list has
+    // the exceptions.
     let is_of_system = |ecosystem: &String| {
         ecosystem.contains(':') || ["Wolfi", "Chainguard", "dpkg", "apk", "rpm"].contains(&ecosystem.as_str())
     };
-    // Single packages without advisories, such as those of a third party, do not make the others unsupported.
+    // Single packages without advisories, such as those of a third party, do not make the image unsupported.
     let is_unsupported = without_data.keys().any(is_of_system) && !with_data.keys().any(is_of_system);
     let packages_without_data: u64 = without_data.values().sum();
     let stopped = skipped.iter().find(|skipped| skipped.path.is_empty());

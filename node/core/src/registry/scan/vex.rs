@@ -1,5 +1,5 @@
-//! VEX statements: users can say that a finding does not affect an image. They attach OpenVEX or CycloneDX documents to
-//! the image, which needs the right to push.
+//! VEX (Vulnerability Exploitability eXchange): users can state that a finding does not affect an image. They attach
+//! OpenVEX or CycloneDX documents to the image, which needs the right to push.
 
 use advisories::VexStatement;
 use cluster::StateReader;
@@ -13,10 +13,10 @@ use crate::registry::Registry;
 use crate::registry::error::{RegistryError, Result};
 use crate::telemetry::log::error_chain;
 
-/// Number of rows that are read at once. Each can have 4 MiB of annotations.
+/// Number of referrers that are read at once. Each can have 4 MiB of annotations.
 const BATCH_SIZE: usize = 4;
 /// Maximum number of an image's referrers that are read, and maximum size of their annotations in bytes. The rest is
-/// ignored. Only those who may push to the repository can cause that, and no other repository is affected.
+/// ignored. Only users who may push to the repository can exceed these limits, and no other repository is affected.
 const MAX_ROWS: usize = 1000;
 const MAX_BYTES: usize = 4 << 20;
 /// Configuration of most OCI artifacts.
@@ -41,8 +41,8 @@ pub fn attached_artifacts(
 }
 
 /// Returns the VEX documents that are attached to an image, each with the number of its blobs that are in the
-/// repository. If either changes, so can the findings: the blobs of a document that is cached from upstream can arrive
-/// after its manifest.
+/// repository. The findings can change with the documents and with these numbers: the blobs of a document that is
+/// cached from upstream can arrive after its manifest.
 pub fn vex_documents(
     reader: &StateReader,
     repository: &RepositoryId,

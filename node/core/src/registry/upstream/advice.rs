@@ -10,7 +10,7 @@ use crate::telemetry::log::error_chain;
 /// Returns one line for the operator. `has_login`: whether the cache has a user name and password.
 pub fn advice(error: &UpstreamError, has_login: bool) -> String {
     match error {
-        UpstreamError::Remote { host, source } => of_remote(host, source, has_login),
+        UpstreamError::Remote { host, source } => remote_advice(host, source, has_login),
         UpstreamError::Outbound(OutboundError::Credential(CredentialError::Missing)) => {
             "the credential of the cache was deleted: remove the cache and add it again".to_owned()
         }
@@ -18,7 +18,7 @@ pub fn advice(error: &UpstreamError, has_login: bool) -> String {
     }
 }
 
-fn of_remote(host: &str, error: &RemoteError, has_login: bool) -> String {
+fn remote_advice(host: &str, error: &RemoteError, has_login: bool) -> String {
     match error {
         RemoteError::NotFound if has_login => format!("{host} does not have this image"),
         RemoteError::Inaccessible => {
@@ -39,12 +39,12 @@ fn of_remote(host: &str, error: &RemoteError, has_login: bool) -> String {
             let login = if has_login { "" } else { "; with --upstream-user its limit may be higher" };
             format!("{host} limits the requests of this node: wait{after}{login}")
         }
-        RemoteError::Outgoing(error) => of_connection(host, error),
+        RemoteError::Outgoing(error) => connection_advice(host, error),
         other => format!("{host}: {}", error_chain(other)),
     }
 }
 
-fn of_connection(host: &str, error: &OutgoingError) -> String {
+fn connection_advice(host: &str, error: &OutgoingError) -> String {
     match error.connection_failure() {
         ConnectionFailure::UnknownHost => {
             format!("the name {host} cannot be resolved: check its spelling, and the DNS of this node")

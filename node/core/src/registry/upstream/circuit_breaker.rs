@@ -23,7 +23,7 @@ pub enum PauseReason {
     #[default]
     Failures,
     RateLimit,
-    /// A changed credential ends this pause, because it has its own circuit breaker.
+    /// A changed credential ends this pause, because each version of a credential has its own circuit breaker.
     WrongLogin,
 }
 
@@ -121,7 +121,7 @@ impl CircuitBreaker {
 pub(super) fn is_outage(error: &RemoteError) -> bool {
     match error {
         RemoteError::RateLimited(_) | RemoteError::Unavailable(_) => true,
-        // A manifest or list that is too large is a response, too.
+        // A manifest or list that is too large still shows that the registry responds.
         RemoteError::Outgoing(error) => !matches!(error, OutgoingError::TooLarge(_)),
         _ => false,
     }

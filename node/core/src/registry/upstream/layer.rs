@@ -84,16 +84,16 @@ impl LayerImport {
 
     /// Returns the next bytes from the upload. `None`: the client has all of them.
     async fn stored_bytes(&self, at: u64, size: u64) -> UpstreamResult<Option<Bytes>> {
-        let open = size.saturating_sub(HELD_BACK_SIZE);
+        let held_back_start = size.saturating_sub(HELD_BACK_SIZE);
         if at >= size {
             return Ok(None);
         }
-        let end = if at < open { open } else { size };
-        if at >= open {
+        let end = if at < held_back_start { held_back_start } else { size };
+        if at >= held_back_start {
             self.done().await?;
         }
-        let most = usize::try_from(end - at).unwrap_or(CHUNK_SIZE).min(CHUNK_SIZE);
-        let bytes = self.tail.read(at, most).await.map_err(|error| Arc::new(blob_error(error)))?;
+        let max_length = usize::try_from(end - at).unwrap_or(CHUNK_SIZE).min(CHUNK_SIZE);
+        let bytes = self.tail.read(at, max_length).await.map_err(|error| Arc::new(blob_error(error)))?;
         if bytes.is_empty() {
             // The fetch failed. Return its error.
             self.done().await?;
@@ -108,8 +108,9 @@ impl LayerImport {
         let mut hasher = Hasher::new(self.source.digest.algorithm());
         let mut hashed = 0;
         while hashed < offset {
-            let most = usize::try_from(offset - hashed).unwrap_or(CHUNK_SIZE).min(CHUNK_SIZE);
-            let bytes = self.tail.read(hashed, most).await.map_err(|error| Arc::new(blob_error(error)))?;
+            let max_length = usize::try_from(offset - hashed).unwrap_or(CHUNK_SIZE).min(CHUNK_SIZE);
+            let bytes =
+                self.tail.read(hashed, max_length).await.map_err(|error| Arc::new(blob_error(error)))?;
             if bytes.is_empty() {
                 return Err(Arc::new(blob_error(BlobError::Damaged)));
             }
@@ -132,8 +133,8 @@ struct LayerFetch {
 }
 
 impl PullThroughCache {
-    /// Returns the fetch of a layer, which is started unless it runs already. `None`: the layer is here now. Dropping
-    /// the future does not stop the fetch.
+    /// Starts to fetch a layer, or joins the running fetch. `None`: the layer is stored already. Dropping the future
+    /// does not stop the fetch.
     pub async fn import(
         &self,
         registry: &Registry,
@@ -170,7 +171,7 @@ impl PullThroughCache {
     ) -> UpstreamResult<(Option<u64>, ClientStream)> {
         let (layer, response) = self.open_layer(registry, repository, upstream, digest).await?;
         let (size, hasher) = (layer.size, Hasher::new(digest.algorithm()));
-        // A response without a body is complete before its stream can fail.
+        // An empty layer is checked here, because the client sees its response as complete before the stream can fail.
         if size == Some(0) && hasher.clone().finish() != digest {
             return Err(Arc::new(wrong_digest(layer.server.remote.host())));
         }
@@ -205,7 +206,7 @@ impl PullThroughCache {
         registry.blobs.check_space(source.size.unwrap_or(0)).await.map_err(blob_error)?;
         registry.check_storage_quota(&repository)?;
         registry.ensure_repository(&repository, Scenario::PullThroughCache, &author()).await?;
-        // Each registry has its own owner, so that one cannot use up the uploads of another.
+        // Each registry has its own upload owner, so that it cannot use up another registry's limit on open uploads.
         let principal = format!("pull-through cache of {}", repository.registry);
         let owner = UploadOwner::new(principal, repository.to_string());
         let upload = registry.blobs.start_upload(owner, digest.algorithm()).await.map_err(blob_error)?;

@@ -223,6 +223,7 @@ async fn store_manifest(
     tags: Vec<Tag>,
     condition: Option<Condition>,
 ) -> RefusableResult<(), ManifestRefusal> {
+    // The state accepts a manifest whose foreign layers are missing.
     manifest.blobs.iter_mut().for_each(|blob| blob.foreign = true);
     let put = ManifestPut { digest, content, manifest, tags, condition, by: author() };
     registry.put_cached(repository, put).await

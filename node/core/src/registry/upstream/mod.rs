@@ -1,6 +1,6 @@
 //! Pull-through cache: fetches images from upstream registries when a client pulls them, and keeps them.
 //!
-//! One node fetches everything for a repository, and all nodes choose the same one. So an image that is pulled from
+//! One node fetches everything for a repository, and all nodes agree on that node. So an image that is pulled from
 //! several nodes at the same time is fetched once. The manifest is stored first. Its layers follow, and each is passed
 //! on to clients while it arrives. If the upstream registry does not respond, the cached image is served.
 
@@ -53,7 +53,7 @@ use single_flight::SingleFlight;
 const CACHE_CAPACITY: NonZeroUsize = NonZeroUsize::new(100_000).unwrap();
 /// Time for which a missing image is not requested again.
 const NOT_FOUND_TTL: Duration = Duration::from_secs(30);
-/// Time for which a node uses the result of a comparison that another node has made for it.
+/// Time for which a tag is not checked again after another node has compared it with upstream for this node.
 const FORWARDED_TTL: Duration = Duration::from_secs(60);
 
 #[derive(Debug, thiserror::Error)]
@@ -86,8 +86,8 @@ impl UpstreamError {
         matches!(self, Self::Remote { source: RemoteError::NotFound | RemoteError::Inaccessible, .. })
     }
 
-    /// Whether the upstream registry is out of reach or limits requests, or requests are paused. The log has a line
-    /// about the cause, so single requests need none.
+    /// Whether the upstream registry is out of reach or limits requests, or requests are paused. The outage is logged
+    /// once, so single requests need not log it.
     pub fn is_outage(&self) -> bool {
         match self {
             Self::Paused { .. } => true,
@@ -132,7 +132,7 @@ pub struct PullThroughCache(Arc<Inner>);
 
 struct Inner {
     tasks: TaskTracker,
-    /// Time for which a tag is served without comparing it with upstream, unless its rule has another one.
+    /// Time for which a tag is served without comparing it with upstream, unless its cache rule sets a time.
     ttl: Duration,
     servers: Mutex<Servers>,
     /// When a tag, or the list of a digest's referrers, was last compared with upstream, and until when the result is
@@ -143,6 +143,7 @@ struct Inner {
     manifests: SingleFlight<(RepositoryId, Reference), UpstreamResult<()>>,
     referrers: SingleFlight<(RepositoryId, Digest), UpstreamResult<()>>,
     whole_images: SingleFlight<(RepositoryId, Digest), UpstreamResult<()>>,
+    /// Background fetches of the missing layers of an image.
     completions: SingleFlight<(RepositoryId, Digest), ()>,
     layers: SingleFlight<(RepositoryId, Digest), UpstreamResult<Option<Arc<LayerImport>>>>,
     imports: layer::LayerImports,
@@ -150,7 +151,7 @@ struct Inner {
 
 impl PullThroughCache {
     /// Creates the cache. `ttl` is the time for which a tag is served without comparing it with upstream, unless its
-    /// rule has another one. Fetches run in `tasks`.
+    /// cache rule sets a time. Fetches run in `tasks`.
     pub fn new(ttl: Duration, tasks: TaskTracker) -> Self {
         Self(Arc::new(Inner {
             tasks,
@@ -168,7 +169,7 @@ impl PullThroughCache {
     }
 
     /// Returns the time since a tag, or the list of a digest's referrers, was last compared with upstream, and whether
-    /// that is still valid.
+    /// the result is still valid.
     pub fn age(&self, repository: &RepositoryId, reference: &Reference) -> Option<(Duration, bool)> {
         let mut checked = self.0.checked.lock();
         let (at, until) = checked.get(&(repository.clone(), reference.clone()))?;

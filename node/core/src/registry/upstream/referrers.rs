@@ -57,7 +57,7 @@ impl PullThroughCache {
             match fetched {
                 // Deleted upstream since it was listed.
                 Err(error) if error.is_missing() => {}
-                // For example a manifest of an unsupported type. It must not hide the others.
+                // For example a manifest of an unsupported type. The other referrers are still fetched.
                 Err(error) if error.is_unusable() => {
                     is_complete = false;
                     let reason = error_chain(&error);

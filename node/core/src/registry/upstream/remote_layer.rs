@@ -15,7 +15,8 @@ use crate::telemetry::log::error_chain;
 
 /// Maximum number of retries without [`MIN_PROGRESS`] in between.
 const MAX_RETRIES: u32 = 5;
-/// Bytes between two failures that reset the count of retries. A large layer may need many connections.
+/// The count of retries is reset if this many bytes arrived since the last failure. A large layer may need many
+/// connections.
 const MIN_PROGRESS: u64 = 1 << 20;
 /// Time before the first retry. It grows with each retry.
 const RETRY_DELAY: Duration = Duration::from_millis(500);

@@ -114,7 +114,7 @@ impl Registry {
     }
 }
 
-/// ECR's name of the upstream registry at `host`.
+/// Returns ECR's name of the upstream registry at `host`.
 fn known_upstream(host: &str) -> Option<&'static str> {
     let is = |pattern: &str| match pattern.split_once('*') {
         None => pattern == host,

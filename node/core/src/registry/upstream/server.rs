@@ -1,4 +1,4 @@
-//! An upstream registry, as one registry of this cluster uses it.
+//! Sends requests to an upstream registry through a circuit breaker, for one registry of this cluster.
 
 use std::time::Instant;
 

@@ -31,8 +31,8 @@ where
     K: Clone + Eq + Hash + Send + 'static,
     V: Clone + Send + Sync + 'static,
 {
-    /// Returns the result of the task for `key`, which is started unless it runs already. The task continues even if
-    /// all callers stop waiting. `None`: the process is shutting down.
+    /// Starts the task for `key`, or joins the running task, and returns its result. The task continues even if all
+    /// callers stop waiting. `None`: the process is shutting down.
     pub(super) async fn run<F>(&self, tasks: &TaskTracker, key: K, work: impl FnOnce() -> F) -> Option<V>
     where
         F: Future<Output = V> + Send + 'static,

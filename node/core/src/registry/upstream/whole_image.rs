@@ -23,8 +23,8 @@ const COSIGN_TAG_ENDINGS: [&str; 3] = ["sig", "att", "sbom"];
 
 impl PullThroughCache {
     /// Fetches the images of an index and the manifests attached to any of them, with their layers. Skips those that
-    /// upstream does not have. If upstream is away or refuses the login, keeps the cached parts: callers check whether
-    /// they are enough. Dropping the future does not stop the fetch, and a repeated call waits for the same one.
+    /// upstream does not have. If upstream is unavailable or refuses the login, keeps the cached parts: callers check
+    /// whether they are enough. Dropping the future does not stop the fetch, and a repeated call joins it.
     pub async fn fetch_whole_image(
         &self,
         registry: &Registry,

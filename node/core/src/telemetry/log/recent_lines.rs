@@ -6,10 +6,10 @@ use std::io::{self, Write};
 use parking_lot::Mutex;
 
 const MAX_LINES: usize = 1000;
-/// Longer lines are cut. In bytes.
+/// Maximum length of a line in bytes. Longer lines are cut.
 const MAX_LINE_SIZE: usize = 2000;
 
-/// The log belongs to the process, and so do its last lines.
+/// The last lines. A static, because the process has only one log.
 static RECENT: Mutex<VecDeque<String>> = Mutex::new(VecDeque::new());
 
 /// Returns the last lines of the log, the oldest first.
