@@ -20,16 +20,16 @@ use crate::remote::{
 
 /// Maximum size of a token server's response, in bytes.
 const MAX_TOKEN_RESPONSE_SIZE: usize = 64 << 10;
-/// Lifetime of a token whose response states none or a shorter one (distribution: docs/spec/auth/token.md).
+/// Minimum lifetime of a token, also used if the response states no lifetime (distribution: docs/spec/auth/token.md).
 const MIN_TOKEN_LIFETIME: Duration = Duration::from_secs(60);
 /// Maximum time for which a password or token is sent without another challenge.
 const MAX_LIFETIME: Duration = Duration::from_secs(3600);
 /// Maximum number of cached tokens.
 const MAX_TOKENS: usize = 10_000;
-/// Reason why a password is not sent to a token server.
+/// Reason why a password is not sent to a token server on an unknown host.
 const OTHER_TOKEN_SERVER: &str =
     "its token server has another host name: name that host with `shoal credential set ... --realm HOST`";
-/// Reason why nothing is sent to a token server.
+/// Reason why no request is sent to a token server without TLS.
 const INSECURE_TOKEN_SERVER: &str =
     "the URL of its token server does not begin with https://: correct it in the settings of that registry";
 /// Registries whose token server has another host name.
@@ -105,7 +105,7 @@ impl RegistryClient {
         }
     }
 
-    /// Returns whether the registry accepts this value of `Authorization` for a request that is about no repository.
+    /// Returns whether the registry accepts this value of `Authorization` for `/v2/`, which names no repository.
     /// Without such a check, a forbidden repository looks like a wrong password. Also true if that request needs no
     /// login: then it cannot show that the password is wrong.
     pub(crate) async fn accepts(&self, authorization: &str) -> bool {
@@ -176,10 +176,11 @@ fn token_lifetime(expires_in: Option<i64>) -> Duration {
     Duration::from_secs(seconds).clamp(MIN_TOKEN_LIFETIME, MAX_LIFETIME) * 3 / 4
 }
 
-/// Converts the error status of a token server. The server has no images, so 404 is not about one.
+/// Converts the error status of a token server. The server has no images, so its 404 does not mean that an image is
+/// missing.
 fn token_error(error: RemoteError, is_anonymous_pull: bool) -> RemoteError {
     match error {
-        // GitHub's registry, for example, denies this for private and for missing repositories.
+        // GitHub's registry, for example, denies an anonymous token both for private and for missing repositories.
         RemoteError::Denied(_) if is_anonymous_pull => RemoteError::NotFound,
         RemoteError::NotFound | RemoteError::Refused(_) => {
             RemoteError::Denied("its token server does not accept requests for a token")

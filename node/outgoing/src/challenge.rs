@@ -34,7 +34,7 @@ impl Challenge {
     }
 }
 
-/// Names and values.
+/// Parameters of a challenge: names with their values.
 type Parameters<'a> = Vec<(&'a str, String)>;
 
 /// Splits the header into challenges: schemes with their parameters. Returns `None` if it is malformed.

@@ -178,7 +178,7 @@ impl Client {
                 let allowed = tokio::time::timeout(PROXIED_LOOKUP_TIMEOUT, lookup).await;
                 matches!(allowed, Ok(Ok(allowed)) if allowed.is_empty())
             }
-            // A request to the proxy itself, for which the resolver returns all addresses.
+            // The URL names the proxy itself. The resolver does not filter its addresses, so they are checked here.
             None if self.proxies.is_proxy(host) => {
                 matches!(lookup.await, Ok(allowed) if allowed.is_empty())
             }
@@ -213,7 +213,7 @@ impl HttpResponse {
         self.response.status()
     }
 
-    /// Returns a header, if it is readable text. Of several values, the first.
+    /// Returns the first value of a header, if it is readable text.
     pub fn header(&self, name: impl header::AsHeaderName) -> Option<&str> {
         self.response.headers().get(name).and_then(|value: &HeaderValue| value.to_str().ok())
     }

@@ -34,7 +34,7 @@ const DOMAINS: [&str; 7] = [
     "csp.hci.ic.gov",
     "sc2s.sgov.gov",
 ];
-/// Domains of registries with IPv6, each with that of the API.
+/// Domains of registries with IPv6, each with the domain of its API.
 const DUAL_STACK_DOMAINS: [(&str, &str); 3] = [
     ("on.aws", "api.aws"),
     ("on.amazonwebservices.com.cn", "api.amazonwebservices.com.cn"),
@@ -133,7 +133,7 @@ impl EcrAccessKey {
             let value = HeaderValue::from_str(&value).map_err(|_| invalid_response())?;
             headers.insert(HeaderName::from_static(name), value);
         }
-        // The HTTP client adds it.
+        // The HTTP client adds `Host` itself.
         headers.remove(header::HOST);
         Ok(headers)
     }

@@ -1,4 +1,5 @@
-//! Adds entries to the lists of signatures and referrers that other registries have under fallback tags.
+//! Adds entries to the lists of signatures and referrers that other registries have under fallback tags. A fallback
+//! tag, such as `sha256-<hex>`, is named after the digest of the subject.
 
 use bytes::Bytes;
 use proto::digest::{Algorithm, Digest};
@@ -74,8 +75,8 @@ impl RegistryClient {
         Ok(true)
     }
 
-    /// Stores a manifest under a tag, and returns it. Some registries refuse a list with a deleted entry. They get the
-    /// list without it.
+    /// Stores a list under a tag, and returns the stored bytes. Some registries refuse a list that names a deleted
+    /// manifest. The list is then sent again without such entries.
     async fn store_list(
         &self,
         name: &RepositoryName,
@@ -93,8 +94,8 @@ impl RegistryClient {
         Ok(content)
     }
 
-    /// Removes those entries from an index that the registry does not have. `None`: there are none, or the manifest is
-    /// no index.
+    /// Removes those entries from an index that the registry does not have. `None`: no entry was removed, or the
+    /// manifest is no index.
     async fn without_deleted_entries(
         &self,
         name: &RepositoryName,

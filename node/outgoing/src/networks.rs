@@ -83,7 +83,7 @@ fn embedded_ipv4(address: IpAddr) -> IpAddr {
     match six.segments() {
         [0x64, 0xff9b, 0, 0, 0, 0, _, _] => embedded(12).into(),
         [0x2002, ..] => embedded(2).into(),
-        // IPv4-compatible addresses (deprecated). `::` and `::1` are none.
+        // IPv4-compatible addresses (deprecated). `::` and `::1` are not among them.
         [0, 0, 0, 0, 0, 0, high, _] if high != 0 => embedded(12).into(),
         _ => Ipv6Addr::from(six.segments()).into(),
     }

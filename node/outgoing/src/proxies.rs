@@ -16,7 +16,7 @@ pub struct ProxyError(&'static str);
 /// Proxies that the environment names. Clones share them.
 #[derive(Clone, Debug)]
 pub(crate) struct Proxies {
-    /// The HTTP client has an equal one.
+    /// Decides which URLs go through a proxy. `reqwest` builds an equal matcher from the same variables.
     matcher: Arc<Matcher>,
     hosts: Vec<String>,
 }

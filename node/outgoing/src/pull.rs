@@ -13,7 +13,7 @@ use crate::remote::{
 
 impl RegistryClient {
     /// Returns the digest of a tag's manifest, without downloading the manifest if the registry supports that. `None`:
-    /// the registry does not send it.
+    /// the response has no digest.
     pub async fn resolve(
         &self,
         name: &RepositoryName,
@@ -48,7 +48,7 @@ impl RegistryClient {
             || self.request_logged_in(Method::GET, &url, headers.clone(), name, RegistryAction::Pull);
         let (mut response, mut authorization) = request().await?;
         if self.is_refused_redirect(&response) {
-            // A proxy can have cached the redirect until its address expired.
+            // A proxy may have served a cached redirect whose signed address has expired.
             (response, authorization) = request().await?;
         }
         if self.is_refused_redirect(&response) {
@@ -65,7 +65,7 @@ impl RegistryClient {
     }
 
     /// Whether another server, to which the registry has redirected, refuses the address. Most storage services respond
-    /// to an expired one with 403, some with 400 or 410.
+    /// to an expired address with 403, some with 400 or 410.
     fn is_refused_redirect(&self, response: &HttpResponse) -> bool {
         matches!(response.status(), StatusCode::BAD_REQUEST | StatusCode::FORBIDDEN | StatusCode::GONE)
             && response.url().origin() != self.base.origin()

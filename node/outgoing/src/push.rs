@@ -45,7 +45,7 @@ pub struct BandwidthLimit {
     pub bytes_per_second: u64,
 }
 
-/// Whether an error may mean that the registry accepts no chunks. 408 and 416 concern only this one.
+/// Whether an error may mean that the registry accepts no chunks. 408 and 416 concern only the current chunk.
 fn is_refusal_of_chunks(error: &RemoteError) -> bool {
     matches!(error, RemoteError::Refused(status)
         if ![StatusCode::REQUEST_TIMEOUT, StatusCode::RANGE_NOT_SATISFIABLE].contains(status))
@@ -104,14 +104,15 @@ impl RegistryClient {
                     }
                     tracing::debug!(%digest, offset, reason = %error, "chunk of a layer not sent, trying again");
                     tokio::time::sleep(RETRY_DELAY * failures).await;
-                    // Google's registry refuses every chunk. One that has accepted a chunk has another reason.
+                    // Google's registry refuses every chunk. A registry that has already accepted a chunk refuses for
+                    // another reason.
                     refuses_chunks |= is_chunk && farthest == 0 && is_refusal_of_chunks(&error);
                     if refuses_chunks {
                         (session, offset) = (self.start_upload(name).await?, 0);
                         continue;
                     }
-                    // The registry may have received more than it confirmed. Or it has no such upload any more:
-                    // distribution deletes interrupted ones.
+                    // The registry may have received more than it confirmed. Or it has no such upload any more: CNCF
+                    // Distribution deletes interrupted uploads.
                     match self.upload_progress(name, &session).await {
                         Ok((next, reached)) => (session, offset) = (next, reached.min(size)),
                         Err(RemoteError::NotFound) => (session, offset) = (self.start_upload(name).await?, 0),
@@ -182,8 +183,8 @@ impl RegistryClient {
         Ok((upload_location(&response)?, received))
     }
 
-    /// Stores a manifest under a tag or its digest. If it refers to another one and the registry has no referrers API,
-    /// also lists it under the fallback tag.
+    /// Stores a manifest under a tag or its digest. If it has a subject and the registry has no referrers API, also
+    /// lists it under the fallback tag.
     pub async fn put_manifest(
         &self,
         name: &RepositoryName,
@@ -211,8 +212,8 @@ impl RegistryClient {
             media_type.into_iter().map(|media_type| (header::CONTENT_TYPE, media_type)).collect();
         let put = || self.upload_with_retry(Method::PUT, &url, headers.clone(), content.clone(), name);
         match put().await {
-            // distribution refuses a manifest that another request stores at the same time, such as an image that two
-            // indexes contain.
+            // CNCF Distribution refuses a manifest that another request stores at the same time, such as an image that
+            // two indexes contain.
             Err(RemoteError::Refused(_)) => {
                 tokio::time::sleep(RETRY_DELAY).await;
                 put().await

@@ -37,8 +37,8 @@ pub enum RemoteError {
     /// With an accepted login, registries such as Docker Hub answer 401 or 403 for missing repositories, too.
     #[error("the registry has no such manifest or blob, or this user may not pull it")]
     Inaccessible,
-    /// Expired token. A new one is stored, and the caller has to send its request again. The message is shown only if
-    /// the registry rejects the new token, too.
+    /// The token had expired. A new token is stored, and the caller has to send its request again. The message is shown
+    /// only if the registry rejects the new token, too.
     #[error("the registry does not accept the login that it has just issued")]
     LoginRenewed,
     /// Rate limit of the registry, with the time to wait if the registry names one.

@@ -7,7 +7,8 @@ use tokio::sync::Mutex;
 
 const LOCKS: u64 = 64;
 
-/// Each tag has one of these locks, which it may share with others. Clones share them.
+/// A fixed set of locks. The hash of a tag selects its lock, so several tags may have the same lock. Clones share the
+/// set.
 #[derive(Clone, Debug)]
 pub(crate) struct TagLocks(Arc<[Mutex<()>]>);
 
