@@ -17,8 +17,8 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 const MIB: usize = 1 << 20;
-const BUFFER: usize = 256 * 1024;
-const LONG: Duration = Duration::from_secs(120);
+const BUFFER_SIZE: usize = 256 * 1024;
+const CALL_TIMEOUT: Duration = Duration::from_secs(120);
 
 struct Node {
     runtime: Runtime,
@@ -102,7 +102,7 @@ async fn delays(peers: &Peers, to: &PeerAddress, size: usize, time: Duration) ->
     let (start, mut delays) = (Instant::now(), Vec::new());
     while start.elapsed() < time {
         let begin = Instant::now();
-        peers.call(to, Protocol::Raft, vec![1; size], LONG).await.expect("answered");
+        peers.call(to, Protocol::Raft, vec![1; size], CALL_TIMEOUT).await.expect("answered");
         delays.push(begin.elapsed());
     }
     delays
@@ -114,7 +114,7 @@ async fn rate(peers: &Peers, to: &PeerAddress, at_once: usize, calls: usize) -> 
         let (peers, to) = (peers.clone(), to.clone());
         tasks.spawn(async move {
             for _ in 0..calls / at_once {
-                peers.call(&to, Protocol::Metadata, vec![1; 100], LONG).await.expect("answered");
+                peers.call(&to, Protocol::Metadata, vec![1; 100], CALL_TIMEOUT).await.expect("answered");
             }
         });
     }
@@ -127,17 +127,17 @@ async fn send(peers: &Peers, to: &PeerAddress, streams: usize, mib: usize) {
     for _ in 0..streams {
         let (peers, to) = (peers.clone(), to.clone());
         tasks.spawn(async move {
-            let stream = peers.open(&to, Protocol::Blob, LONG).await.expect("opened");
+            let stream = peers.open(&to, Protocol::Blob, CALL_TIMEOUT).await.expect("opened");
             fill(stream, mib / streams).await;
         });
     }
     tasks.join_all().await;
 }
 
-/// Sends the data, ends the stream and waits for the other side to end it.
+/// Sends the data, ends the stream and waits for the other side's confirmation.
 async fn fill(mut stream: impl AsyncRead + AsyncWrite + Unpin, mib: usize) {
-    let buffer = vec![7; BUFFER];
-    for _ in 0..mib * MIB / BUFFER {
+    let buffer = vec![7; BUFFER_SIZE];
+    for _ in 0..mib * MIB / BUFFER_SIZE {
         stream.write_all(&buffer).await.expect("sent");
     }
     stream.shutdown().await.expect("ended");
@@ -145,7 +145,7 @@ async fn fill(mut stream: impl AsyncRead + AsyncWrite + Unpin, mib: usize) {
 }
 
 async fn drain(mut stream: impl AsyncRead + AsyncWrite + Unpin) {
-    let mut buffer = vec![0; BUFFER];
+    let mut buffer = vec![0; BUFFER_SIZE];
     while let Ok(count @ 1..) = stream.read(&mut buffer).await {
         std::hint::black_box(count);
     }

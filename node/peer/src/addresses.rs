@@ -47,7 +47,7 @@ impl Peers {
     pub async fn identify(&self, host: &HostPort, time_limit: Duration) -> Result<HostNodes, IdentifyError> {
         let resolved = timeout(time_limit, multiaddress::resolve(std::slice::from_ref(host))).await;
         let mut addresses = resolved.unwrap_or_default();
-        // This node cannot connect to addresses of the other IP version, and all nodes are set up alike.
+        // Prefers this node's IP version: it cannot connect to the other version, and all nodes use the same.
         let own = self.local_address();
         if addresses.iter().any(|address| address.is_ipv4() == own.is_ipv4()) {
             addresses.retain(|address| address.is_ipv4() == own.is_ipv4());

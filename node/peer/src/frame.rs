@@ -1,7 +1,7 @@
 //! Reads and writes messages with a length prefix: four bytes, big-endian.
 //!
 //! The buffer of a message grows as its bytes arrive, so announcing a large length does not allocate memory. The
-//! sixteen largest lengths are above every limit. They mean that there is no message, and why.
+//! sixteen largest lengths are above every limit. Such a length announces no message: it encodes a [`Refusal`].
 
 use std::io;
 

@@ -1,9 +1,9 @@
 //! Sends pings while a call waits for its response, so that QUIC notices lost packets early.
 //!
 //! QUIC detects a lost packet at once when a later one is acknowledged. Without a later packet it waits for a timer
-//! that doubles each time. Calls are small and rare, so there often is no later packet. Therefore empty calls follow a
-//! call that gets no quick response, like TCP's tail loss probes. Their number is limited: one in [`PING_INTERVAL`] for
-//! each peer, and [`MAX_CONCURRENT_PINGS`] in total.
+//! that doubles each time. Calls are small and rare, so there often is no later packet. Therefore a call that gets no
+//! quick response is followed by pings, which are empty calls, like TCP's tail loss probes. The pings are limited: one
+//! in [`PING_INTERVAL`] for each peer, and [`MAX_CONCURRENT_PINGS`] in total.
 
 use std::future::Future;
 use std::pin::pin;

@@ -1,8 +1,8 @@
 //! Discovers members in the same network segment by multicast DNS (RFC 6762), with libp2p's implementation.
 //!
-//! Every host in the segment can learn this node's key and addresses. Only addresses of members are used; a limited
-//! number of others are stored, because each node announces itself only once and may become a member soon. An address
-//! is only a hint: the node there must prove its key like any other.
+//! Every host in the segment can learn this node's key and addresses. Only addresses of members are used; addresses of
+//! a limited number of other nodes are stored too, because each node announces itself only once and may become a member
+//! soon. An address is only a hint: the node there must prove its key like any other.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

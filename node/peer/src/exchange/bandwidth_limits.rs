@@ -26,7 +26,7 @@ pub type Rates = [Option<NonZeroU64>; 3];
 pub enum WideArea {
     Closed,
     /// Only blobs that a client waits for. This applies to fetches; this node still sends all blobs, because it does
-    /// not know who requested them.
+    /// not know whether a client waits for them.
     Awaited,
     #[default]
     Open,
@@ -68,7 +68,7 @@ impl BandwidthLimits {
         self.sent[locality as usize].waits.get() + self.received[locality as usize].waits.get()
     }
 
-    /// Whether blobs may be sent to nodes of this locality. A client may wait for any of them.
+    /// Whether blobs may be sent to nodes of this locality. Assumes that a client waits for each blob.
     pub(super) fn may_send_to(&self, locality: PeerLocality) -> bool {
         self.may_request_from(locality, true)
     }

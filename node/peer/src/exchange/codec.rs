@@ -19,10 +19,10 @@ use crate::frame::{self, FIRST_REFUSAL};
 /// Version of the protocol.
 const VERSION: u32 = 1;
 
-/// Maximum size of a transferred blob, in bytes. Its piece list has 32 MiB.
+/// Maximum size of a transferred blob, in bytes. Its piece list, the hashes of all its leaves, has 32 MiB.
 pub const MAX_BLOB_SIZE: u64 = 256 * 1024 * 1024 * 1024;
 
-/// Maximum number of leaves in one request, which is the largest piece.
+/// Maximum number of leaves in one request: as many as the largest piece has.
 pub const MAX_REQUEST_LEAVES: u64 = 32;
 
 /// Blobs below this size, in bytes, are transferred with one request.
@@ -58,7 +58,7 @@ pub(super) struct Request {
     pub(super) part: PieceRequest,
 }
 
-/// Status of a holder: its leaves, and its recent requests.
+/// Status of a holder: its leaves, and the requests that it recently received.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HolderStatus {
     /// Leaves that the holder has; `None`: all of them.

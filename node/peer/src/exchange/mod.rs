@@ -1,9 +1,10 @@
 //! Transfers blobs between nodes: selects holders for each part of a blob, and implements both sides of the protocol.
 //!
-//! A blob is divided into leaves of 256 KiB, each with a hash. `session` decides which leaves to request from which
-//! holder, without IO or a clock. `driver` executes these decisions on streams. `serve` responds to other nodes. The
-//! node connects the module to the network ([`Connect`]) and to its blob store ([`Sink`], [`BlobProvider`]). The module
-//! never opens a file, does not decide who may read a blob, and keeps only bytes that the sink has checked.
+//! A blob is divided into leaves of 256 KiB, each with a hash. A holder is a node that has some or all of them.
+//! `session` decides which leaves to request from which holder, without IO or a clock. `driver` executes these
+//! decisions on streams. `serve` responds to other nodes. The node connects the module to the network ([`Connect`]) and
+//! to its blob store ([`Sink`], [`BlobProvider`]). The module never opens a file, does not decide who may read a blob,
+//! and keeps only bytes that the sink has checked.
 //!
 //! Goals:
 //! - Every node that has a leaf serves it.

@@ -1,7 +1,8 @@
 //! Divides a blob into leaves and pieces, and stores sets of leaves.
 //!
 //! A *leaf* is 256 KiB, the unit that is checked, stored and sent. A *piece* is a run of leaves, the unit in which a
-//! fetch chooses what to request next.
+//! fetch chooses what to request next. A *block* is an eighth of a piece, but at least one leaf. The *piece list* has
+//! the hash of each leaf.
 
 use std::ops::Range;
 
@@ -75,7 +76,7 @@ impl PieceLayout {
         if self.has_list() { self.leaves() * 32 } else { 0 }
     }
 
-    /// Whether the blob has a piece list. A blob of one leaf is checked by its root.
+    /// Whether the blob has a piece list. A blob of one leaf is checked against its root hash.
     pub fn has_list(&self) -> bool {
         self.size > LEAF_SIZE
     }
@@ -151,9 +152,10 @@ impl LeafSet {
         }
     }
 
-    /// Searches each run of `run` leaves (a power of two up to 64) for whole blocks of `block` leaves that are in this
-    /// set and, if given, in `other`. Calls `visit` with the first leaf of one block for each run, preferably one whose
-    /// first leaf is in `better`. Starts at a position that depends on `from`, and ends when `visit` returns false.
+    /// Divides the blob into runs of `run` leaves (a power of two up to 64). In each run, chooses one block of `block`
+    /// leaves that are all in this set and, if given, in `other`. Prefers a block whose first leaf is in `better`.
+    /// Calls `visit` with the first leaf of each chosen block. Starts at a position that depends on `from`, and ends
+    /// when `visit` returns false.
     pub(super) fn visit_blocks(
         &self,
         (other, better): (Option<&Self>, &Self),

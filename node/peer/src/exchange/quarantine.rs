@@ -1,5 +1,5 @@
-//! Excludes nodes that repeatedly sent wrong pieces, across all fetches. A single fetch leaves a holder after its first
-//! wrong piece; the session does that.
+//! Excludes nodes that repeatedly sent wrong pieces, across all fetches. Within one fetch, the session already drops a
+//! holder after its first wrong piece.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -10,10 +10,10 @@ use tokio::time::Instant;
 use super::session::MIN_PROGRESS;
 use crate::metrics::Counter;
 
-/// Time without traffic that can be made up for at once.
+/// Size of the bucket, as a time: after a pause, the bytes of this much time may be sent at once.
 const BURST: Duration = Duration::from_millis(100);
 
-/// Bytes that are sent or read at once on a connection with a rate.
+/// Bytes that are sent or read at once on a connection with a rate limit.
 const CHUNK_SIZE: usize = MIN_PROGRESS as usize;
 
 /// A token bucket, stored as the time at which it is full again (generic cell rate algorithm, ITU-T I.371).
@@ -40,7 +40,7 @@ impl TokenBucket {
         NonZeroU64::new(self.rate.load(Ordering::Relaxed))
     }
 
-    /// Returns how many bytes to request at once; `None` without a rate.
+    /// Returns how many bytes to send or read at once; `None` without a rate limit.
     pub(super) fn chunk_size(&self) -> Option<usize> {
         self.rate().map(|_| CHUNK_SIZE)
     }

@@ -48,7 +48,7 @@ pub trait ServedBlob: Send + Sync {
     /// Returns the leaves that the copy has; `None`: all.
     fn leaves(&self) -> Option<LeafSet>;
 
-    /// Whether a partial copy will receive no more leaves. The source may then have a newer copy.
+    /// Whether a partial copy will receive no more leaves. The [`BlobProvider`] may then have a newer copy.
     fn has_ended(&self) -> bool;
 
     /// Reads a whole leaf and checks it; `None` if it is missing or damaged.
@@ -58,8 +58,8 @@ pub trait ServedBlob: Send + Sync {
 /// Time after which a node should retry when this one is busy.
 const BUSY_RETRY_DELAY: Duration = Duration::from_millis(200);
 
-/// Serves any number of streams. Uses the memory of one leaf for each running response, at most twice
-/// [`ServeLimits::max_responses`].
+/// Serves any number of streams. Each running response uses the memory of one leaf. At most twice
+/// [`ServeLimits::max_responses`] responses run at once.
 pub struct BlobServer<S> {
     source: S,
     limits: ServeLimits,

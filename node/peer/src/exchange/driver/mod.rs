@@ -71,8 +71,8 @@ impl<C: Connect, S: Sink> Fetches<C, S> {
         Self { manager: Arc::new(manager), is_awaited: false }
     }
 
-    /// Returns a handle for blobs that a client waits for. These may still come from other regions when other blobs may
-    /// not ([`super::WideArea`]).
+    /// Returns a handle for blobs that a client waits for. Such blobs may be fetched from other regions even while
+    /// other blobs may not ([`super::WideArea`]).
     pub fn awaited(&self) -> Self {
         Self { manager: Arc::clone(&self.manager), is_awaited: true }
     }
@@ -117,8 +117,8 @@ impl<C: Connect, S: Sink> Fetches<C, S> {
         guards.take(limit).map(|guard| guard.state.progress()).collect()
     }
 
-    /// Returns which nodes sent a blob when it was last fetched. Empty if that was long ago or before this node
-    /// started.
+    /// Returns which nodes sent a blob when it was last fetched. Empty if many other blobs were fetched since, or this
+    /// node has restarted.
     pub fn origins(&self, digest: &Digest) -> Vec<Origin> {
         self.manager.origins.of(digest)
     }

@@ -21,7 +21,7 @@ pub struct Origin {
     pub bytes: u64,
 }
 
-/// The nodes that sent each blob. Forgets the blob whose last fetch started first.
+/// The nodes that sent each blob. When full, evicts the blob whose last fetch is the oldest.
 pub(super) struct Origins(Mutex<LruCache<Digest, Vec<Origin>>>);
 
 impl Default for Origins {

@@ -13,8 +13,9 @@ use tokio::time::Instant;
 /// Maximum number of leaves that wait for readers, in all fetches together: 16 MiB.
 pub(super) const MAX_WAITING_LEAVES: usize = 64;
 
-/// Time after which a leaf no longer waits; it may take twice as long. Clients may pause for an hour while others need
-/// the slots, and a check is valid for one minute only.
+/// Time after which a waiting leaf is freed. This is checked at the same interval, so a leaf can stay twice as long.
+/// The limit is needed because a client may pause for an hour while others need the slots, and because a leaf's hash
+/// check is valid for one minute only.
 pub(super) const MAX_WAIT: Duration = Duration::from_secs(20);
 
 #[derive(Default)]

@@ -26,7 +26,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 const SLOT_TIMEOUT: Duration = Duration::from_secs(1);
 const _: () = assert!(SLOT_TIMEOUT.as_millis() < SILENCE_TIMEOUT.as_millis());
 
-/// Time after which a request is repeated that got no slot.
+/// Time before a request that got no slot is retried.
 const SLOT_RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// Memory allocated before the first byte of a leaf or list, in bytes. More is allocated as bytes arrive.
@@ -35,7 +35,8 @@ const INITIAL_BUFFER_SIZE: usize = LEAF_SIZE as usize;
 /// Report of a request to the fetch's task.
 pub(super) type RequestEvent = Result<FetchEvent, SinkError>;
 
-/// Slots that a request holds until it ends: one of the holder, and one for received responses if it transfers content.
+/// Slots that a request holds until it ends: one of the holder's slots and, if it transfers content, one of the
+/// locality's slots.
 type RequestSlots<'a> = (Option<OwnedSemaphorePermit>, Option<SemaphorePermit<'a>>);
 
 /// A request to a holder, with everything it needs.
@@ -212,14 +213,15 @@ impl<C: Connect, S: Sink> RequestTask<C, S> {
         Ok(())
     }
 
-    /// Reads the next piece of the response, and confirms the last one to the holder.
+    /// Reads the next leaf or piece list of the response. After the last byte of the response, sends the
+    /// acknowledgement.
     async fn read(
         &self,
         response: &mut UnreadResponse<'_, C::Stream>,
         length: u64,
     ) -> Result<Bytes, RequestError> {
         let size = usize::try_from(length).unwrap_or(usize::MAX);
-        // Zeroed once. An uninitialised buffer would be zeroed to its end at every read of the stream below.
+        // Zeroed once. An uninitialised buffer would be zeroed to its end at every read of the underlying stream.
         let mut bytes = BytesMut::zeroed(size.min(INITIAL_BUFFER_SIZE));
         let (mut reported_at, mut unreported) = (Instant::now(), 0);
         let rate = &self.manager.bandwidth.received[self.locality as usize];

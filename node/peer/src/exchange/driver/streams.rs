@@ -12,7 +12,7 @@ pub(super) struct Streams<T>(Mutex<HashMap<NodeId, HolderStreams<T>>>);
 struct HolderStreams<T> {
     /// Slots for requests. Their number is set by the first request.
     slots: Option<Arc<Semaphore>>,
-    /// Never more than the highest number of parallel requests.
+    /// Streams for reuse. There are never more than the highest number of parallel requests.
     idle: Vec<T>,
 }
 

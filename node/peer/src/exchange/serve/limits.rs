@@ -11,7 +11,7 @@ pub struct ServeLimits {
     /// requests other leaves next.
     pub max_responses: [usize; 3],
     /// Bytes a second in each direction, for the same three groups. This must be the lowest rate that will ever be set
-    /// ([`crate::exchange::BandwidthLimits::set`]). Below [`MIN_RATE`], other nodes would consider this one silent.
+    /// ([`crate::exchange::BandwidthLimits::set`]). Below [`MIN_RATE`], other nodes would drop this node as silent.
     pub rates: Rates,
     /// How long a request waits for a slot before it is refused as busy. Must be less than the two seconds after which
     /// the other side gives up.

@@ -27,8 +27,8 @@ const WAITING_PER_RESPONSE: usize = 2;
 #[derive(Debug)]
 pub(in crate::exchange) struct ResponsePace {
     max: usize,
-    /// Estimated duration of a response that has the link alone. The shortest recent value, because a reader may be
-    /// slow for its own reasons.
+    /// Estimated duration of a response that does not share the link. The shortest recent value, because a reader may
+    /// be slow for its own reasons.
     response_time: Duration,
 }
 
@@ -84,7 +84,8 @@ pub(super) struct ServeSlot<'a> {
 pub(super) struct QueuePlace<'a>(&'a ServeSlots);
 
 impl ServeSlots {
-    /// `max` is the maximum number of slots, `long` that of responses that have exceeded [`MAX_SLOT_TIME`].
+    /// `max` is the maximum number of slots. `long` is the number of extra slots for responses that have exceeded
+    /// [`MAX_SLOT_TIME`].
     pub(super) fn new(max: usize, long: usize) -> Self {
         let pace = ResponsePace::new(max);
         let state = State { all: pace.max_responses(), pace, waiting: 0 };
@@ -106,7 +107,7 @@ impl ServeSlots {
         self.free.try_acquire().ok().map(|permit| self.start_slot(permit))
     }
 
-    /// Returns a place in the queue. `is_required`: also if the queue is full.
+    /// Returns a place in the queue, or `None` if it is full. With `is_required`, the limit is ignored.
     pub(super) fn enqueue(&self, is_required: bool) -> Option<QueuePlace<'_>> {
         let mut state = self.state.lock();
         let is_free = is_required || state.waiting < state.pace.max_waiting();
@@ -137,8 +138,8 @@ impl Drop for QueuePlace<'_> {
 }
 
 impl ServeSlot<'_> {
-    /// Runs a response in this slot. `has_leaf`: it is long enough to measure the link. Dropping the future releases
-    /// the slot.
+    /// Runs a response in this slot. `has_leaf`: the response is long enough to measure the link's speed. Dropping the
+    /// future releases the slot.
     pub(super) async fn run(
         self,
         has_leaf: bool,

@@ -18,8 +18,8 @@ use crate::exchange::random::mix;
 
 /// Number of leaves ahead of a reader that are requested before rarer ones, while other nodes fetch the blob too.
 const READ_AHEAD_LEAVES: u64 = 8;
-/// Number of such leaves while no other node fetches the blob: more than one holder sends at a time, so that the leaves
-/// arrive in order.
+/// Replaces [`READ_AHEAD_LEAVES`] while no other node fetches the blob. Larger than what one holder sends at a time, so
+/// that the leaves arrive in order.
 const SOLE_READ_AHEAD_LEAVES: u64 = 256;
 
 /// While other nodes fetch the blob too, only one in this many running requests may serve readers. Otherwise the first
@@ -32,12 +32,12 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 const BUSY_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Number of requests for leaves that counts as enough.
 pub(super) const ENOUGH_REQUESTS: usize = 8;
-/// Skipped status requests can be made up for, up to this much time.
+/// After a pause, the status requests of at most this much time are sent at once.
 const POLL_CREDIT: Duration = Duration::from_millis(50);
 
-/// Parallel requests for leaves if every holder is in this region. [`REGION_REQUESTS`] fills a link, yet the requested
-/// leaves soon arrive and can be passed on. On a slow link it is the number of leaves that arrive in
-/// [`REQUEST_HORIZON`], but at least [`MIN_REGION_REQUESTS`].
+/// Maximum number of parallel requests for leaves if every holder is in this region: enough to fill a link, but few
+/// enough that the leaves soon arrive and can be passed on. On a slow link the limit is the number of leaves that
+/// arrive in [`REQUEST_HORIZON`], but at least [`MIN_REGION_REQUESTS`].
 const REGION_REQUESTS: usize = 16;
 const MIN_REGION_REQUESTS: usize = 9;
 const REQUEST_HORIZON: Duration = Duration::from_secs(1);
@@ -192,8 +192,8 @@ impl Session {
         Some(self.map.run(first, holder.request_leaves(layout), fits_run))
     }
 
-    /// Returns the leaf that `fits` and is the fewest leaves ahead of a reader, so that no reader has to wait until
-    /// another one has all its leaves.
+    /// Among the leaves that `fits` accepts, returns the nearest to any reader's position. So no reader has to wait
+    /// until another reader has all its leaves.
     fn pick_for_reader(&self, fits: &impl Fn(u64) -> bool) -> Option<u64> {
         let is_sole = self.other_fetchers.is_empty();
         let max_ahead = if is_sole { SOLE_READ_AHEAD_LEAVES } else { READ_AHEAD_LEAVES };
@@ -212,8 +212,8 @@ impl Session {
         (running <= self.requests.len() / READER_REQUEST_SHARE).then_some(leaf)
     }
 
-    /// Returns a leaf of the rarest piece. If the holder already sent the leaf to another node, that counts as one more
-    /// holder. Prefers whole blocks.
+    /// Returns a leaf of the rarest piece. If the holder already sent the leaf to another node, that node counts as one
+    /// more holder. Prefers whole blocks.
     fn pick_rarest(
         &self,
         holder: &Holder,

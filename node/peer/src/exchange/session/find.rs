@@ -29,8 +29,8 @@ impl Session {
         self.is_searching = false;
         let has_no_holder = self.count_active_holders() == 0;
         let mut replacements = MAX_REPLACEMENTS;
-        // Sorted so that the best expectation counts for a node that is named twice. Among nodes with unknown content,
-        // each fetch prefers others.
+        // Sorted so that a node that is named twice is added with its best `ExpectedContent`. Nodes with unknown
+        // content get a different order in each fetch.
         let order = self.order;
         candidates.sort_by_key(|candidate| match candidate.expected {
             ExpectedContent::Complete => (0, 0),
@@ -77,6 +77,7 @@ impl Session {
         leaves.iter().any(|leaf| !self.map.has(leaf) && self.map.holders(leaf) <= 1)
     }
 
+    /// Starts a search for holders if one is due.
     pub(super) fn find(&mut self) {
         let active = self.count_active_holders();
         if active > 0 {

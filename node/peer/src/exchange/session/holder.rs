@@ -22,9 +22,11 @@ pub(super) struct Holder {
     pub(super) known: KnownLeaves,
     /// The holder reported a copy, complete or partial.
     pub(super) has_copy: bool,
+    /// The holder was expected to have leaves. False for a node that is only a meeting point.
     is_expected: bool,
-    /// Leaves that the holder recently sent to other nodes, and its remaining leaves.
+    /// Leaves that the holder recently sent to any node.
     pub(super) sent: LeafSet,
+    /// Leaves that the holder has and did not send recently.
     pub(super) unsent: LeafSet,
     /// Number of running requests for leaves, and of other requests.
     pub(super) leaf_requests: usize,
@@ -43,7 +45,7 @@ pub(super) struct Holder {
     /// Number of leaves in the next request. A value above one piece permits more parallel requests.
     request_leaves: u64,
     pub(super) rate: MeasuredRate,
-    /// Bytes a second of the last complete request, with its wait for a slot; the maximum before the first.
+    /// Bytes a second of the last complete request, including its wait for a slot. `u64::MAX` before the first.
     pub(super) speed: u64,
     /// Skipped before this time, unless it reports a new status, because it had no suitable leaves.
     pub(super) nothing_until: Duration,
@@ -53,8 +55,8 @@ pub(super) struct Holder {
     has_sent: bool,
 }
 
-/// Longest time between two status requests to a node that may start to fetch the same blob. Until it does, this node
-/// fetches its share too.
+/// Longest time between two status requests to a node that may start to fetch the same blob. Until that node starts,
+/// this node also fetches that node's share of the pieces.
 const MEETING_POINT_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Target duration of a request: long enough compared with a round trip, short enough to adapt.
@@ -63,7 +65,7 @@ pub(super) const TARGET_REQUEST_TIME: Duration = Duration::from_millis(150);
 /// Target duration of a request within a region, where a round trip costs little and other nodes wait for the leaves.
 const TARGET_REGION_REQUEST_TIME: Duration = Duration::from_millis(30);
 
-/// Maximum number of parallel requests to one holder, and the round trip from which on it applies.
+/// Maximum number of parallel requests to one holder. Reached only with a round trip of [`LONG_ROUND_TRIP`] or more.
 pub(super) const MAX_PIPELINE: usize = 8;
 const LONG_ROUND_TRIP: Duration = Duration::from_millis(20);
 
@@ -204,7 +206,7 @@ impl Holder {
     }
 
     /// Records a complete request that waited for a slot for `waited` and then took `took`. Adapts the size of the next
-    /// one.
+    /// request.
     pub(super) fn on_completed(
         &mut self,
         leaves: u64,

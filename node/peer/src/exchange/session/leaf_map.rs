@@ -1,4 +1,4 @@
-//! Tracks for each leaf whether it is stored or requested, and how many holders have it.
+//! Tracks for each leaf whether it is stored, requested or *open* (neither), and how many holders have it.
 
 use std::ops::Range;
 
@@ -20,10 +20,10 @@ pub(super) struct LeafMap {
     missing: u64,
     /// Number of running requests that contain each leaf.
     requested: Vec<u8>,
-    /// For each leaf, the number of holders with a partial copy: in this region, and in other regions. `complete`
-    /// counts the holders of the whole blob, likewise.
+    /// For each leaf, the number of holders with a partial copy: `near` in this region, `far` in other regions.
     near: Vec<u16>,
     far: Vec<u16>,
+    /// Numbers of holders of the whole blob: `[in this region, in other regions]`.
     complete: [u16; 2],
     /// Leaves that are neither stored nor requested.
     open: LeafSet,
@@ -129,9 +129,9 @@ impl LeafMap {
         after: &KnownLeaves,
     ) {
         let far = locality == PeerLocality::OtherRegion;
-        for (knows, other, more) in [(before, after, false), (after, before, true)] {
+        for (knows, other, is_added) in [(before, after, false), (after, before, true)] {
             let step = |count: &mut u16| {
-                *count = if more { count.saturating_add(1) } else { count.saturating_sub(1) };
+                *count = if is_added { count.saturating_add(1) } else { count.saturating_sub(1) };
             };
             let counts = if far { &mut self.far } else { &mut self.near };
             let mut count = |leaves: &LeafSet, others: Option<&LeafSet>| {

@@ -30,7 +30,7 @@ impl MeasuredRate {
             return;
         }
         let measured = self.period_bytes * 1000 / u64::try_from(age.as_millis()).unwrap_or(u64::MAX).max(1);
-        // After a pause, the old rate says more than an average that includes the pause.
+        // After a pause, the old rate is a better estimate than an average that includes the pause.
         let has_paused = age >= 2 * MEASUREMENT_TIME;
         self.rate = Some(match self.rate {
             Some(rate) if has_paused => rate,

@@ -53,10 +53,10 @@ const REGION_TIMEOUT: Duration = Duration::from_secs(3);
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(50);
 const MAX_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Pause after the first failure of a holder; doubles with each further one.
+/// Base of the pause after a failure of a holder. Doubled for each failure, so the first pause is twice as long.
 const FIRST_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// Time after which a dropped holder may be used again; doubles each time.
+/// Base of the time after which a dropped holder may be used again. Doubled for each drop, including the first.
 const FIRST_DROP_TIME: Duration = Duration::from_secs(5);
 
 /// Maximum number of parallel requests for leaves. Each needs the memory of about two leaves.
@@ -71,7 +71,7 @@ pub(super) type FetchRequestId = u64;
 pub(super) struct Session {
     node: NodeId,
     region_share: RegionShare,
-    /// Node-specific value that orders equally rare pieces.
+    /// Node-specific random value that breaks ties between pieces and between holders.
     order: u64,
     random: Random,
     map: LeafMap,
@@ -87,7 +87,8 @@ pub(super) struct Session {
     /// Time of the last leaf, and the average time between two leaves.
     leaf_at: Duration,
     leaf_interval: Duration,
-    /// Set once nothing arrives for [`REGION_TIMEOUT`]. Leaves are then requested from other regions too.
+    /// Set once nothing arrives for [`REGION_TIMEOUT`]. Any leaf may then be requested from other regions, even outside
+    /// this node's share.
     is_impatient: bool,
     is_searching: bool,
     /// A search for holders was started when none was left. The fetch fails if it finds none.
@@ -155,10 +156,12 @@ impl Session {
         }
         self.now = now;
         let is_thorough = matches!(event, FetchEvent::Tick | FetchEvent::HoldersFound(_));
+        // Each `on_…` method returns whether the event may allow new requests.
         let should_decide = match event {
             FetchEvent::HoldersFound(candidates) => self.on_holders_found(candidates),
             FetchEvent::ListStored(id) => self.on_list_stored(id),
-            // A reader that only moves on frees no holder, so its new position is considered with the next request.
+            // Only a new reader triggers a decision. If a reader only advances, no holder becomes free, so its new
+            // position is used for the next request.
             FetchEvent::ReadersMoved(readers) => {
                 let before = std::mem::replace(&mut self.readers, readers);
                 self.readers.keys().any(|reader| !before.contains_key(reader))
@@ -182,7 +185,8 @@ impl Session {
         std::mem::take(&mut self.actions)
     }
 
-    /// Chooses the next requests. While enough requests run, the other checks are only made for ticks and new holders.
+    /// Chooses the next requests. While enough requests run, it polls, searches and checks timeouts only if
+    /// `is_thorough`: after a tick or a search.
     fn decide(&mut self, is_thorough: bool) {
         if !is_thorough && self.has_list && self.requests.len() >= ENOUGH_REQUESTS && !self.is_small() {
             return self.fill();

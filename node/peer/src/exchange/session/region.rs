@@ -27,12 +27,13 @@ const INITIAL_REQUESTS: usize = 2;
 /// A complete holder is skipped if the fastest one is more than this many times faster.
 const MAX_SLOWDOWN: u64 = 4;
 
-/// Minimum number of parallel requests to other regions, for all nodes together that share a blob.
+/// Minimum number of parallel requests to other regions, summed over the nodes that share the fetch of a blob.
 const MIN_REQUESTS: usize = 4;
 
 /// This node's share of the transfers from other regions.
 pub(super) struct RegionShare {
-    /// `(index, of)`: the node fetches the pieces whose number modulo `of` is `index`. `None`: other nodes fetch all.
+    /// `(index, count)`: the node fetches the pieces whose number modulo `count` is `index`. `None`: other nodes fetch
+    /// all.
     share: Option<(u64, u64)>,
     /// Maximum number of parallel requests to complete holders in other regions, and separately to partial ones.
     max_requests: usize,
@@ -101,8 +102,8 @@ impl Session {
         self.region_share.share = index.map(|index| (index as u64, nodes.len() as u64));
     }
 
-    /// If `holder` is a complete one in another region, returns all such holders, without those that are busy or much
-    /// slower than the fastest.
+    /// If `holder` has the whole blob and is in another region, returns all such holders, without those that are busy
+    /// or much slower than the fastest.
     pub(super) fn remote_holders(&self, holder: &Holder) -> Vec<NodeId> {
         let is_remote = |holder: &Holder| {
             holder.is_active()
@@ -166,8 +167,8 @@ impl Session {
 }
 
 /// Whether `node` is the first choice for a piece among these complete holders (rendezvous hashing). Nodes of other
-/// regions make the same choice and learn there what was already sent. So each piece leaves a region once before any
-/// leaves it twice.
+/// regions make the same choice and learn from that holder what it has already sent. So each piece is sent out of a
+/// region once before any piece is sent twice.
 pub(super) fn is_first_choice(holders: &[NodeId], node: NodeId, size: u64, piece: u64) -> bool {
     // Makes the choice differ between blobs.
     let rank = |node: &NodeId| (mix(piece ^ mix(size ^ mix(node.get()))), *node);
