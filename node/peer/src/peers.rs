@@ -78,7 +78,7 @@ impl Peers {
         Ok(Self(Arc::new(Inner { _stop, key, address, control, bulk, discovered, inbound, shared })))
     }
 
-    /// Returns the address on which this node listens, with the selected port.
+    /// Returns the address on which this node listens, with the actual port if the setting was 0.
     pub fn local_address(&self) -> SocketAddr {
         self.0.address
     }

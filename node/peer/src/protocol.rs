@@ -48,7 +48,7 @@ pub enum Protocol {
     Copy,
     /// Transfers pieces of blobs.
     Blob,
-    /// Forwards requests about an upload to the node that has it.
+    /// Forwards HTTP requests to another node: those about its uploads, and some of the admin API.
     Upload,
     /// Sends bytes of an unfinished upload to a node that will probably store the blob.
     SpeculativeCopy,
@@ -142,7 +142,7 @@ impl Protocol {
         self.connection_class() == class || self == Self::Blob
     }
 
-    /// Maximum length of a message in bytes. On bulk connections, of the first frame.
+    /// Maximum length of a message in bytes. For a byte stream, only the first frame is limited.
     pub fn frame_limit(self) -> usize {
         self.properties().frame_limit
     }
@@ -154,8 +154,8 @@ impl Protocol {
         }
     }
 
-    /// Maximum number of parallel uses towards one peer. The peer accepts twice as many, because it may still work for
-    /// callers that gave up.
+    /// Maximum number of parallel calls or streams to one peer. The peer accepts twice as many, because it may still
+    /// work for callers that gave up.
     pub fn max_concurrent(self) -> usize {
         self.properties().max_concurrent
     }

@@ -29,7 +29,7 @@ impl fmt::Debug for Settings {
 pub struct Limits {
     /// Maximum number of established connections.
     pub connections: usize,
-    /// Maximum number of connections to one member. A further one closes the oldest.
+    /// Maximum number of connections to one member. If one more is established, the oldest is closed.
     pub connections_per_peer: usize,
     /// Maximum number of connections to keys that are not members. Only control connections allow any.
     pub non_members: usize,
@@ -45,8 +45,8 @@ pub struct Limits {
     pub calls_waiting: usize,
     /// Time limit from the first packet to an authenticated connection, and for negotiating a stream.
     pub handshake_timeout: Duration,
-    /// Time without any packet after which a control connection counts as dead. A keep-alive is sent four times as
-    /// often.
+    /// Time without any packet after which a control connection counts as dead. Keep-alives are sent at a quarter of
+    /// this time.
     pub silence_timeout: Duration,
     /// Time without a stream after which a connection to a member is closed, for control and bulk connections. Control
     /// connections cost more, because they send keep-alives, and hundreds of edges would soon all be connected.

@@ -30,7 +30,8 @@ pub struct ByteStream {
     slots: Slots,
 }
 
-/// Slots that are released when the stream ends: one of the protocol, and one of all incoming streams.
+/// Slots that are released when the stream ends: first in the protocol's limit, then in the limit of all incoming
+/// streams.
 pub(crate) type Slots = [Option<OwnedSemaphorePermit>; 2];
 
 impl ByteStream {
@@ -139,7 +140,8 @@ enum Direction {
     Write,
 }
 
-/// Detects a stream that makes no progress. Each side has its own timer, since two tasks may hold the two halves.
+/// Detects a stream that makes no progress. Each direction has its own timer, since one task may read while another
+/// writes.
 struct IdleTimeout {
     limit: Duration,
     last_progress: Instant,
@@ -162,8 +164,8 @@ impl IdleTimeout {
         self.sides[direction as usize].since = None;
     }
 
-    /// Ready once this side has waited for the limit without progress. The timer is only moved when it fires, so that
-    /// progress costs nothing.
+    /// Ready once this direction has waited for the limit without progress. The timer is only moved when it fires, so
+    /// that progress costs nothing.
     fn poll_expired(&mut self, direction: Direction, cx: &mut Context<'_>) -> Poll<()> {
         let waiting = &mut self.sides[direction as usize];
         let since = *waiting.since.get_or_insert_with(Instant::now);

@@ -17,7 +17,7 @@ use crate::members::Members;
 use crate::metrics::Counter;
 use crate::protocol::Protocol;
 
-/// Frames up to this length, in bytes, need no part of the budget.
+/// Frames up to this length, in bytes, are exempt from the memory [`Budget`].
 const UNBUDGETED_FRAME_SIZE: usize = 64 * 1024;
 /// Unit of the budget, in bytes.
 const BUDGET_UNIT: usize = 1024;

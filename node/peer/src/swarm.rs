@@ -1,5 +1,5 @@
-//! One libp2p swarm in its own task, and the handle with which callers open streams. There is one for control
-//! connections and one for bulk connections.
+//! One libp2p swarm in its own task, and the handle with which callers open streams. Control connections and bulk
+//! connections each have their own swarm.
 
 mod address_dials;
 mod behaviour;

@@ -1,5 +1,5 @@
-//! Dials addresses whose node is not known. Its key is known only after the handshake. If it is not a member's, the
-//! usual limits apply.
+//! Dials an address without knowing which node listens there. The handshake reveals the node's key. If the node is no
+//! member, the limits for non-members apply.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;

@@ -49,7 +49,7 @@ pub(crate) struct Behaviour {
     pub(super) discovery: Option<MdnsDiscovery>,
     /// Incoming connections during their handshake, with their IP address.
     pub(super) pending: HashMap<ConnectionId, Option<IpAddr>>,
-    /// One for each [`Denied`].
+    /// One throttle for each variant of [`Denied`].
     pub(super) log_throttles: [LogThrottle; 4],
 }
 
@@ -64,8 +64,8 @@ impl Behaviour {
         Ok(())
     }
 
-    /// Decides on a connection after its handshake. A key that is not a member's may connect to this node for control,
-    /// within the limit. One that this node dialled is always accepted, because a join token named it.
+    /// Decides on a connection after its handshake. Non-members get control connections only. Their limit applies to
+    /// incoming connections only: this node must be able to dial the node that a join token names.
     fn admit(
         &self,
         id: ConnectionId,
@@ -85,7 +85,7 @@ impl Behaviour {
                 return Err(Denied::TooManyConnections);
             }
         }
-        // A member at its own limit loses its oldest connection instead, in the event loop.
+        // A peer that is connected already is exempt. The event loop closes its oldest connection if it has too many.
         if self.table.len() >= self.shared.limits.connections && self.table.newest(&key).is_none() {
             return Err(Denied::TooManyConnections);
         }

@@ -23,7 +23,7 @@ const MAX_WAITING_REQUESTS: usize = 64;
 /// A stream on an open connection. [`CallError::Unreachable`] means that the connection broke.
 pub(crate) type OpenStreamResult = Result<libp2p::Stream, CallError>;
 
-/// A request for a stream. If `reply` is dropped without a value, the connection is closed and nothing was sent.
+/// A request for a stream. If `reply` is dropped without a value, the connection has closed and nothing was sent.
 pub(crate) struct OpenStreamRequest {
     pub(crate) protocol: Protocol,
     pub(crate) reply: oneshot::Sender<OpenStreamResult>,

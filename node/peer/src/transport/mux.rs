@@ -14,13 +14,13 @@ use libp2p::core::upgrade::{InboundConnectionUpgrade, OutboundConnectionUpgrade}
 use yamux::{Config, Connection, ConnectionError, Mode, Stream};
 
 /// Maximum length of a frame with its header, in bytes. Exactly four TLS records, and as much as rustls accepts at
-/// once. Any more would be sent as a tiny record, system call and packet for each frame.
+/// once. A few bytes more would cost each frame an extra tiny record, system call and packet.
 pub(super) const MAX_FRAME_SIZE: usize = 64 * 1024;
 const HEADER_SIZE: usize = 12;
 /// Maximum payload of a frame, in bytes.
 const MAX_PAYLOAD_SIZE: usize = MAX_FRAME_SIZE - HEADER_SIZE;
-/// Maximum number of streams on one connection, in both directions. More than all protocols need, with those in
-/// negotiation.
+/// Maximum number of streams on one connection, in both directions. More than all protocols need, including streams
+/// that are still being negotiated.
 const MAX_STREAMS: usize = 512;
 /// Sum of the receive windows of a connection, in bytes. Each window starts at 256 KiB and grows with the reader's
 /// speed.

@@ -36,8 +36,8 @@ const UNACKNOWLEDGED_TIMEOUT: Duration = Duration::from_secs(20);
 /// Maximum number of unsent bytes in the kernel's buffer. By default it accepts megabytes, which would hide from the
 /// sender that a slow link is full.
 const MAX_UNSENT_BYTES: u32 = 128 << 10;
-/// Congestion control, where the kernel permits it. The default treats each lost packet as a sign of congestion: at 2 %
-/// loss and a round trip of 300 ms, it reaches only about 330 kbit/s (Mathis et al. 1997).
+/// Congestion control algorithm, used if the kernel permits it. The default algorithm treats each lost packet as a sign
+/// of congestion: at 2 % loss and a round trip of 300 ms, it reaches only about 330 kbit/s (Mathis et al. 1997).
 const CONGESTION: &[u8] = b"bbr";
 /// Pause after a failed accept, which happens while file descriptors run out.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
