@@ -1,4 +1,4 @@
-//! Errors that end the reading of a layer, and its time limit.
+//! Errors that end the reading of a layer, and the time limit for a layer.
 
 use std::io;
 use std::time::{Duration, Instant};
@@ -18,7 +18,7 @@ pub enum ScanError {
 }
 
 /// Why reading a layer ended early. Passes through readers as an [`io::Error`] and is converted back without changes.
-/// Some texts become the reason in a scan result.
+/// Except for `Scan`, the message is stored in the inventory as the reason.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum LayerError {
     #[error(transparent)]

@@ -2,7 +2,7 @@
 //!
 //! Only such files are tracked when a layer replaces files of a lower layer, and when a system package lists its files.
 //! If this module misses a file, the result may contain a package that was removed or that belongs to a system package.
-//! It never hides one.
+//! A missed file never hides a package.
 
 use crate::language::{Header, Language};
 use crate::limits::Limits;
@@ -13,7 +13,7 @@ pub(crate) fn by_name(path: &str, limits: &Limits) -> Option<Language> {
     Language::of(Header { path, size: 1, is_executable: false }, limits).map(|(language, _)| language)
 }
 
-/// Whether a file with this name may contain packages, or a folder may contain such files.
+/// Whether the path may be a file that lists packages, or a folder with such files.
 pub(crate) fn may_contain_packages(path: &str, limits: &Limits) -> bool {
     path::may_be_program(path) || by_name(path, limits).is_some()
 }

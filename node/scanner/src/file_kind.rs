@@ -1,11 +1,12 @@
-//! Decides by file name alone which reader a file gets, of a system or of a language. Links give files other names.
+//! Selects the system reader or language reader of a file by its path alone. Needed for links, because a link's path
+//! may select another reader than its target's path.
 
 use crate::evidence::{by_name, may_contain_packages};
 use crate::language::Language;
 use crate::limits::Limits;
 use crate::system::SystemFile;
 
-/// Ends of the names that files with packages have in certain folders.
+/// Endings of files that list packages only if they lie in certain folders.
 const FOLDER_DEPENDENT_ENDINGS: [&str; 5] =
     ["/package.json", "/installed.json", ".gemspec", "/Packages.db", "/rpmdb.sqlite"];
 
@@ -14,7 +15,7 @@ pub(crate) fn kind_of(path: &str, limits: &Limits) -> (Option<SystemFile>, Optio
     (SystemFile::of(path), by_name(path, limits))
 }
 
-/// Whether a file may have packages, here or in a folder to which a link leads.
+/// Whether a file may list packages, at this path or after a link has placed it in another folder.
 pub(crate) fn is_relevant(path: &str, limits: &Limits) -> bool {
     may_contain_packages(path, limits)
         || SystemFile::of(path).is_some()

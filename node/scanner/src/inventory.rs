@@ -25,7 +25,7 @@ const ENTRY_OVERHEAD: usize = 96;
 /// Inventory of one layer and its changes to lower layers. Depends only on the layer's bytes and [`INVENTORY_VERSION`].
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct LayerInventory {
-    /// Files with packages or other information, by path.
+    /// Files that matter for the scan, by path: package lists, release files, links, programs and unread files.
     pub(crate) files: BTreeMap<String, File>,
     /// Other paths that may replace a package file of a lower layer. Folders end in a slash.
     pub(crate) others: BTreeSet<String>,
@@ -92,7 +92,7 @@ impl LayerInventory {
         Ok(())
     }
 
-    /// Adds a path without information of its own.
+    /// Adds a path that only matters because it may replace a file of a lower layer.
     pub(crate) fn add_path(&mut self, path: String) -> Result<(), LayerError> {
         self.reserve(path.len())?;
         self.others.insert(path);

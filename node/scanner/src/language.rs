@@ -90,7 +90,7 @@ impl Language {
             _ if name.ends_with(".gemspec") && folder.split('/').any(|part| part == "specifications") => {
                 Self::Ruby
             }
-            // The folder above is mostly called `vendor`, but can be configured.
+            // The parent of `composer` is usually called `vendor`, but its name can be configured.
             "installed.json" if folder.ends_with("/composer") => Self::Php,
             _ if name.ends_with(".deps.json") => Self::DotNet,
             _ if header.is_executable || header.size > MIN_PROGRAM_SIZE => Self::Program,

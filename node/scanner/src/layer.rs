@@ -39,7 +39,7 @@ pub fn scan_layer(source: impl Read, limits: &Limits) -> Result<LayerInventory, 
     let read = LayerStream::new(source, limits, clock).and_then(|stream| layer.read(&mut Tar::new(stream)));
     errors.extend(read.err());
     errors.extend(layer.read_rpm().err());
-    // After a timeout, a reader has reported its file as damaged. An error here keeps that report from being stored.
+    // A timeout makes a reader report its file as damaged. Failing the scan keeps that false report from being stored.
     errors.extend(clock.check().err());
     let mut inventory = layer.inventory;
     for error in errors {
@@ -93,7 +93,8 @@ impl LayerReader<'_> {
         }
     }
 
-    /// Reports an entry that was not read, without a path: unlike other files, it could be a package database.
+    /// Reports an entry that was not read. The report has no path, so it concerns the whole layer: the entry could be
+    /// any file, even a package database.
     fn report_invalid_name(&mut self, name: &[u8], reason: &str) {
         self.invalid_names += 1;
         let reason = match self.invalid_names {

@@ -8,7 +8,7 @@ use std::time::Duration;
 pub struct Limits {
     /// Uncompressed bytes of a layer.
     pub layer_bytes: u64,
-    /// Uncompressed bytes for each compressed one. Applies once a layer has more than 64 MiB.
+    /// Ratio of uncompressed to compressed bytes. Applies once a layer has more than 64 MiB uncompressed.
     pub ratio: u64,
     /// Entries of a layer.
     pub entries: u64,
@@ -26,13 +26,13 @@ pub struct Limits {
     pub archive_bytes: u64,
     /// Depth of archives inside archives.
     pub archive_depth: u32,
-    /// Entries of an archive.
+    /// Entries of an archive, including those of the archives inside it.
     pub archive_entries: u64,
-    /// Uncompressed bytes of an archive.
+    /// Bytes unpacked from an archive and from the archives inside it.
     pub archive_unpacked_bytes: u64,
     /// Packages listed in one file.
     pub packages: usize,
-    /// Time for reading one layer.
+    /// Time for reading one layer. Unlike the other limits, exceeding it fails the scan.
     pub time: Duration,
 }
 

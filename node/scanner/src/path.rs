@@ -70,7 +70,8 @@ fn normalize<'a>(components: impl Iterator<Item = &'a str>) -> Vec<&'a str> {
     parts
 }
 
-/// Programs and folders have no extension, or one that contains a version.
+/// Whether the name may be that of a program or a folder: it has no extension, an extension of programs, or one with a
+/// character other than a letter, such as a version.
 pub(crate) fn may_be_program(path: &str) -> bool {
     let is_text = TEXT_FOLDERS.into_iter().any(|folder| path.starts_with(folder));
     !is_text

@@ -15,7 +15,8 @@ pub(crate) fn remove_superseded(packages: &mut Vec<ImagePackage>) {
         with(Evidence::Locked).map(|package| (package.kind, path::split(&package.path).0)).collect();
     let installed: BTreeSet<(PackageKind, &str)> = with(Evidence::Installed)
         .flat_map(|package| {
-            // Of npm's packages only `/node_modules` counts for the root: the base image's own npm lies below it too.
+            // For a lock file in the root, only npm packages in `/node_modules` count as installed. Otherwise the base
+            // image's own npm would count.
             let is_in_root = package.kind != PackageKind::Npm || package.path.starts_with("node_modules/");
             let root = is_in_root.then_some("");
             path::parents(&package.path).chain(root).map(|folder| (package.kind, folder))

@@ -6,7 +6,7 @@ use tempfile::SpooledTempFile;
 
 /// Bytes that are written between two checks of the free space.
 const CHECK_INTERVAL: usize = 4 << 20;
-/// Maximum number of bytes that a scan leaves free.
+/// Upper limit of the disk space that a scan keeps free, in bytes.
 const MAX_RESERVE: u64 = 64 << 20;
 
 /// A file in memory that moves to the temporary directory, without a name, when it gets large. Writes fail before that
@@ -54,7 +54,7 @@ impl Seek for SpoolFile {
     }
 }
 
-/// Whether less than a twentieth of the blocks, or [`MAX_RESERVE`], is free.
+/// Whether the free space is below the reserve: a twentieth of the disk, but at most [`MAX_RESERVE`].
 fn is_nearly_full(blocks: u64, free_blocks: u64, block_size: u64) -> bool {
     let reserve = (blocks.saturating_mul(block_size) / 20).min(MAX_RESERVE);
     free_blocks.saturating_mul(block_size) < reserve

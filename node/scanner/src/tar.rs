@@ -47,7 +47,7 @@ pub struct Entry {
 /// Reads the entries of an archive, and the content of the current one.
 pub struct Tar<R> {
     source: BufReader<R>,
-    /// Parts of the current content that were not read yet, the last one first.
+    /// Parts of the current content that were not read yet, as a stack: the next part is at the end.
     runs: Vec<Run>,
     /// Bytes of the current content that are still to come in the archive.
     stored: u64,

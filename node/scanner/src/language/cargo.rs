@@ -1,5 +1,5 @@
-//! Rust: reads the crates that `cargo auditable` lists in programs, and those in `Cargo.lock`. Programs without that
-//! list still contain the paths of some source files, for the messages of panics.
+//! Rust: reads the crates that `cargo auditable` lists in programs, and those in `Cargo.lock`. Without that list,
+//! crates are guessed from the paths of source files, which programs contain for panic messages.
 //!
 //! Only crates from crates.io are returned, because names from other sources are not unique.
 

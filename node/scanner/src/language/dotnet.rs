@@ -70,7 +70,7 @@ pub(super) fn read(bytes: &[u8], collector: &mut PackageCollector<'_>) -> Result
     Ok(())
 }
 
-/// Reads the list in a program that contains all its files. Adds nothing if it is no such program.
+/// Reads the `.deps.json` file inside a single-file program. Adds nothing for other programs.
 pub(super) fn read_program(
     program: &mut Program<'_>,
     collector: &mut PackageCollector<'_>,

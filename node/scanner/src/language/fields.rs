@@ -1,4 +1,4 @@
-//! Reads numbers and names at fixed positions of binary formats. Missing bytes at the end are read as zero.
+//! Reads numbers and names at fixed positions of binary formats. A number that extends beyond the end is read as 0.
 
 pub(super) struct Fields<'a> {
     pub(super) bytes: &'a [u8],

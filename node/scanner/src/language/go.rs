@@ -16,14 +16,15 @@ const ALIGNMENT: u64 = 16;
 /// Length of the magic bytes, the pointer size, the flags and two pointers.
 const HEADER_BYTES: u64 = 32;
 const IS_BIG_ENDIAN: u8 = 1;
-/// Since Go 1.18 the texts follow the header. Before, it contained pointers to them.
+/// Flag since Go 1.18: the Go version and the list of modules follow the header. Older headers contain pointers to
+/// them.
 const HAS_TEXTS: u8 = 2;
-/// Some build systems, such as Bazel, add no list.
+/// Some build systems, such as Bazel, add no list of modules.
 const WITHOUT_MODULES: &str = "it is a Go program without a list of its modules";
 /// Length of the marker before and after the list of modules.
 const MARKER_SIZE: usize = 16;
 
-/// Starts of the names of sections that only Go programs have. The second one is that of position-independent programs.
+/// Sections that only Go programs have, with names cut to 16 bytes. Position-independent programs have the second one.
 const GO_SECTIONS: [&str; 3] = [".gopclntab", ".data.rel.ro.gop", "__gopclntab"];
 
 /// Reads the modules of a program. Adds nothing if it is no Go program. Fails if the modules are unknown.
@@ -100,7 +101,8 @@ fn read_text(stream: &mut impl Read) -> Result<Vec<u8>, String> {
     if (text.len() as u64) < length { Err("its list of modules has no end".to_owned()) } else { Ok(text) }
 }
 
-/// Reads a text through a pointer. It leads to another pointer and a length.
+/// Reads a Go string. `pointer` is the address of its header: a pointer to the bytes, and their length. `size` is the
+/// size of a pointer in bytes.
 fn read_text_at(
     program: &mut Program<'_>,
     pointer: u64,

@@ -21,7 +21,7 @@ pub(super) fn is_test_data(folder: &str) -> bool {
     false
 }
 
-/// Returns the path from the outermost package that contains a folder; `None` outside of packages.
+/// Returns the folder's path relative to the outermost package that contains it; `None` outside of packages.
 pub(super) fn path_in_package(folder: &str) -> Option<&str> {
     let mut rest = folder;
     loop {

@@ -81,8 +81,8 @@ fn read_archive(
         paths.add(entry);
         let part = ArchivePart::of(entry)?;
         let name = path::split(entry).1;
-        let is_used = part == ArchivePart::Archive && name.len() <= MAX_NAME_BYTES;
-        Some((part, if is_used { name.to_owned() } else { String::new() }))
+        let is_name_kept = part == ArchivePart::Archive && name.len() <= MAX_NAME_BYTES;
+        Some((part, if is_name_kept { name.to_owned() } else { String::new() }))
     };
     let mut parts = directory.entries(content, &mut budget.entries, select).map_err(error_text)?;
     parts.sort_by_key(|((part, _), _)| *part);

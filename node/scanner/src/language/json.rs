@@ -6,7 +6,7 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 const MAX_DEPTH: usize = 64;
 const MAX_TEXT_BYTES: usize = 1 << 20;
 
-/// A value that is ignored if it has another type, as some files have.
+/// A value that is ignored unless it has the type `T`. Some files have fields of unexpected types.
 #[derive(Debug, Deserialize)]
 #[serde(untagged)]
 pub(super) enum Lenient<T> {

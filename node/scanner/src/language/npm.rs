@@ -27,7 +27,7 @@ enum License {
     },
 }
 
-/// Since version 2 the file has `packages`, and for older readers also `dependencies`.
+/// Content of `package-lock.json`. Since version 2 it has `packages`, and for older readers also `dependencies`.
 #[derive(Deserialize)]
 struct Lock {
     packages: Option<BTreeMap<String, Locked>>,

@@ -34,7 +34,7 @@ impl<'a> Program<'a> {
         self.sections.iter().find(|section| section.name == name).cloned()
     }
 
-    /// Returns the first sections with a name. Their number is limited, because all may cover the same bytes.
+    /// Returns the first four sections with this name. Their number is limited, because all may cover the same bytes.
     pub(super) fn sections(&self, name: &str) -> Vec<Section> {
         self.sections.iter().filter(|section| section.name == name).take(4).cloned().collect()
     }

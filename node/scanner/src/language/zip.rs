@@ -21,7 +21,8 @@ const MEMORY_LIMIT: usize = 8 << 20;
 const END_MAGIC: &[u8] = b"PK\x05\x06";
 const END_BYTES: u64 = 22;
 const MAX_COMMENT_BYTES: u64 = 65_535;
-/// Precedes the end record if there are more than 65,535 entries, together with another record of 56 bytes.
+/// Start of the ZIP64 locator. With more than 65,535 entries, the ZIP64 end record and this locator precede the end
+/// record.
 const ZIP64_LOCATOR_MAGIC: &[u8] = b"PK\x06\x07";
 const ZIP64_LOCATOR_SIZE: u64 = 20;
 const ZIP64_END_SIZE: u64 = 56;
@@ -58,8 +59,8 @@ impl Budget {
         Self { entries: limits.archive_entries, bytes: limits.archive_unpacked_bytes }
     }
 
-    /// Counts the packed size if it is larger, because many entries can share the same packed bytes and unpack to
-    /// nothing.
+    /// Deducts an entry's unpacked or packed size, whichever is larger, because many entries can share the same packed
+    /// bytes and unpack to nothing.
     pub(super) fn spend(&mut self, entry: Entry, unpacked: u64) -> Result<(), String> {
         let remaining = self.bytes.checked_sub(unpacked.max(entry.packed_size));
         self.bytes = remaining.ok_or("it unpacks to too many bytes")?;
@@ -149,7 +150,7 @@ impl Entry {
         }
     }
 
-    /// Unpacks an archive inside an archive; `None` if the entry only has the name of one.
+    /// Unpacks an archive inside an archive; `None` if the entry is only named like an archive.
     pub(super) fn read_archive(
         self,
         content: &mut dyn Content,

@@ -1,4 +1,4 @@
-//! Keeps the packages of databases that a layer deletes, and explains images without a database.
+//! Keeps the packages of databases that a layer deletes, and reports images that lack a package database.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +16,8 @@ impl<'a> VisibleFiles<'a> {
         self.files.values().any(|visible| visible.file.is_opaque_program || visible.file.text.is_some())
     }
 
-    /// Keeps the databases that `layer` removed, unless another database takes their place. The layer is already added.
+    /// Keeps the databases that `layer` removed, unless another database takes their place. Call it after the layer's
+    /// files were added.
     pub(super) fn keep_deleted(
         &mut self,
         mut databases: BTreeMap<String, VisibleFile<'a>>,
@@ -25,13 +26,13 @@ impl<'a> VisibleFiles<'a> {
         let (mut listed, mut successors) = (BTreeSet::new(), BTreeSet::new());
         for (path, visible) in self.files.iter().filter(|(_, visible)| visible.is_database()) {
             listed.extend(visible.file.packages.iter().map(key));
-            // Deleting one of the files that each list a single package removes that package.
+            // In `status.d` each file lists one package. If other such files remain, deleting one removes its package.
             if is_of_one_package(path) || layer.files.contains_key(path) {
-                successors.insert(form(path, visible));
+                successors.insert(database_kind(path, visible));
             }
         }
         databases.retain(|path, database| {
-            !successors.contains(&form(path, database))
+            !successors.contains(&database_kind(path, database))
                 && !database.file.packages.iter().all(|package| listed.contains(&key(package)))
         });
         self.deleted_databases.extend(databases);
@@ -51,7 +52,7 @@ impl<'a> VisibleFiles<'a> {
         databases.into_iter().map(restore).collect()
     }
 
-    /// Explains why an image has no system packages, if it has a system or a program that nothing accounts for.
+    /// Reports an image without system packages if it has a release file, or a program that belongs to no package.
     pub(super) fn missing_packages(
         &self,
         release_path: Option<&str>,
@@ -86,7 +87,8 @@ fn is_of_one_package(path: &str) -> bool {
     SystemFile::of(path) == Some(SystemFile::DpkgPackage)
 }
 
-/// Returns what two databases have in common if one can replace the other.
-fn form(path: &str, database: &VisibleFile<'_>) -> (Option<PackageKind>, bool) {
+/// Returns the kind of a database's packages, and whether it lists a single package. A database can replace another one
+/// if both values are equal.
+fn database_kind(path: &str, database: &VisibleFile<'_>) -> (Option<PackageKind>, bool) {
     (database.file.packages.first().map(|package| package.kind), is_of_one_package(path))
 }

@@ -17,8 +17,8 @@ impl VisibleFiles<'_> {
         links.map(|(path, _)| path)
     }
 
-    /// Returns the links that have the name of a file with packages, and lead to a file that was not read as one.
-    /// `owners` has the files of system packages, which the advisories of these packages cover.
+    /// Returns the links that have the name of a file with packages, but whose target was not read as such a file.
+    /// Skips the files in `owners`: the advisories of their system packages cover them.
     pub(super) fn unread_targets(&self, owners: &BTreeMap<&str, &str>) -> Vec<SkippedFile> {
         let kind_of = |path: &str| evidence::by_name(path, &Limits::default());
         let was_read = |target: &str| {

@@ -13,7 +13,7 @@ use crate::{links, path};
 /// them.
 const FOREIGN_FOLDERS: [&str; 3] = ["opt/", "srv/", "usr/local/"];
 
-/// Files with information that are visible after the layers merged so far.
+/// Files of the inventories that are visible after the layers merged so far.
 #[derive(Default)]
 pub(super) struct VisibleFiles<'a> {
     pub(super) files: BTreeMap<String, VisibleFile<'a>>,

@@ -59,7 +59,7 @@ pub(crate) fn read(path: &str, content: impl Read, limits: &Limits, file: &mut F
 
 impl Paragraph {
     fn into_package(self, path: &str) -> Option<Package> {
-        // Names with a leading dot are groups of packages that were requested together.
+        // Names with a leading dot are virtual packages: groups of packages that were requested together.
         if self.name.is_empty() || self.name.starts_with('.') {
             return None;
         }

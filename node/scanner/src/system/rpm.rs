@@ -16,8 +16,8 @@ use crate::language::Content;
 use crate::limits::Limits;
 use header::Header;
 
-/// Maximum length of a package header in bytes. It lists all files of the package; the headers of kernel sources have
-/// half that size.
+/// Maximum length of a package header in bytes. A header lists all files of its package; those of kernel sources reach
+/// half of this limit.
 const MAX_HEADER: u64 = 16 << 20;
 
 /// Reads a database and the changes in its log. Detects the format by the first bytes, because names may be wrong.

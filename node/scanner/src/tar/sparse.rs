@@ -56,8 +56,8 @@ impl SparseMap {
         Ok(Self { segments, size: Some(number(&header[483..495])?), name: None })
     }
 
-    /// Reads a map that belongs to PAX records: one of them, or the first blocks of the content. `None` if the file is
-    /// not sparse, or has a format that runtimes do not know.
+    /// Reads the map of a sparse file in the PAX format, from a record or from the first blocks of the content. `None`
+    /// if the file is not sparse, or has a format that runtimes do not know.
     pub(super) fn from_records(
         records: &Records,
         content: &mut impl Read,
@@ -132,7 +132,7 @@ fn parse_segments<'a>(mut numbers: impl Iterator<Item = &'a [u8]>) -> Option<Vec
     Some(segments)
 }
 
-/// Returns the runs of a file with this size, the last one first.
+/// Returns the runs of a file with this size in reverse order, for use as a stack.
 pub(super) fn runs(segments: &[Segment], size: u64) -> Result<Vec<Run>, LayerError> {
     let mut runs = Vec::with_capacity(2 * segments.len() + 1);
     let mut end = 0_u64;

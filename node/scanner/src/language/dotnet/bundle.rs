@@ -12,11 +12,11 @@ const MARKER: [u8; 32] = [
     0xf5, 0xb9, 0xe6, 0xef, 0xae, 0x33, 0x18, 0xee, 0x3b, 0x2d, 0xce, 0x24, 0xb3, 0x6a, 0xae,
 ];
 const OFFSET_BYTES: usize = 8;
-/// Size of the section in which the marker is searched, in bytes. That of .NET has less than 1 MiB.
+/// Maximum size of a data section in which the marker is searched, in bytes. In .NET programs it is below 1 MiB.
 const MAX_SECTION_BYTES: u64 = 4 << 20;
-/// Length of the format's version, the number of files and the length of the bundle's name.
+/// Bytes of the header's first fields: format version, number of files, and length of the bundle's name.
 const HEADER_BYTES: usize = 13;
-/// Since .NET 5. Before, the header did not contain the position of `.deps.json`.
+/// Format version of .NET 5. Older headers do not contain the position of `.deps.json`.
 const MIN_VERSION: u64 = 2;
 
 /// Returns the `.deps.json` file in a program; `None` if there is none.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-/// Number of leading folders by which classes are counted.
+/// Number of leading path components by which classes are grouped.
 const DEPTH: usize = 3;
 /// Maximum number of folders that are counted. Further ones are ignored.
 const MAX_FOLDERS: usize = 1000;

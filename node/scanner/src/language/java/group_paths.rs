@@ -1,4 +1,5 @@
-//! Finds the group of an archive in the paths of its entries. Some build tools name files after group and artifact.
+//! Finds the Maven group of an archive in the paths of its entries. Some build tools name files after group and
+//! artifact.
 
 /// Maximum length of a group, in bytes. Longer ones are ignored.
 const MAX_GROUP_BYTES: usize = 200;

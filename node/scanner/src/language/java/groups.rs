@@ -1,9 +1,9 @@
-//! Maven groups of well-known archives that contain neither a file of Maven nor their group in the manifest.
+//! Maven groups of well-known archives that have no `pom.properties` and do not name their group in the manifest.
 
 use super::group_table::{KNOWN_GROUPS, KnownGroup};
 
-/// Groups that have all modules of a project, with their classes in the folder of the group. The names of the modules
-/// begin with the last part of the group, as `io.grpc:grpc-netty`.
+/// Groups that each contain all modules of one project. The classes lie in the folder that the group spells, and the
+/// modules' names begin with the group's last part, as in `io.grpc:grpc-netty`.
 const PROJECT_GROUPS: &[&str] = &[
     "ch.qos.logback",
     "com.clickhouse",
@@ -138,7 +138,7 @@ fn spring_group(classes: &str, artifact: &str) -> Option<String> {
     (module == folder).then(|| format!("org.springframework.{module}"))
 }
 
-/// Returns whether a folder is another one or lies below it.
+/// Returns whether `folder` is `parent` or lies below it.
 pub(super) fn is_in(folder: &str, parent: &str) -> bool {
     folder.strip_prefix(parent).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }

@@ -1,4 +1,4 @@
-//! Identifies the package of an archive that has no `pom.properties` file of Maven for it.
+//! Identifies the package of an archive that has no `pom.properties` file for itself.
 
 use std::borrow::Cow;
 
@@ -68,7 +68,8 @@ impl<'a> ArchiveName<'a> {
     }
 }
 
-/// Whether a text begins with the version of another product, which is a part of the artifact's name.
+/// Whether a text begins with another product's version, which belongs to the artifact's name, as `1.2-api-2.17.1`
+/// does.
 fn is_before_version(text: &str) -> bool {
     let mut parts = text.split(['-', '_']);
     let dots = |part: &str| part.matches('.').count();
@@ -125,7 +126,7 @@ pub(super) fn identify(
             return Some(artifact(&group, name));
         }
     }
-    // Advisories are looked up by this name, so one that can be an artifact's name comes first.
+    // Advisories are looked up by this name, so names that could be a Maven artifact's are preferred.
     let file_name = (!classes.is_empty()).then_some(archive.artifact);
     let name = title.or(file_name).or(manifest.name())?;
     Some(artifact("", if archive.version.is_empty() { name } else { archive.artifact }))
@@ -140,7 +141,7 @@ fn tomcat_name<'a>(archive: &'a str, manifest: &'a Manifest) -> Option<Cow<'a, s
     if is_tomcat && archive.starts_with("tomcat-") {
         return Some(archive.into());
     }
-    // Old versions are no bundles.
+    // Old versions of Tomcat have no OSGi bundle name.
     let is_old = is_tomcat && matches!(archive, "catalina" | "jasper");
     bundle.map(Cow::from).or_else(|| is_old.then(|| format!("tomcat-{archive}").into()))
 }
@@ -154,7 +155,7 @@ fn manifest_group(manifest: &Manifest, name: &str, classes: &str) -> Option<Stri
     {
         return Some(group.to_owned());
     }
-    // Bundles are called `group.name`, or `group` if that ends in the name.
+    // OSGi bundles are called `group.name`, or `group` if that ends in the name.
     let bundle = manifest.bundle_name().unwrap_or_default();
     let group = bundle.strip_suffix(name).and_then(|group| group.strip_suffix('.')).unwrap_or_default();
     if group.contains('.') {
@@ -182,7 +183,7 @@ fn manifest_group(manifest: &Manifest, name: &str, classes: &str) -> Option<Stri
     {
         return Some(group.clone());
     }
-    // Many vendors write something else into this field, so another field has to confirm it.
+    // Many vendors write no group into `Implementation-Vendor-Id`, so the title, classes or bundle must confirm it.
     let vendor = manifest.group.as_deref().filter(|vendor| vendor.contains('.'))?;
     let folder = vendor.replace('.', "/");
     let is_title = manifest.title.as_deref() == Some(name);
@@ -191,9 +192,9 @@ fn manifest_group(manifest: &Manifest, name: &str, classes: &str) -> Option<Stri
     is_group.then(|| vendor.to_owned())
 }
 
-/// Returns the group if the name of the module spells the artifact's name from the group's last part on, as
-/// `me.ahoo.cosid.zookeeper` and `cosid-zookeeper`. A group of two parts is refused: it is too often the parent of the
-/// real one.
+/// Derives the group from a Java module name that ends in the artifact's name: `me.ahoo.cosid.zookeeper` and
+/// `cosid-zookeeper` give `me.ahoo.cosid`. Returns only groups of three parts: a result of two parts is too often the
+/// parent of the real group.
 fn module_group(manifest: &Manifest, name: &str) -> Option<String> {
     let (project, _) = name.split_once('-')?;
     let owner = manifest.module.as_deref()?.strip_suffix(&name.replace('-', "."))?.strip_suffix('.')?;

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-/// For each library, a class that only it has. The first row of a library that has several names applies.
+/// For each library, a class that no other library has. If rows for several names of one library match, the first
+/// applies.
 const LIBRARIES: [(&str, &str); 22] = [
     ("com/fasterxml/jackson/databind/ObjectMapper", "com.fasterxml.jackson.core:jackson-databind"),
     ("com/thoughtworks/xstream/XStream", "com.thoughtworks.xstream:xstream"),

@@ -31,7 +31,7 @@ impl Artifact {
     }
 }
 
-/// Fields of `MANIFEST.MF` that are for users and for OSGi.
+/// Fields of `MANIFEST.MF` that describe the package: `Implementation-*`, the Java module and OSGi's `Bundle-*`.
 #[derive(Default)]
 pub(super) struct Manifest {
     pub(super) title: Option<String>,
@@ -101,7 +101,7 @@ fn fields(section: &str) -> impl Iterator<Item = (&str, &str)> {
     fields.map(|(field, value)| (field, value.trim())).filter(|(_, value)| !value.is_empty())
 }
 
-/// Returns the version in the section of a folder that contains `classes` or lies below it.
+/// Returns the version in a section of the manifest, if the section's folder is `classes`, or lies above or below it.
 fn section_version(section: &str, classes: &str) -> Option<String> {
     let value = |name: &str| fields(section).find(|(field, _)| *field == name).map(|(_, value)| value);
     let folder = value("Name")?.trim_end_matches('/');

@@ -25,7 +25,7 @@ pub(in crate::language) enum Format {
 /// A section, as the headers describe it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(in crate::language) struct Section {
-    /// The first 16 letters of the name.
+    /// The first 16 bytes of the name.
     pub(in crate::language) name: String,
     /// Address in memory.
     pub(in crate::language) address: u64,

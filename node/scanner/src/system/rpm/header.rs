@@ -29,7 +29,7 @@ pub(super) struct Header<'a> {
 }
 
 impl<'a> Header<'a> {
-    /// Returns `None` if the parts are longer than the whole.
+    /// Returns `None` if the announced index and values do not fit into `blob`.
     pub(super) fn new(blob: &'a [u8]) -> Option<Self> {
         let (lengths, rest) = blob.split_at_checked(8)?;
         let index = usize::try_from(read_u32(lengths, 0)?).ok()?.checked_mul(16)?;

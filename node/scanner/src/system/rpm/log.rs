@@ -45,7 +45,7 @@ impl<'a> WriteAheadLog<'a> {
                 break;
             }
             uncommitted.push((read_u32(&frame, 0), offset + PAGE_HEADER_SIZE as u64));
-            // The size of the database, which only the last page of a change contains.
+            // Only the page that commits a transaction has the size of the database here. The others have 0.
             if read_u32(&frame, 4) != 0 {
                 log.pages.extend(uncommitted.drain(..));
             }

@@ -36,8 +36,8 @@ pub(super) fn read(content: &mut dyn Content, headers: &mut Headers<'_>) -> Resu
     Ok(())
 }
 
-/// Reads the package header at this position. `max_bytes` limits the total length of all headers to the size of the
-/// file.
+/// Reads the package header at this position. Deducts its length from `max_bytes`, so that all headers together cannot
+/// exceed the size of the file.
 fn header(
     content: &mut dyn Content,
     number: u32,
