@@ -74,8 +74,9 @@ pub(super) async fn set_root_password(
 
 /// Checks a password and returns its hash.
 pub(super) async fn hash_password(admin: &AdminState, password: String) -> AdminResult<Redacted<String>> {
-    let is_long = password.chars().count() >= MIN_PASSWORD_LENGTH && password.len() <= MAX_PASSWORD_LENGTH;
-    if !is_long || password.chars().any(char::is_control) {
+    let has_valid_length =
+        password.chars().count() >= MIN_PASSWORD_LENGTH && password.len() <= MAX_PASSWORD_LENGTH;
+    if !has_valid_length || password.chars().any(char::is_control) {
         let rule = format!(
             "a password has {MIN_PASSWORD_LENGTH} characters or more, and at most {MAX_PASSWORD_LENGTH} bytes"
         );

@@ -41,7 +41,7 @@ pub(crate) struct AdminState {
     /// Settings that affect authorization, besides policies.
     pub(crate) access_settings: AccessSettings,
     pub(crate) metrics: Arc<Metrics>,
-    /// Text of each setting of this node, without secrets.
+    /// Value of each setting of this node as text, without secrets.
     pub(crate) settings: BTreeMap<String, String>,
     /// Whether the node is shutting down.
     pub(crate) draining: Arc<AtomicBool>,
@@ -67,7 +67,7 @@ pub(crate) struct AdminState {
     pub(crate) external_scans: ExternalScans,
     /// Finds out which nodes have how much of a blob.
     pub(crate) holdings: HoldingsClient,
-    /// Forwards requests about uploads to the nodes that have them.
+    /// Forwards requests to other nodes, such as those about an upload.
     pub(crate) forwarder: RequestForwarder,
     /// Background tasks that the node awaits when it stops.
     pub(crate) tasks: TaskTracker,

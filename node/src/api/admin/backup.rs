@@ -1,5 +1,5 @@
-//! `/api/v1/backup`: the state at one index as a stream (format: `proto::backup`), and the blobs that it needs, which
-//! are verified as for clients. Only one chunk is in memory at a time.
+//! `/api/v1/backup`: streams the state at one log index (format: `proto::backup`), and the blobs that it needs. Blobs
+//! are verified as in a pull. Only one chunk is in memory at a time.
 
 use axum::body::Body;
 use axum::extract::Path;

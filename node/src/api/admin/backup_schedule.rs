@@ -40,7 +40,7 @@ pub(super) async fn set(
     let previous = {
         let reader = admin.metadata.read().await?;
         if let Some(node) = &mut schedule.node {
-            // The schedule keeps the whole id. The operator may write its beginning.
+            // The operator may give a name or a prefix of the id. The schedule stores the whole id.
             *node = nodes::find(&reader, node)?.to_string();
         }
         check(&admin, &reader, &schedule)?;
@@ -59,7 +59,7 @@ pub(super) async fn set(
     let (id, jobs) = (DocumentId::singleton(), vec![Job::Backup]);
     let document = PutRegistryDocument { registry, kind: KIND, id, text, condition, jobs };
     admin.put_document(document, "schedule").await?;
-    // A new job starts by itself. One that failed would wait before its next attempt.
+    // A new job starts by itself. An existing job would wait for its next scheduled time or retry.
     if !is_new {
         let request = JobCommand { job: Job::Backup, change: JobChange::Request };
         admin.propose(Command::Job(Box::new(request))).await?;
@@ -108,7 +108,7 @@ fn check(admin: &AdminState, reader: &StateReader, schedule: &BackupSchedule) ->
     }
 }
 
-/// Returns whether a node can make the backups.
+/// Returns whether the schedule names an active full node, or no node at all.
 fn has_node(reader: &StateReader, schedule: &BackupSchedule) -> AdminResult<bool> {
     let Some(wanted) = &schedule.node else { return Ok(true) };
     let nodes = state::node::nodes(reader)?;

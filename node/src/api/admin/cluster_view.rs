@@ -21,8 +21,8 @@ use super::request::AdminRequest;
 const STATUS_TIMEOUT: Duration = Duration::from_millis(700);
 /// Number of copies that are read at once to count them.
 const PAGE_SIZE: usize = 1024;
-/// If a running node has more copies than this, all of them count as needed. Finding out which are needed takes a read
-/// for each copy.
+/// If a drained node that still runs has more copies than this, all of them count as needed. Finding out which are
+/// needed takes a read for each copy.
 const MAX_CHECKED_COPIES: u64 = 10_000;
 
 pub(super) struct ClusterView {
@@ -40,7 +40,8 @@ impl ClusterView {
         Self::new(admin, admin.metadata.member_statuses(STATUS_TIMEOUT).await)
     }
 
-    /// Requests the status of all members in parallel. Takes at most 0.7 s. Pages of the console share the result.
+    /// Requests the status of all members in parallel. Takes at most 0.7 s. Requests of the console share a recent
+    /// result.
     pub(super) async fn request_statuses(admin: &AdminRequest) -> BTreeMap<NodeId, PeerStatus> {
         let fresh = admin.metadata.member_statuses(STATUS_TIMEOUT);
         if !admin.is_from_console() {
@@ -155,8 +156,8 @@ impl ClusterView {
         })
     }
 
-    /// Returns how many of its copies keep a drained or lost node in the cluster. `None`: the node is active, or copies
-    /// are being counted again.
+    /// Returns how many copies of a drained or lost node are still needed, which prevents its removal. `None`: the node
+    /// is active, or the cluster is recounting copies after a change of its nodes.
     fn copies_needed(&self, node: NodeId, state: NodeState, copies: u64) -> AdminResult<Option<u64>> {
         if state == NodeState::Active {
             return Ok(None);

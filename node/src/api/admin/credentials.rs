@@ -48,11 +48,11 @@ pub(super) async fn set(admin: AdminRequest, request: JsonBody<NewCredential>) -
 /// Encrypts the password of a credential and stores it. Replaces a credential with the same name.
 pub(super) async fn store(admin: &AdminState, registry: &RegistryId, new: NewCredential) -> AdminResult<()> {
     let id: DocumentId = new.name.parse().map_err(AdminError::invalid)?;
-    let is_long = [&new.server, &new.user, &new.password]
+    let is_too_long = [&new.server, &new.user, &new.password]
         .into_iter()
         .chain(&new.realm)
         .any(|text| text.len() > MAX_LENGTH);
-    if id.as_str().is_empty() || new.user.contains(':') || is_long {
+    if id.as_str().is_empty() || new.user.contains(':') || is_too_long {
         return Err(AdminError::invalid(
             "a credential needs a name, and a user without a colon; each value may have up to 8 KiB",
         ));

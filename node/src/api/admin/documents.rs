@@ -31,7 +31,7 @@ impl AdminState {
         Ok(document::document(&self.metadata.read().await?, registry, kind, id)?)
     }
 
-    /// Stores a document. Errors call it `name`.
+    /// Stores a document. `name` is its noun in error messages, such as `gate`.
     pub(super) async fn put_document(&self, document: PutRegistryDocument, name: &str) -> AdminResult<()> {
         let command = RepositoryCommand::PutRegistryDocument(document);
         match self.propose(Command::Repository(Box::new(command))).await? {

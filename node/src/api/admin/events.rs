@@ -164,7 +164,7 @@ async fn next_events(
         // All nodes have all events in the same order. Events that this node still lacks follow later.
         let reader = admin.metadata.read_local()?;
         let last = event::newest_number(&reader)?;
-        // A missing event is older than the kept ones, or the cluster was restored from a backup.
+        // The client has missed events if the cluster was restored from a backup, or if its next event was deleted.
         let missed = after > last || after > 0 && event::oldest_number(&reader)? > after + 1;
         if after > last {
             return Ok(Events { events: Vec::new(), next: last, missed });

@@ -8,7 +8,8 @@ use proto::admin::scan::VulnerabilityReport;
 
 /// Maximum number of scans that wait or run.
 const MAX_PENDING: usize = 100;
-/// Maximum number of finished scans that are kept. All pending ones can end before their clients ask again.
+/// Maximum number of finished scans that are kept. As high as `MAX_PENDING`, because all pending scans may end before
+/// their clients poll again.
 const MAX_RESULTS: usize = MAX_PENDING;
 /// Maximum number of vulnerabilities in the kept results, about 1 KiB each. The newest result is kept in any case.
 const MAX_VULNERABILITIES: usize = 50_000;

@@ -1,5 +1,5 @@
-//! `/api/v1/gates`: rules that allow or deny pulls of images by their findings and signatures. Gates are for callers
-//! that may configure scanning. The decision about an image is for callers that may see its findings.
+//! `/api/v1/gates`: rules that allow or deny pulls of images by their findings and signatures. Changing gates needs the
+//! permission to configure scanning. Checking an image needs the permission to see its findings.
 
 use axum::Json;
 use cluster_core::command::repository::PutRegistryDocument;

@@ -28,8 +28,8 @@ pub(super) async fn ready_for_pulls(State(admin): State<Arc<AdminState>>) -> Res
     respond("ready\n", &readiness::pull_obstacles(&admin.readiness.observe_locally().await))
 }
 
-/// `GET /readyz` of another node whose disk is full: whether this one can take its uploads. Does not ask other nodes,
-/// because two nodes with full disks would each report that the other has room.
+/// `GET /readyz`, sent by a node whose disk is full: whether this node can take over its uploads. Does not ask other
+/// nodes, because two nodes with full disks would each report that the other has room.
 pub(super) async fn ready_for_uploads(State(admin): State<Arc<AdminState>>) -> Response {
     let facts = NodeFacts { has_room_elsewhere: false, ..admin.readiness.observe_locally().await };
     respond("ready\n", &readiness::push_obstacles(&facts))

@@ -29,7 +29,8 @@ use node_core::telemetry::log::error_chain;
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 /// Maximum number of days for which an image can be protected. Without a number, the protection has no end.
 const MAX_DAYS: u32 = 36_500;
-/// Maximum attempts to delete the source of a move. One fails if the image is pushed, pulled or tagged meanwhile.
+/// Maximum attempts to delete the source of a move. An attempt fails if the image is pushed, pulled or tagged
+/// meanwhile.
 const MAX_ATTEMPTS: usize = 5;
 
 /// `POST /api/v1/copies`.
@@ -92,7 +93,7 @@ pub(super) async fn copy(
         Err(ImageCopyError::NotFound) => return Err(NO_IMAGE),
         Err(refusal) => return Err(AdminError::Conflict(error_chain(&refusal))),
     }
-    // Within a repository, copying an image only changes its tag.
+    // Within a repository, the source stays if it is a digest or the target's tag: deleting it would delete the copy.
     let is_same_image = match &reference {
         Reference::Tag(tag) => tags.first() == Some(tag),
         Reference::Digest(_) => true,
@@ -103,8 +104,8 @@ pub(super) async fn copy(
     Ok(copied(&to, tags.first(), found.digest))
 }
 
-/// Fetches the parts of a cached image that no client has pulled yet. If upstream is away, or the caller may not fetch
-/// from it, the copy goes on with the cached parts.
+/// Fetches the parts of a cached image that no client has pulled yet. If upstream is unreachable, or the caller may not
+/// fetch from it, the copy goes on with the cached parts.
 async fn fetch_from_upstream(
     admin: &AdminRequest,
     repository: &RepositoryId,

@@ -23,7 +23,8 @@ use super::request::{AdminRequest, JsonBody, JsonResponse};
 const MAX_CHANGES: usize = 256;
 /// Blobs read from the state at once.
 const PAGE_SIZE: usize = 1024;
-/// Maximum number of blobs that a plan reads. Digests are random, so these are representative of a larger cluster.
+/// Maximum number of blobs that a plan reads. Digests are random, so the first blobs are a fair sample of a larger
+/// cluster.
 const MAX_BLOBS: u64 = 1_000_000;
 
 /// `POST /api/v1/layout/plan`: returns what the changes would move. Changes nothing.

@@ -16,7 +16,7 @@ use super::nodes::{self, NOT_FOUND, describe_node};
 use super::problem::{AdminError, AdminResult};
 use super::request::AdminRequest;
 
-/// Longest time for the leader to respond. It tries several times to hand over.
+/// Longest time for the leader to respond. It makes several attempts to transfer the leadership.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(10);
 
 const NO_LEADER: AdminError =

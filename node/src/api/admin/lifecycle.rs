@@ -62,7 +62,7 @@ pub(super) async fn plan(
         }
     };
     let policy = LifecyclePolicy::parse(&text, extensions).map_err(AdminError::invalid)?;
-    // Uses the earlier of two clocks, because a clock that is ahead would expire images too early.
+    // Uses the earlier of this node's clock and log time, because a clock that is ahead would expire images too early.
     let now_ms = now_ms().min(state::log_time(&reader)?);
     drop(reader);
     let at_ms = request.apply.as_deref().map_or(Ok(now_ms), |id| plan_time(id, now_ms))?;

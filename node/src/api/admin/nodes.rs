@@ -164,7 +164,7 @@ pub(super) async fn remove(admin: AdminRequest, Path(id): Path<String>) -> JsonR
     {
         return Err(still_needed(node, &format!("other nodes still have to copy {count} of its blobs")));
     }
-    // Releases without this level keep a dead node as long as any record names it.
+    // Below this format level, only a forced removal works while any blob record lists the node.
     let is_kept_needlessly = removed.copies_needed == Some(0)
         && state::node::level(&admin.metadata.read_local()?)? < format_level::UNNEEDED_COPIES;
     let removal = if query.force || is_kept_needlessly { Removal::Forced } else { Removal::Drained };
@@ -209,7 +209,7 @@ pub(super) fn find(reader: &StateReader, text: &str) -> AdminResult<NodeId> {
 }
 
 fn find_among(nodes: impl Iterator<Item = (NodeId, Option<NodeName>)>, text: &str) -> AdminResult<NodeId> {
-    // A node that has just joined may be missing in the state of this one.
+    // A node that has just joined may be missing in this node's state, so a whole id is accepted without a match.
     let exact = text.parse::<NodeId>().map_err(|_| NOT_FOUND);
     let is_match = |(node, name): &(NodeId, Option<NodeName>)| {
         name.as_ref().is_some_and(|name| name.as_str() == text)

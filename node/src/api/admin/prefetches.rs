@@ -1,5 +1,5 @@
 //! `/api/v1/prefetches`: rules that make nodes fetch images before they are pulled, and the progress of the nodes. Only
-//! for callers that may manage the cluster, because the rules use its disks and connections.
+//! callers that may manage the cluster can change rules, because rules use its disks and connections.
 
 use std::collections::BTreeMap;
 
@@ -46,7 +46,7 @@ pub(super) async fn list(admin: AdminRequest) -> JsonResponse<Prefetches> {
     Ok(Json(Prefetches { rules: rules.into_iter().map(info).collect() }))
 }
 
-/// `POST /api/v1/prefetches`: creates or replaces a rule. A trial only returns what it would fetch.
+/// `POST /api/v1/prefetches`: creates or replaces a rule. With `is_trial`, only returns what the rule would fetch.
 pub(super) async fn set(
     admin: AdminRequest,
     request: JsonBody<NewPrefetch>,

@@ -28,17 +28,17 @@ pub(crate) enum AdminError {
     Denied,
     /// 429.
     Throttled,
-    /// 404, with the missing thing.
+    /// 404. The message names the missing resource.
     NotFound(&'static str),
-    /// 400, with the expected value.
+    /// 400. The message says which input is expected.
     Invalid(String),
-    /// 409, with the obstacle.
+    /// 409. The message names the obstacle.
     Conflict(String),
     /// 503. The same request may succeed later.
     Unavailable(&'static str),
 }
 
-/// The state machine responded to a command with the response to another one.
+/// Error for a response of the state machine that does not fit the proposed command.
 pub(super) const UNEXPECTED_RESPONSE: AdminError =
     AdminError::Unavailable("unexpected response of the state machine");
 
@@ -210,7 +210,8 @@ impl IntoResponse for AdminError {
             _ => None,
         };
         let (status, message) = self.into_message();
-        // The rest of such a message may be a password that the client sent as a number.
+        // Cuts the logged reason at serde's "invalid type", which quotes the value: it may be a password sent as a
+        // number.
         let reason = message.split("invalid type").next().unwrap_or_default().to_owned().into();
         let code = status.canonical_reason().unwrap_or_default();
         let mut response = (status, Json(Problem { message })).into_response();

@@ -116,7 +116,7 @@ fn sizes_to_copy(
     }
 }
 
-/// Renews the repository's links to blobs that do not have the new setting yet.
+/// Writes the new setting into each of the repository's blob links that lacks it, by linking the blob again.
 async fn update_links(admin: &AdminRequest, repository: &RepositoryId, is_on: bool) -> AdminResult<()> {
     let mut after: Option<Digest> = None;
     loop {

@@ -65,7 +65,7 @@ pub(crate) async fn list(admin: AdminRequest) -> JsonResponse<RepositoryList> {
     Ok(Json(tokio::task::block_in_place(read_page)?))
 }
 
-/// Describes a repository to a caller that may list its images.
+/// Describes a repository. Call it only after checking that the user may list its images.
 pub(crate) fn describe(
     admin: &AdminState,
     registry: &RegistryId,

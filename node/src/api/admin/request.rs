@@ -139,7 +139,7 @@ impl AdminRequest {
         Ok(())
     }
 
-    /// Identifies the caller. Refuses tokens, which are for pulls and pushes only.
+    /// Identifies the caller. Refuses anonymous callers, and tokens, which are for pulls and pushes only.
     pub(super) async fn authenticate(&self) -> AdminResult<Identity> {
         if let Some(identity) = &self.console_user {
             return Ok(identity.clone());

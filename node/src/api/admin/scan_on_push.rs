@@ -1,5 +1,6 @@
 //! `/api/v1/scans/on-push`: chooses the repositories whose images are scanned after each push. The settings are those
-//! of the ECR API: a pattern belongs to the registry, a name without `*` to the repository.
+//! of the ECR API: a pattern with `*` is stored in the registry's scanning configuration, a plain name in its
+//! repository's settings.
 
 use axum::Json;
 use cluster_core::command::repository::{PutRegistryDocument, RepositoryCommand, RepositoryRefusal};

@@ -1,5 +1,5 @@
-//! Grants and revokes rights on repositories. A grant is a statement in an ordinary policy, so one decision covers both
-//! (`proto::grant`).
+//! Grants and revokes rights on repositories. A grant is a statement in an ordinary policy, so one access decision
+//! covers grants and policies (`proto::grant`).
 
 use cluster_core::access::Resource;
 use cluster_core::command::repository::{PutRegistryDocument, RepositoryCommand, RepositoryRefusal};
@@ -20,7 +20,7 @@ use crate::api::admin::problem::{AdminResult, UNEXPECTED_RESPONSE};
 
 /// Name of the policy of a user, group or role that holds its grants.
 const GRANTS_POLICY: &str = "grants";
-/// Maximum attempts to change a policy that other requests change too. One of them succeeds in each round.
+/// Maximum attempts to change a policy that other requests change too. In each round, one of the requests succeeds.
 const MAX_ATTEMPTS: usize = 20;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -33,7 +33,7 @@ pub(super) async fn change(iam: &IamRequest<'_>, request: GrantRequest, change: 
     let GrantRequest { to, right, repositories, owner } = request;
     let grant = Grant { right, repositories, owner: owner.unwrap_or_else(|| iam.account.clone()) };
     match to {
-        GrantTarget::Entity(principal) => change_own_policy(iam, &principal, &grant, change).await,
+        GrantTarget::Entity(principal) => change_entity_policy(iam, &principal, &grant, change).await,
         GrantTarget::Account(_) if grant.owner != iam.account => {
             Err(AdminError::invalid("an account can grant rights only on its own repositories"))
         }
@@ -84,7 +84,7 @@ fn not_granted(policy: Option<&str>, grantee: Option<&AccountId>) -> AdminError 
     ))
 }
 
-async fn change_own_policy(
+async fn change_entity_policy(
     iam: &IamRequest<'_>,
     principal: &IamEntityRef,
     grant: &Grant,
@@ -128,7 +128,7 @@ async fn read(
     Ok((policy::policy(&reader, entity, name)?, can_compare))
 }
 
-/// Another account needs a statement in the registry's own policy.
+/// Changes a grant to another account, which is a statement in the registry's policy.
 async fn change_registry_policy(
     iam: &IamRequest<'_>,
     account: &AccountId,

@@ -12,7 +12,7 @@ use proto::credential::AccessKeyId;
 use super::{AdminError, AdminResult, IamRequest, IamResponse, respond};
 use crate::api::admin::random::random;
 
-/// Random bytes of a secret access key, which are 40 characters.
+/// Random bytes of a secret access key. In Base64 they are 40 characters.
 const SECRET_SIZE: usize = 30;
 
 /// Creates an access key. Only this response contains the secret.

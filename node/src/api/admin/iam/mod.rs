@@ -134,8 +134,8 @@ impl IamRequest<'_> {
         Ok(owner)
     }
 
-    /// Fails unless the principal exists with exactly this path and case. This check is needed because the keys of
-    /// policies contain neither.
+    /// Fails unless the principal exists with exactly this path and case. This check is needed because policies are
+    /// stored under keys without path and case.
     fn exists(&self, view: &StateReader, entity: &Entity) -> AdminResult<()> {
         let (account, name) = (&entity.account, &entity.name);
         let exists = match entity.kind {

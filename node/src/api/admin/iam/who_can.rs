@@ -12,7 +12,7 @@ use proto::identity::RegistryId;
 use super::{AdminError, AdminResult, IamRequest, IamResponse, respond};
 use crate::jobs::replication::time_conditions;
 
-/// Users in one page. Each takes a few decisions.
+/// Users in one page. Each user costs up to four access decisions.
 const PAGE_SIZE: usize = 200;
 /// Maximum number of roles, and of accounts. All are on the first page.
 const MAX_ROLES_AND_ACCOUNTS: usize = 1000;
@@ -64,7 +64,7 @@ struct RightsCheck<'a> {
 }
 
 impl RightsCheck<'_> {
-    /// Adds the caller if it has all wanted permissions.
+    /// Adds the caller to `allowed` if it has all `permissions`.
     fn check_caller(
         &self,
         caller: Caller,

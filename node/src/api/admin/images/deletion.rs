@@ -107,7 +107,7 @@ fn report(
     })
 }
 
-/// Deletes an image permanently that is in the trash already.
+/// Permanently deletes an image that is already in the trash.
 async fn empty_trash(
     admin: &AdminState,
     repository: &RepositoryId,

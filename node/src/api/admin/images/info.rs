@@ -77,7 +77,8 @@ impl ImageReader<'_> {
         })
     }
 
-    /// Returns the images of an index with their platforms. An unusual platform is replaced by an empty text.
+    /// Returns the images of an index with their platforms. A platform that cannot be parsed is replaced by an empty
+    /// text.
     pub(super) fn images_of_index(
         &self,
         digest: &Digest,
@@ -104,7 +105,8 @@ impl ImageReader<'_> {
         record.filter(|record| record.children.is_empty()).map(|_| self.scan(digest)).transpose()
     }
 
-    /// Returns the last scan of an image. `None` also if it had no advisories, because it then says nothing.
+    /// Returns the last scan of an image. `None` also if the scan ran without advisory data, so its findings are
+    /// unknown.
     fn scan(&self, digest: &Digest) -> StateResult<Option<EndedScan>, StateReader> {
         let scan = state::image::scan(self.reader, self.repository, digest)?;
         Ok(scan.and_then(|scan| scan.ended).filter(|ended| ended.data.is_some()))

@@ -23,7 +23,7 @@ use crate::api::admin::request::{AdminRequest, JsonResponse};
 const MAX_ROWS_READ: usize = 5000;
 /// Images or tags read at once.
 const BATCH_SIZE: usize = 200;
-/// Maximum number of tags with the wanted beginning whose images are sorted by time for each page.
+/// If at most this many tags match `tag_prefix`, their images are read and sorted by push time for each page.
 const MAX_SORTED_TAGS: usize = 1000;
 /// Maximum number of images that can be sorted by size, because all of them are read for each page.
 const MAX_SORTED: usize = 10_000;
@@ -92,8 +92,8 @@ impl Listing<'_> {
         Ok(ImageList { images, next: last.map(|cursor| cursor_text(&cursor)) })
     }
 
-    /// Returns all images with the wanted beginning of a tag, the newest first. `None`: any tag will do, or so many
-    /// tags match that reading all images in their order soon finds enough.
+    /// Returns all images with a tag that matches `tag_prefix`, the newest first. `None`: there is no prefix, or so
+    /// many tags match that reading all images in their order soon finds enough.
     fn newest_with_prefix(&self) -> StateResult<Option<Vec<ImageCursor>>, StateReader> {
         let (reader, repository) = (self.reader(), self.images.repository);
         let Some(prefix) = self.query.tag_prefix.as_deref().filter(|prefix| !prefix.is_empty()) else {

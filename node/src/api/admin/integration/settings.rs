@@ -53,7 +53,7 @@ pub(in crate::api::admin) trait IntegrationSettings:
         async move { Ok((to_json(&self)?, None)) }
     }
 
-    /// Returns an error if the integration does not work, or `None` if there is no such integration.
+    /// Contacts the integration's server, and fails if that does not work. `None`: there is no such integration.
     fn test(
         admin: &AdminState,
         id: IntegrationId<'_>,
@@ -165,12 +165,12 @@ pub(in crate::api::admin) fn check_credential(
 }
 
 fn check_url(text: &str) -> AdminResult<Url> {
-    let is_right = |url: &Url| {
+    let is_valid = |url: &Url| {
         matches!(url.scheme(), "http" | "https")
             && url.has_host()
             && (url.username(), url.password(), url.fragment()) == ("", None, None)
     };
-    let url = text.parse().ok().filter(is_right);
+    let url = text.parse().ok().filter(is_valid);
     url.ok_or_else(|| AdminError::invalid("expected a URL that begins with https:// and contains no login"))
 }
 
