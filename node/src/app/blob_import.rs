@@ -17,8 +17,8 @@ const CHUNK_SIZE: usize = 1 << 20;
 const MAX_CONCURRENT_IMPORTS: usize = 16;
 
 /// Imports blobs from the directory `dir`, each as the generation that its record names. Blobs that the store has
-/// already are kept. Returns the blobs that are missing or damaged in `dir`. Without a directory, these are all that
-/// the store lacks.
+/// already are kept. Returns the blobs that are missing or damaged in `dir`. Without a directory, returns all blobs
+/// that the store lacks.
 pub(super) async fn import_blobs(
     store: &BlobStore,
     blobs: Vec<BlobCopy>,

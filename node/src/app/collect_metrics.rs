@@ -50,7 +50,7 @@ const EXCHANGE_METRICS: [(PeerLocality, [&str; 3]); 3] = [
     ),
 ];
 
-/// Jobs that count or observe something.
+/// State that jobs share with the metrics.
 pub(super) struct ObservedJobs {
     pub(super) bandwidth: Arc<BandwidthUsage>,
     pub(super) scrub: Arc<ScrubState>,
@@ -131,7 +131,7 @@ fn readiness_metrics(facts: &NodeFacts) -> Vec<ObservableMetric> {
 }
 
 fn copies_metrics(metadata: &Metadata) -> Vec<ObservableMetric> {
-    /// A larger number says no more to an operator, and reading it takes longer.
+    /// Counting stops here: a higher count takes longer and tells an operator nothing more.
     const MAX_COUNT: usize = 1000;
     let count = || {
         let reader = metadata.read_local().ok()?;

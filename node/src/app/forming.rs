@@ -39,8 +39,8 @@ pub(super) struct Forming<'a> {
     server: Option<StartingServer>,
 }
 
-/// Prepares the data directory. Returns the join token that is not used up, and whether this node has to find its
-/// cluster with the cluster key.
+/// Prepares the data directory. Returns the pending join token, if any, and whether this node has to find its cluster
+/// with the cluster key.
 ///
 /// # Errors
 /// The directory is empty although the settings name other nodes. Founding a cluster then would be an accident: most
@@ -99,12 +99,12 @@ impl<'a> Forming<'a> {
                     store_own_host(data, &probed)?;
                     let key_age = Day::of_ms(unix_seconds().saturating_mul(1000)).since(key.day);
                     match next_step(&addresses(&probed), cluster, key_age) {
-                        Step::Join(place) => {
+                        Step::Join(index) => {
                             self.check_own_address(data)?;
                             if token.is_some() {
                                 return Ok(token);
                             }
-                            match self.request_token(&key, &probed[place]).await {
+                            match self.request_token(&key, &probed[index]).await {
                                 Ok(token) => return Ok(Some(PendingToken::new(token, data.path()))),
                                 Err(reason) => self.reason.set(reason),
                             }
@@ -167,7 +167,8 @@ impl<'a> Forming<'a> {
         }
         let key = read_key(key_file).await.map_err(anyhow::Error::msg)?;
         let probed = discovery::probe_all(&self.peers, &key, &self.config.peers).await;
-        // With a stored address, a node that is no member yet would begin anew at its next start.
+        // Only a member stores the address: for other nodes, its file means that the next start must find the cluster
+        // again.
         if data.was_member()? {
             store_own_host(data, &probed)?;
         }
@@ -185,7 +186,7 @@ impl<'a> Forming<'a> {
         Ok(())
     }
 
-    /// Waits until the cluster of this member serves clients, and leaves the socket to the node.
+    /// Waits until the cluster of this member serves clients, and stops the server that responds with 503 meanwhile.
     ///
     /// # Errors
     /// Another cluster serves clients already.

@@ -85,40 +85,40 @@ impl MembershipSetup<'_> {
     /// Returns the record of the cluster, once this node is a member and has applied all earlier changes.
     pub(super) async fn become_member(
         &self,
-        invitation: Option<PendingToken>,
+        pending: Option<PendingToken>,
         address_writer: &AddressBookWriter,
     ) -> Result<ClusterRecord> {
-        let cluster = self.continue_or_join(invitation, address_writer).await?;
+        let cluster = self.continue_or_join(pending, address_writer).await?;
         self.data.mark_member()?;
         Ok(cluster)
     }
 
     async fn continue_or_join(
         &self,
-        invitation: Option<PendingToken>,
+        pending: Option<PendingToken>,
         address_writer: &AddressBookWriter,
     ) -> Result<ClusterRecord> {
         let cluster = state::cluster::cluster(&self.metadata.read_local()?)?;
-        match (cluster, invitation) {
-            (Some(cluster), invitation) => {
-                if let Some(invitation) = invitation {
-                    if invitation.token.cluster_id != cluster.cluster_id {
+        match (cluster, pending) {
+            (Some(cluster), pending) => {
+                if let Some(pending) = pending {
+                    if pending.token.cluster_id != cluster.cluster_id {
                         bail!("--join: this node belongs to another cluster; give it an empty --data-dir");
                     }
                     let own = derive_node_id(self.peers.key().as_bytes())
                         .context("the key of this node is invalid")?;
                     if state::node::node(&self.metadata.read_local()?, own)?.is_none() {
                         // The node stopped before it had caught up, or it was removed.
-                        let joined = self.join(&invitation, address_writer).await;
+                        let joined = self.join(&pending, address_writer).await;
                         let was_removed = joined.is_err()
                             && self.data.was_member()?
-                            && join::find_removal(self.peers, cluster.cluster_id, &invitation.token.members)
+                            && join::find_removal(self.peers, cluster.cluster_id, &pending.token.members)
                                 .await
                                 .is_some();
                         return if was_removed { Err(StopReason::Removed.into()) } else { joined };
                     }
                     self.data.mark_member()?;
-                    invitation.delete_file()?;
+                    pending.delete_file()?;
                 }
                 if state::node::nodes(&self.metadata.read_local()?)?.is_empty() {
                     // The first start ended between the creation of the cluster and that of this record.
@@ -130,9 +130,9 @@ impl MembershipSetup<'_> {
             (None, None) if !self.metadata.members().borrow().members.is_empty() && !self.is_alone() => {
                 self.wait_for_state().await
             }
-            (None, Some(invitation)) => {
+            (None, Some(pending)) => {
                 self.refuse_lost_metadata()?;
-                self.join(&invitation, address_writer).await
+                self.join(&pending, address_writer).await
             }
             (None, None) => self.create_cluster().await,
         }
@@ -181,12 +181,12 @@ impl MembershipSetup<'_> {
 
     async fn join(
         &self,
-        invitation: &PendingToken,
+        pending: &PendingToken,
         address_writer: &AddressBookWriter,
     ) -> Result<ClusterRecord> {
-        invitation.write_file(self.data.path())?;
-        address_writer.set_members(invitation.token.members.iter().cloned());
-        let accepted = self.request_join(invitation).await?;
+        pending.write_file(self.data.path())?;
+        address_writer.set_members(pending.token.members.iter().cloned());
+        let accepted = self.request_join(pending).await?;
         address_writer.set_members(accepted.members.iter().filter_map(|text| text.parse().ok()));
         super::process::print("the cluster accepted this node; catching up\n")?;
         let state = async {
@@ -201,19 +201,19 @@ impl MembershipSetup<'_> {
         let caught_up = tokio::time::timeout(CATCH_UP_TIMEOUT, state).await;
         let cluster =
             caught_up.context("this node did not catch up with the cluster in time; start it again")??;
-        if cluster.cluster_id != invitation.token.cluster_id {
+        if cluster.cluster_id != pending.token.cluster_id {
             bail!("the nodes in the join token belong to another cluster");
         }
-        // Marks the node first: after a crash between the two steps, a node with neither would begin anew, although the
-        // cluster may need its vote.
+        // Marks the node first: after a crash between the two steps, a node with neither the member mark nor the token
+        // would begin anew, although the cluster may need its vote.
         self.data.mark_member()?;
-        invitation.delete_file()?;
+        pending.delete_file()?;
         Ok(cluster)
     }
 
     /// Asks one member after the other, in several rounds. The first one that accepts or refuses this node decides.
-    async fn request_join(&self, invitation: &PendingToken) -> Result<Taken> {
-        let token = &invitation.token;
+    async fn request_join(&self, pending: &PendingToken) -> Result<Taken> {
+        let token = &pending.token;
         let info = node_info(self.config, self.own_address);
         let request = JoinRequest {
             version: 1,
@@ -238,7 +238,7 @@ impl MembershipSetup<'_> {
                     Err(JoinError::Refused(reason)) => {
                         if self.is_forming {
                             // The next start requests another token.
-                            invitation.delete_file()?;
+                            pending.delete_file()?;
                         }
                         bail!("the cluster refuses this node: {reason}")
                     }
@@ -265,7 +265,7 @@ impl MembershipSetup<'_> {
                 Err(JoinError::Temporary(refused.reason))
             }
             Some(join_reply::Outcome::Refused(refused)) => Err(JoinError::Refused(refused.reason)),
-            // This request has a token.
+            // `Removed` is not expected, because this request has a token.
             Some(join_reply::Outcome::Removed(_)) | None => {
                 Err(JoinError::Temporary(format!("{member}: the response is from a newer release")))
             }

@@ -58,7 +58,7 @@ use crate::jobs::registration::StopReason;
 
 /// Time limit for closing the storage.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
-/// 2020-01-01. A clock that shows an earlier time was never set. Its times would stay in the replicated log.
+/// 2020-01-01. A clock that shows an earlier time was never set. Its wrong timestamps would stay in the replicated log.
 const MIN_CLOCK_TIME: Duration = Duration::from_secs(1_577_836_800);
 
 /// Runs a node until it is stopped.
@@ -205,7 +205,7 @@ async fn open_parts(
 ) -> Result<NodeParts> {
     let MembershipSetup { config, data, metadata, peers, own_address, .. } = *setup;
     let node = address_book.this_node();
-    // This comes first, because opening the store creates it.
+    // This check comes first, because opening the blob store creates its directory.
     let new_disk_marker = data.mark_new_disk()?;
     if new_disk_marker.is_some() && !data.first_start() {
         tracing::warn!(path = %data.blobs().display(), "this node has no blobs: its earlier copies no longer count");

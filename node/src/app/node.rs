@@ -232,7 +232,8 @@ impl Node {
         Ok(Self { router, metrics, certificate, jobs, stop_signal })
     }
 
-    /// Runs the jobs, and handles requests once `opened` allows it. After SIGTERM or SIGINT, waits for running ones.
+    /// Runs the jobs, and handles requests once `opened` has succeeded. After SIGTERM or SIGINT, waits for running
+    /// requests.
     pub(super) async fn run(
         self,
         listener: TcpListener,

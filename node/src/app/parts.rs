@@ -1,4 +1,4 @@
-//! Parts that several services of a node share, and the services that are made of them alone.
+//! Parts that several services of a node share, and the services that need only these parts.
 
 use std::path::PathBuf;
 use std::sync::Arc;

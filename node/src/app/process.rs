@@ -30,7 +30,7 @@ pub(super) fn raise_open_files() {
 /// Returns a future that completes when a signal or `stop` ends the node.
 ///
 /// After SIGTERM, the node first says at `/readyz` that it stops, and serves clients for `delay`, because load
-/// balancers still send it new ones. SIGINT, which comes from a terminal, and a second signal skip the delay.
+/// balancers still send it new requests. SIGINT, which comes from a terminal, and a second signal skip the delay.
 pub(super) fn watch_signals(
     stop: CancellationToken,
     stopping: Arc<AtomicBool>,
@@ -81,7 +81,8 @@ fn allocator_settings(cores: usize, is_set: impl Fn(&str) -> bool) -> Vec<(&'sta
         // needed. Under a mixed load, this doubles the memory, which grows for hours.
         ("MALLOC_ARENA_MAX", cores),
         // Larger blocks, such as the memory for a password check, return to the system when they are freed. Without a
-        // value, glibc raises this and the next limit to fit the largest block so far, and never lowers them.
+        // value, glibc raises this limit and `MALLOC_TRIM_THRESHOLD_` to fit the largest block so far, and never lowers
+        // them.
         ("MALLOC_MMAP_THRESHOLD_", 8 * MIB),
         // Freed memory that each heap keeps at its end. With the initial 128 KiB, the pages of every blob piece are
         // returned and faulted in again for the next piece. That takes a quarter of the time of a transfer.

@@ -98,11 +98,11 @@ impl Recover {
             bail!("nothing was changed; if the other voters are lost for good, add --accept-data-loss");
         }
         let cluster_id = new_cluster_id()?;
-        let founded = BootstrapConfig { node: key.node(), address: address.unwrap_or_default(), position };
+        let config = BootstrapConfig { node: key.node(), address: address.unwrap_or_default(), position };
         let unfinished = data.path().join(UNFINISHED_METADATA);
         let missing = report.lost_blobs.iter().filter_map(|digest| digest.parse().ok()).collect();
         let target = NewCluster { id: cluster_id, node: key.node(), missing };
-        cluster::bootstrap(&unfinished, founded, target.convert(offline.into_pairs())).await?;
+        cluster::bootstrap(&unfinished, config, target.convert(offline.into_pairs())).await?;
         // Exchanges the directories atomically, so that the node has metadata at every moment.
         rustix::fs::renameat_with(CWD, &unfinished, CWD, data.metadata(), RenameFlags::EXCHANGE)
             .context("the new metadata cannot replace the old metadata")?;

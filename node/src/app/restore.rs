@@ -97,11 +97,11 @@ impl Restore {
         let position = Position { term: head.term, index: head.index };
         // The node announces its real address at its first start.
         let address = PeerAddress::new(PeerKey::new(key.public()), vec!["127.0.0.1:5001".parse()?])?;
-        let founded = BootstrapConfig { node: key.node(), address: address.to_string(), position };
+        let config = BootstrapConfig { node: key.node(), address: address.to_string(), position };
         let unfinished = data.path().join(UNFINISHED_METADATA);
         let cluster_id = new_cluster_id()?;
         let target = NewCluster { id: cluster_id, node: key.node(), missing: missing.clone() };
-        cluster::bootstrap(&unfinished, founded, target.convert(saved_backup::pairs(&self.file)?)).await?;
+        cluster::bootstrap(&unfinished, config, target.convert(saved_backup::pairs(&self.file)?)).await?;
         fs::rename(&unfinished, data.metadata())?;
         fs::File::open(data.path())?.sync_all()?;
         self.report(&head, counts, cluster_id, missing.iter().map(ToString::to_string).collect())
@@ -190,7 +190,7 @@ impl Restore {
     }
 }
 
-/// Formats a list with one entry for each line.
+/// Formats a list with each entry on an indented line.
 pub(super) fn indented_lines(texts: &[String]) -> String {
     texts.iter().map(|text| format!("  {text}\n")).collect()
 }

@@ -1,7 +1,8 @@
 //! `shoal root-password`: gives root a new password through the node that runs with a data directory.
 //!
-//! The node listens on a Unix socket in that directory. Only the owner of the socket file can connect, who could read
-//! the node's secrets anyway. The change goes through the Raft log, so it applies to every node of the cluster.
+//! The node listens on a Unix socket in that directory. Only the owner of the socket file can connect, and that user
+//! could read the node's secrets anyway. The change goes through the Raft log, so it applies to every node of the
+//! cluster.
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, Read, Write};
@@ -122,7 +123,7 @@ pub(super) struct RootPasswordService {
     pub(super) metadata: Metadata,
     pub(super) authenticator: Arc<Authenticator>,
     pub(super) authorizer: Arc<Authorizer>,
-    /// Registry whose account's root gets the password.
+    /// Default registry. The root user of its account gets the password.
     pub(super) registry: RegistryId,
     /// Edges cannot change the cluster's state.
     pub(super) is_edge: bool,

@@ -1,5 +1,5 @@
 //! Reads backup files for the commands that work without a running node: checks a whole file, and returns its blobs and
-//! its pairs. All functions block.
+//! its key-value pairs. All functions block.
 
 use std::path::Path;
 
@@ -27,7 +27,7 @@ impl CheckedBackup {
         let (mut check, mut registry) = (SavedStateCheck::default(), None);
         let (head, counts) = BackupReader::verify_with(file, |frame| match frame {
             Frame::Head(_) => {}
-            // Without a valid digest, the blob is reported as missing in the list.
+            // A blob with an invalid digest is skipped, so the check reports that the backup's list of blobs lacks it.
             Frame::Blob(blob) => {
                 if let Ok(digest) = blob.digest.parse() {
                     check.add_listed_blob(digest);

@@ -58,8 +58,8 @@ fn parse_rate(text: &str) -> Result<Rate, ()> {
     NonZeroU64::new(rate).filter(|rate| rate.get() >= MIN_RATE).map(Some).ok_or(())
 }
 
-/// Rates such as `10MiB, 08:00-18:00 1MiB`. At most one rate has no hours. It applies to the rest of the day, which is
-/// unlimited without it.
+/// Rates such as `10MiB, 08:00-18:00 1MiB`. At most one rate has no hours, and applies to the rest of the day. Without
+/// such a rate, the rest of the day is unlimited.
 struct HourlyRateText(HourlyRate);
 
 impl FromStr for HourlyRateText {

@@ -11,7 +11,7 @@ use super::value::parse_optional;
 /// File with the host name of this machine.
 const HOST_NAME_FILE: &str = "/proc/sys/kernel/hostname";
 
-/// Checks that the file has a cluster key, and that there are addresses with which it can be used. Blocks.
+/// Checks that the file has a cluster key, and that `--peers` is set too. Blocks.
 pub(super) fn cluster_key_file(values: &Values, mistakes: &mut Vec<String>) -> Option<PathBuf> {
     let value = values.get("cluster_key_file")?;
     let file = Path::new(&value.text);

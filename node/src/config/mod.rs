@@ -42,7 +42,7 @@ pub(crate) struct Config {
     pub(crate) hosts: Hosts,
     /// Proxies whose `X-Forwarded-For` names the client.
     pub(crate) trusted_proxies: TrustedProxies,
-    /// Name of the node for people. `None`: the host name cannot be used.
+    /// Name of the node for people. `None`: no name is set, and the host name is not a valid one.
     pub(crate) name: Option<NodeName>,
     /// Region of the node, and of the default registry when the cluster is created.
     pub(crate) region: Region,

@@ -1,7 +1,7 @@
 //! Reads and checks files with a password.
 //!
-//! Messages contain the name of a file only if the file exists, because some users type the password itself in its
-//! place.
+//! Messages contain the name of a file only if the file exists, because some users type the password instead of the
+//! file name.
 
 use std::io;
 use std::path::Path;

@@ -114,7 +114,8 @@ fn root_password(values: &Values, mistakes: &mut Vec<String>) -> Option<Secret> 
     password.map_err(|reason| mistakes.push(format!("{}: {reason}", file.origin))).ok()
 }
 
-/// Returns the names of the registry for clients. Invalid ones are left out after adding a mistake.
+/// Returns the URL and host names under which clients reach the registries. An invalid value adds a mistake and is left
+/// out.
 fn hosts(values: &Values, mistakes: &mut Vec<String>) -> Hosts {
     let url = "http:// or https:// and a host such as https://registry.example, without a path";
     let template = "a host with {account} and {region} such as {account}.dkr.ecr.{region}.registry.example";

@@ -29,7 +29,8 @@ use node_core::telemetry::log::now_ms;
 const MAX_CONCURRENT_COPIES: usize = 8;
 /// Images that are copied between two updates of the document.
 const BATCH_SIZE: usize = 64;
-/// Number of processed names after which the backfill fails if half of them failed.
+/// Minimum number of processed image names before the backfill can fail. From then on, it fails if at least half of
+/// them failed.
 const MIN_NAMES_TO_FAIL: u64 = 100;
 
 /// Number of names under which an image is copied: its tags, or its digest if it has none.
@@ -140,7 +141,8 @@ fn set_progress(backfill: &mut Backfill, counts: &Backfill, status: BackfillStat
     *backfill = Backfill { status, ..counts.clone() };
 }
 
-/// Returns the result of an image, if this backfill has processed it already: `None` for success, or the failure.
+/// Returns the result that this backfill stored for an image. `None`: not processed yet. `Some(None)`: copied.
+/// Otherwise the reason for the failure.
 fn earlier_result(
     reader: &StateReader,
     image: &TaggedImage,

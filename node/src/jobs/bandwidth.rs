@@ -1,5 +1,5 @@
 //! Limits the traffic of this node to other nodes: sets the current hour's rates for blob transfers, and counts the
-//! bytes to and from other regions against the monthly budget. `registry/link` has the rules.
+//! bytes to and from other regions against the monthly budget. `registry/bandwidth` has the rules.
 //!
 //! The used bytes are saved in a file after each thousandth of the budget, and after ten minutes at the latest. A crash
 //! loses no more than that. All traffic between nodes counts, but only blob transfers are limited.

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use node_core::telemetry::log::now_ms;
 
-/// Wall clock that never jumps ahead, so that setting the clock of a machine cannot make anything expire.
+/// Wall clock that jumps ahead by a minute at most, so that setting the clock of a machine cannot make anything expire.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct SteadyClock {
     started: Instant,

@@ -8,7 +8,8 @@ use node_core::auth::cluster_clock::ClusterClock;
 use tokio_util::sync::CancellationToken;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// Difference from which on the log has a warning, in seconds. Nodes of older releases refuse tokens from a minute on.
+/// A larger difference between the clocks is logged as a warning. Nodes of older releases refuse tokens if the
+/// difference reaches a minute.
 const MAX_DIFFERENCE_SECONDS: u64 = 20;
 
 pub(crate) struct ClusterClockUpdater {
@@ -19,7 +20,7 @@ pub(crate) struct ClusterClockUpdater {
 impl ClusterClockUpdater {
     /// Runs until `stop`. Cancel-safe.
     pub(crate) async fn run(self, stop: CancellationToken) {
-        // The log time at the start can be old. Only a later one shows what time it is.
+        // The log time at the start can be old. It shows the current time only once it has advanced.
         let mut last_ms = self.metadata.applied_log_time().unwrap_or_default();
         let mut is_wrong = false;
         let pause = || tokio::time::sleep(self.metadata.poll_interval(POLL_INTERVAL));

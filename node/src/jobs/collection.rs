@@ -7,9 +7,9 @@
 //!
 //! A layer is needed from its upload, mount or `HEAD` until the manifest of the same push names it. A slow push of many
 //! layers may take a day, and its uploads may be resumed. So the blob keeps its link for that time, which is its lease
-//! (`state::blob::LEASE_MS`). If an image is deleted after its leases have ended, the next run frees its space. The
-//! last link has no lease of its own: without a link, no client learns that the blob exists, so no push can depend on
-//! it. The blob only stays until its upload can no longer be committed.
+//! (`state::blob::LEASE_MS`). If an image is deleted after its leases have ended, the next run frees its space.
+//! Removing the last link starts no further lease: without a link, no client learns that the blob exists, so no push
+//! can depend on it. The blob only stays until its upload can no longer be committed.
 //!
 //! An urgent run (`early`) also drops blobs before their leases end, if no push can need them.
 

@@ -22,7 +22,8 @@ use node_core::telemetry::log::error_chain;
 const QUEUE_CAPACITY: usize = 250_000;
 /// Files deleted between two pauses.
 const BATCH_SIZE: usize = 8;
-/// Maximum pause. A file that waited for the disk does not show how much its deletion slows down others.
+/// Maximum pause. A slow deletion may only have waited for the disk, so its duration overstates the load that it
+/// caused.
 const MAX_PAUSE: Duration = Duration::from_millis(20);
 
 type DroppedBlob = (Digest, UploadId);

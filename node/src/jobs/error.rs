@@ -57,7 +57,7 @@ pub(super) enum JobError {
         .0.display()
     )]
     NoBackupDirectory(PathBuf),
-    /// The directory is another one than for the last backup.
+    /// The directory lacks the last backup, so it is probably on the wrong volume.
     #[error(
         "{} is missing on this node: is the right volume mounted there? To begin anew, run `shoal backup unschedule`, \
          then `shoal backup schedule`",

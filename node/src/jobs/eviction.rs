@@ -23,7 +23,8 @@ use node_core::registry::RegistryError;
 use node_core::registry::prefetch::PinnedBlobsCache;
 use node_core::telemetry::log::error_chain;
 
-/// Time between checks of the free disk space and of new copies. Writes in between must fit into the headroom.
+/// Time between checks of the free disk space and of new copies. Writes between two checks must fit into the headroom,
+/// the disk space that is kept free.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Longest time between two scans of all files. Needed because layouts and records change too.
 const MAX_SCAN_INTERVAL: Duration = Duration::from_secs(600);

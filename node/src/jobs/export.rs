@@ -1,4 +1,4 @@
-//! Sends the images that are pushed to a registry to a registry outside the cluster. If a person starts the run, it
+//! Exports a registry's images, as they are pushed, to a registry outside the cluster. If a person starts the run, it
 //! sends all images.
 
 use std::collections::BTreeSet;
@@ -102,8 +102,8 @@ async fn export_all(
     let mut exports =
         futures::stream::iter(exports.collect::<Vec<_>>()).buffer_unordered(MAX_CONCURRENT_IMAGES);
     let (mut refused, mut last_refusal) = (0, String::new());
-    // Dead letters are stored by the number of their event. These have no event, so they get numbers that no event
-    // reaches.
+    // Dead letters are stored by the number of their event. These images have no event, so their numbers begin at the
+    // time in milliseconds, far above all event numbers.
     let first_id = now_ms();
     while let Some((event, result)) = exports.next().await {
         match result {

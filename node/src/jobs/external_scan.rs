@@ -1,4 +1,4 @@
-//! Has an external scanner scan the images that are pushed to a registry. If a person starts the run, it scans all
+//! Submits the images that are pushed to a registry to an external scanner. If a person starts the run, it scans all
 //! images again.
 
 use std::sync::atomic::Ordering::Relaxed;

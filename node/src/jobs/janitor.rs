@@ -81,7 +81,8 @@ impl Janitor {
                 return Ok(());
             }
             let files = self.blobs.files_in(shard).await?;
-            // Reads the log time after the listing: a listed file was staged before, so its deadline is earlier.
+            // Reads the log time after the listing: each listed file was staged before `now`, so the deadline of its
+            // commit is at most `now` plus the staging time.
             let now = self.metadata.applied_log_time()?;
             for StoredFile { digest, generation, .. } in files {
                 let first_seen = self.orphans.get(&(digest, generation)).copied().unwrap_or(now);

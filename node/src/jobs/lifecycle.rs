@@ -30,8 +30,8 @@ pub(super) async fn apply_policy(
         return Ok(JobResult::complete("there is no policy"));
     };
     let policy = LifecyclePolicy::parse(&document.text, Extensions::Allowed)?;
-    // Uses the earlier of two clocks, because a clock that is ahead would expire images too early: that of this node,
-    // and the log time, which comes from the leaders.
+    // Uses the earlier of this node's clock and the log time, which comes from the leaders. A clock that is ahead would
+    // expire images too early.
     let now_ms = clock.now_ms().min(state::log_time(&reader)?);
     drop(reader);
     let plan = RepositoryPlan::new(metadata, repository, policy, now_ms).await?;

@@ -31,11 +31,11 @@ const REMOVAL_INTERVAL: Duration = Duration::from_secs(5);
 const VOTER_GRACE_MS: u64 = 60_000;
 /// Shorter absences are ignored. In milliseconds.
 const MIN_ABSENCE_MS: u64 = 5_000;
-/// Maximum number of entries that a learner may lack to become a voter.
+/// Maximum number of log entries that a learner may lack to become a voter.
 const MAX_LEARNER_LAG: u64 = 100;
-/// Blobs whose copies one entry counts again.
+/// Blobs whose copies are recounted in one log entry.
 const RECOUNT_BATCH_SIZE: u32 = 1000;
-/// Images that one entry reads to count the sizes of repositories.
+/// Images that are read in one log entry to count the sizes of repositories.
 const SIZE_BATCH_SIZE: u32 = 1000;
 
 pub(crate) struct Membership {

@@ -1,8 +1,8 @@
 //! Recurring work.
 //!
 //! Work for the whole cluster is a job in the state. The leader assigns it to a node (`schedule`), which runs it
-//! (`work`: `lifecycle`, `collection`, `replication`, `backfill`, `export`, `webhook`, `signing`, `backup`). All other
-//! modules run on every node.
+//! (`work`: `lifecycle`, `collection`, `replication`, `backfill`, `export`, `webhook`, `signing`, `backup`, `scan`,
+//! `matching`, `external_scan`). The other jobs are background tasks that each node starts for itself (`app/node.rs`).
 
 pub(crate) mod backfill;
 pub(crate) mod backup;

@@ -1,8 +1,8 @@
 //! Fetches the images that prefetch rules assign to this node, before a client pulls them.
 //!
 //! Each node finds its rules in its own state, so no other node has to instruct it, and an edge continues after an
-//! interruption. Clients have priority: no fetch begins while a client waits for bytes. A prefetched copy belongs to
-//! the blob cache, and the job `eviction` does not delete it.
+//! interruption. Clients have priority: while a client waits for bytes, the next fetches are delayed by up to
+//! `MAX_CLIENT_WAIT`. A prefetched copy belongs to the blob cache, and the job `eviction` does not delete it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -9,7 +9,7 @@ pub(super) struct JobProgress {
     pub(super) done: AtomicU64,
     /// Total number of items. 0: not known yet.
     pub(super) total: AtomicU64,
-    /// Freed disk space, with one copy of each blob.
+    /// Freed disk space. Each blob counts once, however many copies it had.
     pub(super) freed_bytes: AtomicU64,
 }
 

@@ -23,7 +23,7 @@ use node_core::registry::{COPIES_AT_PUSH, Registry};
 
 /// Time between two observations. Longer in large clusters, since each of them asks the leader.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
-/// Longest time for the disk to respond. It only returns what the file system has in memory.
+/// Longest time for the disk to respond. The checks only read data that the file system has in memory.
 const DISK_TIMEOUT: Duration = Duration::from_secs(2);
 /// Longest time for another node to say whether it has room.
 const ROOM_TIMEOUT: Duration = Duration::from_secs(1);
@@ -87,7 +87,7 @@ impl ReadinessMonitor {
     }
 
     /// Like [`Self::observe`], but uses the last responses of other nodes and does not wait for new ones. Only an edge
-    /// whose time without contact is over still waits.
+    /// that was without contact for too long to serve pulls still waits for the leader.
     pub(crate) async fn observe_locally(&self) -> NodeFacts {
         let (volume, free_bytes) = self.observe_volume().await;
         let edge = match &self.registry.edge {
@@ -157,8 +157,8 @@ impl ReadinessMonitor {
         }
     }
 
-    /// Whether pushes through this node work although its disk is full: as many other nodes as a blob needs copies say
-    /// that they have room.
+    /// Whether pushes through this node work although its disk is full: enough other nodes to hold all copies of a push
+    /// say that they have room.
     async fn has_room_elsewhere(&self) -> bool {
         let layout = || state::node::layout(&self.registry.metadata.read_local().ok()?).ok()?;
         let needed = COPIES_AT_PUSH.min(layout().unwrap_or_default().homes).max(1);

@@ -27,7 +27,7 @@ const PAGE_SIZE: usize = 500;
 /// Error text for an image without a scan.
 pub(crate) const NOT_SCANNED: &str = "the image was not scanned: scan it with `shoal scan run`";
 
-/// Parses the position of a page, which is the last image of the page before.
+/// Parses the parameter `after`: the last image of the previous page, as `repository@digest`.
 pub(super) fn parse_position(text: Option<&str>) -> AdminResult<Option<(RepositoryId, Digest)>> {
     let parse = |text: &str| {
         let (repository, digest) = text.split_once('@')?;
@@ -101,7 +101,7 @@ pub(super) fn only_image(
     }
 }
 
-/// Returns the scans of all images. Fails if none was ever requested.
+/// Returns the scan of each of `images`. Fails if no scan was ever requested for any of them.
 fn requested_scans(
     reader: &StateReader,
     repository: &RepositoryId,
@@ -128,7 +128,7 @@ fn worst_scan(scans: &[PlatformScan]) -> Option<&ScanInfo> {
     scans.iter().map(|scan| &scan.scan).max_by_key(|scan| rank(scan))
 }
 
-/// Returns one scan for the requested image: the worst one of its images, with the digest and tags of the image itself.
+/// Returns the worst of `scans`, with the digest and tags of the requested image or index.
 fn combined_scan(
     reader: &StateReader,
     (repository, digest): (&RepositoryId, &Digest),
@@ -160,7 +160,7 @@ pub(crate) async fn start(admin: AdminRequest, request: JsonBody<ScanRequest>) -
     Ok(Json(combined_scan(&reader, (&repository, &digest), &scans)?))
 }
 
-/// `GET /api/v1/findings`: returns the findings with the current advisories.
+/// `GET /api/v1/findings`: returns an image's findings according to the current advisories.
 pub(crate) async fn findings(admin: AdminRequest) -> JsonResponse<ScanResult> {
     let query: ScanRequest = admin.query()?;
     let AuthorizedImage { repository, digest, .. } =

@@ -38,9 +38,9 @@ pub(super) async fn list(admin: AdminRequest) -> JsonResponse<EncryptionKeys> {
     Ok(Json(EncryptionKeys { keys: unknown.into_iter().chain(numbers).map(key).collect() }))
 }
 
-/// `POST /api/v1/secrets`: creates an encryption key on most voters, and encrypts the secrets of all access keys with
-/// it. After a crash in between, some secrets still have the old key, which every node keeps. The next request
-/// completes the rotation without creating another key.
+/// `POST /api/v1/secrets`: creates an encryption key on a majority of the voters, and encrypts the secrets of all
+/// access keys with it. After a crash in between, some secrets still have the old key, which every node keeps. The next
+/// request completes the rotation without creating another key.
 pub(super) async fn rotate(admin: AdminRequest) -> JsonResponse<KeyRotation> {
     admin.authorize_cluster(Action::ManageCluster).await?;
     admin.metadata.wait_until_current().await?;

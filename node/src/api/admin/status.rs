@@ -77,7 +77,7 @@ pub(crate) async fn show(admin: AdminRequest) -> JsonResponse<Status> {
     }))
 }
 
-/// Whether a majority of the voters can be reached. A linearizable read needs responses from one.
+/// Whether a majority of the voters can be reached. A linearizable read needs responses from such a majority.
 async fn has_quorum(admin: &AdminRequest) -> bool {
     let current = admin.metadata.wait_until_current();
     if !admin.is_from_console() {

@@ -31,7 +31,7 @@ const NOT_FOUND: AdminError =
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct UploadQuery {
-    /// Lists only the uploads on this node.
+    /// Node whose uploads are listed. Absent: all nodes that may have uploads.
     node: Option<String>,
 }
 

@@ -41,7 +41,8 @@ pub(super) async fn show(request: &PageRequest) -> AdminResult<Response> {
     Ok(reply::html(StatusCode::OK, render(&page)))
 }
 
-/// Decides on the action and repository in the address of the page. `None`: it names none.
+/// Checks whether the user may run the query's `action` on its `repository`. `None`: one of the two is missing, or the
+/// action is unknown.
 fn check_access(request: &PageRequest) -> AdminResult<Option<AccessCheck>> {
     let (action, repository) = (request.query.get("action"), request.query.get("repository").trim());
     let known = CHECKED_ACTIONS.into_iter().find(|(name, _)| *name == action);
@@ -94,7 +95,7 @@ pub(super) async fn create_token(request: &PageRequest, form: &Parameters) -> Ad
     Ok(reply::html(StatusCode::OK, render(&page)))
 }
 
-/// Asks before a robot token is revoked.
+/// Asks for confirmation before a robot token is revoked.
 pub(super) async fn confirm_revocation(request: &PageRequest) -> AdminResult<Response> {
     let tokens = list_tokens(request).await?;
     let token = tokens.iter().find(|token| token.id == request.query.get("id"));

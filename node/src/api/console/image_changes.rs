@@ -1,4 +1,4 @@
-//! Changes of images, and the pages that ask before them.
+//! Changes of images, and the pages that ask for confirmation.
 
 use ::console::frame::Section;
 use ::console::pages::{ChangeKind, ChangePage};
@@ -32,7 +32,7 @@ pub(super) fn needed_action(kind: ChangeKind) -> &'static str {
     }
 }
 
-/// Shows what a change will do, and asks.
+/// Shows what a change will do, and asks for confirmation.
 pub(super) async fn confirm(
     request: &PageRequest,
     image: &ImageName,

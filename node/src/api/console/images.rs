@@ -1,5 +1,5 @@
-//! `/repositories/NAME:TAG`, `/repositories/NAME@DIGEST`: one image, with `?view=findings` its vulnerabilities, and with
-//! `?view=packages` its packages.
+//! `/repositories/NAME:TAG`, `/repositories/NAME@DIGEST`: one image, with `?view=findings` its vulnerabilities, and
+//! with `?view=packages` its packages.
 
 use ::console::frame::Section;
 use ::console::pages::{FindingsPage, ImageFacts, ImagePage, ImageRights, ListedPackage, PackagesPage};
@@ -26,7 +26,8 @@ pub(super) async fn show(request: &PageRequest, image: &ImageName) -> AdminResul
     let (mut gate, mut scan) = (None, None);
     let rights = rights(request, image)?;
     if rights.may_read_findings {
-        // The page is useful without them, for example while the image was never scanned.
+        // The page is useful without the gate's decision and the findings, for example while the image was never
+        // scanned.
         gate = gates::check(get(request, "/api/v1/gates/check", image)?).await.ok();
         let shown = format!("{}@{}", image.repository, platform.as_ref().unwrap_or(&details).image.digest);
         scan = scans::findings(get(request, "/api/v1/findings", &shown)?).await.ok();

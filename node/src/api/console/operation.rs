@@ -13,7 +13,7 @@ use crate::api::admin::{AdminError, AdminResult};
 /// Policy action of all operations.
 pub(super) const ACTION: &str = "shoal:ManageCluster";
 
-/// Asks before an operation on `subject`, whose own page is at `path`.
+/// Asks for confirmation of an operation on `subject`, whose own page is at `path`.
 pub(super) fn confirm(
     request: &PageRequest,
     path: &str,

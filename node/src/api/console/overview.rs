@@ -22,7 +22,7 @@ pub(super) async fn show(request: &PageRequest) -> AdminResult<Response> {
     } else {
         None
     };
-    // Observing them again could take seconds while there is no quorum.
+    // Observing the obstacles to readiness again could take seconds while there is no quorum.
     let obstacles = match status.as_deref().and_then(|status| status.not_ready.clone()) {
         Some(obstacles) => obstacles,
         None => health::obstacles(&request.state.admin).await,

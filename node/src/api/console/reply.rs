@@ -82,7 +82,7 @@ pub(super) fn denied(frame: Frame, needed: &NeededPermission, caller: &Caller) -
     message(StatusCode::FORBIDDEN, page, Some(Refusal::GRANT))
 }
 
-/// Returns a page, with its text also for the log.
+/// Returns a page, and attaches its text to the response for the request log.
 fn message(status: StatusCode, page: MessagePage, remedy: Option<&'static str>) -> Response {
     let mut response = html(status, render(&page));
     let code = status.canonical_reason().unwrap_or_default();

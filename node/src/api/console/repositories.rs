@@ -92,7 +92,7 @@ pub(super) async fn show(request: &PageRequest, name: &RepositoryName) -> AdminR
         ("after", filter.after.as_str()),
         ("limit", limit.as_str()),
     ];
-    // The list is first: it checks the user's rights.
+    // The images are listed first, because that handler checks the user's rights.
     let images = images::list::list(request.get("/api/v1/images", &parameters)?).await?.0;
     let repository = repositories::describe(&request.state.admin, &request.registry, name)?;
     let frame = request.frame(Section::Repositories);

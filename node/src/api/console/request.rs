@@ -45,7 +45,7 @@ pub(super) struct Visitor {
     pub(super) state: Arc<ConsoleState>,
     pub(super) connection: RequestContext,
     pub(super) query: Parameters,
-    /// The registry that the parameter `registry` names, or else the host.
+    /// The registry that the parameter `registry` names, or else the one that the host name selects.
     pub(super) registry: RegistryId,
     /// Address of that registry, for commands.
     pub(super) address: RegistryAddress,
@@ -146,7 +146,8 @@ impl PageRequest {
             section,
             closed_sections: self.closed_sections(),
             search: String::new(),
-            // Also set if the host name selects the registry: `shoal` commands without it would change the default one.
+            // Also set if the host name selects the registry: else the page's `shoal` commands would change the default
+            // registry.
             registry: if is_default { String::new() } else { self.registry.to_string() },
             notice: self.notice.clone(),
             is_edge: self.is_at_edge(),
@@ -171,8 +172,8 @@ impl PageRequest {
     }
 }
 
-/// Returns the name with which the caller logs in to a registry of the account `default`. Users of other accounts begin
-/// with their account.
+/// Returns the name with which the caller logs in to a registry of the account `default`. For a user of another
+/// account, that is `account/name`.
 fn login_name(caller: &Caller, default: &AccountId) -> String {
     let name = match caller {
         Caller::User(_, name) => name.name().to_owned(),

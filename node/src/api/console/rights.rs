@@ -51,7 +51,7 @@ impl PageRequest {
         Resource::Repository(RepositoryId { registry: self.registry.clone(), name: name.clone() })
     }
 
-    /// Returns the user as the resource of changes to its own credentials.
+    /// Returns the resource that policies check when users change their own credentials.
     pub(super) fn own_resource(&self) -> AdminResult<Resource> {
         match &self.session.identity().caller {
             Caller::Root(account) => Ok(Resource::Root(account.clone())),

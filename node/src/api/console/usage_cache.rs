@@ -1,4 +1,5 @@
-//! Keeps the last usage report for a short time, because each reads the usage of all repositories of a registry.
+//! Keeps the last usage report for a short time, because computing a report reads the usage of all repositories of a
+//! registry.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,8 +10,8 @@ use tokio::time::Instant;
 
 use crate::api::admin::{AdminRequest, AdminResult, usage};
 
-/// A report that takes less time is computed for each page.
-const MIN_KEPT_DURATION: Duration = Duration::from_millis(20);
+/// A report that is computed in less time is not cached.
+const MIN_COMPUTE_TIME: Duration = Duration::from_millis(20);
 const MAX_AGE: Duration = Duration::from_secs(60);
 
 /// The last slow report. Only one is kept, since it can have 100,000 rows.
@@ -37,7 +38,7 @@ impl UsageCache {
         }
         let started = Instant::now();
         let usage = Arc::new(usage::show(request).await?.0);
-        if started.elapsed() >= MIN_KEPT_DURATION {
+        if started.elapsed() >= MIN_COMPUTE_TIME {
             let query = query.map(str::to_owned);
             *last = Some(KeptReport { query, computed: Instant::now(), usage: usage.clone() });
         }

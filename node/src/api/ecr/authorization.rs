@@ -10,8 +10,8 @@ use super::request::EcrRequest;
 use node_core::auth::AWS_USER;
 
 /// Returns the `proxyEndpoint` of a registry. `amazon-ecr-credential-helper` works only with Amazon's names and
-/// `https://`. The node may not know that clients reach these names by HTTPS, because API requests can take another
-/// way.
+/// `https://`. The node may not know that clients reach these names by HTTPS, because API requests can arrive by
+/// another route.
 fn proxy_endpoint(url: String) -> String {
     let is_amazons =
         |host: &str| outgoing::ecr_endpoint(host.split(':').next().unwrap_or_default()).is_some();

@@ -31,7 +31,7 @@ use node_core::telemetry::request_id::RequestId;
 const MAX_RUNNING: usize = 10;
 /// Time for which a finished backfill is listed: 90 days, in milliseconds.
 const RETENTION_MS: u64 = 90 * 24 * 60 * 60 * 1000;
-/// Maximum number of image names that are read for one page of results. The page is shorter if they run out.
+/// Maximum number of image names that are read for one page of results. At this limit, the page ends early.
 const MAX_NAMES_READ: usize = 10_000;
 const DEFAULT_PAGE_SIZE: i64 = 50;
 
@@ -135,7 +135,7 @@ fn requested_id(call: &EcrRequest<'_>) -> EcrResult<DocumentId> {
     call.input.parse("replicationBackfillId")
 }
 
-/// `StopReplicationBackfill`: finishes the copies that are under way.
+/// `StopReplicationBackfill`. Copies that are under way still finish.
 pub(super) async fn stop(call: &EcrRequest<'_>) -> EcrResult<Output> {
     let id = requested_id(call)?;
     let runs = |status| matches!(status, BackfillStatus::Preparing | BackfillStatus::InProgress);

@@ -63,7 +63,7 @@ async fn dispatch_repository(call: &mut EcrRequest<'_>) -> EcrResult<Output> {
     }
 }
 
-/// Operations on a whole registry. Checks the caller's permission for all of them.
+/// Operations on a whole registry. The caller's permission is checked here, not in each handler.
 async fn dispatch_registry(call: &EcrRequest<'_>) -> EcrResult<Output> {
     use OperationName as N;
     call.authorize_registry()?;

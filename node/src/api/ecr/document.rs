@@ -18,7 +18,7 @@ const DEFAULT_PAGE_SIZE: i64 = 100;
 const MAX_ATTEMPTS: usize = 5;
 
 pub(super) struct StoredDocument {
-    /// Unchanged members of the request.
+    /// JSON members, as the request sent them.
     pub(super) members: Map<String, Value>,
     pub(super) created_ms: u64,
     pub(super) changed_ms: u64,
@@ -50,8 +50,8 @@ impl DocumentKey {
     }
 }
 
-/// Returns the key of the prefix in the request's `member`. A prefix means the same with and without a slash at its
-/// end, and is returned as it was stored.
+/// Returns the key of the prefix in the request's `member`. A prefix means the same with and without a trailing slash.
+/// If a document exists in either spelling, the key has that spelling.
 pub(super) async fn prefix_key(
     call: &EcrRequest<'_>,
     kind: RegistryDocument,

@@ -129,8 +129,9 @@ pub(super) fn image_output(
         .with("imageManifestMediaType", media_type))
 }
 
-/// `BatchDeleteImage`: deletes tags and images one after the other. Each one is checked when its command is applied. An
-/// index may follow the images that it contains, as in a list of all untagged images: these are tried again.
+/// `BatchDeleteImage`: deletes tags and images one after the other. Each one is checked when its command is applied.
+/// The request may list an index after the images that it contains, as a list of all untagged images can. So images
+/// that an index still needs are tried again.
 pub(super) async fn batch_delete(call: &EcrRequest<'_>) -> EcrResult<Output> {
     let name = call.repository()?;
     tokio::task::block_in_place(|| authorize_deletion(call, &name))?;

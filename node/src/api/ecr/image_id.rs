@@ -10,7 +10,7 @@ use proto::name::{RepositoryName, Tag};
 use super::failure::{EcrResult, server_failure};
 use super::request::EcrRequest;
 
-/// Amazon's words for a text that is no digest. Scripts compare them.
+/// Amazon's exact message for a malformed digest. Scripts match on it.
 const NO_DIGEST: &str =
     "Invalid request parameters: image digest should satisfy the regex '[a-zA-Z0-9-_+.]+:[a-fA-F0-9]+'";
 

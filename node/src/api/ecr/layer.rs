@@ -12,10 +12,10 @@ use proto::manifest::Manifest;
 use super::failure::{EcrResult, server_failure};
 use super::request::EcrRequest;
 
-/// Maximum number of pages of images that are searched for the media types of layers, and images in a page.
+/// Maximum number of pages of images that are searched for the media types of layers.
 const MAX_PAGES: usize = 20;
 const PAGE_SIZE: usize = 50;
-/// Media type of layers that none of these images has. Scripts fail if the member is missing.
+/// Media type of a layer that is in none of the searched images. Scripts fail if the member is missing.
 const DEFAULT_MEDIA_TYPE: &str = "application/vnd.docker.image.rootfs.diff.tar.gzip";
 
 /// `BatchCheckLayerAvailability`: returns which layers the repository has, so that the client need not send them.

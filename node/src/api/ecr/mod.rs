@@ -268,7 +268,7 @@ fn render(result: EcrResult<Output>) -> Response {
     response
 }
 
-/// Returns what the log says about an error response.
+/// Returns the code, reason and remedy that the request log shows for an error response.
 fn refusal(failure: &Failure) -> Refusal {
     let exception = failure.exception();
     let remedy = match exception {

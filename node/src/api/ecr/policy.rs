@@ -22,7 +22,7 @@ use node_core::telemetry::log::error_chain;
 const NEVER_EVALUATED_MS: u64 = 0;
 
 /// Refuses an invalid policy, with the reason. ECR only says "Invalid repository policy provided", and Terraform
-/// repeats the request for two minutes after that text.
+/// repeats the request for two minutes if it gets that text.
 pub(super) fn check(call: &EcrRequest<'_>, member: &str, text: &str, kind: PolicyKind) -> EcrResult<()> {
     let invalid = |reason: &dyn Display| {
         Failure::invalid_parameter(member, format_args!("the policy is not valid: {reason}"))

@@ -46,12 +46,12 @@ struct Preview {
     policy: String,
 }
 
-/// Image to which the policy applies.
+/// Image that the policy would expire or archive.
 struct Row {
     digest: Digest,
     tags: Vec<Tag>,
     pushed_ms: u64,
-    /// Rows are sorted by this time, then by digest.
+    /// Time at which the image entered its storage class. Rows are sorted by this time, then by digest.
     since_ms: u64,
     is_archived: bool,
     priority: u32,
@@ -105,7 +105,7 @@ pub(super) async fn start(call: &EcrRequest<'_>) -> EcrResult<Output> {
             .ok_or_else(|| Failure::lifecycle_policy_not_found(&name, &call.registry.account))?,
     };
     let log_ms = call.use_cases().metadata.applied_log_time().map_err(server_failure)?;
-    // Uses the earlier of two clocks, as the job does that applies the policy.
+    // Uses the earlier of this node's clock and the log time, like the lifecycle job.
     let at_ms = now_ms().min(log_ms);
     let preview = Preview { at_ms, by: call.connection.request_id.to_string(), policy };
     let text = json!(preview).to_string();
@@ -213,14 +213,15 @@ impl PageFilter {
             summary = summary.with_list("transitioningImageTotalCounts", [count]);
         }
         let output = output.with("summary", summary);
-        let takes = |row: &&Row| self.tagged.is_none_or(|tagged| tagged != row.tags.is_empty());
+        let matches_tags = |row: &&Row| self.tagged.is_none_or(|tagged| tagged != row.tags.is_empty());
         if let Some(images) = &self.images {
-            let shown = rows.iter().filter(takes).filter(|row| images.iter().any(|name| row.has_name(name)));
+            let shown =
+                rows.iter().filter(matches_tags).filter(|row| images.iter().any(|name| row.has_name(name)));
             return output.with_list("previewResults", shown.map(Row::output));
         }
         let start = self.after.map_or(0, |after| rows.partition_point(|row| row.sort_key() <= after));
         let limit = call.limit(DEFAULT_PAGE_SIZE);
-        let mut shown: Vec<&Row> = rows[start..].iter().filter(takes).take(limit + 1).collect();
+        let mut shown: Vec<&Row> = rows[start..].iter().filter(matches_tags).take(limit + 1).collect();
         let has_more = shown.len() > limit;
         shown.truncate(limit);
         let token_scope = self.token_scope.each_ref().map(String::as_str);

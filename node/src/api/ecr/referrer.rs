@@ -28,7 +28,7 @@ pub(super) async fn list(call: &EcrRequest<'_>) -> EcrResult<Output> {
     let tokens = call.page_tokens(&token_scope);
     let after: Option<Digest> = call.parse_position(&tokens)?;
     let (registry, repository) = (call.use_cases(), call.repository_id(&name));
-    // The index finds referrers of one type. Several types are filtered here.
+    // `Registry::referrers` can filter by one artifact type only. Several types are filtered here.
     let only = if let [one] = types.as_slice() { Some((*one).to_owned()) } else { None };
     let page = registry.referrers(&repository, &subject, only, after, MAX_RESPONSE_SIZE).await;
     let (rows, mut next) = page.map_err(server_failure)?;

@@ -33,7 +33,7 @@ pub(super) fn refusal_failure(
                 format!("The repository with name '{name}', or an image in it, is protected from deletion");
             Failure::new(Exception::RepositoryNotEmpty, text)
         }
-        // The handlers of these documents check this before.
+        // Unexpected here: the handlers that store documents check for these cases themselves.
         RepositoryRefusal::DocumentTooLong
         | RepositoryRefusal::DocumentExists
         | RepositoryRefusal::DocumentNotFound

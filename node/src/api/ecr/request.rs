@@ -37,7 +37,7 @@ pub(super) struct EcrRequest<'a> {
     pub(super) caller: Caller,
     /// Long-term access key that signed the request, or with which its session was created.
     pub(super) key: Option<AccessKeyId>,
-    /// End of the session that signed the request.
+    /// Expiry of the temporary credentials that signed the request. `None`: a long-term key signed it.
     pub(super) ends_ms: Option<u64>,
     /// Applied log index, read before the caller was identified. Credentials that this request issues get this index,
     /// so a later revocation makes them invalid.
@@ -227,7 +227,7 @@ impl EcrRequest<'_> {
             .map_err(server_failure)
     }
 
-    /// Returns the condition values that the input has for policies.
+    /// Returns the values of policy condition keys that come from the request's input.
     fn condition_values(&self) -> Context {
         let (mut context, input) = (Context::default(), &self.input);
         if input.may_have("tags") {

@@ -111,7 +111,7 @@ pub(super) async fn start(call: &EcrRequest<'_>) -> EcrResult<Output> {
     }
 }
 
-/// `DescribeImageScanFindings`: returns the findings with the current advisories.
+/// `DescribeImageScanFindings`: returns the findings according to the current advisories.
 pub(super) async fn findings(call: &EcrRequest<'_>) -> EcrResult<Output> {
     let RequestedImage { name, digest, scan } = requested_image(call).await?;
     let Some(scan) = scan else {

@@ -20,7 +20,7 @@ use super::session::{self, Session};
 use node_core::adapters::secrets::{SecretStore, SecretsError};
 use node_core::telemetry::log::now_ms;
 
-/// Maximum difference of a client's clock.
+/// Maximum difference between a client's clock and this node's.
 const MAX_CLOCK_SKEW: Duration = Duration::from_secs(15 * 60);
 const SIGNING_KEY_CAPACITY: NonZeroUsize = NonZeroUsize::new(4096).unwrap();
 
@@ -42,7 +42,7 @@ pub(crate) struct Signer {
     pub(crate) caller: Caller,
     /// Long-term access key of the signature, or the one that created the session.
     pub(crate) key: Option<AccessKeyId>,
-    /// End of the session.
+    /// Expiry of the session. `None`: a long-term key signed the request.
     pub(crate) ends_ms: Option<u64>,
     /// Applied log index, read before the signer was identified. Credentials that are issued to the signer get this
     /// index, so a later revocation makes them invalid.

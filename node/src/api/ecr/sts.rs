@@ -1,4 +1,4 @@
-//! STS: GetCallerIdentity, AssumeRole, GetSessionToken (STS API, 2011-06-15), with which AWS SDKs and Terraform begin.
+//! STS: GetCallerIdentity, AssumeRole, GetSessionToken (STS API, 2011-06-15), which AWS SDKs and Terraform call first.
 //!
 //! STS uses the query protocol, with a form as the request and XML as the response. Path and signatures are those of
 //! the ECR API.
@@ -148,7 +148,7 @@ async fn assume_role(
         return Err(denied());
     }
     let identity = Identity::of(caller.clone(), AuthMethod::Signature);
-    // Index for the role's session. It must not be newer than the state from which the trust policy is read.
+    // Log index for the role's session. It must not be newer than the state from which the trust policy is read.
     let index = ecr.api.registry.metadata.applied_index();
     let reader = ecr.api.registry.metadata.read_local().map_err(StsError::unavailable)?;
     // A missing role has no trust policy, so the caller gets the same error as for a denied one.

@@ -1,5 +1,5 @@
 //! Creation templates: settings for repositories that are not created by CreateRepository. `registry/creation` applies
-//! templates for `CREATE_ON_PUSH`. The other scenarios are not supported yet.
+//! them when a push, a replication or a pull-through cache creates a repository.
 
 use cluster_core::command::repository::{DocumentCondition, RepositoryRefusal};
 use cluster_core::record::RegistryDocument;
@@ -18,8 +18,8 @@ use super::{policy, settings};
 const MODE: &str = "imageTagMutability";
 const FILTERS: &str = "imageTagMutabilityExclusionFilters";
 
-/// Returns whether a change of the tags' mode keeps the stored filters: the new mode needs some, and the request has
-/// none. Terraform sends only the changed members.
+/// Returns whether a change of `imageTagMutability` keeps the stored exclusion filters: the new mode needs filters, and
+/// the request has none. Terraform sends only the changed members.
 fn keeps_filters(changes: &Map<String, Value>, stored: &Map<String, Value>) -> bool {
     let mode = changes.get(MODE).and_then(Value::as_str).unwrap_or_default();
     mode.ends_with("_WITH_EXCLUSION") && !changes.contains_key(FILTERS) && stored.contains_key(FILTERS)
@@ -38,7 +38,7 @@ fn validate(call: &EcrRequest<'_>, stored: Option<&StoredDocument>) -> EcrResult
     let invalid = |failure: Failure| Failure::new(Exception::Validation, failure.message());
     settings::encryption(&call.input).map_err(invalid)?;
     let tags = settings::resource_tags(&call.input, "resourceTags").map_err(invalid)?;
-    // Without a role, the author of the template sets the tags.
+    // Without a role, the author of the template needs the permission to set the tags.
     if !tags.is_empty() && member("customRoleArn").is_none_or(str::is_empty) {
         call.authorize_action("ecr:TagResource")?;
     }
@@ -66,7 +66,7 @@ fn not_found(call: &EcrRequest<'_>) -> Failure {
     Failure::new(Exception::TemplateNotFound, text)
 }
 
-/// A template determines other users' repositories, so its author needs the permissions to configure them.
+/// A template sets up repositories that other users create, so its author needs the permissions to configure them.
 fn authorize_settings(call: &EcrRequest<'_>) -> EcrResult<()> {
     for action in ["ecr:CreateRepository", "ecr:PutLifecyclePolicy", "ecr:SetRepositoryPolicy"] {
         call.authorize_action(action)?;

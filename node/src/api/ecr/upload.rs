@@ -65,7 +65,8 @@ impl ShortParts {
     }
 }
 
-/// `InitiateLayerUpload`: starts an upload session. It has no exception for quotas, unlike `UploadLayerPart`.
+/// `InitiateLayerUpload`: starts an upload session. ECR defines no `LimitExceededException` for this operation, so an
+/// exceeded quota is reported as an invalid parameter.
 pub(super) async fn initiate(call: &EcrRequest<'_>) -> EcrResult<Output> {
     let name = call.repository()?;
     call.check_exists(&name).await?;
@@ -115,8 +116,7 @@ fn blob_failure(call: &EcrRequest<'_>, name: &RepositoryName, error: BlobError) 
     }
 }
 
-/// Forwards the request to the node that has the session, if that is another one. Checks the caller's permission
-/// before.
+/// Forwards the request to the node that has the session, if that is another one. Checks the caller's permission first.
 pub(super) async fn forward_if_remote(call: &EcrRequest<'_>, body: &Bytes) -> Option<EcrResult<Response>> {
     let name = match call.repository() {
         Ok(name) => name,
@@ -172,7 +172,7 @@ pub(super) async fn upload_part(call: &mut EcrRequest<'_>) -> EcrResult<Output> 
         .with("lastByteReceived", end.saturating_sub(1)))
 }
 
-/// `CompleteLayerUpload`: creates a layer from the parts. It must have the first of the given digests.
+/// `CompleteLayerUpload`: creates a layer from the parts. The layer must match the first digest in `layerDigests`.
 pub(super) async fn complete(call: &EcrRequest<'_>) -> EcrResult<Output> {
     let name = call.repository()?;
     let digests: Vec<Digest> = call.parse_texts("layerDigests")?;
@@ -263,7 +263,8 @@ async fn was_committed(call: &EcrRequest<'_>, name: &RepositoryName, digest: &Di
     Ok(found.is_some_and(|(_, record)| Some(record.generation) == id))
 }
 
-/// Returns whether the session has already created this layer, because then only the response was lost.
+/// Returns whether the session has already created this layer. If so, the client repeats a request whose response was
+/// lost.
 async fn was_completed(call: &EcrRequest<'_>, name: &RepositoryName, digest: &Digest) -> EcrResult<bool> {
     let (id, owner) = (UploadId::from_uuid(call.input.text("uploadId")), owner(call, name)?);
     match id.and_then(|id| call.blobs().finished(id, &owner)) {

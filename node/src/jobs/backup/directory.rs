@@ -20,7 +20,7 @@ use node_core::registry::RegistryError;
 /// Bytes that are written at once.
 const CHUNK_SIZE: usize = 1 << 20;
 
-/// Backup in a directory of this node that has no name yet.
+/// Unfinished backup in a directory of this node. `finish` gives it its name.
 pub(super) struct BackupDirectory {
     path: PathBuf,
     /// File with the metadata.
@@ -106,7 +106,7 @@ fn backup_file(dir: &Path, name: &str) -> PathBuf {
 }
 
 /// Creates a file in `folder` that is deleted unless it gets its final name. Each has a name of its own, because a node
-/// that was cut off from the cluster may still write the same blob. Errors name `dir`.
+/// that was cut off from the cluster may still write the same blob. Errors name `dir`, the backup directory.
 async fn create_unfinished(folder: &Path, dir: &Path) -> Result<(File, TempPath), JobError> {
     let folder = folder.to_owned();
     let create = move || {

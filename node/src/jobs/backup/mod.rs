@@ -44,7 +44,8 @@ const FETCH_TIMEOUT: Duration = Duration::from_secs(60);
 const MIN_FETCH_RATE: u64 = 256 << 10;
 /// Attempts to store the result while an operator changes the schedule.
 const MAX_ATTEMPTS: usize = 5;
-/// Times that a run begins again. Blobs that it has copied stay in the target.
+/// Maximum number of restarts of a run because a blob was deleted meanwhile. Blobs that it has copied stay in the
+/// target.
 const MAX_RESTARTS: usize = 3;
 
 /// Reaction to a blob that the saved metadata lists, but that was deleted before it was copied.
@@ -54,7 +55,7 @@ enum OnDeletion {
     CountAsMissing,
 }
 
-/// Result for one blob.
+/// Result of copying one blob to the target.
 enum BlobResult {
     Kept,
     Copied,
@@ -177,7 +178,7 @@ async fn open_blob(registry: &Registry, copy: &BlobCopy) -> Result<Option<Reader
         Ok(Err(error @ (CopyError::Fetch(_) | CopyError::Blob(BlobError::Missing | BlobError::Damaged)))) => {
             error_chain(&error)
         }
-        // This node has no room, for example. Another one may have.
+        // This node's disk is full, for example. The run fails, and may succeed on another node.
         Ok(Err(CopyError::Blob(error))) => return Err(RegistryError::from(error).into()),
         Err(_) => "the nodes with a copy did not send it in time".to_owned(),
     };

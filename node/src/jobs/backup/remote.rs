@@ -20,7 +20,7 @@ const STATE_LAYER_SIZE: usize = 16 << 20;
 /// Tag of the newest backup.
 const LATEST: &str = "latest";
 
-/// Backup in a repository of another registry that has no tag yet.
+/// Unfinished backup in a repository of another registry. `finish` gives it its tags.
 pub(super) struct BackupRepository {
     registry: RegistryClient,
     name: RepositoryName,

@@ -50,7 +50,7 @@ pub(super) fn delete_expired(dir: &Path, keep: usize) -> io::Result<()> {
     let needed = needed_blobs(dir)?;
     for file in [files(&dir.join("blobs"), 3)?, files(dir, 1)?].concat() {
         let is_unneeded = digest_of(&file).is_some_and(|digest| !needed.contains(&digest));
-        if (is_unneeded || is_left_behind(&file))
+        if (is_unneeded || is_unfinished(&file))
             && fs::metadata(&file)?.modified()?.elapsed().is_ok_and(|age| age > MIN_AGE)
         {
             fs::remove_file(&file)?;
@@ -59,12 +59,13 @@ pub(super) fn delete_expired(dir: &Path, keep: usize) -> io::Result<()> {
     Ok(())
 }
 
-/// Returns whether a file has the name of an unfinished one. If it is also old, a crashed node left it behind.
-fn is_left_behind(file: &Path) -> bool {
+/// Returns whether a file's name marks it as unfinished. If it is also old, a crashed node left it behind.
+fn is_unfinished(file: &Path) -> bool {
     file.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(UNFINISHED_PREFIX.as_bytes()))
 }
 
-/// Returns the blobs that the backups in a directory need, also unfinished ones. Fails if a finished one is damaged.
+/// Returns the blobs that the finished and unfinished backups in a directory need. Fails if a finished backup is
+/// damaged.
 fn needed_blobs(dir: &Path) -> io::Result<BTreeSet<Digest>> {
     let mut needed = BTreeSet::new();
     for path in files(dir, 1)? {

@@ -1,7 +1,7 @@
 //! Frees space before leases end, if an operator needs it now.
 //!
 //! A lease lasts for a day, because a push may take that long. But a client sends the next request of a push at once.
-//! So no push is under way in a repository without an open upload whose unneeded blobs were not used for
+//! So no push is under way in a repository if it has no open upload, and none of its unreferenced blobs was used for
 //! [`MAX_PUSH_PAUSE`]. If a client does pause for longer, the registry refuses its manifest because of missing layers,
 //! and the client sends them again.
 //!
@@ -88,7 +88,7 @@ impl GarbageCollection<'_> {
         Ok((released, note))
     }
 
-    /// Returns all unused links, even if their leases last.
+    /// Returns all unused links, even if their leases have not ended.
     fn unused_links(&self) -> Result<Vec<UnusedLink>, JobError> {
         let reader = self.registry.metadata.read_local()?;
         let (mut links, mut from) = (Vec::new(), None);

@@ -71,7 +71,8 @@ impl OutboxDelivery {
             let response = self.send_request(node, push, request, body).await?;
             if response.status() == StatusCode::RANGE_NOT_SATISFIABLE && offset == 0 {
                 // The cluster does not accept even the first byte, so the next try starts a new upload. At a higher
-                // offset, data of the interrupted request may still arrive there, so the next try asks for the offset.
+                // offset, data of the interrupted request may still reach the cluster, so the next try asks for the
+                // offset.
                 self.session = None;
             }
             if let refusal @ DeliveryResult::Refused(_) =

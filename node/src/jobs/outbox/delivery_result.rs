@@ -48,7 +48,7 @@ pub(super) async fn from_manifest_response(
     })
 }
 
-/// Interprets a response.
+/// Interprets a response by its status. Client errors are final refusals, except 401, 408 and 429.
 pub(super) async fn from_response(response: Response) -> Result<DeliveryResult, DeliveryError> {
     let status = response.status();
     if status.is_success() {

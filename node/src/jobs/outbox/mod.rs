@@ -145,7 +145,8 @@ impl OutboxDelivery {
         if let Some((name, value)) = delivery_result::tag_condition(push) {
             request = request.header(name, value);
         }
-        // If the cluster has the manifest already, its presence would not show later whether this push arrived.
+        // `earlier_result` takes the manifest's presence as proof that a sent push arrived. So the push is marked only
+        // if the cluster lacks the manifest now.
         if !push.is_sent && !self.has_manifest(push)? {
             self.outbox.mark_sent(push.number).await?;
         }

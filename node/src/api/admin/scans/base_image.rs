@@ -15,7 +15,7 @@ use crate::api::admin::problem::AdminResult;
 /// made to be base images.
 const BASE_IMAGE_BUILDERS: [&str; 3] = ["# debian.sh", "bazel build", "apko"];
 
-/// Step that built an image (OCI image specification, config.md, `history`).
+/// Step in the build of an image (OCI image specification, config.md, `history`).
 #[derive(Deserialize)]
 struct BuildStep {
     created_by: Option<String>,
@@ -74,7 +74,8 @@ fn build_steps(configuration: &[u8]) -> Vec<BuildStep> {
     configuration.and_then(|configuration| configuration.history).unwrap_or_default()
 }
 
-/// Returns how many of an image's layers come from its base image. A `CMD` with layers above it ends a base image.
+/// Returns how many of an image's layers come from its base image. The base image ends at the last `CMD` with layers
+/// above it, or at the last step of one of the [`BASE_IMAGE_BUILDERS`] if that is later.
 fn count_base_layers(steps: &[BuildStep], layers: usize) -> usize {
     let has_layer = |step: &&BuildStep| !step.empty_layer;
     if steps.iter().filter(has_layer).count() != layers {
