@@ -41,10 +41,10 @@ pub(crate) enum StopReason {
         SupportedLevels::THIS_RELEASE
     )]
     UnsupportedRelease {
-        /// Level of the cluster: the version of its log entries.
+        /// Format level of the cluster: the version of its log entries.
         level: u32,
     },
-    /// Log entry of a newer release. An operator has to install that release. Without the entry, this node's state
+    /// The log has an entry of a newer release, which an operator has to install. Without the entry, this node's state
     /// would differ from that of the others.
     #[error("{0}; this node stops before this entry, and continues with it after the upgrade")]
     NewerEntry(String),
@@ -64,8 +64,8 @@ pub(crate) struct Registration {
     pub(crate) info: NodeInfo,
     pub(crate) incarnation: u64,
     pub(crate) address_gossip: AddressGossip,
-    /// File that marks the disk as new, so that earlier copies count as lost. It is deleted once the cluster knows
-    /// this.
+    /// File that marks the disk as new, so that earlier copies count as lost. It is deleted once the registration has
+    /// reported the new disk.
     pub(crate) new_disk_marker: Option<PathBuf>,
     pub(crate) data_dir: PathBuf,
     /// Set once the voters say that this node was removed.
@@ -174,7 +174,7 @@ impl Registration {
         }
     }
 
-    /// Returns the latest registered start of this node.
+    /// Returns the incarnation in this node's record, from the local state.
     fn registered_incarnation(&self) -> Option<u64> {
         let reader = self.metadata.read_local().ok()?;
         Some(state::node::node(&reader, self.node).ok()??.incarnation)
@@ -187,9 +187,9 @@ impl Registration {
     }
 }
 
-/// Returns whether the start `own` must stop. It must if the cluster has registered a start that the data directory has
-/// not counted, or if another process with a higher count has responded. Each start of a node has a higher count than
-/// all earlier ones.
+/// Returns whether the process with the incarnation `own` must stop. It must if the cluster has `registered` a start
+/// that the data directory has not counted, or if another process has `reported` a higher count to a voter. Each start
+/// of a node has a higher count than all earlier ones.
 fn is_superseded(own: u64, registered: u64, reported: u64) -> bool {
     let count = |incarnation: u64| incarnation >> RANDOM_BITS;
     (registered != own && count(registered) >= count(own)) || count(reported) > count(own)

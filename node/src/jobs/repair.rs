@@ -30,10 +30,11 @@ use node_core::telemetry::log::error_chain;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// One in this many rounds checks all copies on this node. The other rounds check the blobs with too few copies.
 const OWN_CHECK_ROUNDS: u32 = 30;
-/// Like [`OWN_CHECK_ROUNDS`], while this node is being drained and others wait until it is empty.
+/// Replaces [`OWN_CHECK_ROUNDS`] while this node is being drained, so that it becomes empty sooner.
 const OWN_CHECK_ROUNDS_IF_DRAINING: u32 = 5;
-/// One in this many rounds checks all blobs. A blob with enough copies may lack one on a home, and other nodes keep
-/// their copies until all homes have theirs. Without this check, a drained node might never become empty.
+/// One in this many rounds checks all blobs. A blob with enough copies may still be missing on a home (a node that must
+/// keep a copy), and other nodes keep their copies until every home has the blob. Without this check, a drained node
+/// might never become empty.
 const FULL_CHECK_ROUNDS: u32 = 600;
 /// Blobs read from the state at once.
 const PAGE_SIZE: usize = 256;
@@ -55,7 +56,7 @@ enum BlobSet {
     InOneRegion,
     /// Blobs with a copy on this node. The copy may be lost or no longer needed.
     Own,
-    /// All blobs. This node may lack a copy although there are enough others.
+    /// All blobs. This node may have to fetch a blob although it has enough copies on other nodes.
     All,
     /// Blobs whose copy on this node was found missing or damaged.
     Damaged,

@@ -1,8 +1,8 @@
 //! Replicates the changes of one registry to another one. Each destination has a job of its own, so that an unreachable
 //! destination does not delay the others.
 //!
-//! The job processes the events of the registry. It reports an event as processed only afterwards. So a crash may
-//! repeat events, which changes nothing.
+//! The job reads the events of the registry, and saves its position only after it has replicated them. So events may be
+//! replicated again after a crash, which changes nothing.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -74,7 +74,7 @@ impl Admission for JobContext {
     }
 }
 
-/// Returns the condition values of the current time, which policies may use.
+/// Returns the current time as the condition keys `aws:CurrentTime` and `aws:EpochTime`, which policies may test.
 pub(crate) fn time_conditions() -> Context {
     let (mut context, now) = (Context::default(), SystemTime::now());
     let seconds = now.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
@@ -159,7 +159,7 @@ impl<'a> PendingEvents<'a> {
         }
     }
 
-    /// Saves that all events up to this one are processed.
+    /// Saves the job's position: all events up to and including the number `event` are processed.
     pub(super) async fn mark_processed(&self, event: u64) -> Result<(), JobError> {
         let record = state::job::job(&self.metadata.read_local()?, &self.job)?;
         if record.is_some_and(|record| record.last_event < event) {

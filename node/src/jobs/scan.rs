@@ -12,7 +12,7 @@ use node_core::registry::Registry;
 use node_core::registry::scan::{ScanError, summarize};
 use node_core::telemetry::log::error_chain;
 
-/// Number of failed runs after which the image is not scanned again, because it may be the cause.
+/// Number of failed runs after which the scan is recorded as failed, because the image itself may cause the failures.
 const MAX_ATTEMPTS: u32 = 5;
 
 /// Scans the image and stores the result. After an error, the job tries again.

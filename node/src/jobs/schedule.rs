@@ -19,14 +19,14 @@ use node_core::registry::{RegistryError, propose_all};
 use node_core::telemetry::log::{error_chain, now_ms};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// Time for which a node that was lost during a job gets no new one. After this time, the cluster knows whether the
-/// node is away.
+/// Time for which a node that stopped reporting during a job gets no new job, unless all nodes did so. After this time,
+/// the cluster knows whether the node is unreachable.
 const AVOID_TIME: Duration = Duration::from_secs(600);
 
 pub(crate) struct JobScheduler {
     metadata: Metadata,
-    /// Nodes that stopped reporting during a job, and when this was noticed. The time is that of this process, because
-    /// it only decides who gets no new job.
+    /// Nodes that stopped reporting during a job, and when this was noticed. The clock of this process is sufficient,
+    /// because the time only decides which nodes get no new job.
     lost: BTreeMap<NodeId, Instant>,
 }
 
@@ -85,7 +85,7 @@ impl JobScheduler {
         }
         steps.extend(backup::due_request(&reader, now_ms)?);
         let mut due = state::job::due_jobs(&reader, now_ms, workers.len() * MAX_JOBS_PER_NODE)?;
-        // Starts with another account and node each time, because the first of equal ones is chosen.
+        // Rotates the accounts and the nodes every 500 ms, because `assign` breaks ties in favour of the first.
         let turn = usize::try_from(now_ms / 500).unwrap_or(0);
         let (first_job, first_worker) = (turn.checked_rem(due.len()), turn.checked_rem(workers.len()));
         due.rotate_left(first_job.unwrap_or_default());

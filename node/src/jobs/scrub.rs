@@ -28,7 +28,7 @@ const PASS_INTERVAL_MS: u64 = 7 * 24 * 3600 * 1000;
 /// Time between checks whether a pass is due.
 const POLL_INTERVAL: Duration = Duration::from_secs(60);
 const SAVE_INTERVAL: Duration = Duration::from_secs(10);
-/// Minimum number of bytes that a copy counts for the rate limit, because the disk has to find its file.
+/// Minimum number of bytes that the rate limit charges for a copy, because even a small file costs a disk seek.
 const MIN_COPY_COST: u64 = 64 << 10;
 /// Delay with which a timer still counts as on time. Such a delay does not postpone the next step.
 const TIMER_DELAY: Duration = Duration::from_millis(2);
@@ -52,7 +52,7 @@ pub(crate) struct ScrubPosition {
     pub(crate) found: u64,
     /// Number of completed shards.
     shards: usize,
-    /// Last checked copy in the next shard.
+    /// Last checked copy in the first incomplete shard, as `digest.generation`.
     after: Option<String>,
 }
 
@@ -258,8 +258,8 @@ impl Scrub {
     }
 }
 
-/// Returns when the next step may begin. The last one was due at `due`, began at `began` and checked `bytes`. The
-/// duration of the check is part of the wait. The checks after a slow one do not catch up.
+/// Returns when the next step may begin, at `rate` bytes per second. The last step was due at `due`, began at `began`
+/// and checked `bytes`. Its duration is part of the wait. After a slow step, later steps do not run faster to catch up.
 fn next_due(due: Instant, began: Instant, bytes: u64, rate: u64) -> Instant {
     let is_on_time = began.saturating_duration_since(due) <= TIMER_DELAY;
     let start = if is_on_time { due } else { began };

@@ -21,7 +21,7 @@ pub(super) async fn sign(
         for (number, event) in batch {
             let Change::ImagePushed(digest) = event.change else { continue };
             match registry.sign_pushed(&event.repository, &digest).await {
-                // A final refusal must not hold up the other images.
+                // A retry would be refused too, so this image must not hold up the others.
                 Err(SigningError::Refused(reason)) => {
                     tracing::warn!(repository = %event.repository, %digest, %reason, "image not signed");
                 }

@@ -1,5 +1,5 @@
-//! Reads the blob counts and the failed jobs that the cluster's status shows. Only the first read takes longer in a
-//! larger state.
+//! Reads the blob counts and the failed jobs that the cluster's status shows. The first read after a start or a
+//! snapshot counts the totals, so only its duration grows with the size of the state.
 
 use cluster::Metadata;
 use cluster_core::plan::problems::FailedJob;

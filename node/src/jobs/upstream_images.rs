@@ -24,9 +24,10 @@ use node_core::telemetry::log::error_chain;
 
 /// Time between checks of the free disk space.
 const POLL_INTERVAL: Duration = Duration::from_secs(60);
-/// Time after a deletion until the next one. The files of recently used layers are deleted within this time.
+/// Pause after a round that deleted images. Within this time, the garbage collection also deletes the files of recently
+/// used layers.
 const DELETION_INTERVAL: Duration = Duration::from_secs(2 * 3600);
-/// Space that is freed if the disk is nearly full: the volume's size divided by this.
+/// If the disk is nearly full, images are deleted until the volume's size divided by this would be free.
 const FREED_DIVISOR: u64 = 10;
 /// Images that are read from the state at once.
 const PAGE_SIZE: usize = 1000;
@@ -90,8 +91,8 @@ impl UpstreamImageEviction {
         Ok(deleted)
     }
 
-    /// Deletes an image. Returns the bytes that only it needed on this node, or `None` if it is needed, has changed, or
-    /// has no blobs here.
+    /// Deletes an image. Returns the size of the blobs on this node that no other image needs. `None`: the image stays,
+    /// because it is needed, has changed, or has no blobs on this node.
     async fn delete(&self, image: &UpstreamImage) -> Result<Option<u64>, RegistryError> {
         let UpstreamImage { repository, digest, .. } = image;
         let node = self.registry.copies.own_receipt().node;
@@ -122,7 +123,7 @@ impl UpstreamImageEviction {
     }
 }
 
-/// Returns all images of upstream registries.
+/// Returns all images of upstream registries, the least recently used first.
 fn longest_unused_first<V: View>(reader: &V) -> StateResult<Vec<UpstreamImage>, V> {
     let mut images: Vec<UpstreamImage> = Vec::new();
     loop {

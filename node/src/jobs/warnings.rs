@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(60);
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
-/// Tools such as certbot renew a certificate weeks before it expires.
+/// A certificate with fewer days left causes a warning. Tools such as certbot renew it weeks before it expires.
 const MIN_CERTIFICATE_DAYS: u64 = 5;
 
 pub(crate) struct Warnings {
@@ -21,7 +21,7 @@ pub(crate) struct Warnings {
 }
 
 impl Warnings {
-    /// Runs until `stop`. Logs each change, so a certificate that expires has one line a day. Cancel-safe.
+    /// Runs until `stop`. Logs only changes, so an expiring certificate causes one line a day. Cancel-safe.
     pub(crate) async fn run(self, stop: CancellationToken) {
         let (mut was_nearly_full, mut known_days) = (false, None);
         while let Some(is_nearly_full) = stop.run_until_cancelled(self.is_disk_nearly_full()).await {
@@ -54,15 +54,15 @@ impl Warnings {
         }
     }
 
-    /// Whether pushes would soon not fit, even in place of cached copies. `false` if the disk does not respond, which
-    /// the readiness job logs.
+    /// Whether the disk is nearly full, even if the space of cached copies is counted as free. `false` if the disk does
+    /// not respond, which the readiness job logs.
     async fn is_disk_nearly_full(&self) -> bool {
         let (space, free) = (self.blobs.volume_space().await, self.blobs.available_bytes().await);
         matches!((space, free), (Ok(space), Ok(free)) if VolumeSpace { free, ..space }.is_nearly_full())
     }
 }
 
-/// Returns the number of whole days until a certificate expires. `None`: there are enough.
+/// Returns the number of whole days until a certificate expires. `None`: at least [`MIN_CERTIFICATE_DAYS`] are left.
 fn few_days_left(expires_ms: u64, now_ms: u64) -> Option<u64> {
     let days = expires_ms.saturating_sub(now_ms) / DAY_MS;
     (days < MIN_CERTIFICATE_DAYS).then_some(days)

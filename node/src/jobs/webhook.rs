@@ -25,8 +25,8 @@ use node_core::registry::event_payload::{EventDetail, to_event_info};
 use node_core::registry::webhook::{WebhookError, WebhookReceiver, is_covered_by};
 use node_core::telemetry::log::now_ms;
 
-/// Runs in which an event may fail before it is set aside, about half an hour in total. Later events wait for it until
-/// then.
+/// Number of runs in which an event may fail before it is set aside as a dead letter, about half an hour in total.
+/// Later events wait for it until then.
 const MAX_FAILED_RUNS: u32 = 8;
 const MAX_CONCURRENT_REPOSITORIES: usize = 8;
 
@@ -105,7 +105,8 @@ impl EventSender<'_> {
         Ok(tags.iter().map(ToString::to_string).collect())
     }
 
-    /// Returns whether a neighbouring event results in the same message.
+    /// Returns whether the event before or after this one reports the same change for a tag, and is sent too. Only the
+    /// EventBridge format leaves out such events.
     fn is_repeated(&self, number: u64, event: &EventRecord) -> Result<bool, JobError> {
         if self.receiver.webhook.format == EventFormat::CloudEvents {
             return Ok(false);

@@ -147,7 +147,7 @@ impl Run {
 
     async fn run_job(&self) -> Result<JobResult, JobError> {
         let (is_requested, progress) = (self.record.is_requested, &self.progress);
-        // Lifecycle policies need no check: they use the earlier of the two times.
+        // Lifecycle jobs need no check of the clocks: they use the earlier of this node's time and the log time.
         if !is_requested && self.job == Job::Collection && !self.clocks_agree()? {
             return Err(JobError::ClockMismatch);
         }
