@@ -103,8 +103,8 @@ pub struct Node {
     pub lag_entries: Option<u64>,
     /// Blobs that have a confirmed copy on this node.
     pub copies: u64,
-    /// Drained and lost nodes: copies that others still have to make before the node can be removed. Absent for active
-    /// nodes, and while copies are being counted again.
+    /// Draining and lost nodes: copies that other nodes still have to make before the node can be removed. Absent for
+    /// active nodes, and while copies are being counted again.
     #[serde(default)]
     pub copies_needed: Option<u64>,
     /// Version of Shoal that it runs.
@@ -142,8 +142,8 @@ pub struct Status {
     pub cluster_id: String,
     /// Id of the node that sends the response.
     pub node: String,
-    /// Reasons why this node is not ready for clients, as at `/readyz`. Empty: it is ready. Absent: its release sends
-    /// none.
+    /// Reasons why this node is not ready for clients, as at `/readyz`. Empty: it is ready. Absent: the node runs an
+    /// older release without this field.
     #[serde(default)]
     pub not_ready: Option<Vec<String>>,
     /// Whether a majority of voters can be reached, which writes and reads by tag need.

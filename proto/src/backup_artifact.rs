@@ -1,6 +1,6 @@
 //! Form of a backup in another registry: an index under a tag, which lists manifests of two types. The layers of the
-//! first type, joined in order, are the backup file (`crate::backup`). Those of the second type are the blobs that it
-//! needs. All are listed, so that the registry keeps them.
+//! first type, joined in order, are the backup file (`crate::backup`). The layers of the second type are the blobs that
+//! the backup needs. Every blob is listed as a layer, so that the registry's garbage collection keeps it.
 
 use serde::{Deserialize, Serialize};
 

@@ -3,7 +3,8 @@
 use crate::digest::Digest;
 use crate::upload::UploadId;
 
-/// Bytes in a leaf; the last leaf of a blob may be shorter. A power of two, as BLAKE3 subtrees require.
+/// Bytes in a leaf, the part of a blob that one hash of its hash tree covers. The last leaf may be shorter. A power of
+/// two, as BLAKE3 subtrees require.
 pub const LEAF_SIZE: u64 = 256 * 1024;
 
 /// Returns how many leaves a blob of `size` bytes has; at least one.

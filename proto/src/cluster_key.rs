@@ -7,7 +7,7 @@
 //! - metrics key: `<hex>`, the SHA-256 of `shoal metrics 1` followed by the secret.
 //!
 //! Operators' commands log in with a token that is valid for a minute, `shoal-operator1.<seconds since 1970>.<hex>`:
-//! its expiry, and the HMAC of everything before the last point.
+//! its expiry, and the HMAC of everything before the last dot.
 
 use std::fmt;
 use std::str::FromStr;
@@ -96,7 +96,7 @@ impl ClusterKey {
         format!("{text}.{proof}")
     }
 
-    /// Returns whether the text is an operator's token that is valid at this time. An edge key makes none.
+    /// Returns whether the text is an operator's token that is valid at this time. Always false for an edge key.
     pub fn is_operator_token(&self, text: &str, now_s: u64) -> bool {
         let Some((signed, proof)) = text.rsplit_once('.') else { return false };
         let expires_s = signed.strip_prefix(OPERATOR_PREFIX).and_then(|text| text.parse::<u64>().ok());

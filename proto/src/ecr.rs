@@ -2,8 +2,8 @@
 //!
 //! Each service has a table, `ecr/ecr.model` and `ecr/ecr-public.model`, from which everything else is derived.
 //! [`Model::check`] parses a request and refuses what AWS would refuse. [`Model::check_output`] compares a response
-//! with the table. [`Failure`] is an error response, [`Output`] a successful one. [`PageTokenCodec`] creates the cursors of
-//! lists. This module does not execute operations, and knows neither HTTP nor repositories nor the time.
+//! with the table. [`Failure`] is an error response, [`Output`] a successful one. [`PageTokenCodec`] creates the
+//! cursors of lists. This module does not execute operations, and knows neither HTTP nor repositories nor the time.
 //!
 //! Handlers read members of an [`Input`] by name, as in `input.text("repositoryName")`. There is no Rust type for each
 //! of the 85 operations, because these would repeat the table in some thousand lines, and the values are already

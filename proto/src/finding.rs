@@ -121,7 +121,7 @@ pub struct Finding {
     pub is_uncertain: bool,
     /// At most 10 URLs.
     pub references: Vec<String>,
-    /// Newest statement about the vulnerability in this image: its author and the reason.
+    /// Newest statement (VEX or advisory) on whether the vulnerability affects this image: its author and the reason.
     pub statement: Option<String>,
 }
 
@@ -157,12 +157,12 @@ pub struct Coverage {
     /// Names of the system packages that a third party published. The distribution's advisories do not cover them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub third_party: Vec<String>,
-    /// Paths of the Java archives whose group is unknown, at most 100. They are no gap, because an application's own
-    /// archives look the same.
+    /// Paths of the Java archives whose group is unknown, at most 100. They are not reported as a [`Gap`], because an
+    /// application's own archives look the same.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unidentified: Vec<String>,
-    /// Packages that cannot be compared: `name version`. The version is empty if it is unknown. If the name is in doubt,
-    /// [`NAMESAKE_INFIX`] and the name of a vulnerable package follow.
+    /// Packages that cannot be compared with advisories: `name version`. The version is empty if it is unknown. If the
+    /// name is in doubt, [`NAMESAKE_INFIX`] and the name of a vulnerable package follow.
     pub unparsed: Vec<String>,
     /// Files that the scan could not read. See [`crate::package::Inventory::skipped`].
     pub skipped: Vec<SkippedFile>,
@@ -175,7 +175,8 @@ pub struct Coverage {
 
 /// Suffix of an ecosystem's name in [`Coverage::without_data`], for packages that a third party published.
 pub const THIRD_PARTY_SUFFIX: &str = ", not its own";
-/// Text before the vulnerable package that a Java archive in [`Coverage::unparsed`] may be.
+/// Text in an entry of [`Coverage::unparsed`], between a Java archive of uncertain group and the vulnerable package
+/// that the archive may be.
 pub const NAMESAKE_INFIX: &str = " may be the vulnerable ";
 
 /// Part of an image that was not compared with advisories, so that it may have unknown vulnerabilities.

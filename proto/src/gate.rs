@@ -89,8 +89,8 @@ pub enum GateMode {
     Enforce,
 }
 
-/// Effect of a gate on images without a scan, and on those of which a part could not be compared with advisories. An
-/// open gate still refuses findings in the other parts.
+/// Effect of a gate on images without a scan, and on those of which a part could not be compared with advisories. With
+/// [`FailMode::Open`], the gate still refuses images for findings in the parts that were compared.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum FailMode {

@@ -60,7 +60,7 @@ text_type! {
 }
 
 text_type! {
-    /// Name of a cluster, which only its cluster key has.
+    /// Name of a cluster, as written in its cluster key.
     ClusterName if is_label, else IdentityError::Cluster
 }
 
@@ -106,7 +106,7 @@ impl Region {
 }
 
 impl RegistryId {
-    /// Returns the public registry of an account. There is one for all regions.
+    /// Returns the public registry of an account. All regions share it.
     pub fn public(account: AccountId) -> Self {
         Self { account, region: Region(PUBLIC_REGION.to_owned()) }
     }

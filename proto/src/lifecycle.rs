@@ -101,7 +101,8 @@ pub enum Count {
     /// Images not pulled for this many days. Without extensions the action must be [`Action::Archive`].
     DaysSincePulled(u32),
     /// Images archived more than this many days ago, at least [`MIN_ARCHIVED_DAYS`]. The class must be
-    /// [`StorageClass::Archived`], which allows no other count, and the action [`Action::Expire`].
+    /// [`StorageClass::Archived`]. If a rule for that class has an action, the rule must use this count and
+    /// [`Action::Expire`].
     DaysSinceTransitioned(u32),
 }
 

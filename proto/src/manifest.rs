@@ -126,7 +126,8 @@ pub struct Descriptor {
 #[derive(Clone, Debug)]
 pub struct Manifest {
     pub kind: Kind,
-    /// Whether `mediaType` is missing, or written as in [`Kind::media_type`]. Older releases read no other manifests.
+    /// Whether `mediaType` is missing, or written as in [`Kind::media_type`]. Older releases cannot read a manifest for
+    /// which this is false.
     pub has_exact_type: bool,
     /// Configuration and layers of an image, in order; can contain duplicates. Empty for an index.
     pub blobs: Vec<Descriptor>,

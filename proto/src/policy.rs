@@ -114,8 +114,8 @@ pub struct Statement {
     /// Statement id, for people.
     pub sid: Option<String>,
     pub effect: Effect,
-    /// `Principal` or `NotPrincipal`. Policies of an identity have neither: there it matches everyone, because only
-    /// that identity uses them.
+    /// `Principal` or `NotPrincipal`. Policies of an identity have neither. In those, the element matches everyone,
+    /// because they apply only to that identity.
     pub principals: Element<PrincipalName>,
     /// `Action` or `NotAction`.
     pub actions: Element<ActionPattern>,

@@ -118,7 +118,7 @@ pub struct NodeSelector {
     pub nodes: Vec<String>,
     /// Only edges are selected.
     pub edges: bool,
-    /// Percentage of these nodes. The selection is always the same, and a larger percentage includes the nodes of a
+    /// Percentage of these nodes. The choice of nodes is deterministic, and a larger percentage includes the nodes of a
     /// smaller one.
     pub percent: u8,
 }

@@ -36,10 +36,10 @@ pub enum RangeSelection {
     Whole,
     /// At least one range, in the requested order. The ranges do not overlap.
     Parts(Vec<ByteRange>),
-    /// No existing byte. The response is 416.
+    /// No range selects an existing byte. The response is 416.
     Unsatisfiable,
-    /// More than [`MAX_RANGES`] ranges. The response is 400: the whole content could be a thousand times larger than the
-    /// requested part.
+    /// More than [`MAX_RANGES`] ranges. The response is 400, because the whole content could be a thousand times larger
+    /// than the requested part.
     TooMany,
 }
 
@@ -97,7 +97,7 @@ fn parse_one(text: &str, size: u64) -> Option<Option<ByteRange>> {
     Some(Some(ByteRange { start, end: last.saturating_add(1).min(size) }))
 }
 
-/// Parses a number that consists of digits only. Numbers above 64 bits become the largest one.
+/// Parses a number that consists of digits only. Numbers above 64 bits become `u64::MAX`.
 fn number(text: &str) -> Option<u64> {
     is_number(text).then(|| text.parse().unwrap_or(u64::MAX))
 }
@@ -147,7 +147,7 @@ impl FromStr for ChunkRange {
 }
 
 /// Returns the number of bytes that an upload has, by the `Range` header of its status. Registries send `0-0` both for
-/// one byte and for none, which counts as none.
+/// one byte and for none; it is read as 0 bytes.
 pub fn received_bytes(range: &str) -> u64 {
     let last = range.rsplit('-').next().and_then(|last| last.parse::<u64>().ok());
     last.filter(|last| *last > 0).map_or(0, |last| last.saturating_add(1))

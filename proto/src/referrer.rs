@@ -30,7 +30,8 @@ pub fn is_fallback_tag(tag: &Tag) -> bool {
     })
 }
 
-/// Returns the subject of a fallback tag. `None` for other tags, and for SHA-512, whose hashes are cut.
+/// Returns the subject of a fallback tag. `None` for other tags, and for SHA-512, whose hashes are truncated in the
+/// tag.
 pub fn subject_of_fallback_tag(tag: &Tag) -> Option<Digest> {
     let text = tag.as_str();
     let start = text.split_once('.').map_or(text, |(start, _)| start);

@@ -163,7 +163,7 @@ impl ScanRules {
     }
 
     /// Returns how often images of a repository are scanned, and the filters that match it. `scans_on_push` is the
-    /// setting of the repository itself, which applies if no rule matches.
+    /// setting of the repository itself, which applies if no rule matches and the scan type is basic.
     pub fn frequency(&self, name: &RepositoryName, scans_on_push: bool) -> (Frequency, Vec<&str>) {
         let matching = |rule: &&Rule| rule.repository_filters.iter().any(|filter| matches(filter, name));
         let rule = self.rules.iter().filter(matching).max_by_key(|rule| rule.scan_frequency);

@@ -72,13 +72,13 @@ const RPM_DISTRIBUTION_VENDORS: [(&str, &[&str]); 14] = [
     ("sles", &["suse"]),
 ];
 
-/// Publisher of a package. The later variants have less to do with the distribution.
+/// Publisher of a package, ordered from the distribution itself to a third party.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum PackageVendor {
     /// The distribution. Its advisories cover the package and all files of the package.
     Distribution,
-    /// Possibly the distribution. Its advisories are checked, but so are those for packages inside the package, so that
-    /// no finding is hidden.
+    /// Possibly the distribution. Its advisories are checked, and so are those for the language packages that this
+    /// package installed, so that no finding is hidden.
     Unknown,
     /// A third party. The distribution's advisories concern another package with this name.
     ThirdParty,

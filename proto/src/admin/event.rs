@@ -53,7 +53,8 @@ pub struct EventInfo {
     /// Scan events only: number of findings by severity.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub findings: Option<BTreeMap<Severity, u32>>,
-    /// ARN of the caller, or the name of the cluster's own activity. Empty for callers of other accounts.
+    /// ARN of the principal that made the change, or the name of the cluster's own activity. Empty if the reader
+    /// belongs to another account.
     pub actor: String,
     /// IP address of the client, as in the audit log. Only for callers that may read that log, and for webhooks.
     #[serde(skip_serializing_if = "Option::is_none")]

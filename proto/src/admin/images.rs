@@ -80,7 +80,7 @@ pub struct ImageInfo {
     pub partly_scanned: bool,
     /// An archived image cannot be pulled until it is restored.
     pub archived: bool,
-    /// The image cannot be deleted before this time. The largest 64-bit number means: never.
+    /// The image cannot be deleted before this time. `u64::MAX`: the protection has no end.
     pub protected_until_ms: Option<u64>,
 }
 

@@ -49,7 +49,7 @@ pub struct NodeReport {
     pub disk_full_ms: Option<u64>,
     /// Seconds by which the clock of the node is ahead of the cluster's time. Negative if it is behind.
     pub clock_seconds_ahead: Option<i64>,
-    /// End of the HTTPS certificate.
+    /// Time at which the HTTPS certificate expires.
     pub certificate_expires_ms: Option<u64>,
     /// Blobs that the node receives from other nodes, at most 20.
     pub fetches: Vec<RunningFetch>,

@@ -47,7 +47,7 @@ pub struct RepositoryInfo {
     /// Whether each blob of the repository should have copies in two regions.
     #[serde(default)]
     pub in_two_regions: bool,
-    /// The repository cannot be deleted before this time. The largest 64-bit number means: never.
+    /// The repository cannot be deleted before this time. `u64::MAX`: the protection has no end.
     pub protected_until_ms: Option<u64>,
 }
 
@@ -79,7 +79,7 @@ pub struct TwoRegionsRequest {
 pub struct TwoRegions {
     pub name: String,
     pub is_on: bool,
-    /// Whether the cluster has nodes in a second region. Without them, the copies are made once there are some.
+    /// Whether the cluster has nodes in a second region. If not, the copies are made after such nodes join.
     pub has_second_region: bool,
     /// Blobs of the repository that are sent to another region because of this change.
     pub blobs_to_copy: u64,

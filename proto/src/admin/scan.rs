@@ -27,8 +27,8 @@ pub struct ScanOnPush {
     pub is_on: bool,
 }
 
-/// Patterns of the repositories whose images are scanned after each push. Single repositories can have the same
-/// setting.
+/// Patterns of the repositories whose images are scanned after each push. A repository can also turn this on in its own
+/// settings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScanOnPushPatterns {
     pub patterns: Vec<String>,
@@ -77,7 +77,7 @@ pub struct ScanResult {
     /// Layers that come from the base image, by their digests. Empty: unknown, or there is none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub base_layers: Vec<Digest>,
-    /// Updates that fix findings of `report`, those that fix the most first.
+    /// Updates that fix findings of `report`, sorted by the number of fixed findings, the highest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub updates: Vec<PackageUpdate>,
 }

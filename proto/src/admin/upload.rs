@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 /// Unfinished uploads of layers on all nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Uploads {
-    /// The one that has been idle for longest first.
+    /// Sorted by idle time, the longest first.
     pub uploads: Vec<OpenUpload>,
     /// Whether there are more than the response contains.
     pub more: bool,

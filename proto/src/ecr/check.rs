@@ -60,7 +60,7 @@ impl Model {
     /// # Errors
     /// `SerializationException` if the body is too large, is not valid JSON, or has a value of the wrong type.
     /// Otherwise the first violated constraint, in the order of the members in the table: `InvalidParameterException`,
-    /// or `ValidationException` if the operation does not have the former.
+    /// or `ValidationException` if the model does not list `InvalidParameterException` for the operation.
     pub fn check(operation: Operation, body: &[u8]) -> Result<Input<'_>, Failure> {
         let limit = Self::body_limit(operation);
         if body.len() > limit {

@@ -7,9 +7,9 @@ use crate::ecr::names::OperationName;
 
 /// Maximum number of items in a list for which AWS sets no limit.
 pub const MAX_ITEMS: i64 = 1000;
-/// Maximum length in bytes of a text that can match a pattern. No shape with a pattern has a larger maximum than 2048.
-/// The limit matters for layer digests, which have no maximum: it keeps the matcher from reading a text as long as the
-/// body.
+/// Maximum length in bytes of a text that can match a pattern. Shapes with a pattern allow at most 2048 characters,
+/// except layer digests, which have no maximum. For these, this limit keeps the matcher from reading a text as long as
+/// the body.
 pub const MAX_MATCHED: usize = 4096;
 
 /// All operations and shapes of one service.

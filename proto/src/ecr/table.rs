@@ -30,8 +30,8 @@ fn parsed(text: &'static str) -> Model {
 }
 
 impl Model {
-    /// Returns the model of a service. The first call parses it, which takes milliseconds, so nodes make it when they
-    /// start.
+    /// Returns the model of a service. The first call parses it, which takes milliseconds, so nodes call this function
+    /// when they start.
     pub fn of(service: Service) -> &'static Self {
         match service {
             Service::Ecr => &ECR,

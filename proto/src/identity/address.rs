@@ -95,8 +95,8 @@ impl Host {
 }
 
 /// Returns whether the text is a DNS name in lower case. `_` is allowed because container networks use it. The last
-/// label must contain a letter: resolvers read `127.1` or `0x7f000001` as IP addresses, which would bypass all checks
-/// of IP addresses.
+/// label must neither be all digits nor begin with `0x`: resolvers read `127.1` or `0x7f000001` as IP addresses, which
+/// would bypass all checks of IP addresses.
 fn is_name(text: &str) -> bool {
     let is_allowed =
         |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || matches!(byte, b'-' | b'_');

@@ -136,8 +136,8 @@ fn count(members: &Members) -> Result<Count, LifecyclePolicyError> {
     if has_unit == needs_unit { Ok(count(number)) } else { Err(LifecyclePolicyError::Shape) }
 }
 
-/// Checks whether the count fits the storage class and the action. A rule that keeps images may use every count of its
-/// storage class.
+/// Checks whether the count fits the storage class and the action. A rule that keeps images may use every count, except
+/// `sinceImageTransitioned` on active images.
 fn check_combination(
     selection: &Selection,
     action: Option<Action>,

@@ -16,7 +16,7 @@ use crate::text::{consists_of, shorten};
 /// Maximum length of an action in bytes, including the service (IAM: 128 on each side of the colon).
 const MAX_ACTION: usize = 257;
 
-/// Actions of `ecr` that are permissions only.
+/// Actions of `ecr` that policies can name, but that are not operations of the API.
 const PERMISSIONS: [&str; 3] = ["BatchImportUpstreamImage", "GetImageCopyStatus", "ReplicateImage"];
 
 static ECR: LazyLock<Vec<&'static str>> =
@@ -51,7 +51,7 @@ pub struct ActionName {
 /// Prefixes in the names of actions that change nothing.
 const READ_PREFIXES: [&str; 7] =
     ["Get", "List", "Describe", "BatchGet", "BatchCheck", "Simulate", "Validate"];
-/// Matches a prefix in [`READ_PREFIXES`], but it issues a token.
+/// Action that begins with one of [`READ_PREFIXES`], but is not read-only, because it issues a token.
 const TOKEN_ACTION: &str = "GetAuthorizationToken";
 
 impl ActionName {

@@ -6,7 +6,8 @@ use crate::policy::action::ActionError;
 use crate::policy::condition::ConditionError;
 use crate::policy::pattern::PatternError;
 
-/// Reason why a policy is refused. Clients of ECR's API see only [`PolicyKind::refusal`](crate::policy::PolicyKind::refusal).
+/// Reason why a policy is refused. Clients of ECR's API see only
+/// [`PolicyKind::refusal`](crate::policy::PolicyKind::refusal).
 #[derive(Debug, thiserror::Error)]
 pub enum PolicyError {
     #[error("a policy may have at most {MAX_POLICY} characters")]

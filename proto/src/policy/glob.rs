@@ -16,7 +16,7 @@ pub enum Case {
 }
 
 /// Greedy matching with backtracking to the last `*` only. It stops when the text is too short, because a longer match
-/// of `*` would not help. So it reads the text at most once for each of its characters.
+/// of `*` would not help. So the time is at worst the product of both lengths.
 pub(super) fn glob(pattern: &[u8], text: &[u8], case: Case) -> bool {
     let same = |a: u8, b: u8| match case {
         Case::Sensitive => a == b,

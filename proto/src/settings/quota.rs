@@ -72,8 +72,9 @@ impl Quota {
         matches!(self, Self::Images | Self::Tags | Self::LayerBytes | Self::RepositoryBytes)
     }
 
-    /// Returns the default. The values are those of Amazon ECR, but request rates are unlimited, and CI may tag an
-    /// unchanged image at each commit. AWS documents no number for creation templates.
+    /// Returns the default. The values are those of Amazon ECR, except that request rates are unlimited, and that an
+    /// image may have more tags, because CI may tag an unchanged image at each commit. AWS documents no number for
+    /// creation templates.
     pub fn default_limit(self) -> u64 {
         match self {
             Self::Repositories | Self::Images => 100_000,

@@ -71,7 +71,8 @@ fn seconds(text: &str) -> Result<u32, Invalid> {
     seconds.ok_or(Invalid::Expires)
 }
 
-/// Returns whether a header must be signed: its name begins with `x-amz-`. `x-amzn-trace-id` does not.
+/// Returns whether the name of a header or query parameter begins with `x-amz-`, in any case. Such headers must be
+/// signed; `x-amzn-trace-id` need not be.
 pub(super) fn is_amz(name: &str) -> bool {
     name.get(..6).is_some_and(|begin| begin.eq_ignore_ascii_case("x-amz-"))
 }

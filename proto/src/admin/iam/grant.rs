@@ -18,7 +18,7 @@ use crate::text::serialize_as_text;
 pub enum GrantTarget {
     /// User, group or role in the account of the caller.
     Entity(IamEntityRef),
-    /// All principals of another account whom that account's root allows to use the right.
+    /// Another account. Its root decides which of its principals may use the right.
     Account(AccountId),
 }
 
