@@ -14,6 +14,7 @@ use crate::agent::download_agent;
 use crate::client::ClientError;
 use crate::output::{columns, render};
 use crate::progress::WaitIndicator;
+use crate::query::percent_encoded;
 
 /// Largest file that is read from a mirror, in bytes.
 const MAX_FILE: u64 = 1 << 30;
@@ -105,11 +106,17 @@ fn download_advisories(
         ecosystems = names.lines().map(str::trim).filter(is_ecosystem).map(str::to_owned).collect();
     }
     for ecosystem in &ecosystems {
-        let file = format!("{ecosystem}/all.zip");
+        let file = archive_path(ecosystem);
         let added = import.add_zip(Cursor::new(fetch(&file)?));
         added.map_err(|error| ClientError::refused(format!("{file}: {error}")))?;
     }
     Ok(())
+}
+
+/// Returns the path of an ecosystem's advisories below the URL of a mirror.
+fn archive_path(ecosystem: &str) -> String {
+    // Scripts may pass `Red%20Hat`, the only spelling that worked in earlier releases.
+    format!("{}/all.zip", percent_encoded(&ecosystem.replace("%20", " ")))
 }
 
 fn show(advisories: &Advisories) -> String {
@@ -124,4 +131,16 @@ fn show(advisories: &Advisories) -> String {
     let line = |what: &str, data: &DataSetInfo| format!("{what}: {} of {}\n", data.digest, data.changed);
     let previous = advisories.previous.as_ref().map(|data| line("before", data)).unwrap_or_default();
     format!("{table}\n{}{previous}", line("now", current))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ecosystems_are_escaped_in_urls() {
+        assert_eq!(archive_path("crates.io"), "crates.io/all.zip");
+        assert_eq!(archive_path("Red Hat"), "Red%20Hat/all.zip");
+        assert_eq!(archive_path("Red%20Hat"), "Red%20Hat/all.zip");
+    }
 }
