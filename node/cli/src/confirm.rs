@@ -3,6 +3,7 @@
 use std::io::{self, BufRead as _, IsTerminal as _, Write as _};
 
 use crate::client::ClientError;
+use crate::output::printable;
 
 /// Arguments of commands that ask for confirmation.
 #[derive(Clone, Copy, Debug, clap::Args)]
@@ -37,7 +38,7 @@ fn has_terminal() -> bool {
 }
 
 fn ask_on_terminal(question: &str) -> Result<(), ClientError> {
-    let _ = write!(io::stderr(), "{question} [y/N] ");
+    let _ = write!(io::stderr(), "{} [y/N] ", printable(question));
     let mut answer = String::new();
     let _ = io::stdin().lock().read_line(&mut answer);
     let is_yes = matches!(answer.trim().to_ascii_lowercase().as_str(), "y" | "yes");

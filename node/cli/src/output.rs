@@ -24,7 +24,7 @@ pub enum Format {
 /// Formats `document` as JSON or YAML, or with `table`.
 pub fn render<T: Serialize>(format: Format, document: &T, table: impl FnOnce(&T) -> String) -> String {
     match format {
-        Format::Table => table(document),
+        Format::Table => printable(&table(document)),
         // Cannot fail: all our documents have text keys. If it did, the output would be an empty line.
         Format::Json => serde_json::to_string_pretty(document).unwrap_or_default() + "\n",
         Format::Yaml => yaml(document),
@@ -38,10 +38,23 @@ pub(crate) fn render_one_of_many<T: Serialize>(
     text: impl FnOnce(&T) -> String,
 ) -> String {
     match format {
-        Format::Table => text(document),
+        Format::Table => printable(&text(document)),
         Format::Json => serde_json::to_string(document).unwrap_or_default() + "\n",
         Format::Yaml => format!("---\n{}", yaml(document)),
     }
+}
+
+/// Replaces control characters with `?`, so that text from images or servers cannot send commands to the terminal.
+/// Keeps tabs and line ends, also CRLF.
+pub(crate) fn printable(text: &str) -> String {
+    let is_unsafe = |character: char| character.is_control() && !matches!(character, '\n' | '\t');
+    let parts: Vec<String> = text.split("\r\n").map(|part| part.replace(is_unsafe, "?")).collect();
+    parts.join("\r\n")
+}
+
+/// Makes a value printable in one line, so that it cannot imitate further rows of a table.
+fn cell(value: &str) -> String {
+    printable(&value.replace(['\t', '\r', '\n'], " "))
 }
 
 fn yaml(document: &impl Serialize) -> String {
@@ -51,6 +64,7 @@ fn yaml(document: &impl Serialize) -> String {
 /// Formats rows below a line of titles.
 pub(crate) fn columns(titles: &[&str], rows: impl IntoIterator<Item = Vec<String>>) -> String {
     let mut table = plain();
+    let rows = rows.into_iter().map(|row| row.iter().map(|value| cell(value)).collect::<Vec<_>>());
     table.set_header(titles.to_vec()).add_rows(rows);
     text(&table)
 }
@@ -58,7 +72,7 @@ pub(crate) fn columns(titles: &[&str], rows: impl IntoIterator<Item = Vec<String
 /// Formats one name and value on each line.
 pub fn pairs(rows: impl IntoIterator<Item = (&'static str, String)>) -> String {
     let mut table = plain();
-    table.add_rows(rows.into_iter().map(|(name, value)| [name.to_owned(), value]));
+    table.add_rows(rows.into_iter().map(|(name, value)| [name.to_owned(), cell(&value)]));
     text(&table)
 }
 
@@ -114,12 +128,22 @@ pub(crate) fn print(text: &str) -> bool {
 
 /// Prints a message to standard error, because programs may read standard output.
 pub fn warn(message: &str) {
-    let _ = writeln!(io::stderr(), "shoal: {message}");
+    let _ = writeln!(io::stderr(), "shoal: {}", printable(message));
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn text_output_has_no_terminal_escapes() {
+        let text = |_: &u8| "a\u{1b}[2J\u{9b}\rb\tc\r\nd\n".to_owned();
+        assert_eq!(render(Format::Table, &0, text), "a?[2J??b\tc\r\nd\n");
+        assert_eq!(render_one_of_many(Format::Table, &0, text), "a?[2J??b\tc\r\nd\n");
+        let value = "a\u{1b}[2J\nb".to_owned();
+        assert!(pairs([("User", value.clone())]).ends_with(" a?[2J b\n"));
+        assert_eq!(columns(&["MADE BY"], [vec![value]]), "MADE BY\na?[2J b\n");
+    }
 
     #[test]
     fn bytes_are_short() {

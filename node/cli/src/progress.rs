@@ -7,7 +7,7 @@ use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use crate::output::bytes;
+use crate::output::{bytes, printable};
 
 /// Interval on a terminal, where each line replaces the last one.
 const TERMINAL_INTERVAL: Duration = Duration::from_secs(1);
@@ -70,7 +70,7 @@ impl StatusLine {
         }
         self.shown = Some(Instant::now());
         let (start, end) = if self.is_terminal { (CLEAR_LINE, "") } else { ("", "\n") };
-        let _ = write!(io::stderr(), "{start}{text}{end}");
+        let _ = write!(io::stderr(), "{start}{}{end}", printable(text));
     }
 }
 
