@@ -186,14 +186,24 @@ fn hosts_toml(server: &str, node: &str, authorization: Option<&str>, ca: Option<
     text
 }
 
+/// Reads a file, and replaces bytes that are not UTF-8. Returns `None` only if the file does not exist.
+fn read_if_exists(path: &Path) -> Result<Option<String>, ClientError> {
+    match fs::read(path) {
+        Ok(bytes) => Ok(Some(String::from_utf8_lossy(&bytes).into_owned())),
+        Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => {
+            Ok(None)
+        }
+        Err(error) => Err(file_error(path)(error)),
+    }
+}
+
 /// Writes the file of one registry. After a crash, running the command again completes it: the old file is still there
 /// under one of its two names.
 fn install(folder: &Path, text: &str) -> Result<(), ClientError> {
     fs::create_dir_all(folder).map_err(file_error(folder))?;
     let (path, before) = (folder.join(HOSTS_FILE), folder.join(BACKUP_FILE));
-    match fs::read_to_string(&path) {
-        Ok(known) if !known.starts_with(MARKER) => fs::rename(&path, &before).map_err(file_error(&before))?,
-        _ => {}
+    if read_if_exists(&path)?.is_some_and(|known| !known.starts_with(MARKER)) {
+        fs::rename(&path, &before).map_err(file_error(&before))?;
     }
     // Only its owner may read the new file, because it may contain a password.
     write_atomically(&path, file_error(&path), |file| {
@@ -220,7 +230,7 @@ fn our_files(dir: &Path) -> Result<Vec<(String, String)>, ClientError> {
     };
     let mut found = Vec::new();
     for entry in entries.flatten() {
-        let text = fs::read_to_string(entry.path().join(HOSTS_FILE)).unwrap_or_default();
+        let text = read_if_exists(&entry.path().join(HOSTS_FILE))?.unwrap_or_default();
         if text.starts_with(MARKER) {
             found.push((entry.file_name().to_string_lossy().into_owned(), text));
         }
@@ -263,37 +273,5 @@ fn show(status: &ContainerdStatus, paths: &ContainerdPaths) -> String {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn registries_have_the_name_of_their_images() {
-        let parsed = |text: &str| parse_registry(text).ok();
-        let both = |name: &str, url: &str| Some((name.to_owned(), url.to_owned()));
-        assert_eq!(parsed("docker.io"), both("docker.io", "https://registry-1.docker.io"));
-        assert_eq!(parsed("http://10.0.0.1:5000/"), both("10.0.0.1:5000", "http://10.0.0.1:5000"));
-        assert_eq!(parsed("quay.io"), both("quay.io", "https://quay.io"));
-        for text in ["", "..", "a/b", "https://", "a b", "../x"] {
-            assert_eq!(parsed(text), None, "{text}");
-        }
-    }
-
-    #[test]
-    fn what_was_there_before_comes_back() {
-        let dir = std::env::temp_dir().join(format!("shoal-edge-{}", std::process::id()));
-        let (folder, other) = (dir.join("docker.io"), dir.join("quay.io"));
-        fs::create_dir_all(&folder).expect("a folder");
-        fs::write(folder.join(HOSTS_FILE), "theirs").expect("a file");
-        for node in ["http://one", "http://two"] {
-            install(&folder, &hosts_toml("https://x", node, Some("eDp5"), None)).expect("installed");
-            install(&other, &hosts_toml("https://y", node, None, None)).expect("installed");
-        }
-        let found = our_files(&dir).expect("readable");
-        assert_eq!(found.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>(), ["docker.io", "quay.io"]);
-        assert!(found[0].1.contains("[host.\"http://two\"]") && found[0].1.contains("Basic eDp5"));
-        found.iter().for_each(|(name, _)| uninstall(&dir.join(name)).expect("taken back"));
-        assert_eq!(fs::read_to_string(folder.join(HOSTS_FILE)).expect("a file"), "theirs");
-        assert!(!other.exists());
-        fs::remove_dir_all(&dir).expect("gone");
-    }
-}
+#[path = "edge_test.rs"]
+mod tests;
