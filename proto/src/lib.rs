@@ -18,6 +18,7 @@ pub mod ecr;
 pub mod finding;
 pub mod gate;
 pub mod grant;
+pub mod host;
 pub mod identity;
 pub mod image_manifests;
 pub mod integration;

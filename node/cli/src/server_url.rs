@@ -3,6 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
+use proto::host::is_loopback;
 use serde::{Deserialize, Serialize};
 use ureq::http::Uri;
 
@@ -35,10 +36,7 @@ impl ServerUrl {
 
     /// Returns whether passwords are sent to this server unencrypted over a network.
     pub(crate) fn is_insecure(&self) -> bool {
-        let host = self.host();
-        let name = host.rsplit_once(':').map_or(host, |(name, _)| name);
-        let is_local = matches!(name, "localhost" | "[::1]") || name.starts_with("127.");
-        self.0.starts_with("http://") && !is_local
+        self.0.starts_with("http://") && !is_loopback(self.host())
     }
 }
 
@@ -112,6 +110,9 @@ mod tests {
         for local in ["http://127.0.0.1:5000", "http://localhost", "http://[::1]:5000", "https://a.example"] {
             assert_eq!(is_insecure(local), Ok(false), "{local}");
         }
-        assert_eq!(is_insecure("http://10.0.0.1:5000"), Ok(true));
+        assert_eq!(is_insecure("http://[::1]"), Ok(false));
+        for remote in ["http://10.0.0.1:5000", "http://127.example.com", "http://[2001:db8::1]"] {
+            assert_eq!(is_insecure(remote), Ok(true), "{remote}");
+        }
     }
 }

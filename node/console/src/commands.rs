@@ -1,6 +1,8 @@
 //! Commands for docker, helm and oras that users copy from the pages. They contain the address at which the browser
 //! reached the registry.
 
+use proto::host::is_loopback;
+
 /// Address of a registry, as `scheme://host`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RegistryAddress {
@@ -68,8 +70,7 @@ impl RegistryAddress {
     /// Returns the setting for `/etc/docker/daemon.json` that lets Docker use plain HTTP with this address. `None`: the
     /// address uses https or is on this machine, so Docker needs no setting.
     pub fn docker_setting(&self) -> Option<String> {
-        let is_local = ["127.", "localhost", "[::1]"].iter().any(|start| self.host.starts_with(start));
-        let is_needed = !self.is_https && !is_local;
+        let is_needed = !self.is_https && !is_loopback(&self.host);
         is_needed.then(|| format!(r#"{{ "insecure-registries": ["{}"] }}"#, self.host))
     }
 }
@@ -150,6 +151,9 @@ mod tests {
         let setting = |url| RegistryAddress::new(url).docker_setting();
         for url in ["https://a", "http://127.0.0.1:5000", "http://localhost:5000", "http://[::1]:5000"] {
             assert_eq!(setting(url), None, "{url}");
+        }
+        for url in ["http://localhost.example.com", "http://127.example.com:5000"] {
+            assert!(setting(url).is_some(), "{url}");
         }
         assert_eq!(setting("http://a:5000").as_deref(), Some(r#"{ "insecure-registries": ["a:5000"] }"#));
     }
