@@ -174,7 +174,7 @@ pub enum Command {
     /// Show, start, pause and cancel background jobs
     #[command(subcommand)]
     Job(job::Command),
-    /// Plan and apply changes of the nodes' zones and capacity
+    /// Plan and apply changes of node capacity, and the draining of nodes
     #[command(subcommand)]
     Layout(layout::Command),
     /// Write status, settings, metrics and logs into a file, for those who help you
