@@ -49,7 +49,7 @@ pub enum GateError {
     #[error("a gate has at most {MAX_EXCEPTIONS} exceptions")]
     Exceptions,
     /// A name, reason or owner is empty or too long.
-    #[error("names, reasons and owners have 1 to {MAX_TEXT} characters")]
+    #[error("names, reasons and owners have 1 to {MAX_TEXT} bytes and no control characters")]
     Text,
 }
 

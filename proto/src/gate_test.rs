@@ -52,3 +52,12 @@ fn a_key_counts_on_its_first_and_last_day() {
         ["2026-01-01", "2026-01-02", "2026-01-03", "2026-01-04"].map(|text| key.is_valid_on(day(text)));
     assert_eq!(counts, [false, true, true, false]);
 }
+
+#[test]
+fn texts_are_limited_in_bytes_as_the_error_says() {
+    let read = |name: String| {
+        Gate::read(&format!(r#"{{"signatures":{{"needed":1,"keys":[{{"name":"{name}","pem":"x"}}]}}}}"#))
+    };
+    assert!(read("ü".repeat(128)).is_ok());
+    assert!(read("ü".repeat(129)).unwrap_err().to_string().contains("256 bytes"));
+}

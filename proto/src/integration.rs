@@ -26,7 +26,7 @@ pub struct ImageFilter {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("each list has at most {MAX_PATTERNS} patterns of 1 to {MAX_PATTERN} characters")]
+#[error("each list has at most {MAX_PATTERNS} patterns of 1 to {MAX_PATTERN} bytes")]
 pub struct ImageFilterError;
 
 impl ImageFilter {
