@@ -202,12 +202,13 @@ fn to_range(range: OsvRange, order: VersionOrder) -> Range {
         })
         .flatten()
         .collect();
-    sort(&mut events, order);
+    sort_and_join(&mut events, order);
     Range { is_semver, events }
 }
 
-/// Sorts events by version. Leaves them unsorted if a version is invalid. Such a range cannot be compared.
-fn sort(events: &mut [Event], order: VersionOrder) {
+/// Sorts events by version and joins adjacent intervals. Changes nothing if a version is invalid.
+/// Such a range cannot be compared.
+fn sort_and_join(events: &mut Vec<Event>, order: VersionOrder) {
     let is_lowest = |event: &Event| *event == Event::Introduced("0".to_owned());
     if !events.iter().all(|event| is_lowest(event) || order.is_valid(event.version())) {
         return;
@@ -216,4 +217,20 @@ fn sort(events: &mut [Event], order: VersionOrder) {
         let versions = || order.compare(a.version(), b.version()).unwrap_or(std::cmp::Ordering::Equal);
         is_lowest(b).cmp(&is_lowest(a)).then_with(versions).then_with(|| a.cmp(b))
     });
+    // At one version, `Introduced` sorts first. If an interval is already open there, the end belongs to that interval
+    // and the next one continues it, so both events are dropped. Otherwise they are an interval of their own.
+    for event in std::mem::take(events) {
+        let is_continued = match (events.as_slice(), &event) {
+            (
+                [.., Event::Introduced(_), Event::Introduced(start)],
+                Event::Fixed(end) | Event::LastAffected(end),
+            ) => order.compare(start, end).is_some_and(std::cmp::Ordering::is_eq),
+            _ => false,
+        };
+        if is_continued {
+            events.pop();
+        } else {
+            events.push(event);
+        }
+    }
 }

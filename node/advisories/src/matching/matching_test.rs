@@ -178,6 +178,34 @@ fn ranges_hold_what_lies_between_their_events() {
 }
 
 #[test]
+fn adjacent_intervals_are_joined_and_empty_ones_stay_empty() {
+    // Each case has the fixed versions that are reported for 1.5, 2, 2.5 and 3. `-`: not affected.
+    for (events, expected) in [
+        ("introduced=1 fixed=2 introduced=2 fixed=3", ["3", "3", "3", "-"]),
+        ("introduced=2 fixed=3 introduced=0 fixed=2.0", ["3", "3", "3", "-"]),
+        ("introduced=1 last_affected=2 introduced=2 fixed=3", ["3", "3", "3", "-"]),
+        ("introduced=2 fixed=2", ["-", "-", "-", "-"]),
+        ("introduced=2 last_affected=2", ["-", "", "-", "-"]),
+        ("introduced=1 fixed=2 introduced=2 fixed=2", ["2", "-", "-", "-"]),
+        ("introduced=2 fixed=2 introduced=2 fixed=3", ["-", "3", "3", "-"]),
+    ] {
+        let pairs = events.split(' ').map(|event| event.split_once('=').unwrap());
+        let list: Vec<_> = pairs.map(|(kind, version)| serde_json::json!({kind: version})).collect();
+        let record = serde_json::json!({"id": "PYSEC-1", "affected": [{
+            "package": {"ecosystem": "PyPI", "name": "a"},
+            "ranges": [{"type": "ECOSYSTEM", "events": list}]}]});
+        let data = data_of(&[&record.to_string()]);
+        let fixed = |version: &str| {
+            let packages = vec![package(PackageKind::PyPi, "a", version)];
+            let report = find(&data, &inventory("debian", "12", packages));
+            let finding = report.findings.first();
+            finding.map_or("-".to_owned(), |finding| finding.fixed_version.clone().unwrap_or_default())
+        };
+        assert_eq!(["1.5", "2", "2.5", "3"].map(fixed), expected, "{events}");
+    }
+}
+
+#[test]
 fn a_report_says_what_could_not_be_compared() {
     let data = data_of(&[&record("PYSEC-1", "PyPI", "a", "2", "")]);
     let packages = vec![
