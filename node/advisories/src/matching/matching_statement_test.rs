@@ -113,6 +113,10 @@ fn analyses_in_cyclonedx_documents_are_statements() {
     ] {
         assert_eq!(state(analysis, affected.clone()), expected, "{analysis} {affected}");
     }
+    for purl in ["pkg:npm/@a/b", "pkg:npm/@a/b@1.0.0"] {
+        let affected = serde_json::json!({"ref": purl, "versions": versions("unaffected")});
+        assert_eq!(state("not_affected", affected), FixState::NotAffected, "{purl}");
+    }
     let without_analysis =
         serde_json::json!({"bomFormat": "CycloneDX", "specVersion": "1.6", "components": []});
     assert_eq!(with_attached(&without_analysis), (FixState::Fixed, vec![]));

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use percent_encoding::percent_decode_str;
 use serde_json::Value;
 
-use super::product::Product;
+use super::product::{Product, split_version};
 use super::vex::{VexStatement, VexStatus, array, text, time};
 
 /// Returns the statements of a document. A bill of materials without an analysis of vulnerabilities has none.
@@ -94,7 +94,7 @@ fn product(
     let covered_status = if is_harmless { "unaffected" } else { "affected" };
     let covered =
         versions.iter().filter(|version| version["status"].as_str().unwrap_or("affected") == covered_status);
-    let path = purl.split(['@', '?', '#']).next().unwrap_or_default();
+    let (path, _) = split_version(purl);
     let names = covered.filter_map(|version| Some(format!("{path}@{}", version["version"].as_str()?)));
     Some(Product::new(names.collect(), Vec::new()))
 }

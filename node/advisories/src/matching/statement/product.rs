@@ -81,12 +81,8 @@ fn is_end_of_path(end: &str, path: &str) -> bool {
 /// Qualifiers are ignored.
 fn is_purl_of(purl: &str, package: &Package, release: Option<&OsRelease>) -> bool {
     let Some(rest) = purl.strip_prefix("pkg:") else { return false };
-    let rest = rest.split(['?', '#']).next().unwrap_or_default();
-    let (path, version) = match rest.rsplit_once('@') {
-        Some((path, version)) if !version.contains('/') => (path, Some(decode(version))),
-        _ => (rest, None),
-    };
-    let path = decode(path);
+    let (path, version) = split_version(rest);
+    let (path, version) = (decode(path), version.map(decode));
     let kind = package.kind;
     let is_named = |name: &str| match kind {
         PackageKind::Deb | PackageKind::Apk | PackageKind::Rpm => namespaces(release)
@@ -98,6 +94,16 @@ fn is_purl_of(purl: &str, package: &Package, release: Option<&OsRelease>) -> boo
     std::iter::once((&package.name, &package.version)).chain(source).any(|(name, installed)| {
         is_named(name) && version.as_ref().is_none_or(|version| is_version(version, installed, kind))
     })
+}
+
+/// Splits a package URL into the part before the version, and the version. Drops qualifiers and the subpath. The `@` of
+/// an npm scope may be unencoded.
+pub(super) fn split_version(purl: &str) -> (&str, Option<&str>) {
+    let purl = purl.split(['?', '#']).next().unwrap_or_default();
+    match purl.rsplit_once('@') {
+        Some((path, version)) if !version.contains('/') => (path, Some(version)),
+        _ => (purl, None),
+    }
 }
 
 /// Returns the namespaces of a distribution in package URLs: its id, and the name of its vendor if tools use that.
