@@ -218,7 +218,7 @@ pub(crate) async fn protect(
     let (name, reference) = parse_image_name(&request.target)?;
     let repository = admin.repository(request.registry.as_deref(), name)?;
     let action = if reference.is_some() { "ecr:BatchDeleteImage" } else { "ecr:DeleteRepository" };
-    let caller = admin.authorize_repository(&repository, action).await?.caller;
+    let identity = admin.authorize_repository(&repository, action).await?;
     let digest = match reference {
         // Archived images can be protected, too.
         Some(Reference::Tag(tag)) => {
@@ -228,6 +228,10 @@ pub(crate) async fn protect(
         Some(Reference::Digest(digest)) => Some(digest),
         None => None,
     };
+    if let Some(digest) = &digest {
+        let tags = state::tag::tags_of_manifest(&admin.metadata.read().await?, &repository, digest)?;
+        admin.authorize_tags((&repository, action), &tags, &identity)?;
+    }
     let until_ms = match request.days {
         None => Some(u64::MAX),
         Some(0) => None,
@@ -240,7 +244,7 @@ pub(crate) async fn protect(
     };
     let target = digest.map_or_else(|| name.to_owned(), |digest| format!("{name}@{digest}"));
     let command = ImageCommand::Protect { repository, digest, until_ms };
-    let command = Command::Image(Box::new(command)).with_author(admin.connection.author(&caller));
+    let command = Command::Image(Box::new(command)).with_author(admin.connection.author(&identity.caller));
     match admin.propose(command).await? {
         Response::ImageChanged => {
             Ok(Json(Protection { target, until_ms: until_ms.filter(|until_ms| *until_ms < u64::MAX) }))

@@ -83,6 +83,11 @@ pub(super) async fn plan(
         }
         let steps: Vec<_> = plan.steps(&repository).collect();
         drop(plan);
+        let mut expiring =
+            steps.iter().map(|(_, image)| image).filter(|image| image.action == Action::Expire);
+        tokio::task::block_in_place(|| {
+            expiring.try_for_each(|image| admin.authorize_tags((&repository, action), &image.tags, &identity))
+        })?;
         let LifecycleCounts { expired, archived, kept } =
             execute_steps(&admin.metadata, &steps, &admin.connection.author(&identity.caller), |_| ())
                 .await?;

@@ -45,6 +45,8 @@ pub(crate) async fn delete(admin: AdminRequest) -> JsonResponse<Report> {
         let planned = match (planned, &reference) {
             (Err(DeletionRefusal::NotFound), Reference::Digest(digest)) if query.permanent => {
                 drop(reader);
+                let tags = admin.registry.tags_in_trash(&repository, digest).await?;
+                admin.authorize_tags((&repository, action), &tags, &identity)?;
                 return empty_trash(&admin, &repository, *digest, scope, &query).await;
             }
             (planned, _) => planned.map_err(deletion_error)?,
