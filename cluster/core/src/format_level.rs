@@ -50,6 +50,8 @@ pub const CLIENT_ADDRESSES: u32 = 9;
 pub const CONDITIONAL_UNTAGGING: u32 = 9;
 /// First level at which an image with many tags stores an upper bound of their number.
 pub const TAG_BOUNDS: u32 = 9;
+/// First level at which the policy of a registry can be deleted only if it is unchanged.
+pub const CONDITIONAL_POLICY_DELETION: u32 = 9;
 /// Oldest level that the first release supports. That release encodes it as 0, so 0 in a message means this level.
 const UNSPECIFIED: u32 = 2;
 

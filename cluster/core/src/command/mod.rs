@@ -111,6 +111,9 @@ impl Command {
             },
             Self::Repository(command) => match **command {
                 RepositoryCommand::SetSurvivesRegionLoss { .. } => format_level::REGION_LOSS,
+                RepositoryCommand::PutRegistryDocument(ref put) if put.deletes_policy() => {
+                    format_level::CONDITIONAL_POLICY_DELETION
+                }
                 _ => format_level::OLDEST,
             },
             Self::Node(command) => match **command {

@@ -36,6 +36,14 @@ pub struct PutRegistryDocument {
     pub jobs: Vec<Job>,
 }
 
+impl PutRegistryDocument {
+    /// Whether the command deletes the registry's policy if the condition holds. An empty text, which is never a valid
+    /// policy, requests this. Needs [`CONDITIONAL_POLICY_DELETION`](crate::format_level::CONDITIONAL_POLICY_DELETION).
+    pub(crate) fn deletes_policy(&self) -> bool {
+        self.kind == RegistryDocument::Policy && self.text.is_empty()
+    }
+}
+
 /// Condition on the present document.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DocumentCondition {
@@ -73,7 +81,7 @@ pub enum RepositoryCommand {
     /// Deletes the manifests of a repository, with their tags: at most `limit`, at least 1. Repeat the command until
     /// the response says that it is done.
     Clear { repository: RepositoryId, limit: u32 },
-    /// Stores a document of a registry.
+    /// Stores a document of a registry. A policy with an empty text is deleted instead.
     PutRegistryDocument(PutRegistryDocument),
     /// Deletes a document of a registry.
     DeleteRegistryDocument { registry: RegistryId, kind: RegistryDocument, id: DocumentId },

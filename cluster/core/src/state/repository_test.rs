@@ -495,6 +495,23 @@ fn documents_of_a_registry_are_made_replaced_and_deleted() {
 }
 
 #[test]
+fn an_empty_text_deletes_the_policy_of_a_registry_only_if_it_is_unchanged() {
+    use DocumentCondition::{Create, Replace};
+    let mut cluster = TestCluster::new();
+    let kind = RegistryDocument::Policy;
+    let put = |text, condition| put_document(kind, "a/", text, condition);
+    cluster.run(put("1", Create));
+    let first = cluster.index;
+    cluster.run(put("2", Replace(first)));
+    let second = cluster.index;
+    cluster.refused(put("", Replace(first)), R::DocumentChanged);
+    assert_eq!(cluster.run(put("", Replace(second))), Response::Deleted);
+    assert_eq!(document::document(&cluster.view, &registry(), kind, &"a/".parse().unwrap()).unwrap(), None);
+    let deletion = Command::Repository(Box::new(put("", Replace(second))));
+    assert_eq!(deletion.required_level(), crate::format_level::CONDITIONAL_POLICY_DELETION);
+}
+
+#[test]
 fn the_backup_job_exists_as_long_as_the_schedule() {
     let mut cluster = TestCluster::new();
     let (kind, id) = (RegistryDocument::Backup, DocumentId::singleton);

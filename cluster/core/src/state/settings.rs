@@ -203,6 +203,9 @@ fn put_in_registry<V: ViewMut>(
         }
         _ => {}
     }
+    if put.deletes_policy() {
+        return delete_in_registry(view, context, &put.registry, put.kind, &put.id);
+    }
     if before.is_none()
         && let Some(quota) = put.kind.quota()
     {

@@ -4,7 +4,7 @@
 use cluster_core::access::Resource;
 use cluster_core::command::repository::{PutRegistryDocument, RepositoryCommand, RepositoryRefusal};
 use cluster_core::command::{Command, PrincipalCommand, PrincipalRefusal, Response};
-use cluster_core::format_level::CONDITIONAL_POLICIES;
+use cluster_core::format_level::{CONDITIONAL_POLICIES, CONDITIONAL_POLICY_DELETION};
 use cluster_core::record::{Entity, RegistryDocument};
 use cluster_core::state;
 use cluster_core::state::principal::{account, policy};
@@ -141,19 +141,20 @@ async fn change_registry_policy(
     iam.check_permission(action, Resource::Registry(registry.clone()))?;
     let (kind, id) = (RegistryDocument::Policy, DocumentId::singleton());
     for attempt in 0..MAX_ATTEMPTS {
-        let previous = {
+        let (previous, level) = {
             let reader = iam.admin.metadata.read().await?;
             if account::account(&reader, account)?.is_none() {
                 return Err(AdminError::NotFound("there is no such account"));
             }
-            state::document::document(&reader, &registry, kind, &id)?
+            (state::document::document(&reader, &registry, kind, &id)?, state::node::level(&reader)?)
         };
         let text = previous.as_ref().map(|record| record.text.clone());
         let Some(text) = changed_policy(text.as_deref(), grant, Some(account), change)? else {
             return unchanged(attempt, change, text.as_deref(), Some(account));
         };
         let (registry, id) = (registry.clone(), id.clone());
-        let command = if text.is_empty() {
+        // Storing an empty text deletes the policy if it is unchanged. Earlier levels can only delete in any case.
+        let command = if text.is_empty() && level < CONDITIONAL_POLICY_DELETION {
             RepositoryCommand::DeleteRegistryDocument { registry, kind, id }
         } else {
             let (condition, jobs) = (if_unchanged(previous.as_ref()), Vec::new());
