@@ -94,6 +94,14 @@ fn a_backup_under_load_is_restored_into_a_new_cluster_of_another_size() {
     let refused = signed.call(first.host(), "DescribeRepositories", &serde_json::json!({}));
     assert_eq!(error_type(&refused), "400 UnrecognizedClientException");
     assert!(refused.text().contains("secrets.keys"), "{}", refused.text());
+    // An access key whose secret is lost does not keep a rotation from creating a key.
+    let rotated = first.root().post("/api/v1/secrets").send();
+    let rotated: serde_json::Value = serde_json::from_slice(&rotated.body).expect("a document");
+    assert_eq!(
+        (rotated["is_new"].as_bool(), rotated["damaged"].as_u64()),
+        (Some(true), Some(1)),
+        "{rotated}"
+    );
     let client = first.root();
     for promise in &acked {
         assert_eq!(check_push(&client, promise), PushCheck::Intact, "{promise:?}");

@@ -45,9 +45,16 @@ pub(super) async fn rotate(admin: AdminRequest) -> JsonResponse<KeyRotation> {
     admin.authorize_cluster(Action::ManageCluster).await?;
     admin.metadata.wait_until_current().await?;
     let current_number = admin.secrets.newest_key_number().await?;
-    let is_new = keys_to_reseal(&admin, current_number)?.is_empty();
-    let number = if is_new { admin.secrets.rotate().await? } else { current_number };
     let (mut access_keys, mut damaged) = (0, BTreeSet::new());
+    // A secret that cannot be decrypted keeps its old key for ever, so it is no sign of an interrupted rotation.
+    let mut is_new = true;
+    for (id, record) in keys_to_reseal(&admin, current_number)? {
+        if unseal(&admin, &id, &record, &mut damaged).await?.is_some() {
+            is_new = false;
+            break;
+        }
+    }
+    let number = if is_new { admin.secrets.rotate().await? } else { current_number };
     // Another node may have encrypted a secret with the old key meanwhile. The next pass finds it.
     for _ in 0..MAX_PASSES {
         admin.metadata.wait_until_current().await?;
@@ -57,22 +64,35 @@ pub(super) async fn rotate(admin: AdminRequest) -> JsonResponse<KeyRotation> {
             break;
         }
         for (id, record) in old {
-            match admin.secrets.unseal(id.as_str(), &record.secret).await {
-                Ok(secret) => access_keys += u64::from(reseal(&admin, id, &record, &secret).await?),
-                Err(
-                    SecretsError::KeyLost
-                    | SecretsError::Keyring(KeyringError::Damaged | KeyringError::UnknownKey(_)),
-                ) => {
-                    tracing::warn!(access_key = %id, "secret of an access key cannot be read");
-                    damaged.insert(id);
-                }
-                Err(error) => return Err(error.into()),
+            if let Some(secret) = unseal(&admin, &id, &record, &mut damaged).await? {
+                access_keys += u64::from(reseal(&admin, id, &record, &secret).await?);
             }
         }
     }
     let (key, damaged) = (format!("{number:08x}"), damaged.len() as u64);
     tracing::info!(key, is_new, access_keys, damaged, "encryption key rotated");
     Ok(Json(KeyRotation { key, is_new, access_keys, damaged }))
+}
+
+/// Decrypts the secret of an access key. If it is damaged or its key is lost, adds the id to `damaged` instead.
+async fn unseal(
+    admin: &AdminState,
+    id: &AccessKeyId,
+    record: &AccessKeyRecord,
+    damaged: &mut BTreeSet<AccessKeyId>,
+) -> AdminResult<Option<Vec<u8>>> {
+    match admin.secrets.unseal(id.as_str(), &record.secret).await {
+        Ok(secret) => Ok(Some(secret)),
+        Err(
+            SecretsError::KeyLost
+            | SecretsError::Keyring(KeyringError::Damaged | KeyringError::UnknownKey(_)),
+        ) => {
+            tracing::warn!(access_key = %id, "secret of an access key cannot be read");
+            damaged.insert(id.clone());
+            Ok(None)
+        }
+        Err(error) => Err(error.into()),
+    }
 }
 
 fn keys_to_reseal(admin: &AdminState, number: u32) -> AdminResult<Vec<(AccessKeyId, AccessKeyRecord)>> {
