@@ -162,18 +162,16 @@ pub enum PrincipalCommand {
 
 impl PrincipalCommand {
     /// Whether the command can make the state larger. Such commands are refused while the disk is nearly full. Commands
-    /// that take rights away must always work, so they return false.
+    /// that take rights away must always work, so they return false. That includes all changes of roles and policies:
+    /// any new text may deny more than the old one, and its size is limited for each user, group and role.
     pub fn can_grow_state(&self) -> bool {
         match self {
             Self::CreateAccount(_)
             | Self::CreateUser(_)
             | Self::CreateGroup { .. }
             | Self::CreateRole(_)
-            | Self::UpdateRole(_)
-            | Self::PutPolicy { .. }
             | Self::CreateAccessKey(_)
             | Self::CreateRobotToken(_) => true,
-            Self::ReplacePolicy { text, .. } => text.is_some(),
             Self::SetMembership(set) => set.membership == Membership::Member,
             _ => false,
         }
@@ -196,5 +194,39 @@ impl PrincipalCommand {
             Self::CreateRobotToken(create) => create.name.len() + len(&create.policy),
             _ => 0,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::record::EntityKind;
+
+    #[test]
+    fn commands_that_may_take_rights_away_need_no_free_space() {
+        let account: AccountId = "000000000001".parse().unwrap();
+        let name: EntityName = "deploy".parse().unwrap();
+        let entity = Entity { account: account.clone(), kind: EntityKind::Role, name: name.clone() };
+        let policy: PolicyName = "grants".parse().unwrap();
+        let text = || "{}".to_owned();
+        for command in [
+            PrincipalCommand::PutPolicy { entity: entity.clone(), name: policy.clone(), text: text() },
+            PrincipalCommand::ReplacePolicy {
+                entity,
+                name: policy,
+                before: Some(text()),
+                text: Some(text()),
+            },
+            PrincipalCommand::UpdateRole(UpdateRole {
+                account: account.clone(),
+                name: name.clone(),
+                trust_policy: Some(text()),
+                max_session_seconds: None,
+                tokens: TokenChange::Invalidate,
+            }),
+        ] {
+            assert!(!command.can_grow_state(), "{command:?}");
+        }
+        assert!(PrincipalCommand::CreateGroup { account, name }.can_grow_state());
     }
 }

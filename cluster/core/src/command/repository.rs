@@ -107,17 +107,21 @@ pub enum RepositoryRefusal {
 }
 
 impl RepositoryCommand {
-    /// Whether the command can make the state larger. Such commands are refused while the disk is nearly full.
+    /// Whether the command can make the state larger. Such commands are refused while the disk is nearly full. Changes
+    /// of access policies return false, because they may take rights away.
     pub fn can_grow_state(&self) -> bool {
-        !matches!(
-            self,
+        match self {
+            Self::Create(_) | Self::SetMutability { .. } | Self::Tag { .. } => true,
+            Self::SetSurvivesRegionLoss { survives, .. } => *survives,
+            Self::SetDocument { kind, .. } => *kind != RepositoryDocument::Policy,
+            Self::PutRegistryDocument(put) => put.kind != RegistryDocument::Policy,
             Self::SetScanOnPush { .. }
-                | Self::Untag { .. }
-                | Self::DeleteDocument { .. }
-                | Self::Delete { .. }
-                | Self::Clear { .. }
-                | Self::DeleteRegistryDocument { .. }
-        )
+            | Self::Untag { .. }
+            | Self::DeleteDocument { .. }
+            | Self::Delete { .. }
+            | Self::Clear { .. }
+            | Self::DeleteRegistryDocument { .. } => false,
+        }
     }
 
     /// Returns the kind of the registry document that the command changes, if it changes one.

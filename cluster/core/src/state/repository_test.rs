@@ -512,6 +512,17 @@ fn an_empty_text_deletes_the_policy_of_a_registry_only_if_it_is_unchanged() {
 }
 
 #[test]
+fn access_policies_and_the_end_of_two_regions_need_no_free_space() {
+    let two_regions = |survives| C::SetSurvivesRegionLoss { repository: id("app"), survives };
+    assert!(two_regions(true).can_grow_state());
+    assert!(!two_regions(false).can_grow_state());
+    assert!(!set_policy("app", "{}").can_grow_state());
+    let put = |kind| put_document(kind, "a/", "{}", DocumentCondition::Any);
+    assert!(!put(RegistryDocument::Policy).can_grow_state());
+    assert!(put(RegistryDocument::Quota).can_grow_state());
+}
+
+#[test]
 fn the_backup_job_exists_as_long_as_the_schedule() {
     let mut cluster = TestCluster::new();
     let (kind, id) = (RegistryDocument::Backup, DocumentId::singleton);
