@@ -62,7 +62,8 @@ impl Registry {
     /// Has a node of `region` store the blob, if the region has nodes and none of them has it. Other nodes of the
     /// region get it later.
     async fn ensure_copy_in_region(&self, digest: &Digest, region: &Region) -> RefusableResult<(), Digest> {
-        for _ in 0..MAX_COPY_ATTEMPTS {
+        // The last pass only checks the result of the last attempt.
+        for attempts in 0..=MAX_COPY_ATTEMPTS {
             let reader = self.metadata.read().await?;
             let Some(record) = state::blob::blob(&reader, digest)? else {
                 return Ok(Err(*digest));
@@ -75,6 +76,9 @@ impl Registry {
             }
             if record.copies.is_empty() {
                 return Ok(Err(*digest));
+            }
+            if attempts == MAX_COPY_ATTEMPTS {
+                break;
             }
             let copy = to_blob_copy(*digest, &record);
             for home in homes {
