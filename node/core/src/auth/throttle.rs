@@ -60,11 +60,14 @@ impl Throttle {
         true
     }
 
-    /// Forgets the wrong passwords after a right one.
+    /// Forgets the user's wrong passwords after a right one. The count of the address loses only this attempt:
+    /// otherwise one valid account could lift the limit on guessing the passwords of others.
     pub fn reset(&self, user: &str, address: IpAddr) {
         let mut pairs = self.0.lock();
         pairs.pop(&user_key(user, address));
-        pairs.pop(&address_key(address));
+        if let Some((failures, _)) = pairs.peek_mut(&address_key(address)) {
+            *failures = failures.saturating_sub(1);
+        }
     }
 }
 
@@ -128,5 +131,18 @@ mod tests {
         );
         throttle.reset("root", of(3));
         assert!(throttle.may_try_from(of(1)));
+    }
+
+    #[test]
+    fn a_right_password_keeps_the_wrong_ones_of_its_network() {
+        let throttle = Throttle::default();
+        let of = |last: u16| IpAddr::from([0x2001, 0xdb8, 0, 0, 0, 0, 0, last]);
+        assert!((1..FREE_ATTEMPTS_PER_ADDRESS).all(|_| throttle.may_try_from(of(1))));
+        for last in 2..10 {
+            assert!(throttle.may_try_from(of(last)), "right passwords use up no attempts");
+            throttle.reset("mallory", of(last));
+        }
+        assert!(throttle.may_try_from(of(1)));
+        assert!(!throttle.may_try_from(of(1)));
     }
 }
