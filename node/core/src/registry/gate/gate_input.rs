@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use super::cosign::Artifact;
 use super::decision::{GateInput, ScanResult};
 use super::key::PublicKey;
-use super::subject::{Image, MAX_IMAGES, ScanProgress, Subject};
+use super::subject::{Image, ScanProgress, Subject};
 use crate::registry::Registry;
 use crate::registry::configuration::configuration_of;
 use crate::registry::error::{RegistryError, Result};
@@ -96,10 +96,8 @@ pub(super) async fn collect(
         let reason = "the index lists layers, which can only be scanned as part of an image".to_owned();
         input.scans.push((index, ScanResult::Unavailable(reason)));
     }
-    if !subject.is_whole {
-        let reason = format!("the index has more than {MAX_IMAGES} images");
-        let first = subject.images.first();
-        input.scans.extend(first.map(|image| (image.digest, ScanResult::Unavailable(reason))));
+    if let Some((index, reason)) = subject.exceeded_limit() {
+        input.scans.push((index, ScanResult::Unavailable(reason)));
     }
     if let Some(condition) = &gate.signatures {
         input.signers = reader.signers(subject, &condition.keys).await?;

@@ -15,7 +15,7 @@ use crate::registry::error::Result;
 use crate::registry::scan::{attached_artifacts, vex_documents};
 
 /// Maximum number of images in an index. An index with more does not pass.
-pub(super) const MAX_IMAGES: usize = 100;
+const MAX_IMAGES: usize = 100;
 /// Maximum number of manifests that an index and its nested indexes name. An index with more does not pass.
 const MAX_MANIFESTS: usize = 1000;
 /// Maximum number of indexes whose signatures apply to an image that they contain.
@@ -23,6 +23,8 @@ const MAX_INDEXES: usize = 8;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Subject {
+    /// Digest of the image or index itself.
+    digest: Digest,
     /// Digests for which exceptions and signatures apply: the image's own, and those of the indexes that contain it.
     pub(super) digests: BTreeSet<Digest>,
     /// The image itself, or the images of the index that are in the repository, at most [`MAX_IMAGES`].
@@ -93,7 +95,13 @@ impl Subject {
             signatures.extend(tagged.map(|tag| tag.digest));
             signatures.extend(attached_artifacts(reader, repository, name, cosign::is_signature)?);
         }
-        Ok(Some(Self { digests, images, is_whole, index_of_layers, signatures }))
+        Ok(Some(Self { digest: *digest, digests, images, is_whole, index_of_layers, signatures }))
+    }
+
+    /// Returns the digest of the index and the reason for its refusal, if it exceeds a limit.
+    pub(super) fn exceeded_limit(&self) -> Option<(Digest, String)> {
+        let reason = || format!("the index has more than {MAX_IMAGES} images or {MAX_MANIFESTS} manifests");
+        (!self.is_whole).then(|| (self.digest, reason()))
     }
 }
 
@@ -106,5 +114,27 @@ impl Image {
         };
         let vex_documents = vex_documents(reader, repository, &digest)?;
         Ok(Self { digest, scan_progress: scanned, vex_documents })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::digest::Algorithm;
+
+    use super::*;
+
+    #[test]
+    fn an_index_over_the_limit_is_refused_even_without_images() {
+        let digest = Digest::of(Algorithm::Sha256, b"index");
+        let subject = Subject {
+            digest,
+            digests: BTreeSet::from([digest]),
+            images: Vec::new(),
+            is_whole: false,
+            index_of_layers: None,
+            signatures: Vec::new(),
+        };
+        assert_eq!(subject.exceeded_limit().map(|(refused, _)| refused), Some(digest));
+        assert_eq!(Subject { is_whole: true, ..subject }.exceeded_limit(), None);
     }
 }
