@@ -134,7 +134,8 @@ fn is_label(text: &str) -> bool {
 fn is_address(url: &str) -> bool {
     url.parse::<Url>().is_ok_and(|parsed| {
         let is_plain = parsed.path() == "/" && parsed.query().is_none() && parsed.fragment().is_none();
-        matches!(parsed.scheme(), "http" | "https") && is_plain && parsed.username().is_empty()
+        let has_login = !parsed.username().is_empty() || parsed.password().is_some();
+        matches!(parsed.scheme(), "http" | "https") && is_plain && !has_login
     })
 }
 
@@ -160,6 +161,14 @@ mod tests {
             ("example.com", None),
         ] {
             assert_eq!(known_upstream(host), name, "{host}");
+        }
+    }
+
+    #[test]
+    fn an_address_has_neither_user_nor_password() {
+        assert!(is_address("https://example.com:5000"));
+        for login in ["user", "user:secret", ":secret"] {
+            assert!(!is_address(&format!("https://{login}@example.com")), "{login}");
         }
     }
 }
