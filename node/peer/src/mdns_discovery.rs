@@ -63,9 +63,16 @@ impl MdnsAddresses {
     }
 
     fn remove(&self, key: &PeerKey, address: &SocketAddr) {
-        if let Some(addresses) = self.0.lock().get_mut(key) {
-            addresses.remove(address);
+        let mut nodes = self.0.lock();
+        let Some(addresses) = nodes.get_mut(key) else { return };
+        addresses.remove(address);
+        if addresses.is_empty() {
+            nodes.remove(key);
         }
+    }
+
+    fn remove_non_members(&self, members: &Members) {
+        self.0.lock().retain(|key, _| members.contains(key));
     }
 }
 
@@ -118,6 +125,8 @@ impl MdnsDiscovery {
             }
             if self.mdns.discovered_nodes().len() > MAX_RESPONSES {
                 self.restart();
+                // The new discovery reports no expiry of earlier responses.
+                self.addresses.remove_non_members(members);
             }
         }
     }
@@ -174,5 +183,20 @@ mod tests {
             [address(7)],
             "other nodes never displace a member"
         );
+    }
+
+    #[test]
+    fn removed_non_members_make_room_for_others() {
+        let key = |number: usize| PeerKey::new(std::array::from_fn(|at| number.to_le_bytes()[at % 2]));
+        let address = SocketAddr::from(([10, 0, 0, 1], 7));
+        let (addresses, members): (_, Members) = (MdnsAddresses::default(), [key(0)].into_iter().collect());
+        for number in 0..=MAX_NON_MEMBERS {
+            addresses.insert(key(number), address, &members);
+        }
+        addresses.remove(&key(1), &address);
+        addresses.insert(key(999), address, &members);
+        assert_eq!(addresses.addresses(|wanted| *wanted == key(999)), [address]);
+        addresses.remove_non_members(&members);
+        assert_eq!(addresses.0.lock().keys().collect::<Vec<_>>(), [&key(0)]);
     }
 }
