@@ -11,6 +11,7 @@ use proto::name::{Reference, Tag};
 use proto::settings::TagMutability;
 
 use super::Outbox;
+use super::index::Index;
 use super::push::{QueuedBlob, QueuedPush};
 use crate::registry::error::OutboxError;
 use crate::registry::push::{ManifestPut, ManifestRefusal};
@@ -27,14 +28,18 @@ fn check_number(records: &'static str, needed: usize, allowed: usize) -> Result<
     if needed > allowed { Err(OutboxError::TooManyRecords { records, needed, allowed }) } else { Ok(()) }
 }
 
+/// Fails if there is no room for one more push with `new_blobs` more blobs and `bytes` more, of `limit` bytes in all.
+fn check_limits(index: &Index, new_blobs: usize, bytes: u64, limit: u64) -> Result<(), OutboxError> {
+    check_number("pushes", index.pushes.len() + 1, MAX_PUSHES)?;
+    check_number("blobs", index.blobs().count() + new_blobs, MAX_BLOBS)?;
+    let needed = index.bytes().saturating_add(bytes);
+    if needed > limit { Err(OutboxError::Full { needed, allowed: limit }) } else { Ok(()) }
+}
+
 impl Outbox {
-    /// Fails if the outbox has no room for `bytes` more.
+    /// Fails if the outbox has no room for a blob of `bytes`, or for the push that follows it.
     pub fn check_room(&self, bytes: u64) -> Result<(), OutboxError> {
-        let index = self.index();
-        check_number("pushes", index.pushes.len() + 1, MAX_PUSHES)?;
-        check_number("blobs", index.blobs().count() + 1, MAX_BLOBS)?;
-        let (needed, allowed) = (index.bytes().saturating_add(bytes), self.0.limit);
-        if needed > allowed { Err(OutboxError::Full { needed, allowed }) } else { Ok(()) }
+        check_limits(&self.index(), 1, bytes, self.0.limit)
     }
 
     /// Adds a blob whose bytes are staged, unless an earlier request has added it. Durable when it returns. If it
@@ -88,7 +93,7 @@ impl Outbox {
             if let Some(refusal) = outbox.find_refusal(&reader, &repository, &put, base)? {
                 return Ok(Err(refusal));
             }
-            outbox.check_room(put.content.len() as u64)?;
+            check_limits(&outbox.index(), 0, put.content.len() as u64, outbox.0.limit)?;
             let own = put.manifest.blobs.iter().filter(|blob| !blob.foreign);
             let blobs: BTreeSet<Digest> = own.map(|blob| blob.digest).collect();
             let references: usize = outbox.index().pushes.values().map(|push| push.blobs.len()).sum();
@@ -160,6 +165,10 @@ impl Outbox {
 
 #[cfg(test)]
 mod tests {
+    use proto::digest::Algorithm;
+    use proto::identity::NodeId;
+    use proto::upload::UploadId;
+
     use super::*;
 
     #[test]
@@ -168,5 +177,19 @@ mod tests {
         let refused =
             check_number("pushes", MAX_PUSHES + 1, MAX_PUSHES).expect_err("one too many").to_string();
         assert!(refused.contains("10001 pushes, and 10000 are allowed"), "{refused}");
+    }
+
+    #[test]
+    fn a_manifest_fits_after_the_last_allowed_blob() {
+        let repository: RepositoryId = "000000000000/local/app".parse().expect("a repository");
+        let generation = UploadId::new(NodeId::new(1).expect("not zero"), 1);
+        let mut index = Index::default();
+        for number in 0..MAX_BLOBS {
+            let digest = Digest::of(Algorithm::Sha256, &number.to_le_bytes());
+            let copy = BlobCopy { digest, size: 1, generation, pieces_root: [0; 32] };
+            index.add_blob(QueuedBlob::new(&repository, &copy));
+        }
+        assert!(check_limits(&index, 0, 1, u64::MAX).is_ok());
+        assert!(check_limits(&index, 1, 1, u64::MAX).is_err());
     }
 }
