@@ -5,7 +5,7 @@ use std::io;
 
 use crate::client::OutgoingError;
 use crate::remote::{RemoteError, WRONG_ACCESS_KEY, WRONG_LOGIN};
-use crate::resolver::{PRIVATE_NETWORK, UnknownHost};
+use crate::resolver::{PRIVATE_NETWORK, PrivateHost, UnknownHost};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ConnectionFailure {
@@ -52,6 +52,9 @@ fn find_cause(error: &(dyn Error + 'static)) -> ConnectionFailure {
         if error.is::<UnknownHost>() {
             return ConnectionFailure::UnknownHost;
         }
+        if error.is::<PrivateHost>() {
+            return ConnectionFailure::PrivateNetwork;
+        }
         if let Some(error) = error.downcast_ref::<rustls::Error>() {
             return match error {
                 rustls::Error::InvalidCertificate(_) => ConnectionFailure::Certificate,
@@ -61,7 +64,6 @@ fn find_cause(error: &(dyn Error + 'static)) -> ConnectionFailure {
         }
         let io = error.downcast_ref::<io::Error>();
         match io.map(io::Error::kind) {
-            Some(io::ErrorKind::PermissionDenied) => return ConnectionFailure::PrivateNetwork,
             Some(io::ErrorKind::ConnectionRefused) => return ConnectionFailure::Refused,
             Some(io::ErrorKind::TimedOut) => return ConnectionFailure::TimedOut,
             _ => {}
@@ -94,5 +96,12 @@ mod tests {
         let refused = io::Error::from(io::ErrorKind::ConnectionRefused);
         assert_eq!(find_cause(&wrapped(refused)), ConnectionFailure::Refused);
         assert_eq!(find_cause(&io::Error::other("else")), ConnectionFailure::Other);
+    }
+
+    #[test]
+    fn a_refusal_by_a_firewall_is_no_private_network() {
+        let firewall = io::Error::from(io::ErrorKind::PermissionDenied);
+        assert_eq!(find_cause(&wrapped(firewall)), ConnectionFailure::Other);
+        assert_eq!(find_cause(&wrapped(PrivateHost)), ConnectionFailure::PrivateNetwork);
     }
 }

@@ -16,6 +16,11 @@ pub(crate) const PRIVATE_NETWORK: &str =
 #[error("the host name cannot be resolved")]
 pub(crate) struct UnknownHost(#[source] pub(crate) io::Error);
 
+/// Error of a host name without an allowed address. [`crate::ConnectionFailure`] recognizes this type.
+#[derive(Debug, thiserror::Error)]
+#[error("{}", PRIVATE_NETWORK)]
+pub(crate) struct PrivateHost;
+
 /// DNS resolver that returns only allowed addresses, and all addresses of proxies. The client connects to exactly
 /// these, so that a second lookup cannot change them.
 #[derive(Debug)]
@@ -34,8 +39,7 @@ impl Resolve for Resolver {
                 allowed_addresses(&networks, name.as_str()).await?
             };
             if addresses.is_empty() {
-                let refusal = io::Error::new(io::ErrorKind::PermissionDenied, PRIVATE_NETWORK);
-                return Err(refusal.into());
+                return Err(PrivateHost.into());
             }
             Ok(Box::new(addresses.into_iter()) as Addrs)
         })
