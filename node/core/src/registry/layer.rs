@@ -73,10 +73,14 @@ impl Registry {
                 self.staging.end(upload.id());
             }
         })?;
-        let begin = Instant::now();
+        // The time for retries begins with the first failure: one attempt can take longer than all of it.
+        let mut first_failure = None;
         let generation = loop {
             match self.commit(repository, &copy, staging_deadline_ms, rules, by).await {
-                Err(error) if begin.elapsed() < retry_time(&error, rules) => {
+                Err(error)
+                    if first_failure.get_or_insert_with(Instant::now).elapsed()
+                        < retry_time(&error, rules) =>
+                {
                     tokio::time::sleep(COMMIT_RETRY_DELAY).await;
                 }
                 committed => break committed?,
