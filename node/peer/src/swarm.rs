@@ -35,7 +35,7 @@ use table::{OpenStreamRequest, Table};
 
 /// Maximum number of dial requests that wait for the event loop.
 const MAX_WAITING_DIALS: usize = 1024;
-/// Maximum number of attempts to open one stream. Each attempt either dials or tries an open connection.
+/// Maximum number of attempts to open one stream. Each attempt tries a connection, and dials first if none is open.
 const MAX_ATTEMPTS: usize = 3;
 
 /// Opens streams to peers.
@@ -95,10 +95,10 @@ impl SwarmHandle {
         protocol: Protocol,
     ) -> Result<libp2p::Stream, CallError> {
         for _ in 0..MAX_ATTEMPTS {
-            let Some(connection) = self.table.newest(&to.key()) else {
+            if self.table.newest(&to.key()).is_none() {
                 self.dial(to).await?;
-                continue;
-            };
+            }
+            let Some(connection) = self.table.newest(&to.key()) else { continue };
             let (reply, response) = oneshot::channel();
             let sent = connection.send(OpenStreamRequest { protocol, reply }).await;
             // If the connection ends now, the request stays queued until the last sender is dropped. Keeping this
