@@ -3,6 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant, SystemTime};
 
@@ -58,8 +59,7 @@ pub(crate) struct Disagreement {
     began: SystemTime,
     /// End of the first attempt.
     since: Instant,
-    /// Time from the end of the first attempt to the start of the last one. Zero for a single slow attempt: the
-    /// node may have been right before and after it, and not ready in between.
+    /// Time from the end of the first attempt to the start of the last one. Zero for a single attempt.
     pub(crate) duration: Duration,
 }
 
@@ -109,8 +109,7 @@ fn compare_until_stopped(node: usize, client: &Client, shared: &Shared) -> Compa
     while !shared.stop.load(Ordering::Relaxed) {
         let (began, fault) = (Instant::now(), shared.fault.lock().clone());
         let was_ready = is_ready(client);
-        let outcome = push_and_pull(client, shared);
-        let has_changed = is_ready(client) != was_ready;
+        let (outcome, has_changed) = attempt(client, shared, was_ready);
         let is_contradiction = !has_changed && was_ready != outcome.is_ok();
         found.attempts += 1;
         found.successes += usize::from(outcome.is_ok());
@@ -130,6 +129,23 @@ fn compare_until_stopped(node: usize, client: &Client, shared: &Shared) -> Compa
         thread::sleep(ATTEMPT_INTERVAL.saturating_sub(began.elapsed()));
     }
     found
+}
+
+/// Pushes and pulls. Also returns whether `/readyz` differed from `was_ready`, afterwards or meanwhile: a slow attempt
+/// can last longer than a fault.
+fn attempt(client: &Client, shared: &Shared, was_ready: bool) -> (Result<(), String>, bool) {
+    thread::scope(|scope| {
+        let (sender, outcomes) = mpsc::channel();
+        scope.spawn(move || sender.send(push_and_pull(client, shared)));
+        let mut has_changed = false;
+        loop {
+            let outcome = outcomes.recv_timeout(ATTEMPT_INTERVAL);
+            has_changed |= is_ready(client) != was_ready;
+            if outcome != Err(RecvTimeoutError::Timeout) {
+                return (outcome.expect("an outcome"), has_changed);
+            }
+        }
+    })
 }
 
 fn is_ready(client: &Client) -> bool {
