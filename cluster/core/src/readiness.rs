@@ -20,7 +20,7 @@ pub struct NodeFacts {
     pub is_forming: bool,
     pub metadata: MetadataState,
     /// The disk of the leader is nearly full, so that it accepts only deletions.
-    pub is_leader_low: bool,
+    pub is_leader_disk_low: bool,
     pub volume: VolumeState,
     /// Bytes that uploads can still use on this node. `None`: unknown.
     pub free_bytes: Option<u64>,
@@ -130,7 +130,7 @@ pub fn push_obstacles(facts: &NodeFacts) -> Vec<Obstacle> {
     let mut obstacles = common_obstacles(facts);
     obstacles.extend((facts.volume == VolumeState::SyncFailed).then_some(Obstacle::SyncFailed));
     obstacles.extend(is_full.then_some(Obstacle::DiskFull));
-    obstacles.extend(facts.is_leader_low.then_some(Obstacle::LeaderDiskFull));
+    obstacles.extend(facts.is_leader_disk_low.then_some(Obstacle::LeaderDiskFull));
     obstacles.extend(metadata);
     obstacles
 }

@@ -28,7 +28,7 @@ pub(super) struct RaftContext {
     pub(super) log_clock: Arc<LogClock>,
     pub(super) accepted_requests: Arc<AcceptedRequests>,
     /// Whether the leader, if it is another node, reported a nearly full disk with its last read index.
-    pub(super) is_leader_low: Arc<AtomicBool>,
+    pub(super) is_leader_disk_low: Arc<AtomicBool>,
 }
 
 impl std::fmt::Debug for RaftContext {

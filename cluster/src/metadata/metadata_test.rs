@@ -119,7 +119,7 @@ async fn commands_share_an_entry_while_the_previous_one_is_written() {
 async fn a_panic_of_raft_is_noticed() {
     let dir = TempDir::new().unwrap();
     let metadata = Metadata::open(config(&dir), NoPeers, Start::Bootstrap).await.unwrap();
-    assert!(!metadata.has_crashed() && !metadata.is_leader_low());
+    assert!(!metadata.has_crashed() && !metadata.is_leader_disk_low());
     metadata.inner.group.raft.external_request(|_| panic!("a bug"));
     let crashed = async {
         while !metadata.has_crashed() {
@@ -150,7 +150,7 @@ async fn a_nearly_full_volume_still_takes_deletes() {
         digest: Digest::of(Algorithm::Sha256, b"x"),
     };
     assert!(matches!(metadata.propose(link.into()).await, Err(ProposeError::Full)));
-    assert!(metadata.is_leader_low());
+    assert!(metadata.is_leader_disk_low());
     let delete =
         Command::from(ImageCommand::DeleteTag { repository, tag: "v1".parse().unwrap(), digest: None });
     assert_eq!(metadata.propose(delete).await.unwrap(), Response::NotFound);

@@ -156,7 +156,7 @@ async fn start_raft(
         state: state.clone(),
         log_clock: Arc::default(),
         accepted_requests: Arc::new(AcceptedRequests::new(first_term)),
-        is_leader_low: Arc::default(),
+        is_leader_disk_low: Arc::default(),
     };
     let incoming = IncomingSnapshot::default();
     let edge_log_sender = EdgeLogSender::new(node.get(), &transport, log.clone(), state.clone());

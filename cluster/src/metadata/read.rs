@@ -126,7 +126,7 @@ async fn confirm_with_leader(
     let timeout = deadline.saturating_duration_since(Instant::now()).min(READ_INDEX_TIMEOUT);
     let reply = group.call_leader(leader, RequestKind::ReadIndex(wire::ReadIndex {}), timeout).await;
     let Ok(ReplyKind::ReadIndex(wire::ReadIndexReply { index, is_full })) = reply else { return None };
-    group.is_leader_low.store(is_full, Ordering::Relaxed);
+    group.is_leader_disk_low.store(is_full, Ordering::Relaxed);
     let timeout = deadline.saturating_duration_since(Instant::now());
     let applied = group.raft.wait(Some(timeout)).applied_index_at_least(Some(index), "a read index").await;
     match applied {

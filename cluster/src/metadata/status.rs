@@ -144,11 +144,11 @@ impl Metadata {
 
     /// Whether the disk of the leader is nearly full, so that it accepts only deletions. Another node that leads
     /// reports this with each read index.
-    pub fn is_leader_low(&self) -> bool {
+    pub fn is_leader_disk_low(&self) -> bool {
         let group = &self.inner.group;
         match group.leader() {
             Leader::ThisNode => group.state.space().is_low(),
-            Leader::OtherNode(_) => group.is_leader_low.load(Ordering::Relaxed),
+            Leader::OtherNode(_) => group.is_leader_disk_low.load(Ordering::Relaxed),
             Leader::Unknown => false,
         }
     }

@@ -94,11 +94,11 @@ impl ReadinessMonitor {
             Some(edge) => Some(observe_edge(edge).await),
             None => None,
         };
-        let is_leader_low = self.registry.metadata.is_leader_low();
+        let is_leader_disk_low = self.registry.metadata.is_leader_disk_low();
         NodeFacts {
             is_removed: self.is_removed(),
             is_forming: self.is_forming(),
-            is_leader_low,
+            is_leader_disk_low,
             volume,
             free_bytes,
             edge,

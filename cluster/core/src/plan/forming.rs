@@ -11,7 +11,7 @@ use crate::record::format_cluster_id;
 
 /// Maximum age in days of a key with which a cluster can be created. If all disks of a cluster are lost, only the age
 /// of the key shows that the cluster existed.
-pub const MAX_FOUNDING_AGE: i32 = 7;
+pub const MAX_KEY_AGE_DAYS: i32 = 7;
 /// Maximum number of voters for which a new cluster waits.
 const MAX_AWAITED_VOTERS: usize = 3;
 
@@ -135,7 +135,7 @@ fn create_or_wait(addresses: &[Address], key_age: i32) -> Step {
     if let Some(address) = addresses.iter().find(is_joining) {
         return Step::Wait(format!("{} has a join token of a cluster that no node knows", address.host));
     }
-    if key_age > MAX_FOUNDING_AGE {
+    if key_age > MAX_KEY_AGE_DAYS {
         return Step::Wait(format!(
             "all nodes are empty, although the cluster key is {key_age} days old: if there was a cluster, mount its \
              volumes or restore a backup with `shoal backup restore`; to begin anew, make a new key with \
