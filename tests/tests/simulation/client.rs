@@ -240,7 +240,7 @@ impl Client {
     /// Returns the homes of a blob except `own`. Homes in other zones come first.
     fn homes(&self, metadata: &Metadata, digest: &Digest, own: u64) -> Vec<u64> {
         let Ok(reader) = metadata.read_local() else { return Vec::new() };
-        let Ok(nodes) = state::node::homes(&reader) else { return Vec::new() };
+        let Ok(nodes) = state::node::home_candidates(&reader) else { return Vec::new() };
         let homes = placement::homes(digest, &placement::candidates(&nodes), REPLICAS as usize + 2);
         let mut homes: Vec<u64> =
             homes.into_iter().map(|node| node.get()).filter(|node| *node != own).collect();

@@ -51,7 +51,7 @@ impl PlacementNodes {
     /// # Errors
     /// The state could not be read.
     pub fn read<V: View>(view: &V) -> StateResult<Self, V> {
-        let primary_homes = state::node::homes(view)?;
+        let primary_homes = state::node::home_candidates(view)?;
         let mut other_regions: BTreeMap<Region, Vec<Candidate>> = BTreeMap::new();
         for (node, record) in state::node::homes_in_other_regions(view, &primary_homes)? {
             other_regions.entry(record.region.clone()).or_default().push(candidate(node, &record));
@@ -118,8 +118,8 @@ impl PlacementNodes {
     }
 }
 
-/// Converts the nodes of [`state::node::homes`] to candidates. The weight is the capacity in whole GiB, so that a
-/// volume whose size changes by a little moves nothing.
+/// Converts the nodes of [`state::node::home_candidates`] to candidates. The weight is the capacity in whole GiB, so
+/// that a volume whose size changes by a little moves nothing.
 pub fn candidates(homes: &[(NodeId, NodeRecord)]) -> Vec<Candidate> {
     homes.iter().map(|(node, record)| candidate(*node, record)).collect()
 }

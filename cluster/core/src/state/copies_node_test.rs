@@ -189,11 +189,14 @@ fn nodes_of_other_regions_are_no_homes_while_the_registry_s_own_has_some() {
     run_node(&mut view, new_token(6, NodeKind::Full));
     let NodeCommand::Add(far) = add(6, "x", by_token(6)) else { panic!() };
     run_node(&mut view, NodeCommand::Add(AddNode { region: "far".parse().unwrap(), ..far }));
-    assert_eq!(node::homes(&view).unwrap().len(), 5);
+    assert_eq!(node::home_candidates(&view).unwrap().len(), 5);
     for number in 1..=5 {
         run_node(&mut view, NodeCommand::SetState { node: id(number), state: NodeState::Draining });
     }
-    assert_eq!(node::homes(&view).unwrap().iter().map(|(node, _)| *node).collect::<Vec<_>>(), [id(6)]);
+    assert_eq!(
+        node::home_candidates(&view).unwrap().iter().map(|(node, _)| *node).collect::<Vec<_>>(),
+        [id(6)]
+    );
     run_node(&mut view, NodeCommand::PinVoter { node: id(6), pin: Some(VoterPin::Never) });
     assert_eq!(node::node(&view, id(6)).unwrap().unwrap().pin, Some(VoterPin::Never));
 }
@@ -213,12 +216,12 @@ fn a_planned_change_is_made_as_a_whole_and_only_for_the_layout_that_it_was_plann
     assert_eq!(run_node(&mut view, unknown), Response::NotFound);
     let nobody_left = change(version, (1..=5).map(drain).collect());
     assert_eq!(run_node(&mut view, nobody_left), Response::StillNeeded { example: None });
-    assert_eq!(node::homes(&view).unwrap().len(), 5, "a refused change has no effect");
+    assert_eq!(node::home_candidates(&view).unwrap().len(), 5, "a refused change has no effect");
     assert_eq!(node::layout(&view).unwrap().unwrap().version, version);
     let good = change(version, vec![drain(1), weigh(2, 2 << 40)]);
     let planned = node::homes_after(&view, &[drain(1), weigh(2, 2 << 40)]).unwrap().unwrap();
     assert_eq!(run_node(&mut view, good.clone()), Response::NodeUpdated);
-    assert_eq!(node::homes(&view).unwrap(), planned);
+    assert_eq!(node::home_candidates(&view).unwrap(), planned);
     assert_eq!(node::node(&view, id(2)).unwrap().unwrap().weight_bytes(), 2 << 40);
     let version = node::layout(&view).unwrap().unwrap().version;
     assert_eq!(run_node(&mut view, good), Response::NodeUpdated, "a repeated request");

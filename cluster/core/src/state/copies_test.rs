@@ -189,7 +189,7 @@ fn check(view: &MemoryView) {
     let copy_keys = view.iter().filter(|(key, _)| key[0] == b'h').map(|(key, _)| key.to_vec());
     assert_eq!(copy_keys.collect::<BTreeSet<_>>(), rows);
     if let Some(layout) = layout {
-        let homes = node::homes(view).unwrap();
+        let homes = node::home_candidates(view).unwrap();
         assert_eq!(usize::try_from(layout.homes).unwrap(), homes.len());
     }
 }

@@ -72,7 +72,7 @@ pub(super) enum CountedCopies {
 /// Updates the layout. Starts a recount of all copies if other blobs may now have too few.
 pub(super) fn update_layout<V: ViewMut>(view: &mut V, counted_copies: CountedCopies) -> StateResult<(), V> {
     let before = layout(view)?;
-    let homes = homes(view)?;
+    let homes = home_candidates(view)?;
     let zones: BTreeSet<(&Region, &Zone)> =
         homes.iter().map(|(_, record)| (&record.region, &record.zone)).collect();
     let count = |length: usize| u32::try_from(length).unwrap_or(u32::MAX);
@@ -95,7 +95,7 @@ pub(super) fn update_layout<V: ViewMut>(view: &mut V, counted_copies: CountedCop
 
 /// Returns the nodes on which blobs are placed: active full nodes in the region of the cluster's default registry, or
 /// in all regions if that region has no such nodes. Replication rules bring blobs to other regions.
-pub fn homes<V: View>(view: &V) -> StateResult<Vec<(NodeId, NodeRecord)>, V> {
+pub fn home_candidates<V: View>(view: &V) -> StateResult<Vec<(NodeId, NodeRecord)>, V> {
     homes_among(view, nodes(view)?)
 }
 
@@ -109,7 +109,7 @@ pub fn homes_in_other_regions<V: View>(
     Ok(others)
 }
 
-/// Returns what [`homes`] would return after the changes, or `None` if a change names an unknown node.
+/// Returns what [`home_candidates`] would return after the changes, or `None` if a change names an unknown node.
 pub fn homes_after<V: View>(
     view: &V,
     changes: &[PlacementChange],

@@ -15,7 +15,7 @@ use crate::key;
 use crate::record::{MAX_LABELS, MAX_RELEASE_LENGTH, NodeKeyRecord, NodeKind, NodeRecord, NodeState};
 use crate::view::{View, ViewMut};
 
-pub use super::layout::{homes, homes_after, homes_in_other_regions, layout, level, node, nodes};
+pub use super::layout::{home_candidates, homes_after, homes_in_other_regions, layout, level, node, nodes};
 
 pub(super) fn apply<V: ViewMut>(
     view: &mut V,

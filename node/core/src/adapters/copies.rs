@@ -137,7 +137,7 @@ impl CopyService {
         let read = || {
             let reader = self.metadata.read_local().ok()?;
             let own = state::node::node(&reader, self.address_book.this_node()).ok()??;
-            let homes = state::node::homes(&reader).ok()?;
+            let homes = state::node::home_candidates(&reader).ok()?;
             // A node that is being drained gets no new copies. Otherwise it would never become empty.
             let is_drained = own.state == NodeState::Draining && !homes.is_empty();
             let counts = own.can_keep_copies() && own.incarnation == self.incarnation && !is_drained;

@@ -91,7 +91,7 @@ impl Registry {
             let reader = self.metadata.read_local()?;
             // A layer can be pushed after the manifests that name it. Its reference count may not include all of them.
             state::blob::link(&reader, repository, &digest)?.is_some()
-                && !state::image::indexes_containing(&reader, repository, &digest, 1)?.is_empty()
+                && !state::image::manifests_containing(&reader, repository, &digest, 1)?.is_empty()
         };
         if is_named {
             return Ok(BlobDeletion::InUse);

@@ -148,7 +148,7 @@ fn with_parts(
                 return Ok(manifests);
             }
             // A part that another index needs is skipped. If that index is deleted too, it leads to the part again.
-            let indexes = state::image::indexes_containing(reader, repository, &part, MAX_INDEXES)?;
+            let indexes = state::image::manifests_containing(reader, repository, &part, MAX_INDEXES)?;
             if indexes.len() == MAX_INDEXES || !indexes.iter().all(|index| known.contains(index)) {
                 continue;
             }

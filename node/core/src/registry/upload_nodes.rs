@@ -14,7 +14,7 @@ impl Registry {
     /// Returns other nodes that may take an upload. The order is random, so that the uploads are spread. Empty on an
     /// edge, which takes uploads only while it cannot reach the others.
     pub fn upload_nodes(&self) -> Vec<NodeId> {
-        let homes = || state::node::homes(&self.metadata.read_local().ok()?).ok();
+        let homes = || state::node::home_candidates(&self.metadata.read_local().ok()?).ok();
         let Some(homes) = homes().filter(|_| self.edge.is_none()) else { return Vec::new() };
         let random = getrandom::u64().unwrap_or_default();
         let name = Digest::of(Algorithm::Sha256, &random.to_ne_bytes());

@@ -117,7 +117,7 @@ fn estimate(
     if after.is_empty() {
         return Err(no_homes_left());
     }
-    let before = placement::candidates(&state::node::homes(reader)?);
+    let before = placement::candidates(&state::node::home_candidates(reader)?);
     let mut diff = LayoutDiff::new(before, placement::candidates(&after));
     let (mut from, mut blobs_read, mut is_complete) = (None, 0_u64, true);
     loop {

@@ -137,7 +137,7 @@ fn check_drain(reader: &StateReader, node: NodeId) -> AdminResult<()> {
     if record.kind == NodeKind::Edge {
         return Err(AdminError::conflict("an edge has no copies to move: remove it without draining"));
     }
-    match state::node::homes(reader)?.iter().any(|(home, _)| *home != node) {
+    match state::node::home_candidates(reader)?.iter().any(|(home, _)| *home != node) {
         true => Ok(()),
         false => Err(AdminError::conflict("no other node could store the blobs: add one first")),
     }

@@ -30,7 +30,8 @@ pub(crate) fn check(world: &SimulatedCluster, reader: &StateReader) {
 
 /// Returns a linked blob that has too few copies at the end.
 pub(crate) fn too_few_copies(world: &SimulatedCluster, reader: &StateReader) -> Option<String> {
-    let (Ok(page), Ok(homes)) = (state::blob::blobs(reader, None, usize::MAX), state::node::homes(reader))
+    let (Ok(page), Ok(homes)) =
+        (state::blob::blobs(reader, None, usize::MAX), state::node::home_candidates(reader))
     else {
         return Some("the state cannot be read".to_owned());
     };

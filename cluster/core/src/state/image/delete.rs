@@ -53,7 +53,7 @@ pub(super) fn delete_image<V: ViewMut>(
         return Ok(Response::ImageRefused(ImageRefusal::Protected));
     }
     // This includes archived indexes, since they still contain their children.
-    if let Some(index) = rows::indexes_containing(view, id, &digest, 1)?.pop() {
+    if let Some(index) = rows::manifests_containing(view, id, &digest, 1)?.pop() {
         return Ok(Response::ImageRefused(ImageRefusal::ReferencedByIndex(index)));
     }
     let tags = tag::tags_of_manifest(view, id, &digest)?;

@@ -56,7 +56,7 @@ fn add<V: ViewMut>(view: &mut V, id: &RepositoryId, digest: &Digest) -> StateRes
     if blob::link(view, id, digest)?.is_none_or(|link| link.references > 0) {
         return Ok(complete);
     }
-    let parents = rows::indexes_containing(view, id, digest, MAX_MANIFESTS)?;
+    let parents = rows::manifests_containing(view, id, digest, MAX_MANIFESTS)?;
     if parents.is_empty() || layout::level(view)? < format_level::LATE_LAYERS {
         return Ok(complete);
     }

@@ -39,7 +39,7 @@ pub use lookup::{Image, has_blob_on, image, is_archived, size};
 pub use manifests::{manifest_links, manifests, subject_of_tag};
 pub use protection::has_protected;
 pub use replica::replicas;
-pub use rows::{ParentIndexes, indexes_containing, parent_indexes};
+pub use rows::{ParentIndexes, manifests_containing, parent_indexes};
 pub use scan::{frequency, scan, scan_rules, scans};
 pub use trash::{trash, trashed, trashed_content};
 

@@ -9,7 +9,7 @@ use super::super::page::has_match;
 use super::super::records::{ApplyContext, StateResult, write};
 use super::super::repository::repository;
 use super::lookup::{MAX_READS, image, put_state};
-use super::rows::indexes_containing;
+use super::rows::manifests_containing;
 use crate::command::{ImageRefusal, Response};
 use crate::key::{self, RepositoryId};
 use crate::record::{ImageRecord, ImageState, RepositoryRecord};
@@ -50,7 +50,7 @@ pub(in crate::state) fn is_protected<V: View>(
         if image.state.protected_until_ms > Some(context.now_ms) {
             return Ok(true);
         }
-        let indexes = indexes_containing(view, id, &digest, MAX_READS)?;
+        let indexes = manifests_containing(view, id, &digest, MAX_READS)?;
         found += indexes.len();
         if found >= MAX_READS {
             return Ok(true);

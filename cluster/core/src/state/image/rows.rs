@@ -51,9 +51,9 @@ pub fn parent_indexes<V: View>(
     Ok(indexes)
 }
 
-/// Returns the indexes that contain the image, at most `limit`. A statement about an index, such as a signature,
-/// applies to the image, too.
-pub fn indexes_containing<V: View>(
+/// Returns the indexes that contain an image, or the manifests that name a foreign layer, at most `limit`. A statement
+/// about an index, such as a signature, applies to the image, too.
+pub fn manifests_containing<V: View>(
     view: &V,
     id: &RepositoryId,
     digest: &Digest,

@@ -80,7 +80,7 @@ fn has_selected_tag(
         to_visit.extend(
             state::manifest::manifest(reader, repository, &digest)?.and_then(|record| record.subject),
         );
-        to_visit.extend(state::image::indexes_containing(reader, repository, &digest, usize::MAX)?);
+        to_visit.extend(state::image::manifests_containing(reader, repository, &digest, usize::MAX)?);
     }
     Ok(false)
 }

@@ -66,7 +66,7 @@ impl Subject {
             return Ok(None);
         }
         let mut digests = BTreeSet::from([*digest]);
-        digests.extend(state::image::indexes_containing(reader, repository, digest, MAX_INDEXES)?);
+        digests.extend(state::image::manifests_containing(reader, repository, digest, MAX_INDEXES)?);
         let (mut images, mut known) = (BTreeSet::new(), BTreeSet::from([*digest]));
         let (mut unvisited, mut index_of_layers) = (vec![(*digest, *digest)], None);
         while let Some((digest, index)) = unvisited.pop() {

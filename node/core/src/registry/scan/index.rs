@@ -90,7 +90,7 @@ pub fn images_of(
 /// Returns the tags of the indexes that contain the image. They describe an image that has no tag of its own.
 pub fn index_tags(reader: &StateReader, repository: &RepositoryId, digest: &Digest) -> Result<Vec<Tag>> {
     let mut tags = Vec::new();
-    for index in state::image::indexes_containing(reader, repository, digest, MAX_INDEXES)? {
+    for index in state::image::manifests_containing(reader, repository, digest, MAX_INDEXES)? {
         tags.extend(state::tag::tags_of_manifest(reader, repository, &index)?);
     }
     Ok(tags)

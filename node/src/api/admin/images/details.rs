@@ -75,7 +75,7 @@ fn from_state(
         digest: digest.to_string(),
         artifact_type: record.artifact_type,
     });
-    let indexes = state::image::indexes_containing(reader, repository, digest, MAX_RELATED)?;
+    let indexes = state::image::manifests_containing(reader, repository, digest, MAX_RELATED)?;
     let layers = manifest.blobs.iter().skip(1).map(|layer| LayerInfo {
         digest: layer.digest.to_string(),
         media_type: layer.media_type.clone(),

@@ -232,7 +232,7 @@ impl Listing<'_> {
         {
             return Ok(true);
         }
-        Ok(!state::image::indexes_containing(self.reader(), repository, digest, 1)?.is_empty())
+        Ok(!state::image::manifests_containing(self.reader(), repository, digest, 1)?.is_empty())
     }
 }
 
