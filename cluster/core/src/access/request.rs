@@ -89,7 +89,7 @@ impl Permission {
     }
 
     /// Whether the request changes something or issues credentials.
-    pub fn changes(&self) -> bool {
+    pub fn is_write(&self) -> bool {
         match self.action {
             Some(action) => !action.is_read() && !matches!(action, Action::ReadMetrics | Action::ReadAudit),
             None => self.policy_action().is_none_or(|action| !action.is_read_only()),
@@ -191,7 +191,7 @@ pub fn decide<'p>(request: &Request<'_>, settings: &AccessSettings, policies: &P
             Decision::Deny(DenyReason::NotRoot)
         }
         (_, resource)
-            if resource.registry().is_some_and(RegistryId::is_system) && request.permission.changes() =>
+            if resource.registry().is_some_and(RegistryId::is_system) && request.permission.is_write() =>
         {
             Decision::Deny(DenyReason::SystemRegistry)
         }

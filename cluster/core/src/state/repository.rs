@@ -65,7 +65,7 @@ pub struct NameSearch<'a> {
     /// Beginning of the names.
     pub prefix: &'a str,
     /// Text anywhere in the names.
-    pub part: &'a str,
+    pub substring: &'a str,
     /// The search begins after this name, which may be any text.
     pub after: Option<&'a str>,
     /// Maximum number of names, at least 1.
@@ -93,7 +93,7 @@ pub fn search<V: View>(
                 return Ok(ControlFlow::Break(()));
             }
             let row = Row::new(&prefix, key, value);
-            if std::str::from_utf8(row.id).ok().is_none_or(|name| name.contains(search.part)) {
+            if std::str::from_utf8(row.id).ok().is_none_or(|name| name.contains(search.substring)) {
                 names.push(row.parse()?);
             }
             if names.len() == search.limit || should_stop() {

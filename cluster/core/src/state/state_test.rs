@@ -430,7 +430,7 @@ fn a_listing_with_a_prefix_continues_after_any_text() {
         (Some("c"), &[]),
         (Some("\u{ffff}"), &[]),
     ] {
-        let search = NameSearch { prefix: "b-", part: "", after, limit: 2 };
+        let search = NameSearch { prefix: "b-", substring: "", after, limit: 2 };
         let (listed, _) = repository::search(&view, &registry(), search, || false).unwrap();
         let listed: Vec<String> = listed.iter().map(ToString::to_string).collect();
         assert_eq!(listed, expected, "{after:?}");
@@ -443,7 +443,7 @@ fn a_listing_with_a_prefix_continues_after_any_text() {
 fn a_search_for_a_part_of_a_name_continues_where_it_ended() {
     let view = new_cluster(&["a/app", "b", "c/app", "d", "e/app"]);
     let search = |after: Option<&str>, limit, is_over: bool| {
-        let search = NameSearch { prefix: "", part: "app", after, limit };
+        let search = NameSearch { prefix: "", substring: "app", after, limit };
         let (names, next) = repository::search(&view, &registry(), search, || is_over).unwrap();
         (names.iter().map(ToString::to_string).collect::<Vec<_>>().join(" "), next)
     };
@@ -453,7 +453,7 @@ fn a_search_for_a_part_of_a_name_continues_where_it_ended() {
     assert_eq!(search(Some("c/app"), 1, false), ("e/app".to_owned(), None));
     assert_eq!(search(Some("a/app"), 9, true), (String::new(), next("b")), "without time, it reads one name");
     let view = CountingView::new(view);
-    let search = NameSearch { prefix: "", part: "none", after: None, limit: 9 };
+    let search = NameSearch { prefix: "", substring: "none", after: None, limit: 9 };
     assert_eq!(repository::search(&view, &registry(), search, || false).unwrap(), (Vec::new(), None));
     assert_eq!(view.take_rows(), 5, "it reads each name once, and nothing else");
 }

@@ -75,12 +75,12 @@ impl Authorizer {
     ) -> StateResult<AccessResult, V> {
         let mut reason = String::new();
         let result = self.check_access(view, identity, client, permission, |decision| {
-            if !decision.is_allowed() || permission.changes() {
+            if !decision.is_allowed() || permission.is_write() {
                 reason = decision.to_string();
             }
         })?;
         let is_allowed = result == AccessResult::Allowed;
-        if result == AccessResult::Denied || is_allowed && permission.changes() {
+        if result == AccessResult::Denied || is_allowed && permission.is_write() {
             self.record(&identity.caller, client, permission, is_allowed, reason);
         }
         Ok(result)

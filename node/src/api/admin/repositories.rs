@@ -43,16 +43,16 @@ pub(crate) async fn list(admin: AdminRequest) -> JsonResponse<RepositoryList> {
     }
     let reader = admin.read().await?;
     let read_page = || {
-        let (started, part) = (Instant::now(), query.contains.as_deref().unwrap_or_default());
+        let (started, substring) = (Instant::now(), query.contains.as_deref().unwrap_or_default());
         let names_read = Cell::new(0_u32);
         let is_over = || {
             names_read.update(|count| count + 1);
             // On some machines, reading the clock takes longer than reading a name.
-            !part.is_empty()
+            !substring.is_empty()
                 && names_read.get().is_multiple_of(NAMES_PER_CLOCK_READ)
                 && started.elapsed() >= MAX_SEARCH_TIME
         };
-        let search = NameSearch { prefix, part, after: query.after.as_deref(), limit };
+        let search = NameSearch { prefix, substring, after: query.after.as_deref(), limit };
         let (names, next) = state::repository::search(&reader, &registry, search, is_over)?;
         let rules = state::image::scan_rules(&reader, &registry)?;
         let mut repositories = Vec::with_capacity(names.len());
