@@ -36,8 +36,8 @@ pub(super) async fn match_all(registry: &Registry, progress: &JobProgress) -> Re
         after = page.items.last().map(|(repository, digest, _)| (repository.clone(), *digest));
         let is_outdated = |scan: &EndedScan| {
             // A failed scan, or one of an unsupported image, has no packages to match.
-            let has_packages = scan.state == ScanState::Complete || scan.data.is_some();
-            has_packages && scan.data != Some(data)
+            let has_packages = scan.state == ScanState::Complete || scan.advisories_digest.is_some();
+            has_packages && scan.advisories_digest != Some(data)
         };
         let matches = page.items.into_iter().filter_map(|(repository, digest, scan)| {
             let ended = scan.ended.filter(|ended| !scan.is_pending && is_outdated(ended))?;

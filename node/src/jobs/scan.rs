@@ -41,7 +41,7 @@ pub(super) async fn scan(
         "" => format!("{} findings", scan.counts.iter().sum::<u32>()),
         reason => reason.to_owned(),
     };
-    let advisories = scan.data;
+    let advisories = scan.advisories_digest;
     let command = RecordScan { repository: repository.clone(), digest: *digest, scan };
     registry.metadata.propose(ImageCommand::RecordScan(command).into()).await?;
     // A concurrent import of advisories may have skipped this image, because it had no result yet. So the job runs

@@ -211,7 +211,7 @@ fn ended_scan() -> EndedScan {
         state,
         reason,
         counts: [1, 0, 0, 0, 0, 2],
-        data: Some(Digest::of(Algorithm::Sha256, b"y")),
+        advisories_digest: Some(Digest::of(Algorithm::Sha256, b"y")),
     }
 }
 

@@ -28,7 +28,7 @@ pub struct EndedScan {
     /// Number of findings by severity, least severe first.
     pub counts: [u32; 6],
     /// Digest of the advisory data that the scan used. `None`: there was no such data, so the findings are unknown.
-    pub data: Option<Digest>,
+    pub advisories_digest: Option<Digest>,
 }
 
 /// How a scan ended.
@@ -47,12 +47,12 @@ pub enum ScanState {
 impl EndedScan {
     /// Creates a result without findings.
     pub fn without_findings(state: ScanState, reason: String) -> Self {
-        Self { at_ms: 0, state, reason, counts: [0; 6], data: None }
+        Self { at_ms: 0, state, reason, counts: [0; 6], advisories_digest: None }
     }
 }
 
 record!(ScanRecord = Scan { requested_ms, is_pending, ended });
-message!(EndedScan = EndedScan { at_ms, state, reason, counts, data });
+message!(EndedScan = EndedScan { at_ms, state, reason, counts; advisories_digest = data });
 choice!(ScanState: u32 => { Complete = 0, Unsupported = 1, Limited = 2, Failed = 3 });
 
 #[cfg(test)]
@@ -69,7 +69,7 @@ mod tests {
                 state,
                 reason: "x".to_owned(),
                 counts: [0, 0, 0, 0, 0, 1],
-                data: None,
+                advisories_digest: None,
             })
         });
         for (number, ended) in ended.into_iter().enumerate() {

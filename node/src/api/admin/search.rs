@@ -43,7 +43,7 @@ pub(crate) async fn find(admin: AdminRequest) -> JsonResponse<SearchHits> {
         let page = state::image::scans(&admin.metadata.read_local()?, position.as_ref(), PAGE_SIZE)?;
         for (repository, digest, scan) in &page.items {
             // The search only uses completed scans, and reads no further layers.
-            let image_hits = match scan.ended.as_ref().filter(|ended| ended.data.is_some()) {
+            let image_hits = match scan.ended.as_ref().filter(|ended| ended.advisories_digest.is_some()) {
                 Some(_) => search_image(&admin, &search, repository, digest).await?,
                 None => None,
             };

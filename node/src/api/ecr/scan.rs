@@ -119,7 +119,9 @@ pub(super) async fn findings(call: &EcrRequest<'_>) -> EcrResult<Output> {
         return Err(Failure::scan_not_found(image, &name, &call.registry.account));
     };
     let output = scan_output(call, &name, &digest, &scan)?;
-    let Some(ended) = scan.ended.as_ref().filter(|ended| !scan.is_pending && ended.data.is_some()) else {
+    let Some(ended) =
+        scan.ended.as_ref().filter(|ended| !scan.is_pending && ended.advisories_digest.is_some())
+    else {
         return Ok(output);
     };
     let report =
@@ -213,7 +215,9 @@ fn basic_finding(finding: &Finding) -> Output {
 /// Adds `imageScanStatus` and `imageScanFindingsSummary` to the description of an image.
 pub(super) fn summary(output: Output, scan: &ScanRecord, frequency: Frequency) -> Output {
     let output = output.with("imageScanStatus", image_status(scan, frequency));
-    let Some(ended) = scan.ended.as_ref().filter(|ended| ended.data.is_some()) else { return output };
+    let Some(ended) = scan.ended.as_ref().filter(|ended| ended.advisories_digest.is_some()) else {
+        return output;
+    };
     let numbers: BTreeMap<String, u32> =
         counts_by_severity(&ended.counts).map(|(severity, count)| (severity.to_string(), count)).collect();
     let summary = Output::new()

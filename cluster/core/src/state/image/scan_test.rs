@@ -72,7 +72,7 @@ fn the_job_of_a_scan_goes_when_it_is_done_or_the_image_is_gone() {
         state: ScanState::Complete,
         reason: String::new(),
         counts: [0, 0, 1, 0, 0, 0],
-        data: None,
+        advisories_digest: None,
     };
     let note = |ended: &EndedScan| {
         ImageCommand::RecordScan(RecordScan { repository: id("a"), digest: digest("m"), scan: ended.clone() })

@@ -155,7 +155,7 @@ impl<'a> ImageReader<'a> {
         let scan = state::image::scan(&self.registry.metadata.read_local()?, self.repository, &image.digest)?;
         let ended = scan.and_then(|scan| scan.ended).ok_or(RegistryError::Unexpected)?;
         // A partial scan has findings too, and its report names the gaps.
-        if ended.state != ScanState::Complete && ended.data.is_none() {
+        if ended.state != ScanState::Complete && ended.advisories_digest.is_none() {
             let reason = ended.reason;
             return unavailable(&format!(
                 "the image could not be scanned ({reason}): `shoal scan run` tries again"

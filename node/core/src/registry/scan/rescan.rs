@@ -39,11 +39,11 @@ impl Registry {
         ended: &EndedScan,
         changed: &AdvisoryChanges,
     ) -> Result<Option<EndedScan>> {
-        if ended.data != Some(changed.from) {
+        if ended.advisories_digest != Some(changed.from) {
             return Ok(None);
         }
         let Ok(inventory) = self.inventory(repository, digest).await? else { return Ok(None) };
         let is_unaffected = !has_any_package(&inventory, &changed.packages);
-        Ok(is_unaffected.then(|| EndedScan { data: Some(changed.to), ..ended.clone() }))
+        Ok(is_unaffected.then(|| EndedScan { advisories_digest: Some(changed.to), ..ended.clone() }))
     }
 }

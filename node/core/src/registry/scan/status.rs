@@ -21,13 +21,13 @@ pub fn status(scan: &ScanRecord) -> (&'static str, &str) {
         return ("IN_PROGRESS", "The scan is waiting or running.");
     };
     let (status, default_text) = match ended.state {
-        ScanState::Complete if ended.data.is_none() => {
+        ScanState::Complete if ended.advisories_digest.is_none() => {
             // Clients keep waiting until the status is COMPLETE or FAILED.
             ("FAILED", "The image was read, but there are no advisories: `shoal vulndb import` adds some.")
         }
         ScanState::Complete => ("COMPLETE", "The scan was completed successfully."),
         ScanState::Unsupported => ("UNSUPPORTED_IMAGE", "UnsupportedImageError: The image is not supported."),
-        ScanState::Limited if ended.data.is_some() => {
+        ScanState::Limited if ended.advisories_digest.is_some() => {
             ("LIMIT_EXCEEDED", "The image was scanned only in part.")
         }
         ScanState::Limited => ("IMAGE_SIZE_EXCEEDED", "The image is too large."),
@@ -86,5 +86,5 @@ pub fn summarize(report: &Report) -> EndedScan {
     };
     let counting = report.findings.iter().filter(|finding| finding.is_counted());
     let counts = to_record_counts(&count_by_severity(counting.map(|finding| finding.severity)));
-    EndedScan { at_ms: 0, state, reason, counts, data: Some(report.data) }
+    EndedScan { at_ms: 0, state, reason, counts, advisories_digest: Some(report.data) }
 }

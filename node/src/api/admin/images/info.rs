@@ -109,7 +109,7 @@ impl ImageReader<'_> {
     /// unknown.
     fn scan(&self, digest: &Digest) -> StateResult<Option<EndedScan>, StateReader> {
         let scan = state::image::scan(self.reader, self.repository, digest)?;
-        Ok(scan.and_then(|scan| scan.ended).filter(|ended| ended.data.is_some()))
+        Ok(scan.and_then(|scan| scan.ended).filter(|ended| ended.advisories_digest.is_some()))
     }
 }
 
