@@ -14,9 +14,9 @@ impl Metadata {
     /// Stops the Raft node of this process. From now on, commands and reads fail. A leader transfers its leadership
     /// first. The files are closed when the last clone and the last reader are dropped. Not cancel safe.
     ///
-    /// Returns whether everything stopped within `deadline`. If not, the rest is abandoned. No acknowledged write is
+    /// Returns whether everything stopped within `timeout`. If not, the rest is abandoned. No acknowledged write is
     /// lost either way.
-    pub fn shutdown(&self, deadline: Duration) -> BoxFuture<'_, bool> {
+    pub fn shutdown(&self, timeout: Duration) -> BoxFuture<'_, bool> {
         async move {
             self.inner.stop.cancel();
             self.inner.state.space().stop_waiting();
@@ -31,7 +31,7 @@ impl Metadata {
                 let synced = environment::blocking(move || state.sync()).await;
                 raft.is_ok() && matches!(synced, Ok(Ok(())))
             };
-            tokio::time::timeout(deadline, stopping).await.unwrap_or(false)
+            tokio::time::timeout(timeout, stopping).await.unwrap_or(false)
         }
         .boxed()
     }

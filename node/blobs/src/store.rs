@@ -67,10 +67,10 @@ impl BlobStore {
         tokio::task::spawn_blocking(open).await.map_err(|_| BlobError::Stopped)?
     }
 
-    /// Waits until all running operations end; returns false after `deadline`. Call it when no more requests arrive.
-    pub async fn shutdown(&self, deadline: Duration) -> bool {
+    /// Waits until all running operations end; returns false after `timeout`. Call it when no more requests arrive.
+    pub async fn shutdown(&self, timeout: Duration) -> bool {
         self.disk.tasks.close();
-        tokio::time::timeout(deadline, self.disk.tasks.wait()).await.is_ok()
+        tokio::time::timeout(timeout, self.disk.tasks.wait()).await.is_ok()
     }
 
     pub fn metrics(&self) -> &Metrics {

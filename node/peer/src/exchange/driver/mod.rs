@@ -138,11 +138,11 @@ impl<C: Connect, S: Sink> Fetches<C, S> {
         self.manager.received[locality as usize].get()
     }
 
-    /// Stops all fetches and waits for their tasks. Returns false if some still run after `deadline`. Cancel safe: the
+    /// Stops all fetches and waits for their tasks. Returns false if some still run after `timeout`. Cancel safe: the
     /// fetches stop in any case.
-    pub async fn shutdown(&self, deadline: Duration) -> bool {
+    pub async fn shutdown(&self, timeout: Duration) -> bool {
         self.manager.stop.cancel();
         self.manager.tasks.close();
-        tokio::time::timeout(deadline, self.manager.tasks.wait()).await.is_ok()
+        tokio::time::timeout(timeout, self.manager.tasks.wait()).await.is_ok()
     }
 }
