@@ -116,7 +116,7 @@ async fn scrub(test: &TestStore, copy: &BlobCopy) -> Result<u64, BlobError> {
     let mut rest = test.store.scrub(copy).await?;
     let mut bytes = 0;
     while let Some(scrub) = rest {
-        let (checked, next) = scrub.next().await?;
+        let (checked, next) = scrub.check_next_chunk().await?;
         bytes += checked;
         rest = next;
     }

@@ -67,7 +67,7 @@ async fn leaves_in_any_order_become_a_copy_of_that_generation() {
         assert_eq!(incoming.finish().await.expect("the copy is complete"), remote.copy);
         assert_eq!(test.read(&remote.copy).await.expect("the copy is readable"), remote.content);
         let reader = test.store.open_copy(&remote.copy).await.expect("it opens");
-        assert_eq!(reader.list(), remote.list);
+        assert_eq!(reader.piece_list(), remote.list);
         assert_eq!(reader.leaf(0).await.expect("checked"), Some(remote.leaf(0)));
         assert_eq!(reader.leaf(remote.leaves()).await.expect("no error"), None);
         assert!(test.store.incoming(&remote.copy.digest, remote.copy.generation).is_none());
@@ -87,12 +87,12 @@ async fn a_list_of_another_blob_is_refused_and_leaves_wait_for_the_right_one() {
     flipped[40] ^= 1;
     for wrong in [other.list.clone(), remote.list.slice(32..), Bytes::new(), flipped.into()] {
         assert!(matches!(incoming.put_list(wrong).await, Err(BlobError::WrongPiece)));
-        assert!(incoming.list().is_none());
+        assert!(incoming.piece_list().is_none());
     }
     let names = test.names("uploads");
     assert!(names.iter().all(|name| name.ends_with(".incoming")), "no list on the disk: {names:?}");
     incoming.put_list(remote.list.clone()).await.expect("the right one");
-    assert_eq!(incoming.list().as_deref(), Some(remote.list.as_ref()));
+    assert_eq!(incoming.piece_list().as_deref(), Some(remote.list.as_ref()));
     assert_eq!(test.store.metrics().pieces_refused.get(), 4);
 }
 
@@ -143,7 +143,7 @@ async fn a_crash_in_the_middle_costs_only_what_was_not_written() {
     fs::write(&path, torn).expect("written");
     let test = test.reopen().await;
     let incoming = test.store.receive(remote.copy).await.expect("the transfer continues");
-    assert_eq!(incoming.list().as_deref(), Some(remote.list.as_ref()));
+    assert_eq!(incoming.piece_list().as_deref(), Some(remote.list.as_ref()));
     assert_eq!(incoming.leaf_bitmap(), [0b1010_0010]);
     assert_eq!(incoming.missing(), 5);
     for index in [0, 2, 3, 4, 6] {
@@ -164,7 +164,7 @@ async fn without_a_proven_list_nothing_on_the_disk_is_believed() {
     fs::write(&list, vec![0; remote.list.len()]).expect("written");
     let test = test.reopen().await;
     let incoming = test.store.receive(remote.copy).await.expect("the transfer starts anew");
-    assert_eq!((incoming.missing(), incoming.list()), (4, None));
+    assert_eq!((incoming.missing(), incoming.piece_list()), (4, None));
     remote.put_all(&incoming).await;
     incoming.finish().await.expect("the copy is complete");
     assert_eq!(test.read(&remote.copy).await.expect("the copy is intact"), remote.content);

@@ -43,7 +43,7 @@ impl Reader {
 
     /// Returns the proven piece list, with which another node can check leaves itself: 32 bytes for each leaf, empty
     /// for a blob of one leaf.
-    pub fn list(&self) -> Vec<u8> {
+    pub fn piece_list(&self) -> Vec<u8> {
         self.verified.list.to_bytes()
     }
 

@@ -14,7 +14,7 @@ use crate::pieces::{self, LEAF_SIZE, PieceList};
 use crate::quarantine::WRONG_CONTENT;
 use crate::verification_cache::FileState;
 
-/// Bytes checked in one call of [`Scrub::next`], after which the caller can apply its rate limit or stop.
+/// Bytes checked in one call of [`Scrub::check_next_chunk`], after which the caller can apply its rate limit or stop.
 const CHUNK_SIZE: u64 = 4 * 1024 * 1024;
 
 /// A check in progress.
@@ -40,7 +40,7 @@ impl Scrub {
     ///
     /// # Errors
     /// [`BlobError::Damaged`] after the copy was quarantined. Dropping the future is safe.
-    pub async fn next(mut self) -> Result<(u64, Option<Self>), BlobError> {
+    pub async fn check_next_chunk(mut self) -> Result<(u64, Option<Self>), BlobError> {
         let disk = Arc::clone(&self.disk);
         let check = move || {
             let checked = self.check_chunk()?;

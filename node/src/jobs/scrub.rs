@@ -204,7 +204,7 @@ impl Scrub {
         let mut minimum_cost = MIN_COPY_COST;
         loop {
             let step = match scrub {
-                Ok(Some(scrub)) => scrub.next().await,
+                Ok(Some(scrub)) => scrub.check_next_chunk().await,
                 Ok(None) => return Ok(()),
                 Err(error) => Err(error),
             };

@@ -39,8 +39,8 @@ impl IncomingCopy {
         &self.transfer.copy
     }
 
-    /// Returns the proven piece list, in the form of [`crate::Reader::list`]; `None` before it arrived.
-    pub fn list(&self) -> Option<Vec<u8>> {
+    /// Returns the proven piece list, in the form of [`crate::Reader::piece_list`]; `None` before it arrived.
+    pub fn piece_list(&self) -> Option<Vec<u8>> {
         self.transfer.list().map(|list| list.to_bytes())
     }
 

@@ -136,7 +136,7 @@ pub(crate) async fn start(
     }
     let upload = Upload { uploads: Arc::clone(uploads), session };
     let (uploads, session) = (Arc::clone(uploads), Arc::clone(&upload.session));
-    if let Err(error) = disk.blocking(move || restore::describe(&uploads, &session)).await {
+    if let Err(error) = disk.blocking(move || restore::write_description(&uploads, &session)).await {
         upload.cancel();
         return Err(error);
     }

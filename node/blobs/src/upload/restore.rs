@@ -33,7 +33,7 @@ struct Description {
 }
 
 /// Writes the description of a new upload. Not synced, because an unfinished upload may be lost.
-pub(super) fn describe(uploads: &Uploads, session: &Session) -> Result<(), BlobError> {
+pub(super) fn write_description(uploads: &Uploads, session: &Session) -> Result<(), BlobError> {
     uploads.disk.volume.ensure_healthy()?;
     let path = &session.paths.session;
     let description = Description {

@@ -129,7 +129,7 @@ impl CopyService {
             return None;
         }
         let reader = self.blobs.open_cached(copy).await.ok()??;
-        Some(reader.list())
+        Some(reader.piece_list())
     }
 
     /// Returns this node's zone if this node may store the blob, and the other nodes that may, its homes first.

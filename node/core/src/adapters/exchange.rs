@@ -127,7 +127,7 @@ fn to_sink_result<T>(result: Result<T, BlobError>) -> Result<PieceCheck, SinkErr
 
 impl Sink for StoreSink {
     fn has_list(&self) -> bool {
-        self.0.list().is_some()
+        self.0.piece_list().is_some()
     }
 
     fn leaves(&self) -> LeafSet {
@@ -206,8 +206,8 @@ impl BlobProvider for StoreSource {
 impl exchange::ServedBlob for ServedCopy {
     fn list(&self) -> Option<Bytes> {
         match self {
-            Self::Whole(reader) => Some(Bytes::from(reader.list())),
-            Self::Partial(incoming) => incoming.list().map(Bytes::from),
+            Self::Whole(reader) => Some(Bytes::from(reader.piece_list())),
+            Self::Partial(incoming) => incoming.piece_list().map(Bytes::from),
         }
     }
 
