@@ -19,7 +19,7 @@ use proto::digest::{Algorithm, Digest, Hasher};
 use serde::{Deserialize, Serialize};
 
 use crate::read_at::ReadAt;
-use crate::record::{Advisory, PackageAdvisories, Support, maven_artifact, normalize_name};
+use crate::record::{Advisory, EndOfSupport, PackageAdvisories, maven_artifact, normalize_name};
 use crate::table::{Table, unpack};
 
 /// First bytes of a data set. The number grows with each change of the format.
@@ -61,7 +61,7 @@ pub struct EcosystemStats {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Head {
     pub(crate) ecosystems: BTreeMap<String, EcosystemStats>,
-    pub(crate) support: Vec<Support>,
+    pub(crate) support: Vec<EndOfSupport>,
     pub(crate) advisories: Table,
     pub(crate) packages: Table,
 }
@@ -117,7 +117,7 @@ impl DataSet {
 
     /// Returns the last day on which a distribution supports a release. `id` is the `ID` of `os-release`.
     pub fn supported_until(&self, id: &str, version: &str) -> Option<&str> {
-        let matches = |support: &&Support| support.id == id && support.version == version;
+        let matches = |support: &&EndOfSupport| support.id == id && support.version == version;
         self.head.support.iter().find(matches).map(|support| support.until.as_str())
     }
 

@@ -17,5 +17,5 @@ pub use data::{DataError, DataSet, EcosystemStats, changed_packages};
 pub use import::{Import, ImportError, ImportSummary, ShrinkPolicy, check_update};
 pub use matching::{VexError, VexStatement, VexStatus, find_packages, has_any_package, match_image};
 pub use read_at::ReadAt;
-pub use record::{Advisory, Affected, CveEnrichment, Event, PackageAdvisories, Range, Support};
+pub use record::{Advisory, Affected, CveEnrichment, EndOfSupport, Event, PackageAdvisories, Range};
 pub use version::VersionOrder;

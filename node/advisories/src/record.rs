@@ -133,7 +133,7 @@ impl Event {
 
 /// End of a distribution's support for a release.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Support {
+pub struct EndOfSupport {
     /// `ID` of `os-release`.
     pub id: String,
     /// Version, such as `12`.

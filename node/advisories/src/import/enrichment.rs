@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::io::Read;
 
-use crate::record::{CveEnrichment, Support};
+use crate::record::{CveEnrichment, EndOfSupport};
 
 use super::error::ImportError;
 use super::osv::is_id;
@@ -37,7 +37,7 @@ pub(super) fn parse_scores(packed: impl Read) -> Result<BTreeMap<String, CveEnri
 
 /// Parses `distro-eol.csv`. Its columns, after a header line:
 /// `id,version,codename,release,end,end of extended support,source`.
-pub(super) fn parse_support(file: impl Read) -> Result<Vec<Support>, ImportError> {
+pub(super) fn parse_support(file: impl Read) -> Result<Vec<EndOfSupport>, ImportError> {
     let text = read_text(file)?;
     let mut support = Vec::new();
     for line in text.lines().skip(1) {
@@ -48,7 +48,11 @@ pub(super) fn parse_support(file: impl Read) -> Result<Vec<Support>, ImportError
         };
         let until = if extended.is_empty() { end } else { extended };
         if !until.is_empty() {
-            support.push(Support { id: id.to_owned(), version: version.to_owned(), until: until.to_owned() });
+            support.push(EndOfSupport {
+                id: id.to_owned(),
+                version: version.to_owned(),
+                until: until.to_owned(),
+            });
         }
     }
     support.sort();

@@ -14,7 +14,7 @@ mod write;
 use std::collections::BTreeMap;
 use std::io::{Read, Seek};
 
-use crate::record::{CveEnrichment, Support};
+use crate::record::{CveEnrichment, EndOfSupport};
 
 pub use error::ImportError;
 pub use write::{ImportSummary, ShrinkPolicy, check_update};
@@ -28,7 +28,7 @@ pub struct Import {
     /// Records by id. They are kept as JSON text, because a hundred thousand of them take less memory that way.
     records: BTreeMap<String, ImportedRecord>,
     enrichments: BTreeMap<String, CveEnrichment>,
-    support: Vec<Support>,
+    support: Vec<EndOfSupport>,
     not_affected: BTreeMap<String, Vec<String>>,
     broken: u64,
     broken_names: Vec<String>,
