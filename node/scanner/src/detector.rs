@@ -5,7 +5,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use crate::error::{LayerError, ScanError, TimeLimit};
 use crate::inventory::File;
-use crate::language::{Content, Header, Language};
+use crate::language::{Content, Header, PackageFileKind};
 use crate::spool::SpoolFile;
 use crate::system::SystemFile;
 use crate::{Limits, evidence};
@@ -17,9 +17,9 @@ const MEMORY_LIMIT: usize = 4 << 20;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Detector {
     System(SystemFile),
-    Language(Language),
+    Language(PackageFileKind),
     /// A program that may list its modules. Recognized by its first bytes, not by its name.
-    Program(Language),
+    Program(PackageFileKind),
 }
 
 impl Detector {
@@ -29,7 +29,7 @@ impl Detector {
         if let Some(file) = SystemFile::of(header.path) {
             return Some((Self::System(file), file.max_bytes(limits)));
         }
-        let (language, max_bytes) = Language::of(header, limits)?;
+        let (language, max_bytes) = PackageFileKind::of(header, limits)?;
         let is_named = evidence::by_name(header.path, limits) == Some(language);
         Some((if is_named { Self::Language(language) } else { Self::Program(language) }, max_bytes))
     }

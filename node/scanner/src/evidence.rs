@@ -4,13 +4,13 @@
 //! If this module misses a file, the result may contain a package that was removed or that belongs to a system package.
 //! A missed file never hides a package.
 
-use crate::language::{Header, Language};
+use crate::language::{Header, PackageFileKind};
 use crate::limits::Limits;
 use crate::path;
 
 /// Returns the kind of package file that a name indicates, for any size and mode.
-pub(crate) fn by_name(path: &str, limits: &Limits) -> Option<Language> {
-    Language::of(Header { path, size: 1, is_executable: false }, limits).map(|(language, _)| language)
+pub(crate) fn by_name(path: &str, limits: &Limits) -> Option<PackageFileKind> {
+    PackageFileKind::of(Header { path, size: 1, is_executable: false }, limits).map(|(language, _)| language)
 }
 
 /// Whether the path may be a file that lists packages, or a folder with such files.

@@ -2,7 +2,7 @@
 //! may select another reader than its target's path.
 
 use crate::evidence::{by_name, may_contain_packages};
-use crate::language::Language;
+use crate::language::PackageFileKind;
 use crate::limits::Limits;
 use crate::system::SystemFile;
 
@@ -11,7 +11,7 @@ const FOLDER_DEPENDENT_ENDINGS: [&str; 5] =
     ["/package.json", "/installed.json", ".gemspec", "/Packages.db", "/rpmdb.sqlite"];
 
 /// Returns the reader that a path selects. Files with the same result are read in the same way.
-pub(crate) fn kind_of(path: &str, limits: &Limits) -> (Option<SystemFile>, Option<Language>) {
+pub(crate) fn kind_of(path: &str, limits: &Limits) -> (Option<SystemFile>, Option<PackageFileKind>) {
     (SystemFile::of(path), by_name(path, limits))
 }
 

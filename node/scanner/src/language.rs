@@ -44,7 +44,7 @@ pub(crate) struct Header<'a> {
 
 /// Kind of file that may list packages. Each kind has its own reader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Language {
+pub(crate) enum PackageFileKind {
     /// Metadata of a Python distribution.
     Python,
     /// An archive with Python distributions.
@@ -73,7 +73,7 @@ pub(crate) trait Content: Read + Seek {}
 
 impl<T: Read + Seek> Content for T {}
 
-impl Language {
+impl PackageFileKind {
     /// Returns the kind of a file and its maximum size in bytes; `None` if it cannot list packages.
     pub(crate) fn of(header: Header<'_>, limits: &Limits) -> Option<(Self, u64)> {
         let (folder, name) = path::split(header.path);

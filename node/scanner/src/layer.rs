@@ -10,7 +10,7 @@ use proto::package::SkippedFile;
 use crate::detector::{Detector, SpooledFile, guarded};
 use crate::error::{LayerError, ScanError, TimeLimit};
 use crate::inventory::{File, FileLink, LayerInventory};
-use crate::language::{Header, Language};
+use crate::language::{Header, PackageFileKind};
 use crate::stream::LayerStream;
 use crate::system::{self, SystemFile};
 use crate::tar::{Entry, Kind, Tar};
@@ -193,7 +193,7 @@ impl LayerReader<'_> {
         let mut first_bytes = Vec::new();
         if let Detector::Program(_) = detector {
             tar.take(4).read_to_end(&mut first_bytes)?;
-            let Some(language) = Language::of_content(&path, &first_bytes) else {
+            let Some(language) = PackageFileKind::of_content(&path, &first_bytes) else {
                 return self.add_if_relevant(path);
             };
             detector = Detector::Program(language);
@@ -209,7 +209,7 @@ impl LayerReader<'_> {
             return Ok(());
         }
         let mut file = detector.read(&path, &mut content, self.limits);
-        file.is_opaque_program = detector == Detector::Program(Language::Program) && file.is_empty();
+        file.is_opaque_program = detector == Detector::Program(PackageFileKind::Program) && file.is_empty();
         if file.is_empty() { self.inventory.add_path(path) } else { self.inventory.add(path, file) }
     }
 

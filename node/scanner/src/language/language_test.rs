@@ -2,13 +2,13 @@ use std::io::Cursor;
 
 use super::*;
 
-fn of(path: &str, size: u64, is_executable: bool) -> Option<(Language, u64)> {
-    Language::of(Header { path, size, is_executable }, &Limits::default())
+fn of(path: &str, size: u64, is_executable: bool) -> Option<(PackageFileKind, u64)> {
+    PackageFileKind::of(Header { path, size, is_executable }, &Limits::default())
 }
 
 #[test]
 fn files_are_known_by_their_paths() {
-    use Language::*;
+    use PackageFileKind::*;
     for (path, expected) in [
         ("usr/lib/python3/dist-packages/a-1.0.dist-info/METADATA", Some(Python)),
         ("usr/lib/python3/dist-packages/a-1.0.egg-info/PKG-INFO", Some(Python)),
@@ -51,19 +51,19 @@ fn files_are_known_by_their_paths() {
 #[test]
 fn programs_are_executable_or_large() {
     let limits = Limits::default();
-    assert_eq!(of("bin/a", 100, true), Some((Language::Program, limits.archive_bytes)));
-    assert_eq!(of("lib/a.so", (64 << 10) + 1, false), Some((Language::Program, limits.archive_bytes)));
+    assert_eq!(of("bin/a", 100, true), Some((PackageFileKind::Program, limits.archive_bytes)));
+    assert_eq!(of("lib/a.so", (64 << 10) + 1, false), Some((PackageFileKind::Program, limits.archive_bytes)));
     assert_eq!(of("lib/a.so", 64 << 10, false), None);
-    assert_eq!(Language::of_content("bin/a", b"\x7fELF"), Some(Language::Program));
-    assert_eq!(Language::of_content("bin/a", b"#!/b"), Some(Language::ExecutableArchive));
-    assert_eq!(Language::of_content("bin/a", b"text"), None);
+    assert_eq!(PackageFileKind::of_content("bin/a", b"\x7fELF"), Some(PackageFileKind::Program));
+    assert_eq!(PackageFileKind::of_content("bin/a", b"#!/b"), Some(PackageFileKind::ExecutableArchive));
+    assert_eq!(PackageFileKind::of_content("bin/a", b"text"), None);
 }
 
 #[test]
 fn packages_have_the_path_of_their_file() {
     let path = "a.dist-info/METADATA";
     let mut content = Cursor::new("Name: a\nVersion: 1\n");
-    let (found, result) = Language::Python.read(path, &mut content, &Limits::default());
+    let (found, result) = PackageFileKind::Python.read(path, &mut content, &Limits::default());
     assert_eq!((found.len(), found[0].path.as_str(), result), (1, path, Ok(())));
 }
 
@@ -72,7 +72,7 @@ fn packages_before_damage_are_kept() {
     let files: [(&str, &[u8]); 2] =
         [("a.dist-info/METADATA", b"Name: a\nVersion: 1\n"), ("b.dist-info/METADATA", b"damaged")];
     let mut archive = Cursor::new(zip::testing::zip(&files));
-    let (found, result) = Language::PythonArchive.read("a.pyz", &mut archive, &Limits::default());
+    let (found, result) = PackageFileKind::PythonArchive.read("a.pyz", &mut archive, &Limits::default());
     assert_eq!((found.len(), found[0].name.as_str()), (1, "a"));
     assert_eq!(result, Err("it has no name".to_owned()));
 }
@@ -82,7 +82,7 @@ fn files_larger_than_allowed_are_refused() {
     let read = |size: usize| {
         let text = format!("Name: a\n\n{}", " ".repeat(size - 9));
         let limits = Limits { metadata_bytes: 100, ..Limits::default() };
-        Language::Python.read("a.egg-info", &mut Cursor::new(text), &limits).1
+        PackageFileKind::Python.read("a.egg-info", &mut Cursor::new(text), &limits).1
     };
     assert!(read(100).is_ok());
     assert_eq!(read(101).expect_err("too large"), "it has more than 100 bytes");
