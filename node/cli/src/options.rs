@@ -16,7 +16,7 @@ pub struct CommonArgs {
     #[arg(short, long, value_enum, default_value_t, value_name = "FORMAT", hide_possible_values = true)]
     pub(crate) output: Format,
     #[command(flatten)]
-    pub(crate) access: ConnectionArgs,
+    pub(crate) connection: ConnectionArgs,
 }
 
 /// Arguments of commands that send no request to a node, or have other arguments for the connection.
@@ -44,7 +44,7 @@ pub struct WatchArgs {
 impl CommonArgs {
     /// Connects to the first node that responds.
     pub(crate) fn client(&self) -> Result<Client, ClientError> {
-        Client::new(&self.access)
+        Client::new(&self.connection)
     }
 
     /// Reads a document from the admin API and formats it, with `table` for people.
@@ -83,8 +83,8 @@ impl WatchArgs {
         &self,
         request: impl Fn(&CommonArgs) -> Result<String, ClientError>,
     ) -> Result<String, ClientError> {
-        let access = ConnectionArgs { timeout: self.timeout, ..self.options.access.clone() };
-        let options = CommonArgs { output: self.options.output, access };
+        let connection = ConnectionArgs { timeout: self.timeout, ..self.options.connection.clone() };
+        let options = CommonArgs { output: self.options.output, connection };
         let Some(interval) = self.watch else { return request(&options) };
         let mut has_responded = false;
         loop {

@@ -72,7 +72,7 @@ impl Registry {
         reference: &Reference,
     ) -> Result<Option<Digest>, ClientError> {
         let target = format!("/v2/{name}/manifests/{reference}");
-        let Some(response) = self.get_existing(&Method::HEAD, &target)? else { return Ok(None) };
+        let Some(response) = self.request_if_exists(&Method::HEAD, &target)? else { return Ok(None) };
         let digest = header_value(&response, "docker-content-digest").and_then(|text| text.parse().ok());
         digest.map(Some).ok_or_else(|| self.client.unexpected_response("a manifest without a digest"))
     }
@@ -84,7 +84,7 @@ impl Registry {
         digest: &Digest,
     ) -> Result<Option<StoredManifest>, ClientError> {
         let target = format!("/v2/{name}/manifests/{digest}");
-        let Some(response) = self.get_existing(&Method::GET, &target)? else { return Ok(None) };
+        let Some(response) = self.request_if_exists(&Method::GET, &target)? else { return Ok(None) };
         let media_type =
             header_value(&response, header::CONTENT_TYPE.as_str()).unwrap_or_default().to_owned();
         let bytes = self.body(response, MAX_MANIFEST_BYTES as u64)?;
@@ -158,7 +158,7 @@ impl Registry {
         name: &RepositoryName,
         digest: &Digest,
     ) -> Result<Option<u64>, ClientError> {
-        let response = self.get_existing(&Method::HEAD, &format!("/v2/{name}/blobs/{digest}"))?;
+        let response = self.request_if_exists(&Method::HEAD, &format!("/v2/{name}/blobs/{digest}"))?;
         Ok(response.map(|response| {
             let length = header_value(&response, header::CONTENT_LENGTH.as_str());
             length.and_then(|text| text.parse().ok()).unwrap_or(0)

@@ -59,7 +59,7 @@ impl AccountArgs {
 
     /// Returns the server and the user of the requests.
     pub(crate) fn connection(&self) -> Result<Connection, ClientError> {
-        Connection::new(&self.options.access)
+        Connection::new(&self.options.connection)
     }
 
     /// Sends a change, and shows `message` if it succeeded.

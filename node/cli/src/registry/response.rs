@@ -65,7 +65,7 @@ struct Entry {
 
 impl Registry {
     /// Sends a request and returns the response, or `None` for 404.
-    pub(super) fn get_existing(
+    pub(super) fn request_if_exists(
         &self,
         method: &Method,
         target: &str,

@@ -42,7 +42,7 @@ struct Fetched {
 
 pub(super) fn run(args: &FetchArgs) -> Result<String, ClientError> {
     let FetchArgs { repository, dir, tag, options } = args;
-    let registry = Registry::open(&options.access)?;
+    let registry = Registry::open(&options.connection)?;
     let missing = || ClientError::refused(format!("{repository} has no backup with the tag {tag}"));
     let index = registry.digest_of(repository, &Reference::Tag(tag.clone()))?.ok_or_else(missing)?;
     let invalid = |_| ClientError::refused(format!("{repository}:{tag} is no backup of Shoal"));

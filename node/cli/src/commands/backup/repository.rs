@@ -58,7 +58,7 @@ struct RestoredTag {
 
 /// Pushes manifests with their blobs and tags. In `images`, an index must come after the manifests that it lists.
 pub(crate) fn run(args: &RestoreRepository, images: &[SavedManifest]) -> Result<String, ClientError> {
-    let registry = Registry::open(&args.options.access)?;
+    let registry = Registry::open(&args.options.connection)?;
     let mut restored = Restored { missing: push_blobs(&registry, args, images)?, ..Restored::default() };
     for image in images {
         if image.blobs.iter().any(|digest| restored.missing.contains(digest)) {

@@ -74,7 +74,7 @@ pub(super) fn run(export: &ExportArgs) -> Result<String, ClientError> {
     // Read keys and earlier bundles first: an error there should come before the long work.
     let key = export.sign.as_deref().map(SigningKey::read).transpose()?;
     let before = read_earlier_bundles(export)?;
-    let registry = Registry::open(&export.options.access)?;
+    let registry = Registry::open(&export.options.connection)?;
     let collected = collect(&registry, export)?;
     let missing = collected.missing_entries();
 

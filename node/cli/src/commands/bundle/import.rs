@@ -45,7 +45,7 @@ struct ImportedTag {
 pub(super) fn run(import: &ImportArgs) -> Result<String, ClientError> {
     let (bundle, _) = super::open(&import.file, &import.keys, import.insecure_unsigned)?;
     let entries = bundle.contents()?;
-    let registry = Registry::open(&import.options.access)?;
+    let registry = Registry::open(&import.options.connection)?;
     let mut bundle_import =
         BundleImport { registry: &registry, bundle: &bundle, imported: ImportReport::default() };
     bundle_import.require_earlier_blobs()?;
