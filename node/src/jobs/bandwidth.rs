@@ -13,7 +13,7 @@ use std::time::Duration;
 use cluster::Metadata;
 use parking_lot::Mutex;
 use peer::PeerKey;
-use peer::exchange::{PeerLocality, WideArea};
+use peer::exchange::{CrossRegionPolicy, PeerLocality};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -79,7 +79,7 @@ impl BandwidthLimiter {
         }
         let (mut counted, mut saved, mut saved_at) =
             (BTreeMap::new(), self.usage.current().0, Instant::now());
-        let mut wide_area = WideArea::Open;
+        let mut wide_area = CrossRegionPolicy::Open;
         loop {
             let new_bytes = if budget.is_some() { self.new_wide_area_bytes(&mut counted) } else { 0 };
             let (used, limits) = self.usage.add(new_bytes);
@@ -141,15 +141,17 @@ impl BandwidthLimiter {
     }
 }
 
-fn log_change(wide_area: WideArea, used: BudgetUse) {
+fn log_change(wide_area: CrossRegionPolicy, used: BudgetUse) {
     let used_bytes = used.bytes;
     match wide_area {
-        WideArea::Open => tracing::info!(used_bytes, "a new month of the budget for other regions begins"),
-        WideArea::Awaited => tracing::warn!(
+        CrossRegionPolicy::Open => {
+            tracing::info!(used_bytes, "a new month of the budget for other regions begins");
+        }
+        CrossRegionPolicy::Awaited => tracing::warn!(
             used_bytes,
             "four fifths of the budget for other regions are used: the rest is reserved for clients"
         ),
-        WideArea::Closed => tracing::warn!(
+        CrossRegionPolicy::Closed => tracing::warn!(
             used_bytes,
             "the budget for other regions is used up: no blobs are transferred to or from them"
         ),

@@ -59,7 +59,7 @@ pub struct CopyService {
 impl CopyService {
     /// Returns a clone whose fetches have priority, because a client waits for them.
     pub fn with_priority(&self) -> Self {
-        Self { fetches: self.fetches.awaited(), ..self.clone() }
+        Self { fetches: self.fetches.with_priority(), ..self.clone() }
     }
 
     /// Returns this node's receipt for a copy that is synced here.

@@ -7,7 +7,7 @@
 use std::num::NonZeroU64;
 use std::ops::Range;
 
-use peer::exchange::{Rates, WideArea};
+use peer::exchange::{CrossRegionPolicy, Rates};
 use proto::daily_window::DailyWindow;
 use serde::{Deserialize, Serialize};
 use time::{Date, Duration, OffsetDateTime};
@@ -57,7 +57,7 @@ pub struct BudgetUse {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CurrentLimits {
     pub rates: Rates,
-    pub wide_area: WideArea,
+    pub wide_area: CrossRegionPolicy,
 }
 
 fn slower(one: Rate, other: Rate) -> Rate {
@@ -127,9 +127,9 @@ impl BandwidthPolicy {
         let now = self.local(now_ms);
         let minute = (u16::from(now.hour()) * 60 + u16::from(now.minute())) % DAY_MINUTES;
         let wide_area = match self.budget {
-            Some(budget) if used_bytes >= budget.bytes => WideArea::Closed,
-            Some(budget) if budget.is_nearly_used_up(used_bytes) => WideArea::Awaited,
-            _ => WideArea::Open,
+            Some(budget) if used_bytes >= budget.bytes => CrossRegionPolicy::Closed,
+            Some(budget) if budget.is_nearly_used_up(used_bytes) => CrossRegionPolicy::Awaited,
+            _ => CrossRegionPolicy::Open,
         };
         CurrentLimits { rates: self.rates.each_ref().map(|rates| rates.rate_at(minute)), wide_area }
     }
@@ -184,9 +184,9 @@ mod tests {
     #[test]
     fn the_last_fifth_is_for_who_waits_and_then_nothing_goes() {
         let open = |used| terms(0, 1).limits_at(0, used).wide_area;
-        assert_eq!([open(0), open(799)], [WideArea::Open; 2]);
-        assert_eq!([open(800), open(999)], [WideArea::Awaited; 2]);
-        assert_eq!([open(1000), open(u64::MAX)], [WideArea::Closed; 2]);
+        assert_eq!([open(0), open(799)], [CrossRegionPolicy::Open; 2]);
+        assert_eq!([open(800), open(999)], [CrossRegionPolicy::Awaited; 2]);
+        assert_eq!([open(1000), open(u64::MAX)], [CrossRegionPolicy::Closed; 2]);
         assert_eq!(BandwidthPolicy::default().limits_at(0, u64::MAX), CurrentLimits::default());
     }
 

@@ -90,7 +90,7 @@ impl Registry {
     }
 
     fn fetch_into(&self, incoming: IncomingCopy, copy: &BlobCopy) -> Fetch {
-        self.copies.fetches.awaited().fetch(*copy, StoreSink(incoming))
+        self.copies.fetches.with_priority().fetch(*copy, StoreSink(incoming))
     }
 
     fn has_other_holders(&self, record: &BlobRecord) -> bool {

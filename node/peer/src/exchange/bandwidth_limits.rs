@@ -23,7 +23,7 @@ pub type Rates = [Option<NonZeroU64>; 3];
 /// Blobs that may be exchanged with other regions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(u8)]
-pub enum WideArea {
+pub enum CrossRegionPolicy {
     Closed,
     /// Only blobs that a client waits for. This applies to fetches; this node still sends all blobs, because it does
     /// not know whether a client waits for them.
@@ -51,12 +51,12 @@ impl BandwidthLimits {
             received: min_rates.map(TokenBucket::new),
             slots: min_rates.map(|rate| Semaphore::new(max_responses(MAX_CONCURRENT_RESPONSES, rate))),
             slots_per_node: min_rates.map(|rate| (max_responses(MAX_CONCURRENT_RESPONSES, rate) / 4).max(2)),
-            wide_area: AtomicU8::new(WideArea::Open as u8),
+            wide_area: AtomicU8::new(CrossRegionPolicy::Open as u8),
         })
     }
 
     /// Replaces the limits, in both directions.
-    pub fn set(&self, rates: Rates, wide_area: WideArea) {
+    pub fn set(&self, rates: Rates, wide_area: CrossRegionPolicy) {
         for buckets in [&self.sent, &self.received] {
             buckets.iter().zip(rates).for_each(|(bucket, rate)| bucket.set(rate));
         }
@@ -75,7 +75,7 @@ impl BandwidthLimits {
 
     /// Whether a blob may be requested from nodes of this locality. `is_awaited`: a client waits for it.
     pub(super) fn may_request_from(&self, locality: PeerLocality, is_awaited: bool) -> bool {
-        let required = if is_awaited { WideArea::Awaited } else { WideArea::Open };
+        let required = if is_awaited { CrossRegionPolicy::Awaited } else { CrossRegionPolicy::Open };
         locality != PeerLocality::OtherRegion || self.wide_area.load(Ordering::Relaxed) >= required as u8
     }
 

@@ -43,7 +43,7 @@ async fn what_nobody_waits_for_stays_away_until_somebody_does_or_the_wide_area_o
     net.add(1, PeerLocality::OtherRegion, TestSource::new(&test, TestBehaviour::Honest));
     let bandwidth = BandwidthLimits::new([None; 3]);
     let all = Fetches::new(id(99), net.clone(), bandwidth.clone());
-    bandwidth.set([None; 3], WideArea::Awaited);
+    bandwidth.set([None; 3], CrossRegionPolicy::Awaited);
 
     let failed = all.fetch(test.blob, TestSink::new(&test, false)).done().await;
     assert!(matches!(failed, Err(FetchError::Budget)), "{failed:?}");
@@ -52,14 +52,18 @@ async fn what_nobody_waits_for_stays_away_until_somebody_does_or_the_wide_area_o
     let behind = all.fetch(test.blob, TestSink::new(&test, false));
     tokio::time::sleep(Duration::from_secs(5)).await;
     let began = Instant::now();
-    all.awaited().fetch(test.blob, TestSink::new(&test, false)).done().await.expect("a client waits for it");
+    all.with_priority()
+        .fetch(test.blob, TestSink::new(&test, false))
+        .done()
+        .await
+        .expect("a client waits for it");
     assert!(began.elapsed() < Duration::from_secs(3), "{:?}", began.elapsed());
     behind.done().await.expect("it is the same fetch");
     drop(behind);
 
-    bandwidth.set([None; 3], WideArea::Closed);
+    bandwidth.set([None; 3], CrossRegionPolicy::Closed);
     let began = Instant::now();
-    let failed = all.awaited().fetch(test.blob, TestSink::new(&test, false)).done().await;
+    let failed = all.with_priority().fetch(test.blob, TestSink::new(&test, false)).done().await;
     assert!(matches!(failed, Err(FetchError::Budget)), "{failed:?}");
     assert!(began.elapsed() < Duration::from_secs(1), "the client gets the error at once");
     net.add(2, PeerLocality::Region, TestSource::new(&test, TestBehaviour::Honest));
@@ -74,7 +78,7 @@ async fn what_nobody_waits_for_stays_away_until_somebody_does_or_the_wide_area_o
 async fn a_closed_wide_area_gives_nothing_there_and_all_to_the_others() {
     let test = TestBlob::new(3 * MIB);
     let server = BlobServer::new(TestSource::new(&test, TestBehaviour::Honest), ServeLimits::default());
-    server.bandwidth_limits().set([None; 3], WideArea::Closed);
+    server.bandwidth_limits().set([None; 3], CrossRegionPolicy::Closed);
     for (locality, is_sent) in [(PeerLocality::Region, true), (PeerLocality::OtherRegion, false)] {
         let (mut near, far) = tokio::io::duplex(64 * 1024);
         let server = server.clone();

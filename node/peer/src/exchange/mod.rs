@@ -25,7 +25,7 @@ mod rate;
 mod serve;
 mod session;
 
-pub use bandwidth_limits::{BandwidthLimits, Rates, WideArea};
+pub use bandwidth_limits::{BandwidthLimits, CrossRegionPolicy, Rates};
 pub use codec::{CodecError, HolderStatus, MAX_BLOB_SIZE, MAX_REQUEST_LEAVES};
 pub use driver::{
     Connect, Fetch, FetchError, FetchProgress, Fetches, Origin, PieceCheck, Reader, Sink, SinkError,

@@ -190,7 +190,7 @@ impl LeafSet {
     }
 
     /// Returns how many leaves the blob has.
-    pub fn len(&self) -> u64 {
+    pub fn blob_leaves(&self) -> u64 {
         self.len
     }
 

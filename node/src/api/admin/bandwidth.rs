@@ -2,7 +2,7 @@
 
 use axum::Json;
 use cluster_core::access::Action;
-use peer::exchange::WideArea;
+use peer::exchange::CrossRegionPolicy;
 use proto::admin::bandwidth::{AllowedTransfers, BandwidthBudget, BandwidthStatus};
 
 use super::request::{AdminRequest, JsonResponse};
@@ -17,9 +17,9 @@ pub(super) async fn show(admin: AdminRequest) -> JsonResponse<BandwidthStatus> {
         bytes: budget.bytes,
         used_bytes: used.bytes,
         open: match allowed.wide_area {
-            WideArea::Open => AllowedTransfers::ForAll,
-            WideArea::Awaited => AllowedTransfers::ForClients,
-            WideArea::Closed => AllowedTransfers::ForNobody,
+            CrossRegionPolicy::Open => AllowedTransfers::ForAll,
+            CrossRegionPolicy::Awaited => AllowedTransfers::ForClients,
+            CrossRegionPolicy::Closed => AllowedTransfers::ForNobody,
         },
         since_ms: used.since_ms,
         until_ms: policy.month(budget, used.since_ms).end,

@@ -18,7 +18,7 @@ pub enum FetchError {
     /// This node cannot store the blob.
     #[error("cannot store the fetched blob")]
     Sink(#[from] SinkError),
-    /// Like [`FetchError::Failed`], while other regions must not be asked ([`crate::exchange::WideArea`]).
+    /// Like [`FetchError::Failed`], while other regions must not be asked ([`crate::exchange::CrossRegionPolicy`]).
     #[error("no node in this region sent the blob, and the traffic budget for other regions is used up")]
     Budget,
     /// The blob is larger than the protocol allows.

@@ -72,8 +72,8 @@ impl<C: Connect, S: Sink> Fetches<C, S> {
     }
 
     /// Returns a handle for blobs that a client waits for. Such blobs may be fetched from other regions even while
-    /// other blobs may not ([`super::WideArea`]).
-    pub fn awaited(&self) -> Self {
+    /// other blobs may not ([`super::CrossRegionPolicy`]).
+    pub fn with_priority(&self) -> Self {
         Self { manager: Arc::clone(&self.manager), is_awaited: true }
     }
 

@@ -96,7 +96,7 @@ impl RecentlySent {
         }
         let new_entry = || Entry { used: now, sent: LeafSet::none(leaves), requesters: VecDeque::new() };
         let entry = entries.entry(key).or_insert_with(new_entry);
-        if entry.sent.len() != leaves || now - entry.used >= RETENTION {
+        if entry.sent.blob_leaves() != leaves || now - entry.used >= RETENTION {
             entry.sent = LeafSet::none(leaves);
         }
         entry.used = now;

@@ -177,7 +177,7 @@ impl Holder {
     /// Updates the holder's status. Returns its previously known leaves.
     pub(super) fn on_status(&mut self, status: HolderStatus, useful: bool, now: Duration) -> KnownLeaves {
         self.unsent = match &status.leaves {
-            None => LeafSet::all(status.sent.len()).without(&status.sent),
+            None => LeafSet::all(status.sent.blob_leaves()).without(&status.sent),
             Some(leaves) => leaves.without(&status.sent),
         };
         self.sent = status.sent;

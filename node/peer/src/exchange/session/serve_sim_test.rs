@@ -129,7 +129,7 @@ impl Sim {
     fn send_header(&mut self, to: usize, request: FetchRequestId, status: HolderStatus) {
         let sets = 1 + u64::from(status.leaves.is_some());
         let names = status.requesters.len() as u64 * 10;
-        self.nodes[to].messages.bytes += HEADER + sets * status.sent.len().div_ceil(8) + names;
+        self.nodes[to].messages.bytes += HEADER + sets * status.sent.blob_leaves().div_ceil(8) + names;
         self.plan(LATENCY, Event::Tell { to, event: FetchEvent::HeaderReceived(request, status) });
     }
 
