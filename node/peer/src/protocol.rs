@@ -49,7 +49,7 @@ pub enum Protocol {
     /// Transfers pieces of blobs.
     Blob,
     /// Forwards HTTP requests to another node: those about its uploads, and some of the admin API.
-    Upload,
+    ForwardedRequest,
     /// Sends bytes of an unfinished upload to a node that will probably store the blob.
     SpeculativeCopy,
     /// Exchanges the current addresses of nodes.
@@ -94,7 +94,7 @@ impl Protocol {
         Self::Join,
         Self::Copy,
         Self::Blob,
-        Self::Upload,
+        Self::ForwardedRequest,
         Self::SpeculativeCopy,
         Self::AddressGossip,
         Self::Secrets,
@@ -113,7 +113,7 @@ impl Protocol {
             // Contains the piece list of a blob of up to 8 GiB.
             Self::Copy => calls("/shoal/copy/1", MIB + 16 * KIB, 64),
             Self::Blob => streams("/shoal/blob/1", 64),
-            Self::Upload => streams("/shoal/upload/1", 32),
+            Self::ForwardedRequest => streams("/shoal/upload/1", 32),
             Self::SpeculativeCopy => streams("/shoal/ahead/1", 32),
             // Contains the addresses of many nodes.
             Self::AddressGossip => calls("/shoal/hello/1", 256 * KIB, 4),

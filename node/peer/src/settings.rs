@@ -34,7 +34,7 @@ pub struct Limits {
     /// Maximum number of connections to keys that are not members. Only control connections allow any.
     pub non_members: usize,
     /// Maximum number of incoming connections during their handshake.
-    pub pending: usize,
+    pub pending_handshakes: usize,
     /// Maximum number of incoming connections during their handshake, from one IP address.
     pub pending_per_host: usize,
     /// Maximum number of peers that are dialled at the same time.
@@ -67,7 +67,7 @@ impl Default for Limits {
             connections: 1024,
             connections_per_peer: 4,
             non_members: 16,
-            pending: 256,
+            pending_handshakes: 256,
             pending_per_host: 64,
             dials: 256,
             streams: 4096,

@@ -194,7 +194,7 @@ fn a_stranger_gets_refusals_and_nothing_else() {
             assert_eq!(stranger.call(&address, protocol, message), Err(CallError::Refused), "{protocol:?}");
         }
     }
-    for protocol in [Protocol::Blob, Protocol::Upload, Protocol::SpeculativeCopy] {
+    for protocol in [Protocol::Blob, Protocol::ForwardedRequest, Protocol::SpeculativeCopy] {
         let opened = stranger.open(&address, protocol);
         assert!(opened.is_err(), "{protocol:?}: {opened:?}");
     }

@@ -78,7 +78,7 @@ impl RequestForwarder {
         body: Body,
     ) -> Result<Response, ForwardError> {
         let address = self.address_book.address(node).ok_or(ForwardError::UnknownNode)?;
-        let stream = self.peers.open(&address, Protocol::Upload, CONNECT_TIMEOUT).await?;
+        let stream = self.peers.open(&address, Protocol::ForwardedRequest, CONNECT_TIMEOUT).await?;
         let (mut sender, driver) =
             hyper::client::conn::http1::Builder::new().handshake(TokioIo::new(stream)).await?;
         // Ends with the stream, which ends with the request, the response or `peers`.
@@ -144,7 +144,7 @@ fn forwarded_request(parts: &Parts, connection: &RequestContext, body: Body) -> 
 
 /// Answers forwarded requests of other nodes with `router`.
 pub fn serve(peers: &Peers, router: Router) {
-    peers.serve_streams(Protocol::Upload, move |_, stream| serve_stream(router.clone(), stream));
+    peers.serve_streams(Protocol::ForwardedRequest, move |_, stream| serve_stream(router.clone(), stream));
 }
 
 async fn serve_stream(router: Router, stream: ByteStream) {

@@ -167,10 +167,10 @@ async fn a_connection_that_nobody_uses_is_closed_and_the_next_call_makes_another
 #[tokio::test(flavor = "multi_thread")]
 async fn the_answerer_of_a_stream_may_speak_first() {
     let (a, b) = pair();
-    b.peers.serve_streams(Protocol::Upload, |_, mut stream| async move {
+    b.peers.serve_streams(Protocol::ForwardedRequest, |_, mut stream| async move {
         let _ = frame::write(&mut stream, b"welcome").await;
     });
-    let mut stream = a.peers.open(&b.address(), Protocol::Upload, LONG).await.expect("opened");
+    let mut stream = a.peers.open(&b.address(), Protocol::ForwardedRequest, LONG).await.expect("opened");
     assert_eq!(frame::read(&mut stream, 100).await.expect("a frame"), b"welcome");
 }
 

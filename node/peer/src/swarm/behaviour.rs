@@ -57,7 +57,9 @@ impl Behaviour {
     fn start_handshake(&mut self, id: ConnectionId, from: &Multiaddr) -> Result<(), Denied> {
         let from = multiaddress::socket_address(from).map(|address| address.ip());
         let same = self.pending.values().filter(|other| **other == from).count();
-        if self.pending.len() >= self.shared.limits.pending || same >= self.shared.limits.pending_per_host {
+        if self.pending.len() >= self.shared.limits.pending_handshakes
+            || same >= self.shared.limits.pending_per_host
+        {
             return Err(Denied::TooManyHandshakes);
         }
         self.pending.insert(id, from);
