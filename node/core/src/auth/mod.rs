@@ -208,7 +208,7 @@ impl Authenticator {
         // Checked before the queue, so that refused requests take no place in it. This also applies to a password that
         // was accepted from another address: otherwise an attacker could try any number of passwords here until one is
         // found among the accepted ones.
-        if self.throttle.is_slowed(user, address) || !self.throttle.may_try_from(address) {
+        if self.throttle.is_slowed(user, address) || !self.throttle.try_attempt_from(address) {
             return Err(AuthError::Throttled);
         }
         let is_correct = match earlier {
@@ -235,7 +235,7 @@ impl Authenticator {
         if let Some(is_correct) = self.passwords.earlier_result(user, password, stored) {
             return Ok(is_correct);
         }
-        if !self.throttle.may_try(user, address) {
+        if !self.throttle.try_attempt(user, address) {
             return Err(AuthError::Throttled);
         }
         Ok(self.passwords.check(permit, user, password, stored).await)

@@ -32,19 +32,19 @@ impl Default for Throttle {
 impl Throttle {
     /// Whether a password may be checked now. Counts the attempt as wrong until [`Throttle::reset`], so that parallel
     /// attempts are limited too.
-    pub fn may_try(&self, user: &str, address: IpAddr) -> bool {
+    pub fn try_attempt(&self, user: &str, address: IpAddr) -> bool {
         self.count_attempt(user_key(user, address), FREE_ATTEMPTS, ATTEMPT_INTERVAL)
     }
 
-    /// Whether [`Throttle::may_try`] would refuse. Does not count an attempt.
+    /// Whether [`Throttle::try_attempt`] would refuse. Does not count an attempt.
     pub fn is_slowed(&self, user: &str, address: IpAddr) -> bool {
         let pairs = self.0.lock();
         let known = pairs.peek(&user_key(user, address));
         known.is_some_and(|(failures, last)| *failures >= FREE_ATTEMPTS && last.elapsed() < ATTEMPT_INTERVAL)
     }
 
-    /// Like [`Throttle::may_try`], but for all users at this address together.
-    pub fn may_try_from(&self, address: IpAddr) -> bool {
+    /// Like [`Throttle::try_attempt`], but for all users at this address together.
+    pub fn try_attempt_from(&self, address: IpAddr) -> bool {
         self.count_attempt(address_key(address), FREE_ATTEMPTS_PER_ADDRESS, ATTEMPT_INTERVAL_PER_ADDRESS)
     }
 
@@ -101,48 +101,48 @@ mod tests {
         let throttle = Throttle::default();
         let (bad, good) = (IpAddr::from([127, 0, 0, 2]), IpAddr::from([127, 0, 0, 3]));
         for _ in 0..FREE_ATTEMPTS {
-            assert!(throttle.may_try("root", bad));
+            assert!(throttle.try_attempt("root", bad));
         }
-        assert!(!throttle.may_try("root", bad));
-        assert!(throttle.may_try("root", good));
-        assert!(throttle.may_try("other", bad));
+        assert!(!throttle.try_attempt("root", bad));
+        assert!(throttle.try_attempt("root", good));
+        assert!(throttle.try_attempt("other", bad));
         throttle.reset("root", bad);
-        assert!(throttle.may_try("root", bad));
+        assert!(throttle.try_attempt("root", bad));
     }
 
     #[test]
     fn other_addresses_of_an_ipv6_network_get_no_more_attempts() {
         let throttle = Throttle::default();
         let of = |network: u16, last: u16| IpAddr::from([0x2001, 0xdb8, 0, network, 0, 0, 0, last]);
-        assert!((0..FREE_ATTEMPTS).all(|_| throttle.may_try("root", of(1, 1))));
-        assert!(!throttle.may_try("root", of(1, 2)) && throttle.may_try("root", of(2, 2)));
+        assert!((0..FREE_ATTEMPTS).all(|_| throttle.try_attempt("root", of(1, 1))));
+        assert!(!throttle.try_attempt("root", of(1, 2)) && throttle.try_attempt("root", of(2, 2)));
     }
 
     #[test]
     fn who_makes_up_names_does_not_keep_others_from_being_checked() {
         let throttle = Throttle::default();
         let of = |last: u16| IpAddr::from([0x2001, 0xdb8, 0, 0, 0, 0, 0, last]);
-        assert!((0..FREE_ATTEMPTS_PER_ADDRESS).all(|_| throttle.may_try_from(of(1))));
-        assert!(!throttle.may_try_from(of(2)) && throttle.may_try_from(IpAddr::from([127, 0, 0, 1])));
+        assert!((0..FREE_ATTEMPTS_PER_ADDRESS).all(|_| throttle.try_attempt_from(of(1))));
+        assert!(!throttle.try_attempt_from(of(2)) && throttle.try_attempt_from(IpAddr::from([127, 0, 0, 1])));
         let mapped = |last: u16| IpAddr::from([0, 0, 0, 0, 0, 0xffff, 0x7f00, last]);
         assert!(
-            (0..FREE_ATTEMPTS_PER_ADDRESS).all(|_| throttle.may_try_from(mapped(2)))
-                && throttle.may_try_from(mapped(3))
+            (0..FREE_ATTEMPTS_PER_ADDRESS).all(|_| throttle.try_attempt_from(mapped(2)))
+                && throttle.try_attempt_from(mapped(3))
         );
         throttle.reset("root", of(3));
-        assert!(throttle.may_try_from(of(1)));
+        assert!(throttle.try_attempt_from(of(1)));
     }
 
     #[test]
     fn a_right_password_keeps_the_wrong_ones_of_its_network() {
         let throttle = Throttle::default();
         let of = |last: u16| IpAddr::from([0x2001, 0xdb8, 0, 0, 0, 0, 0, last]);
-        assert!((1..FREE_ATTEMPTS_PER_ADDRESS).all(|_| throttle.may_try_from(of(1))));
+        assert!((1..FREE_ATTEMPTS_PER_ADDRESS).all(|_| throttle.try_attempt_from(of(1))));
         for last in 2..10 {
-            assert!(throttle.may_try_from(of(last)), "right passwords use up no attempts");
+            assert!(throttle.try_attempt_from(of(last)), "right passwords use up no attempts");
             throttle.reset("mallory", of(last));
         }
-        assert!(throttle.may_try_from(of(1)));
-        assert!(!throttle.may_try_from(of(1)));
+        assert!(throttle.try_attempt_from(of(1)));
+        assert!(!throttle.try_attempt_from(of(1)));
     }
 }
