@@ -10,7 +10,7 @@ use node_core::adapters::address_book::AddressBook;
 use node_core::adapters::address_gossip::AddressGossip;
 use node_core::adapters::copies::CopyService;
 use node_core::adapters::exchange::{self, Fetches, Holders};
-use node_core::adapters::holdings::HoldingsClient;
+use node_core::adapters::holdings::HoldingsService;
 use node_core::adapters::secrets::SecretStore;
 use node_core::adapters::{hole_punching, join};
 use node_core::data_dir::DataDirPresence;
@@ -60,8 +60,8 @@ impl NodeParts {
     }
 
     /// Registers the handlers for requests of other nodes, except those for uploads.
-    pub(super) fn register_handlers(&self, copies: &CopyService, holders: &Holders) -> HoldingsClient {
-        let holdings = HoldingsClient { holders: holders.clone(), blobs: self.blobs.clone() };
+    pub(super) fn register_handlers(&self, copies: &CopyService, holders: &Holders) -> HoldingsService {
+        let holdings = HoldingsService { holders: holders.clone(), blobs: self.blobs.clone() };
         join::serve(&self.peers, &self.metadata);
         copies.serve();
         holdings.serve();

@@ -32,7 +32,7 @@ use proto::upload::UploadId;
 use super::clock::SteadyClock;
 use super::error::JobError;
 use super::progress::{JobProgress, JobResult};
-use node_core::adapters::holdings::HoldingsClient;
+use node_core::adapters::holdings::HoldingsService;
 use node_core::registry::{Registry, propose_all};
 
 /// Idle time after each batch, as a multiple of the time that the batch took. Pushes share the log and the disks.
@@ -48,7 +48,7 @@ type Find<T> = fn(&StateReader, Option<Vec<u8>>, usize, u64) -> StateResult<Swee
 /// One run of the garbage collection.
 pub(super) struct GarbageCollection<'a> {
     pub(super) registry: &'a Registry,
-    pub(super) holdings: &'a HoldingsClient,
+    pub(super) holdings: &'a HoldingsService,
     /// Second clock that must confirm the end of a lease. `None`: a person started the run, and vouches for the clocks.
     pub(super) clock: Option<SteadyClock>,
     pub(super) progress: &'a JobProgress,

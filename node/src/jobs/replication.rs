@@ -22,7 +22,7 @@ use tokio::time::Instant;
 
 use super::error::JobError;
 use super::progress::{JobProgress, JobResult};
-use node_core::adapters::holdings::HoldingsClient;
+use node_core::adapters::holdings::HoldingsService;
 use node_core::auth::Authenticator;
 use node_core::auth::authorizer::Authorizer;
 use node_core::registry::replication::{Admission, Replication, rules};
@@ -45,7 +45,7 @@ pub(crate) struct JobContext {
     /// Issues tokens to external scanners.
     pub(crate) authenticator: Arc<Authenticator>,
     /// Finds out which files and uploads the nodes have.
-    pub(crate) holdings: HoldingsClient,
+    pub(crate) holdings: HoldingsService,
 }
 
 impl Admission for JobContext {

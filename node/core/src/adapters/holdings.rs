@@ -22,12 +22,12 @@ const MAX_BLOBS: usize = 1000;
 
 /// Sends and answers requests about held bytes and open uploads. Clones share its state.
 #[derive(Clone)]
-pub struct HoldingsClient {
+pub struct HoldingsService {
     pub holders: Holders,
     pub blobs: BlobStore,
 }
 
-impl HoldingsClient {
+impl HoldingsService {
     /// Answers requests of other nodes from now on.
     pub fn serve(&self) {
         let holdings = self.clone();

@@ -22,7 +22,7 @@ use crate::jobs::bandwidth::BandwidthUsage;
 use crate::jobs::problems::ProblemMonitor;
 use crate::jobs::readiness::ReadinessMonitor;
 use crate::jobs::scrub::ScrubState;
-use node_core::adapters::holdings::HoldingsClient;
+use node_core::adapters::holdings::HoldingsService;
 use node_core::adapters::request_forwarder::RequestForwarder;
 use node_core::adapters::secrets::SecretStore;
 use node_core::auth::Authenticator;
@@ -66,7 +66,7 @@ pub(crate) struct AdminState {
     pub(crate) bandwidth: Arc<BandwidthUsage>,
     pub(crate) external_scans: ExternalScans,
     /// Finds out which nodes have how much of a blob.
-    pub(crate) holdings: HoldingsClient,
+    pub(crate) holdings: HoldingsService,
     /// Forwards requests to other nodes, such as those about an upload.
     pub(crate) forwarder: RequestForwarder,
     /// Background tasks that the node awaits when it stops.

@@ -98,7 +98,7 @@ async fn respond(request: &OciRequest<'_>, copy: BlobCopy, record: &BlobRecord, 
 /// Adds the header `Location`. Ollama fetches a blob from that URL, and expects the header even without a redirect.
 fn with_location(request: &OciRequest<'_>, mut response: Response) -> Response {
     if response.status() == StatusCode::OK && !request.is_head() {
-        reply::set(&mut response, header::LOCATION, request.parts.uri.path());
+        reply::append_header(&mut response, header::LOCATION, request.parts.uri.path());
     }
     response
 }
@@ -153,9 +153,9 @@ async fn send(
     let mut response = Response::new(body);
     *response.status_mut() = status;
     response.headers_mut().insert(header::CONTENT_LENGTH, length.into());
-    reply::set(&mut response, header::CONTENT_TYPE, &content_type);
+    reply::append_header(&mut response, header::CONTENT_TYPE, &content_type);
     if let Some(range) = content_range {
-        reply::set(&mut response, header::CONTENT_RANGE, &range);
+        reply::append_header(&mut response, header::CONTENT_RANGE, &range);
     }
     if !head {
         let operation = OperationLabels { operation: "GetBlob" };

@@ -173,7 +173,7 @@ pub(super) fn add_consistency_headers(
             reply::warn(&mut response, "stored at this site only");
         }
         let index = request.state.registry.metadata.applied_index();
-        reply::set(&mut response, INDEX_HEADER, &index.to_string());
+        reply::append_header(&mut response, INDEX_HEADER, &index.to_string());
     }
     Ok(response)
 }

@@ -71,7 +71,7 @@ pub(super) async fn read(
     }
     let mut response = Response::new(content.map_or_else(Body::empty, Body::from));
     response.headers_mut().insert(header::CONTENT_LENGTH, manifest.size.into());
-    reply::set(&mut response, header::CONTENT_TYPE, &manifest.media_type);
+    reply::append_header(&mut response, header::CONTENT_TYPE, &manifest.media_type);
     if let UpstreamCheck::Stale(age) = upstream_check {
         reply::mark_stale(&mut response, age);
     }
@@ -99,10 +99,10 @@ async fn find(
 }
 
 fn with_content_headers(mut response: Response, manifest: &FoundManifest, cache: &'static str) -> Response {
-    reply::set(&mut response, reply::CONTENT_DIGEST, &manifest.digest.to_string());
-    reply::set(&mut response, header::ETAG, &conditions::etag(&manifest.digest));
+    reply::append_header(&mut response, reply::CONTENT_DIGEST, &manifest.digest.to_string());
+    reply::append_header(&mut response, header::ETAG, &conditions::etag(&manifest.digest));
     if let Some(date) = conditions::http_date(manifest.pushed_ms) {
-        reply::set(&mut response, header::LAST_MODIFIED, &date);
+        reply::append_header(&mut response, header::LAST_MODIFIED, &date);
     }
     response.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static(cache));
     response
@@ -150,12 +150,12 @@ pub(super) async fn put(
     stored.map_err(|refusal| refusal_error(name, refusal))?;
     let mut response = reply::created(&format!("/v2/{name}/manifests/{digest}"), &digest);
     if let Some(subject) = subject {
-        reply::set(&mut response, OCI_SUBJECT, &subject.to_string());
+        reply::append_header(&mut response, OCI_SUBJECT, &subject.to_string());
     }
     if url_digest.is_some() && !tags.is_empty() {
         // One list in one header: some clients accept only a few headers.
         let list: Vec<&str> = tags.iter().map(Tag::as_str).collect();
-        reply::set(&mut response, OCI_TAG, &list.join(", "));
+        reply::append_header(&mut response, OCI_TAG, &list.join(", "));
     }
     warnings.iter().for_each(|warning| reply::warn(&mut response, warning));
     Ok(response)

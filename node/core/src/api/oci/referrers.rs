@@ -45,7 +45,7 @@ pub(super) async fn list(request: &OciRequest<'_>, name: &RepositoryName, subjec
     let index = json!({"schemaVersion": 2, "mediaType": OCI_INDEX, "manifests": entries});
     let mut response = reply::document(StatusCode::OK, OCI_INDEX, index.to_string());
     if filter.is_some() {
-        reply::set(&mut response, HeaderName::from_static("oci-filters-applied"), "artifactType");
+        reply::append_header(&mut response, HeaderName::from_static("oci-filters-applied"), "artifactType");
     }
     if let Some(last) = more {
         let last = last.to_string();

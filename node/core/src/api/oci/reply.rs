@@ -48,7 +48,7 @@ pub(super) fn document(status: StatusCode, media_type: &'static str, text: Strin
 }
 
 /// Adds a header, unless `value` is no valid header value.
-pub(super) fn set(response: &mut Response, name: HeaderName, value: &str) {
+pub(super) fn append_header(response: &mut Response, name: HeaderName, value: &str) {
     if let Ok(value) = HeaderValue::from_str(value) {
         response.headers_mut().append(name, value);
     }
@@ -56,7 +56,7 @@ pub(super) fn set(response: &mut Response, name: HeaderName, value: &str) {
 
 /// Adds a warning in the only form that the OCI distribution-spec allows: code 299, no agent, no date.
 pub(super) fn warn(response: &mut Response, text: impl Display) {
-    set(response, header::WARNING, &format!("299 - \"{text}\""));
+    append_header(response, header::WARNING, &format!("299 - \"{text}\""));
 }
 
 /// Marks a response that may be out of date. `age`: time since the content was last confirmed, if it is known. The
@@ -64,20 +64,20 @@ pub(super) fn warn(response: &mut Response, text: impl Display) {
 pub(super) fn mark_stale(response: &mut Response, age: Option<Duration>) {
     warn(response, "stale");
     if let Some(age) = age {
-        set(response, header::AGE, &age.as_secs().to_string());
+        append_header(response, header::AGE, &age.as_secs().to_string());
     }
 }
 
 /// Adds the link to the next page of a list.
 pub(super) fn link_next_page(response: &mut Response, path: &str, parameters: &[(&str, &str)]) {
-    set(response, header::LINK, &format!("<{}>; rel=\"next\"", target(path, parameters)));
+    append_header(response, header::LINK, &format!("<{}>; rel=\"next\"", target(path, parameters)));
 }
 
 /// Creates a 201 response for content with `digest` at `location`.
 pub(super) fn created(location: &str, digest: &Digest) -> Response {
     let mut response = empty(StatusCode::CREATED);
-    set(&mut response, header::LOCATION, location);
-    set(&mut response, CONTENT_DIGEST, &digest.to_string());
+    append_header(&mut response, header::LOCATION, location);
+    append_header(&mut response, CONTENT_DIGEST, &digest.to_string());
     response
 }
 
@@ -91,8 +91,8 @@ fn with_common_headers(mut response: Response) -> Response {
 
 /// Sets the headers that every response about a blob has.
 pub(super) fn set_blob_headers(response: &mut Response, digest: &Digest) {
-    set(response, CONTENT_DIGEST, &digest.to_string());
-    set(response, header::ETAG, &conditions::etag(digest));
+    append_header(response, CONTENT_DIGEST, &digest.to_string());
+    append_header(response, header::ETAG, &conditions::etag(digest));
     let headers = response.headers_mut();
     // Browsers must not treat pushed content as a page of the registry.
     headers.insert(header::CONTENT_SECURITY_POLICY, HeaderValue::from_static("default-src 'none'; sandbox"));

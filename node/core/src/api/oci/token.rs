@@ -156,7 +156,7 @@ fn issue(
         }
     }
     let mut response = reply::json(StatusCode::OK, document.to_string());
-    reply::set(&mut response, header::CACHE_CONTROL, "no-store");
+    reply::append_header(&mut response, header::CACHE_CONTROL, "no-store");
     Ok(response)
 }
 

@@ -260,9 +260,9 @@ fn position(name: &RepositoryName, upload: &Upload) -> (String, String) {
 fn session_response(status: StatusCode, name: &RepositoryName, upload: &Upload) -> Response {
     let (location, range) = position(name, upload);
     let mut response = reply::empty(status);
-    reply::set(&mut response, header::LOCATION, &location);
-    reply::set(&mut response, header::RANGE, &range);
-    reply::set(&mut response, UPLOAD_UUID, &upload.id().to_string());
+    reply::append_header(&mut response, header::LOCATION, &location);
+    reply::append_header(&mut response, header::RANGE, &range);
+    reply::append_header(&mut response, UPLOAD_UUID, &upload.id().to_string());
     response
 }
 

@@ -72,7 +72,7 @@ fn response(digest: &Digest, size: Option<u64>, body: Body) -> Response {
     if let Some(size) = size {
         response.headers_mut().insert(header::CONTENT_LENGTH, size.into());
     }
-    reply::set(&mut response, header::CONTENT_TYPE, reply::BLOB_MEDIA_TYPE);
+    reply::append_header(&mut response, header::CONTENT_TYPE, reply::BLOB_MEDIA_TYPE);
     reply::set_blob_headers(&mut response, digest);
     response
 }
