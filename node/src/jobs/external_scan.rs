@@ -132,7 +132,7 @@ impl ExternalScan<'_> {
         result: Result<(), JobError>,
     ) -> Result<(), JobError> {
         let Err(JobError::Adapter(error)) = &result else { return result };
-        if !AdapterError::is_final(error) {
+        if !AdapterError::concerns_only_image(error) {
             return result;
         }
         let job = Job::Scanner(event.repository.registry.clone(), self.name.clone());

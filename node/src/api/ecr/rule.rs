@@ -10,7 +10,7 @@ use serde_json::{Map, Value};
 use super::document::{self, StoredDocument};
 use super::failure::{EcrResult, server_failure};
 use super::request::EcrRequest;
-use node_core::registry::upstream::{CacheRuleError, StoredRule};
+use node_core::registry::upstream::{CacheRuleError, RuleTimes};
 use node_core::telemetry::log::error_chain;
 
 /// Returns the members of the request without the registry's id and without `name`.
@@ -110,7 +110,7 @@ pub(super) async fn create_cache_rule(call: &EcrRequest<'_>) -> EcrResult<Output
     let key = document::prefix_key(call, RegistryDocument::PullThroughCacheRule, PREFIX).await?;
     let mut members = rule_members(call, PREFIX);
     let result = call.use_cases().create_cache_rule(&call.registry, &key.id, &mut members).await;
-    let StoredRule { created_ms, changed_ms } =
+    let RuleTimes { created_ms, changed_ms } =
         result.map_err(|error| rule_failure(call, key.id.as_str(), error))?;
     let stored = StoredDocument { members, created_ms, changed_ms };
     Ok(rule_output(call, key.id.as_str(), &stored, &[]).with_time("createdAt", created_ms))

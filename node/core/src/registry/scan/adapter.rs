@@ -71,7 +71,7 @@ pub enum AdapterError {
 
 impl AdapterError {
     /// Whether the error concerns only this image, so that the next images can be scanned.
-    pub fn is_final(&self) -> bool {
+    pub fn concerns_only_image(&self) -> bool {
         matches!(
             self,
             Self::Refused(_)

@@ -45,7 +45,7 @@ use circuit_breaker::is_outage;
 pub use circuit_breaker::{Pause, PauseReason, RATE_LIMIT_PAUSE};
 pub use layer::{HELD_BACK_SIZE, LayerImport};
 pub use manifest::is_complete;
-pub use rule::{CacheRuleError, StoredRule};
+pub use rule::{CacheRuleError, RuleTimes};
 use server::Server;
 use single_flight::SingleFlight;
 

@@ -49,7 +49,7 @@ pub enum CacheRuleError {
 }
 
 /// Times of a stored rule, in milliseconds since 1970.
-pub struct StoredRule {
+pub struct RuleTimes {
     pub created_ms: u64,
     pub changed_ms: u64,
 }
@@ -62,7 +62,7 @@ impl Registry {
         registry_id: &RegistryId,
         prefix: &DocumentId,
         members: &mut Map<String, Value>,
-    ) -> Result<StoredRule, CacheRuleError> {
+    ) -> Result<RuleTimes, CacheRuleError> {
         let text = |name: &str| members.get(name).and_then(Value::as_str);
         let url = upstream_url(text("upstreamRegistryUrl").unwrap_or_default());
         let host = url.strip_prefix("https://").unwrap_or(&url);
@@ -89,7 +89,7 @@ impl Registry {
         };
         let command = Command::Repository(Box::new(RepositoryCommand::PutRegistryDocument(put)));
         match self.metadata.propose(command).await.map_err(RegistryError::from)? {
-            Response::DocumentStored { created_ms, changed_ms } => Ok(StoredRule { created_ms, changed_ms }),
+            Response::DocumentStored { created_ms, changed_ms } => Ok(RuleTimes { created_ms, changed_ms }),
             Response::RepositoryRefused(RepositoryRefusal::DocumentExists) => Err(CacheRuleError::Exists),
             Response::RepositoryRefused(RepositoryRefusal::LimitReached) => Err(CacheRuleError::Limit),
             _ => Err(RegistryError::Unexpected.into()),
