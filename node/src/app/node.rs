@@ -147,7 +147,7 @@ impl Node {
             access_settings: access_settings.clone(),
             metrics: metrics.clone(),
             settings: config.settings.clone(),
-            draining: parts.stopping.clone(),
+            stopping: parts.stopping.clone(),
             readiness: readiness.clone(),
             problems: problems.clone(),
             console_statuses: admin::recent::RecentResult::default(),

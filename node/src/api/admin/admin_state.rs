@@ -44,7 +44,7 @@ pub(crate) struct AdminState {
     /// Value of each setting of this node as text, without secrets.
     pub(crate) settings: BTreeMap<String, String>,
     /// Whether the node is shutting down.
-    pub(crate) draining: Arc<AtomicBool>,
+    pub(crate) stopping: Arc<AtomicBool>,
     /// Observes whether this node can serve clients.
     pub(crate) readiness: Arc<ReadinessMonitor>,
     /// Looks for problems of the cluster.
@@ -122,7 +122,7 @@ impl AdminState {
     }
 
     /// Returns the named registry, written as `account/region`, or the default one.
-    pub(super) fn registry(&self, name: Option<&str>) -> AdminResult<RegistryId> {
+    pub(super) fn registry_id(&self, name: Option<&str>) -> AdminResult<RegistryId> {
         let registry = name.map(|text| text.parse().map_err(AdminError::invalid)).transpose()?;
         Ok(registry.unwrap_or_else(|| self.access_settings.default_registry.clone()))
     }
@@ -131,6 +131,6 @@ impl AdminState {
     pub(super) fn repository(&self, registry: Option<&str>, name: &str) -> AdminResult<RepositoryId> {
         refuse_host(name)?;
         let name = name.parse().map_err(AdminError::invalid)?;
-        Ok(RepositoryId { registry: self.registry(registry)?, name })
+        Ok(RepositoryId { registry: self.registry_id(registry)?, name })
     }
 }

@@ -192,7 +192,7 @@ pub(super) async fn refresh(
     request: JsonBody<CacheTarget>,
 ) -> JsonResponse<CacheRefresh> {
     let Json(CacheTarget { registry, target }) = request?;
-    let (repository, reference) = image(&admin.registry(registry.as_deref())?, &target)?;
+    let (repository, reference) = image(&admin.registry_id(registry.as_deref())?, &target)?;
     admin.authorize_repository(&repository, "ecr:BatchImportUpstreamImage").await?;
     admin.refuse_on_edge()?;
     let Reference::Tag(tag) = &reference else {

@@ -187,7 +187,7 @@ async fn next_events(
             position = next;
         }
         drop(reader);
-        if Instant::now() >= until || admin.draining.load(Relaxed) {
+        if Instant::now() >= until || admin.stopping.load(Relaxed) {
             return Ok(Events { events: Vec::new(), next: position, missed });
         }
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -200,7 +200,7 @@ fn stream_events(admin: Arc<AdminState>, filter: EventFilter, after: u64) -> imp
     let until = Instant::now() + MAX_STREAM_DURATION;
     let pages = stream::unfold((admin, filter, after), move |(admin, filter, after)| async move {
         let page = next_events(&admin, &filter, after, Instant::now() + MAX_WAIT).await.ok()?;
-        if admin.draining.load(Relaxed) || Instant::now() >= until {
+        if admin.stopping.load(Relaxed) || Instant::now() >= until {
             return None;
         }
         let gap = page.missed.then(|| Event::default().event("missed").data("{}"));

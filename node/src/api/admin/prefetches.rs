@@ -93,7 +93,7 @@ pub(super) async fn progress(admin: AdminRequest) -> JsonResponse<PrefetchProgre
 }
 
 fn parse_images(admin: &AdminState, registry: Option<&str>, text: &str) -> AdminResult<ImageSelector> {
-    ImageSelector::new(admin.registry(registry)?, text).map_err(AdminError::invalid)
+    ImageSelector::new(admin.registry_id(registry)?, text).map_err(AdminError::invalid)
 }
 
 fn rule_id(images: &ImageSelector) -> AdminResult<DocumentId> {

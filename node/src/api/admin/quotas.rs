@@ -31,7 +31,7 @@ type QuotaOwner = (RegistryId, Option<RepositoryName>);
 impl QuotaQuery {
     fn owner(self, admin: &AdminState) -> AdminResult<QuotaOwner> {
         let name = self.repository.map(|name| name.parse().map_err(AdminError::invalid)).transpose()?;
-        Ok((admin.registry(self.registry.as_deref())?, name))
+        Ok((admin.registry_id(self.registry.as_deref())?, name))
     }
 }
 

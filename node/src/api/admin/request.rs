@@ -113,7 +113,7 @@ impl AdminRequest {
         name: Option<&str>,
         action: &str,
     ) -> AdminResult<RegistryId> {
-        let registry = self.registry(name)?;
+        let registry = self.registry_id(name)?;
         let action = action.parse().map_err(AdminError::invalid)?;
         self.authorize(Permission::for_operation(action, Resource::Registry(registry.clone()))).await?;
         Ok(registry)

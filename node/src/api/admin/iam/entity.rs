@@ -12,7 +12,7 @@ use proto::grant::Grant;
 use super::{AdminError, IamRequest, IamResponse, PAGE_SIZE, action_name, kind_of, respond};
 
 pub(super) async fn create_group(iam: &IamRequest<'_>, name: &str) -> IamResponse {
-    let Entity { account, name, .. } = iam.entity("iam:CreateGroup", EntityKind::Group, name)?;
+    let Entity { account, name, .. } = iam.authorize_entity("iam:CreateGroup", EntityKind::Group, name)?;
     iam.change(PrincipalCommand::CreateGroup { account, name }).await
 }
 
@@ -22,7 +22,7 @@ pub(super) async fn create_role(
     trust_policy: String,
     max_session_seconds: u32,
 ) -> IamResponse {
-    let role = iam.entity("iam:CreateRole", EntityKind::Role, name)?;
+    let role = iam.authorize_entity("iam:CreateRole", EntityKind::Role, name)?;
     super::policy::check_trust_policy(iam, &trust_policy)?;
     let command = CreateRole { account: role.account, name: role.name, trust_policy, max_session_seconds };
     iam.change(PrincipalCommand::CreateRole(command)).await
@@ -37,10 +37,10 @@ pub(super) async fn update_role(
 ) -> IamResponse {
     // Changing both needs both permissions.
     if trust_policy.is_some() {
-        iam.entity("iam:UpdateAssumeRolePolicy", EntityKind::Role, name)?;
+        iam.authorize_entity("iam:UpdateAssumeRolePolicy", EntityKind::Role, name)?;
     }
     let action = max_session_seconds.map_or("iam:UpdateAssumeRolePolicy", |_| "iam:UpdateRole");
-    let role = iam.entity(action, EntityKind::Role, name)?;
+    let role = iam.authorize_entity(action, EntityKind::Role, name)?;
     trust_policy.as_deref().map_or(Ok(()), |text| super::policy::check_trust_policy(iam, text))?;
     let Entity { account, name, .. } = role;
     let command =
@@ -54,14 +54,14 @@ pub(super) async fn delete(
     name: &str,
     force: bool,
 ) -> IamResponse {
-    let entity = iam.entity(&format!("iam:Delete{}", action_name(kind)), kind_of(kind), name)?;
+    let entity = iam.authorize_entity(&format!("iam:Delete{}", action_name(kind)), kind_of(kind), name)?;
     let deletion = if force { Deletion::Forced } else { Deletion::IfEmpty };
     iam.change(PrincipalCommand::Delete { entity, deletion }).await
 }
 
 pub(super) async fn get(iam: &IamRequest<'_>, entity_ref: &IamEntityRef) -> IamResponse {
     let action = format!("iam:Get{}", action_name(entity_ref.kind));
-    let entity = iam.entity(&action, kind_of(entity_ref.kind), &entity_ref.name)?;
+    let entity = iam.authorize_entity(&action, kind_of(entity_ref.kind), &entity_ref.name)?;
     let reader = iam.admin.metadata.read().await?;
     let not_found = || AdminError::NotFound("there is no such principal");
     let policies = policy::policies(&reader, &entity)?;

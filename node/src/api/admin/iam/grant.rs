@@ -92,7 +92,7 @@ async fn change_entity_policy(
 ) -> IamResponse {
     let verb = if change == Change::Grant { "Put" } else { "Delete" };
     let action = format!("iam:{verb}{}Policy", action_name(principal.kind));
-    let entity = iam.entity(&action, kind_of(principal.kind), &principal.name)?;
+    let entity = iam.authorize_entity(&action, kind_of(principal.kind), &principal.name)?;
     let name: PolicyName = GRANTS_POLICY.parse().map_err(AdminError::invalid)?;
     for attempt in 0..MAX_ATTEMPTS {
         let (before, can_compare) = read(iam, &entity, &name).await?;

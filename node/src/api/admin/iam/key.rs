@@ -17,7 +17,7 @@ const SECRET_SIZE: usize = 30;
 
 /// Creates an access key. Only this response contains the secret.
 pub(super) async fn create(iam: &IamRequest<'_>, user: Option<&str>) -> IamResponse {
-    let owner = iam.owner("iam:CreateAccessKey", user)?;
+    let owner = iam.authorize_owner("iam:CreateAccessKey", user)?;
     let id = AccessKeyId::of(random()?);
     let secret = STANDARD.encode(random::<SECRET_SIZE>()?);
     let encrypted = iam.admin.secrets.seal(id.as_str(), secret.as_bytes()).await?;
@@ -28,7 +28,7 @@ pub(super) async fn create(iam: &IamRequest<'_>, user: Option<&str>) -> IamRespo
 
 /// Lists the access keys without their secrets.
 pub(super) async fn list(iam: &IamRequest<'_>, user: Option<&str>) -> IamResponse {
-    let owner = iam.owner("iam:ListAccessKeys", user)?;
+    let owner = iam.authorize_owner("iam:ListAccessKeys", user)?;
     let reader = iam.admin.metadata.read().await?;
     iam.owner_exists(&reader, &owner)?;
     let keys = access_key::access_keys(&reader, &owner)?;
@@ -58,7 +58,7 @@ async fn owned_key(
     user: Option<&str>,
     id: &str,
 ) -> AdminResult<AccessKeyId> {
-    let owner = iam.owner(action, user)?;
+    let owner = iam.authorize_owner(action, user)?;
     let not_found = || AdminError::NotFound("there is no such access key");
     let id: AccessKeyId = id.parse().map_err(|_| not_found())?;
     let record = access_key::access_key(&iam.admin.metadata.read().await?, &id)?;

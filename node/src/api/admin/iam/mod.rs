@@ -112,7 +112,7 @@ impl IamRequest<'_> {
     }
 
     /// Returns the named principal. Fails unless the caller may run `action` on it.
-    fn entity(&self, action: &str, kind: EntityKind, name: &str) -> AdminResult<Entity> {
+    fn authorize_entity(&self, action: &str, kind: EntityKind, name: &str) -> AdminResult<Entity> {
         let name = name.parse().map_err(AdminError::invalid)?;
         let entity = Entity { account: self.account.clone(), kind, name };
         self.check_permission(action, Resource::Entity(entity.clone()))?;
@@ -121,7 +121,7 @@ impl IamRequest<'_> {
 
     /// Returns the owner of credentials: the named user, or else the caller itself. Fails unless the caller may run
     /// `action` on it.
-    fn owner(&self, action: &str, user: Option<&str>) -> AdminResult<Owner> {
+    fn authorize_owner(&self, action: &str, user: Option<&str>) -> AdminResult<Owner> {
         let owner = match (user, &self.identity.caller) {
             (Some(name), _) => Owner::User(self.account.clone(), name.parse().map_err(AdminError::invalid)?),
             (None, Caller::User(account, name)) if *account == self.account => {

@@ -35,7 +35,7 @@ fn authorize_policy(
     name: &str,
 ) -> AdminResult<(Entity, PolicyName)> {
     let action = format!("iam:{verb}{}Policy", action_name(entity.kind));
-    let entity = iam.entity(&action, kind_of(entity.kind), &entity.name)?;
+    let entity = iam.authorize_entity(&action, kind_of(entity.kind), &entity.name)?;
     Ok((entity, name.parse().map_err(AdminError::invalid)?))
 }
 

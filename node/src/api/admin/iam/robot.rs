@@ -38,7 +38,7 @@ pub(super) async fn create(
     policy: Option<String>,
     ttl_seconds: Option<u64>,
 ) -> IamResponse {
-    let owner = iam.owner("shoal:CreateRobotToken", user)?;
+    let owner = iam.authorize_owner("shoal:CreateRobotToken", user)?;
     if name.is_empty() || name.chars().any(char::is_control) {
         return Err(AdminError::invalid("a robot token needs a name without control characters"));
     }
@@ -65,7 +65,7 @@ pub(super) async fn create(
 
 /// Lists the robot tokens without their passwords.
 pub(super) async fn list(iam: &IamRequest<'_>, user: Option<&str>) -> IamResponse {
-    let owner = iam.owner("shoal:ListRobotTokens", user)?;
+    let owner = iam.authorize_owner("shoal:ListRobotTokens", user)?;
     let reader = iam.admin.read().await?;
     iam.owner_exists(&reader, &owner)?;
     let now = state::log_time(&reader)?;
@@ -82,7 +82,7 @@ pub(super) async fn list(iam: &IamRequest<'_>, user: Option<&str>) -> IamRespons
 }
 
 pub(super) async fn revoke(iam: &IamRequest<'_>, user: Option<&str>, id: &str) -> IamResponse {
-    let owner = iam.owner("shoal:RevokeRobotToken", user)?;
+    let owner = iam.authorize_owner("shoal:RevokeRobotToken", user)?;
     let not_found = || AdminError::NotFound("there is no such robot token");
     let id = robot::parse_id(id).ok_or_else(not_found)?;
     let record = robot_token::robot_token(&iam.admin.metadata.read().await?, &id)?;

@@ -10,7 +10,7 @@ use super::{AdminError, IamRequest, IamResponse};
 use crate::api::admin::accounts;
 
 pub(super) async fn create(iam: &IamRequest<'_>, name: &str, password: Option<String>) -> IamResponse {
-    let user = iam.entity("iam:CreateUser", EntityKind::User, name)?;
+    let user = iam.authorize_entity("iam:CreateUser", EntityKind::User, name)?;
     let password_hash = match password {
         Some(password) => Some(accounts::hash_password(iam.admin, password).await?),
         None => None,
@@ -25,7 +25,7 @@ pub(super) async fn set_password(
     user: Option<&str>,
     password: Option<String>,
 ) -> IamResponse {
-    let owner = iam.owner("iam:UpdateLoginProfile", user)?;
+    let owner = iam.authorize_owner("iam:UpdateLoginProfile", user)?;
     let change = match password {
         Some(password) => PasswordChange::Set(accounts::hash_password(iam.admin, password).await?),
         None => PasswordChange::Remove,
@@ -34,7 +34,7 @@ pub(super) async fn set_password(
 }
 
 pub(super) async fn revoke_sessions(iam: &IamRequest<'_>, user: Option<&str>) -> IamResponse {
-    let owner = iam.owner("shoal:RevokeSessions", user)?;
+    let owner = iam.authorize_owner("shoal:RevokeSessions", user)?;
     set_login(iam, owner, PasswordChange::Keep).await
 }
 
@@ -58,7 +58,7 @@ async fn set_membership(
     (user, group): (&str, &str),
     membership: Membership,
 ) -> IamResponse {
-    let group = iam.entity(action, EntityKind::Group, group)?;
+    let group = iam.authorize_entity(action, EntityKind::Group, group)?;
     let user = user.parse().map_err(AdminError::invalid)?;
     let command = SetMembership { account: group.account, user, group: group.name, membership };
     iam.change(PrincipalCommand::SetMembership(command)).await
