@@ -92,11 +92,11 @@ impl EcrServices {
 struct EcrState {
     /// State of the OCI API, which this API shares.
     api: Arc<OciState>,
-    signed: EcrServices,
+    services: EcrServices,
 }
 
-pub(crate) fn router(api: Arc<OciState>, signed: EcrServices) -> Router {
-    Router::new().route("/", post(handle_request)).with_state(Arc::new(EcrState { api, signed }))
+pub(crate) fn router(api: Arc<OciState>, services: EcrServices) -> Router {
+    Router::new().route("/", post(handle_request)).with_state(Arc::new(EcrState { api, services }))
 }
 
 async fn handle_request(State(ecr): State<Arc<EcrState>>, request: Request) -> Response {
@@ -145,7 +145,7 @@ async fn handle(ecr: &EcrState, parts: &Parts, body: Body, operation: Operation)
         ecr.api.metrics.refused_logins.inc();
         sigv4_failure(error)
     })?;
-    ecr.signed.signatures.check_key_exists(&signed).await.map_err(|error| signature_failure(ecr, error))?;
+    ecr.services.signatures.check_key_exists(&signed).await.map_err(|error| signature_failure(ecr, error))?;
     let limit = Model::body_limit(operation);
     let body = read_all(body, limit).await.map_err(|error| match error {
         BodyError::TooLarge { limit } => {
@@ -235,7 +235,7 @@ async fn verify_signature(ecr: &EcrState, signed: &sigv4::SignedRequest, body: B
     // Hashing up to 28 MiB must not block other requests on this thread.
     let hashed = tokio::task::spawn_blocking(move || Digest::of(Algorithm::Sha256, &body)).await;
     let body = hashed.map_err(|_| Failure::server())?;
-    ecr.signed.signatures.verify(signed, &body).await.map_err(|error| signature_failure(ecr, error))
+    ecr.services.signatures.verify(signed, &body).await.map_err(|error| signature_failure(ecr, error))
 }
 
 fn signature_failure(ecr: &EcrState, error: SignatureError) -> Failure {

@@ -141,7 +141,7 @@ pub(super) async fn get(call: &EcrRequest<'_>) -> EcrResult<Output> {
     let Ok(policy) = LifecyclePolicy::parse(&preview.policy, Extensions::Allowed) else {
         return Ok(output.with("status", "FAILED"));
     };
-    let previews = &call.state.signed.previews;
+    let previews = &call.state.services.previews;
     let metadata = &call.use_cases().metadata;
     drop(reader);
     match previews.get(key.clone(), rows(metadata, &key.0, policy, preview.at_ms)).await {

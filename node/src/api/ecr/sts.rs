@@ -57,7 +57,7 @@ async fn handle(ecr: &EcrState, parts: &Parts, body: Body) -> Result<(&'static s
     // Reads the newest state, because the credentials will be valid for hours at every node. A node without contact to
     // the cluster must not issue them.
     ecr.api.registry.metadata.read().await.map_err(StsError::unavailable)?;
-    let signer = ecr.signed.signatures.verify(&signed, &hash).await.inspect_err(|error| {
+    let signer = ecr.services.signatures.verify(&signed, &hash).await.inspect_err(|error| {
         if matches!(error, SignatureError::Refused(_)) {
             ecr.api.metrics.refused_logins.inc();
         }
@@ -164,7 +164,7 @@ async fn assume_role(
     let id = format!("{}:{session}", role_id(&entity, &record));
     let Entity { account, name: role, .. } = entity;
     let role_session = Caller::Session { account, role, name: session_name };
-    let credentials = session::issue(&ecr.signed.secrets, &role_session, None, seconds, index)
+    let credentials = session::issue(&ecr.services.secrets, &role_session, None, seconds, index)
         .await
         .map_err(StsError::unavailable)?;
     let user = [element("AssumedRoleId", &id), element("Arn", &role_session.to_string())].concat();
@@ -190,9 +190,10 @@ async fn session_token(
     }
     let max_seconds = if caller.is_root() { MAX_ROOT_SECONDS } else { MAX_USER_SECONDS };
     let seconds = form.seconds(DEFAULT_USER_SECONDS, max_seconds)?;
-    let credentials = session::issue(&ecr.signed.secrets, caller, signer.key.as_ref(), seconds, signer.index)
-        .await
-        .map_err(StsError::unavailable)?;
+    let credentials =
+        session::issue(&ecr.services.secrets, caller, signer.key.as_ref(), seconds, signer.index)
+            .await
+            .map_err(StsError::unavailable)?;
     let action = "sts:GetSessionToken".parse().map_err(|_| StsError::server())?;
     let account = caller.account().cloned().ok_or_else(StsError::server)?;
     let permission = Permission::for_operation(action, Resource::Account(account));

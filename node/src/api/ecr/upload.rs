@@ -162,7 +162,7 @@ pub(super) async fn upload_part(call: &mut EcrRequest<'_>) -> EcrResult<Output> 
         BlobError::OffsetMismatch { .. } => invalid(&upload),
         error => blob_failure(call, &name, error),
     })?;
-    call.state.signed.short_parts.record_part(upload.id(), length);
+    call.state.services.short_parts.record_part(upload.id(), length);
     let operation = OperationLabels { operation: "UploadLayerPart" };
     call.state.api.metrics.request_bytes.get_or_create(&operation).inc_by(length);
     Ok(call
@@ -197,7 +197,7 @@ pub(super) async fn complete(call: &EcrRequest<'_>) -> EcrResult<Output> {
         let text = format!("The specified layer upload '{uuid}' does not contain any layer parts");
         return Err(Failure::new(Exception::EmptyUpload, text));
     }
-    if call.state.signed.short_parts.has_inner_short_part(upload.id()) {
+    if call.state.services.short_parts.has_inner_short_part(upload.id()) {
         let text = format!("Layer parts other than the last one must have at least {MIN_PART_SIZE} bytes");
         return Err(Failure::new(Exception::LayerPartTooSmall, text));
     }
