@@ -47,7 +47,7 @@ pub use token::{IssuedJoinToken, JoinTokenInfo, JoinTokenRequest, JoinTokenRevok
 
 /// Body of an error response.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Problem {
+pub struct ErrorBody {
     /// Cause and remedy, for people.
     pub message: String,
 }

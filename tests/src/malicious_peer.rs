@@ -151,7 +151,7 @@ impl MaliciousPeer {
     /// Joins the cluster of the token, and can then connect to its members.
     pub fn join(&self, token: &JoinToken, zone: &str) {
         match self.send_join_request(token, &self.join_request(token, zone)) {
-            Outcome::Taken(_) => self.set_members(token.members.iter().map(PeerAddress::key)),
+            Outcome::JoinAccepted(_) => self.set_members(token.members.iter().map(PeerAddress::key)),
             Outcome::Refused(refused) => panic!("the join request was refused: {}", refused.reason),
             Outcome::Removed(_) => panic!("the request has a token"),
         }

@@ -4,7 +4,7 @@ use std::io::Read;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use proto::admin::Problem;
+use proto::admin::ErrorBody;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use ureq::http::{Method, Request, Response, StatusCode};
@@ -242,7 +242,7 @@ impl Client {
         if status.is_success() {
             return Ok(response);
         }
-        Err(match serde_json::from_slice::<Problem>(&self.read_body(response)?) {
+        Err(match serde_json::from_slice::<ErrorBody>(&self.read_body(response)?) {
             Ok(problem) => ClientError::refused(problem.message),
             Err(_) if status == StatusCode::UNAUTHORIZED => ClientError::refused("user or password is wrong"),
             Err(_) => self.unexpected_response(format!("HTTP {status}")),

@@ -16,7 +16,7 @@ use cluster_core::state;
 use peer::{PeerAddress, Peers, Protocol};
 use prost::Message as _;
 use proto::identity::HostPort;
-use proto::wire::peer::{JoinReply, JoinRequest, Taken, join_reply};
+use proto::wire::peer::{JoinAccepted, JoinReply, JoinRequest, join_reply};
 
 use super::bootstrap;
 use super::pending_token::PendingToken;
@@ -212,7 +212,7 @@ impl MembershipSetup<'_> {
     }
 
     /// Asks one member after the other, in several rounds. The first one that accepts or refuses this node decides.
-    async fn request_join(&self, pending: &PendingToken) -> Result<Taken> {
+    async fn request_join(&self, pending: &PendingToken) -> Result<JoinAccepted> {
         let token = &pending.token;
         let info = node_info(self.config, self.own_address);
         let request = JoinRequest {
@@ -254,13 +254,13 @@ impl MembershipSetup<'_> {
         &self,
         member: &PeerAddress,
         request: &JoinRequest,
-    ) -> Result<Taken, JoinError> {
+    ) -> Result<JoinAccepted, JoinError> {
         let reply = self.peers.call(member, Protocol::Join, request.encode_to_vec(), REQUEST_TIMEOUT).await;
         let reply = reply.map_err(|error| JoinError::Temporary(format!("{member}: {error}")))?;
         let reply = JoinReply::decode(reply.as_slice())
             .map_err(|_| JoinError::Temporary(format!("{member}: the response is invalid")))?;
         match reply.outcome {
-            Some(join_reply::Outcome::Taken(accepted)) => Ok(accepted),
+            Some(join_reply::Outcome::JoinAccepted(accepted)) => Ok(accepted),
             Some(join_reply::Outcome::Refused(refused)) if refused.again => {
                 Err(JoinError::Temporary(refused.reason))
             }

@@ -136,7 +136,7 @@ fn a_nearly_full_disk_a_wrong_clock_and_another_release_are_shown_until_they_are
     let edge = MaliciousPeer::new();
     let token = malicious_peer::create_token(node, &["--edge"]);
     let request = JoinRequest { release: "0.0.9".to_owned(), ..edge.join_request(&token, "c") };
-    assert!(matches!(edge.send_join_request(&token, &request), Outcome::Taken(_)));
+    assert!(matches!(edge.send_join_request(&token, &request), Outcome::JoinAccepted(_)));
 
     let expected: [&str; 6] = [
         &format!("PROBLEM: the disk of node {other_id} is "),

@@ -211,7 +211,7 @@ fn a_stranger_gets_refusals_and_nothing_else() {
 fn refusal(outcome: Outcome) -> String {
     match outcome {
         Outcome::Refused(refused) => refused.reason,
-        Outcome::Taken(taken) => panic!("the node could join: {taken:?}"),
+        Outcome::JoinAccepted(taken) => panic!("the node could join: {taken:?}"),
         Outcome::Removed(_) => panic!("the request has a token"),
     }
 }
@@ -232,9 +232,9 @@ fn a_token_lets_in_one_key_once_in_its_time_in_its_cluster() {
     // The message must not reveal whether the id or the secret is wrong.
     assert_eq!(wrong(&|token| token.token_id[0] ^= 1), "there is no such token");
     assert_eq!(wrong(&|token| token.secret[31] ^= 1), "there is no such token");
-    assert!(matches!(first.send_join_request(&token, &request), Outcome::Taken(_)));
+    assert!(matches!(first.send_join_request(&token, &request), Outcome::JoinAccepted(_)));
     // The same key may join again, because the response may have been lost.
-    assert!(matches!(first.send_join_request(&token, &request), Outcome::Taken(_)));
+    assert!(matches!(first.send_join_request(&token, &request), Outcome::JoinAccepted(_)));
     let said = refusal(thief.send_join_request(&token, &request));
     assert!(said.contains("another node has joined with this token"), "{said}");
     let revoked = malicious_peer::create_token(&node, &[]);
@@ -282,7 +282,7 @@ fn requests_to_join_that_make_no_sense_are_refused() {
     // The node shortens a long release name. The requests above must not have used up the token.
     let mut long = good.clone();
     long.release = "9".repeat(8000);
-    assert!(matches!(stranger.send_join_request(&token, &long), Outcome::Taken(_)));
+    assert!(matches!(stranger.send_join_request(&token, &long), Outcome::JoinAccepted(_)));
     node.root().assert_serves();
 }
 

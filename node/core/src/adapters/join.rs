@@ -18,7 +18,7 @@ use prost::Message as _;
 use proto::digest::{Algorithm, Digest};
 use proto::identity::{MAX_HOSTS, NodeId};
 use proto::join::MAX_MEMBERS;
-use proto::wire::peer::{JoinReply, JoinRequest, Refused, Removed, Taken, join_reply::Outcome};
+use proto::wire::peer::{JoinAccepted, JoinReply, JoinRequest, Refused, Removed, join_reply::Outcome};
 
 use crate::auth::node_key::derive_node_id;
 
@@ -115,7 +115,7 @@ async fn handle(metadata: &Metadata, key: PeerKey, message: &[u8]) -> Result<Out
             let reader = metadata.read().await.map_err(|error| refuse_for_now(error.to_string()))?;
             let record = state::node::node(&reader, node).map_err(unreadable)?;
             let is_edge = record.is_some_and(|record| record.kind == NodeKind::Edge);
-            Ok(Outcome::Taken(Taken { node: node.get(), members, is_edge }))
+            Ok(Outcome::JoinAccepted(JoinAccepted { node: node.get(), members, is_edge }))
         }
         Ok(Response::TokenRefused(TokenRefusal::Expired)) => {
             Err(refuse("the token has expired: make a new one"))

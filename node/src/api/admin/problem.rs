@@ -9,7 +9,7 @@ use axum::response::{IntoResponse, Response};
 use cluster::{ProposeError, ReadError, StorageError};
 use cluster_core::command::{Limit, PrincipalRefusal, ResourceKind};
 use cluster_core::state::StateError;
-use proto::admin::Problem;
+use proto::admin::ErrorBody;
 
 use node_core::adapters::secrets::SecretsError;
 use node_core::api::observe::Refusal;
@@ -214,7 +214,7 @@ impl IntoResponse for AdminError {
         // number.
         let reason = message.split("invalid type").next().unwrap_or_default().to_owned().into();
         let code = status.canonical_reason().unwrap_or_default();
-        let mut response = (status, Json(Problem { message })).into_response();
+        let mut response = (status, Json(ErrorBody { message })).into_response();
         response.extensions_mut().insert(Refusal { code, reason, remedy });
         let headers = response.headers_mut();
         if status == StatusCode::UNAUTHORIZED {
