@@ -7,8 +7,9 @@ use parking_lot::Mutex;
 use proto::wire::raft::Propose;
 use tokio::time::Instant;
 
-/// How long the id of a request is kept. Its sender gives up after ten seconds.
-const RETENTION: Duration = Duration::from_secs(30);
+/// How long the id of a request is kept. A request is repeated within ten seconds, and the transport waits up to a
+/// minute for the bytes of either.
+const RETENTION: Duration = Duration::from_secs(120);
 
 /// Ids of the requests that this node has accepted as the leader.
 #[derive(Debug)]
