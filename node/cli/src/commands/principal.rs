@@ -65,8 +65,9 @@ fn table(entity: &Entity) -> String {
     }
     rows.extend(entity.has_password.map(|has| ("password", if has { "yes" } else { "no" }.to_owned())));
     rows.extend(entity.max_session_seconds.map(|seconds| ("longest session", format!("{seconds} s"))));
-    rows.extend(entity.trust_policy.clone().map(|text| ("trust policy", text)));
-    pairs(rows)
+    // A document can have several lines, which a table would join.
+    let trust = entity.trust_policy.as_ref().map(|text| format!("trust policy:\n{}\n", text.trim_end()));
+    pairs(rows) + &trust.unwrap_or_default()
 }
 
 pub(crate) fn list(kind: IamEntityKind, account: &AccountArgs) -> Result<String, ClientError> {
