@@ -17,11 +17,40 @@ const ATTEMPT_INTERVAL: Duration = Duration::from_secs(2);
 /// Limits for all users at one address together. Password checks are expensive, and their queue is short.
 const FREE_ATTEMPTS_PER_ADDRESS: u32 = 200;
 const ATTEMPT_INTERVAL_PER_ADDRESS: Duration = Duration::from_millis(200);
-/// Time without attempts after which the count of wrong passwords starts again at 0.
+/// Time after which a count starts again at 0, so that rare mistakes at a busy address never add up.
 const RESET_AFTER: Duration = Duration::from_secs(15 * 60);
 
-/// Wrong passwords per user and address, with the time of the last one.
-pub struct Throttle(Mutex<LruCache<(String, IpAddr), (u32, Instant)>>);
+/// Wrong passwords per user and address.
+pub struct Throttle(Mutex<LruCache<(String, IpAddr), Failures>>);
+
+struct Failures {
+    count: u32,
+    /// Time at which the count started.
+    since: Instant,
+    last_attempt: Instant,
+}
+
+impl Failures {
+    fn new(now: Instant) -> Self {
+        Self { count: 0, since: now, last_attempt: now }
+    }
+
+    /// Counts an attempt, unless it comes too early after `free_attempts` others.
+    fn try_add(&mut self, free_attempts: u32, interval: Duration, now: Instant) -> bool {
+        if now >= self.since + RESET_AFTER {
+            *self = Self::new(now);
+        }
+        if self.refuses(free_attempts, interval, now) {
+            return false;
+        }
+        (self.count, self.last_attempt) = (self.count.saturating_add(1), now);
+        true
+    }
+
+    fn refuses(&self, free_attempts: u32, interval: Duration, now: Instant) -> bool {
+        self.count >= free_attempts && now < self.last_attempt + interval
+    }
+}
 
 impl Default for Throttle {
     fn default() -> Self {
@@ -40,7 +69,7 @@ impl Throttle {
     pub fn is_slowed(&self, user: &str, address: IpAddr) -> bool {
         let pairs = self.0.lock();
         let known = pairs.peek(&user_key(user, address));
-        known.is_some_and(|(failures, last)| *failures >= FREE_ATTEMPTS && last.elapsed() < ATTEMPT_INTERVAL)
+        known.is_some_and(|failures| failures.refuses(FREE_ATTEMPTS, ATTEMPT_INTERVAL, Instant::now()))
     }
 
     /// Like [`Throttle::try_attempt`], but for all users at this address together.
@@ -51,13 +80,7 @@ impl Throttle {
     fn count_attempt(&self, pair: (String, IpAddr), free_attempts: u32, interval: Duration) -> bool {
         let mut pairs = self.0.lock();
         let now = Instant::now();
-        let (failures, last) = pairs.get_or_insert_mut(pair, || (0, now));
-        let before = if last.elapsed() >= RESET_AFTER { 0 } else { *failures };
-        if before >= free_attempts && last.elapsed() < interval {
-            return false;
-        }
-        (*failures, *last) = (before.saturating_add(1), now);
-        true
+        pairs.get_or_insert_mut(pair, || Failures::new(now)).try_add(free_attempts, interval, now)
     }
 
     /// Forgets the user's wrong passwords after a right one. The count of the address loses only this attempt:
@@ -65,8 +88,8 @@ impl Throttle {
     pub fn reset(&self, user: &str, address: IpAddr) {
         let mut pairs = self.0.lock();
         pairs.pop(&user_key(user, address));
-        if let Some((failures, _)) = pairs.peek_mut(&address_key(address)) {
-            *failures = failures.saturating_sub(1);
+        if let Some(failures) = pairs.peek_mut(&address_key(address)) {
+            failures.count = failures.count.saturating_sub(1);
         }
     }
 }
@@ -131,6 +154,18 @@ mod tests {
         );
         throttle.reset("root", of(3));
         assert!(throttle.try_attempt_from(of(1)));
+    }
+
+    #[test]
+    fn rare_mistakes_never_add_up() {
+        let start = Instant::now();
+        let mut failures = Failures::new(start);
+        for minute in 0..1000 {
+            let now = start + Duration::from_secs(60 * minute);
+            let mut try_add =
+                || failures.try_add(FREE_ATTEMPTS_PER_ADDRESS, ATTEMPT_INTERVAL_PER_ADDRESS, now);
+            assert!(try_add() && try_add(), "minute {minute}");
+        }
     }
 
     #[test]
