@@ -132,7 +132,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_selection_takes_what_it_means_and_not_what_it_excepts() {
+    fn a_filter_matches_its_patterns_unless_an_exception_matches() {
         let list = |texts: &[&str]| texts.iter().map(|text| (*text).to_owned()).collect::<Vec<_>>();
         let selection = ImageFilter {
             repositories: list(&["prod/*", "base"]),

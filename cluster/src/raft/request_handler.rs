@@ -1,8 +1,8 @@
 //! Answers requests of the protocol `raft` from other nodes. Any bytes get a reply, in bounded time and memory.
 //!
-//! A sender speaks only for itself: a vote that names another node is refused. While there is a leader, a node that is
-//! not a voter cannot raise the term. All requests of edges are refused. The transport decides which nodes are
-//! members.
+//! A sender speaks only for itself: a request that names another node as leader or candidate is refused. While there
+//! is a leader, a node that is not a voter cannot raise the term. All requests of edges are refused. The transport
+//! decides which nodes are members.
 
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest};
 use proto::identity::NodeId;

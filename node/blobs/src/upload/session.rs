@@ -27,7 +27,7 @@ pub struct UploadOwner {
     /// unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub principal_created_ms: Option<u64>,
-    /// Like `principal_created_ms`. Also `None` if the first push to the repository has only begun.
+    /// Time at which the repository was created. `None`: unknown, or it did not exist when the upload began.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub repository_created_ms: Option<u64>,
     /// Number of the newest event when the upload began, if the repository did not exist then. Later events tell

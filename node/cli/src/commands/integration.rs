@@ -219,5 +219,5 @@ fn show_dead(dead: &DeadLetters) -> String {
         let (image, time) = (format!("{}{tag}", event.repository), format_time(letter.at_ms));
         vec![event.id.to_string(), event.kind.clone(), image, time, letter.reason.clone()]
     };
-    columns(&["EVENT", "KIND", "OF", "GIVEN UP", "WHY"], dead.letters.iter().map(row))
+    columns(&["EVENT", "KIND", "IMAGE", "GIVEN UP", "WHY"], dead.letters.iter().map(row))
 }

@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_no_member_is_known_for_a_while_because_a_member_told_of_it() {
+    fn a_reported_node_expires_unless_it_becomes_a_member() {
         let told = address('2', "d:1");
         let node = derive_node_id(told.key().as_bytes()).expect("a node");
         let now = Instant::now();

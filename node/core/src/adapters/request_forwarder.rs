@@ -81,7 +81,7 @@ impl RequestForwarder {
         let stream = self.peers.open(&address, Protocol::ForwardedRequest, CONNECT_TIMEOUT).await?;
         let (mut sender, driver) =
             hyper::client::conn::http1::Builder::new().handshake(TokioIo::new(stream)).await?;
-        // Ends with the stream, which ends with the request, the response or `peers`.
+        // The task ends when the stream closes: when the exchange is finished or dropped, or `peers` stops.
         self.tasks.spawn(async move {
             if let Err(error) = driver.await {
                 tracing::debug!(%error, "forwarded request ended early");

@@ -90,8 +90,8 @@ impl BandwidthLimits {
     }
 }
 
-/// Returns how many responses can run in parallel at this rate, at most `max`. Each must make progress in half of the
-/// time after which a holder counts as silent.
+/// Returns how many responses can run in parallel at this rate, at most `max`. Each gets twice [`MIN_PROGRESS`] a
+/// second if the rate allows, so that its holder is not dropped as silent.
 pub(super) fn max_responses(max: usize, rate: Option<NonZeroU64>) -> usize {
     let supported = rate.map_or(u64::MAX, |rate| rate.get() / (2 * MIN_PROGRESS));
     max.min(usize::try_from(supported).unwrap_or(usize::MAX)).max(1)

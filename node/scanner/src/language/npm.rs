@@ -73,8 +73,8 @@ pub(super) fn read(bytes: &[u8], collector: &mut PackageCollector<'_>) -> Result
     Ok(())
 }
 
-/// Reads `package-lock.json` without development dependencies. An image without `node_modules` contains at most the
-/// packages that were bundled.
+/// Reads `package-lock.json` without development dependencies. The file does not prove that its packages are in the
+/// image, but a bundler may have copied their code.
 pub(super) fn read_lock(bytes: &[u8], collector: &mut PackageCollector<'_>) -> Result<(), String> {
     let lock: Lock = json::read(bytes)?;
     let Some(packages) = lock.packages else {

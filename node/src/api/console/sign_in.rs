@@ -85,7 +85,7 @@ fn invalid_form_error() -> AdminError {
 /// Returns the token of a new session. Only a user's own password starts one.
 async fn start_session(visitor: &Visitor, user: &str, password: &str) -> Result<String, AuthError> {
     let admin = &visitor.state.admin;
-    // Read before the password is checked: if it changes meanwhile, the session is invalid.
+    // The index is read first, so that a change of the password during the check also ends this session.
     let index = admin.metadata.applied_index();
     let password = Secret::new(password.to_owned());
     let address = visitor.connection.remote.ip();

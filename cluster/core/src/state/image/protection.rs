@@ -60,8 +60,8 @@ pub(in crate::state) fn is_protected<V: View>(
     Ok(false)
 }
 
-/// Returns whether an image of the repository is protected at `now_ms`. Reads all images that are not in their initial
-/// state, so it must run on a blocking thread.
+/// Returns whether an image of the repository is protected at `now_ms`. May read every `ImageRecord` of the
+/// repository, so it must run on a blocking thread.
 pub fn has_protected<V: View>(view: &V, id: &RepositoryId, now_ms: u64) -> StateResult<bool, V> {
     has_match(view, &key::images(id), |row| {
         Ok(row.record::<ImageRecord, _>()?.state.protected_until_ms > Some(now_ms))

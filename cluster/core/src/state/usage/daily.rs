@@ -1,4 +1,4 @@
-//! Usage of each day: traffic, and the bytes that images began and stopped to need.
+//! Usage of each day: traffic, and the size of the layers that came into use or went out of use.
 
 use proto::identity::RegistryId;
 
@@ -56,7 +56,7 @@ pub(super) fn usage_of_day<V: View>(
     registry: Option<&RegistryId>,
 ) -> StateResult<Vec<(RepositoryId, UsageRecord)>, V> {
     let start = registry.map(|registry| format!("{registry}/")).unwrap_or_default();
-    // The traffic between nodes has the empty name, which is first.
+    // Starts after the empty name, to skip the row for traffic between nodes.
     let range = (start.as_str(), Some(""));
     let page = page_with_prefix(view, &key::usage_of_day(day), range, usize::MAX, |row| {
         Ok((row.parse()?, row.record()?))

@@ -96,7 +96,7 @@ impl Outbox {
             generation: copy.generation,
             pieces_root: copy.pieces_root,
             links: 1,
-            // The blob is kept until its manifest arrives, or for a day.
+            // No lease applies: the outbox keeps the blob while a push needs it, and otherwise for a day.
             lease_until_ms: u64::MAX,
             created_ms: 0,
             copies: vec![node],

@@ -52,14 +52,14 @@ impl PullThroughCache {
         let mut fetches =
             futures::stream::iter(fetches.collect::<Vec<_>>()).buffer_unordered(MAX_CONCURRENT_MANIFESTS);
         // An image is often signed shortly after its push, so an empty list is soon checked again.
-        let mut is_complete = !listed.is_empty();
+        let mut uses_full_ttl = !listed.is_empty();
         while let Some(fetched) = fetches.next().await {
             match fetched {
                 // Deleted upstream since it was listed.
                 Err(error) if error.is_missing() => {}
                 // For example a manifest of an unsupported type. The other referrers are still fetched.
                 Err(error) if error.is_unusable() => {
-                    is_complete = false;
+                    uses_full_ttl = false;
                     let reason = error_chain(&error);
                     tracing::warn!(%repository, %subject, reason, "cannot store a referrer from upstream");
                 }
@@ -67,7 +67,7 @@ impl PullThroughCache {
             }
         }
         let ttl = self.ttl(upstream);
-        let ttl = if is_complete { ttl } else { NOT_FOUND_TTL.min(ttl) };
+        let ttl = if uses_full_ttl { ttl } else { NOT_FOUND_TTL.min(ttl) };
         self.record_checked(repository, &Reference::Digest(subject), ttl);
         Ok(())
     }
