@@ -53,7 +53,7 @@ pub enum ConditionKey {
     SourceOrgId,
     /// `aws:TagKeys`: keys of the tags in the request. The only condition key that can have several values.
     TagKeys,
-    /// `aws:userid`: unique id of the principal, which is never reused.
+    /// `aws:userid`: the account's id if the caller is root; absent for all other principals.
     UserId,
     /// `aws:username`: name of a user without its path; absent for all other principals.
     UserName,
@@ -63,9 +63,9 @@ pub enum ConditionKey {
     AccountSetting,
     /// `shoal:ImageTag`: the tag that is read, moved or removed.
     ImageTag,
-    /// `shoal:ScanStatus`: result of the image's last scan.
+    /// `shoal:ScanStatus`: has no value. Stored policies may contain it; new ones are refused.
     ScanStatus,
-    /// `shoal:ImageSigned`: whether the image has a valid signature.
+    /// `shoal:ImageSigned`: like [`Self::ScanStatus`].
     ImageSigned,
     /// `aws:ResourceTag/…` and `ecr:ResourceTag/…`: a tag of the resource.
     ResourceTag(String),

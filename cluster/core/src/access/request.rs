@@ -134,6 +134,9 @@ pub enum ConditionRefusal {
         "aws:PrincipalOrgID and aws:ResourceOrgID need the id of your organization: start all nodes with --organization-id, or use aws:PrincipalAccount"
     )]
     NoOrganization,
+    /// The policy would look like a protection, and deny either nothing or everything.
+    #[error("shoal:ScanStatus and shoal:ImageSigned never have a value: use `shoal gate set` instead")]
+    NoImageFacts,
     /// Nodes of older releases would deny requests whether or not they meet the condition.
     #[error("aws:ResourceAccount and aws:ResourceOrgID can be used once all nodes run this release")]
     NotSupportedYet,
@@ -148,6 +151,9 @@ impl AccessSettings {
     /// Checks the conditions of a new policy, in a cluster of this level.
     pub fn check_policy(&self, policy: &Policy, cluster_level: u32) -> Result<(), ConditionRefusal> {
         let has_any = |keys: [ConditionKey; 2]| keys.iter().any(|key| policy.has_condition(key));
+        if has_any([ConditionKey::ScanStatus, ConditionKey::ImageSigned]) {
+            return Err(ConditionRefusal::NoImageFacts);
+        }
         if self.organization_id.is_none()
             && has_any([ConditionKey::PrincipalOrgId, ConditionKey::ResourceOrgId])
         {

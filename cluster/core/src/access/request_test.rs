@@ -281,7 +281,15 @@ fn policy_with_condition(key: &str) -> Policy {
     let text = format!(
         r#"{{"Statement":{{"Effect":"Deny","Principal":"*","Action":"ecr:*","Condition":{{"StringNotEquals":{{"{key}":"o-abcdef1234"}}}}}}}}"#
     );
-    parse(&text, PolicyKind::Repository)
+    Policy::parse(text.as_bytes(), PolicyKind::Repository, Extensions::Allowed).unwrap()
+}
+
+#[test]
+fn a_new_policy_may_not_test_scans_or_signatures() {
+    for key in ["shoal:ScanStatus", "shoal:ImageSigned"] {
+        let checked = settings(false).check_policy(&policy_with_condition(key), format_level::NEWEST);
+        assert_eq!(checked, Err(ConditionRefusal::NoImageFacts));
+    }
 }
 
 #[test]
