@@ -144,18 +144,16 @@ async fn start_raft(
         leadership_transfer: leadership_transfer.clone(),
     };
     let settings = raft::openraft_config(entries_per_snapshot, entries_kept);
-    let vote = log.clone().read_vote().await.map_err(|error| OpenError::Failed(Arc::new(error)))?;
-    let first_term = vote.map_or(0, |vote| vote.leader_id.term);
-    let raft = Raft::new(node.get(), settings, network, log.clone(), state.clone())
-        .await
-        .map_err(|error| OpenError::Failed(Arc::new(error)))?;
+    let accepted_requests = Arc::new(AcceptedRequests::new(stored_term(&log).await?));
+    let raft = Raft::new(node.get(), settings, network, log.clone(), state.clone()).await;
+    let raft = raft.map_err(|error| OpenError::Failed(Arc::new(error)))?;
     let group = RaftContext {
         node,
         raft: raft.clone(),
         transport: transport.clone(),
         state: state.clone(),
         log_clock: Arc::default(),
-        accepted_requests: Arc::new(AcceptedRequests::new(first_term)),
+        accepted_requests,
         is_leader_disk_low: Arc::default(),
     };
     let incoming = IncomingSnapshot::default();
@@ -183,7 +181,6 @@ async fn start_raft(
     tasks.spawn(watch_free_space(group.clone(), stop.clone()));
     let reads = read::start(group.clone(), &mut tasks, &stop);
     let membership_changer = MembershipChanger::new(group.clone());
-    let (tasks, election_tasks) = (Mutex::new(tasks), Mutex::new(election_tasks));
     let inner = Inner {
         dir,
         group,
@@ -197,10 +194,16 @@ async fn start_raft(
         counters,
         own_report: Default::default(),
         stop,
-        tasks,
-        election_tasks,
+        tasks: Mutex::new(tasks),
+        election_tasks: Mutex::new(election_tasks),
     };
     Ok(Metadata { inner: Arc::new(inner) })
+}
+
+/// Returns the term of the stored vote; 0 if there is none.
+async fn stored_term(log: &LogStore) -> Result<u64, OpenError> {
+    let vote = log.clone().read_vote().await.map_err(|error| OpenError::Failed(Arc::new(error)))?;
+    Ok(vote.map_or(0, |vote| vote.leader_id.term))
 }
 
 /// Deletes snapshots whose transfer has stalled.
