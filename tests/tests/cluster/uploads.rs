@@ -1,10 +1,10 @@
-//! Tests that operators see and end the unfinished uploads of all nodes.
+//! Tests that uploads end well, and that operators see and end the unfinished uploads of all nodes.
 
 use tests::cluster::{CLUSTER_TIMEOUT, Cluster, node_id, run_shoal};
 use tests::content::{sha256, unique_bytes};
 use tests::registry::with_query;
 use tests::wait::wait_for;
-use tests::{Server, ServerOptions};
+use tests::{Server, ServerOptions, clock};
 
 #[test]
 fn an_upload_is_listed_and_ended_through_any_node() {
@@ -84,4 +84,28 @@ fn a_repeated_request_finds_the_blob_after_a_restart() {
         assert_eq!(answer.location(), format!("/v2/team/app/blobs/{}", sha256(&bytes)));
     }
     root.put(elsewhere).send().assert_error(404, "BLOB_UPLOAD_UNKNOWN");
+}
+
+#[test]
+fn the_first_push_after_a_jump_of_the_clocks_succeeds() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let clock = folder.path().join("clock");
+    clock::set(&clock, "+0");
+    let cluster = Cluster::start_with(3, |_, options| clock::use_clock_file(options, &clock));
+    let client = cluster.nodes[1].root();
+    client.push_blob("team/app", b"before");
+    // Large enough for a piece list, which must follow the copy to its new name.
+    let content = unique_bytes(1 << 20);
+    let digest = sha256(&content);
+    let location = client.start_upload("team/app");
+    clock::set(&clock, "+3h");
+    client
+        .put(with_query(&location, &format!("digest={digest}")))
+        .body(content.clone())
+        .send()
+        .assert_status(201);
+    for node in &cluster.nodes {
+        let pulled = node.root().get(format!("/v2/team/app/blobs/{digest}")).send_until_available();
+        assert!(pulled.body == content, "status {}", pulled.status);
+    }
 }

@@ -1,16 +1,15 @@
-//! Turns uploads into layers of a repository, and mounts layers from other repositories.
+//! Turns uploads into layers of a repository.
 
 use std::time::{Duration, Instant};
 
 use blobs::{BlobCopy, BlobError, Upload};
 use cluster::ProposeError;
 use cluster_core::command::image::{ImageCommand, PushRules};
-use cluster_core::command::{Author, Command, CommitBlob, ConfirmCopies, MountBlob, Response};
+use cluster_core::command::{Author, Command, CommitBlob, ConfirmCopies, Response};
 use cluster_core::key::RepositoryId;
 use cluster_core::record::{BlobRecord, NodeState};
 use cluster_core::state;
 use proto::digest::Digest;
-use proto::name::RepositoryName;
 use proto::settings::Quota;
 use proto::upload::UploadId;
 
@@ -67,25 +66,21 @@ impl Registry {
         self.room_in_layer(repository, upload.offset(), None).inspect_err(|_| upload.cancel())?;
         let deadline_ms = self.metadata.applied_log_time()?.saturating_add(STAGING_MS);
         let staging_deadline_ms = self.staging.begin(upload.id(), deadline_ms);
-        let copy = upload.finish(digest).await.inspect_err(|error| {
+        let mut copy = upload.finish(digest).await.inspect_err(|error| {
             // In these two cases another request finishes the upload.
             if !matches!(error, BlobError::UploadUnknown | BlobError::Superseded) {
                 self.staging.end(upload.id());
             }
         })?;
-        // The time for retries begins with the first failure: one attempt can take longer than all of it.
-        let mut first_failure = None;
-        let generation = loop {
-            match self.commit(repository, &copy, staging_deadline_ms, rules, by).await {
-                Err(error)
-                    if first_failure.get_or_insert_with(Instant::now).elapsed()
-                        < retry_time(&error, rules) =>
-                {
-                    tokio::time::sleep(COMMIT_RETRY_DELAY).await;
-                }
-                committed => break committed?,
-            }
-        };
+        let mut committed = self.commit_with_retries(repository, &copy, staging_deadline_ms, rules, by).await;
+        // The log time jumps when the leader's clock is set, or its machine wakes up.
+        if matches!(committed, Err(RegistryError::StagingExpired)) {
+            // The old generation keeps its deadline, so that no parallel request can commit it any more.
+            let deadline_ms;
+            (copy, deadline_ms) = self.stage_again(&copy).await?;
+            committed = self.commit_with_retries(repository, &copy, deadline_ms, rules, by).await;
+        }
+        let generation = committed?;
         self.staging.end(copy.generation);
         // If the blob has an older record, that record stays. This node's old copy may be damaged, so the new copy
         // replaces it.
@@ -100,6 +95,46 @@ impl Registry {
                 Ok(())
             }
             confirmed => confirmed,
+        }
+    }
+
+    /// Renames a copy whose deadline has passed to a new generation, for which the janitor counts the time anew.
+    /// Returns the copy and its new deadline.
+    async fn stage_again(&self, copy: &BlobCopy) -> Result<(BlobCopy, u64)> {
+        // A parallel request may have committed the upload in time. Then the file must keep its name.
+        let record = state::blob::blob(&self.metadata.read().await?, &copy.digest)?;
+        if record.is_some_and(|record| record.generation == copy.generation) {
+            return Err(RegistryError::StagingExpired);
+        }
+        let deadline_ms = self.metadata.applied_log_time()?.saturating_add(STAGING_MS);
+        let random = getrandom::u64().map_err(|_| RegistryError::StagingExpired)?;
+        match self.blobs.adopt(copy, UploadId::short(copy.generation.node(), random)).await {
+            // The janitor was first.
+            Err(BlobError::Missing) => Err(RegistryError::StagingExpired),
+            renamed => Ok((renamed?, deadline_ms)),
+        }
+    }
+
+    /// Like [`Self::commit`], but repeats it after errors that pass soon.
+    async fn commit_with_retries(
+        &self,
+        repository: &RepositoryId,
+        copy: &BlobCopy,
+        staging_deadline_ms: u64,
+        rules: PushRules,
+        by: &Author,
+    ) -> Result<UploadId> {
+        // The time for retries begins with the first failure: one attempt can take longer than all of it.
+        let mut first_failure = None;
+        loop {
+            let error = match self.commit(repository, copy, staging_deadline_ms, rules, by).await {
+                Ok(generation) => return Ok(generation),
+                Err(error) => error,
+            };
+            if first_failure.get_or_insert_with(Instant::now).elapsed() >= retry_time(&error, rules) {
+                return Err(error);
+            }
+            tokio::time::sleep(COMMIT_RETRY_DELAY).await;
         }
     }
 
@@ -235,32 +270,5 @@ impl Registry {
         let copies = others + u32::try_from(added.len()).unwrap_or(u32::MAX);
         self.propose(confirm(added)).await?;
         if copies < needed { Err(RegistryError::TooFewCopies { copies, zones: 0 }) } else { Ok(()) }
-    }
-
-    /// Links `digest` to `repository` if one of `from` has it. The caller must be allowed to read `from`. Damaged and
-    /// lost blobs are not mounted, so that the client pushes them again.
-    pub async fn mount_blob(
-        &self,
-        repository: &RepositoryId,
-        digest: Digest,
-        from: Vec<RepositoryName>,
-        by: &Author,
-    ) -> Result<bool> {
-        if from.is_empty() || self.blobs.is_damaged(&digest) {
-            return Ok(false);
-        }
-        let record = state::blob::blob(&self.metadata.read_local()?, &digest)?;
-        if let Some(record) = record
-            && !self.has_bytes(&to_blob_copy(digest, &record), &record).await
-        {
-            return Ok(false);
-        }
-        let mount = ImageCommand::MountBlob(MountBlob { repository: repository.clone(), digest, from });
-        match self.propose_push(repository, mount.into(), by).await? {
-            Response::Mounted { .. } => Ok(true),
-            Response::NotMounted => Ok(false),
-            Response::RepositoryRefused(refusal) => Err(self.creation_error(repository, refusal)),
-            _ => Err(RegistryError::Unexpected),
-        }
     }
 }

@@ -21,6 +21,7 @@ pub mod image_deletion;
 mod layer;
 pub mod lifecycle;
 mod meter;
+mod mount;
 pub mod outbound;
 pub mod outbox;
 pub mod prefetch;
