@@ -89,13 +89,12 @@ fn no_changed_byte_of_a_blob_leaves_the_node_and_a_push_heals_it() {
 }
 
 /// Pushes a blob of 10 KiB to 3 MiB. Reads some of the blobs that are later changed through their files, so that only
-/// the time stamps can reveal the change. Also reads one that is changed beneath the file system: only its absence from
-/// the page cache reveals that. More would make the test unreliable, because the kernel sometimes reads a missing page
-/// so fast that it seems to have been there.
+/// the time stamps can reveal the change. Reads none that is changed beneath the file system: a check is valid for a
+/// minute, and nothing reveals such damage meanwhile.
 fn store(place: &NodeSetup, root: &Client, number: usize) -> Blob {
     let content = unique_bytes((10 << 10) + (random() as usize) % (3 << 20));
     let digest = root.push_blob(REPOSITORY, &content);
-    let was_read = number.is_multiple_of(4) || number == 1;
+    let was_read = number.is_multiple_of(4);
     let file = blob_file(&place.data, &digest).expect("the blob's file");
     let hit = (random() as usize) % content.len();
     let blob = Blob { content, digest, file, hit, was_read };
