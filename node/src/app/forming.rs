@@ -167,8 +167,8 @@ impl<'a> Forming<'a> {
         }
         let key = read_key(key_file).await.map_err(anyhow::Error::msg)?;
         let probed = discovery::probe_all(&self.peers, &key, &self.config.peers).await;
-        // Only a member stores the address: for other nodes, its file means that the next start must find the cluster
-        // again.
+        // Here the address is stored only for a member. On another node, its file makes the next start begin anew:
+        // without a join token, that deletes the metadata and the node's key.
         if data.was_member()? {
             store_own_host(data, &probed)?;
         }

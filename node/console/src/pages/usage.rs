@@ -29,7 +29,7 @@ pub struct UsagePage {
     charts: [UsageChart; 2],
     orders: [Order; 2],
     repositories: Vec<RepositoryRow>,
-    /// Says how many repositories the table leaves out. `command` lists them all.
+    /// Says how many repositories the table leaves out. `command` lists up to 100,000.
     rest: Option<String>,
     command: String,
     /// The newest first.
