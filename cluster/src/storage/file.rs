@@ -58,13 +58,21 @@ impl File {
         }
     }
 
-    /// Reserves disk space from `from` up to `end`, which then reads as zeros. Syncing a record there need not write a
-    /// new file size: this took 0.18 to 0.23 ms instead of 0.26 to 0.29 ms on ext4. File systems without this feature
-    /// ignore the call.
+    /// Reserves disk space from `from` up to `end`, and fills it with zeros. Syncing a record there then changes neither
+    /// the size of the file nor its list of blocks, which halves the time on ext4. Errors are ignored: records can be
+    /// written without a reservation.
     pub(super) fn reserve(&self, from: u64, end: u64) {
         match self {
             Self::Real(file) => {
-                let _ = rustix::fs::fallocate(file, FallocateFlags::empty(), from, end.saturating_sub(from));
+                // Small writes keep the kernel from caching the file in large folios, which are slower to sync.
+                const ZEROS: [u8; 16 << 10] = [0; 16 << 10];
+                if rustix::fs::fallocate(file, FallocateFlags::empty(), from, end.saturating_sub(from))
+                    .is_ok()
+                {
+                    let _ = (from..end).step_by(ZEROS.len()).try_for_each(|offset| {
+                        file.write_all_at(&ZEROS[..(end - offset).min(ZEROS.len() as u64) as usize], offset)
+                    });
+                }
             }
             #[cfg(feature = "simulation")]
             Self::Simulated(_) => {}

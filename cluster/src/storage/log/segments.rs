@@ -283,7 +283,7 @@ impl Segment {
         let start = self.len - bytes.len() as u64;
         if self.len > self.reserved {
             self.reserved = self.len.next_multiple_of(RESERVATION_STEP);
-            self.file.reserve(start, self.reserved);
+            self.file.reserve(self.len, self.reserved);
         }
         space.retry_while_full(|| self.file.write_at(start, bytes))?;
         self.file.sync()
