@@ -1,4 +1,4 @@
-//! Storage engine: ordered keys and values in one file. The only module that names redb.
+//! Storage engine: ordered keys and values in one file. Only this module and its submodules name redb.
 //!
 //! redb was chosen over sled 0.34, which could not be opened after a power cut if it had large values. sled also has no
 //! consistent views, and was slower and larger in tests.
@@ -8,20 +8,22 @@
 //! opening verifies the whole file, unless that would take too long.
 
 mod checksum;
+mod error;
+mod reader;
 mod silent_panic;
 #[cfg(feature = "simulation")]
 mod simulated;
+mod value_cache;
 mod waiting_file;
 
-use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
-use cluster_core::view::{ReverseView, View, Visit, VisitKey};
 use parking_lot::Mutex;
 use redb::{ReadableDatabase, TableDefinition};
 
-use self::checksum::{add_checksum, remove_checksum};
+use self::checksum::add_checksum;
+use self::error::engine_error;
+pub use self::reader::Reader;
 use self::silent_panic::catch_silently;
 use self::waiting_file::{WaitingFile, wait_while_full};
 use super::disk_space::DiskSpace;
@@ -133,8 +135,7 @@ impl Engine {
         }
         let open = || -> Result<_, redb::Error> { Ok(self.database.begin_read()?.open_table(TABLE)?) };
         let table = open().map_err(|source| engine_error(&self.path, source))?;
-        let reader = Reader { table: Arc::new(table), path: Arc::from(self.path.as_path()) };
-        Ok(current.insert(reader).clone())
+        Ok(current.insert(Reader::new(table, &self.path)).clone())
     }
 
     /// Sets each key to its value, or deletes it. All changes are made, or none.
@@ -214,85 +215,6 @@ fn write(table: &mut Table<'_>, (key, value): Change) -> Result<(), redb::Error>
 pub(super) enum OtherKeys {
     Keep,
     Delete,
-}
-
-/// Consistent view of one file. Clones share it.
-///
-/// A read takes some microseconds if the pages are in memory, otherwise a disk read. Short reads may run on an async
-/// thread.
-#[derive(Clone)]
-pub struct Reader {
-    table: Arc<redb::ReadOnlyTable<&'static [u8], &'static [u8]>>,
-    pub(super) path: Arc<Path>,
-}
-
-impl Reader {
-    /// Pairs from `from` until before `to`. An inverted range is empty.
-    fn range(
-        &self,
-        from: &[u8],
-        to: &[u8],
-    ) -> Result<impl DoubleEndedIterator<Item = StoredPair>, StorageError> {
-        let range = (from < to).then(|| self.table.range::<&[u8]>(from..to)).transpose();
-        Ok(range.map_err(|error| engine_error(&self.path, error.into()))?.into_iter().flatten())
-    }
-
-    fn visit(
-        &self,
-        pairs: impl Iterator<Item = StoredPair>,
-        visit: &mut Visit<'_>,
-    ) -> Result<(), StorageError> {
-        for pair in pairs {
-            let (key, value) = pair.map_err(|error| engine_error(&self.path, error.into()))?;
-            let value = remove_checksum(&self.path, key.value(), value.value())?;
-            if let ControlFlow::Break(()) = visit(key.value(), value) {
-                break;
-            }
-        }
-        Ok(())
-    }
-}
-
-type StoredBytes = redb::AccessGuard<'static, &'static [u8]>;
-type StoredPair = Result<(StoredBytes, StoredBytes), redb::StorageError>;
-
-impl std::fmt::Debug for Reader {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Reader").field("path", &self.path).finish_non_exhaustive()
-    }
-}
-
-impl View for Reader {
-    type Error = StorageError;
-
-    fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StorageError> {
-        let stored = self.table.get(key).map_err(|error| engine_error(&self.path, error.into()))?;
-        stored.map(|value| Ok(remove_checksum(&self.path, key, value.value())?.to_vec())).transpose()
-    }
-
-    fn scan(&self, from: &[u8], to: &[u8], visit: &mut Visit<'_>) -> Result<(), StorageError> {
-        self.visit(self.range(from, to)?, visit)
-    }
-
-    fn scan_keys(&self, from: &[u8], to: &[u8], visit: &mut VisitKey<'_>) -> Result<(), StorageError> {
-        for pair in self.range(from, to)? {
-            let (key, _) = pair.map_err(|error| engine_error(&self.path, error.into()))?;
-            if visit(key.value()).is_break() {
-                break;
-            }
-        }
-        Ok(())
-    }
-}
-
-impl ReverseView for Reader {
-    fn scan_reverse(&self, from: &[u8], to: &[u8], visit: &mut Visit<'_>) -> Result<(), StorageError> {
-        self.visit(self.range(from, to)?.rev(), visit)
-    }
-}
-
-fn engine_error(path: &Path, source: redb::Error) -> StorageError {
-    StorageError::Engine { path: path.to_owned(), source: Box::new(source) }
 }
 
 #[cfg(test)]

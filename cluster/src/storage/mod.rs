@@ -31,7 +31,6 @@ mod kept_totals;
 mod log;
 mod offline;
 mod position;
-mod read_cache;
 mod release;
 mod snapshot;
 mod snapshot_transfer;

@@ -58,7 +58,7 @@ impl OfflineState {
             let mut directory =
                 directory.map_err(|_| StorageError::EnginePanicked { path: dir.to_owned() })??;
             let reader = directory.state.reader()?;
-            let path = reader.path.to_path_buf();
+            let path = reader.path().to_path_buf();
             let mut state = StagedView::new(reader);
             let mut next = position_in(&state, &path)?.0.map_or(0, |log_id| log_id.index + 1);
             let release = ReleaseSupport::new(SupportedLevels::THIS_RELEASE);

@@ -37,7 +37,7 @@ pub fn position(reader: &Reader) -> Result<Position, StorageError> {
 pub(super) type AppliedPosition = (Option<LogId<u64>>, StoredMembership<u64, BasicNode>);
 
 pub(super) fn read_position(reader: &Reader) -> Result<AppliedPosition, StorageError> {
-    position_in(reader, &reader.path)
+    position_in(reader, reader.path())
 }
 
 /// `path` appears in the error.

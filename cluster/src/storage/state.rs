@@ -24,7 +24,6 @@ use super::filtered_snapshot::{self, ChangedKeys};
 use super::kept_totals::{AtIndex, KeptTotals};
 use super::log::LogStore;
 use super::position::{applied_index, position, read_position};
-use super::read_cache::ReadCache;
 use super::release::ReleaseSupport;
 use super::snapshot::{SnapshotFile, SnapshotKind, StateSnapshot};
 use super::snapshot_transfer::{InstallStatus, OutgoingSnapshot};
@@ -162,7 +161,7 @@ impl StateStore {
         durability: Durability,
     ) -> Result<Vec<Vec<Response>>, StorageIOError<u64>> {
         self.space().wait_for_room();
-        let stage = || self.reader().map(ReadCache::new).map(StagedView::new).map_err(write_error);
+        let stage = || self.reader().map(StagedView::new).map_err(write_error);
         let mut responses = Vec::with_capacity(entries.len());
         let (mut staged, mut staged_bytes) = (stage()?, 0);
         let (mut effects, mut last) = (Effects::default(), None);
@@ -195,7 +194,7 @@ impl StateStore {
     /// Writes the changes of the entries up to `last`.
     fn write(
         &self,
-        staged: StagedView<ReadCache<Reader>>,
+        staged: StagedView<Reader>,
         last: Option<LogId<u64>>,
         durability: Durability,
     ) -> Result<(), StorageIOError<u64>> {

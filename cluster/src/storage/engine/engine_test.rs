@@ -1,5 +1,6 @@
 //! Tests the view that readers share.
 
+use cluster_core::view::View;
 use tempfile::TempDir;
 
 use super::*;
@@ -17,7 +18,7 @@ fn readers_share_a_view_until_the_next_write() {
     let write = |value: u8| engine.write([(b"key".to_vec(), Some(vec![value]))], Durability::Later).unwrap();
     write(1);
     let (first, second) = (engine.reader().unwrap(), engine.reader().unwrap());
-    assert!(Arc::ptr_eq(&first.table, &second.table));
+    assert!(first.is_same_view(&second));
     write(2);
     assert_eq!(first.get(b"key").unwrap(), Some(vec![1]));
     assert_eq!(engine.reader().unwrap().get(b"key").unwrap(), Some(vec![2]));
