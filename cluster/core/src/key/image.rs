@@ -4,7 +4,7 @@ use proto::digest::Digest;
 use proto::identity::RegistryId;
 use proto::name::Tag;
 
-use super::registry::{parse_repository_and_digest, repository_prefix};
+use super::registry::{append, parse_repository_and_digest, repository_prefix};
 use crate::repository_id::RepositoryId;
 
 /// Prefix of every [`tag`] key of a repository.
@@ -13,33 +13,33 @@ pub(crate) fn tags(id: &RepositoryId) -> Vec<u8> {
 }
 
 pub(crate) fn tag(id: &RepositoryId, tag: &Tag) -> Vec<u8> {
-    [&tags(id), tag.as_str().as_bytes()].concat()
+    append(tags(id), tag.as_str().as_bytes())
 }
 
 pub(crate) fn manifest(id: &RepositoryId, digest: &Digest) -> Vec<u8> {
-    [manifests(id), digest.to_bytes()].concat()
+    append(manifests(id), &digest.to_bytes())
 }
 
 pub(crate) fn manifest_content(id: &RepositoryId, digest: &Digest) -> Vec<u8> {
-    [repository_prefix(b'M', id), digest.to_bytes()].concat()
+    append(repository_prefix(b'M', id), &digest.to_bytes())
 }
 
 /// Prefix of every [`tag_of_manifest`] key of a manifest.
 pub(crate) fn tags_of_manifest(id: &RepositoryId, digest: &Digest) -> Vec<u8> {
-    [repository_prefix(b'T', id), digest.to_bytes()].concat()
+    append(repository_prefix(b'T', id), &digest.to_bytes())
 }
 
 pub(crate) fn tag_of_manifest(id: &RepositoryId, digest: &Digest, tag: &Tag) -> Vec<u8> {
-    [&tags_of_manifest(id, digest), tag.as_str().as_bytes()].concat()
+    append(tags_of_manifest(id, digest), tag.as_str().as_bytes())
 }
 
 /// Prefix of every [`referrer`] key of a subject.
 pub(crate) fn referrers(id: &RepositoryId, subject: &Digest) -> Vec<u8> {
-    [repository_prefix(b'f', id), subject.to_bytes()].concat()
+    append(repository_prefix(b'f', id), &subject.to_bytes())
 }
 
 pub(crate) fn referrer(id: &RepositoryId, subject: &Digest, digest: &Digest) -> Vec<u8> {
-    [referrers(id, subject), digest.to_bytes()].concat()
+    append(referrers(id, subject), &digest.to_bytes())
 }
 
 /// Prefix of every [`manifest`] key.
@@ -69,16 +69,16 @@ pub(crate) fn images(id: &RepositoryId) -> Vec<u8> {
 }
 
 pub(crate) fn image(id: &RepositoryId, digest: &Digest) -> Vec<u8> {
-    [images(id), digest.to_bytes()].concat()
+    append(images(id), &digest.to_bytes())
 }
 
 /// Prefix of every [`replica`] key of an image.
 pub(crate) fn replicas(id: &RepositoryId, digest: &Digest) -> Vec<u8> {
-    [repository_prefix(b'o', id), digest.to_bytes()].concat()
+    append(repository_prefix(b'o', id), &digest.to_bytes())
 }
 
 pub(crate) fn replica(id: &RepositoryId, digest: &Digest, to: &RegistryId) -> Vec<u8> {
-    [replicas(id, digest), to.to_string().into_bytes()].concat()
+    append(replicas(id, digest), to.to_string().as_bytes())
 }
 
 /// Prefix of every [`scan`] key.
@@ -90,7 +90,7 @@ pub(crate) fn scans(id: &RepositoryId) -> Vec<u8> {
 }
 
 pub(crate) fn scan(id: &RepositoryId, digest: &Digest) -> Vec<u8> {
-    [scans(id), digest.to_bytes()].concat()
+    append(scans(id), &digest.to_bytes())
 }
 
 /// Returns the repository and digest in a [`scan`] key.
@@ -108,16 +108,16 @@ pub(crate) fn pushes(id: &RepositoryId) -> Vec<u8> {
 }
 
 pub(crate) fn push(id: &RepositoryId, pushed_ms: u64, digest: &Digest) -> Vec<u8> {
-    [pushes(id).as_slice(), &pushed_ms.to_be_bytes(), &digest.to_bytes()].concat()
+    append(append(pushes(id), &pushed_ms.to_be_bytes()), &digest.to_bytes())
 }
 
 /// Prefix of every [`index_of_child`] key of a child.
 pub(crate) fn indexes_of_child(id: &RepositoryId, child: &Digest) -> Vec<u8> {
-    [repository_prefix(b'I', id), child.to_bytes()].concat()
+    append(repository_prefix(b'I', id), &child.to_bytes())
 }
 
 pub(crate) fn index_of_child(id: &RepositoryId, child: &Digest, index: &Digest) -> Vec<u8> {
-    [indexes_of_child(id, child), index.to_bytes()].concat()
+    append(indexes_of_child(id, child), &index.to_bytes())
 }
 
 /// Prefix of every [`trashed`] key.
@@ -129,11 +129,11 @@ pub(crate) fn trash(id: &RepositoryId) -> Vec<u8> {
 }
 
 pub(crate) fn trashed(id: &RepositoryId, digest: &Digest) -> Vec<u8> {
-    [trash(id), digest.to_bytes()].concat()
+    append(trash(id), &digest.to_bytes())
 }
 
 pub(crate) fn trashed_content(id: &RepositoryId, digest: &Digest) -> Vec<u8> {
-    [repository_prefix(b'z', id), digest.to_bytes()].concat()
+    append(repository_prefix(b'z', id), &digest.to_bytes())
 }
 
 /// Returns the repository and digest in a [`trashed`] key.

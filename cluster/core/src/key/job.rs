@@ -3,7 +3,7 @@
 use proto::identity::{AccountId, NodeId, RegistryId};
 use proto::name::Tag;
 
-use super::registry::{registry_prefix, repository_prefix};
+use super::registry::{append, registry_prefix, repository_prefix};
 use crate::record::Job;
 use crate::repository_id::RepositoryId;
 
@@ -23,7 +23,7 @@ pub(crate) fn registry_events(registry: &RegistryId) -> Vec<u8> {
 }
 
 pub(crate) fn registry_event(registry: &RegistryId, number: u64) -> Vec<u8> {
-    [registry_events(registry).as_slice(), &number.to_be_bytes()].concat()
+    append(registry_events(registry), &number.to_be_bytes())
 }
 
 /// Prefix of every [`repository_event`] key of a repository.
@@ -32,21 +32,21 @@ pub(crate) fn repository_events(id: &RepositoryId) -> Vec<u8> {
 }
 
 pub(crate) fn repository_event(id: &RepositoryId, number: u64) -> Vec<u8> {
-    [repository_events(id).as_slice(), &number.to_be_bytes()].concat()
+    append(repository_events(id), &number.to_be_bytes())
 }
 
 pub(crate) fn tag_move_count(id: &RepositoryId, tag: &Tag) -> Vec<u8> {
-    [repository_prefix(b'2', id).as_slice(), tag.as_str().as_bytes()].concat()
+    append(repository_prefix(b'2', id), tag.as_str().as_bytes())
 }
 
 /// Prefix of every [`tag_move`] key of a tag.
 pub(crate) fn tag_moves(id: &RepositoryId, tag: &Tag) -> Vec<u8> {
-    [tag_move_count(id, tag).as_slice(), b"\0"].concat()
+    append(tag_move_count(id, tag), b"\0")
 }
 
 /// `number` is the number of the event that moved the tag.
 pub(crate) fn tag_move(id: &RepositoryId, tag: &Tag, number: u64) -> Vec<u8> {
-    [tag_moves(id, tag).as_slice(), &number.to_be_bytes()].concat()
+    append(tag_moves(id, tag), &number.to_be_bytes())
 }
 
 /// Prefix of every [`job_of_document`] key.

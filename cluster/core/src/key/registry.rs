@@ -7,10 +7,19 @@ use proto::settings::DocumentId;
 use crate::record::{RegistryDocument, RepositoryDocument};
 use crate::repository_id::RepositoryId;
 
+/// Bytes that are allocated for a key in a registry. Most keys fit, so that they need only one allocation.
+const KEY_CAPACITY: usize = 120;
+
 /// Returns the prefix of all keys of one kind in a registry.
 pub(super) fn registry_prefix(kind: u8, registry: &RegistryId) -> Vec<u8> {
-    [&[kind], registry.account.as_str().as_bytes(), b"\0", registry.region.as_str().as_bytes(), b"\0"]
-        .concat()
+    let parts =
+        [&[kind], registry.account.as_str().as_bytes(), b"\0", registry.region.as_str().as_bytes(), b"\0"];
+    parts.into_iter().fold(Vec::with_capacity(KEY_CAPACITY), append)
+}
+
+pub(super) fn append(mut key: Vec<u8>, part: &[u8]) -> Vec<u8> {
+    key.extend_from_slice(part);
+    key
 }
 
 /// Prefix of every [`repository`] key of a registry.
@@ -23,7 +32,7 @@ pub(crate) fn repository_count(registry: &RegistryId) -> Vec<u8> {
 }
 
 pub(crate) fn repository(id: &RepositoryId) -> Vec<u8> {
-    [&repositories(&id.registry), id.name.as_str().as_bytes()].concat()
+    append(repositories(&id.registry), id.name.as_str().as_bytes())
 }
 
 /// Returns the prefix of all keys of one kind in a repository.
@@ -48,7 +57,7 @@ pub(crate) fn registry_documents(registry: &RegistryId, kind: RegistryDocument) 
 }
 
 pub(crate) fn registry_document(registry: &RegistryId, kind: RegistryDocument, id: &DocumentId) -> Vec<u8> {
-    [&registry_documents(registry, kind), id.as_str().as_bytes()].concat()
+    append(registry_documents(registry, kind), id.as_str().as_bytes())
 }
 
 /// Prefix of every [`repository_bytes`] key.
@@ -107,7 +116,7 @@ pub(crate) fn links(id: &RepositoryId) -> Vec<u8> {
 }
 
 pub(crate) fn link(id: &RepositoryId, digest: &Digest) -> Vec<u8> {
-    [links(id), digest.to_bytes()].concat()
+    append(links(id), &digest.to_bytes())
 }
 
 /// Returns the repository and digest in a [`link`] key.
@@ -123,5 +132,5 @@ pub(crate) fn linking_repositories(registry: &RegistryId, digest: &Digest) -> Ve
 }
 
 pub(crate) fn linking_repository(id: &RepositoryId, digest: &Digest) -> Vec<u8> {
-    [&linking_repositories(&id.registry, digest), id.name.as_str().as_bytes()].concat()
+    append(linking_repositories(&id.registry, digest), id.name.as_str().as_bytes())
 }

@@ -8,7 +8,7 @@ use proto::identity::RegistryId;
 
 use super::page::{Page, all_rows, filtered_page, page, reverse_page};
 use super::records::{ApplyContext, StateResult, read, write};
-use super::{change_index, event_consumer, job, layout};
+use super::{change_index, event_consumer, job};
 use crate::command::Author;
 use crate::format_level;
 use crate::key::{self, RepositoryId};
@@ -57,7 +57,7 @@ pub(super) fn record_changes<V: ViewMut>(
     if changes.is_empty() {
         return Ok(());
     }
-    let is_indexed = layout::level(view)? >= format_level::CHANGE_INDEX;
+    let is_indexed = context.cluster_level >= format_level::CHANGE_INDEX;
     let address = author.address.filter(|_| context.entry_level >= format_level::CLIENT_ADDRESSES);
     for change in changes {
         let event = EventRecord {

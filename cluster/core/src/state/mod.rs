@@ -77,12 +77,27 @@ pub fn apply_entry<V: ViewMut>(
     if now_ms > before_ms {
         write(view, key::LOG_TIME.to_vec(), &LogTimeRecord { time_ms: now_ms });
     }
-    let context = ApplyContext { now_ms, index, entry_level };
-    batch.commands.into_iter().map(|command| apply_one(view, context, command)).collect()
+    let mut responses = Vec::with_capacity(batch.commands.len());
+    let mut known_level = None;
+    for command in batch.commands {
+        let cluster_level = known_level.map_or_else(|| node::level(view), Ok)?;
+        known_level = keeps_cluster_level(&command).then_some(cluster_level);
+        responses.push(apply_one(view, ApplyContext { now_ms, index, entry_level, cluster_level }, command)?);
+    }
+    Ok(responses)
+}
+
+/// Whether the cluster certainly has the same level after the command.
+fn keeps_cluster_level(command: &Command) -> bool {
+    match command {
+        Command::Image(_) => true,
+        Command::Authored(authored) => keeps_cluster_level(&authored.command),
+        _ => false,
+    }
 }
 
 fn apply_one<V: ViewMut>(view: &mut V, context: ApplyContext, command: Command) -> StateResult<Response, V> {
-    if let Some(refusal) = check_supported(view, &command)? {
+    if let Some(refusal) = refuse_unsupported(&command, context.cluster_level) {
         return Ok(refusal);
     }
     match command {
@@ -176,12 +191,15 @@ fn apply_to_images<V: ViewMut>(
 
 /// Returns the refusal of a command that not all nodes support yet.
 pub fn check_supported<V: View>(view: &V, command: &Command) -> StateResult<Option<Response>, V> {
-    let needed = command.required_level();
-    if needed == format_level::OLDEST {
+    if command.required_level() == format_level::OLDEST {
         return Ok(None);
     }
-    let level = node::level(view)?;
-    Ok((needed > level).then_some(Response::NotSupportedYet { needed, level }))
+    Ok(refuse_unsupported(command, node::level(view)?))
+}
+
+fn refuse_unsupported(command: &Command, level: u32) -> Option<Response> {
+    let needed = command.required_level();
+    (needed > level.max(format_level::OLDEST)).then_some(Response::NotSupportedYet { needed, level })
 }
 
 #[cfg(test)]

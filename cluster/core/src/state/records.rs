@@ -37,13 +37,16 @@ pub(super) struct ApplyContext {
     /// this: it may have risen after the leader wrote the entry, and an older release would apply that entry with the
     /// old effects.
     pub(super) entry_level: u32,
+    /// Level of the cluster before the command. Reading it takes a record of each node, too many for each push.
+    pub(super) cluster_level: u32,
 }
 
 #[cfg(test)]
 impl ApplyContext {
     /// Returns the context of an entry with all effects of this release.
     pub(super) const fn for_test(now_ms: u64, index: u64) -> Self {
-        Self { now_ms, index, entry_level: crate::format_level::NEWEST }
+        use crate::format_level::NEWEST;
+        Self { now_ms, index, entry_level: NEWEST, cluster_level: NEWEST }
     }
 }
 

@@ -8,7 +8,7 @@ use proto::settings::{Quota, TagMutability};
 
 use super::super::manifest::{self, manifest};
 use super::super::records::{ApplyContext, StateResult, write};
-use super::super::{blob, layout, link, repository, tag, usage};
+use super::super::{blob, link, repository, tag, usage};
 use super::lookup::{image, put_state, state};
 use super::tag_quota::{self, TagCheck};
 use super::{count, rows, scan, trash};
@@ -107,7 +107,7 @@ fn put_manifest<V: ViewMut>(
     if let Some(quota) = count::exceeded_quota(view, &put)? {
         return Ok(Response::ImageRefused(ImageRefusal::OverQuota(quota)));
     }
-    let TagCheck::Allowed(tag_bound) = tag_quota::check(view, &put)? else {
+    let TagCheck::Allowed(tag_bound) = tag_quota::check(view, &put, context.cluster_level)? else {
         return Ok(Response::ImageRefused(ImageRefusal::OverQuota(Quota::Tags)));
     };
     usage::count_links(view, &put.repository)?;
@@ -191,7 +191,7 @@ fn store<V: ViewMut>(
     let id = &put.repository;
     let blobs: BTreeSet<Digest> = put.blobs.iter().map(|(digest, _)| *digest).collect();
     // Nodes of older releases ignore newer fields of the command, and all nodes must write the same record.
-    let level = layout::level(view)?;
+    let level = context.cluster_level;
     let has_foreign_layers = level >= format_level::LATE_LAYERS;
     let record = ManifestRecord {
         media_type: put.media_type.clone(),

@@ -5,11 +5,9 @@
 //! counted only when the bound would exceed the quota, so the bound never changes a decision. At the quota, each push
 //! of a new tag still counts all tags.
 
-use proto::settings::Quota;
-
 use super::super::page::first_page;
 use super::super::records::StateResult;
-use super::super::{layout, quota, tag};
+use super::super::{quota, tag};
 use super::lookup::state;
 use crate::command::PutManifest;
 use crate::view::View;
@@ -25,7 +23,7 @@ pub(super) enum TagCheck {
 }
 
 /// Checks a push before its tags are set. Tags that point to the image already can always be pushed again.
-pub(super) fn check<V: View>(view: &V, put: &PutManifest) -> StateResult<TagCheck, V> {
+pub(super) fn check<V: View>(view: &V, put: &PutManifest, cluster_level: u32) -> StateResult<TagCheck, V> {
     let id = &put.repository;
     let mut added: u64 = 0;
     for name in &put.tags {
@@ -33,7 +31,7 @@ pub(super) fn check<V: View>(view: &V, put: &PutManifest) -> StateResult<TagChec
     }
     let mut bound = state(view, id, &put.digest)?.tag_bound;
     if added > 0 {
-        let Some(max_existing) = quota::repository_limit(view, id, Quota::Tags)?.checked_sub(added) else {
+        let Some(max_existing) = quota::tag_limit(view, id, cluster_level)?.checked_sub(added) else {
             return Ok(TagCheck::OverQuota);
         };
         if bound.is_none_or(|bound| bound > max_existing) {
@@ -48,12 +46,14 @@ pub(super) fn check<V: View>(view: &V, put: &PutManifest) -> StateResult<TagChec
     }
     // Older releases drop the bound at each push. Storing it while one of them runs would make the nodes' records
     // differ.
-    let is_stored = bound.is_some() && layout::level(view)? >= format_level::TAG_BOUNDS;
+    let is_stored = bound.is_some() && cluster_level >= format_level::TAG_BOUNDS;
     Ok(TagCheck::Allowed(bound.filter(|_| is_stored)))
 }
 
 #[cfg(test)]
 mod tests {
+    use proto::settings::Quota;
+
     use super::super::tests::{id, manifest, push, restart, set_quota, view};
     use super::*;
     use crate::command::Response;
@@ -79,7 +79,10 @@ mod tests {
     #[test]
     fn a_push_does_not_read_the_other_tags_of_its_image() {
         let view = CountingView::new(view_with_tags(2000));
-        assert!(matches!(check(&view, &tagged(2000..2001)), Ok(TagCheck::Allowed(Some(2001)))));
+        assert!(matches!(
+            check(&view, &tagged(2000..2001), format_level::TAG_BOUNDS),
+            Ok(TagCheck::Allowed(Some(2001)))
+        ));
         assert!(view.take_rows() < 10);
     }
 
