@@ -10,13 +10,14 @@ use bytes::Bytes;
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use proto::blob::BlobCopy;
 use rustix::io::Errno;
+use twox_hash::XxHash3_64;
 
 use crate::disk::Disk;
 use crate::error::BlobError;
 use crate::file::{open_regular, read_list, read_whole};
 use crate::pieces::{self, LEAF_SIZE, PieceHasher, PieceList};
 use crate::quarantine::WRONG_CONTENT;
-use crate::verification_cache::{FileState, VERIFY_BLOCK_SIZE, VerifiedCopy};
+use crate::verification_cache::{FileState, LeafChecksums, VERIFY_BLOCK_SIZE, VerifiedCopy};
 
 /// Number of blocks that are checked ahead of the block being sent. Checking a block takes longer than sending it.
 const BLOCKS_AHEAD: usize = 2;
@@ -153,16 +154,19 @@ impl Reader {
         let (before, now) = (state()?, self.disk.clock.now());
         // A leaf stays in the processor's cache until it is hashed. A whole block would not.
         let mut buffer = vec![0; to_usize(LEAF_SIZE.min(range.end - range.start))];
-        for offset in range.clone().step_by(LEAF_SIZE as usize) {
+        let (known, mut checksums) = (self.verified.checksums(before, block), LeafChecksums::default());
+        for (position, offset) in range.clone().step_by(LEAF_SIZE as usize).enumerate() {
             let leaf = &mut buffer[..to_usize(LEAF_SIZE.min(range.end - offset))];
             self.file.read_exact_at(leaf, offset).map_err(failed)?;
-            if !self.verified.list.matches(offset / LEAF_SIZE, leaf) {
+            checksums[position] = XxHash3_64::oneshot(leaf);
+            let is_unchanged = known.is_some_and(|known| known[position] == checksums[position]);
+            if !is_unchanged && !self.verified.list.matches(offset / LEAF_SIZE, leaf) {
                 return Err(self.disk.quarantine(&self.copy, Some(self.inode), WRONG_CONTENT));
             }
             receive(offset, leaf);
         }
         self.disk.volume.metrics.verified_bytes.add(range.end - range.start);
-        self.verified.record_check(before, state()?, block, now);
+        self.verified.record_check(before, state()?, block, checksums, now);
         Ok(())
     }
 

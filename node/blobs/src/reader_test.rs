@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures::StreamExt as _;
 
 use crate::testing::{TestStore, content};
+use crate::verification_cache::FileState;
 use crate::{BlobCopy, BlobError, BlobStore, Reader, VERIFY_BLOCK_SIZE};
 
 /// Opens a copy and checks all of it, repeatedly until the file's last change is old enough for the check to be cached.
@@ -75,6 +76,24 @@ async fn a_check_is_repeated_after_a_minute_even_if_the_pages_are_cached() {
     let before = verified(&test);
     reader.read(600_000, 10).await.expect("the copy is intact");
     assert_eq!(verified(&test) - before, copy.size, "the whole block is checked");
+}
+
+#[tokio::test]
+async fn damage_without_a_new_time_stamp_is_found_after_a_minute() {
+    let test = TestStore::new().await;
+    let copy = test.put(&content(700_000)).await;
+    let reader = open_fresh(&test.store, &copy).await;
+    let cached = test.store.disk().verification_cache.get(&(copy.digest, copy.generation)).expect("cached");
+    let state = || FileState::of(reader.file()).expect("the file is open");
+    let checksums = cached.checksums(state(), 0).expect("the block was checked");
+    let file = fs::File::options().write(true).open(test.path(&copy)).expect("it opens");
+    file.write_at(b"!!", 300_000).expect("bytes are overwritten");
+    // A test cannot change a file without its time stamps. So the earlier check is recorded for the new ones.
+    while !reader.is_fresh(0..copy.size) {
+        cached.record_check(state(), state(), 0, checksums, test.store.disk().clock.now());
+    }
+    test.store.disk().clock.skip(Duration::from_secs(60));
+    assert!(matches!(reader.read(0, 10).await, Err(BlobError::Damaged)));
 }
 
 #[tokio::test]

@@ -1,5 +1,8 @@
-//! Cache for recently read copies: the verified piece list of each, and when each of its blocks was checked. In memory,
-//! with a limit on entries and bytes. Accesses files only with `fstat`.
+//! Cache for recently read copies: the verified piece list of each, when each of its blocks was checked, and the
+//! checksums of its leaves. In memory, with a limit on entries and bytes. Accesses files only with `fstat`.
+//!
+//! The first check of a leaf uses its BLAKE3 hash. While the file's time stamps stay the same, only faulty hardware can
+//! change the leaf. So later checks compare a checksum that is several times faster, XXH3 with 64 bits.
 
 use std::fs::File;
 use std::io;
@@ -15,10 +18,14 @@ use proto::digest::Digest;
 use proto::upload::UploadId;
 
 use crate::file::unix_millis;
-use crate::pieces::PieceList;
+use crate::pieces::{LEAF_SIZE, PieceList};
 
 /// Bytes that are checked together; a multiple of the leaf size.
 pub const VERIFY_BLOCK_SIZE: u64 = 1024 * 1024;
+const LEAVES_PER_BLOCK: usize = (VERIFY_BLOCK_SIZE / LEAF_SIZE) as usize;
+
+/// Checksums of the leaves of one block. Those past the end of the blob are 0.
+pub(crate) type LeafChecksums = [u64; LEAVES_PER_BLOCK];
 
 /// How long a check is valid while the file's time stamps do not change. Time stamps do not reveal damage of the disk,
 /// which reaches clients once the kernel has evicted the pages and read them again.
@@ -73,40 +80,61 @@ pub(crate) struct VerifiedCopy {
 
 struct BlockChecks {
     state: FileState,
-    /// When the check of each block expires, in time since the store was opened; zero: never checked.
-    valid_until: Vec<Duration>,
+    /// The last check of each block in this state of the file, if there was one.
+    blocks: Vec<Option<BlockCheck>>,
+}
+
+#[derive(Clone, Copy)]
+struct BlockCheck {
+    /// When the check expires, in time since the store was opened.
+    valid_until: Duration,
+    checksums: LeafChecksums,
 }
 
 impl VerifiedCopy {
     pub(crate) fn new(list: PieceList, state: FileState) -> Self {
         let blocks = usize::try_from(state.size.div_ceil(VERIFY_BLOCK_SIZE)).unwrap_or(usize::MAX);
-        Self { list, checked: Mutex::new(BlockChecks { state, valid_until: vec![Duration::ZERO; blocks] }) }
+        Self { list, checked: Mutex::new(BlockChecks { state, blocks: vec![None; blocks] }) }
     }
 
     /// Whether the checks of all these blocks are still valid for this state of the file.
     pub(crate) fn is_fresh(&self, state: FileState, blocks: Range<usize>, now: Duration) -> bool {
         let checked = self.checked.lock();
-        let all = checked.valid_until.get(blocks);
-        checked.state == state && all.is_some_and(|all| all.iter().all(|until| now < *until))
+        let is_valid = |check: &Option<BlockCheck>| check.is_some_and(|check| now < check.valid_until);
+        checked.state == state && checked.blocks.get(blocks).is_some_and(|all| all.iter().all(is_valid))
+    }
+
+    /// Returns the checksums of a block that was correct in this state of the file, even if that check has expired.
+    pub(crate) fn checksums(&self, state: FileState, block: usize) -> Option<LeafChecksums> {
+        let checked = self.checked.lock();
+        let check = checked.blocks.get(block).filter(|_| checked.state == state)?;
+        check.map(|check| check.checksums)
     }
 
     /// Records that a block was correct at `now`. `before` and `after` are the states of the file around the read.
-    pub(crate) fn record_check(&self, before: FileState, after: FileState, block: usize, now: Duration) {
+    pub(crate) fn record_check(
+        &self,
+        before: FileState,
+        after: FileState,
+        block: usize,
+        checksums: LeafChecksums,
+        now: Duration,
+    ) {
         if before != after || !before.is_settled(SystemTime::now()) {
             return;
         }
         let mut checked = self.checked.lock();
         if checked.state != before {
             checked.state = before;
-            checked.valid_until.fill(Duration::ZERO);
+            checked.blocks.fill(None);
         }
-        if let Some(until) = checked.valid_until.get_mut(block) {
-            *until = now + VERIFICATION_TTL;
+        if let Some(check) = checked.blocks.get_mut(block) {
+            *check = Some(BlockCheck { valid_until: now + VERIFICATION_TTL, checksums });
         }
     }
 
     fn bytes(&self) -> usize {
-        self.list.bytes() + self.checked.lock().valid_until.len() * size_of::<Duration>()
+        self.list.bytes() + self.checked.lock().blocks.len() * size_of::<Option<BlockCheck>>()
     }
 }
 
@@ -171,6 +199,7 @@ mod tests {
     use proto::identity::NodeId;
 
     const NOW: Duration = Duration::from_secs(5);
+    const CHECKSUMS: LeafChecksums = [1, 2, 3, 4];
 
     /// State of a file with two blocks that was changed `ago` seconds ago.
     fn state(ago: i64) -> FileState {
@@ -188,14 +217,25 @@ mod tests {
         let (then, changed) = (state(10), state(5));
         let known = cache_entry(then);
         assert!(!known.is_fresh(then, 0..1, NOW), "nothing is trusted before a check");
-        known.record_check(then, then, 0, NOW);
+        known.record_check(then, then, 0, CHECKSUMS, NOW);
         assert!(known.is_fresh(then, 0..1, NOW));
         assert!(!known.is_fresh(then, 0..2, NOW), "the other block was not checked");
         assert!(!known.is_fresh(then, 0..1, NOW + VERIFICATION_TTL));
         assert!(!known.is_fresh(changed, 0..1, NOW));
-        known.record_check(changed, changed, 1, NOW);
+        known.record_check(changed, changed, 1, CHECKSUMS, NOW);
         assert!(known.is_fresh(changed, 1..2, NOW));
         assert!(!known.is_fresh(changed, 0..1, NOW), "the first was checked in another state");
+    }
+
+    #[test]
+    fn checksums_count_for_one_block_and_one_state_of_the_file() {
+        let (then, changed) = (state(10), state(5));
+        let known = cache_entry(then);
+        known.record_check(then, then, 0, CHECKSUMS, NOW);
+        assert_eq!(known.checksums(then, 0), Some(CHECKSUMS));
+        assert_eq!((known.checksums(then, 1), known.checksums(changed, 0)), (None, None));
+        known.record_check(changed, changed, 1, CHECKSUMS, NOW);
+        assert_eq!(known.checksums(changed, 0), None);
     }
 
     #[test]
@@ -203,7 +243,7 @@ mod tests {
         let (then, changed, future) = (state(10), state(5), state(-1000));
         for (before, after) in [(then, changed), (future, future)] {
             let known = cache_entry(before);
-            known.record_check(before, after, 0, NOW);
+            known.record_check(before, after, 0, CHECKSUMS, NOW);
             assert!(!known.is_fresh(before, 0..1, NOW) && !known.is_fresh(after, 0..1, NOW));
         }
     }

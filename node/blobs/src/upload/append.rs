@@ -16,17 +16,13 @@ use proto::digest::Hasher;
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
+use super::buffer::BodyBuffer;
 use super::claim::Claim;
 use super::session::{Phase, Progress, Session};
 use super::table::Uploads;
 use super::write::UploadWriter;
 use crate::disk::Disk;
 use crate::error::BlobError;
-use crate::pieces::LEAF_SIZE;
-
-/// Bytes collected before they are hashed and written. Each upload has three buffers: one being filled, one waiting,
-/// one being processed.
-const BUFFER_SIZE: usize = LEAF_SIZE as usize;
 
 /// How long a worker keeps its thread while it waits for a buffer. Returning the thread and getting a new one would
 /// cost three thread wake-ups for each buffer instead of one.
@@ -89,7 +85,8 @@ where
     let (write, to_write) = mpsc::channel(1);
     let (revert, reverted) = oneshot::channel();
     let writer = disk.tasks.spawn(write_body(claim, at, to_hash, to_write, reverted));
-    let end = read_body(body, length, UploadPipeline { hash, write }, revert, superseded).await;
+    let buffer = BodyBuffer::new(&uploads.large_buffers);
+    let end = read_body(body, length, buffer, UploadPipeline { hash, write }, revert, superseded).await;
     let offset = writer.await.map_err(|_| BlobError::Stopped)??;
     match end {
         BodyEnd::Whole => Ok(offset),
@@ -103,6 +100,7 @@ where
 async fn read_body<S, E>(
     body: S,
     length: Option<u64>,
+    mut buffer: BodyBuffer<'_>,
     pipeline: UploadPipeline,
     revert: oneshot::Sender<()>,
     superseded: CancellationToken,
@@ -113,7 +111,6 @@ where
 {
     let mut body = pin!(body);
     let mut superseded = pin!(superseded.cancelled());
-    let mut buffer = Vec::new();
     let mut received = 0;
     let end = loop {
         let next = tokio::select! {
@@ -142,22 +139,20 @@ where
         BodyEnd::WrongLength => _ = revert.send(()),
         // The newer request continues at the offset that its client was told, so the rest of this body is dropped.
         BodyEnd::Superseded => {}
-        _ if buffer.is_empty() => {}
-        _ => _ = pipeline.send(buffer).await,
+        _ => {
+            if let Some(rest) = buffer.take_rest() {
+                pipeline.send(rest).await;
+            }
+        }
     }
     end
 }
 
 /// Moves a chunk into buffers and sends the full ones. Returns false if a worker failed.
-async fn fill_buffers(buffer: &mut Vec<u8>, chunk: &mut Bytes, pipeline: &UploadPipeline) -> bool {
-    while !chunk.is_empty() {
-        let room = BUFFER_SIZE - buffer.len();
-        buffer.extend_from_slice(&chunk.split_to(room.min(chunk.len())));
-        if buffer.len() == BUFFER_SIZE {
-            let full = std::mem::replace(buffer, Vec::with_capacity(BUFFER_SIZE));
-            if !pipeline.send(full).await {
-                return false;
-            }
+async fn fill_buffers(buffer: &mut BodyBuffer<'_>, chunk: &mut Bytes, pipeline: &UploadPipeline) -> bool {
+    while let Some(full) = buffer.fill(chunk) {
+        if !pipeline.send(full).await {
+            return false;
         }
     }
     true
@@ -261,6 +256,7 @@ impl Wake for Unpark {
 mod tests {
     use futures::channel::mpsc::unbounded;
 
+    use super::super::buffer::BUFFER_SIZE;
     use super::*;
     use crate::testing::{TestStore, content, sha256};
 

@@ -5,6 +5,7 @@
 //! so nothing waits for an fsync before the end.
 
 mod append;
+mod buffer;
 mod claim;
 mod finish;
 mod restore;

@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use proto::blob::BlobCopy;
 use proto::identity::NodeId;
 use proto::upload::UploadId;
+use tokio::sync::Semaphore;
 
 use super::session::{Session, UploadOwner, remove_files};
 use crate::disk::Disk;
@@ -19,6 +20,9 @@ use crate::error::BlobError;
 
 /// Number of finished uploads whose results are kept.
 const FINISHED_CAPACITY: NonZeroUsize = NonZeroUsize::new(4096).expect("not zero");
+
+/// Number of appends that may use large buffers at the same time. Each takes about 3 MiB of memory.
+const MAX_LARGE_APPENDS: usize = 4;
 
 /// Shortest idle time after which an upload may be ended to free disk space, or because its principal has too many open
 /// uploads. Clients that are pushing pause for less time between two requests.
@@ -36,6 +40,8 @@ pub(crate) struct Uploads {
     /// Maximum number of open uploads for each principal.
     per_principal: usize,
     table: Mutex<Table>,
+    /// One permit for each append that may use large buffers.
+    pub(super) large_buffers: Semaphore,
 }
 
 struct Table {
@@ -52,7 +58,9 @@ impl Uploads {
             principals: HashMap::new(),
             finished: LruCache::new(FINISHED_CAPACITY),
         };
-        let uploads = Self { disk: Arc::clone(disk), node, per_principal, table: Mutex::new(table) };
+        let large_buffers = Semaphore::new(MAX_LARGE_APPENDS);
+        let uploads =
+            Self { disk: Arc::clone(disk), node, per_principal, table: Mutex::new(table), large_buffers };
         for session in sessions {
             uploads.table.lock().add(Arc::new(session));
         }
