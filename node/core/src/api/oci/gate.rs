@@ -46,7 +46,7 @@ pub(super) async fn manifest(
     let Some(decision) = registry.check_image(&repository, digest).await? else {
         return Ok(GateWarning(None));
     };
-    registry.scan_for_gate(&repository, &decision).await;
+    Box::pin(registry.scan_for_gate(&repository, &decision)).await;
     if decision.reasons.is_empty() {
         registry.remember_passed_blobs(&repository, digest, &decision)?;
         return Ok(GateWarning(None));

@@ -32,8 +32,9 @@ pub(super) async fn read(
 ) -> OciResult {
     let (registry, repository) = (&request.state.registry, request.repository(name));
     let upstream = registry.upstream_of(&repository)?;
+    // Rare steps are boxed, so that their memory is not part of every read.
     let upstream_check = match &upstream {
-        Some(upstream) => upstream::check_upstream(request, name, reference, upstream).await?,
+        Some(upstream) => Box::pin(upstream::check_upstream(request, name, reference, upstream)).await?,
         None => UpstreamCheck::Current,
     };
     if let UpstreamCheck::Forwarded(response) = upstream_check {
@@ -42,7 +43,7 @@ pub(super) async fn read(
     let (manifest, content) = find(request, &repository, reference).await?;
     if let Some(upstream) = &upstream
         && let UpstreamCheck::Forwarded(response) =
-            upstream_referrers::check_signatures(request, name, upstream, &manifest.digest).await?
+            Box::pin(upstream_referrers::check_signatures(request, name, upstream, &manifest.digest)).await?
     {
         return Ok(response);
     }

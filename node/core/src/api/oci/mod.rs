@@ -91,13 +91,13 @@ async fn handle(api: &OciState, parts: &Parts, body: Body, operation: Operation)
     request.identity = access::authorize(&request, &operation).await?;
     edge::wait_for_index(&request).await?;
     let route = match &api.registry.edge {
-        Some(edge) => edge::route(&request, edge, &operation, body).await?,
+        Some(edge) => Box::pin(edge::route(&request, edge, &operation, body)).await?,
         None => EdgeRoute::here(body),
     };
     let repository = operation.repository().map(|name| request.repository(name));
     let is_pull = matches!(operation, Operation::ReadManifest(..));
     let result = match route.leader {
-        Some(leader) => edge::forward(&request, leader, route.body).await,
+        Some(leader) => Box::pin(edge::forward(&request, leader, route.body)).await,
         None => {
             let result = execute(&request, operation, route.body).await;
             edge::add_consistency_headers(&request, route.consistency, result)
@@ -112,23 +112,28 @@ async fn handle(api: &OciState, parts: &Parts, body: Body, operation: Operation)
     result
 }
 
+/// The large futures are boxed. Otherwise each read of a manifest would allocate and copy the memory of the largest.
 async fn execute(request: &OciRequest<'_>, operation: Operation, body: Body) -> OciResult {
     match operation {
         Operation::Base => Ok(reply::json(StatusCode::OK, "{}".into())),
-        Operation::Catalog => catalog::list(request).await,
+        Operation::Catalog => Box::pin(catalog::list(request)).await,
         Operation::Extensions(_) => Ok(reply::json(StatusCode::OK, r#"{"extensions":[]}"#.into())),
-        Operation::ListTags(name) => tags::list(request, &name).await,
-        Operation::ListReferrers(name, subject) => referrers::list(request, &name, &subject).await,
+        Operation::ListTags(name) => Box::pin(tags::list(request, &name)).await,
+        Operation::ListReferrers(name, subject) => Box::pin(referrers::list(request, &name, &subject)).await,
         Operation::ReadBlob { repository, digest, head } => {
-            blob::read(request, &repository, digest, head).await
+            Box::pin(blob::read(request, &repository, digest, head)).await
         }
-        Operation::DeleteBlob(name, digest) => blob::delete(request, &name, digest).await,
+        Operation::DeleteBlob(name, digest) => Box::pin(blob::delete(request, &name, digest)).await,
         Operation::ReadManifest(name, reference) => manifest::read(request, &name, &reference).await,
-        Operation::PutManifest(name, reference) => manifest::put(request, &name, reference, body).await,
-        Operation::DeleteManifest(name, reference) => manifest::delete(request, &name, reference).await,
-        Operation::StartUpload(name) => upload::start(request, &name, body).await,
+        Operation::PutManifest(name, reference) => {
+            Box::pin(manifest::put(request, &name, reference, body)).await
+        }
+        Operation::DeleteManifest(name, reference) => {
+            Box::pin(manifest::delete(request, &name, reference)).await
+        }
+        Operation::StartUpload(name) => Box::pin(upload::start(request, &name, body)).await,
         Operation::Upload { repository, id, verb } => {
-            upload::session(request, &repository, id, verb, body).await
+            Box::pin(upload::session(request, &repository, id, verb, body)).await
         }
     }
 }

@@ -160,7 +160,8 @@ impl Registry {
         let _guard = self.gates.locks[slot].lock().await;
         match self.gates.cached(&key) {
             Some(cached) => Ok(Some(cached)),
-            None => self.decide(key, &document.text).await.map(Some),
+            // Boxed, so that its memory is not part of every read of a manifest.
+            None => Box::pin(self.decide(key, &document.text)).await.map(Some),
         }
     }
 
