@@ -74,7 +74,7 @@ impl CacheEviction {
         let cached = self.blobs.metrics().cache_bytes.load(Ordering::Relaxed);
         let may_change = last.as_ref().is_none_or(|last| {
             let since = last.started.elapsed();
-            let is_changed = received != last.received || !Arc::ptr_eq(&pinned, &last.pinned);
+            let is_changed = received != last.received || pinned != last.pinned;
             (is_changed || since >= MAX_SCAN_INTERVAL) && since >= last.duration * IDLE_FACTOR
         });
         if !may_change && cached == 0 {
