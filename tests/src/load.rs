@@ -71,6 +71,16 @@ impl Load {
     /// Starts the clients against several nodes. Each push goes to a random node. Each pull starts at a random node and
     /// tries the others until one responds.
     pub fn start_on(nodes: &[Client], options: LoadOptions, journal: &Arc<Journal>) -> Self {
+        Self::start_paced(nodes, options, journal, Duration::ZERO)
+    }
+
+    /// Like [`Load::start_on`], but each client waits for `pause` after a push, and for a tenth of it after a pull.
+    pub fn start_paced(
+        nodes: &[Client],
+        options: LoadOptions,
+        journal: &Arc<Journal>,
+        pause: Duration,
+    ) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
         let spawn = |work: fn(&Worker) -> LoadResult| {
             let worker = Worker {
@@ -78,6 +88,7 @@ impl Load {
                 journal: Arc::clone(journal),
                 stop: Arc::clone(&stop),
                 large_manifests: options.large_manifests,
+                pause,
             };
             thread::spawn(move || work(&worker))
         };
@@ -116,6 +127,7 @@ struct Worker {
     journal: Arc<Journal>,
     stop: Arc<AtomicBool>,
     large_manifests: bool,
+    pause: Duration,
 }
 
 impl Worker {
@@ -154,6 +166,7 @@ impl Worker {
                     thread::sleep(RETRY_DELAY);
                 }
             }
+            thread::sleep(self.pause);
         }
         tally
     }
@@ -177,6 +190,7 @@ impl Worker {
                 }
                 broken => tally.broken.push(format!("{broken:?}: {promise:?}")),
             }
+            thread::sleep(self.pause / 10);
         }
         tally
     }

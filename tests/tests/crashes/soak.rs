@@ -3,6 +3,7 @@
 use std::fs;
 use std::time::{Duration, Instant};
 
+use tests::load::{Load, LoadOptions};
 use tests::{Server, wait_until};
 
 use crate::rig::TestCluster;
@@ -14,18 +15,24 @@ const MINUTES_VARIABLE: &str = "SHOAL_TEST_SOAK_MINUTES";
 const MAX_MEMORY_GROWTH: f64 = 10.0;
 /// Maximum growth of the number of open files in the second half of the run.
 const MAX_FILE_GROWTH: usize = 200;
+/// Maximum number of images in a run of any length. They take about 12 GB on the three nodes.
+const MAX_IMAGES: u32 = 5000;
+/// Number of measurements in a run.
+const SAMPLES: u32 = 40;
 
 #[test]
 fn memory_and_descriptors_stay_where_they_are_under_mixed_load() {
     let asked = std::env::var(MINUTES_VARIABLE).ok().and_then(|text| text.parse::<f64>().ok());
     let length = Duration::from_secs_f64(asked.unwrap_or(size(1, 600) as f64 / 10.0) * 60.0);
     let mut rig = TestCluster::new();
-    let load = rig.load(3, 3);
+    let options = LoadOptions { pushers: 3, pullers: 3, large_manifests: true };
+    let pause = length * options.pushers as u32 / MAX_IMAGES;
+    let load = Load::start_paced(&rig.clients(), options, &rig.journal, pause);
     let began = Instant::now();
     let mut samples = Vec::new();
     while began.elapsed() < length {
         samples.push((began.elapsed(), rig.cluster.nodes.iter().map(memory_and_files).collect::<Vec<_>>()));
-        let next = began.elapsed() + length / 40;
+        let next = began.elapsed() + length / SAMPLES;
         wait_until("the next measurement", length, || began.elapsed() >= next);
     }
     let tally = load.stop();
@@ -44,6 +51,8 @@ fn memory_and_descriptors_stay_where_they_are_under_mixed_load() {
                 "node {place}: {memory} MiB resident, {slope:+.1} MiB/h; descriptors {early} then {late}"
             ),
         );
+        let curve: Vec<_> = samples.iter().map(|(_, states)| states[place].0 >> 20).collect();
+        report("soak", &format!("node {place}: MiB every {:.0?}: {curve:?}", length / SAMPLES));
         leaks |= late > early + MAX_FILE_GROWTH;
         grows |= length >= Duration::from_secs(1800) && slope >= MAX_MEMORY_GROWTH;
     }
