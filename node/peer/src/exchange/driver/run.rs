@@ -87,7 +87,8 @@ impl<'a, C: Connect, S: Sink> Run<'a, C, S> {
         // The sink may have more leaves by now, from writes of an earlier fetch. But readers wait for each leaf that is
         // not in `stored`, so it must be requested.
         let stored = state.stored.lock().clone();
-        let session = Session::new(state.layout, stored, state.sink.has_list(), manager.node, seed);
+        let session =
+            Session::new(&state.blob.digest, state.layout, stored, state.sink.has_list(), manager.node, seed);
         Self {
             state,
             manager,

@@ -63,7 +63,7 @@ impl Session {
             _ => return,
         }
         let candidates = self.holders.iter().filter(|(_, holder)| {
-            holder.is_ready(self.now)
+            self.may_ask(holder)
                 && holder.other_requests == 0
                 && holder.list_missing_until <= self.now
                 && !holder.is_meeting_point()
@@ -85,7 +85,7 @@ impl Session {
     /// Requests the status of holders with incomplete or unknown content: new holders at once, the others in turn.
     pub(super) fn poll(&mut self) {
         let holders_to_poll = self.holders.iter().filter(|(_, holder)| {
-            holder.is_ready(self.now)
+            self.may_ask(holder)
                 && holder.known != KnownLeaves::All
                 && holder.poll_due <= self.now
                 && holder.leaf_requests + holder.other_requests == 0
@@ -134,7 +134,7 @@ impl Session {
         }
         let order = self.random.next();
         let has_room =
-            |holder: &Holder| holder.is_ready(self.now) && holder.leaf_requests < holder.pipeline(&layout);
+            |holder: &Holder| self.may_ask(holder) && holder.leaf_requests < holder.pipeline(&layout);
         let ready =
             self.holders.iter().filter(|(_, holder)| has_room(holder) && holder.nothing_until <= self.now);
         let rank = |node: NodeId, holder: &Holder, requests| {

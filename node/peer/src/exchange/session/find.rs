@@ -7,8 +7,10 @@ use super::leaf_map::KnownLeaves;
 use super::{ExpectedContent, FetchAction, HolderCandidate, PeerLocality, Session};
 use crate::exchange::random::mix;
 
-/// Maximum number of holders in one fetch.
-const MAX_HOLDERS: usize = 48;
+/// Maximum number of holders in this region, and in other regions. They are limited separately: a node that knows no
+/// neighbours would fetch everything from other regions, and one that knows nobody there only from the first holders.
+const MAX_NEAR_HOLDERS: usize = 48;
+const MAX_REMOTE_HOLDERS: usize = 16;
 
 /// Maximum number of holders that are replaced after one search.
 const MAX_REPLACEMENTS: usize = 4;
@@ -23,6 +25,14 @@ impl Session {
     /// Returns how many usable holders are known.
     pub(super) fn count_active_holders(&self) -> usize {
         self.holders.values().filter(|holder| holder.is_active() && !holder.is_meeting_point()).count()
+    }
+
+    /// Whether the limit of holders in other regions, or of those in this region, is reached.
+    fn has_enough_holders(&self, is_remote: bool) -> bool {
+        let active = self.holders.values().filter(|holder| holder.is_active() && !holder.is_meeting_point());
+        let count =
+            active.filter(|holder| (holder.locality == PeerLocality::OtherRegion) == is_remote).count();
+        count >= if is_remote { MAX_REMOTE_HOLDERS } else { MAX_NEAR_HOLDERS }
     }
 
     pub(super) fn on_holders_found(&mut self, mut candidates: Vec<HolderCandidate>) -> bool {
@@ -45,9 +55,10 @@ impl Session {
                 }
                 continue;
             }
-            // Nodes from the blob's record are always added. They are few, and one may be the last with some piece.
-            if self.count_active_holders() >= MAX_HOLDERS && candidate.expected != ExpectedContent::Complete {
-                let is_remote = candidate.locality == PeerLocality::OtherRegion;
+            // Nodes from the blob's record are always added. They are few, and one may be the last with some piece. The
+            // meeting points are few, too.
+            let is_remote = candidate.locality == PeerLocality::OtherRegion;
+            if candidate.expected == ExpectedContent::Unknown && self.has_enough_holders(is_remote) {
                 if replacements == 0 || is_remote || !self.make_room() {
                     continue;
                 }
@@ -60,11 +71,16 @@ impl Session {
         true
     }
 
-    /// Removes the slowest dispensable holder with a partial copy. Without such replacements, nodes that start late
+    /// Removes the slowest dispensable holder of this region with a partial copy. Without such replacements, nodes that start late
     /// would be known to few others, and nodes that start early would get the requests of all.
     fn make_room(&mut self) -> bool {
-        let spare =
-            self.holders.iter().filter(|(_, holder)| holder.is_replaceable() && !self.is_only_source(holder));
+        let sharing = self.sharing_nodes();
+        let spare = self.holders.iter().filter(|(node, holder)| {
+            holder.locality != PeerLocality::OtherRegion
+                && holder.is_replaceable()
+                && !sharing.contains(node)
+                && !self.is_only_source(holder)
+        });
         let slowest = spare.min_by_key(|(_, holder)| holder.speed).map(|(node, _)| *node);
         let Some(holder) = slowest.and_then(|node| self.holders.remove(&node)) else { return false };
         self.map.update_holder(holder.locality, &holder.known, &KnownLeaves::Nothing);

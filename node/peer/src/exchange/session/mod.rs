@@ -13,6 +13,7 @@ mod find;
 mod holder;
 mod leaf_map;
 mod measured_rate;
+mod ranking;
 mod region;
 mod request;
 
@@ -30,11 +31,13 @@ use super::random::{Random, mix};
 use choose::ENOUGH_REQUESTS;
 use holder::Holder;
 use leaf_map::LeafMap;
+use ranking::Ranking;
 use region::RegionShare;
 use request::FetchRequest;
 
 pub use event::{DropReason, ExpectedContent, FetchFailure, HolderCandidate, PeerLocality};
 pub(super) use event::{FetchAction, FetchEvent, RequestOutcome};
+pub use ranking::meeting_points;
 
 /// A holder that sends less than [`MIN_PROGRESS`] bytes in this time is dropped.
 pub(super) const SILENCE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -70,6 +73,7 @@ pub(super) type FetchRequestId = u64;
 
 pub(super) struct Session {
     node: NodeId,
+    ranking: Ranking,
     region_share: RegionShare,
     /// Node-specific random value that breaks ties between pieces and between holders.
     order: u64,
@@ -108,9 +112,17 @@ pub(super) struct Session {
 
 impl Session {
     /// Starts a fetch by `node` of the leaves that `stored` lacks. `has_list`: the sink has the proven piece list.
-    pub(super) fn new(layout: PieceLayout, stored: LeafSet, has_list: bool, node: NodeId, seed: u64) -> Self {
+    pub(super) fn new(
+        digest: &Digest,
+        layout: PieceLayout,
+        stored: LeafSet,
+        has_list: bool,
+        node: NodeId,
+        seed: u64,
+    ) -> Self {
         Self {
             node,
+            ranking: Ranking::of(digest),
             region_share: RegionShare::default(),
             order: mix(seed),
             random: Random::new(seed),
@@ -195,11 +207,11 @@ impl Session {
         if self.is_small() {
             self.request_hedged(&PieceRequest::Whole);
         } else {
+            self.update_share();
             if !self.has_list {
                 self.request_hedged(&PieceRequest::List);
             }
             self.poll();
-            self.update_share();
             if self.has_list {
                 self.fill();
                 self.help_slow_nodes();
@@ -223,17 +235,6 @@ impl Session {
     fn is_small(&self) -> bool {
         self.map.layout.size() < SMALL_BLOB_SIZE
     }
-}
-
-/// Chooses `count` nodes of a region as meeting points for a blob. All nodes that fetch it ask these, and so learn of
-/// each other. Every node makes the same choice, a different one for each blob (rendezvous hashing).
-pub fn meeting_points(digest: &Digest, region: &[NodeId], count: usize) -> Vec<NodeId> {
-    let name = digest.hash().iter().fold(0, |name, byte| mix(name ^ u64::from(*byte)));
-    let mut nodes = region.to_vec();
-    nodes.sort_unstable_by_key(|node| (mix(name ^ mix(node.get())), *node));
-    nodes.dedup();
-    nodes.truncate(count);
-    nodes
 }
 
 #[cfg(test)]

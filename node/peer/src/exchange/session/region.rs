@@ -84,17 +84,19 @@ impl RegionShare {
 }
 
 impl Session {
-    /// Computes this node's share from the known nodes of its region that fetch the blob.
-    pub(super) fn update_share(&mut self) {
+    /// Returns the nodes that fetch from other regions: the first known ones of this region that fetch the blob. They
+    /// are ranked like the meeting points, which every node knows. So if those fetch the blob, all nodes agree.
+    pub(super) fn sharing_nodes(&self) -> Vec<NodeId> {
         let fetches = |holder: &Holder| {
             is_near(holder) && holder.has_copy && matches!(holder.known, KnownLeaves::Some(_))
         };
         let others = self.holders.iter().filter(|(_, holder)| fetches(holder)).map(|(node, _)| *node);
-        let mut nodes: Vec<NodeId> = others.chain([self.node]).collect();
-        // Makes the choice differ between blobs.
-        let size = self.map.layout.size();
-        nodes.sort_unstable_by_key(|node| (mix(size ^ mix(node.get())), *node));
-        nodes.truncate(MAX_SHARES);
+        self.ranking.first(others.chain([self.node]).collect(), MAX_SHARES)
+    }
+
+    /// Computes this node's share from the known nodes of its region that fetch the blob.
+    pub(super) fn update_share(&mut self) {
+        let nodes = self.sharing_nodes();
         let is_unknown = |holder: &Holder| is_near(holder) && holder.known == KnownLeaves::Nothing;
         let is_meeting = self.now < MEETING_TIME
             && (self.is_searching || !self.named_nodes.is_empty() || self.holders.values().any(is_unknown));
@@ -135,6 +137,14 @@ impl Session {
             holder.locality == PeerLocality::OtherRegion && (holder.known == KnownLeaves::All) == has_all
         });
         remote.map(|holder| holder.leaf_requests).sum()
+    }
+
+    /// Whether this node sends requests to `holder`. A node without a share leaves other regions alone: in a large
+    /// region, even the piece lists for all its nodes would fill the link.
+    pub(super) fn may_ask(&self, holder: &Holder) -> bool {
+        let fetches_remotely =
+            self.region_share.share.is_some() || self.region_share.helps || self.is_impatient;
+        holder.is_ready(self.now) && (holder.locality != PeerLocality::OtherRegion || fetches_remotely)
     }
 
     /// Whether this node should fetch a piece from another region itself.

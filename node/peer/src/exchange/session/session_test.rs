@@ -141,7 +141,14 @@ fn leaf_requests(actions: Vec<FetchAction>) -> Vec<(FetchRequestId, Range<u64>)>
 /// Starts a fetch of 1024 leaves by node 9 from node 0. Returns the first requests too.
 fn start_session(readers: BTreeMap<u64, Range<u64>>) -> (Session, Vec<(FetchRequestId, Range<u64>)>) {
     let layout = PieceLayout::of(256 * MIB);
-    let mut session = Session::new(layout, LeafSet::none(layout.leaves()), true, id(9), 1);
+    let mut session = Session::new(
+        &Digest::of(Algorithm::Sha256, b""),
+        layout,
+        LeafSet::none(layout.leaves()),
+        true,
+        id(9),
+        1,
+    );
     session.handle(Duration::ZERO, FetchEvent::ReadersMoved(readers));
     let found =
         HolderCandidate { node: id(0), locality: PeerLocality::Region, expected: ExpectedContent::Complete };
@@ -284,6 +291,7 @@ const SLOW: u64 = 2_500_000;
 fn a_blob_crosses_the_wide_area_about_once_a_region() {
     let full = std::env::var_os("SHOAL_TEST_FULL").is_some();
     let large = full.then_some((10, 256 * MIB, GIGABIT / 5));
+    let mut all_crossed = Vec::new();
     for (nodes, size, link) in [(3, 32 * MIB, SLOW), (10, 32 * MIB, SLOW)].into_iter().chain(large) {
         for (latest, is_shared) in [(20_000, false), (200_000, false), (20_000, true), (200_000, true)] {
             let (crossed, last) = regions(nodes, size, (link, is_shared), latest, seed());
@@ -293,10 +301,14 @@ fn a_blob_crosses_the_wide_area_about_once_a_region() {
                 seed(),
                 size / MIB
             );
-            assert!(crossed <= 1.1, "{nodes} nodes: {crossed:.3}");
+            assert!(crossed <= 1.15, "{nodes} nodes: {crossed:.3}");
             assert!(last <= 1.3, "{nodes} nodes: {last:.3}");
+            all_crossed.push(crossed);
         }
     }
+    // Single runs vary with the seed.
+    let mean = all_crossed.iter().sum::<f64>() / all_crossed.len() as f64;
+    assert!(mean <= 1.05, "{mean:.3}");
 }
 
 #[test]

@@ -100,6 +100,7 @@ pub(super) enum Event {
 }
 
 pub(super) struct Sim {
+    digest: Digest,
     pub(super) layout: PieceLayout,
     pub(super) now: Micros,
     pub(super) nodes: Vec<SimNode>,
@@ -109,8 +110,8 @@ pub(super) struct Sim {
     pub(super) links_in: Vec<(u64, Micros, u64)>,
     /// Link out of each region, with the same values; empty if unlimited.
     pub(super) links_out: Vec<(u64, Micros, u64)>,
-    /// Meeting points of each region: its first nodes. Any choice works if all nodes make the same.
-    meeting: BTreeMap<usize, Vec<usize>>,
+    /// Meeting points of each region.
+    meeting: BTreeMap<usize, Vec<NodeId>>,
     /// Number of fetches that have not ended.
     running: usize,
     /// Times of the events, their order of creation, and their positions in `events`.
@@ -131,6 +132,7 @@ fn index(node: NodeId) -> usize {
 impl Sim {
     pub(super) fn new(size: u64) -> Self {
         Self {
+            digest: Digest::of(proto::digest::Algorithm::Sha256, &size.to_be_bytes()),
             layout: PieceLayout::of(size),
             now: 0,
             nodes: Vec::new(),
@@ -160,13 +162,12 @@ impl Sim {
     /// Adds a node of `region` that starts to fetch the blob at `starts_at`.
     pub(super) fn add_fetcher_in(&mut self, region: usize, starts_at: Micros, rate: u64, seed: u64) -> usize {
         let none = LeafSet::none(self.layout.leaves());
-        let session = Session::new(self.layout, none, false, id(self.nodes.len()), seed);
+        let session = Session::new(&self.digest, self.layout, none, false, id(self.nodes.len()), seed);
         let node = self.add_node(Behaviour::Honest, PeerLocality::Region, rate, Some(session));
         (self.nodes[node].region, self.nodes[node].starts_at) = (region, starts_at);
         let meeting = self.meeting.entry(region).or_default();
-        if meeting.len() < MEETING {
-            meeting.push(node);
-        }
+        meeting.push(id(node));
+        *meeting = meeting_points(&self.digest, meeting, MEETING);
         self.running += 1;
         self.plan(starts_at, Event::Tick(node));
         node
@@ -341,7 +342,7 @@ impl Sim {
         let named = named.map(|named| found(named, ExpectedContent::Unknown));
         let tracked = self.tracked.iter().map(|holder| found(*holder, ExpectedContent::Complete));
         let met = self.meeting.get(&self.nodes[node].region).into_iter().flatten();
-        let met = met.filter(|met| **met != node).map(|met| found(*met, ExpectedContent::Nothing));
+        let met = met.filter(|met| **met != id(node)).map(|met| found(index(*met), ExpectedContent::Nothing));
         tracked.chain(named).chain(met).collect()
     }
 

@@ -1,5 +1,5 @@
 //! Simulates many nodes that fetch one blob at the same time, and measures their time and their messages.
-//! `table_of_large_swarms` runs large simulations on demand.
+//! `table_of_large_swarms` and `table_of_many_regions` run large simulations on demand.
 
 use super::sim_test::{Behaviour, MessageStats, Micros, Sim, SimNode, id};
 use super::*;
@@ -149,6 +149,14 @@ fn a_swarm_goes_on_when_some_lie_some_vanish_and_some_crawl() {
     assert!(last <= 1.4, "{last:.3}");
 }
 
+fn variable(name: &str, default: &str) -> String {
+    std::env::var(name).unwrap_or_else(|_| default.to_owned())
+}
+
+fn number(name: &str, default: &str) -> u64 {
+    variable(name, default).parse().expect("a number")
+}
+
 /// Run with
 /// `SHOAL_SWARM=2600x3000,10000x250 cargo test -p peer --release -- --ignored --nocapture table_of_large_swarms`. The
 /// numbers are nodes x megabytes. Further variables: `SHOAL_SWARM_WITHIN` is the time within which all nodes start, in
@@ -157,8 +165,6 @@ fn a_swarm_goes_on_when_some_lie_some_vanish_and_some_crawl() {
 #[test]
 #[ignore = "takes minutes to hours"]
 fn table_of_large_swarms() {
-    let variable = |name, default: &str| std::env::var(name).unwrap_or_else(|_| default.to_owned());
-    let number = |name, default| variable(name, default).parse::<u64>().expect("a number");
     let within: Micros = number("SHOAL_SWARM_WITHIN", "1000");
     let rate = number("SHOAL_SWARM_RATE", "300000") * 1000;
     let place = SwarmNetwork { rate, homes: number("SHOAL_SWARM_HOMES", "3") as usize };
@@ -167,8 +173,7 @@ fn table_of_large_swarms() {
     );
     println!("|---|---|---|---|---|---|---|---|---|---|");
     for wanted in variable("SHOAL_SWARM", "100x1000").split(',') {
-        let (nodes, size) = wanted.split_once('x').expect("nodes x megabytes");
-        let (nodes, size): (u64, u64) = (nodes.parse().expect("nodes"), size.parse().expect("megabytes"));
+        let (nodes, size) = parse_swarm(wanted);
         let swarm = swarm(place, nodes, size * MB, within * 1000, 1);
         let [p50, p99, p999] = [0.5, 0.99, 0.999].map(|part| swarm.time(part));
         let polls = swarm.mean(|messages| messages.status_requests);
@@ -180,4 +185,63 @@ fn table_of_large_swarms() {
             swarm.from_home
         );
     }
+}
+
+/// Lets `nodes` nodes in `regions` regions fetch a blob that a further region has. All begin within a second. Each
+/// region has one link of `link` bytes a second in each direction.
+///
+/// Returns the times of the fetches as multiples of size/link, sorted, and the most bytes that entered a region as a
+/// multiple of the size.
+fn regional_swarm(nodes: u64, regions: u64, size: u64, link: u64) -> (Vec<f64>, f64) {
+    let mut sim = Sim::new(size);
+    sim.links_in = vec![(link, 0, 0); regions as usize + 1];
+    sim.links_out.clone_from(&sim.links_in);
+    for _ in 0..LARGE.homes {
+        sim.add_holder(Behaviour::Honest, PeerLocality::Region, LARGE.rate);
+    }
+    let mut random = Random::new(1);
+    for node in 0..nodes {
+        let region = 1 + (node % regions) as usize;
+        let fetcher = sim.add_fetcher_in(region, random.below(1_000_000), LARGE.rate, node);
+        sim.add_reader(fetcher, 0..sim.layout.leaves());
+    }
+    sim.run();
+    let time = |node: &SimNode| match node.result {
+        Some((at, Ok(()))) => at as f64 / 1e6 / (size as f64 / link as f64),
+        other => panic!("a fetch failed: {other:?}"),
+    };
+    let mut times: Vec<f64> = sim.nodes[LARGE.homes..].iter().map(time).collect();
+    times.sort_by(f64::total_cmp);
+    let entered = sim.links_in.iter().map(|(_, _, bytes)| *bytes).max().expect("regions");
+    (times, entered as f64 / size as f64)
+}
+
+#[test]
+fn nodes_of_many_other_regions_do_not_displace_the_neighbours() {
+    let (_, entered) = regional_swarm(100, 20, 50 * MB, 12_500_000);
+    assert!(entered <= 1.15, "{entered:.3} of the size entered a region");
+}
+
+/// Run with
+/// `SHOAL_SWARM=10000x250 cargo test -p peer --release -- --ignored --nocapture table_of_many_regions`. The numbers
+/// are nodes x megabytes. `SHOAL_SWARM_REGIONS` is the number of regions that fetch (default 20). `SHOAL_SWARM_LINK`
+/// is the rate of each region's link, in KB a second (default 12500).
+#[test]
+#[ignore = "takes minutes to hours"]
+fn table_of_many_regions() {
+    let (regions, link) = (number("SHOAL_SWARM_REGIONS", "20"), number("SHOAL_SWARM_LINK", "12500") * 1000);
+    println!("| nodes | regions | MB | p50 | last | most bytes into a region / size |");
+    println!("|---|---|---|---|---|---|");
+    for wanted in variable("SHOAL_SWARM", "200x250").split(',') {
+        let (nodes, size) = parse_swarm(wanted);
+        let (times, entered) = regional_swarm(nodes, regions, size * MB, link);
+        let (p50, last) = (times[times.len() / 2], times[times.len() - 1]);
+        println!("| {nodes} | {regions} | {size} | {p50:.3} | {last:.3} | {entered:.3} |");
+    }
+}
+
+/// Parses `NODESxMEGABYTES`.
+fn parse_swarm(text: &str) -> (u64, u64) {
+    let (nodes, size) = text.split_once('x').expect("nodes x megabytes");
+    (nodes.parse().expect("nodes"), size.parse().expect("megabytes"))
 }
