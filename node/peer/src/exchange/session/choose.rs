@@ -63,7 +63,7 @@ impl Session {
             _ => return,
         }
         let candidates = self.holders.iter().filter(|(_, holder)| {
-            self.may_ask(holder)
+            self.may_request(holder)
                 && holder.other_requests == 0
                 && holder.list_missing_until <= self.now
                 && !holder.is_meeting_point()
@@ -71,6 +71,8 @@ impl Session {
         let order = self.order;
         let best = candidates.min_by_key(|(node, holder)| {
             (
+                // Otherwise neighbours that all wait for the list could ask each other in turn for ever.
+                *part == PieceRequest::List && !holder.has_leaves(),
                 holder.locality,
                 holder.known != KnownLeaves::All,
                 holder.list_missing_until,
@@ -85,7 +87,7 @@ impl Session {
     /// Requests the status of holders with incomplete or unknown content: new holders at once, the others in turn.
     pub(super) fn poll(&mut self) {
         let holders_to_poll = self.holders.iter().filter(|(_, holder)| {
-            self.may_ask(holder)
+            self.may_request(holder)
                 && holder.known != KnownLeaves::All
                 && holder.poll_due <= self.now
                 && holder.leaf_requests + holder.other_requests == 0
@@ -134,7 +136,7 @@ impl Session {
         }
         let order = self.random.next();
         let has_room =
-            |holder: &Holder| self.may_ask(holder) && holder.leaf_requests < holder.pipeline(&layout);
+            |holder: &Holder| self.may_request(holder) && holder.leaf_requests < holder.pipeline(&layout);
         let ready =
             self.holders.iter().filter(|(_, holder)| has_room(holder) && holder.nothing_until <= self.now);
         let rank = |node: NodeId, holder: &Holder, requests| {

@@ -7,10 +7,11 @@ use super::leaf_map::KnownLeaves;
 use super::{ExpectedContent, FetchAction, HolderCandidate, PeerLocality, Session};
 use crate::exchange::random::mix;
 
-/// Maximum number of holders in this region, and in other regions. They are limited separately: a node that knows no
-/// neighbours would fetch everything from other regions, and one that knows nobody there only from the first holders.
-const MAX_NEAR_HOLDERS: usize = 48;
-const MAX_REMOTE_HOLDERS: usize = 16;
+/// Maximum number of holders in this region, and again in other regions. With one limit for both, the many nodes of
+/// other regions would displace the neighbours.
+const MAX_HOLDERS: usize = 48;
+/// Maximum number of holders in other regions that have or may have a copy.
+const MAX_REMOTE_COPIES: usize = 16;
 
 /// Maximum number of holders that are replaced after one search.
 const MAX_REPLACEMENTS: usize = 4;
@@ -30,9 +31,9 @@ impl Session {
     /// Whether the limit of holders in other regions, or of those in this region, is reached.
     fn has_enough_holders(&self, is_remote: bool) -> bool {
         let active = self.holders.values().filter(|holder| holder.is_active() && !holder.is_meeting_point());
-        let count =
-            active.filter(|holder| (holder.locality == PeerLocality::OtherRegion) == is_remote).count();
-        count >= if is_remote { MAX_REMOTE_HOLDERS } else { MAX_NEAR_HOLDERS }
+        let alike = active.filter(|holder| (holder.locality == PeerLocality::OtherRegion) == is_remote);
+        alike.clone().count() >= MAX_HOLDERS
+            || is_remote && alike.filter(|holder| !holder.lacks_copy()).count() >= MAX_REMOTE_COPIES
     }
 
     pub(super) fn on_holders_found(&mut self, mut candidates: Vec<HolderCandidate>) -> bool {
@@ -71,7 +72,7 @@ impl Session {
         true
     }
 
-    /// Removes the slowest dispensable holder of this region with a partial copy. Without such replacements, nodes that start late
+    /// Removes the slowest dispensable neighbour with a partial copy. Without such replacements, nodes that start late
     /// would be known to few others, and nodes that start early would get the requests of all.
     fn make_room(&mut self) -> bool {
         let sharing = self.sharing_nodes();

@@ -161,6 +161,20 @@ impl Holder {
         }
     }
 
+    /// Whether the holder is known to have any leaf, and so the piece list.
+    pub(super) fn has_leaves(&self) -> bool {
+        match &self.known {
+            KnownLeaves::Nothing => false,
+            KnownLeaves::Some(leaves) => !leaves.is_empty(),
+            KnownLeaves::All => true,
+        }
+    }
+
+    /// Whether the node has answered that it has no copy.
+    pub(super) fn lacks_copy(&self) -> bool {
+        !self.has_copy && self.known != KnownLeaves::Nothing && !self.has_leaves()
+    }
+
     /// Returns the number of leaves in the next request.
     pub(super) fn request_leaves(&self, layout: &PieceLayout) -> u64 {
         self.request_leaves.min(layout.piece_leaves())

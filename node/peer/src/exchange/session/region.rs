@@ -84,8 +84,9 @@ impl RegionShare {
 }
 
 impl Session {
-    /// Returns the nodes that fetch from other regions: the first known ones of this region that fetch the blob. They
-    /// are ranked like the meeting points, which every node knows. So if those fetch the blob, all nodes agree.
+    /// Returns the nodes that fetch from other regions: of the known fetchers in this region, those that are ranked
+    /// highest. The meeting points have the highest ranks, and every node knows them. So if they fetch, all nodes
+    /// agree.
     pub(super) fn sharing_nodes(&self) -> Vec<NodeId> {
         let fetches = |holder: &Holder| {
             is_near(holder) && holder.has_copy && matches!(holder.known, KnownLeaves::Some(_))
@@ -96,7 +97,9 @@ impl Session {
 
     /// Computes this node's share from the known nodes of its region that fetch the blob.
     pub(super) fn update_share(&mut self) {
-        let nodes = self.sharing_nodes();
+        let (mut nodes, size) = (self.sharing_nodes(), self.map.layout.size());
+        // All releases must give these nodes the same order, or two of them would take the same share.
+        nodes.sort_unstable_by_key(|node| (mix(size ^ mix(node.get())), *node));
         let is_unknown = |holder: &Holder| is_near(holder) && holder.known == KnownLeaves::Nothing;
         let is_meeting = self.now < MEETING_TIME
             && (self.is_searching || !self.named_nodes.is_empty() || self.holders.values().any(is_unknown));
@@ -139,9 +142,10 @@ impl Session {
         remote.map(|holder| holder.leaf_requests).sum()
     }
 
-    /// Whether this node sends requests to `holder`. A node without a share leaves other regions alone: in a large
-    /// region, even the piece lists for all its nodes would fill the link.
-    pub(super) fn may_ask(&self, holder: &Holder) -> bool {
+    /// Whether `holder` can get a request now. A node without a share sends none to other regions, unless it helps or
+    /// is impatient: in a large region, even the piece lists for all nodes would fill the link. The fetch of a small
+    /// blob always has a share.
+    pub(super) fn may_request(&self, holder: &Holder) -> bool {
         let fetches_remotely =
             self.region_share.share.is_some() || self.region_share.helps || self.is_impatient;
         holder.is_ready(self.now) && (holder.locality != PeerLocality::OtherRegion || fetches_remotely)
