@@ -58,9 +58,9 @@ impl File {
         }
     }
 
-    /// Reserves disk space from `from` up to `end`, and fills it with zeros. Syncing a record there then changes neither
-    /// the size of the file nor its list of blocks, which halves the time on ext4. Errors are ignored: records can be
-    /// written without a reservation.
+    /// Reserves disk space from `from` up to `end`, and fills it with zeros. Syncing a record there then changes
+    /// neither the size of the file nor its list of blocks, which halves the time on ext4. Errors are ignored: records
+    /// can be written without a reservation.
     pub(super) fn reserve(&self, from: u64, end: u64) {
         match self {
             Self::Real(file) => {

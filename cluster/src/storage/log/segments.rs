@@ -281,11 +281,12 @@ impl Segment {
     /// Writes the last `bytes` of the segment, durably.
     fn write_last(&mut self, bytes: &[u8], space: &DiskSpace) -> io::Result<()> {
         let start = self.len - bytes.len() as u64;
+        space.retry_while_full(|| self.file.write_at(start, bytes))?;
+        // After the write, so that the reservation cannot take the last free blocks from these bytes.
         if self.len > self.reserved {
             self.reserved = self.len.next_multiple_of(RESERVATION_STEP);
             self.file.reserve(self.len, self.reserved);
         }
-        space.retry_while_full(|| self.file.write_at(start, bytes))?;
         self.file.sync()
     }
 }
