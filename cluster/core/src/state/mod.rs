@@ -81,18 +81,26 @@ pub fn apply_entry<V: ViewMut>(
     let mut known_level = None;
     for command in batch.commands {
         let cluster_level = known_level.map_or_else(|| node::level(view), Ok)?;
-        known_level = keeps_cluster_level(&command).then_some(cluster_level);
+        known_level = (!may_change_level(&command)).then_some(cluster_level);
         responses.push(apply_one(view, ApplyContext { now_ms, index, entry_level, cluster_level }, command)?);
     }
     Ok(responses)
 }
 
-/// Whether the cluster certainly has the same level after the command.
-fn keeps_cluster_level(command: &Command) -> bool {
+/// Whether the command may add or remove a node, or change the levels that it supports.
+fn may_change_level(command: &Command) -> bool {
     match command {
-        Command::Image(_) => true,
-        Command::Authored(authored) => keeps_cluster_level(&authored.command),
-        _ => false,
+        Command::InitCluster(_) | Command::CompleteCluster | Command::Node(_) => true,
+        Command::Authored(authored) => may_change_level(&authored.command),
+        Command::RenewLease { .. }
+        | Command::UnlinkBlob { .. }
+        | Command::DropBlob { .. }
+        | Command::ConfirmCopies(_)
+        | Command::RecountCopies { .. }
+        | Command::Principal(_)
+        | Command::Image(_)
+        | Command::Repository(_)
+        | Command::Job(_) => false,
     }
 }
 

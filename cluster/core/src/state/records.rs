@@ -37,7 +37,7 @@ pub(super) struct ApplyContext {
     /// this: it may have risen after the leader wrote the entry, and an older release would apply that entry with the
     /// old effects.
     pub(super) entry_level: u32,
-    /// Level of the cluster before the command. Reading it takes a record of each node, too many for each push.
+    /// Level of the cluster before the command. It is read once and reused, because that needs all node records.
     pub(super) cluster_level: u32,
 }
 
