@@ -72,9 +72,15 @@ impl CacheEviction {
         let Some(pinned) = self.pins.get().map(|pinned| pinned.digests.clone()) else { return Ok(()) };
         let received = self.blobs.metrics().copies_received.get();
         let cached = self.blobs.metrics().cache_bytes.load(Ordering::Relaxed);
+        // Copies may have become evictable since the last scan, which matters as soon as a write needs their space.
+        let is_full = self.blobs.metrics().shortage_bytes.load(Ordering::Relaxed) > 0;
+        if let Some(last) = last.as_mut().filter(|last| last.pinned == pinned) {
+            // Comparing a set with itself takes no time.
+            last.pinned = Arc::clone(&pinned);
+        }
         let may_change = last.as_ref().is_none_or(|last| {
             let since = last.started.elapsed();
-            let is_changed = received != last.received || pinned != last.pinned;
+            let is_changed = is_full || received != last.received || pinned != last.pinned;
             (is_changed || since >= MAX_SCAN_INTERVAL) && since >= last.duration * IDLE_FACTOR
         });
         if !may_change && cached == 0 {
