@@ -1,8 +1,8 @@
 //! Cache for recently read copies: the verified piece list of each, when each of its blocks was checked, and the
 //! checksums of its leaves. In memory, with a limit on entries and bytes. Accesses files only with `fstat`.
 //!
-//! The first check of a leaf uses its BLAKE3 hash. While the file's time stamps stay the same, only faulty hardware can
-//! change the leaf. So later checks compare a checksum that is several times faster, XXH3 with 64 bits.
+//! The first check of a leaf uses its BLAKE3 hash. While the file's time stamps stay the same, later checks only have
+//! to find damage by faulty hardware. So they compare a checksum that is several times faster, XXH3 with 64 bits.
 
 use std::fs::File;
 use std::io;

@@ -11,7 +11,7 @@ use crate::pieces::LEAF_SIZE;
 pub(super) const BUFFER_SIZE: usize = LEAF_SIZE as usize;
 const LARGE_BUFFER_SIZE: usize = 4 * BUFFER_SIZE;
 /// Number of full buffers after which a body may get large ones.
-const SMALL_BUFFERS: u64 = 32;
+const BUFFERS_BEFORE_LARGE: u64 = 32;
 
 /// The buffer that is being filled.
 pub(super) struct BodyBuffer<'a> {
@@ -37,7 +37,7 @@ impl<'a> BodyBuffer<'a> {
             return None;
         }
         self.filled += 1;
-        if self.filled >= SMALL_BUFFERS && self.permit.is_none() {
+        if self.filled >= BUFFERS_BEFORE_LARGE && self.permit.is_none() {
             self.permit = self.large_buffers.try_acquire().ok();
         }
         let next = Vec::with_capacity(self.size());
@@ -67,10 +67,10 @@ mod tests {
     #[test]
     fn a_long_body_gets_large_buffers_while_a_permit_is_free() {
         let permits = Semaphore::new(1);
-        let content = content(SMALL_BUFFERS as usize * BUFFER_SIZE + LARGE_BUFFER_SIZE + 1);
+        let content = content(BUFFERS_BEFORE_LARGE as usize * BUFFER_SIZE + LARGE_BUFFER_SIZE + 1);
         let (mut first, mut second) = (BodyBuffer::new(&permits), BodyBuffer::new(&permits));
         let mut buffers = full_buffers(&mut first, &content);
-        assert_eq!(buffers.len() as u64, SMALL_BUFFERS + 1);
+        assert_eq!(buffers.len() as u64, BUFFERS_BEFORE_LARGE + 1);
         assert!(full_buffers(&mut second, &content).iter().all(|buffer| buffer.len() == BUFFER_SIZE));
         buffers.extend(first.take_rest());
         assert!(buffers.concat() == content);
