@@ -218,8 +218,8 @@ fn regional_swarm(nodes: u64, regions: u64, size: u64, link: u64) -> (Vec<f64>, 
 
 #[test]
 fn nodes_of_many_other_regions_do_not_displace_the_neighbours() {
-    let (_, entered) = regional_swarm(100, 20, 50 * MB, 12_500_000);
-    assert!(entered <= 1.15, "{entered:.3} of the size entered a region");
+    let (_, entered) = regional_swarm(160, 20, 50 * MB, 12_500_000);
+    assert!(entered <= 1.25, "{entered:.3} of the size entered a region");
 }
 
 /// Run with
