@@ -1,12 +1,14 @@
-//! Opens, reads and removes single files. Never follows symbolic links. All functions block.
+//! Opens, reads and removes single files. Never follows symbolic links. All functions block, except
+//! [`read_cached`].
 
 use std::fs::{self, File, OpenOptions};
-use std::io;
+use std::io::{self, IoSliceMut};
 use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use rustix::fs::{Advice, OFlags, fadvise};
+use rustix::io::{ReadWriteFlags, preadv2};
 
 use crate::error::BlobError;
 use crate::pieces::{self, LEAF_SIZE};
@@ -43,6 +45,14 @@ pub(crate) fn read_from(file: &File, mut offset: u64, mut part: impl FnMut(&[u8]
             Err(error) => return Err(error),
         }
     }
+}
+
+/// Reads `len` bytes if all of them are in the page cache. Never waits for the disk. Also returns `None` after an
+/// error, and on file systems that cannot tell.
+pub(crate) fn read_cached(file: &File, offset: u64, len: usize) -> Option<Vec<u8>> {
+    let mut bytes = vec![0; len];
+    let read = preadv2(file, &mut [IoSliceMut::new(&mut bytes)], offset, ReadWriteFlags::NOWAIT);
+    (read == Ok(len)).then_some(bytes)
 }
 
 /// Makes later reads of a file come from the disk. After a failed write, the kernel keeps the bytes in the page cache

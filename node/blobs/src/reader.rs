@@ -14,7 +14,7 @@ use twox_hash::XxHash3_64;
 
 use crate::disk::Disk;
 use crate::error::BlobError;
-use crate::file::{open_regular, read_list, read_whole};
+use crate::file::{open_regular, read_cached, read_list, read_whole};
 use crate::pieces::{self, LEAF_SIZE, PieceHasher, PieceList};
 use crate::quarantine::WRONG_CONTENT;
 use crate::verification_cache::{FileState, LeafChecksums, VERIFY_BLOCK_SIZE, VerifiedCopy};
@@ -127,8 +127,16 @@ impl Reader {
         }
         let block = to_usize(offset / VERIFY_BLOCK_SIZE);
         let end = block_range(block, self.size()).end.min(offset.saturating_add(max_len as u64));
-        let reader = self.clone();
-        let bytes = self.disk.blocking(move || reader.read_in_block(block, offset..end)).await?;
+        // Passing a read to another thread takes longer than copying the bytes from the page cache.
+        let cached =
+            self.is_fresh(offset..end).then(|| read_cached(&self.file, offset, to_usize(end - offset)));
+        let bytes = match cached.flatten() {
+            Some(bytes) => bytes.into(),
+            None => {
+                let reader = self.clone();
+                self.disk.blocking(move || reader.read_in_block(block, offset..end)).await?
+            }
+        };
         self.disk.volume.metrics.read_bytes.add(bytes.len() as u64);
         Ok(bytes)
     }

@@ -67,6 +67,18 @@ async fn a_window_checked_lately_is_not_checked_again() {
 }
 
 #[tokio::test]
+async fn checked_bytes_are_read_whether_or_not_they_are_in_the_page_cache() {
+    let test = TestStore::new().await;
+    let content = content(700_000);
+    let copy = test.put(&content).await;
+    let reader = open_fresh(&test.store, &copy).await;
+    crate::file::forget_cached_pages(&test.path(&copy));
+    for _ in 0..2 {
+        assert!(reader.read(1000, 600_000).await.expect("the copy is intact") == content[1000..601_000]);
+    }
+}
+
+#[tokio::test]
 async fn a_check_is_repeated_after_a_minute_even_if_the_pages_are_cached() {
     let test = TestStore::new().await;
     let copy = test.put(&content(700_000)).await;
