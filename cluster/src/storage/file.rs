@@ -64,7 +64,6 @@ impl File {
     pub(super) fn reserve(&self, from: u64, end: u64) {
         match self {
             Self::Real(file) => {
-                // Small writes keep the kernel from caching the file in large folios, which are slower to sync.
                 const ZEROS: [u8; 16 << 10] = [0; 16 << 10];
                 if rustix::fs::fallocate(file, FallocateFlags::empty(), from, end.saturating_sub(from))
                     .is_ok()

@@ -75,7 +75,7 @@ impl CacheEviction {
         // Copies may have become evictable since the last scan, which matters as soon as a write needs their space.
         let is_full = self.blobs.metrics().shortage_bytes.load(Ordering::Relaxed) > 0;
         if let Some(last) = last.as_mut().filter(|last| last.pinned == pinned) {
-            // Comparing a set with itself takes no time.
+            // With the same `Arc`, later comparisons need not read the sets.
             last.pinned = Arc::clone(&pinned);
         }
         let may_change = last.as_ref().is_none_or(|last| {

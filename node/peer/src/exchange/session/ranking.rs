@@ -16,15 +16,10 @@ impl Ranking {
 
     /// Returns the first `count` of `nodes`, in order.
     pub(super) fn first(self, mut nodes: Vec<NodeId>, count: usize) -> Vec<NodeId> {
-        nodes.sort_unstable_by_key(|node| self.rank(*node));
+        nodes.sort_unstable_by_key(|node| (mix(self.0 ^ mix(node.get())), *node));
         nodes.dedup();
         nodes.truncate(count);
         nodes
-    }
-
-    /// Returns a key by which `node` is sorted.
-    pub(super) fn rank(self, node: NodeId) -> (u64, NodeId) {
-        (mix(self.0 ^ mix(node.get())), node)
     }
 }
 

@@ -301,12 +301,11 @@ fn a_blob_crosses_the_wide_area_about_once_a_region() {
                 seed(),
                 size / MIB
             );
-            assert!(crossed <= 1.15, "{nodes} nodes: {crossed:.3}");
+            assert!(crossed <= 1.1, "{nodes} nodes: {crossed:.3}");
             assert!(last <= 1.3, "{nodes} nodes: {last:.3}");
             all_crossed.push(crossed);
         }
     }
-    // Single runs vary with the seed.
     let mean = all_crossed.iter().sum::<f64>() / all_crossed.len() as f64;
     assert!(mean <= 1.05, "{mean:.3}");
 }

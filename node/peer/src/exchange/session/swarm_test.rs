@@ -223,7 +223,7 @@ fn nodes_of_many_other_regions_do_not_displace_the_neighbours() {
 }
 
 /// Run with
-/// `SHOAL_SWARM=10000x250 cargo test -p peer --release -- --ignored --nocapture table_of_many_regions`. The numbers
+/// `SHOAL_SWARM=2000x250 cargo test -p peer --release -- --ignored --nocapture table_of_many_regions`. The numbers
 /// are nodes x megabytes. `SHOAL_SWARM_REGIONS` is the number of regions that fetch (default 20). `SHOAL_SWARM_LINK`
 /// is the rate of each region's link, in KB a second (default 12500).
 #[test]
