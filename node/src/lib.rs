@@ -93,7 +93,6 @@ pub fn run() -> ExitCode {
         Command::RootPassword(reset) => return exit_code(reset.run()),
         Command::ManualPages { folder } => return exit_code(write_manual_pages(&folder)),
     };
-    app::tune_allocator();
     let config = match Config::load(&flags) {
         Ok(config) => config,
         Err(mistakes) => return fail(2, &mistakes.to_string()),

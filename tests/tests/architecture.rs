@@ -10,8 +10,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// Module of `node` or `node/core`, and the other modules of these crates that it may use.
-const ALLOWED_USES: [(&str, &[&str]); 10] = [
+const ALLOWED_USES: [(&str, &[&str]); 11] = [
     ("telemetry", &[]),
+    ("allocator", &["telemetry"]),
     ("config", &["auth", "http", "registry", "telemetry"]),
     ("data_dir", &[]),
     ("http", &["telemetry"]),
@@ -22,7 +23,19 @@ const ALLOWED_USES: [(&str, &[&str]); 10] = [
     ("api", &["adapters", "auth", "http", "jobs", "registry", "telemetry"]),
     (
         "app",
-        &["adapters", "api", "app", "auth", "config", "data_dir", "http", "jobs", "registry", "telemetry"],
+        &[
+            "adapters",
+            "allocator",
+            "api",
+            "app",
+            "auth",
+            "config",
+            "data_dir",
+            "http",
+            "jobs",
+            "registry",
+            "telemetry",
+        ],
     ),
 ];
 

@@ -4,6 +4,7 @@
 //! assembles the process.
 
 pub mod adapters;
+pub mod allocator;
 pub mod api;
 pub mod auth;
 pub mod data_dir;

@@ -45,7 +45,7 @@ fn address(node: &Node) -> PeerAddress {
 }
 
 fn main() {
-    // Makes glibc keep freed pages, as the node does (see `allocator_settings` in `node/src/app/process.rs`).
+    // Makes glibc keep freed pages, as the node's allocator does.
     drop(std::hint::black_box(Vec::<u8>::with_capacity(8 << 20)));
     let (a, b) = (node(1), node(2));
     a.members.send_replace([b.peers.key()].into_iter().collect());

@@ -19,6 +19,7 @@ use crate::jobs::bandwidth::BandwidthUsage;
 use crate::jobs::readiness::ReadinessMonitor;
 use crate::jobs::scrub::ScrubState;
 use node_core::adapters::exchange::{BlobServer, Fetches, Holders};
+use node_core::allocator::heap_metrics;
 use node_core::auth::cluster_clock::ClusterClock;
 use node_core::http::tls::Certificate;
 use node_core::registry::Registry;
@@ -95,6 +96,7 @@ pub(super) fn metrics_reader(
             audit_metrics(&audit),
             gate_metrics(&gates),
             prefetch_metrics(&jobs.pins),
+            heap_metrics(),
             vec![counter(
                 "region_loss_copied_bytes",
                 "Blob bytes copied to this node because they must survive the loss of a region",

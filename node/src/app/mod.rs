@@ -43,7 +43,6 @@ use node_core::data_dir::DataDir;
 use node_core::telemetry::audit::AuditLog;
 use parts::NodeParts;
 use peer::{PeerAddress, Peers};
-pub(crate) use process::tune_allocator;
 use process::{print, raise_open_files, watch_signals};
 use proto::identity::NodeId;
 use tokio::net::{TcpListener, TcpSocket};

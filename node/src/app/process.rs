@@ -1,9 +1,6 @@
-//! Process settings of a node: standard output, the limit of open files, signals, and the memory allocator.
+//! Process settings of a node: standard output, the limit of open files, and signals.
 
 use std::io::Write;
-use std::num::NonZeroUsize;
-use std::os::unix::process::CommandExt as _;
-use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -54,53 +51,4 @@ pub(super) fn watch_signals(
         }
         stop.cancel();
     })
-}
-
-/// Restarts the program in this process with [`allocator_settings`], because glibc reads them only when a program
-/// starts. If the restart fails, the node works with the defaults.
-pub(crate) fn tune_allocator() {
-    let cores = std::thread::available_parallelism().map_or(1, NonZeroUsize::get);
-    let settings = allocator_settings(cores, |name| std::env::var_os(name).is_some());
-    if settings.is_empty() {
-        return;
-    }
-    let mut arguments = std::env::args_os();
-    // Uses the path of the program, from which the process gets its name.
-    let Ok(program) = std::env::current_exe() else { return };
-    let mut again = Command::new(program);
-    again.arg0(arguments.next().unwrap_or_else(|| "shoal".into())).args(arguments);
-    // Returns only if the restart failed.
-    let _ = again.envs(settings).exec();
-}
-
-/// Returns variables for glibc's allocator (mallopt(3)), without those that the operator has set.
-fn allocator_settings(cores: usize, is_set: impl Fn(&str) -> bool) -> Vec<(&'static str, String)> {
-    const MIB: usize = 1 << 20;
-    let settings = [
-        // Number of heaps. The default is eight for each core, and each keeps the most memory that its threads ever
-        // needed. Under a mixed load, this doubles the memory, which grows for hours.
-        ("MALLOC_ARENA_MAX", cores),
-        // Larger blocks, such as the memory for a password check, return to the system when they are freed. Without a
-        // value, glibc raises this limit and `MALLOC_TRIM_THRESHOLD_` to fit the largest block so far, and never lowers
-        // them.
-        ("MALLOC_MMAP_THRESHOLD_", 8 * MIB),
-        // Freed memory that each heap keeps at its end. With the initial 128 KiB, the pages of every blob piece are
-        // returned and faulted in again for the next piece. That takes a quarter of the time of a transfer.
-        ("MALLOC_TRIM_THRESHOLD_", 8 * MIB),
-    ];
-    let missing = settings.into_iter().filter(|(name, _)| !is_set(name));
-    missing.map(|(name, value)| (name, value.to_string())).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_allocator_keeps_the_settings_of_the_operator() {
-        let settings = allocator_settings(2, |name| name == "MALLOC_TRIM_THRESHOLD_");
-        let heaps = ("MALLOC_ARENA_MAX", "2".to_owned());
-        assert_eq!(settings, [heaps, ("MALLOC_MMAP_THRESHOLD_", "8388608".to_owned())]);
-        assert!(allocator_settings(2, |_| true).is_empty(), "otherwise the program would restart forever");
-    }
 }

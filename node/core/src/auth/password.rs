@@ -3,8 +3,8 @@
 //! At most [`MAX_CONCURRENT_CHECKS`] checks run at a time. Recent results are cached, so that a repeated login needs no
 //! hashing.
 //!
-//! A check continues after its client has given up, so the check owns its permit. Its memory is not reused: the
-//! allocator returns blocks of this size to the system (see `allocator_settings` in `node/src/app/process.rs`).
+//! A check continues after its client has given up, so the check owns its permit. Its memory is not kept: the
+//! allocator returns it to the system within seconds.
 
 use std::net::IpAddr;
 use std::num::NonZeroUsize;
