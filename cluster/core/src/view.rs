@@ -3,10 +3,14 @@
 //! Also has a map in memory ([`MemoryView`]) and a view that collects changes without writing them ([`StagedView`]). A
 //! failed read is an error of the view, never an absent value.
 
+mod merge;
+
 use std::collections::BTreeMap;
 use std::collections::btree_map::Range;
 use std::convert::Infallible;
 use std::ops::{Bound, ControlFlow};
+
+pub use merge::{KeyOrder, scan_with_changes};
 
 /// Read access to an ordered map of bytes.
 pub trait View {
@@ -181,31 +185,8 @@ impl<V: View> View for StagedView<V> {
     }
 
     fn scan(&self, from: &[u8], to: &[u8], visit: &mut Visit<'_>) -> Result<(), V::Error> {
-        let mut staged = between(&self.changes, from, to).peekable();
-        let mut has_ended = false;
-        self.base.scan(from, to, &mut |key, value| {
-            // Stays true if `visit` breaks.
-            has_ended = true;
-            let mut is_replaced = false;
-            while let Some((staged_key, staged_value)) =
-                staged.next_if(|(staged_key, _)| staged_key.as_slice() <= key)
-            {
-                is_replaced = staged_key.as_slice() == key;
-                if let Some(value) = staged_value {
-                    visit(staged_key, value)?;
-                }
-            }
-            if !is_replaced {
-                visit(key, value)?;
-            }
-            has_ended = false;
-            ControlFlow::Continue(())
-        })?;
-        if !has_ended {
-            let mut remaining = staged.filter_map(|(key, value)| Some((key, value.as_ref()?)));
-            let _ = remaining.try_for_each(|(key, value)| visit(key, value));
-        }
-        Ok(())
+        let changes = between(&self.changes, from, to).map(|(key, value)| (key.as_slice(), value.as_deref()));
+        scan_with_changes(changes, KeyOrder::Ascending, |visit| self.base.scan(from, to, visit), visit)
     }
 }
 

@@ -9,36 +9,44 @@
 
 mod checksum;
 mod error;
+mod file_view;
 mod reader;
 mod silent_panic;
 #[cfg(feature = "simulation")]
 mod simulated;
 mod value_cache;
 mod waiting_file;
+mod write_buffer;
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use parking_lot::Mutex;
 use redb::{ReadableDatabase, TableDefinition};
 
 use self::checksum::add_checksum;
 use self::error::engine_error;
+use self::file_view::FileView;
 pub use self::reader::Reader;
 use self::silent_panic::catch_silently;
 use self::waiting_file::{WaitingFile, wait_while_full};
+use self::write_buffer::WriteBuffer;
 use super::disk_space::DiskSpace;
 use super::error::StorageError;
 
 const TABLE: TableDefinition<'static, &'static [u8], &'static [u8]> = TableDefinition::new("data");
 /// Size up to which a file is verified when it is opened. This takes well below a second.
 const MAX_VERIFIED_BYTES: u64 = 128 << 20;
+/// Maximum number of changes in a write to the buffer, during which readers wait. Larger writes go to the file.
+const MAX_BUFFERED_WRITE: usize = 2000;
 
 /// Time at which a write must be on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Durability {
     /// The write is on disk when the call returns.
     Now,
-    /// The next durable write also makes this one durable. Until then, readers see it, but a crash undoes it.
+    /// The next durable write also makes this one durable. Until then, readers see it, but it is lost if the
+    /// engine is dropped or the process ends.
     Later,
 }
 
@@ -48,20 +56,34 @@ pub(super) type Change = (Vec<u8>, Option<Vec<u8>>);
 type Table<'a> = redb::Table<'a, &'static [u8], &'static [u8]>;
 
 /// File of keys and values. Writes are atomic and run one after the other.
-#[derive(Debug)]
 pub(super) struct Engine {
     database: redb::Database,
-    /// View of all writes so far, which readers share. `None` after a write, until the next reader opens one.
-    current_view: Mutex<Option<Reader>>,
+    current: Mutex<Current>,
+    /// Held during a write, so that the buffer does not change during a transaction.
+    writing: Mutex<()>,
     pub(super) path: PathBuf,
     pub(super) space: DiskSpace,
+}
+
+/// Result of all writes so far, which readers share.
+#[derive(Default)]
+struct Current {
+    /// `None` after a transaction, until the next reader opens a view.
+    file: Option<Arc<FileView>>,
+    buffer: Arc<WriteBuffer>,
+}
+
+impl std::fmt::Debug for Engine {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Engine").field("path", &self.path).finish_non_exhaustive()
+    }
 }
 
 impl Drop for Engine {
     /// redb writes when it is closed. That write must not wait for space, and frees more pages if no view is open.
     fn drop(&mut self) {
         self.space.stop_waiting();
-        *self.current_view.get_mut() = None;
+        self.current.get_mut().file = None;
     }
 }
 
@@ -106,7 +128,7 @@ impl Engine {
             #[cfg(feature = "simulation")]
             if let Some(file) = simulated::file(path) {
                 let database = file.open(cache_bytes).map_err(failed)?;
-                return Ok(Self { database, current_view: Mutex::default(), path: path.to_owned(), space });
+                return Ok(Self::new(database, path, space));
             }
             let length = std::fs::metadata(path).map_err(|error| failed(redb::Error::Io(error)))?.len();
             if length == 0 {
@@ -119,32 +141,66 @@ impl Engine {
                 .set_check_integrity_on_open(length <= MAX_VERIFIED_BYTES)
                 .create_with_backend(file)
                 .map_err(|error| failed(error.into()))?;
-            Ok(Self { database, current_view: Mutex::default(), path: path.to_owned(), space })
+            Ok(Self::new(database, path, space))
         };
         // redb panics on some damaged files.
         let opened = wait_while_full(|| catch_silently(open));
         opened.unwrap_or_else(|| Err(StorageError::EnginePanicked { path: path.to_owned() }))
     }
 
+    fn new(database: redb::Database, path: &Path, space: DiskSpace) -> Self {
+        Self { database, current: Mutex::default(), writing: Mutex::default(), path: path.to_owned(), space }
+    }
+
     /// Returns a view of all writes so far. While the view exists, the space of values that are overwritten after it
     /// cannot be reused.
     pub(super) fn reader(&self) -> Result<Reader, StorageError> {
-        let mut current = self.current_view.lock();
-        if let Some(reader) = &*current {
-            return Ok(reader.clone());
-        }
-        let open = || -> Result<_, redb::Error> { Ok(self.database.begin_read()?.open_table(TABLE)?) };
-        let table = open().map_err(|source| engine_error(&self.path, source))?;
-        Ok(current.insert(Reader::new(table, &self.path)).clone())
+        let Current { file, buffer } = &mut *self.current.lock();
+        let file = match file {
+            Some(file) => file,
+            None => {
+                let open =
+                    || -> Result<_, redb::Error> { Ok(self.database.begin_read()?.open_table(TABLE)?) };
+                let table = open().map_err(|source| engine_error(&self.path, source))?;
+                file.insert(Arc::new(FileView::new(table, &self.path)))
+            }
+        };
+        Ok(Reader { file: Arc::clone(file), buffer: Arc::clone(buffer) })
     }
 
-    /// Sets each key to its value, or deletes it. All changes are made, or none.
+    /// Sets each key to its value, or deletes it. Readers and the file get all changes at once. After an error, readers
+    /// may see changes that never reach the file.
     pub(super) fn write(
         &self,
         changes: impl IntoIterator<Item = Change>,
         durability: Durability,
     ) -> Result<(), StorageError> {
-        self.transact(durability, |table| changes.into_iter().try_for_each(|change| write(table, change)))
+        let changes: Vec<Change> = changes.into_iter().collect();
+        let _writing = self.writing.lock();
+        if changes.len() > MAX_BUFFERED_WRITE {
+            self.flush(Durability::Later)?;
+            return self.transact(durability, |table| {
+                changes.iter().try_for_each(|(key, value)| write(table, key, value.as_deref()))
+            });
+        }
+        let is_full = {
+            let mut current = self.current.lock();
+            let buffer = Arc::make_mut(&mut current.buffer);
+            changes.into_iter().for_each(|change| buffer.insert(change));
+            buffer.is_full()
+        };
+        if is_full || durability == Durability::Now { self.flush(durability) } else { Ok(()) }
+    }
+
+    /// Moves the buffer to the file. The caller holds `writing`.
+    fn flush(&self, durability: Durability) -> Result<(), StorageError> {
+        let buffer = Arc::clone(&self.current.lock().buffer);
+        self.transact(durability, |table| {
+            buffer.iter().try_for_each(|(key, value)| write(table, key, value))
+        })?;
+        // Until now, readers may have had the changes in both places, with the same result.
+        self.current.lock().buffer = Arc::default();
+        Ok(())
     }
 
     /// Sets each key to its value, or deletes it. [`OtherKeys`] says whether all other keys are deleted. All changes
@@ -154,6 +210,9 @@ impl Engine {
         changes: impl IntoIterator<Item = Result<Change, StorageError>>,
         other_keys: OtherKeys,
     ) -> Result<(), StorageError> {
+        let _writing = self.writing.lock();
+        // Otherwise the buffer would hide imported values.
+        self.flush(Durability::Later)?;
         let mut change_error = None;
         let written = self.transact(Durability::Now, |table| {
             if other_keys == OtherKeys::Delete {
@@ -161,7 +220,7 @@ impl Engine {
             }
             for change in changes {
                 match change {
-                    Ok(change) => write(table, change)?,
+                    Ok((key, value)) => write(table, &key, value.as_deref())?,
                     Err(error) => {
                         change_error = Some(error);
                         // Any error rolls the transaction back.
@@ -188,25 +247,21 @@ impl Engine {
             }
             change(&mut transaction.open_table(TABLE)?)?;
             // With an older view open, redb would keep the overwritten values until the next durable write.
-            *self.current_view.lock() = None;
+            self.current.lock().file = None;
             Ok(transaction.commit()?)
         };
         let written = wait_while_full(run);
         // A reader may have opened a view during the commit.
-        *self.current_view.lock() = None;
+        self.current.lock().file = None;
         written.map_err(|source| engine_error(&self.path, source))
     }
 }
 
-fn write(table: &mut Table<'_>, (key, value): Change) -> Result<(), redb::Error> {
+fn write(table: &mut Table<'_>, key: &[u8], value: Option<&[u8]>) -> Result<(), redb::Error> {
     match value {
-        Some(value) => {
-            table.insert(key.as_slice(), add_checksum(&key, value).as_slice())?;
-        }
-        None => {
-            table.remove(key.as_slice())?;
-        }
-    }
+        Some(value) => table.insert(key, add_checksum(key, value).as_slice())?,
+        None => table.remove(key)?,
+    };
     Ok(())
 }
 

@@ -7,10 +7,8 @@ use super::super::error::StorageError;
 const CHECKSUM_LEN: usize = 8;
 
 /// Returns the stored form of a value: the value, then its checksum.
-pub(super) fn add_checksum(key: &[u8], mut value: Vec<u8>) -> Vec<u8> {
-    let checksum = checksum(key, &value);
-    value.extend_from_slice(&checksum);
-    value
+pub(super) fn add_checksum(key: &[u8], value: &[u8]) -> Vec<u8> {
+    [value, &checksum(key, value)].concat()
 }
 
 pub(super) fn remove_checksum<'a>(

@@ -1,8 +1,8 @@
-//! Remembers the values that were read from one view.
+//! Remembers the values that were read from one view of the file.
 //!
 //! Requests and commands mostly read the same values: the caller's account, the repository, the quotas. A map in memory
 //! is much faster than the storage engine, which also checks each value. The values cannot be out of date, because a
-//! view never changes: after a write, readers get a new view with an empty cache.
+//! view never changes: after a transaction, readers get a new view with an empty cache.
 
 use std::collections::HashMap;
 

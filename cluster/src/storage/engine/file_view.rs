@@ -1,0 +1,89 @@
+//! Reads keys and values from the file of the storage engine, and checks each value.
+
+use std::ops::ControlFlow;
+use std::path::{Path, PathBuf};
+
+use cluster_core::view::{ReverseView, View, Visit, VisitKey};
+
+use super::super::error::StorageError;
+use super::checksum::remove_checksum;
+use super::error::engine_error;
+use super::value_cache::ValueCache;
+
+/// Consistent view of the file.
+pub(super) struct FileView {
+    table: Table,
+    values: ValueCache,
+    path: PathBuf,
+}
+
+type Table = redb::ReadOnlyTable<&'static [u8], &'static [u8]>;
+
+impl FileView {
+    pub(super) fn new(table: Table, path: &Path) -> Self {
+        Self { table, values: ValueCache::default(), path: path.to_owned() }
+    }
+
+    pub(super) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Pairs from `from` until before `to`. An inverted range is empty.
+    fn range(
+        &self,
+        from: &[u8],
+        to: &[u8],
+    ) -> Result<impl DoubleEndedIterator<Item = StoredPair>, StorageError> {
+        let range = (from < to).then(|| self.table.range::<&[u8]>(from..to)).transpose();
+        Ok(range.map_err(|error| engine_error(self.path(), error.into()))?.into_iter().flatten())
+    }
+
+    fn visit(
+        &self,
+        pairs: impl Iterator<Item = StoredPair>,
+        visit: &mut Visit<'_>,
+    ) -> Result<(), StorageError> {
+        for pair in pairs {
+            let (key, value) = pair.map_err(|error| engine_error(self.path(), error.into()))?;
+            let value = remove_checksum(self.path(), key.value(), value.value())?;
+            if let ControlFlow::Break(()) = visit(key.value(), value) {
+                break;
+            }
+        }
+        Ok(())
+    }
+}
+
+type StoredBytes = redb::AccessGuard<'static, &'static [u8]>;
+type StoredPair = Result<(StoredBytes, StoredBytes), redb::StorageError>;
+
+impl View for FileView {
+    type Error = StorageError;
+
+    fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StorageError> {
+        self.values.get_or_read(key, || {
+            let stored = self.table.get(key).map_err(|error| engine_error(self.path(), error.into()))?;
+            stored.map(|value| Ok(remove_checksum(self.path(), key, value.value())?.to_vec())).transpose()
+        })
+    }
+
+    fn scan(&self, from: &[u8], to: &[u8], visit: &mut Visit<'_>) -> Result<(), StorageError> {
+        self.visit(self.range(from, to)?, visit)
+    }
+
+    fn scan_keys(&self, from: &[u8], to: &[u8], visit: &mut VisitKey<'_>) -> Result<(), StorageError> {
+        for pair in self.range(from, to)? {
+            let (key, _) = pair.map_err(|error| engine_error(self.path(), error.into()))?;
+            if visit(key.value()).is_break() {
+                break;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl ReverseView for FileView {
+    fn scan_reverse(&self, from: &[u8], to: &[u8], visit: &mut Visit<'_>) -> Result<(), StorageError> {
+        self.visit(self.range(from, to)?.rev(), visit)
+    }
+}
