@@ -73,7 +73,7 @@ impl MetadataConfig {
             node,
             address: String::new(),
             start_timeout: Duration::from_secs(10),
-            cache_bytes: 32 << 20,
+            cache_bytes: 8 << 20,
             reserve_bytes: None,
             entries_per_snapshot: 1000,
             entries_kept: 50_000,
