@@ -150,8 +150,9 @@ impl Session {
         {
             let Some(holder) = self.holders.get(&node) else { continue };
             let is_remote = holder.locality == PeerLocality::OtherRegion;
-            let remote_requests = &mut remote_requests[usize::from(holder.known == KnownLeaves::All)];
-            if is_remote && !self.region_share.has_room(*remote_requests) {
+            let has_all = holder.known == KnownLeaves::All;
+            let remote_requests = &mut remote_requests[usize::from(has_all)];
+            if is_remote && !self.region_share.has_room(*remote_requests, has_all) {
                 continue;
             }
             let Some(leaves) = self.pick(node, holder) else {
@@ -182,16 +183,33 @@ impl Session {
         let (layout, available) = (&self.map.layout, holder.available(self.now));
         let is_available = |leaf| available.is_none_or(|leaves| leaves.has(leaf));
         let fits = |leaf| self.map.is_open(leaf) && is_available(leaf) && self.may_come_from(holder, leaf);
-        let others = self.remote_holders(holder);
-        let is_preferred =
-            |leaf| fits(leaf) && is_first_choice(&others, node, layout.size(), layout.piece_of(leaf));
-        let first = self
-            .pick_for_reader(&is_preferred)
-            .or_else(|| self.pick_rarest(holder, available, &is_preferred))?;
+        let first = self.pick_first(node, holder, &fits)?;
         // Leaves that the holder already sent are requested separately from those that it has not sent yet.
         let was_sent = holder.sent.has(first);
         let fits_run = |leaf| fits(leaf) && holder.sent.has(leaf) == was_sent;
         Some(self.map.run(first, holder.request_leaves(layout), fits_run))
+    }
+
+    /// Returns the first leaf of a request. Complete holders in other regions divide the pieces between them.
+    fn pick_first(&self, node: NodeId, holder: &Holder, fits: &impl Fn(u64) -> bool) -> Option<u64> {
+        let layout = &self.map.layout;
+        let pick_among = |holders: &[NodeId]| {
+            let is_preferred =
+                |leaf| fits(leaf) && is_first_choice(holders, node, layout.size(), layout.piece_of(leaf));
+            self.pick_for_reader(&is_preferred).or_else(|| self.pick_rarest(holder, &is_preferred))
+        };
+        let mut holders = self.remote_holders(holder);
+        let is_ready = |node: &NodeId| self.holders.get(node).is_some_and(|holder| holder.is_ready(self.now));
+        // A busy holder probably sends its pieces to the other fetchers. They are requested elsewhere only if nothing
+        // else is left, because they would leave the holder's region twice.
+        if !self.other_fetchers.is_empty()
+            && !holders.iter().all(is_ready)
+            && let Some(leaf) = pick_among(&holders)
+        {
+            return Some(leaf);
+        }
+        holders.retain(is_ready);
+        pick_among(&holders)
     }
 
     /// Among the leaves that `fits` accepts, returns the nearest to any reader's position. So no reader has to wait
@@ -216,12 +234,8 @@ impl Session {
 
     /// Returns a leaf of the rarest piece. If the holder already sent the leaf to another node, that node counts as one
     /// more holder. Prefers whole blocks.
-    fn pick_rarest(
-        &self,
-        holder: &Holder,
-        available: Option<&LeafSet>,
-        fits: &impl Fn(u64) -> bool,
-    ) -> Option<u64> {
+    fn pick_rarest(&self, holder: &Holder, fits: &impl Fn(u64) -> bool) -> Option<u64> {
+        let available = holder.available(self.now);
         let in_open_block = self.pick_rarest_of(self.map.layout.block_leaves(), holder, available, fits);
         in_open_block.or_else(|| self.pick_rarest_of(1, holder, available, fits))
     }

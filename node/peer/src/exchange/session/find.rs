@@ -28,6 +28,13 @@ impl Session {
         self.holders.values().filter(|holder| holder.is_active() && !holder.is_meeting_point()).count()
     }
 
+    /// Whether this node should fetch a share of the blob for its region, but has dropped all complete holders.
+    fn has_lost_source(&self) -> bool {
+        let mut complete = self.holders.values().filter(|holder| holder.known == KnownLeaves::All);
+        let is_lost = |holder: &Holder| !holder.is_active() && holder.locality == PeerLocality::OtherRegion;
+        self.region_share.has_share() && complete.clone().next().is_some() && complete.all(is_lost)
+    }
+
     /// Whether the limit of holders in other regions, or of those in this region, is reached.
     fn has_enough_holders(&self, is_remote: bool) -> bool {
         let active = self.holders.values().filter(|holder| holder.is_active() && !holder.is_meeting_point());
@@ -39,6 +46,8 @@ impl Session {
     pub(super) fn on_holders_found(&mut self, mut candidates: Vec<HolderCandidate>) -> bool {
         self.is_searching = false;
         let has_no_holder = self.count_active_holders() == 0;
+        // The neighbours wait for this node's share, and would soon all fetch it from the other region themselves.
+        let has_lost_source = self.has_lost_source();
         let mut replacements = MAX_REPLACEMENTS;
         // Sorted so that a node that is named twice is added with its best `ExpectedContent`. Nodes with unknown
         // content get a different order in each fetch.
@@ -51,7 +60,8 @@ impl Session {
         for candidate in candidates {
             self.named_nodes.remove(&candidate.node);
             if let Some(holder) = self.holders.get_mut(&candidate.node) {
-                if holder.reactivate(self.now, has_no_holder) {
+                let is_last = has_no_holder || has_lost_source && holder.known == KnownLeaves::All;
+                if holder.reactivate(self.now, is_last) {
                     self.map.update_holder(holder.locality, &KnownLeaves::Nothing, &holder.known);
                 }
                 continue;
@@ -104,6 +114,7 @@ impl Session {
             0 => Duration::ZERO,
             _ if !self.named_nodes.is_empty() => SEARCH_INTERVAL_NAMED,
             1..ENOUGH_HOLDERS => SEARCH_INTERVAL_FEW,
+            _ if self.has_lost_source() => SEARCH_INTERVAL_FEW,
             _ => SEARCH_INTERVAL_ENOUGH,
         };
         let is_due = self.searched_at.is_none_or(|at| at + interval <= self.now);

@@ -30,6 +30,10 @@ const MAX_SLOWDOWN: u64 = 4;
 /// Minimum number of parallel requests to other regions, summed over the nodes that share the fetch of a blob.
 const MIN_REQUESTS: usize = 4;
 
+/// Minimum number of one node's parallel requests to partial copies in other regions. Their responses may be slow
+/// because of the sender's link, while the link into this region has room.
+const MIN_PARTIAL_REQUESTS: usize = 2;
+
 /// This node's share of the transfers from other regions.
 pub(super) struct RegionShare {
     /// `(index, count)`: the node fetches the pieces whose number modulo `count` is `index`. `None`: other nodes fetch
@@ -77,9 +81,13 @@ impl RegionShare {
         self.max_requests = self.max_requests.clamp(MIN_REQUESTS.div_ceil(shares), MAX_REQUESTS);
     }
 
-    /// Whether another request may start.
-    pub(super) fn has_room(&self, running: usize) -> bool {
-        running < self.max_requests
+    pub(super) fn has_share(&self) -> bool {
+        self.share.is_some()
+    }
+
+    /// Whether another request may start: to a complete holder, or to a partial one.
+    pub(super) fn has_room(&self, running: usize, has_all: bool) -> bool {
+        running < self.max_requests || !has_all && running < MIN_PARTIAL_REQUESTS
     }
 }
 
@@ -107,7 +115,7 @@ impl Session {
         self.region_share.share = index.map(|index| (index as u64, nodes.len() as u64));
     }
 
-    /// If `holder` has the whole blob and is in another region, returns all such holders, without those that are busy
+    /// If `holder` has the whole blob and is in another region, returns all such holders, without those that are late
     /// or much slower than the fastest.
     pub(super) fn remote_holders(&self, holder: &Holder) -> Vec<NodeId> {
         let is_remote = |holder: &Holder| {
@@ -126,9 +134,7 @@ impl Session {
         let min_rate =
             remote().filter_map(|(_, holder)| holder.rate.get()).max().unwrap_or_default() / MAX_SLOWDOWN;
         let is_quick = |node: NodeId, holder: &Holder| {
-            holder.is_ready(self.now)
-                && holder.rate.get().is_none_or(|rate| rate >= min_rate)
-                && !is_late(node)
+            holder.rate.get().is_none_or(|rate| rate >= min_rate) && !is_late(node)
         };
         remote().filter(|(node, holder)| is_quick(**node, holder)).map(|(node, _)| *node).collect()
     }
@@ -202,7 +208,8 @@ mod tests {
         for (sharing, least) in [(1, 4), (2, 2), (3, 2), (4, 1)] {
             let mut wide = RegionShare { share: Some((0, sharing)), ..RegionShare::default() };
             (0..9).for_each(|_| wide.completed(1, Duration::from_secs(2), Duration::from_millis(150)));
-            assert!(wide.has_room(least - 1) && !wide.has_room(least), "{sharing} share");
+            assert!(wide.has_room(least - 1, true) && !wide.has_room(least, true), "{sharing} share");
+            assert!(wide.has_room(MIN_PARTIAL_REQUESTS - 1, false), "{sharing} share");
         }
     }
 }

@@ -217,6 +217,13 @@ fn regional_swarm(nodes: u64, regions: u64, size: u64, link: u64) -> (Vec<f64>, 
 }
 
 #[test]
+fn many_regions_leave_a_busy_holder_its_pieces() {
+    let (times, _) = regional_swarm(20, 20, 200 * MB, 12_500_000);
+    let last = times[times.len() - 1];
+    assert!(last <= 1.25, "{last:.3} of size/rate");
+}
+
+#[test]
 fn nodes_of_many_other_regions_do_not_displace_the_neighbours() {
     let (_, entered) = regional_swarm(160, 20, 50 * MB, 12_500_000);
     assert!(entered <= 1.25, "{entered:.3} of the size entered a region");
