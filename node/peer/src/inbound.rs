@@ -8,11 +8,12 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use parking_lot::RwLock;
 use proto::identity::PeerKey;
-use tokio::io::AsyncReadExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::frame::{self, FrameError, Refusal};
+use crate::idle_streams::NEXT_CALL;
 use crate::log_throttle::LogThrottle;
 use crate::protocol::{Callers, ConnectionClass, Protocol, ProtocolSet};
 use crate::shared_state::SharedState;
@@ -90,7 +91,7 @@ impl Inbound {
         let _ = self.streams.acquire_many(total_slots).await;
     }
 
-    /// Serves or refuses a new stream of a peer. Never waits.
+    /// Serves or refuses a new stream of a peer, or the next call on a stream. Never waits.
     pub(crate) fn accept(self: &Arc<Self>, key: PeerKey, protocol: Protocol, stream: libp2p::Stream) {
         let Admission { handler, peer_limits, slots, idle_timeout } = match self.admit(key, protocol) {
             Ok(admission) => admission,
@@ -98,7 +99,7 @@ impl Inbound {
         };
         let metrics = &self.shared.metrics;
         metrics.protocol(protocol).served_total.add(1);
-        let stream = ByteStream::new(stream, protocol, metrics.clone(), Some(idle_timeout), slots)
+        let mut stream = ByteStream::new(stream, protocol, metrics.clone(), Some(idle_timeout), slots)
             .with_peer_limits(peer_limits.clone());
         let this = self.clone();
         self.shared.tasks.spawn(async move {
@@ -107,7 +108,9 @@ impl Inbound {
                     ProtocolHandler::Streams(handler) => handler(key, stream).await,
                     ProtocolHandler::Calls(handler) => {
                         let handler = |message| handler(key, message);
-                        this.serve_call(handler, protocol, &peer_limits, stream).await;
+                        if this.serve_call(handler, protocol, &peer_limits, &mut stream).await {
+                            this.accept(key, protocol, stream.into_inner());
+                        }
                     }
                 }
             };
@@ -157,33 +160,61 @@ impl Inbound {
         });
     }
 
+    /// Reads a request and sends the response. Returns whether another call follows on the stream.
     async fn serve_call(
         &self,
         handler: impl FnOnce(Vec<u8>) -> ResponseFuture,
         protocol: Protocol,
         limits: &PeerLimits,
-        mut stream: ByteStream,
-    ) {
-        let request = read_request(&mut stream, protocol, limits);
+        stream: &mut ByteStream,
+    ) -> bool {
+        let request = read_request(stream, protocol, limits);
         let response = match timeout(self.shared.limits.request_timeout, request).await {
             Ok(Ok((message, _budget))) => handler(message).await.ok_or(Refusal::Refused),
             Ok(Err(FrameError::TooLarge { .. })) => Err(Refusal::TooLarge),
             // The caller closed the stream, or is too slow to receive an error.
-            Ok(Err(_)) | Err(_) => return,
+            Ok(Err(_)) | Err(_) => return false,
         };
         let fits = |message: &Vec<u8>| message.len() <= protocol.frame_limit();
-        let sent = match response.and_then(|message| Some(message).filter(fits).ok_or(Refusal::TooLarge)) {
-            Ok(message) => frame::write(&mut stream, &message).await,
+        let response = response.and_then(|message| Some(message).filter(fits).ok_or(Refusal::TooLarge));
+        let sent = match &response {
+            Ok(message) => frame::write(stream, message).await,
             Err(refusal) => {
                 self.shared.metrics.protocol(protocol).refused_total.add(1);
-                frame::refuse(&mut stream, refusal).await
+                frame::refuse(stream, *refusal).await
             }
         };
-        if let Err(error) = sent {
+        if let Err(error) = &sent {
             tracing::debug!(protocol = protocol.name(), %error, "cannot send a response to a peer");
         }
+        // After a refusal, the stream may still contain the request.
+        let may_reuse = protocol.reuses_streams() && response.is_ok() && sent.is_ok();
+        drop(response);
         stream.release_protocol_slot();
-        let _ = timeout(CLOSE_TIMEOUT, wait_for_close(&mut stream)).await;
+        if may_reuse && let Ok(_offer) = limits.of(protocol).offers.try_acquire() {
+            return self.wait_for_next_call(stream).await;
+        }
+        let _ = timeout(CLOSE_TIMEOUT, wait_for_close(stream)).await;
+        false
+    }
+
+    /// Offers the stream for another call. Returns whether one follows. The idle timeout of the stream limits the wait.
+    async fn wait_for_next_call(&self, stream: &mut ByteStream) -> bool {
+        let close_at = Instant::now() + CLOSE_TIMEOUT;
+        let offer = async {
+            stream.write_u8(NEXT_CALL).await?;
+            stream.flush().await?;
+            stream.read_u8().await
+        };
+        let shutdown = async {
+            self.shared.closing.cancelled().await;
+            sleep_until(close_at).await;
+        };
+        tokio::select! {
+            biased;
+            next = offer => matches!(next, Ok(NEXT_CALL)),
+            () = shutdown => false,
+        }
     }
 }
 

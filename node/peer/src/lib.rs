@@ -6,7 +6,7 @@
 //! # How it works
 //!
 //! A node has one ed25519 key and one port number. On UDP it uses QUIC for calls ([`ConnectionClass::Control`]): each
-//! call opens a stream, sends one frame and receives one. On TCP it uses TLS and yamux for byte streams
+//! call sends one frame on a stream and receives one. On TCP it uses TLS and yamux for byte streams
 //! ([`ConnectionClass::Bulk`]), so that Raft's heartbeats never wait behind blob bytes. Pieces of blobs can also use
 //! QUIC, for peers that TCP cannot reach ([`Peers::open_on`]). Each of the two has its own libp2p swarm, in a task that
 //! dials on demand. Callers reach open connections without that task.
@@ -22,10 +22,12 @@
 //!   ([`Settings::enable_discovery`]).
 
 mod addresses;
+mod call;
 mod error;
 pub mod exchange;
 pub mod frame;
 mod identity;
+mod idle_streams;
 mod inbound;
 mod log_throttle;
 mod loss_probe;

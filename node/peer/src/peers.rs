@@ -6,18 +6,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
-use futures::future::BoxFuture;
 use proto::identity::{PeerAddress, PeerKey};
 use tokio::sync::watch;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
 use crate::error::{CallError, StartError};
-use crate::frame;
 use crate::identity;
+use crate::idle_streams::IdleStreams;
 use crate::inbound::{Inbound, ProtocolHandler};
-use crate::loss_probe;
 use crate::mdns_discovery::{MdnsAddresses, MdnsDiscovery};
 use crate::members::Members;
 use crate::metrics::Metrics;
@@ -43,7 +41,7 @@ pub(crate) struct Inner {
     bulk: SwarmHandle,
     pub(crate) discovered: MdnsAddresses,
     inbound: Arc<Inbound>,
-    shared: Arc<SharedState>,
+    pub(crate) shared: Arc<SharedState>,
 }
 
 impl Peers {
@@ -97,61 +95,6 @@ impl Peers {
         self.0.shared.stream_limits.moved_bytes()
     }
 
-    /// Sends a message and returns the response. Connects first if needed. Only keys of members can be called, except
-    /// with [`Protocol::Join`] and [`Protocol::Form`]. After a timeout, or if the future is dropped, the call may still
-    /// be handled.
-    ///
-    /// Returns a boxed future, so that the call is compiled in this crate. The code of an `async fn` is compiled in the
-    /// crate that awaits it: for Raft that is `node`, which is not optimized.
-    pub fn call<'a>(
-        &'a self,
-        to: &'a PeerAddress,
-        protocol: Protocol,
-        message: Vec<u8>,
-        timeout: Duration,
-    ) -> BoxFuture<'a, Result<Vec<u8>, CallError>> {
-        async move {
-            let deadline = Instant::now() + timeout;
-            let reply = self.send_and_wait(to, protocol, &message, deadline);
-            self.with_metrics(protocol, reply).await
-        }
-        .boxed()
-    }
-
-    async fn send_and_wait(
-        &self,
-        to: &PeerAddress,
-        protocol: Protocol,
-        message: &[u8],
-        deadline: Instant,
-    ) -> Result<Vec<u8>, CallError> {
-        if message.len() > protocol.frame_limit() {
-            return Err(CallError::TooLarge);
-        }
-        let class = protocol.connection_class();
-        let (stream, limits) = self.open_stream(class, to, protocol, None, deadline).await?;
-        let exchange = timeout_at(deadline, send_and_receive(stream, protocol, &limits, message));
-        let response = match protocol {
-            Protocol::Raft | Protocol::Metadata => {
-                loss_probe::ping_while_waiting(exchange, &limits.ping_pace, || self.ping(to)).await
-            }
-            // Other requests may take long because the peer is still working on them.
-            _ => exchange.await,
-        };
-        response.unwrap_or(Err(CallError::TimedOut))
-    }
-
-    /// Sends a ping to `to` and ignores the result. Sends none if too many are in progress.
-    fn ping(&self, to: &PeerAddress) {
-        let Ok(slot) = self.0.shared.stream_limits.pings.clone().try_acquire_owned() else { return };
-        let (peers, to) = (self.clone(), to.clone());
-        let ping = async move {
-            let _slot = slot;
-            let _ = peers.call(&to, Protocol::Ping, Vec::new(), loss_probe::PING_TIMEOUT).await;
-        };
-        self.0.shared.tasks.spawn(ping.boxed());
-    }
-
     /// Opens a byte stream before the timeout. A peer that has too many streams, or does not know this node as a
     /// member, accepts the stream first and then closes it. Cancel safe.
     pub async fn open(
@@ -173,27 +116,15 @@ impl Peers {
         timeout: Duration,
     ) -> Result<ByteStream, CallError> {
         let deadline = Instant::now() + timeout;
-        let idle_timeout = Some(self.0.shared.limits.stream_idle_timeout);
-        let stream = self.open_stream(class, to, protocol, idle_timeout, deadline);
-        Ok(self.with_metrics(protocol, stream).await?.0)
-    }
-
-    /// Waits for a slot and opens a stream. If this fails, nothing was sent.
-    async fn open_stream(
-        &self,
-        class: ConnectionClass,
-        to: &PeerAddress,
-        protocol: Protocol,
-        idle_timeout: Option<Duration>,
-        deadline: Instant,
-    ) -> Result<(ByteStream, Arc<PeerLimits>), CallError> {
-        let limits = self.peer_limits(to, protocol)?;
-        let slots = [Some(limits.of(protocol).acquire_outgoing(deadline).await?), None];
-        let stream = timeout_at(deadline, self.handle(class).open(to, protocol)).await;
-        let stream = stream.unwrap_or(Err(CallError::Unreachable))?;
-        let metrics = self.0.shared.metrics.clone();
-        let stream = ByteStream::new(stream, protocol, metrics, idle_timeout, slots);
-        Ok((stream.with_peer_limits(limits.clone()), limits))
+        let open = async {
+            let limits = self.peer_limits(to, protocol)?;
+            let slots = [Some(limits.of(protocol).acquire_outgoing(deadline).await?), None];
+            let (stream, _) = self.handle(class).open(to, protocol, deadline).await?;
+            let (metrics, idle_timeout) =
+                (self.0.shared.metrics.clone(), self.0.shared.limits.stream_idle_timeout);
+            Ok(ByteStream::new(stream, protocol, metrics, Some(idle_timeout), slots).with_peer_limits(limits))
+        };
+        self.with_metrics(protocol, open).await
     }
 
     /// Serves calls of this protocol with `handler`, which gets the caller's key and message. `None` refuses the call.
@@ -237,6 +168,8 @@ impl Peers {
         if tokio::time::timeout(CLOSE_TIMEOUT, shared.tasks.wait()).await.is_err() {
             tracing::warn!("shutdown: connections to peers did not close in time");
         }
+        // Each stream keeps the socket open.
+        shared.stream_limits.for_idle_streams(IdleStreams::close_all);
     }
 
     pub(crate) fn handle(&self, class: ConnectionClass) -> &SwarmHandle {
@@ -247,7 +180,11 @@ impl Peers {
     }
 
     /// Checks whether the peer may be called, and returns its limits.
-    fn peer_limits(&self, to: &PeerAddress, protocol: Protocol) -> Result<Arc<PeerLimits>, CallError> {
+    pub(crate) fn peer_limits(
+        &self,
+        to: &PeerAddress,
+        protocol: Protocol,
+    ) -> Result<Arc<PeerLimits>, CallError> {
         if self.0.shared.closing.is_cancelled() {
             return Err(CallError::Stopped);
         }
@@ -258,7 +195,7 @@ impl Peers {
         Ok(self.0.shared.stream_limits.of(to.key(), &members))
     }
 
-    async fn with_metrics<T>(
+    pub(crate) async fn with_metrics<T>(
         &self,
         protocol: Protocol,
         work: impl Future<Output = Result<T, CallError>>,
@@ -272,19 +209,6 @@ impl Peers {
         }
         result
     }
-}
-
-async fn send_and_receive(
-    mut stream: ByteStream,
-    protocol: Protocol,
-    limits: &PeerLimits,
-    message: &[u8],
-) -> Result<Vec<u8>, CallError> {
-    // Write errors are ignored: a peer that refuses stops reading first, and its reason is more useful.
-    let _ = frame::write(&mut stream, message).await;
-    let length = frame::read_length(&mut stream, protocol.frame_limit()).await?;
-    let _budget = limits.of(protocol).responses.take(length).await;
-    Ok(frame::read_body(&mut stream, length).await?)
 }
 
 impl std::fmt::Debug for Peers {

@@ -33,8 +33,8 @@ pub enum Callers {
     Anyone,
 }
 
-/// A protocol between nodes. Each use opens one stream. On control connections it carries one request frame and one
-/// response frame; on bulk connections the two sides define its content.
+/// A protocol between nodes. On control connections, each use is a call: one request frame and one response frame.
+/// On bulk connections, each use opens a stream, whose content the two sides define.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Protocol {
     Raft,
@@ -145,6 +145,11 @@ impl Protocol {
     /// Maximum length of a message in bytes. For a byte stream, only the first frame is limited.
     pub fn frame_limit(self) -> usize {
         self.properties().frame_limit
+    }
+
+    /// Whether a stream may carry several calls in turn. This pays only for frequent calls.
+    pub(crate) fn reuses_streams(self) -> bool {
+        matches!(self, Self::Raft | Self::Metadata)
     }
 
     pub fn callers(self) -> Callers {

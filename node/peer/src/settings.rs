@@ -51,7 +51,7 @@ pub struct Limits {
     /// Time without a stream after which a connection to a member is closed, for control and bulk connections. Control
     /// connections cost more, because they send keep-alives, and hundreds of edges would soon all be connected.
     pub idle_timeouts: [Duration; 2],
-    /// Time without a byte after which a bulk stream or a request in progress fails.
+    /// Time without a byte after which a bulk stream, a request in progress or the wait for a next call fails.
     pub stream_idle_timeout: Duration,
     /// Time limit for receiving a whole request.
     pub request_timeout: Duration,

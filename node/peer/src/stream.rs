@@ -57,6 +57,11 @@ impl ByteStream {
         Self { peer_limits: Some(peer_limits), ..self }
     }
 
+    /// Returns the stream itself, and releases the slots.
+    pub(crate) fn into_inner(self) -> libp2p::Stream {
+        self.inner.into_inner()
+    }
+
     /// Releases the protocol's slot early.
     pub(crate) fn release_protocol_slot(&mut self) {
         self.slots[0] = None;

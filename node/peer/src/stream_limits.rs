@@ -12,6 +12,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout_at};
 
 use crate::error::CallError;
+use crate::idle_streams::{IdleStreams, MAX_OFFERS};
 use crate::loss_probe::{self, PingPace};
 use crate::members::Members;
 use crate::metrics::Counter;
@@ -24,7 +25,7 @@ const BUDGET_UNIT: usize = 1024;
 /// Budget of each direction, as a number of frames of maximum length.
 const BUDGET_FRAMES: usize = 4;
 
-/// Slots and budgets of one protocol with one peer.
+/// Slots, budgets and idle streams of one protocol with one peer.
 pub(crate) struct ProtocolLimits {
     /// Slots for calls and streams that this node starts.
     pub(crate) outgoing: Arc<Semaphore>,
@@ -35,6 +36,10 @@ pub(crate) struct ProtocolLimits {
     /// Memory budgets for received requests and responses. Separate, so that neither blocks the other.
     pub(crate) requests: Budget,
     pub(crate) responses: Budget,
+    /// Streams that this node opened and can use for another call.
+    pub(crate) idle_streams: IdleStreams,
+    /// Slots for streams that the peer opened and may use for another call.
+    pub(crate) offers: Semaphore,
 }
 
 impl ProtocolLimits {
@@ -47,6 +52,8 @@ impl ProtocolLimits {
             incoming: Arc::new(Semaphore::new(max_concurrent * 2)),
             requests: budget(),
             responses: budget(),
+            idle_streams: IdleStreams::new(),
+            offers: Semaphore::new(MAX_OFFERS),
         }
     }
 
@@ -124,6 +131,12 @@ impl StreamLimits {
     pub(crate) fn moved_bytes(&self) -> Vec<(PeerKey, u64)> {
         let peers = self.peers.lock();
         peers.iter().map(|(key, limits)| (*key, limits.bytes.get())).collect()
+    }
+
+    /// Calls `visit` with the idle streams of each member and protocol.
+    pub(crate) fn for_idle_streams(&self, visit: impl Fn(&IdleStreams)) {
+        let peers = self.peers.lock();
+        peers.values().flat_map(|limits| &limits.protocols).for_each(|limits| visit(&limits.idle_streams));
     }
 
     /// Returns the limits of this peer.

@@ -19,8 +19,10 @@ use libp2p::swarm::{Config, Swarm};
 use proto::identity::PeerAddress;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout_at};
 
 use crate::error::CallError;
+use crate::idle_streams::StreamOrigin;
 use crate::inbound::Inbound;
 use crate::log_throttle::LogThrottle;
 use crate::mdns_discovery::MdnsDiscovery;
@@ -93,24 +95,35 @@ impl SwarmHandle {
         &self,
         to: &PeerAddress,
         protocol: Protocol,
-    ) -> Result<libp2p::Stream, CallError> {
+        deadline: Instant,
+    ) -> Result<(libp2p::Stream, StreamOrigin), CallError> {
+        timeout_at(deadline, self.open_with_retries(to, protocol))
+            .await
+            .unwrap_or(Err(CallError::Unreachable))
+    }
+
+    async fn open_with_retries(
+        &self,
+        to: &PeerAddress,
+        protocol: Protocol,
+    ) -> Result<(libp2p::Stream, StreamOrigin), CallError> {
         for _ in 0..MAX_ATTEMPTS {
             if self.table.newest(&to.key()).is_none() {
                 self.dial(to).await?;
             }
-            let Some(connection) = self.table.newest(&to.key()) else { continue };
+            let Some((connection, requests)) = self.table.newest(&to.key()) else { continue };
             let (reply, response) = oneshot::channel();
-            let sent = connection.send(OpenStreamRequest { protocol, reply }).await;
+            let sent = requests.send(OpenStreamRequest { protocol, reply }).await;
             // If the connection ends now, the request stays queued until the last sender is dropped. Keeping this
             // sender could make the wait below endless.
-            drop(connection);
+            drop(requests);
             if sent.is_err() {
                 continue;
             }
             match response.await {
                 // The connection broke before anything was sent, so another one can be tried.
                 Ok(Err(CallError::Unreachable)) | Err(_) => {}
-                Ok(result) => return result,
+                Ok(stream) => return Ok((stream?, StreamOrigin { connection, opened: Instant::now() })),
             }
         }
         Err(CallError::Unreachable)

@@ -2,7 +2,9 @@
 
 mod calls;
 mod failures;
+mod shutdown;
 mod strangers;
+mod stream_reuse;
 
 use std::time::Duration;
 

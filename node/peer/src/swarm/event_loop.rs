@@ -20,6 +20,7 @@ use super::behaviour::Behaviour;
 use super::table::Table;
 use crate::error::CallError;
 use crate::identity::{key_of, peer_of};
+use crate::idle_streams::IdleStreams;
 use crate::log_throttle::LogThrottle;
 use crate::multiaddress;
 use crate::protocol::ConnectionClass;
@@ -260,6 +261,7 @@ impl EventLoop {
 
     fn on_tick(&mut self) {
         self.table.wake_non_members();
+        self.shared.stream_limits.for_idle_streams(IdleStreams::close_expired);
         self.close(self.table.expired_non_members(self.shared.limits.non_member_lifetime));
         self.repeat_slow_dials();
         // Removes old pauses, and attempts that are stuck. Resolving host names and the handshake each take at most

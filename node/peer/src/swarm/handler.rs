@@ -54,9 +54,10 @@ pub(crate) struct Handler {
     connection: HandlerConnection,
     inbound: Arc<Inbound>,
     handshake: Duration,
-    /// Time without a stream after which the connection is closed, and its timer.
+    /// Time without a new stream after which the connection is closed, and its timer.
     idle: Duration,
     idle_timer: Pin<Box<Sleep>>,
+    is_idle: bool,
 }
 
 impl Handler {
@@ -68,7 +69,15 @@ impl Handler {
     ) -> Self {
         let idle = limits.idle_timeouts[class as usize];
         let idle_timer = Box::pin(tokio::time::sleep(idle));
-        Self { class, connection, inbound, handshake: limits.handshake_timeout, idle, idle_timer }
+        Self {
+            class,
+            connection,
+            inbound,
+            handshake: limits.handshake_timeout,
+            idle,
+            idle_timer,
+            is_idle: false,
+        }
     }
 
     fn reset_idle_timer(&mut self) {
@@ -90,7 +99,7 @@ impl ConnectionHandler for Handler {
     }
 
     fn connection_keep_alive(&self) -> bool {
-        self.connection.keeps_open.load(Relaxed) && !self.idle_timer.is_elapsed()
+        self.connection.keeps_open.load(Relaxed) && !self.is_idle
     }
 
     fn poll(
@@ -107,9 +116,11 @@ impl ConnectionHandler for Handler {
             let protocol = SubstreamProtocol::new(protocol, reply).with_timeout(self.handshake);
             return Poll::Ready(ConnectionHandlerEvent::OutboundSubstreamRequest { protocol });
         }
-        // libp2p calls `connection_keep_alive` after each poll, so the timer only has to wake the task.
-        if !self.idle_timer.is_elapsed() {
-            let _ = self.idle_timer.as_mut().poll(cx);
+        // libp2p calls `connection_keep_alive` after each poll, unless a stream is open. On QUIC the end of a stream
+        // does not wake this task, so the timer repeats.
+        while self.idle_timer.as_mut().poll(cx).is_ready() {
+            self.is_idle = true;
+            self.reset_idle_timer();
         }
         Poll::Pending
     }
@@ -122,6 +133,7 @@ impl ConnectionHandler for Handler {
         &mut self,
         event: ConnectionEvent<'_, Self::InboundProtocol, Self::OutboundProtocol, (), Self::OutboundOpenInfo>,
     ) {
+        self.is_idle = false;
         self.reset_idle_timer();
         match event {
             ConnectionEvent::FullyNegotiatedInbound(FullyNegotiatedInbound { protocol, info: () }) => {

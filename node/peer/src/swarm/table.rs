@@ -90,12 +90,12 @@ impl Table {
         }
     }
 
-    /// Returns the request queue of the newest open connection. When a peer has reconnected, older connections may be
-    /// dead without having noticed.
-    pub(crate) fn newest(&self, key: &PeerKey) -> Option<mpsc::Sender<OpenStreamRequest>> {
+    /// Returns the id and the request queue of the newest open connection. When a peer has reconnected, older
+    /// connections may be dead without having noticed.
+    pub(crate) fn newest(&self, key: &PeerKey) -> Option<(ConnectionId, mpsc::Sender<OpenStreamRequest>)> {
         let peers = self.0.lock();
         let newest = peers.get(key)?.iter().rev().find(|connection| !connection.requests.is_closed())?;
-        Some(newest.requests.clone())
+        Some((newest.id, newest.requests.clone()))
     }
 
     /// Returns the peer's address on its newest open connection.
@@ -185,7 +185,7 @@ mod tests {
         let new = table.add(id(2), key(1), Membership::Member, None);
         drop(new);
         let (reply, _answer) = oneshot::channel();
-        let way = table.newest(&key(1)).expect("one lives");
+        let (_, way) = table.newest(&key(1)).expect("one lives");
         way.send(OpenStreamRequest { protocol: Protocol::Raft, reply }).await.expect("taken");
         assert!(old.requests.recv().await.is_some());
         drop(old);
