@@ -21,6 +21,8 @@ use crate::telemetry::metrics::OperationLabels;
 
 const OCI_TAG: HeaderName = HeaderName::from_static("oci-tag");
 const OCI_SUBJECT: HeaderName = HeaderName::from_static("oci-subject");
+/// Number of headers in a response with a manifest, with those that all responses get.
+const USUAL_HEADERS: usize = 10;
 /// Size up to which a manifest is parsed and hashed on the thread of its request, in bytes. This takes well below a
 /// millisecond. Larger ones, of up to 4 MiB, would block the other requests on that thread.
 const MAX_INLINE_BYTES: usize = 16 << 10;
@@ -71,6 +73,7 @@ pub(super) async fn read(
         request.state.metrics.response_bytes.get_or_create(&operation).inc_by(manifest.size);
     }
     let mut response = Response::new(content.map_or_else(Body::empty, Body::from));
+    response.headers_mut().reserve(USUAL_HEADERS);
     response.headers_mut().insert(header::CONTENT_LENGTH, manifest.size.into());
     reply::append_header(&mut response, header::CONTENT_TYPE, &manifest.media_type);
     if let UpstreamCheck::Stale(age) = upstream_check {
