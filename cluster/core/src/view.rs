@@ -3,14 +3,10 @@
 //! Also has a map in memory ([`MemoryView`]) and a view that collects changes without writing them ([`StagedView`]). A
 //! failed read is an error of the view, never an absent value.
 
-mod merge;
-
 use std::collections::BTreeMap;
 use std::collections::btree_map::Range;
 use std::convert::Infallible;
 use std::ops::{Bound, ControlFlow};
-
-pub use merge::{KeyOrder, scan_with_changes};
 
 /// Read access to an ordered map of bytes.
 pub trait View {
@@ -200,73 +196,53 @@ impl<V: View> ViewMut for StagedView<V> {
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use proptest::prelude::*;
-
-    fn pairs(view: &impl View, from: &[u8], to: &[u8], limit: usize) -> Vec<(Vec<u8>, Vec<u8>)> {
-        let mut found = Vec::new();
-        view.scan(from, to, &mut |key, value| {
-            found.push((key.to_vec(), value.to_vec()));
-            if found.len() == limit { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-        })
-        .unwrap();
-        found
-    }
-
-    #[test]
-    fn a_view_is_read_backwards_from_any_key_to_any_other() {
-        let mut view = MemoryView::default();
-        (0..9).for_each(|key| view.put(vec![key], vec![key]));
-        let reverse = |from: u8, to: u8, most: usize| {
-            let mut found = Vec::new();
-            let mut visit = |key: &[u8], _: &[u8]| {
-                found.push(key[0]);
-                if found.len() == most { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-            };
-            view.scan_reverse(&[from], &[to], &mut visit).unwrap();
-            found
-        };
-        assert_eq!(reverse(2, 6, 99), [5, 4, 3, 2]);
-        assert_eq!(reverse(2, 6, 2), [5, 4]);
-        assert_eq!(reverse(6, 2, 99), Vec::<u8>::new());
-    }
-
-    type Change = (u8, Option<u8>);
-
-    fn change(view: &mut impl ViewMut, changes: &[Change]) {
-        for (key, value) in changes {
-            match value {
-                Some(value) => view.put(vec![*key], vec![*value]),
-                None => view.delete(vec![*key]),
-            }
-        }
-    }
-
-    proptest! {
-        #[test]
-        fn staged_changes_read_as_if_they_had_been_made(
-            before: Vec<Change>, after: Vec<Change>, from: u8, to: u8, most in 1usize..20
-        ) {
-            let mut plain = MemoryView::default();
-            change(&mut plain, &before);
-            let below = plain.clone();
-            let mut staged = StagedView::new(&below);
-            change(&mut plain, &after);
-            change(&mut staged, &after);
-            prop_assert_eq!(pairs(&staged, &[from], &[to], most), pairs(&plain, &[from], &[to], most));
-            for key in 0..=255 {
-                prop_assert_eq!(staged.get(&[key]), plain.get(&[key]));
-            }
-            let mut written = below.clone();
-            for (key, value) in staged.into_changes() {
-                match value {
-                    Some(value) => written.put(key, value),
-                    None => written.delete(key),
-                }
-            }
-            prop_assert_eq!(written, plain);
-        }
-    }
+/// Order in which a scan visits keys.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum KeyOrder {
+    Ascending,
+    Descending,
 }
+
+/// Merges `changes` into the pairs that `scan` finds, and calls `visit` with the result until it breaks. Both must
+/// cover the same range of keys, in `order`. A change without a value deletes its key.
+///
+/// # Errors
+/// `scan` failed. Some of the pairs may have been visited.
+pub fn scan_with_changes<'c, E>(
+    changes: impl Iterator<Item = (&'c [u8], Option<&'c [u8]>)>,
+    order: KeyOrder,
+    scan: impl FnOnce(&mut Visit<'_>) -> Result<(), E>,
+    visit: &mut Visit<'_>,
+) -> Result<(), E> {
+    let mut changes = changes.peekable();
+    let mut has_ended = false;
+    scan(&mut |key, value| {
+        let is_due = |(changed_key, _): &(&[u8], _)| match order {
+            KeyOrder::Ascending => *changed_key <= key,
+            KeyOrder::Descending => *changed_key >= key,
+        };
+        // Stays true if `visit` breaks.
+        has_ended = true;
+        let mut is_replaced = false;
+        while let Some((changed_key, changed_value)) = changes.next_if(is_due) {
+            is_replaced = changed_key == key;
+            if let Some(value) = changed_value {
+                visit(changed_key, value)?;
+            }
+        }
+        if !is_replaced {
+            visit(key, value)?;
+        }
+        has_ended = false;
+        ControlFlow::Continue(())
+    })?;
+    if !has_ended {
+        let mut remaining = changes.filter_map(|(key, value)| Some((key, value?)));
+        let _ = remaining.try_for_each(|(key, value)| visit(key, value));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+#[path = "view_test.rs"]
+mod tests;
