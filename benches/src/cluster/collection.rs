@@ -47,6 +47,7 @@ pub async fn measure(bench: &Bench) -> anyhow::Result<(Vec<Row>, Vec<String>)> {
     fill(&server, bench.scale.garbage).await?;
     cluster.wait_until_settled().await?;
     let mut garbage: Vec<PathBuf> = blob_files(&dir)?.difference(&before).cloned().collect();
+    anyhow::ensure!(!garbage.is_empty(), "the files of the unused blobs were not found");
     let quiet = Duration::from_secs(bench.scale.seconds * 10);
     let mut alone = drive(&server, images(), 0, limits(quiet)).await?;
 
@@ -62,9 +63,9 @@ pub async fn measure(bench: &Bench) -> anyhow::Result<(Vec<Row>, Vec<String>)> {
         let begin = Instant::now();
         let job = collect(&cluster);
         pushed.merge(push_images_during(&cluster.nodes[1], &job).await?);
-        let said = job.await??;
+        // This run may find nothing, because the hourly one came first. The files show the result.
+        job.await??;
         steps.push(begin.elapsed().as_secs_f64());
-        anyhow::ensure!(hours == 25 || !said.contains(" 0 blobs"), "nothing was collected: {said}");
     }
     let begin = Instant::now();
     wait_for("the files to go", COLLECTION_TIMEOUT, async || {

@@ -28,6 +28,8 @@ const MAX_RATIO_OF_REQUESTS: f64 = 1.5;
 const MAX_RATIO_OF_SCANS: f64 = 10.0;
 /// Number of pushes, which must stay few, since they add images.
 const PUSHES: u64 = 200;
+/// Part of the count that is left for the repositories of other workloads. `shoal usage` refuses more than 100,000.
+const OTHER_REPOSITORIES: u64 = 5;
 
 /// Cost of one operation at one step.
 struct Cost {
@@ -60,7 +62,7 @@ pub async fn measure(bench: &Bench) -> anyhow::Result<(Vec<Row>, Vec<String>)> {
     for quota in ["repositories", "images-per-repository"] {
         cluster.run_operator_command(&["quota", "set", quota, "1000000"])?;
     }
-    let (mut rows, mut stored, mut before) = (Vec::new(), 0, Vec::<Cost>::new());
+    let (mut rows, mut stored, mut before) = (Vec::new(), OTHER_REPOSITORIES, Vec::<Cost>::new());
     for factor in [1, 10, 100] {
         let count = bench.scale.usual_count * factor;
         fill(&server, stored, count).await?;
