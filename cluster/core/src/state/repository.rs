@@ -72,6 +72,16 @@ pub struct NameSearch<'a> {
     pub limit: usize,
 }
 
+impl NameSearch<'_> {
+    /// Whether `name` contains the substring. Also true if it is not text, so that the search reports the damage.
+    ///
+    /// Generic code such as [`search`] is compiled in the caller's crate, which may be unoptimized. This function is not
+    /// generic, since it runs for every name.
+    fn matches(&self, name: &[u8]) -> bool {
+        std::str::from_utf8(name).ok().is_none_or(|name| name.contains(self.substring))
+    }
+}
+
 /// Returns the next names that match, and the value of `after` that continues the search. It may read all names with
 /// the prefix, but ends the page early when `should_stop` returns true.
 pub fn search<V: View>(
@@ -93,7 +103,7 @@ pub fn search<V: View>(
                 return Ok(ControlFlow::Break(()));
             }
             let row = Row::new(&prefix, key, value);
-            if std::str::from_utf8(row.id).ok().is_none_or(|name| name.contains(search.substring)) {
+            if search.matches(row.id) {
                 names.push(row.parse()?);
             }
             if names.len() == search.limit || should_stop() {
