@@ -64,7 +64,7 @@ async fn measure_pulls(cluster: &Cluster, size: u64, count: u64) -> anyhow::Resu
         };
         let urls: String = (0..count).map(url).collect();
         let mut curl = curl(&node.place, &["-sSf", "--parallel", "--parallel-immediate", "-K", "-"]);
-        curl.args(["--parallel-max", &count.to_string()]).stdin(Stdio::piped());
+        curl.args(["--no-progress-meter", "--parallel-max", &count.to_string()]).stdin(Stdio::piped());
         pulls.spawn_blocking(move || {
             let mut curl = curl.spawn()?;
             curl.stdin.take().context("no input")?.write_all(urls.as_bytes())?;
