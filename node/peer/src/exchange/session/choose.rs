@@ -193,23 +193,19 @@ impl Session {
     /// Returns the first leaf of a request. Complete holders in other regions divide the pieces between them.
     fn pick_first(&self, node: NodeId, holder: &Holder, fits: &impl Fn(u64) -> bool) -> Option<u64> {
         let layout = &self.map.layout;
-        let pick_among = |holders: &[NodeId]| {
-            let is_preferred =
-                |leaf| fits(leaf) && is_first_choice(holders, node, layout.size(), layout.piece_of(leaf));
-            self.pick_for_reader(&is_preferred).or_else(|| self.pick_rarest(holder, &is_preferred))
+        let is_preferred = |holders: &[NodeId], leaf| {
+            fits(leaf) && is_first_choice(holders, node, layout.size(), layout.piece_of(leaf))
         };
-        let mut holders = self.remote_holders(holder);
+        let all = self.remote_holders(holder);
         let is_ready = |node: &NodeId| self.holders.get(node).is_some_and(|holder| holder.is_ready(self.now));
-        // A busy holder probably sends its pieces to the other fetchers. They are requested elsewhere only if nothing
-        // else is left, because they would leave the holder's region twice.
-        if !self.other_fetchers.is_empty()
-            && !holders.iter().all(is_ready)
-            && let Some(leaf) = pick_among(&holders)
-        {
-            return Some(leaf);
-        }
-        holders.retain(is_ready);
-        pick_among(&holders)
+        let ready: Vec<NodeId> = all.iter().copied().filter(is_ready).collect();
+        let pick_rarest = |holders| self.pick_rarest(holder, &|leaf| is_preferred(holders, leaf));
+        // A busy holder probably sends its pieces to the other fetchers. They would leave its region twice, so they are
+        // requested elsewhere only if a reader needs them or nothing else is left.
+        let spares_busy_holders = !self.other_fetchers.is_empty() && ready.len() < all.len();
+        self.pick_for_reader(&|leaf| is_preferred(&ready, leaf))
+            .or_else(|| if spares_busy_holders { pick_rarest(&all) } else { None })
+            .or_else(|| pick_rarest(&ready))
     }
 
     /// Among the leaves that `fits` accepts, returns the nearest to any reader's position. So no reader has to wait

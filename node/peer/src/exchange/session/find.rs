@@ -28,11 +28,13 @@ impl Session {
         self.holders.values().filter(|holder| holder.is_active() && !holder.is_meeting_point()).count()
     }
 
-    /// Whether this node should fetch a share of the blob for its region, but has dropped all complete holders.
+    /// Whether this node should fetch a share of the blob for its region, but has dropped all complete holders, and
+    /// one of them in another region may come back.
     fn has_lost_source(&self) -> bool {
-        let mut complete = self.holders.values().filter(|holder| holder.known == KnownLeaves::All);
-        let is_lost = |holder: &Holder| !holder.is_active() && holder.locality == PeerLocality::OtherRegion;
-        self.region_share.has_share() && complete.clone().next().is_some() && complete.all(is_lost)
+        let complete = || self.holders.values().filter(|holder| holder.known == KnownLeaves::All);
+        self.region_share.has_share()
+            && !complete().any(Holder::is_active)
+            && self.holders.values().any(Holder::is_dropped_source)
     }
 
     /// Whether the limit of holders in other regions, or of those in this region, is reached.
@@ -46,8 +48,9 @@ impl Session {
     pub(super) fn on_holders_found(&mut self, mut candidates: Vec<HolderCandidate>) -> bool {
         self.is_searching = false;
         let has_no_holder = self.count_active_holders() == 0;
-        // The neighbours wait for this node's share, and would soon all fetch it from the other region themselves.
-        let has_lost_source = self.has_lost_source();
+        // The neighbours wait for this node's share, and would soon all fetch it from the other region themselves. So
+        // the source is tried again at each search, until the fetch starves.
+        let has_lost_source = !has_no_holder && self.has_lost_source();
         let mut replacements = MAX_REPLACEMENTS;
         // Sorted so that a node that is named twice is added with its best `ExpectedContent`. Nodes with unknown
         // content get a different order in each fetch.
@@ -60,8 +63,10 @@ impl Session {
         for candidate in candidates {
             self.named_nodes.remove(&candidate.node);
             if let Some(holder) = self.holders.get_mut(&candidate.node) {
-                let is_last = has_no_holder || has_lost_source && holder.known == KnownLeaves::All;
-                if holder.reactivate(self.now, is_last) {
+                if has_lost_source && holder.is_dropped_source() {
+                    holder.forget_last_drop();
+                }
+                if holder.reactivate(self.now, has_no_holder) {
                     self.map.update_holder(holder.locality, &KnownLeaves::Nothing, &holder.known);
                 }
                 continue;

@@ -256,6 +256,21 @@ impl Holder {
         self.state = State::Dropped(back);
     }
 
+    /// Whether the holder has the whole blob, is in another region, and is dropped for a time.
+    pub(super) fn is_dropped_source(&self) -> bool {
+        matches!(self.state, State::Dropped(Some(_)))
+            && self.known == KnownLeaves::All
+            && self.locality == PeerLocality::OtherRegion
+    }
+
+    /// Ends the pause of a dropped holder. The drop no longer counts towards dropping it for ever.
+    pub(super) fn forget_last_drop(&mut self) {
+        if let State::Dropped(Some(back)) = &mut self.state {
+            *back = Duration::ZERO;
+            self.times_dropped = self.times_dropped.saturating_sub(1);
+        }
+    }
+
     /// Records that a search returned the dropped holder again. Returns true if it may be used again. `is_last`: no
     /// other holder is left, so the pause is skipped. The failure may have been a short network problem or a slow
     /// connection setup.
@@ -274,24 +289,5 @@ impl Holder {
 }
 
 #[cfg(test)]
-mod tests {
-    use proto::identity::NodeId;
-
-    use super::*;
-
-    #[test]
-    fn the_last_one_is_asked_again_though_it_never_answered_but_not_for_ever() {
-        let candidate = HolderCandidate {
-            node: NodeId::new(1).unwrap(),
-            locality: PeerLocality::OtherRegion,
-            expected: ExpectedContent::Complete,
-        };
-        let mut holder = Holder::new(&candidate, &PieceLayout::of(LEAF_SIZE));
-        for _ in 1..MAX_FAILURES {
-            holder.mark_dropped(DropReason::Silent, Duration::ZERO);
-            assert!(!holder.reactivate(Duration::ZERO, false) && holder.reactivate(Duration::ZERO, true));
-        }
-        holder.mark_dropped(DropReason::Silent, Duration::ZERO);
-        assert!(!holder.reactivate(Duration::MAX, true));
-    }
-}
+#[path = "holder_test.rs"]
+mod tests;

@@ -55,6 +55,9 @@ impl Sim {
             Behaviour::UnreachableFrom(at) if at <= self.now => {
                 return self.end_request(from, request, RequestOutcome::Broken);
             }
+            Behaviour::UnreachableUntil(at) if self.now < at => {
+                return self.end_request(from, request, RequestOutcome::Broken);
+            }
             Behaviour::Busy => {
                 return self.end_request(from, request, RequestOutcome::Busy(BUSY_RETRY_DELAY));
             }

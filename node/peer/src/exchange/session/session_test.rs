@@ -2,7 +2,7 @@
 
 use proto::digest::Algorithm;
 
-use super::sim_test::{Behaviour, Sim, id};
+use super::sim_test::{Behaviour, Sim, SimNode, id};
 use super::*;
 use crate::exchange::codec::HolderStatus;
 use crate::exchange::random::Random;
@@ -195,6 +195,34 @@ fn a_reader_gets_leaves_in_order_unless_another_node_fetches_the_blob_too() {
     }
 }
 
+#[test]
+fn the_pieces_of_a_busy_holder_are_left_to_it_while_others_fetch_too() {
+    let (layout, now) = (PieceLayout::of(256 * MIB), Duration::from_secs(1));
+    let (digest, none) = (Digest::of(Algorithm::Sha256, b""), || LeafSet::none(layout.leaves()));
+    let (holders, locality) = ([id(0), id(1)], PeerLocality::OtherRegion);
+    let found = holders.map(|node| HolderCandidate { node, locality, expected: ExpectedContent::Complete });
+    for (requesters, are_left) in [(vec![], false), (vec![id(5)], true)] {
+        let mut session = Session::new(&digest, layout, none(), true, id(9), 1);
+        let first = leaf_requests(session.handle(now, FetchEvent::HoldersFound(found.into())));
+        let (refused, mut running) = (first[0].0, vec![first[1].clone()]);
+        let free_holder = session.requests[&running[0].0].holder;
+        let status = HolderStatus { leaves: None, sent: none(), requesters };
+        session.handle(now, FetchEvent::HeaderReceived(running[0].0, status));
+        let busy = FetchEvent::RequestEnded(refused, RequestOutcome::Busy(now));
+        running.extend(leaf_requests(session.handle(now, busy)));
+        let mut pieces = Vec::new();
+        for _ in 0..12 {
+            let (request, leaves) = running.remove(0);
+            pieces.push(layout.piece_of(leaves.start));
+            leaves.for_each(|leaf| _ = session.handle(now, FetchEvent::LeafStored(request, leaf)));
+            let ended = FetchEvent::RequestEnded(request, RequestOutcome::Complete);
+            running.extend(leaf_requests(session.handle(now, ended)));
+        }
+        let is_own = |piece: &u64| region::is_first_choice(&holders, free_holder, layout.size(), *piece);
+        assert_eq!(pieces.iter().all(is_own), are_left, "{pieces:?}");
+    }
+}
+
 /// Lets `nodes` nodes fetch from one holder at once. Returns the last and the median time as multiples of
 /// size/bandwidth, and the bytes that the first holder sent as a multiple of the size.
 fn swarm(nodes: u64, size: u64, rate: u64, readers: bool, seed: u64) -> (f64, f64, f64) {
@@ -308,6 +336,47 @@ fn a_blob_crosses_the_wide_area_about_once_a_region() {
     }
     let mean = all_crossed.iter().sum::<f64>() / all_crossed.len() as f64;
     assert!(mean <= 1.05, "{mean:.3}");
+}
+
+/// Lets two nodes of one region fetch 128 MiB, which takes 10 s. The holders are given with their regions.
+fn two_neighbours_fetch_from(holders: &[(usize, Behaviour)]) -> Vec<SimNode> {
+    let mut sim = Sim::new(128 * MIB);
+    sim.links_in = vec![(128 * MIB / 10, 0, 0); 2];
+    for (region, behaviour) in holders {
+        let holder = sim.add_holder(*behaviour, PeerLocality::Region, GIGABIT);
+        sim.nodes[holder].region = *region;
+    }
+    for seed in 0..2 {
+        let fetcher = sim.add_fetcher_in(1, 0, GIGABIT, seed);
+        sim.add_reader(fetcher, 0..sim.layout.leaves());
+    }
+    sim.run();
+    sim.nodes.split_off(holders.len())
+}
+
+#[test]
+fn neighbours_go_on_soon_after_the_other_region_is_back() {
+    let (remote, dead_neighbour) = ((0, Behaviour::UnreachableUntil(12_000_000)), (1, Behaviour::Silent));
+    for holders in [&[remote][..], &[remote, dead_neighbour]] {
+        for fetcher in two_neighbours_fetch_from(holders) {
+            let ended = fetcher.result;
+            assert!(matches!(ended, Some((at, Ok(()))) if at < 26_000_000), "{holders:?}: {ended:?}");
+        }
+    }
+}
+
+#[test]
+fn neighbours_give_up_if_the_other_region_stays_away() {
+    for fetcher in two_neighbours_fetch_from(&[(0, Behaviour::UnreachableFrom(0))]) {
+        assert!(matches!(fetcher.result, Some((at, Err(_))) if at < 35_000_000), "{:?}", fetcher.result);
+    }
+}
+
+#[test]
+fn a_reader_does_not_wait_long_for_the_pieces_of_a_busy_holder() {
+    for fetcher in two_neighbours_fetch_from(&[(0, Behaviour::Honest), (0, Behaviour::Busy)]) {
+        assert!(fetcher.longest_wait < 2_000_000, "{} µs", fetcher.longest_wait);
+    }
 }
 
 #[test]

@@ -38,6 +38,8 @@ pub(super) enum Behaviour {
     UnreachableFrom(Micros),
     /// Loses its link for 2.5 s, periodically with this interval.
     CutOff(Micros),
+    /// Is unreachable until this time.
+    UnreachableUntil(Micros),
     /// Reports all leaves, but never sends one.
     NeverSends,
     /// Sends 1 KB a second.
@@ -64,6 +66,9 @@ pub(super) struct SimNode {
     pub(super) messages: MessageStats,
     /// Leaves that the node's client still has to read.
     reading: Range<u64>,
+    /// When the client last read a leaf, and its longest wait for the next one.
+    read_at: Micros,
+    pub(super) longest_wait: Micros,
     pub(super) running: BTreeMap<FetchRequestId, (usize, PieceRequest)>,
     pub(super) responding: VecDeque<RunningResponse>,
     pub(super) waiting: VecDeque<RunningResponse>,
@@ -193,6 +198,8 @@ impl Sim {
             sent: 0,
             messages: MessageStats::default(),
             reading: 0..0,
+            read_at: 0,
+            longest_wait: 0,
             running: BTreeMap::new(),
             responding: VecDeque::new(),
             waiting: VecDeque::new(),
@@ -278,12 +285,16 @@ impl Sim {
 
     /// Lets the node's client read the leaves that have arrived.
     fn advance_reader(&mut self, node: usize) {
-        let SimNode { session: Some(session), reading, .. } = &mut self.nodes[node] else { return };
+        let SimNode { session: Some(session), reading, read_at, longest_wait, .. } = &mut self.nodes[node]
+        else {
+            return;
+        };
         let before = reading.start;
         while !reading.is_empty() && session.stored().has(reading.start) {
             reading.start += 1;
         }
         if reading.start > before {
+            *longest_wait = (*longest_wait).max(self.now - std::mem::replace(read_at, self.now));
             let readers = Some((1, reading.clone())).filter(|(_, rest)| !rest.is_empty());
             self.handle(node, FetchEvent::ReadersMoved(readers.into_iter().collect()));
         }
