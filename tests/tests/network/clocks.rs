@@ -10,8 +10,10 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use tempfile::TempDir;
 use tests::clock::{set, use_clock_file};
+use tests::cluster::CLUSTER_TIMEOUT;
 use tests::http::Client;
 use tests::register_load::{RegisterLoad, RegisterOptions};
+use tests::wait::wait_for;
 
 use crate::dice::Dice;
 use crate::rig::Rig;
@@ -20,6 +22,8 @@ use crate::{report, size};
 
 /// Settings for `libfaketime`: jumps in seconds, twice the speed, a stopped clock, and the right time.
 const CLOCKS: [&str; 6] = ["+3600", "-3600", "+34560000", "+0 x2", "2026-01-01 00:00:00", "+0"];
+/// Longest time in which a node checks a token, by its own clock. The ranges of expected statuses allow for it.
+const MAX_CHECK_SECONDS: i64 = 10;
 
 #[test]
 fn a_wrong_clock_of_one_node_has_no_wrong_outcome() {
@@ -73,10 +77,20 @@ fn a_wrong_clock_of_one_node_has_no_wrong_outcome() {
 /// nodes, because `libfaketime` keeps the time that a fast clock has gained.
 fn assert_token_is_sound(rig: &Rig, node: usize, clock: &str) {
     let token = |node: usize| rig.client(node).token(&["repository:team/clock:pull"]);
-    let (other, token, others) = ((node + 1) % 3, token(node), token((node + 1) % 3));
-    let ahead = issued(&token) - issued(&others);
-    let client = Client::bearer(rig.client(other).host(), &token);
-    let status = client.get("/v2/team/clock/tags/list").send_until_available().status;
+    let (other, tested) = ((node + 1) % 3, token(node));
+    let client = Client::bearer(rig.client(other).host(), &tested);
+    // The other node adopts a new time of the leader at any moment. So its time is read before and after the request.
+    let (status, others_time) = wait_for("a request without a jump of the time", CLUSTER_TIMEOUT, || {
+        let before = issued(&token(other));
+        let status = client.get("/v2/team/clock/tags/list").send_until_available().status;
+        let passed = issued(&token(other)) - before;
+        if passed.abs() < MAX_CHECK_SECONDS {
+            Ok((status, before))
+        } else {
+            Err(format!("{passed} s passed"))
+        }
+    });
+    let ahead = issued(&tested) - others_time;
     // 404 means that the token is valid, because the repository does not exist.
     let wanted: &[u16] = match ahead {
         -300..=50 => &[404],
