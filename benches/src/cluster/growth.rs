@@ -28,7 +28,7 @@ const MAX_RATIO_OF_REQUESTS: f64 = 1.5;
 const MAX_RATIO_OF_SCANS: f64 = 10.0;
 /// Number of pushes, which must stay few, since they add images.
 const PUSHES: u64 = 200;
-/// Part of the count that is left for the repositories of other workloads. `shoal usage` refuses more than 100,000.
+/// Number of repositories that other workloads may create. They count too: `shoal usage` refuses more than 100,000.
 const OTHER_REPOSITORIES: u64 = 5;
 
 /// Cost of one operation at one step.

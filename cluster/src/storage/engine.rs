@@ -37,7 +37,7 @@ use super::error::StorageError;
 const TABLE: TableDefinition<'static, &'static [u8], &'static [u8]> = TableDefinition::new("data");
 /// Size up to which a file is verified when it is opened. This takes well below a second.
 const MAX_VERIFIED_BYTES: u64 = 128 << 20;
-/// Maximum number of changes in a write to the buffer, during which readers wait. Larger writes go to the file.
+/// Readers wait while a write fills the buffer, so a write with more changes than this goes straight to the file.
 const MAX_BUFFERED_WRITE: usize = 2000;
 
 /// Time at which a write must be on disk.

@@ -45,7 +45,7 @@ fn address(node: &Node) -> PeerAddress {
 }
 
 fn main() {
-    // Makes glibc keep freed pages, as the node's allocator does.
+    // This program uses glibc's allocator. Makes it keep freed pages, as jemalloc does in a node.
     drop(std::hint::black_box(Vec::<u8>::with_capacity(8 << 20)));
     let (a, b) = (node(1), node(2));
     a.members.send_replace([b.peers.key()].into_iter().collect());

@@ -48,8 +48,9 @@ pub struct Limits {
     /// Time without any packet after which a control connection counts as dead. Keep-alives are sent at a quarter of
     /// this time.
     pub silence_timeout: Duration,
-    /// Time without a stream after which a connection to a member is closed, for control and bulk connections. Control
-    /// connections cost more, because they send keep-alives, and hundreds of edges would soon all be connected.
+    /// Time without a new stream after which an unused connection to a member is closed, for control and bulk
+    /// connections. Control connections cost more, because they send keep-alives, and hundreds of edges would soon all
+    /// be connected.
     pub idle_timeouts: [Duration; 2],
     /// Time without a byte after which a bulk stream, a request in progress or the wait for a next call fails.
     pub stream_idle_timeout: Duration,
