@@ -1,9 +1,11 @@
 //! Repair: makes sure that every blob has its copies. In most rounds, a node checks the blobs with too few copies.
-//! Less often it checks its own copies, and after a change of the layout it checks all blobs. It then does what the
-//! plan requires of it: fetches or confirms a copy, reports a lost one, or deletes one that is no longer needed.
-//! Missing or damaged copies are handled at once.
+//! Less often it checks its own copies, and after a change of the layout it checks all blobs, unless it is an edge. It
+//! then does what the plan requires of it: fetches or confirms a copy, reports a lost one, or deletes one that is no
+//! longer needed. Missing or damaged copies are handled at once.
 //!
 //! The job can run on many nodes at once and stop at any point, because the next check finds what was not confirmed.
+
+mod schedule;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,7 +17,7 @@ use cluster::Metadata;
 use cluster_core::command::{Command, ConfirmCopies, Response};
 use cluster_core::plan::placement::PlacementNodes;
 use cluster_core::plan::repair::{self, Action, Limits, Reason, RepairInput, Step};
-use cluster_core::record::{BlobRecord, NodeState};
+use cluster_core::record::{BlobRecord, NodeKind, NodeState};
 use cluster_core::state::{self, Page};
 use futures::StreamExt as _;
 use proto::digest::Digest;
@@ -23,19 +25,12 @@ use proto::identity::NodeId;
 use proto::upload::UploadId;
 use tokio_util::sync::CancellationToken;
 
+use self::schedule::{BlobSet, Role, sets_of_round};
 use node_core::adapters::copies::CopyService;
 use node_core::registry::RegistryError;
 use node_core::telemetry::log::error_chain;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// One in this many rounds checks all copies on this node. The other rounds check the blobs with too few copies.
-const OWN_CHECK_ROUNDS: u32 = 30;
-/// Replaces [`OWN_CHECK_ROUNDS`] while this node is being drained, so that it becomes empty sooner.
-const OWN_CHECK_ROUNDS_IF_DRAINING: u32 = 5;
-/// One in this many rounds checks all blobs. A blob with enough copies may still be missing on a home (a node that must
-/// keep a copy), and other nodes keep their copies until every home has the blob. Without this check, a drained node
-/// might never become empty.
-const FULL_CHECK_ROUNDS: u32 = 600;
 /// Blobs read from the state at once.
 const PAGE_SIZE: usize = 256;
 /// Blobs fetched in parallel.
@@ -45,22 +40,6 @@ const LIMITS: Limits = Limits { fetches: PAGE_SIZE, bytes: u64::MAX, commands: 2
 
 /// Blobs, and the digest of the last one if more follow.
 type BlobPage = (Vec<(Digest, BlobRecord)>, Option<Digest>);
-
-/// Set of blobs to check.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum BlobSet {
-    /// Blobs with too few copies. This node may be a home of some.
-    TooFewCopies,
-    /// Blobs that must survive the loss of a region, but have no copies in a second one. Only for nodes outside the
-    /// cluster's own region, because one of them makes the copy.
-    InOneRegion,
-    /// Blobs with a copy on this node. The copy may be lost or no longer needed.
-    Own,
-    /// All blobs. This node may have to fetch a blob although it has enough copies on other nodes.
-    All,
-    /// Blobs whose copy on this node was found missing or damaged.
-    Damaged,
-}
 
 pub(crate) struct Repair {
     pub(crate) metadata: Metadata,
@@ -80,16 +59,10 @@ impl Repair {
                 () = self.copies.blobs.damage_found() => [BlobSet::Damaged, BlobSet::TooFewCopies].as_slice(),
                 () = tokio::time::sleep(POLL_INTERVAL) => {
                     let version = self.layout_version();
-                    let own_check_rounds =
-                        if self.is_draining() { OWN_CHECK_ROUNDS_IF_DRAINING } else { OWN_CHECK_ROUNDS };
-                    let set: &[BlobSet] = if round.is_multiple_of(own_check_rounds) {
-                        &[BlobSet::Own]
-                    } else if version != layout || round % FULL_CHECK_ROUNDS == FULL_CHECK_ROUNDS - 1 {
+                    let set = sets_of_round(round, self.role(), version != layout);
+                    if set == [BlobSet::All] {
                         layout = version;
-                        &[BlobSet::All]
-                    } else {
-                        &[BlobSet::TooFewCopies, BlobSet::InOneRegion]
-                    };
+                    }
                     round = round.wrapping_add(1);
                     set
                 }
@@ -112,11 +85,15 @@ impl Repair {
         layout.map(|layout| layout.version)
     }
 
-    fn is_draining(&self) -> bool {
+    fn role(&self) -> Role {
         let own = self.copies.own_receipt().node;
         let record =
             self.metadata.read_local().ok().and_then(|reader| state::node::node(&reader, own).ok()?);
-        record.is_some_and(|record| record.state == NodeState::Draining)
+        match record {
+            Some(record) if record.state == NodeState::Draining => Role::Draining,
+            Some(record) if record.kind == NodeKind::Edge => Role::Edge,
+            _ => Role::Home,
+        }
     }
 
     /// Checks a set of blobs once, and returns the number of successful steps.
