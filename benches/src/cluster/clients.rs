@@ -60,7 +60,7 @@ impl Client {
     /// # Errors
     /// The process cannot be started.
     pub fn start_pull(&self, path: &str) -> anyhow::Result<Child> {
-        let curl = curl(&self.place, &["-s", "-m", PULL_TIMEOUT_SECONDS, &format!("{}{path}", self.url)]);
+        let curl = curl(&self.place, &["-sf", "-m", PULL_TIMEOUT_SECONDS, &format!("{}{path}", self.url)]);
         Command::from(curl).stdout(Stdio::piped()).kill_on_drop(true).spawn().context("curl")
     }
 }
@@ -79,20 +79,23 @@ pub async fn pull(clients: &[Client], path: &str) -> anyhow::Result<Vec<f64>> {
     let mut times = Vec::new();
     while let Some(pulled) = pulling.join_next().await {
         let (digest, time) = pulled??;
-        ensure!(path.ends_with(&digest.to_string()), "a client got something else: {digest}");
+        ensure!(path.ends_with(&digest.to_string()), "the pull of {path} returned other bytes: {digest}");
         times.push(time);
     }
     Ok(times)
 }
 
-/// Returns the digest of everything that the process prints.
+/// Returns the digest of everything that curl prints. Fails if the server refuses the request or ends it early.
 async fn read_digest(mut client: Child) -> anyhow::Result<Digest> {
     let mut output = client.stdout.take().context("no output")?;
     let (mut hasher, mut part) = (Hasher::new(Algorithm::Sha256), vec![0; CHUNK_SIZE]);
     loop {
         match output.read(&mut part).await? {
-            0 => return Ok(hasher.finish()),
+            0 => break,
             length => hasher.update(&part[..length]),
         }
     }
+    let status = client.wait().await?;
+    ensure!(status.success(), "a pull failed: curl ended with {status}");
+    Ok(hasher.finish())
 }

@@ -102,7 +102,7 @@ async fn measure_registry(
         start_registry(&bench.memory.join(format!("registry{}", others.len())), seed).await?;
     let path = at_seed.push(None, size).await?;
     let client = |place: &NodePlacement| Client { place: place.clone(), url: at_seed.url.clone() };
-    let times = pull(&others.iter().map(client).collect::<Vec<_>>(), &path).await?;
+    let times = pull(&others.iter().map(client).collect::<Vec<_>>(), &path).await.context("distribution")?;
     let what = format!("distribution sends {} MiB from one node to all", size / MIB);
     Ok(Row::new(what, "s", percentile(&times, 100.0))
         .compared_with("size/rate", transfer_seconds(size, crowd.mbit)))
@@ -155,7 +155,7 @@ async fn measure_kraken(
     for client in &clients {
         wait_for_reply(client, "/health").await?;
     }
-    let times = pull(&clients, &format!("/namespace/bench/blobs/{}", blob.digest)).await?;
+    let times = pull(&clients, &format!("/namespace/bench/blobs/{}", blob.digest)).await.context("Kraken")?;
     drop(processes);
     std::fs::remove_dir_all(&dir)?;
     let what = format!("Kraken sends {} MiB to all", crowd.blob / MIB);
