@@ -87,9 +87,29 @@ fn a_cut_off_edge_soon_refuses_a_blob_that_it_lacks() {
     let began = Instant::now();
     let refused = edge.get(format!("/v2/team/far/blobs/{}", sha256(&image.layer))).send();
     refused.assert_error(503, "UNAVAILABLE");
-    // Two seconds on an idle machine. Only a request that waits for the end of the fetch fails the test.
+    // About ten seconds on an idle machine. Only a request that waits for the end of the fetch fails the test.
     assert!(began.elapsed() < Duration::from_secs(20), "{:?}", began.elapsed());
     rig.network.restore_all();
+    rig.assert_no_panics();
+}
+
+#[test]
+fn a_pull_at_an_edge_survives_a_short_loss_of_contact() {
+    let mut rig = Rig::start(3, 3);
+    rig.join_edge();
+    let image = rig.client(0).push_image("team/far", "v1");
+    let edge = rig.client(EDGE);
+    // A read by tag renews the contact.
+    wait_until("the edge to know the image", tests::cluster::CLUSTER_TIMEOUT, || {
+        edge.head("/v2/team/far/manifests/v1").send().status == 200
+    });
+    rig.network.cut_groups(&[EDGE], &[0, 1, 2]);
+    let path = format!("/v2/team/far/blobs/{}", sha256(&image.layer));
+    let pull = std::thread::spawn(move || edge.get(path).send());
+    // Longer than one request to the leader may take.
+    std::thread::sleep(Duration::from_millis(2200));
+    rig.network.restore_all();
+    assert_eq!(pull.join().expect("the client").assert_status(200).body, image.layer);
     rig.assert_no_panics();
 }
 

@@ -165,7 +165,7 @@ async fn send(
 }
 
 /// Opens the body and waits until its first bytes have arrived and been checked. If the blob cannot be read, the error
-/// comes before the status is sent. An edge that is cut off gives up after two seconds.
+/// comes before the status is sent. An edge that is cut off gives up after a few seconds.
 async fn open(
     request: &OciRequest<'_>,
     copy: &BlobCopy,
