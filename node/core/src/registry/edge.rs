@@ -22,9 +22,9 @@ const CONFIRM_TIMEOUT: Duration = Duration::from_millis(500);
 /// Maximum time for that confirmation when no client waits, or when the request fails without it. A satellite link or a
 /// busy leader can take longer than [`CONFIRM_TIMEOUT`].
 const SLOW_LINK_TIMEOUT: Duration = Duration::from_secs(2);
-/// Time without contact before a waiting client is refused. When many edges begin to fetch a blob, the leader's link
-/// can be so full that a single confirmation fails.
-const MIN_CUT_OFF_AGE: Duration = Duration::from_secs(8);
+/// How long a confirmation must be overdue before a waiting client is refused. When many edges begin to fetch a blob,
+/// the leader's link can be so full that a single confirmation fails.
+const CUT_OFF_DELAY: Duration = Duration::from_secs(7);
 /// Time between two requests to the leader when there are no reads.
 const CONFIRM_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -161,10 +161,11 @@ impl Edge {
         true
     }
 
-    /// Returns once the leader fails to confirm this node's state within two seconds, and the last contact is at least
-    /// eight seconds ago. Cancel safe.
+    /// Returns once the leader fails to confirm this node's state within two seconds, and the regular confirmation is
+    /// seven seconds overdue. Cancel safe.
     pub async fn wait_until_cut_off(&self) {
-        while self.confirm(SLOW_LINK_TIMEOUT).await || self.age() < MIN_CUT_OFF_AGE {
+        let min_age = self.metadata.poll_interval(CONFIRM_INTERVAL) + CUT_OFF_DELAY;
+        while self.confirm(SLOW_LINK_TIMEOUT).await || self.age() < min_age {
             tokio::time::sleep(CONFIRM_INTERVAL).await;
         }
     }
