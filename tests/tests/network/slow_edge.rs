@@ -103,11 +103,14 @@ fn a_pull_at_an_edge_survives_a_short_loss_of_contact() {
     wait_until("the edge to know the image", tests::cluster::CLUSTER_TIMEOUT, || {
         edge.head("/v2/team/far/manifests/v1").send().status == 200
     });
+    let count_failures = || rig.cluster.nodes[EDGE].log().matches("this edge is cut off").count();
+    let failures_before = count_failures();
     rig.network.cut_groups(&[EDGE], &[0, 1, 2]);
     let path = format!("/v2/team/far/blobs/{}", sha256(&image.layer));
     let pull = std::thread::spawn(move || edge.get(path).send());
-    // Longer than one request to the leader may take.
-    std::thread::sleep(Duration::from_millis(2200));
+    wait_until("a confirmation to fail", tests::cluster::CLUSTER_TIMEOUT, || {
+        count_failures() > failures_before
+    });
     rig.network.restore_all();
     assert_eq!(pull.join().expect("the client").assert_status(200).body, image.layer);
     rig.assert_no_panics();
