@@ -19,12 +19,6 @@ pub fn use_cached_clock_file(options: &mut ServerOptions, file: &Path) {
     set_variable(options, "FAKETIME_CACHE_DURATION", "1");
 }
 
-/// Makes the node's clock run `times` as fast, from each start of the node.
-pub fn speed_up(options: &mut ServerOptions, times: u32) {
-    preload(options);
-    set_variable(options, "FAKETIME", &format!("+0 x{times}"));
-}
-
 fn preload(options: &mut ServerOptions) {
     let library = ["/usr/lib/x86_64-linux-gnu", "/usr/lib/aarch64-linux-gnu"]
         .map(|folder| PathBuf::from(folder).join("faketime/libfaketimeMT.so.1"))
@@ -35,6 +29,8 @@ fn preload(options: &mut ServerOptions) {
     // Only the wall clock is changed: not the monotonic clock, and not the times of files.
     set_variable(options, "DONT_FAKE_MONOTONIC", "1");
     set_variable(options, "NO_FAKE_STAT", "1");
+    // Turns off a workaround for glibc that makes jemalloc's background threads spin in their timed waits.
+    set_variable(options, "FAKETIME_FORCE_MONOTONIC_FIX", "0");
 }
 
 fn set_variable(options: &mut ServerOptions, name: &str, value: &str) {

@@ -267,6 +267,8 @@ fn environment(place: &NodePlacement) -> anyhow::Result<Vec<(&'static str, OsStr
         ("FAKETIME_CACHE_DURATION", "1".into()),
         ("DONT_FAKE_MONOTONIC", "1".into()),
         ("NO_FAKE_STAT", "1".into()),
+        // Turns off a workaround for glibc that makes jemalloc's background threads spin in their timed waits.
+        ("FAKETIME_FORCE_MONOTONIC_FIX", "0".into()),
     ])
 }
 

@@ -1,21 +1,22 @@
 //! Tests garbage collection: unneeded blobs are deleted on all nodes after their lease, and needed ones stay.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering::SeqCst};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::{Duration, SystemTime};
 
 use tempfile::TempDir;
 use tests::Server;
 use tests::blob_files::blob_file;
-use tests::clock::{set, speed_up, use_clock_file};
+use tests::clock::{set, use_cached_clock_file, use_clock_file};
 use tests::cluster::{CLUSTER_TIMEOUT, Cluster, run_shoal};
 use tests::content::{image, json_bytes, media_type, sha256, unique_bytes};
 use tests::http::Client;
 use tests::journal::random;
 use tests::registry::{Image, is_full_run};
-use tests::wait::wait_until;
+use tests::wait::{wait_for, wait_until};
 
 fn collect(node: &Server) -> String {
     let done = run_shoal(node, &["job", "run", "collection", "--wait"]);
@@ -69,17 +70,35 @@ fn blobs_that_nothing_needs_leave_every_disk_after_their_lease() {
 const SHARED_LAYERS: usize = 6;
 /// Number of clients. Each pushes its own images.
 const CLIENTS: usize = 3;
-/// Minimum number of existing layers that each client must reuse.
-const MIN_REUSED_LAYERS: usize = 4;
-/// Speed of the nodes' clocks: an hour passes in a second, so leases expire while blobs are pushed, mounted and
-/// deleted.
-const CLOCK_SPEED: u32 = 3600;
+/// Minimum number of existing layers that the clients must reuse.
+const MIN_REUSED_LAYERS: usize = 12;
+/// Hours by which the nodes' clocks jump before each collection, so that leases expire while blobs are pushed, mounted
+/// and deleted. The clocks do not simply run fast, because then every upload would expire on a slow machine.
+const STEP_HOURS: u32 = 5;
+/// Shortest lease that a layer has after HEAD has found it, in hours.
+const MIN_LEASE_HOURS: u32 = 12;
+/// Number of collections before each kill of a node.
+const COLLECTIONS_PER_KILL: usize = 6;
+
+/// State that the clients share with the test.
+#[derive(Default)]
+struct Progress {
+    /// Hours that the nodes' clocks are ahead.
+    clock_hours: AtomicU32,
+    /// Hours that the log time is ahead at least. It follows the clocks with the next log entry.
+    log_hours: AtomicU32,
+    /// Number of images that the nodes have accepted.
+    pushed: AtomicUsize,
+    stop: AtomicBool,
+}
 
 /// Image that a client pushed and has not deleted.
 struct PushedImage {
     repository: String,
     digest: String,
     layers: Vec<String>,
+    /// Hours that passed on the nodes' clocks during the push, at most.
+    hours: u32,
 }
 
 /// Layers that one client has pushed, reused and deleted.
@@ -88,7 +107,6 @@ struct ClientResult {
     kept: Vec<PushedImage>,
     /// Layers that only deleted images used.
     unneeded: BTreeSet<String>,
-    pushed: usize,
     /// Layers that HEAD reported as existing, so they were not sent.
     reused: usize,
 }
@@ -98,9 +116,10 @@ fn push_like_docker(
     client: &Client,
     repository: &str,
     layers: &[Vec<u8>],
+    progress: &Progress,
     did: &mut ClientResult,
 ) -> Option<PushedImage> {
-    let began = Instant::now();
+    let began = progress.log_hours.load(SeqCst);
     let config = format!("{{\"serial\":{}}}", tests::content::unique_number()).into_bytes();
     for blob in layers.iter().chain([&config]) {
         let digest = sha256(blob);
@@ -120,27 +139,26 @@ fn push_like_docker(
     let put =
         client.put(format!("/v2/{repository}/manifests/{digest}")).header("content-type", media_type::IMAGE);
     let answer = put.body(manifest).try_send().ok()?;
-    // HEAD extends the lease to at least half of its time, which a very slow machine may exceed.
-    let is_late = began.elapsed() > Duration::from_secs(12 * 3600) / CLOCK_SPEED;
+    let hours = progress.clock_hours.load(SeqCst) - began;
+    let is_late = hours >= MIN_LEASE_HOURS;
     assert!(answer.status != 400 || is_late, "a layer was deleted just after HEAD had found it: {answer:?}");
     let layers = layers.iter().chain([&config]).map(|layer| sha256(layer)).collect();
-    (answer.status == 201).then(|| PushedImage { repository: repository.to_owned(), digest, layers })
+    (answer.status == 201).then(|| PushedImage { repository: repository.to_owned(), digest, layers, hours })
 }
 
-fn push_and_delete(nodes: &[Client], shared: &[Vec<u8>], stop: &AtomicBool) -> ClientResult {
+fn push_and_delete(nodes: &[Client], shared: &[Vec<u8>], progress: &Progress) -> ClientResult {
     let mut did = ClientResult::default();
-    let began = Instant::now();
-    // On a busy machine, uploads may expire, which takes an hour of these fast clocks. So continue until enough layers
-    // were reused.
-    while !stop.load(Relaxed) || (did.reused < MIN_REUSED_LAYERS && began.elapsed() < CLUSTER_TIMEOUT) {
+    while !progress.stop.load(SeqCst) {
         let client = random_client(nodes);
         let repository = format!("shared/{}", random_below(3));
         let layers = [unique_bytes(3000), shared[random_below(SHARED_LAYERS)].clone()];
-        match push_like_docker(client, &repository, &layers, &mut did) {
-            Some(kept) => did.kept.push(kept),
+        match push_like_docker(client, &repository, &layers, progress, &mut did) {
+            Some(kept) => {
+                did.kept.push(kept);
+                progress.pushed.fetch_add(1, SeqCst);
+            }
             None => thread::sleep(Duration::from_millis(50)),
         }
-        did.pushed += 1;
         if did.kept.len() > 5 {
             let old = did.kept.swap_remove(random_below(did.kept.len()));
             let path = format!("/v2/{}/manifests/{}", old.repository, old.digest);
@@ -149,7 +167,10 @@ fn push_and_delete(nodes: &[Client], shared: &[Vec<u8>], stop: &AtomicBool) -> C
                 let answer = random_client(nodes).delete(&path).try_send();
                 answer.is_ok_and(|answer| [202, 404].contains(&answer.status))
             });
-            did.unneeded.extend([old.layers[0].clone(), old.layers[2].clone()]);
+            // An upload that expires is repeated under another name. Only the hourly janitor deletes its first copies.
+            if old.hours == 0 {
+                did.unneeded.extend([old.layers[0].clone(), old.layers[2].clone()]);
+            }
         }
     }
     did
@@ -164,41 +185,65 @@ fn random_client(nodes: &[Client]) -> &Client {
     &nodes[random_below(nodes.len())]
 }
 
-/// Short version: clients push images with shared layers and delete others while garbage collection runs and nodes are
-/// killed.
+fn time_of(node: &Server) -> SystemTime {
+    let response = node.root().get("/healthz").send();
+    httpdate::parse_http_date(response.header("date").expect("a Date header")).expect("a date")
+}
+
+/// Moves the clocks of all nodes one step ahead, then collects.
+fn collect_later(cluster: &Cluster, clock: &Path, progress: &Progress) {
+    let hours = progress.clock_hours.fetch_add(STEP_HOURS, SeqCst) + STEP_HOURS;
+    let jumped = SystemTime::now() + Duration::from_secs(u64::from(hours - 1) * 3600);
+    set(clock, &format!("+{hours}h"));
+    wait_until("the clocks to jump", CLUSTER_TIMEOUT, || {
+        cluster.nodes.iter().all(|node| time_of(node) > jumped)
+    });
+    collect(&cluster.nodes[0]);
+    progress.log_hours.store(hours, SeqCst);
+}
+
+/// Collects again and again, and kills a node `kills` times. Between two collections, each client pushes about two
+/// images or more, however slow the machine is.
+fn collect_and_kill(cluster: &mut Cluster, clock: &Path, progress: &Progress, kills: usize) {
+    for kill in 0..kills {
+        for _ in 0..COLLECTIONS_PER_KILL {
+            collect_later(cluster, clock, progress);
+            let wanted = progress.pushed.load(SeqCst) + 2 * CLIENTS;
+            wait_until("more images to be pushed", CLUSTER_TIMEOUT, || {
+                progress.pushed.load(SeqCst) >= wanted
+            });
+        }
+        let killed = &mut cluster.nodes[1 + kill % 2];
+        killed.kill();
+        killed.restart();
+    }
+}
+
+/// Clients push images with shared layers and delete others while garbage collection runs and nodes are killed.
 #[test]
 fn no_push_loses_a_layer_to_the_collection() {
-    let mut cluster = Cluster::start_with(3, |_, options| speed_up(options, CLOCK_SPEED));
-    let (length, kills) = if is_full_run() { (1800, 60) } else { (26, 1) };
-    let length = Duration::from_secs(length);
+    let place = TempDir::with_prefix("shoal-clock-").expect("a temporary directory");
+    let clock = place.path().join("clock");
+    set(&clock, "+0");
+    let mut cluster = Cluster::start_with(3, |_, options| use_cached_clock_file(options, &clock));
+    let kills = if is_full_run() { 60 } else { 2 };
     let shared: Vec<Vec<u8>> = (0..SHARED_LAYERS).map(|_| unique_bytes(20_000)).collect();
     let nodes: Vec<Client> = cluster.nodes.iter().map(Server::root).collect();
-    let stop = AtomicBool::new(false);
-    let (done, collections) = thread::scope(|scope| {
-        let push = || scope.spawn(|| push_and_delete(&nodes, &shared, &stop));
-        let clients: Vec<_> = (0..CLIENTS).map(|_| push()).collect();
-        let began = Instant::now();
-        let mut collections = 0;
-        for part in 1..=kills + 1 {
-            while began.elapsed() < length * part / (kills + 1) {
-                collect(&cluster.nodes[0]);
-                collections += 1;
-                thread::sleep(Duration::from_millis(500));
-            }
-            let killed = &mut cluster.nodes[1 + part as usize % 2];
-            killed.kill();
-            killed.restart();
-        }
-        stop.store(true, Relaxed);
-        let done: Vec<ClientResult> =
-            clients.into_iter().map(|client| client.join().expect("a client")).collect();
-        (done, collections)
-    });
+    let progress = Arc::new(Progress::default());
+    let start_client = |_| {
+        let (nodes, shared, progress) = (nodes.clone(), shared.clone(), Arc::clone(&progress));
+        // Not a scoped thread: the scope would wait for it forever if the test fails.
+        thread::spawn(move || push_and_delete(&nodes, &shared, &progress))
+    };
+    let clients: Vec<_> = (0..CLIENTS).map(start_client).collect();
+    collect_and_kill(&mut cluster, &clock, &progress, kills);
+    progress.stop.store(true, SeqCst);
+    let done: Vec<ClientResult> =
+        clients.into_iter().map(|client| client.join().expect("a client")).collect();
     let sum = |count: fn(&ClientResult) -> usize| done.iter().map(count).sum::<usize>();
-    let (pushed, reused, dead) =
-        (sum(|did| did.pushed), sum(|did| did.reused), sum(|did| did.unneeded.len()));
-    println!("    {pushed} pushes, {reused} layers reused, {dead} layers dead, {collections} collections");
-    assert!(reused >= CLIENTS * MIN_REUSED_LAYERS && collections > 1);
+    let (reused, dead) = (sum(|did| did.reused), sum(|did| did.unneeded.len()));
+    println!("    {} pushes, {reused} layers reused, {dead} layers dead", progress.pushed.load(SeqCst));
+    assert!(reused >= MIN_REUSED_LAYERS && dead > 0);
     for kept in done.iter().flat_map(|did| &did.kept) {
         for (node, layer) in nodes.iter().flat_map(|node| kept.layers.iter().map(move |layer| (node, layer)))
         {
@@ -208,16 +253,18 @@ fn no_push_loses_a_layer_to_the_collection() {
     }
     // After their lease, all unneeded layers must be deleted. On a killed node, a later cleanup job may have to do
     // that, so it is checked only in the full run.
-    let is_gone = |node: &Server| {
-        let mut dead = done.iter().flat_map(|did| &did.unneeded);
-        dead.all(|layer| blob_file(&node.data_dir(), layer).is_none())
-    };
-    wait_until(
+    let checked = &cluster.nodes[..if is_full_run() { 3 } else { 1 }];
+    let unneeded = || done.iter().flat_map(|did| &did.unneeded);
+    wait_for(
         "unneeded layers to be deleted",
         Duration::from_secs(if is_full_run() { 300 } else { 120 }),
         || {
-            collect(&cluster.nodes[0]);
-            cluster.nodes.iter().take(if is_full_run() { 3 } else { 1 }).all(is_gone)
+            collect_later(&cluster, &clock, &progress);
+            let files = |node: &Server| {
+                unneeded().filter_map(|layer| blob_file(&node.data_dir(), layer)).collect::<Vec<_>>()
+            };
+            let left: Vec<PathBuf> = checked.iter().flat_map(files).collect();
+            if left.is_empty() { Ok(()) } else { Err(format!("these files are left: {left:?}")) }
         },
     );
 }
