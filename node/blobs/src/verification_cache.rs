@@ -5,6 +5,7 @@
 //! to find damage by faulty hardware. So they compare a checksum that is several times faster, XXH3 with 64 bits.
 
 use std::fs::File;
+use std::hash::{BuildHasher as _, RandomState};
 use std::io;
 use std::num::NonZeroUsize;
 use std::ops::Range;
@@ -146,8 +147,10 @@ pub(crate) struct VerificationCache(Mutex<CacheEntries>);
 struct CacheEntries {
     copies: LruCache<Key, Arc<VerifiedCopy>>,
     bytes: usize,
-    /// Last use of copies, in milliseconds since 1970.
-    last_uses: LruCache<Key, u64>,
+    /// Last use of copies, in milliseconds since 1970, by the hash of their key. Whole keys would need four times the
+    /// memory, and a collision only delays an eviction.
+    last_uses: LruCache<u64, u64>,
+    hasher: RandomState,
 }
 
 impl VerificationCache {
@@ -156,19 +159,22 @@ impl VerificationCache {
             copies: LruCache::new(MAX_COPIES),
             bytes: 0,
             last_uses: LruCache::new(MAX_LAST_USES),
+            hasher: RandomState::new(),
         }))
     }
 
     /// Returns the cached data of a copy and records the use.
     pub(crate) fn get(&self, key: &Key) -> Option<Arc<VerifiedCopy>> {
         let mut entries = self.0.lock();
-        entries.last_uses.put(*key, unix_millis(SystemTime::now()));
+        let hash = entries.hasher.hash_one(key);
+        entries.last_uses.put(hash, unix_millis(SystemTime::now()));
         entries.copies.get(key).cloned()
     }
 
     /// Returns when the copy was last opened, in milliseconds since 1970; 0 if unknown.
     pub(crate) fn last_use_ms(&self, key: &Key) -> u64 {
-        self.0.lock().last_uses.peek(key).copied().unwrap_or(0)
+        let entries = self.0.lock();
+        entries.last_uses.peek(&entries.hasher.hash_one(key)).copied().unwrap_or(0)
     }
 
     /// Adds a copy. Evicts the least recently used ones if the cache grows beyond its limits.
@@ -255,6 +261,16 @@ mod tests {
         assert!(!state.is_settled(at(999_000)));
         assert!(!state.is_settled(at(1_000_020)));
         assert!(state.is_settled(at(1_000_021)));
+    }
+
+    #[test]
+    fn a_use_counts_for_its_copy_only() {
+        let (copies, digest) = (VerificationCache::new(), Digest::of(Algorithm::Sha256, b""));
+        let [used, other] = [1, 2].map(|n| (digest, UploadId::new(NodeId::new(1).expect("not zero"), n)));
+        let before_ms = unix_millis(SystemTime::now());
+        copies.get(&used);
+        assert!(copies.last_use_ms(&used) >= before_ms);
+        assert_eq!(copies.last_use_ms(&other), 0);
     }
 
     #[test]
