@@ -90,10 +90,12 @@ pub(super) fn run_to_end(
     mut observe: impl FnMut(&JobInfo),
 ) -> Result<JobInfo, ClientError> {
     let path = job_path(name);
+    let before: JobInfo = client.get(&path)?;
     let requested: JobInfo = client.post(&path, &JobRequest { action })?;
+    let due_ms = requested_start(&before, &requested);
     // An unfinished run continues immediately. A paused job does not start.
     let continues = |job: &JobInfo| job.ended.last().is_some_and(|last| last.outcome == "unfinished");
-    let is_due = |job: &JobInfo| job.due_ms.is_some_and(|due_ms| Some(due_ms) <= requested.due_ms);
+    let is_due = |job: &JobInfo| job.due_ms.is_some() && job.due_ms <= due_ms;
     loop {
         let job: JobInfo = client.get(&path)?;
         observe(&job);
@@ -102,6 +104,14 @@ pub(super) fn run_to_end(
         }
         thread::sleep(POLL_INTERVAL);
     }
+}
+
+/// Returns when the requested run is due, from the job before and after the request. `None`: it has already started.
+/// A short run may even have ended, and then `after` shows the start of the next regular run.
+fn requested_start(before: &JobInfo, after: &JobInfo) -> Option<u64> {
+    let last_ended = after.ended.last().map(|ended| ended.run.number);
+    let newest_before = before.run.as_ref().or(before.ended.last().map(|ended| &ended.run));
+    after.due_ms.filter(|_| last_ended <= newest_before.map(|run| run.number))
 }
 
 /// Reads all pages of the list of jobs.
@@ -178,4 +188,40 @@ fn logs(ended: &[EndedJobRun]) -> String {
         vec![started, end, ended.run.node.clone(), ended.outcome.clone(), ended.summary.clone()]
     };
     columns(&["STARTED", "ENDED", "NODE", "OUTCOME", "RESULT"], ended.iter().map(row))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn job(ended: &[u64], running: Option<u64>, due_ms: u64) -> JobInfo {
+        let run = |number| JobRunInfo {
+            number,
+            node: String::new(),
+            started_ms: 0,
+            done: 0,
+            total: 0,
+            elapsed_ms: 0,
+            freed_bytes: 0,
+        };
+        let end = |number: &u64| EndedJobRun {
+            run: run(*number),
+            ended_ms: 0,
+            outcome: "done".into(),
+            summary: String::new(),
+        };
+        let (run, ended) = (running.map(run), ended.iter().map(end).collect());
+        JobInfo { job: "collection".into(), paused: false, due_ms: Some(due_ms), failures: 0, run, ended }
+    }
+
+    #[test]
+    fn a_run_that_ends_before_the_response_is_not_waited_for() {
+        let (now, next_hour) = (1000, 3_601_000);
+        for before in [job(&[], None, next_hour), job(&[5], None, next_hour), job(&[], Some(5), next_hour)] {
+            assert_eq!(requested_start(&before, &JobInfo { due_ms: Some(now), ..before.clone() }), Some(now));
+            assert_eq!(requested_start(&before, &job(&[5, 9], None, next_hour)), None);
+        }
+        let earlier_run_ended = job(&[5], None, now);
+        assert_eq!(requested_start(&job(&[], Some(5), next_hour), &earlier_run_ended), Some(now));
+    }
 }
