@@ -36,7 +36,7 @@ impl Cluster {
         };
         let mut cluster = Self { nodes: vec![start(0, None)] };
         while cluster.nodes.len() < count {
-            // Some tests speed up the clocks, so the token must be valid for long.
+            // Some tests set the clocks ahead, so the token must be valid for long.
             let token = cluster.token(&["--ttl", "7d"]);
             cluster.nodes.push(start(cluster.nodes.len(), Some(&token)));
         }

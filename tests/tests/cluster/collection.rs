@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering::SeqCst};
 use std::thread;
 use std::time::{Duration, SystemTime};
@@ -66,14 +65,31 @@ fn blobs_that_nothing_needs_leave_every_disk_after_their_lease() {
     push(first, "team/app", "v1");
 }
 
+#[test]
+fn a_layer_that_head_has_found_outlives_its_first_lease() {
+    let place = TempDir::with_prefix("shoal-clock-").expect("a temporary directory");
+    let clock = place.path().join("clock");
+    set(&clock, "+0");
+    let cluster = Cluster::start_with(1, |_, options| use_clock_file(options, &clock));
+    let (node, client) = (&cluster.nodes[0], cluster.nodes[0].root());
+    let [found, forgotten] = [(); 2].map(|()| client.push_blob("team/app", &unique_bytes(1000)));
+    let status = |digest| client.head(format!("/v2/team/app/blobs/{digest}")).send_until_available().status;
+    set(&clock, "+20h");
+    collect(node);
+    assert_eq!(status(&found), 200);
+    set(&clock, "+30h");
+    collect(node);
+    assert_eq!((status(&found), status(&forgotten)), (200, 404));
+}
+
 /// Number of layers that several images use, like those of base images.
 const SHARED_LAYERS: usize = 6;
 /// Number of clients. Each pushes its own images.
 const CLIENTS: usize = 3;
 /// Minimum number of existing layers that the clients must reuse.
 const MIN_REUSED_LAYERS: usize = 12;
-/// Hours by which the nodes' clocks jump before each collection, so that leases expire while blobs are pushed, mounted
-/// and deleted. The clocks do not simply run fast, because then every upload would expire on a slow machine.
+/// Hours by which the nodes' clocks jump before each collection, so that leases expire while images are pushed and
+/// deleted. The clocks do not simply run fast, because then every upload would expire on a slow machine.
 const STEP_HOURS: u32 = 5;
 /// Shortest lease that a layer has after HEAD has found it, in hours.
 const MIN_LEASE_HOURS: u32 = 12;
@@ -90,6 +106,15 @@ struct Progress {
     /// Number of images that the nodes have accepted.
     pushed: AtomicUsize,
     stop: AtomicBool,
+}
+
+/// Stops the clients, even if the test fails.
+struct StopOnDrop<'a>(&'a AtomicBool);
+
+impl Drop for StopOnDrop<'_> {
+    fn drop(&mut self) {
+        self.0.store(true, SeqCst);
+    }
 }
 
 /// Image that a client pushed and has not deleted.
@@ -167,7 +192,7 @@ fn push_and_delete(nodes: &[Client], shared: &[Vec<u8>], progress: &Progress) ->
                 let answer = random_client(nodes).delete(&path).try_send();
                 answer.is_ok_and(|answer| [202, 404].contains(&answer.status))
             });
-            // An upload that expires is repeated under another name. Only the hourly janitor deletes its first copies.
+            // An upload that expires is repeated under another name. Its first copies stay for up to an hour of real time.
             if old.hours == 0 {
                 did.unneeded.extend([old.layers[0].clone(), old.layers[2].clone()]);
             }
@@ -202,8 +227,8 @@ fn collect_later(cluster: &Cluster, clock: &Path, progress: &Progress) {
     progress.log_hours.store(hours, SeqCst);
 }
 
-/// Collects again and again, and kills a node `kills` times. Between two collections, each client pushes about two
-/// images or more, however slow the machine is.
+/// Collects again and again, and kills a node `kills` times. Waits for pushes between two collections, so that a slow
+/// machine tests as much as a fast one.
 fn collect_and_kill(cluster: &mut Cluster, clock: &Path, progress: &Progress, kills: usize) {
     for kill in 0..kills {
         for _ in 0..COLLECTIONS_PER_KILL {
@@ -219,7 +244,8 @@ fn collect_and_kill(cluster: &mut Cluster, clock: &Path, progress: &Progress, ki
     }
 }
 
-/// Clients push images with shared layers and delete others while garbage collection runs and nodes are killed.
+/// Clients push images with shared layers and delete others while garbage collection runs. Between collections, nodes
+/// are killed.
 #[test]
 fn no_push_loses_a_layer_to_the_collection() {
     let place = TempDir::with_prefix("shoal-clock-").expect("a temporary directory");
@@ -229,21 +255,21 @@ fn no_push_loses_a_layer_to_the_collection() {
     let kills = if is_full_run() { 60 } else { 2 };
     let shared: Vec<Vec<u8>> = (0..SHARED_LAYERS).map(|_| unique_bytes(20_000)).collect();
     let nodes: Vec<Client> = cluster.nodes.iter().map(Server::root).collect();
-    let progress = Arc::new(Progress::default());
-    let start_client = |_| {
-        let (nodes, shared, progress) = (nodes.clone(), shared.clone(), Arc::clone(&progress));
-        // Not a scoped thread: the scope would wait for it forever if the test fails.
-        thread::spawn(move || push_and_delete(&nodes, &shared, &progress))
-    };
-    let clients: Vec<_> = (0..CLIENTS).map(start_client).collect();
-    collect_and_kill(&mut cluster, &clock, &progress, kills);
-    progress.stop.store(true, SeqCst);
-    let done: Vec<ClientResult> =
-        clients.into_iter().map(|client| client.join().expect("a client")).collect();
+    let progress = Progress::default();
+    let done: Vec<ClientResult> = thread::scope(|scope| {
+        let stop = StopOnDrop(&progress.stop);
+        let push = |_| scope.spawn(|| push_and_delete(&nodes, &shared, &progress));
+        let clients: Vec<_> = (0..CLIENTS).map(push).collect();
+        collect_and_kill(&mut cluster, &clock, &progress, kills);
+        drop(stop);
+        clients.into_iter().map(|client| client.join().expect("a client")).collect()
+    });
     let sum = |count: fn(&ClientResult) -> usize| done.iter().map(count).sum::<usize>();
     let (reused, dead) = (sum(|did| did.reused), sum(|did| did.unneeded.len()));
     println!("    {} pushes, {reused} layers reused, {dead} layers dead", progress.pushed.load(SeqCst));
-    assert!(reused >= MIN_REUSED_LAYERS && dead > 0);
+    assert!(reused >= MIN_REUSED_LAYERS);
+    let unneeded = || done.iter().flat_map(|did| &did.unneeded);
+    assert!(unneeded().any(|layer| copies(&cluster, layer) == 0), "nothing was collected during the pushes");
     for kept in done.iter().flat_map(|did| &did.kept) {
         for (node, layer) in nodes.iter().flat_map(|node| kept.layers.iter().map(move |layer| (node, layer)))
         {
@@ -254,7 +280,6 @@ fn no_push_loses_a_layer_to_the_collection() {
     // After their lease, all unneeded layers must be deleted. On a killed node, a later cleanup job may have to do
     // that, so it is checked only in the full run.
     let checked = &cluster.nodes[..if is_full_run() { 3 } else { 1 }];
-    let unneeded = || done.iter().flat_map(|did| &did.unneeded);
     wait_for(
         "unneeded layers to be deleted",
         Duration::from_secs(if is_full_run() { 300 } else { 120 }),

@@ -113,6 +113,7 @@ fn readers_see_each_write_whole_and_in_order_while_the_buffer_is_flushed() {
             last = value;
         }
     });
+    assert_eq!(engine.reader().unwrap().get(&[0]).unwrap(), Some((WRITES - 1).to_be_bytes().to_vec()));
 }
 
 /// Returns the results of all kinds of reads. Scans end after `limit` pairs.

@@ -375,6 +375,7 @@ fn neighbours_give_up_if_the_other_region_stays_away() {
 #[test]
 fn a_reader_does_not_wait_long_for_the_pieces_of_a_busy_holder() {
     for fetcher in two_neighbours_fetch_from(&[(0, Behaviour::Honest), (0, Behaviour::Busy)]) {
+        assert!(matches!(fetcher.result, Some((_, Ok(())))), "{:?}", fetcher.result);
         assert!(fetcher.longest_wait < 2_000_000, "{} µs", fetcher.longest_wait);
     }
 }
