@@ -72,6 +72,9 @@ fn a_layer_that_head_has_found_outlives_its_first_lease() {
     set(&clock, "+0");
     let cluster = Cluster::start_with(1, |_, options| use_clock_file(options, &clock));
     let (node, client) = (&cluster.nodes[0], cluster.nodes[0].root());
+    wait_until("the leader to create the job", CLUSTER_TIMEOUT, || {
+        run_shoal(node, &["job", "show", "collection"]).status.success()
+    });
     let [found, forgotten] = [(); 2].map(|()| client.push_blob("team/app", &unique_bytes(1000)));
     let status = |digest| client.head(format!("/v2/team/app/blobs/{digest}")).send_until_available().status;
     set(&clock, "+20h");
