@@ -296,7 +296,9 @@ fn an_export_keeps_signatures_that_only_the_other_registry_has() {
         let tag = format!("{}.sig", app.digest.replace(':', "-"));
         outside.client().put_image("team/app", &tag, &signatures(theirs));
         root.put_image("team/app", &tag, &signatures(ours));
-        let said = run(&["job", "run", "export/000000000000/local/lan", "--wait"]);
+        run(&["job", "run", "export/000000000000/local/lan", "--wait"]);
+        // A run for the events of the push may follow at once, so the requested run need not be the last one.
+        let said = run(&["job", "logs", "export/000000000000/local/lan"]);
         assert_eq!(there("v1"), app.manifest, "the image itself must be exported");
         (there(&tag), said.contains(&tag))
     };
