@@ -29,7 +29,7 @@ fn preload(options: &mut ServerOptions) {
     // Only the wall clock is changed: not the monotonic clock, and not the times of files.
     set_variable(options, "DONT_FAKE_MONOTONIC", "1");
     set_variable(options, "NO_FAKE_STAT", "1");
-    // Turns off a workaround for glibc that makes jemalloc's background threads spin in their timed waits.
+    // Without this, libfaketime changes timed waits, and jemalloc's background threads spin.
     set_variable(options, "FAKETIME_FORCE_MONOTONIC_FIX", "0");
 }
 

@@ -267,7 +267,7 @@ fn environment(place: &NodePlacement) -> anyhow::Result<Vec<(&'static str, OsStr
         ("FAKETIME_CACHE_DURATION", "1".into()),
         ("DONT_FAKE_MONOTONIC", "1".into()),
         ("NO_FAKE_STAT", "1".into()),
-        // Turns off a workaround for glibc that makes jemalloc's background threads spin in their timed waits.
+        // Without this, libfaketime changes timed waits, and jemalloc's background threads spin.
         ("FAKETIME_FORCE_MONOTONIC_FIX", "0".into()),
     ])
 }

@@ -147,7 +147,7 @@ pub(crate) struct VerificationCache(Mutex<CacheEntries>);
 struct CacheEntries {
     copies: LruCache<Key, Arc<VerifiedCopy>>,
     bytes: usize,
-    /// Last use of copies, in milliseconds since 1970, by the hash of their key. Whole keys would need four times the
+    /// Last use of copies, in milliseconds since 1970, by the hash of their key. Whole keys would need much more
     /// memory, and a collision only delays an eviction.
     last_uses: LruCache<u64, u64>,
     hasher: RandomState,

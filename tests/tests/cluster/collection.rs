@@ -195,7 +195,7 @@ fn push_and_delete(nodes: &[Client], shared: &[Vec<u8>], progress: &Progress) ->
                 let answer = random_client(nodes).delete(&path).try_send();
                 answer.is_ok_and(|answer| [202, 404].contains(&answer.status))
             });
-            // An upload that expires is repeated under another name. Its first copies stay for up to an hour of real time.
+            // A jump of the clocks during an upload can leave files that only the janitor deletes, up to an hour later.
             if old.hours == 0 {
                 did.unneeded.extend([old.layers[0].clone(), old.layers[2].clone()]);
             }
@@ -221,10 +221,11 @@ fn time_of(node: &Server) -> SystemTime {
 /// Moves the clocks of all nodes one step ahead, then collects.
 fn collect_later(cluster: &Cluster, clock: &Path, progress: &Progress) {
     let hours = progress.clock_hours.fetch_add(STEP_HOURS, SeqCst) + STEP_HOURS;
-    let jumped = SystemTime::now() + Duration::from_secs(u64::from(hours - 1) * 3600);
+    // An hour less, because the Date header lags behind.
+    let min_time = SystemTime::now() + Duration::from_secs(u64::from(hours - 1) * 3600);
     set(clock, &format!("+{hours}h"));
     wait_until("the clocks to jump", CLUSTER_TIMEOUT, || {
-        cluster.nodes.iter().all(|node| time_of(node) > jumped)
+        cluster.nodes.iter().all(|node| time_of(node) > min_time)
     });
     collect(&cluster.nodes[0]);
     progress.log_hours.store(hours, SeqCst);

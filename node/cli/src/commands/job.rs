@@ -92,10 +92,11 @@ pub(super) fn run_to_end(
     let path = job_path(name);
     let before: JobInfo = client.get(&path)?;
     let requested: JobInfo = client.post(&path, &JobRequest { action })?;
-    let due_ms = requested_start(&before, &requested);
+    let start_ms = requested_start(&before, &requested);
     // An unfinished run continues immediately. A paused job does not start.
     let continues = |job: &JobInfo| job.ended.last().is_some_and(|last| last.outcome == "unfinished");
-    let is_due = |job: &JobInfo| job.due_ms.is_some() && job.due_ms <= due_ms;
+    let is_due =
+        |job: &JobInfo| job.due_ms.zip(start_ms).is_some_and(|(due_ms, start_ms)| due_ms <= start_ms);
     loop {
         let job: JobInfo = client.get(&path)?;
         observe(&job);
@@ -111,7 +112,8 @@ pub(super) fn run_to_end(
 fn requested_start(before: &JobInfo, after: &JobInfo) -> Option<u64> {
     let last_ended = after.ended.last().map(|ended| ended.run.number);
     let newest_before = before.run.as_ref().or(before.ended.last().map(|ended| &ended.run));
-    after.due_ms.filter(|_| last_ended <= newest_before.map(|run| run.number))
+    let has_new_run_ended = last_ended > newest_before.map(|run| run.number);
+    if has_new_run_ended { None } else { after.due_ms }
 }
 
 /// Reads all pages of the list of jobs.
