@@ -1,8 +1,9 @@
 //! Runs a mixed load for a long time. Memory and open files must not grow, and no acknowledged push may be lost.
 
-use std::fs;
 use std::time::{Duration, Instant};
+use std::{fs, thread};
 
+use tests::http::Client;
 use tests::load::{Load, LoadOptions};
 use tests::{Server, wait_until};
 
@@ -11,8 +12,12 @@ use crate::{report, size};
 
 /// Environment variable with the duration in minutes, such as 0.5. Default: the value in the table.
 const MINUTES_VARIABLE: &str = "SHOAL_TEST_SOAK_MINUTES";
-/// Maximum growth of memory in MiB an hour. Checked in runs of at least half an hour.
+/// Maximum growth of memory in MiB an hour.
 const MAX_MEMORY_GROWTH: f64 = 10.0;
+/// Shortest run in which the growth of memory is checked.
+const MIN_LENGTH_FOR_GROWTH: Duration = Duration::from_secs(1800);
+/// Number of small images that fill the caches of a node. Until they are full, memory grows with every push.
+const CACHE_FILLING_IMAGES: usize = 24_000;
 /// Maximum growth of the number of open files in the second half of the run.
 const MAX_FILE_GROWTH: usize = 200;
 /// Maximum number of images in a run of any length. They take about 12 GB on the three nodes.
@@ -25,15 +30,17 @@ fn memory_and_descriptors_stay_where_they_are_under_mixed_load() {
     let asked = std::env::var(MINUTES_VARIABLE).ok().and_then(|text| text.parse::<f64>().ok());
     let length = Duration::from_secs_f64(asked.unwrap_or(size(1, 600) as f64 / 10.0) * 60.0);
     let mut rig = TestCluster::new();
+    let checks_growth = length >= MIN_LENGTH_FOR_GROWTH;
+    if checks_growth {
+        fill_caches(&rig.clients());
+    }
     let options = LoadOptions { pushers: 3, pullers: 3, large_manifests: true };
     let pause = length * options.pushers as u32 / MAX_IMAGES;
     let load = Load::start_paced(&rig.clients(), options, &rig.journal, pause);
     let began = Instant::now();
     let mut samples = Vec::new();
     while began.elapsed() < length {
-        samples.push((began.elapsed(), rig.cluster.nodes.iter().map(memory_and_files).collect::<Vec<_>>()));
-        let next = began.elapsed() + length / SAMPLES;
-        wait_until("the next measurement", length, || began.elapsed() >= next);
+        samples.push((began.elapsed(), measure(&rig.cluster.nodes, length / SAMPLES)));
     }
     let tally = load.stop();
     let (mut leaks, mut grows) = (false, false);
@@ -54,7 +61,7 @@ fn memory_and_descriptors_stay_where_they_are_under_mixed_load() {
         let curve: Vec<_> = samples.iter().map(|(_, states)| states[place].0 >> 20).collect();
         report("soak", &format!("node {place}: MiB every {:.0?}: {curve:?}", length / SAMPLES));
         leaks |= late > early + MAX_FILE_GROWTH;
-        grows |= length >= Duration::from_secs(1800) && slope >= MAX_MEMORY_GROWTH;
+        grows |= checks_growth && slope >= MAX_MEMORY_GROWTH;
     }
     let verdict = rig.assert_nothing_lost(&tally);
     report(
@@ -71,10 +78,37 @@ fn memory_and_descriptors_stay_where_they_are_under_mixed_load() {
     assert!(failed * 50 <= done, "{failed} requests failed, {done} succeeded");
 }
 
-/// Returns the resident memory in bytes and the number of open files.
-fn memory_and_files(node: &Server) -> (u64, usize) {
-    let open = fs::read_dir(format!("/proc/{}/fd", node.pid())).map_or(0, Iterator::count);
-    (node.usage().memory, open)
+/// Pushes [`CACHE_FILLING_IMAGES`] images through all nodes, as fast as they take them.
+fn fill_caches(nodes: &[Client]) {
+    const PUSHERS: usize = 24;
+    thread::scope(|scope| {
+        for (pusher, node) in nodes.iter().cycle().take(PUSHERS).enumerate() {
+            scope.spawn(move || {
+                for image in 0..CACHE_FILLING_IMAGES / PUSHERS {
+                    node.push_image(&format!("filling/{pusher}"), &format!("t{image}"));
+                }
+            });
+        }
+    });
+}
+
+/// Watches the nodes for `interval`. Returns the resident memory in bytes and the number of open files of each.
+///
+/// Memory is the median of the interval, because a single reading may include the buffers of a few large requests.
+fn measure(nodes: &[Server], interval: Duration) -> Vec<(u64, usize)> {
+    let (began, mut readings) = (Instant::now(), vec![Vec::new(); nodes.len()]);
+    wait_until("the end of the interval", interval, || {
+        for (node, memory) in nodes.iter().zip(&mut readings) {
+            memory.push(node.usage().memory);
+        }
+        began.elapsed() >= interval
+    });
+    let state = |(node, mut memory): (&Server, Vec<u64>)| {
+        memory.sort_unstable();
+        let open = fs::read_dir(format!("/proc/{}/fd", node.pid())).map_or(0, Iterator::count);
+        (memory[memory.len() / 2], open)
+    };
+    nodes.iter().zip(readings).map(state).collect()
 }
 
 /// Returns the slope of the regression line through the points.
