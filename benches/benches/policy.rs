@@ -36,12 +36,7 @@ fn policy(one: &str, characters: usize) -> (Policy, usize) {
     (Policy::parse(text.as_bytes(), PolicyKind::Identity, Extensions::Allowed).expect("a policy"), text.len())
 }
 
-fn request() -> Request {
-    let account = "000000000001".parse().expect("an account");
-    let registry = RegistryId { account, region: "eu-north-1".parse().expect("a region") };
-    let action: ActionName = "ecr:BatchGetImage".parse().expect("an action");
-    let name = "team-9999/service/linux-amd64".parse().expect("a name");
-    let resource = Resource::repository(&action, &registry, &name);
+fn context() -> Context {
     let mut context = Context::default();
     for (key, value) in [
         ("aws:SourceIp", "10.20.30.40"),
@@ -50,12 +45,17 @@ fn request() -> Request {
     ] {
         context.insert(key.parse().expect("a key"), value.to_owned());
     }
-    let caller = Caller::User(registry.account, "team-9999/alice".parse().expect("a name"));
-    Request::new(caller, action, resource, context)
+    context
 }
 
 fn decisions(criterion: &mut Criterion) {
-    let request = request();
+    let account = "000000000001".parse().expect("an account");
+    let registry = RegistryId { account, region: "eu-north-1".parse().expect("a region") };
+    let action: ActionName = "ecr:BatchGetImage".parse().expect("an action");
+    let name = "team-9999/service/linux-amd64".parse().expect("a name");
+    let resource = Resource::repository(&action, &registry, &name);
+    let caller = Caller::User(registry.account, "team-9999/alice".parse().expect("a name"));
+    let request = Request::new(&caller, &action, resource, &context);
     for (name, statement, characters) in [
         ("ordinary", STATEMENT, 1),
         ("ordinary", STATEMENT, 2048),

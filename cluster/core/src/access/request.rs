@@ -107,12 +107,13 @@ impl Permission {
     }
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy)]
 pub struct Request<'a> {
     pub caller: &'a Caller,
     pub permission: &'a Permission,
-    /// Condition keys, [`Permission::context`] included. Those that follow from the caller are added later.
-    pub context: &'a Context,
+    /// Returns the condition keys, [`Permission::context`] included. Those that follow from the caller are added later.
+    /// Only called if a policy needs them.
+    pub build_context: &'a dyn Fn() -> Context,
 }
 
 /// Settings of the operator that apply in addition to policies.
@@ -169,7 +170,7 @@ impl AccessSettings {
 
     /// Returns the condition values of a request, with those that follow from the settings and the resource.
     fn context(&self, request: &Request<'_>) -> Context {
-        let (mut context, resource) = (request.context.clone(), &request.permission.resource);
+        let (mut context, resource) = ((request.build_context)(), &request.permission.resource);
         context.insert(ConditionKey::ResourceAccount, resource.account().to_string());
         if let Some(organization) = &self.organization_id {
             context.insert(ConditionKey::ResourceOrgId, organization.to_string());
@@ -227,11 +228,11 @@ fn decide_by_policies<'p>(
     settings: &AccessSettings,
     policies: &Policies<'p>,
 ) -> Decision<'p> {
+    let build_context = || settings.context(request);
     let mut first_denial = None;
     for action in &request.permission.actions {
         let resource = request.permission.resource.to_policy_resource(action);
-        let (caller, context) = (request.caller.clone(), settings.context(request));
-        match evaluate(&policy::Request::new(caller, action.clone(), resource, context), policies) {
+        match evaluate(&policy::Request::new(request.caller, action, resource, &build_context), policies) {
             Decision::Deny(reason) => {
                 if matches!(first_denial.get_or_insert(reason), DenyReason::Explicit(_)) {
                     break;

@@ -42,8 +42,7 @@ fn decide_with<'p>(
     anonymous_pull: bool,
     policies: &Policies<'p>,
 ) -> Decision<'p> {
-    let context = Context::default();
-    decide(&Request { caller, permission, context: &context }, &settings(anonymous_pull), policies)
+    decide(&Request { caller, permission, build_context: &Context::default }, &settings(anonymous_pull), policies)
 }
 
 /// Decides without any policies.
@@ -260,7 +259,7 @@ fn conditions_test_the_organization_and_the_region() {
         let policy = parse(&text, PolicyKind::of_repository(registry));
         let policies = Policies { repository: Some(&policy), ..Policies::default() };
         let permission = Permission::for_action(Action::PutManifest, repository(registry));
-        let request = Request { caller: &root, permission: &permission, context: &Context::default() };
+        let request = Request { caller: &root, permission: &permission, build_context: &Context::default };
         !decide(&request, settings, &policies).is_allowed()
     };
     let (own, public) = (default_registry(), RegistryId::public(default_registry().account));

@@ -46,7 +46,7 @@ fn caller(who: &TestCaller) -> Caller {
     }
 }
 
-fn request(scenario: &Scenario) -> Request {
+fn decide<'p>(scenario: &Scenario, policies: &Policies<'p>) -> Decision<'p> {
     let registry =
         RegistryId { account: OWNER.parse().expect("an account"), region: "eu".parse().expect("a region") };
     let action: ActionName = scenario.action.parse().expect("an action");
@@ -58,7 +58,7 @@ fn request(scenario: &Scenario) -> Request {
     for (key, value) in &scenario.context {
         context.insert(key.parse().expect("a key"), (*value).to_owned());
     }
-    Request::new(caller(&scenario.who), action, resource, context)
+    evaluate(&Request::new(&caller(&scenario.who), &action, resource, &|| context.clone()), policies)
 }
 
 fn evaluate_scenario(scenario: &Scenario) -> Verdict {
@@ -76,7 +76,7 @@ fn evaluate_scenario(scenario: &Scenario) -> Verdict {
         registry: registry.as_ref(),
         trust: None,
     };
-    match evaluate(&request(scenario), &policies) {
+    match decide(scenario, &policies) {
         Decision::Allow(_) => Verdict::Allow,
         Decision::Deny(DenyReason::Explicit(_)) => Verdict::ExplicitDeny,
         Decision::Deny(_) => Verdict::ImplicitDeny,

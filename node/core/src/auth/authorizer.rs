@@ -135,7 +135,7 @@ impl Authorizer {
             return Ok(None);
         };
         let explained = |decision: &Decision<'_>| (decision.is_allowed(), decision.to_string());
-        Ok(Some(self.decide_with(&identity, &policies, context, permission, explained)))
+        Ok(Some(self.decide_with(&identity, &policies, || context.clone(), permission, explained)))
     }
 
     /// Whether the caller could repeat the request if the repository had this policy.
@@ -153,7 +153,7 @@ impl Authorizer {
         let kind = permission.resource().registry().map_or(PolicyKind::Repository, PolicyKind::of_repository);
         policies.repository =
             Some(Arc::new(ParsedPolicies::parse(vec![(String::new(), policy.to_owned())], kind)));
-        let context = client.context(&identity.caller, permission);
+        let context = || client.context(&identity.caller, permission);
         Ok(self.decide_with(identity, &policies, context, permission, |decision| decision.is_allowed()))
     }
 
@@ -169,7 +169,7 @@ impl Authorizer {
         let Some(policies) = self.collect_policies(view, identity, permission.resource())? else {
             return Ok(AccessResult::LoginNeeded);
         };
-        let context = client.context(&identity.caller, permission);
+        let context = || client.context(&identity.caller, permission);
         let is_allowed = self.decide_with(identity, &policies, context, permission, |decision| {
             on_decision(decision);
             decision.is_allowed()
@@ -192,15 +192,19 @@ impl Authorizer {
         &self,
         identity: &Identity,
         policies: &CollectedPolicies,
-        mut context: Context,
+        context: impl Fn() -> Context,
         permission: &Permission,
         map_decision: impl FnOnce(&Decision<'_>) -> T,
     ) -> T {
-        for (key, value) in &policies.resource_tags {
-            context.insert(ConditionKey::ResourceTag(key.to_string()), value.to_string());
-        }
+        let build_context = || {
+            let mut context = context();
+            for (key, value) in &policies.resource_tags {
+                context.insert(ConditionKey::ResourceTag(key.to_string()), value.to_string());
+            }
+            context
+        };
         let of_caller = policies.caller_policies();
-        let request = Request { caller: &identity.caller, permission, context: &context };
+        let request = Request { caller: &identity.caller, permission, build_context: &build_context };
         map_decision(&decide(&request, &self.settings, &policies.to_policies(&of_caller)))
     }
 

@@ -4,8 +4,8 @@
 //! logic"). Pure and total: every request gets a decision, whatever the policies are.
 //!
 //! Cost: one pass over each policy. Matching a pattern takes at worst the product of the lengths of pattern and text
-//! (an ARN, an action, a value of the request), so the size of the policies bounds the time of a decision. Only policy
-//! variables allocate memory.
+//! (an ARN, an action, a value of the request), so the size of the policies bounds the time of a decision. Only
+//! conditions and policy variables allocate memory.
 
 mod caller;
 mod condition;
@@ -16,6 +16,8 @@ mod statement;
 pub use caller::Caller;
 pub use context::Context;
 pub use decision::{AllowReason, Decision, DenyReason, PolicyOrigin, Ruling};
+
+use std::cell::OnceCell;
 
 use proto::arn::Arn;
 use proto::identity::{AccountId, RegistryId};
@@ -56,20 +58,34 @@ impl Resource {
 }
 
 /// Request as IAM policies see it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Request {
-    caller: Caller,
-    action: ActionName,
+pub struct Request<'a> {
+    caller: &'a Caller,
+    action: &'a ActionName,
     resource: Resource,
-    context: Context,
+    build_context: &'a dyn Fn() -> Context,
+    context: OnceCell<Context>,
 }
 
-impl Request {
-    /// Builds a request. Condition keys that follow from the caller, such as `aws:PrincipalArn`, replace those in
-    /// `context`.
-    pub fn new(caller: Caller, action: ActionName, resource: Resource, mut context: Context) -> Self {
-        caller.set_condition_keys(&mut context);
-        Self { caller, action, resource, context }
+impl<'a> Request<'a> {
+    /// Builds a request. `build_context` is called at most once, when a policy has a condition or a variable. Most have
+    /// none, and the condition keys take longer to build than the rest of a decision.
+    pub fn new(
+        caller: &'a Caller,
+        action: &'a ActionName,
+        resource: Resource,
+        build_context: &'a dyn Fn() -> Context,
+    ) -> Self {
+        Self { caller, action, resource, build_context, context: OnceCell::new() }
+    }
+
+    /// Returns the condition keys. Those that follow from the caller, such as `aws:PrincipalArn`, replace those of
+    /// `build_context`.
+    fn context(&self) -> &Context {
+        self.context.get_or_init(|| {
+            let mut context = (self.build_context)();
+            self.caller.set_condition_keys(&mut context);
+            context
+        })
     }
 }
 
@@ -111,7 +127,7 @@ fn has_resource_policies(action: &ActionName) -> bool {
         && RESOURCE_POLICY_SERVICES.iter().any(|service| action.service().eq_ignore_ascii_case(service))
 }
 
-pub fn evaluate<'p>(request: &Request, policies: &Policies<'p>) -> Decision<'p> {
+pub fn evaluate<'p>(request: &Request<'_>, policies: &Policies<'p>) -> Decision<'p> {
     let policies = applicable_policies(request, policies);
     let identity = statement::identity_outcome(request, policies.identity);
     let outcome = |policy: Option<&'p Policy>, origin| {
@@ -146,7 +162,7 @@ pub fn evaluate<'p>(request: &Request, policies: &Policies<'p>) -> Decision<'p> 
 /// caller of another account, or one that the trust policy names only by its account, also needs a policy of its own
 /// that allows it (IAM user guide, "How IAM roles differ from resource-based policies").
 fn assume_role<'p>(
-    request: &Request,
+    request: &Request<'_>,
     identity_allow: Option<AllowReason<'p>>,
     trust: PolicyOutcome<'p>,
 ) -> Decision<'p> {
@@ -165,7 +181,7 @@ fn assume_role<'p>(
 }
 
 /// Returns the policies without those that cannot affect the request.
-fn applicable_policies<'p>(request: &Request, policies: &Policies<'p>) -> Policies<'p> {
+fn applicable_policies<'p>(request: &Request<'_>, policies: &Policies<'p>) -> Policies<'p> {
     let mut policies = *policies;
     // Callers without an account have no policies, and a root user's own policies do not limit it.
     if request.caller.account().is_none() || request.caller.is_root() {
@@ -174,7 +190,7 @@ fn applicable_policies<'p>(request: &Request, policies: &Policies<'p>) -> Polici
     if request.resource.arn.is_none() {
         policies.repository = None;
     }
-    if !has_resource_policies(&request.action) {
+    if !has_resource_policies(request.action) {
         (policies.repository, policies.registry) = (None, None);
     }
     if !request.action.service().eq_ignore_ascii_case(TRUST_POLICY_SERVICE) {
@@ -200,7 +216,7 @@ fn strongest_allow<'p>(
 
 /// Combines the Allows of the caller's policies and of the resource's policies.
 fn combine<'p>(
-    request: &Request,
+    request: &Request<'_>,
     identity_allow: Option<AllowReason<'p>>,
     resource: Option<MatchedStatement<'p>>,
 ) -> Decision<'p> {

@@ -101,7 +101,8 @@ impl Case {
             }
             _ => Resource::repository(&action, &registry, &name),
         };
-        let request = Request::new(self.caller.clone(), action, resource, self.context.clone());
+        let build_context = || self.context.clone();
+        let request = Request::new(&self.caller, &action, resource, &build_context);
         let identity: Vec<AttachedPolicy<'_>> =
             self.identity.iter().map(|policy| AttachedPolicy { name: "own", policy }).collect();
         let policies = Policies {
@@ -564,4 +565,26 @@ fn only_trusted_callers_can_assume_a_role() {
     let registry = r#"{"Effect":"Allow","Principal":"*","NotAction":"ecr:PutImage","Resource":"*"}"#;
     wants(OWNER).registry(registry).denied("the role's trust policy does not allow it");
     wants(OWNER).identity(ASSUME).denied("the role's trust policy does not allow it");
+}
+
+#[test]
+fn condition_keys_are_built_only_for_conditions_and_variables_and_only_once() {
+    let (caller, action) = (user(OWNER), PULL.parse::<ActionName>().unwrap());
+    let registry = RegistryId { account: OWNER.parse().unwrap(), region: "eu".parse().unwrap() };
+    let is_user = r#""Resource":"*","Condition":{"StringEquals":{"aws:PrincipalType":"User"}}"#;
+    let own_repository = r#""Resource":"arn:aws:ecr:*:*:repository/team/${aws:username}""#;
+    for (elements, expected) in [(r#""Resource":"*""#, 0), (is_user, 1), (own_repository, 1)] {
+        let statement = format!(r#"{{"Effect":"Allow","Action":"ecr:*",{elements}}}"#);
+        let policy = parse_policy(PolicyKind::Identity, &statement);
+        let builds = std::cell::Cell::new(0);
+        let build_context = || {
+            builds.set(builds.get() + 1);
+            Context::default()
+        };
+        let resource = Resource::repository(&action, &registry, &"team/alice".parse().unwrap());
+        let request = Request::new(&caller, &action, resource, &build_context);
+        let identity = [AttachedPolicy { name: "own", policy: &policy }; 2];
+        let decision = evaluate(&request, &Policies { identity: &identity, ..Policies::default() });
+        assert_eq!((decision.is_allowed(), builds.get()), (true, expected), "{statement}");
+    }
 }

@@ -31,7 +31,7 @@ pub(super) struct PolicyOutcome<'p> {
 }
 
 impl<'p> PolicyOutcome<'p> {
-    pub(super) fn evaluate(request: &Request, policy: &'p Policy, origin: PolicyOrigin<'p>) -> Self {
+    pub(super) fn evaluate(request: &Request<'_>, policy: &'p Policy, origin: PolicyOrigin<'p>) -> Self {
         let mut outcome = Self::default();
         for (index, statement) in policy.statements.iter().enumerate() {
             // Skip a statement that could not change the result.
@@ -54,7 +54,7 @@ impl<'p> PolicyOutcome<'p> {
 }
 
 pub(super) fn identity_outcome<'p>(
-    request: &Request,
+    request: &Request<'_>,
     policies: &'p [AttachedPolicy<'p>],
 ) -> PolicyOutcome<'p> {
     let outcomes = policies.iter().map(|attached| {
@@ -67,22 +67,22 @@ pub(super) fn identity_outcome<'p>(
 }
 
 /// Returns the grantee of the statement. `None`: one of its elements does not match the request.
-fn matching_grantee(request: &Request, statement: &Statement) -> Option<Grantee> {
-    let lookup = |key: &_| request.context.variable(key);
-    if !statement.actions.matches(|action| action.matches(&request.action)) {
+fn matching_grantee(request: &Request<'_>, statement: &Statement) -> Option<Grantee> {
+    let lookup = |key: &_| request.context().variable(key);
+    if !statement.actions.matches(|action| action.matches(request.action)) {
         return None;
     }
     let grantee = match_principals(request, statement)?;
     let arn = request.resource.arn.as_ref().map(Arn::parts);
     let is_match = statement.resources.matches(|resource| resource.matches(arn, &lookup))
-        && statement.conditions.iter().all(|condition| condition::is_met(condition, &request.context));
+        && statement.conditions.iter().all(|condition| condition::is_met(condition, request.context()));
     is_match.then_some(grantee)
 }
 
 /// Matches the caller with Principal or NotPrincipal. NotPrincipal is stricter than in IAM, which only warns about it
 /// (user guide, "NotPrincipal"). A Deny exempts a caller only if it names the caller itself, not just its account or
 /// role. An Allow excludes the caller if it names the caller, its account or its role.
-fn match_principals(request: &Request, statement: &Statement) -> Option<Grantee> {
+fn match_principals(request: &Request<'_>, statement: &Statement) -> Option<Grantee> {
     match &statement.principals {
         Element::Only(names) => {
             let best = names.iter().filter_map(|name| request.caller.matched_by(name)).max()?;
