@@ -147,6 +147,21 @@ impl Disk {
         Ok(removed)
     }
 
+    /// Returns those of `copies` whose file exists.
+    pub(crate) fn existing(
+        &self,
+        copies: Vec<(Digest, UploadId)>,
+    ) -> Result<Vec<(Digest, UploadId)>, BlobError> {
+        let mut existing = Vec::new();
+        for (digest, generation) in copies {
+            let path = self.layout.copy(&digest, generation);
+            if path.try_exists().map_err(BlobError::io("check for", &path))? {
+                existing.push((digest, generation));
+            }
+        }
+        Ok(existing)
+    }
+
     /// Lists all copies in a shard, sorted.
     pub(crate) fn list(&self, shard: Shard) -> Result<Vec<StoredFile>, BlobError> {
         let path = self.layout.shard(shard);

@@ -24,6 +24,9 @@ use crate::scrub::{self, Scrub};
 use crate::upload::{self, OpenUpload, Upload, UploadOwner, Uploads};
 use crate::volume::VolumeSpace;
 
+/// Number of files that one blocking task checks for. Limited, because a node that stops waits for the task.
+const CHECKS_PER_TASK: usize = 256;
+
 #[derive(Clone, Debug)]
 pub struct Settings {
     /// This node's id, which is part of every upload id created here.
@@ -208,9 +211,21 @@ impl BlobStore {
 
     /// Returns whether the file of a copy exists, or [`BlobError::Io`]. Does not check its content.
     pub async fn has_copy(&self, digest: &Digest, generation: UploadId) -> Result<bool, BlobError> {
-        let path = self.disk.layout.copy(digest, generation);
-        let exists = move || path.try_exists().map_err(BlobError::io("check for", &path));
-        self.disk.blocking(exists).await
+        Ok(!self.existing_copies(&[(*digest, generation)]).await?.is_empty())
+    }
+
+    /// Returns those of `copies` whose file exists, or [`BlobError::Io`]. Several times faster than
+    /// [`BlobStore::has_copy`] for each, which spends most of its time on passing the check to another thread.
+    pub async fn existing_copies(
+        &self,
+        copies: &[(Digest, UploadId)],
+    ) -> Result<BTreeSet<(Digest, UploadId)>, BlobError> {
+        let mut existing = BTreeSet::new();
+        for batch in copies.chunks(CHECKS_PER_TASK) {
+            let (disk, batch) = (Arc::clone(&self.disk), batch.to_vec());
+            existing.extend(self.disk.blocking(move || disk.existing(batch)).await?);
+        }
+        Ok(existing)
     }
 
     /// Opens a copy that this node may have evicted. A missing copy is `None` and is not marked as damaged.

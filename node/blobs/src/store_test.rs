@@ -245,3 +245,14 @@ async fn an_evicted_copy_is_exactly_the_file_that_was_listed() {
     assert_eq!(test.store.metrics().evicted_bytes.get(), 600_000);
     assert_eq!(test.read(&second).await.expect("the other one stays").len(), 500_000);
 }
+
+#[tokio::test]
+async fn existing_copies_are_found_in_every_batch() {
+    let test = TestStore::new().await;
+    let stored = [test.put(b"first").await, test.put(b"last").await];
+    let [first, last] = stored.map(|copy| (copy.digest, copy.generation));
+    let mut asked = vec![first, (first.0, last.1)];
+    asked.extend((0..600_u32).map(|number| (sha256(&number.to_be_bytes()), first.1)));
+    asked.push(last);
+    assert_eq!(test.store.existing_copies(&asked).await.expect("checked"), [first, last].into());
+}

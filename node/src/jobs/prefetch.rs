@@ -98,8 +98,9 @@ impl Prefetch {
         }
         let started = Instant::now();
         let pending = self.pending_copies(input.rules.clone()).await?;
+        let missing = self.missing_copies(&pending).await?;
         let duration = started.elapsed();
-        let is_complete = self.fetch(pending, started).await?;
+        let is_complete = self.fetch(pending, missing, started).await?;
         let retry_at = (!is_complete).then(|| Instant::now() + RETRY_DELAY);
         *last = Some(LastPass { input, started, duration, retry_at });
         Ok(())
@@ -137,14 +138,22 @@ impl Prefetch {
         tokio::task::spawn_blocking(list).await.map_err(|_| RegistryError::Unexpected)?
     }
 
+    /// Returns the blobs that have no file on this node, with their sizes.
+    async fn missing_copies(&self, pending: &PendingCopies) -> Result<BTreeMap<Digest, u64>, RegistryError> {
+        let wanted: Vec<_> = pending.blobs.values().map(|copy| (copy.digest, copy.generation)).collect();
+        let existing = self.registry.blobs.existing_copies(&wanted).await?;
+        let absent =
+            pending.blobs.values().filter(|copy| !existing.contains(&(copy.digest, copy.generation)));
+        Ok(absent.map(|copy| (copy.digest, copy.size)).collect())
+    }
+
     /// Fetches missing blobs. Returns false if some of them have to be tried again.
-    async fn fetch(&self, pending: PendingCopies, started: Instant) -> Result<bool, RegistryError> {
-        let mut missing = BTreeMap::new();
-        for (digest, copy) in &pending.blobs {
-            if !self.registry.blobs.has_copy(digest, copy.generation).await? {
-                missing.insert(*digest, copy.size);
-            }
-        }
+    async fn fetch(
+        &self,
+        pending: PendingCopies,
+        mut missing: BTreeMap<Digest, u64>,
+        started: Instant,
+    ) -> Result<bool, RegistryError> {
         let sum = |sizes: &mut dyn Iterator<Item = u64>| sizes.fold(0, u64::saturating_add);
         let digests = Arc::new(pending.blobs.keys().copied().collect());
         let bytes = sum(&mut pending.blobs.values().map(|copy| copy.size));

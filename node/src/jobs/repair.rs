@@ -25,7 +25,7 @@ use proto::identity::NodeId;
 use proto::upload::UploadId;
 use tokio_util::sync::CancellationToken;
 
-use self::schedule::{BlobSet, Role, sets_of_round};
+use self::schedule::{BlobSet, CheckResult, Role, Schedule};
 use node_core::adapters::copies::CopyService;
 use node_core::registry::RegistryError;
 use node_core::telemetry::log::error_chain;
@@ -51,29 +51,19 @@ pub(crate) struct Repair {
 impl Repair {
     /// Runs until `stop`. Cancel-safe.
     pub(crate) async fn run(self, stop: CancellationToken) {
-        let (mut round, mut layout) = (0_u32, None);
+        let mut schedule = Schedule::default();
         loop {
             let sets = tokio::select! {
                 () = stop.cancelled() => return,
                 // First reports the lost copies to the cluster, then creates the missing ones.
-                () = self.copies.blobs.damage_found() => [BlobSet::Damaged, BlobSet::TooFewCopies].as_slice(),
-                () = tokio::time::sleep(POLL_INTERVAL) => {
-                    let version = self.layout_version();
-                    let set = sets_of_round(round, self.role(), version != layout);
-                    if set == [BlobSet::All] {
-                        layout = version;
-                    }
-                    round = round.wrapping_add(1);
-                    set
-                }
+                () = self.copies.blobs.damage_found() => vec![BlobSet::Damaged, BlobSet::TooFewCopies],
+                () = tokio::time::sleep(POLL_INTERVAL) => schedule.next_round(self.role(), self.layout_version()),
             };
             for set in sets {
-                match stop.run_until_cancelled(self.check_blobs(*set)).await {
-                    Some(Err(error)) => {
-                        tracing::warn!(reason = %error_chain(&error), "cannot repair copies");
-                    }
-                    Some(Ok(0)) | None => {}
-                    Some(Ok(steps)) => tracing::info!(steps, "copies repaired"),
+                match stop.run_until_cancelled(self.check_blobs(set)).await {
+                    None => return,
+                    Some(Err(error)) => tracing::warn!(reason = %error_chain(&error), "cannot repair copies"),
+                    Some(Ok(result)) => schedule.record(set, result),
                 }
             }
         }
@@ -96,22 +86,28 @@ impl Repair {
         }
     }
 
-    /// Checks a set of blobs once, and returns the number of successful steps.
-    async fn check_blobs(&self, set: BlobSet) -> Result<usize, RegistryError> {
-        let (mut after, mut successful) = (None, 0);
+    /// Checks a set of blobs once, and carries out the steps that they need.
+    async fn check_blobs(&self, set: BlobSet) -> Result<CheckResult, RegistryError> {
+        let (mut after, mut result, mut successful) = (None, CheckResult::default(), 0);
         loop {
             let (blobs, next) = self.page(set, after.as_ref())?;
             let steps = self.plan(&blobs).await?;
+            result.blobs += blobs.len();
+            result.steps += steps.len();
             let steps = futures::stream::iter(steps.into_iter().map(|step| self.run_step(step)));
             let mut steps = steps.buffer_unordered(MAX_CONCURRENT_STEPS);
-            while let Some(result) = steps.next().await {
-                successful += usize::from(result);
+            while let Some(is_successful) = steps.next().await {
+                successful += usize::from(is_successful);
             }
-            match next {
-                Some(next) => after = Some(next),
-                None => return Ok(successful),
+            after = next;
+            if after.is_none() {
+                break;
             }
         }
+        if successful > 0 {
+            tracing::info!(steps = successful, "copies repaired");
+        }
+        Ok(result)
     }
 
     /// Returns the next blobs of a set, and the position of the next page.
@@ -153,12 +149,8 @@ impl Repair {
     }
 
     async fn plan(&self, blobs: &[(Digest, BlobRecord)]) -> Result<Vec<Step>, RegistryError> {
-        let mut files: BTreeSet<(Digest, UploadId)> = BTreeSet::new();
-        for (digest, record) in blobs {
-            if self.copies.blobs.has_copy(digest, record.generation).await? {
-                files.insert((*digest, record.generation));
-            }
-        }
+        let copies: Vec<_> = blobs.iter().map(|(digest, record)| (*digest, record.generation)).collect();
+        let files = self.copies.blobs.existing_copies(&copies).await?;
         let (placement, now_ms) = {
             let reader = self.metadata.read_local()?;
             (PlacementNodes::read(&reader)?, state::log_time(&reader)?)
