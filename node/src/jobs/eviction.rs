@@ -5,6 +5,8 @@
 //! linearizable read after the files were listed, so an edge without contact deletes nothing. If the repair job counts
 //! on a copy at the same moment, it finds the file missing and reports that.
 
+mod schedule;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -19,6 +21,7 @@ use proto::digest::Digest;
 use proto::identity::NodeId;
 use tokio_util::sync::CancellationToken;
 
+use self::schedule::SinceScan;
 use node_core::registry::RegistryError;
 use node_core::registry::prefetch::PinnedBlobsCache;
 use node_core::telemetry::log::error_chain;
@@ -26,12 +29,8 @@ use node_core::telemetry::log::error_chain;
 /// Time between checks of the free disk space and of new copies. Writes between two checks must fit into the headroom,
 /// the disk space that is kept free.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// Longest time between two scans of all files. Needed because layouts and records change too.
-const MAX_SCAN_INTERVAL: Duration = Duration::from_secs(600);
 /// Delay after a failed scan, such as one without contact to the cluster.
 const RETRY_DELAY: Duration = Duration::from_secs(10);
-/// Shortest time from one scan's start to the next, as a multiple of the scan's duration.
-const IDLE_FACTOR: u32 = 10;
 /// Default limit of the cache: the volume's size divided by this.
 const DEFAULT_LIMIT_DIVISOR: u64 = 10;
 
@@ -48,8 +47,8 @@ pub(crate) struct CacheEviction {
 struct LastPass {
     started: Instant,
     duration: Duration,
-    /// Number of copies received before the scan.
-    received: u64,
+    /// Number of files, cached or not.
+    files: u32,
     /// Blobs that prefetch rules kept on this node.
     pinned: Arc<BTreeSet<Digest>>,
 }
@@ -70,63 +69,89 @@ impl CacheEviction {
     async fn run_once(&self, last: &mut Option<LastPass>) -> Result<(), RegistryError> {
         // The prefetch job has not run yet, so the copies that must stay are unknown.
         let Some(pinned) = self.pins.get().map(|pinned| pinned.digests.clone()) else { return Ok(()) };
-        let received = self.blobs.metrics().copies_received.get();
-        let cached = self.blobs.metrics().cache_bytes.load(Ordering::Relaxed);
+        let metrics = self.blobs.metrics();
+        let new_bytes = metrics.uncounted_bytes.load(Ordering::Relaxed);
+        let cached = metrics.cache_bytes.load(Ordering::Relaxed);
         // Copies may have become evictable since the last scan, which matters as soon as a write needs their space.
-        let is_full = self.blobs.metrics().shortage_bytes.load(Ordering::Relaxed) > 0;
+        let is_full = metrics.shortage_bytes.load(Ordering::Relaxed) > 0;
         if let Some(last) = last.as_mut().filter(|last| last.pinned == pinned) {
             // With the same `Arc`, later comparisons need not read the sets.
             last.pinned = Arc::clone(&pinned);
         }
-        let may_change = last.as_ref().is_none_or(|last| {
-            let since = last.started.elapsed();
-            let is_changed = is_full || received != last.received || pinned != last.pinned;
-            (is_changed || since >= MAX_SCAN_INTERVAL) && since >= last.duration * IDLE_FACTOR
-        });
-        if !may_change && cached == 0 {
+        let since =
+            last.as_ref().map_or(SinceScan { is_urgent: true, ..SinceScan::default() }, |last| SinceScan {
+                elapsed: last.started.elapsed(),
+                scan_duration: last.duration,
+                scanned_files: last.files,
+                new_bytes,
+                is_urgent: is_full || pinned != last.pinned,
+            });
+        if !since.may_scan_be_due() && cached == 0 {
             return Ok(());
         }
         let space = self.blobs.volume_space().await?;
-        let shortage = self.blobs.metrics().shortage_bytes.swap(0, Ordering::Relaxed);
+        let shortage = metrics.shortage_bytes.swap(0, Ordering::Relaxed);
         // A write that would not fit even into an empty cache must not cost any cached copy.
-        let shortage = if shortage <= cached { shortage } else { 0 };
+        let shortage = if shortage <= metrics.max_cache_bytes() { shortage } else { 0 };
         let needed_bytes = space.headroom().saturating_sub(space.free).max(shortage);
-        if may_change || (needed_bytes > 0 && cached > 0) {
+        let limit_bytes = self.limit.unwrap_or(space.size / DEFAULT_LIMIT_DIVISOR);
+        let room_bytes = limit_bytes.saturating_sub(cached).min(space.free.saturating_sub(space.headroom()));
+        if since.is_scan_due(room_bytes) || (needed_bytes > 0 && cached > 0) {
             let started = Instant::now();
-            self.evict(self.limit.unwrap_or(space.size / DEFAULT_LIMIT_DIVISOR), needed_bytes, &pinned)
-                .await?;
-            *last = Some(LastPass { started, duration: started.elapsed(), received, pinned });
+            let (cached_files, files) = self.find_cached(&pinned).await?;
+            self.evict(&cached_files, limit_bytes, needed_bytes, &pinned).await?;
+            metrics.uncounted_bytes.fetch_sub(new_bytes, Ordering::Relaxed);
+            *last = Some(LastPass { started, duration: started.elapsed(), files, pinned });
         }
         Ok(())
     }
 
+    /// Returns the files that belong to the cache, and the number of all files. Holds one shard at a time, because a
+    /// node may have millions of files that it must keep.
+    async fn find_cached(&self, pinned: &BTreeSet<Digest>) -> Result<(Vec<StoredFile>, u32), RegistryError> {
+        let placement = PlacementNodes::read(&self.metadata.read().await?)?;
+        let (mut cached, mut count) = (Vec::new(), 0_u32);
+        for shard in Shard::all() {
+            for file in self.blobs.files_in(shard).await? {
+                count = count.saturating_add(1);
+                if cache::keep_reason(self.node, &placement, &self.local_copy(&file, pinned).await?).is_none()
+                {
+                    cached.push(file);
+                }
+            }
+        }
+        Ok((cached, count))
+    }
+
+    /// Adds the blob's record to a file. Yields now and then, since it is called for many files in a row.
+    async fn local_copy(
+        &self,
+        file: &StoredFile,
+        pinned: &BTreeSet<Digest>,
+    ) -> Result<LocalCopy, RegistryError> {
+        tokio::task::consume_budget().await;
+        Ok(LocalCopy {
+            digest: file.digest,
+            generation: file.generation,
+            bytes: file.size,
+            last_use_ms: file.last_use_ms,
+            record: state::blob::blob(&self.metadata.read_local()?, &file.digest)?,
+            is_pinned: pinned.contains(&file.digest),
+        })
+    }
+
+    /// Deletes those of `files` that the plan chooses. The plan uses state that is newer than the list of files.
     async fn evict(
         &self,
+        files: &[StoredFile],
         limit_bytes: u64,
         needed_bytes: u64,
         pinned: &BTreeSet<Digest>,
     ) -> Result<(), RegistryError> {
-        let mut shards = Vec::new();
-        for shard in Shard::all() {
-            shards.push(self.blobs.files_in(shard).await?);
-        }
         let placement = PlacementNodes::read(&self.metadata.read().await?)?;
-        let (mut files, mut copies): (Vec<StoredFile>, Vec<LocalCopy>) = (Vec::new(), Vec::new());
-        for file in shards.into_iter().flatten() {
-            let copy = LocalCopy {
-                digest: file.digest,
-                generation: file.generation,
-                bytes: file.size,
-                last_use_ms: file.last_use_ms,
-                record: state::blob::blob(&self.metadata.read_local()?, &file.digest)?,
-                is_pinned: pinned.contains(&file.digest),
-            };
-            // The plan checks this again. Doing it here saves the memory for the records of all files.
-            if cache::keep_reason(self.node, &placement, &copy).is_none() {
-                files.push(file);
-                copies.push(copy);
-            }
-            tokio::task::consume_budget().await;
+        let mut copies = Vec::with_capacity(files.len());
+        for file in files {
+            copies.push(self.local_copy(file, pinned).await?);
         }
         let input = EvictionInput {
             node: self.node,

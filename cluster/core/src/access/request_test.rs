@@ -42,7 +42,11 @@ fn decide_with<'p>(
     anonymous_pull: bool,
     policies: &Policies<'p>,
 ) -> Decision<'p> {
-    decide(&Request { caller, permission, build_context: &Context::default }, &settings(anonymous_pull), policies)
+    decide(
+        &Request { caller, permission, build_context: &Context::default },
+        &settings(anonymous_pull),
+        policies,
+    )
 }
 
 /// Decides without any policies.

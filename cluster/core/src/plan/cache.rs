@@ -14,6 +14,10 @@ use proto::upload::UploadId;
 use super::placement::PlacementNodes;
 use crate::record::BlobRecord;
 
+/// A cache that exceeds its limit shrinks to the limit minus the limit divided by this. Otherwise each new copy would
+/// need another eviction, which reads all files of the node.
+const SLACK_DIVISOR: u64 = 50;
+
 /// Complete copy of a blob on this node's disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LocalCopy {
@@ -93,8 +97,10 @@ pub fn plan_eviction(input: &EvictionInput<'_>) -> Plan {
     cached.sort_by_key(|(index, copy)| (copy.is_pinned, copy.last_use_ms, *index));
     let cache_bytes = cached.iter().fold(0u64, |sum, (_, copy)| sum.saturating_add(copy.bytes));
     let mut plan = Plan { cache_bytes, ..Plan::default() };
+    let slack_bytes = if cache_bytes > input.limit_bytes { input.limit_bytes / SLACK_DIVISOR } else { 0 };
+    let target_bytes = input.limit_bytes - slack_bytes;
     for (index, copy) in cached {
-        let reason = if !copy.is_pinned && cache_bytes - plan.evicted_bytes > input.limit_bytes {
+        let reason = if !copy.is_pinned && cache_bytes - plan.evicted_bytes > target_bytes {
             Reason::OverLimit
         } else if plan.evicted_bytes < input.needed_bytes {
             Reason::DiskFull
@@ -184,7 +190,8 @@ mod tests {
             // The last eviction was necessary.
             if let Some(last) = evicted.last() {
                 let before = plan.evicted_bytes - copies[*last].bytes;
-                prop_assert!(plan.cache_bytes - before > limit_bytes || before < needed_bytes);
+                let is_too_large = plan.cache_bytes > limit_bytes && (plan.cache_bytes - before) * 100 > limit_bytes * 98;
+                prop_assert!(is_too_large || before < needed_bytes);
             }
             prop_assert_eq!(plan_eviction(&input), plan);
         }
@@ -199,6 +206,23 @@ mod tests {
         assert_eq!(keep_reason(node(9), &placement, &cached), None);
         let few = copy(1, &[1, 2], false, 10, 0);
         assert_eq!(keep_reason(node(9), &placement, &few), Some(Reason::TooFewCopies));
+    }
+
+    #[test]
+    fn a_cache_above_its_limit_shrinks_to_98_percent_of_it() {
+        let copies: Vec<_> = (0..101).map(|number| copy(number, &[1, 2, 3], false, 10, 0)).collect();
+        let placement = placement();
+        let evicted_bytes = |limit_bytes| {
+            let input = EvictionInput {
+                node: node(9),
+                placement: &placement,
+                copies: &copies,
+                limit_bytes,
+                needed_bytes: 0,
+            };
+            plan_eviction(&input).evicted_bytes
+        };
+        assert_eq!((evicted_bytes(1010), evicted_bytes(1000)), (0, 30));
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt as _;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
@@ -158,6 +159,7 @@ impl Transfer {
         disk.replace(&self.paths.data, list, &self.copy)?;
         self.state.lock().phase = Phase::Finished;
         disk.volume.metrics.copies_received.add(1);
+        disk.volume.metrics.uncounted_bytes.fetch_add(self.copy.size, Ordering::Relaxed);
         Ok(self.copy)
     }
 

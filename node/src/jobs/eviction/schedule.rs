@@ -1,0 +1,66 @@
+//! Decides when the eviction scans all files again. A scan takes time for each file of the node, cached or not.
+
+use std::time::Duration;
+
+/// Longest time between two scans. Needed because layouts and records change too.
+const MAX_SCAN_INTERVAL: Duration = Duration::from_secs(600);
+/// Shortest time from one scan's start to the next, as a multiple of the scan's duration.
+const IDLE_FACTOR: u32 = 10;
+/// Time for each file between two scans that only update the size of the cache. A scan needs about 10 µs for a file.
+const INTERVAL_PER_FILE: Duration = Duration::from_millis(10);
+
+/// The last scan, and what has happened since its start.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct SinceScan {
+    pub(super) elapsed: Duration,
+    pub(super) scan_duration: Duration,
+    pub(super) scanned_files: u32,
+    /// Size of the copies that were received since. The cache has grown by at most this much.
+    pub(super) new_bytes: u64,
+    /// Whether a write lacks space, or prefetch rules keep other copies.
+    pub(super) is_urgent: bool,
+}
+
+impl SinceScan {
+    /// Whether a scan may be due. If not, the free space need not be measured for [`Self::is_scan_due`].
+    pub(super) fn may_scan_be_due(&self) -> bool {
+        self.is_scan_due(0)
+    }
+
+    /// Whether to scan now. `room_bytes`: how much the cache may grow before a copy must be deleted.
+    pub(super) fn is_scan_due(&self, room_bytes: u64) -> bool {
+        let is_size_outdated = self.new_bytes > 0 && self.elapsed >= INTERVAL_PER_FILE * self.scanned_files;
+        let may_be_too_large = self.new_bytes > room_bytes;
+        (self.is_urgent || may_be_too_large || is_size_outdated || self.elapsed >= MAX_SCAN_INTERVAL)
+            && self.elapsed >= self.scan_duration * IDLE_FACTOR
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// `seconds` after a scan of 50,000 files that took one second.
+    fn since(seconds: u64, new_bytes: u64) -> SinceScan {
+        let (elapsed, scan_duration) = (Duration::from_secs(seconds), Duration::from_secs(1));
+        SinceScan { elapsed, scan_duration, scanned_files: 50_000, new_bytes, is_urgent: false }
+    }
+
+    #[test]
+    fn new_copies_that_fit_wait_for_a_time_that_grows_with_the_files() {
+        assert!(!since(499, 100).is_scan_due(100) && since(500, 100).is_scan_due(100));
+        assert!(SinceScan { scanned_files: 1000, ..since(10, 100) }.is_scan_due(100));
+    }
+
+    #[test]
+    fn new_copies_that_may_not_fit_and_urgent_changes_wait_only_for_the_idle_time() {
+        assert!(!since(9, 101).is_scan_due(100) && since(10, 101).is_scan_due(100));
+        let urgent = |seconds| SinceScan { is_urgent: true, ..since(seconds, 0) };
+        assert!(!urgent(9).is_scan_due(100) && urgent(10).is_scan_due(100));
+    }
+
+    #[test]
+    fn without_changes_a_scan_is_due_every_ten_minutes() {
+        assert!(!since(599, 0).may_scan_be_due() && since(600, 0).is_scan_due(u64::MAX));
+    }
+}
