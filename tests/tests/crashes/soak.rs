@@ -38,13 +38,15 @@ fn memory_and_descriptors_stay_where_they_are_under_mixed_load() {
     let pause = length * options.pushers as u32 / MAX_IMAGES;
     let load = Load::start_paced(&rig.clients(), options, &rig.journal, pause);
     let began = Instant::now();
+    let cpu_before: Vec<_> = rig.cluster.nodes.iter().map(|node| node.usage().cpu).collect();
     let mut samples = Vec::new();
     while began.elapsed() < length {
         samples.push((began.elapsed(), measure(&rig.cluster.nodes, length / SAMPLES)));
     }
     let tally = load.stop();
     let (mut leaks, mut grows) = (false, false);
-    for place in 0..rig.cluster.nodes.len() {
+    for (place, node) in rig.cluster.nodes.iter().enumerate() {
+        let cpu = 100.0 * (node.usage().cpu - cpu_before[place]).div_duration_f64(began.elapsed());
         let of = |(at, states): &(Duration, Vec<(u64, usize)>)| (at.as_secs_f64() / 3600.0, states[place]);
         let settled: Vec<_> = samples.iter().skip(samples.len() / 4).map(of).collect();
         let slope = slope(settled.iter().map(|(hours, state)| (*hours, state.0 as f64 / f64::from(1 << 20))));
@@ -55,7 +57,8 @@ fn memory_and_descriptors_stay_where_they_are_under_mixed_load() {
         report(
             "soak",
             &format!(
-                "node {place}: {memory} MiB resident, {slope:+.1} MiB/h; descriptors {early} then {late}"
+                "node {place}: {memory} MiB resident, {slope:+.1} MiB/h; descriptors {early} then {late}; \
+                 {cpu:.1} % of a core"
             ),
         );
         let curve: Vec<_> = samples.iter().map(|(_, states)| states[place].0 >> 20).collect();
