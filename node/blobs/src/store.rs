@@ -138,7 +138,7 @@ impl BlobStore {
     /// copy. Does not check whether the finished copy already exists: try [`BlobStore::open_copy`] first.
     ///
     /// # Errors
-    /// [`BlobError::Full`] if the missing part does not fit, after 5 s if something can be evicted;
+    /// [`BlobError::Full`] if the missing part does not fit, after 5 s if something may be evictable;
     /// [`BlobError::VolumeFailed`]; [`BlobError::WrongPiece`] if the same generation is being received with another
     /// size or root. Dropping the future is safe.
     pub async fn receive(&self, copy: BlobCopy) -> Result<IncomingCopy, BlobError> {

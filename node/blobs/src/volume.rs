@@ -134,7 +134,7 @@ impl Volume {
         Ok(needed.saturating_sub(available))
     }
 
-    /// Sleeps shortly so that copies can be evicted. Returns false, without sleeping, if nothing can be evicted or
+    /// Sleeps shortly so that copies can be evicted. Returns false, without sleeping, if the cache seems empty or
     /// [`EVICTION_TIMEOUT`] has passed since `began`.
     pub(crate) async fn wait_for_eviction(&self, began: Instant) -> bool {
         let can_evict = self.can_evict(began);
@@ -154,7 +154,7 @@ impl Volume {
     }
 
     fn can_evict(&self, began: Instant) -> bool {
-        self.metrics.max_cache_bytes() > 0 && began.elapsed() < EVICTION_TIMEOUT
+        self.metrics.estimated_cache_bytes() > 0 && began.elapsed() < EVICTION_TIMEOUT
     }
 
     pub(crate) fn measure(&self) -> Result<VolumeSpace, BlobError> {

@@ -20,7 +20,7 @@ const MIN_LENGTH_FOR_GROWTH: Duration = Duration::from_secs(1800);
 const CACHE_FILLING_IMAGES: usize = 24_000;
 /// Maximum growth of the number of open files in the second half of the run.
 const MAX_FILE_GROWTH: usize = 200;
-/// Maximum number of images in a run of any length. They take about 12 GB on the three nodes.
+/// Maximum number of images of the mixed load, however long it runs. They take about 12 GB on the three nodes.
 const MAX_IMAGES: u32 = 5000;
 /// Number of measurements in a run.
 const SAMPLES: u32 = 40;

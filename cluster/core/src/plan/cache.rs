@@ -14,8 +14,8 @@ use proto::upload::UploadId;
 use super::placement::PlacementNodes;
 use crate::record::BlobRecord;
 
-/// A cache that exceeds its limit shrinks to the limit minus the limit divided by this. Otherwise each new copy would
-/// need another eviction, which reads all files of the node.
+/// A cache above its limit shrinks to 98 % of the limit, which is 1/50 less. Otherwise each new copy would need another
+/// eviction, which lists all files of the node.
 const SLACK_DIVISOR: u64 = 50;
 
 /// Complete copy of a blob on this node's disk.

@@ -1,6 +1,9 @@
-//! Decides when the eviction scans all files again. A scan takes time for each file of the node, cached or not.
+//! Decides when the eviction scans all files again, and how much space it must free. A scan takes time for each file of
+//! the node, cached or not.
 
 use std::time::Duration;
+
+use blobs::VolumeSpace;
 
 /// Longest time between two scans. Needed because layouts and records change too.
 const MAX_SCAN_INTERVAL: Duration = Duration::from_secs(600);
@@ -15,7 +18,7 @@ pub(super) struct SinceScan {
     pub(super) elapsed: Duration,
     pub(super) scan_duration: Duration,
     pub(super) scanned_files: u32,
-    /// Size of the copies that were received since. The cache has grown by at most this much.
+    /// Size of the copies that were received since. Those that this node need not keep belong to the cache.
     pub(super) new_bytes: u64,
     /// Whether a write lacks space, or prefetch rules keep other copies.
     pub(super) is_urgent: bool,
@@ -36,9 +39,23 @@ impl SinceScan {
     }
 }
 
+/// Returns the bytes to free for pushes. `shortage`: the bytes that a waiting write lacks. A write that would not fit
+/// even into an empty cache must not cost any cached copy.
+pub(super) fn needed_bytes(space: &VolumeSpace, shortage: u64, cache_bytes: u64) -> u64 {
+    let shortage = if shortage <= cache_bytes { shortage } else { 0 };
+    space.headroom().saturating_sub(space.free).max(shortage)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_write_that_cannot_fit_frees_nothing() {
+        let space = VolumeSpace { size: 2000, free: 1000 };
+        assert_eq!((needed_bytes(&space, 300, 300), needed_bytes(&space, 301, 300)), (300, 0));
+        assert_eq!(needed_bytes(&VolumeSpace { free: 40, ..space }, 301, 300), 60);
+    }
 
     /// `seconds` after a scan of 50,000 files that took one second.
     fn since(seconds: u64, new_bytes: u64) -> SinceScan {

@@ -8,11 +8,11 @@ const OWN_CHECK_ROUNDS_IF_DRAINING: u64 = 5;
 /// keep a copy), and other nodes keep their copies until every home has the blob. Without this check, a drained node
 /// might never become empty.
 const FULL_CHECK_ROUNDS: u64 = 600;
-/// A check of this node's copies that found nothing to do pauses for one round for each this many copies. Checking a
-/// blob takes about 10 µs.
+/// If a check of this node's copies found no work, the next one waits. Each this many copies add one round to the
+/// pause. Checking a copy takes about 10 µs.
 const OWN_COPIES_PER_ROUND: u64 = 200;
-/// The same for the blobs with too few copies, which are many while a node is away. Their pause is much shorter,
-/// because it delays the last copy of new blobs.
+/// Like [`OWN_COPIES_PER_ROUND`], for the blobs with too few copies. There are many of them while a node is away. This
+/// pause is much shorter, because it delays the repair of new blobs.
 const TOO_FEW_COPIES_PER_ROUND: u64 = 10_000;
 /// Longest pause. The next check of this node's copies then follows 300 rounds after the last one.
 const MAX_PAUSE_ROUNDS: u64 = 299;
