@@ -59,7 +59,8 @@ fn not_passed(sandbox: &Sandbox, repository: &str) -> Vec<(String, String)> {
     assert!(finished.status.success(), "{}\n{}", finished.status, finished.stderr);
     // The program also exits with success if it could not read its configuration. Then it writes no reports.
     for file in ["results.yaml", "junit.xml", "report.html"] {
-        let report = std::fs::read_to_string(folder.join(file)).expect("a report");
+        // Read as bytes, because a report is not always valid UTF-8.
+        let report = std::fs::read(folder.join(file)).expect("a report");
         assert!(!report.is_empty(), "{file} is empty");
     }
     results
