@@ -24,7 +24,7 @@ use crate::scrub::{self, Scrub};
 use crate::upload::{self, OpenUpload, Upload, UploadOwner, Uploads};
 use crate::volume::VolumeSpace;
 
-/// Number of files that one blocking task checks for. Limited, because a node that stops waits for the task.
+/// Number of files that one blocking task checks. Limited, because a node that stops waits for the task.
 const CHECKS_PER_TASK: usize = 256;
 
 #[derive(Clone, Debug)]
@@ -214,8 +214,8 @@ impl BlobStore {
         Ok(!self.existing_copies(&[(*digest, generation)]).await?.is_empty())
     }
 
-    /// Returns those of `copies` whose file exists, or [`BlobError::Io`]. Several times faster than
-    /// [`BlobStore::has_copy`] for each, which spends most of its time on passing the check to another thread.
+    /// Returns those of `copies` whose file exists, or [`BlobError::Io`]. Checks them in batches, because
+    /// passing a check to another thread takes longer than the check.
     pub async fn existing_copies(
         &self,
         copies: &[(Digest, UploadId)],

@@ -91,14 +91,14 @@ impl CacheEviction {
         }
         let space = self.blobs.volume_space().await?;
         let shortage = metrics.shortage_bytes.swap(0, Ordering::Relaxed);
-        let needed_bytes = |cache_bytes| schedule::needed_bytes(&space, shortage, cache_bytes);
+        let bytes_to_free = |cache_bytes| schedule::needed_bytes(&space, shortage, cache_bytes);
         let limit_bytes = self.limit.unwrap_or(space.size / DEFAULT_LIMIT_DIVISOR);
         let room_bytes = limit_bytes.saturating_sub(cached).min(space.free.saturating_sub(space.headroom()));
-        if since.is_scan_due(room_bytes) || (needed_bytes(metrics.estimated_cache_bytes()) > 0 && cached > 0)
+        if since.is_scan_due(room_bytes) || (bytes_to_free(metrics.estimated_cache_bytes()) > 0 && cached > 0)
         {
             let started = Instant::now();
             let (cached_files, files) = self.find_cached(&pinned).await?;
-            let needed_bytes = needed_bytes(cached_files.iter().map(|file| file.size).sum());
+            let needed_bytes = bytes_to_free(cached_files.iter().map(|file| file.size).sum());
             self.evict(&cached_files, limit_bytes, needed_bytes, &pinned).await?;
             metrics.uncounted_bytes.fetch_sub(new_bytes, Ordering::Relaxed);
             *last = Some(LastPass { started, duration: started.elapsed(), files, pinned });

@@ -16,7 +16,7 @@ const MINUTES_VARIABLE: &str = "SHOAL_TEST_SOAK_MINUTES";
 const MAX_MEMORY_GROWTH: f64 = 10.0;
 /// Shortest run in which the growth of memory is checked.
 const MIN_LENGTH_FOR_GROWTH: Duration = Duration::from_secs(1800);
-/// Number of small images that fill the caches of a node. Until they are full, memory grows with every push.
+/// Number of small images that are pushed first. They fill the caches of pushes before growth is measured.
 const CACHE_FILLING_IMAGES: usize = 24_000;
 /// Maximum growth of the number of open files in the second half of the run.
 const MAX_FILE_GROWTH: usize = 200;

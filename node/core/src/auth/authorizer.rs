@@ -192,12 +192,12 @@ impl Authorizer {
         &self,
         identity: &Identity,
         policies: &CollectedPolicies,
-        context: impl Fn() -> Context,
+        client_context: impl Fn() -> Context,
         permission: &Permission,
         map_decision: impl FnOnce(&Decision<'_>) -> T,
     ) -> T {
         let build_context = || {
-            let mut context = context();
+            let mut context = client_context();
             for (key, value) in &policies.resource_tags {
                 context.insert(ConditionKey::ResourceTag(key.to_string()), value.to_string());
             }

@@ -9,7 +9,7 @@ use blobs::VolumeSpace;
 const MAX_SCAN_INTERVAL: Duration = Duration::from_secs(600);
 /// Shortest time from one scan's start to the next, as a multiple of the scan's duration.
 const IDLE_FACTOR: u32 = 10;
-/// Time for each file between two scans that only update the size of the cache. A scan needs about 10 µs for a file.
+/// While new copies fit, a scan only updates the size of the cache. It then waits this time for each file of the node.
 const INTERVAL_PER_FILE: Duration = Duration::from_millis(10);
 
 /// The last scan, and what has happened since its start.
@@ -20,7 +20,7 @@ pub(super) struct SinceScan {
     pub(super) scanned_files: u32,
     /// Size of the copies that were received since. Those that this node need not keep belong to the cache.
     pub(super) new_bytes: u64,
-    /// Whether a write lacks space, or prefetch rules keep other copies.
+    /// Whether a write lacks space, or the set of prefetched blobs has changed.
     pub(super) is_urgent: bool,
 }
 

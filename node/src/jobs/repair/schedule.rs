@@ -8,8 +8,8 @@ const OWN_CHECK_ROUNDS_IF_DRAINING: u64 = 5;
 /// keep a copy), and other nodes keep their copies until every home has the blob. Without this check, a drained node
 /// might never become empty.
 const FULL_CHECK_ROUNDS: u64 = 600;
-/// If a check of this node's copies found no work, the next one waits. Each this many copies add one round to the
-/// pause. Checking a copy takes about 10 µs.
+/// If a check of this node's copies found no work, the next one waits. The pause in rounds is the number of copies
+/// divided by this.
 const OWN_COPIES_PER_ROUND: u64 = 200;
 /// Like [`OWN_COPIES_PER_ROUND`], for the blobs with too few copies. There are many of them while a node is away. This
 /// pause is much shorter, because it delays the repair of new blobs.
