@@ -162,6 +162,23 @@ impl Disk {
         Ok(existing)
     }
 
+    /// Returns the files of those `copies` that exist.
+    pub(crate) fn files_of(&self, copies: Vec<(Digest, UploadId)>) -> Result<Vec<StoredFile>, BlobError> {
+        copies.into_iter().filter_map(|key| self.stored_file(key).transpose()).collect()
+    }
+
+    fn stored_file(
+        &self,
+        key @ (digest, generation): (Digest, UploadId),
+    ) -> Result<Option<StoredFile>, BlobError> {
+        let Some(found) = metadata_if_exists(&self.layout.copy(&digest, generation))? else {
+            return Ok(None);
+        };
+        let last_use_ms =
+            self.verification_cache.last_use_ms(&key).max(found.modified().map_or(0, unix_millis));
+        Ok(Some(StoredFile { digest, generation, size: found.len(), inode: found.ino(), last_use_ms }))
+    }
+
     /// Lists all copies in a shard, sorted.
     pub(crate) fn list(&self, shard: Shard) -> Result<Vec<StoredFile>, BlobError> {
         let path = self.layout.shard(shard);
@@ -181,9 +198,8 @@ impl Disk {
             let only_list = StoredFile { digest, generation, size: 0, inode: 0, last_use_ms };
             let file = files.entry(key).or_insert(only_list);
             let is_list = name.as_encoded_bytes().ends_with(b".pieces");
-            if !is_list && let Some(found) = metadata_if_exists(&path.join(&name))? {
-                let last_use_ms = last_use_ms.max(found.modified().map_or(0, unix_millis));
-                *file = StoredFile { size: found.len(), inode: found.ino(), last_use_ms, ..only_list };
+            if !is_list && let Some(found) = self.stored_file(key)? {
+                *file = found;
             }
         }
         Ok(files.into_values().collect())

@@ -185,7 +185,7 @@ async fn all_who_ask_for_one_copy_share_it() {
         futures::future::try_join_all(handles.iter().map(IncomingCopy::finish)).await.expect("one copy");
     assert!(finished.iter().all(|copy| *copy == remote.copy));
     assert_eq!(test.store.metrics().copies_received.get(), 1);
-    assert_eq!(test.store.metrics().estimated_cache_bytes(), remote.copy.size);
+    assert_eq!(test.store.take_received_copies(), Some(vec![remote.copy]));
     assert_eq!(test.read(&remote.copy).await.expect("the copy is intact"), remote.content);
     let changed = BlobCopy { size: 5, ..remote.copy };
     let _running = test.store.receive(remote.copy).await.expect("the transfer starts again");

@@ -22,6 +22,7 @@ mod path;
 mod pieces;
 mod quarantine;
 mod reader;
+mod received_copies;
 mod root;
 mod scrub;
 mod store;

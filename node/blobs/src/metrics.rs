@@ -27,9 +27,6 @@ pub struct Metrics {
     pub evicted_bytes: Counter,
     /// Bytes that [`crate::BlobStore::evict`] could remove, as its caller last counted them.
     pub cache_bytes: AtomicU64,
-    /// Size of the copies that were received since `cache_bytes` was counted. Some of them may belong to the cache.
-    /// The next count subtracts them.
-    pub uncounted_bytes: AtomicU64,
     /// Bytes of free space that were lacking when a copy did not fit. The eviction of cached copies resets the number.
     pub shortage_bytes: AtomicU64,
     /// Calls of fsync and fdatasync.
@@ -43,13 +40,6 @@ pub struct Metrics {
     pub uploads_expired: Counter,
     /// Whether a failed fsync put the volume out of use.
     pub volume_failed: AtomicBool,
-}
-
-impl Metrics {
-    /// Estimates the bytes that [`crate::BlobStore::evict`] could remove now. Assumes that all new copies are cached.
-    pub fn estimated_cache_bytes(&self) -> u64 {
-        self.cache_bytes.load(Ordering::Relaxed).saturating_add(self.uncounted_bytes.load(Ordering::Relaxed))
-    }
 }
 
 /// A number that only increases.

@@ -22,6 +22,7 @@ use crate::path::Shard;
 use crate::reader::Reader;
 use crate::scrub::{self, Scrub};
 use crate::upload::{self, OpenUpload, Upload, UploadOwner, Uploads};
+use crate::verification_cache::Key;
 use crate::volume::VolumeSpace;
 
 /// Number of files that one blocking task checks. Limited, because a node that stops waits for the task.
@@ -214,18 +215,37 @@ impl BlobStore {
         Ok(!self.existing_copies(&[(*digest, generation)]).await?.is_empty())
     }
 
-    /// Returns those of `copies` whose file exists, or [`BlobError::Io`]. Checks them in batches, because
-    /// passing a check to another thread takes longer than the check.
+    /// Returns those of `copies` whose file exists, or [`BlobError::Io`].
     pub async fn existing_copies(
         &self,
         copies: &[(Digest, UploadId)],
     ) -> Result<BTreeSet<(Digest, UploadId)>, BlobError> {
-        let mut existing = BTreeSet::new();
+        Ok(self.in_batches(copies, Disk::existing).await?.into_iter().collect())
+    }
+
+    /// Returns the files of those `copies` that exist, or [`BlobError::Io`].
+    pub async fn files_of(&self, copies: &[(Digest, UploadId)]) -> Result<Vec<StoredFile>, BlobError> {
+        self.in_batches(copies, Disk::files_of).await
+    }
+
+    /// Calls `check` for batches of `copies`, because passing a check to another thread takes longer than the check.
+    async fn in_batches<T: Send + 'static>(
+        &self,
+        copies: &[Key],
+        check: fn(&Disk, Vec<Key>) -> Result<Vec<T>, BlobError>,
+    ) -> Result<Vec<T>, BlobError> {
+        let mut results = Vec::new();
         for batch in copies.chunks(CHECKS_PER_TASK) {
             let (disk, batch) = (Arc::clone(&self.disk), batch.to_vec());
-            existing.extend(self.disk.blocking(move || disk.existing(batch)).await?);
+            results.extend(self.disk.blocking(move || check(&disk, batch)).await?);
         }
-        Ok(existing)
+        Ok(results)
+    }
+
+    /// Returns the copies that were received from other nodes since the last call; `None` if they were too many to
+    /// remember. Supports one caller.
+    pub fn take_received_copies(&self) -> Option<Vec<BlobCopy>> {
+        self.disk.received_copies.take()
     }
 
     /// Opens a copy that this node may have evicted. A missing copy is `None` and is not marked as damaged.

@@ -154,7 +154,7 @@ impl Volume {
     }
 
     fn can_evict(&self, began: Instant) -> bool {
-        self.metrics.estimated_cache_bytes() > 0 && began.elapsed() < EVICTION_TIMEOUT
+        self.metrics.cache_bytes.load(Ordering::Relaxed) > 0 && began.elapsed() < EVICTION_TIMEOUT
     }
 
     pub(crate) fn measure(&self) -> Result<VolumeSpace, BlobError> {

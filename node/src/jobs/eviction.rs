@@ -1,10 +1,13 @@
 //! Limits the blob cache: copies that this node fetched for its clients and need not keep. Deletes some of them when
 //! the cache exceeds its limit or the disk gets full. `cluster_core::plan::cache` chooses them.
 //!
+//! The job finds the cached copies by listing all files now and then, and adds each new copy as it arrives.
+//!
 //! A copy is deleted only if the blob has all its required copies without it. The state for this check is read with a
 //! linearizable read after the files were listed, so an edge without contact deletes nothing. If the repair job counts
 //! on a copy at the same moment, it finds the file missing and reports that.
 
+mod index;
 mod schedule;
 
 use std::collections::BTreeSet;
@@ -12,16 +15,17 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use blobs::{BlobStore, Shard, StoredFile};
+use blobs::{BlobStore, Shard};
 use cluster::Metadata;
 use cluster_core::plan::cache::{self, EvictionInput, LocalCopy};
 use cluster_core::plan::placement::PlacementNodes;
+use cluster_core::record::BlobRecord;
 use cluster_core::state;
 use proto::digest::Digest;
 use proto::identity::NodeId;
 use tokio_util::sync::CancellationToken;
 
-use self::schedule::SinceScan;
+use self::index::{CacheIndex, CopyKey};
 use node_core::registry::RegistryError;
 use node_core::registry::prefetch::PinnedBlobsCache;
 use node_core::telemetry::log::error_chain;
@@ -29,7 +33,7 @@ use node_core::telemetry::log::error_chain;
 /// Time between checks of the free disk space and of new copies. Writes between two checks must fit into the headroom,
 /// the disk space that is kept free.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// Delay after a failed scan, such as one without contact to the cluster.
+/// Delay after a failure, such as one without contact to the cluster.
 const RETRY_DELAY: Duration = Duration::from_secs(10);
 /// Default limit of the cache: the volume's size divided by this.
 const DEFAULT_LIMIT_DIVISOR: u64 = 10;
@@ -43,12 +47,39 @@ pub(crate) struct CacheEviction {
     pub(crate) pins: PinnedBlobsCache,
 }
 
-/// Last scan of all files.
-struct LastPass {
+/// What the job knows about the cache.
+struct Cache {
+    index: CacheIndex,
+    /// Last listing of all files.
+    scan: LastRun,
+    /// Version of the layout during that listing.
+    layout_version: Option<u64>,
+    /// Whether `index` may lack cached copies.
+    is_incomplete: bool,
+    eviction: Option<LastEviction>,
+}
+
+#[derive(Clone, Copy)]
+struct LastRun {
     started: Instant,
     duration: Duration,
-    /// Number of files, cached or not.
-    files: u32,
+}
+
+impl LastRun {
+    fn since(started: Instant) -> Self {
+        Self { started, duration: started.elapsed() }
+    }
+
+    fn is_due(self, has_changed: bool) -> bool {
+        schedule::is_due(self.started.elapsed(), self.duration, has_changed)
+    }
+}
+
+/// Result of the last eviction. Prefetched copies can keep the cache above its limit, and another eviction is useless
+/// until one of these fields changes.
+struct LastEviction {
+    run: LastRun,
+    remaining_bytes: u64,
     /// Blobs that prefetch rules kept on this node.
     pinned: Arc<BTreeSet<Digest>>,
 }
@@ -56,102 +87,127 @@ struct LastPass {
 impl CacheEviction {
     /// Runs until `stop`. Cancel-safe.
     pub(crate) async fn run(self, stop: CancellationToken) {
-        let mut last = None;
+        let mut cache = None;
         while stop.run_until_cancelled(tokio::time::sleep(POLL_INTERVAL)).await.is_some() {
-            if let Some(Err(error)) = stop.run_until_cancelled(self.run_once(&mut last)).await {
-                tracing::warn!(reason = %error_chain(&error), "cannot check the blob cache");
-                stop.run_until_cancelled(tokio::time::sleep(RETRY_DELAY)).await;
+            match stop.run_until_cancelled(self.run_once(cache.take())).await {
+                None => return,
+                Some(Ok(updated)) => cache = Some(updated),
+                Some(Err(error)) => {
+                    tracing::warn!(reason = %error_chain(&error), "cannot check the blob cache");
+                    stop.run_until_cancelled(tokio::time::sleep(RETRY_DELAY)).await;
+                }
             }
         }
     }
 
-    /// Scans all files and deletes what the plan chooses, if there may be something to delete.
-    async fn run_once(&self, last: &mut Option<LastPass>) -> Result<(), RegistryError> {
-        // The prefetch job has not run yet, so the copies that must stay are unknown.
-        let Some(pinned) = self.pins.get().map(|pinned| pinned.digests.clone()) else { return Ok(()) };
-        let metrics = self.blobs.metrics();
-        let new_bytes = metrics.uncounted_bytes.load(Ordering::Relaxed);
-        let cached = metrics.cache_bytes.load(Ordering::Relaxed);
-        // Copies may have become evictable since the last scan, which matters as soon as a write needs their space.
-        let is_full = metrics.shortage_bytes.load(Ordering::Relaxed) > 0;
-        if let Some(last) = last.as_mut().filter(|last| last.pinned == pinned) {
-            // With the same `Arc`, later comparisons need not read the sets.
-            last.pinned = Arc::clone(&pinned);
+    /// Updates the size of the cache, and deletes copies if necessary.
+    async fn run_once(&self, cache: Option<Cache>) -> Result<Cache, RegistryError> {
+        let mut cache = match cache {
+            Some(cache) if !cache.scan.is_due(cache.is_incomplete) => cache,
+            _ => self.scan().await?,
+        };
+        self.add_new_copies(&mut cache).await?;
+        self.evict_if_needed(&mut cache).await?;
+        self.blobs.metrics().cache_bytes.store(cache.index.bytes(), Ordering::Relaxed);
+        Ok(cache)
+    }
+
+    /// Lists all files. Holds one shard at a time, because a node may have millions of files that it must keep.
+    async fn scan(&self) -> Result<Cache, RegistryError> {
+        let (started, mut index) = (Instant::now(), CacheIndex::default());
+        // The listing finds these copies too.
+        self.blobs.take_received_copies();
+        let layout_version = self.layout_version()?;
+        let placement = PlacementNodes::read(&self.metadata.read().await?)?;
+        for shard in Shard::all() {
+            for file in self.blobs.files_in(shard).await? {
+                self.add_copy(&mut index, &placement, (file.digest, file.generation), file.size).await?;
+            }
         }
-        let since =
-            last.as_ref().map_or(SinceScan { is_urgent: true, ..SinceScan::default() }, |last| SinceScan {
-                elapsed: last.started.elapsed(),
-                scan_duration: last.duration,
-                scanned_files: last.files,
-                new_bytes,
-                is_urgent: is_full || pinned != last.pinned,
-            });
-        if !since.may_scan_be_due() && cached == 0 {
-            return Ok(());
-        }
-        let space = self.blobs.volume_space().await?;
-        let shortage = metrics.shortage_bytes.swap(0, Ordering::Relaxed);
-        let bytes_to_free = |cache_bytes| schedule::needed_bytes(&space, shortage, cache_bytes);
-        let limit_bytes = self.limit.unwrap_or(space.size / DEFAULT_LIMIT_DIVISOR);
-        let room_bytes = limit_bytes.saturating_sub(cached).min(space.free.saturating_sub(space.headroom()));
-        if since.is_scan_due(room_bytes) || (bytes_to_free(metrics.estimated_cache_bytes()) > 0 && cached > 0)
-        {
-            let started = Instant::now();
-            let (cached_files, files) = self.find_cached(&pinned).await?;
-            let needed_bytes = bytes_to_free(cached_files.iter().map(|file| file.size).sum());
-            self.evict(&cached_files, limit_bytes, needed_bytes, &pinned).await?;
-            metrics.uncounted_bytes.fetch_sub(new_bytes, Ordering::Relaxed);
-            *last = Some(LastPass { started, duration: started.elapsed(), files, pinned });
+        Ok(Cache {
+            index,
+            scan: LastRun::since(started),
+            layout_version,
+            is_incomplete: false,
+            eviction: None,
+        })
+    }
+
+    /// Adds the copies that have arrived, and some that could not be evicted earlier.
+    async fn add_new_copies(&self, cache: &mut Cache) -> Result<(), RegistryError> {
+        let received = self.blobs.take_received_copies();
+        cache.is_incomplete |= received.is_none() || self.layout_version()? != cache.layout_version;
+        let mut copies = cache.index.take_undecided();
+        copies.extend(received.into_iter().flatten().map(|copy| ((copy.digest, copy.generation), copy.size)));
+        if !copies.is_empty() {
+            let placement = PlacementNodes::read(&self.metadata.read_local()?)?;
+            for (key, size) in copies {
+                self.add_copy(&mut cache.index, &placement, key, size).await?;
+            }
         }
         Ok(())
     }
 
-    /// Returns the files that belong to the cache, and the number of all files. Holds one shard at a time, because a
-    /// node may have millions of files that it must keep.
-    async fn find_cached(&self, pinned: &BTreeSet<Digest>) -> Result<(Vec<StoredFile>, u32), RegistryError> {
-        let placement = PlacementNodes::read(&self.metadata.read().await?)?;
-        let (mut cached, mut count) = (Vec::new(), 0_u32);
-        for shard in Shard::all() {
-            for file in self.blobs.files_in(shard).await? {
-                count = count.saturating_add(1);
-                if cache::keep_reason(self.node, &placement, &self.local_copy(&file, pinned).await?).is_none()
-                {
-                    cached.push(file);
-                }
-            }
-        }
-        Ok((cached, count))
-    }
-
-    /// Adds the blob's record to a file. Yields now and then, since it is called for many files in a row.
-    async fn local_copy(
+    async fn add_copy(
         &self,
-        file: &StoredFile,
-        pinned: &BTreeSet<Digest>,
-    ) -> Result<LocalCopy, RegistryError> {
-        tokio::task::consume_budget().await;
-        Ok(LocalCopy {
-            digest: file.digest,
-            generation: file.generation,
-            bytes: file.size,
-            last_use_ms: file.last_use_ms,
-            record: state::blob::blob(&self.metadata.read_local()?, &file.digest)?,
-            is_pinned: pinned.contains(&file.digest),
-        })
+        index: &mut CacheIndex,
+        placement: &PlacementNodes,
+        key @ (digest, generation): CopyKey,
+        size: u64,
+    ) -> Result<(), RegistryError> {
+        let record = self.record(&digest).await?;
+        let reason = cache::keep_reason(self.node, placement, &digest, generation, record.as_ref());
+        index.insert(key, size, reason);
+        Ok(())
     }
 
-    /// Deletes those of `files` that the plan chooses. The plan uses state that is newer than the list of files.
+    async fn evict_if_needed(&self, cache: &mut Cache) -> Result<(), RegistryError> {
+        // The prefetch job has not run yet, so the copies that must stay are unknown.
+        let Some(pinned) = self.pins.get().map(|pinned| pinned.digests.clone()) else { return Ok(()) };
+        let cache_bytes = cache.index.bytes();
+        let shortage = self.blobs.metrics().shortage_bytes.swap(0, Ordering::Relaxed);
+        // A listing may find more copies that can go.
+        cache.is_incomplete |= shortage > cache_bytes;
+        if cache_bytes == 0 {
+            return Ok(());
+        }
+        let space = self.blobs.volume_space().await?;
+        let limit_bytes = self.limit.unwrap_or(space.size / DEFAULT_LIMIT_DIVISOR);
+        let needed_bytes = schedule::needed_bytes(&space, shortage, cache_bytes);
+        let may_shrink = |last: &LastEviction| {
+            last.run.is_due(last.remaining_bytes != cache_bytes || last.pinned != pinned)
+        };
+        if needed_bytes > 0 || (cache_bytes > limit_bytes && cache.eviction.as_ref().is_none_or(may_shrink)) {
+            let started = Instant::now();
+            self.evict(&mut cache.index, limit_bytes, needed_bytes, &pinned).await?;
+            let remaining_bytes = cache.index.bytes();
+            cache.eviction = Some(LastEviction { run: LastRun::since(started), remaining_bytes, pinned });
+        }
+        Ok(())
+    }
+
+    /// Deletes the cached copies that the plan chooses. The plan uses state that is newer than the list of files.
     async fn evict(
         &self,
-        files: &[StoredFile],
+        index: &mut CacheIndex,
         limit_bytes: u64,
         needed_bytes: u64,
         pinned: &BTreeSet<Digest>,
     ) -> Result<(), RegistryError> {
+        let files = self.blobs.files_of(&index.take_cached()).await?;
         let placement = PlacementNodes::read(&self.metadata.read().await?)?;
         let mut copies = Vec::with_capacity(files.len());
-        for file in files {
-            copies.push(self.local_copy(file, pinned).await?);
+        for file in &files {
+            let copy = LocalCopy {
+                digest: file.digest,
+                generation: file.generation,
+                bytes: file.size,
+                last_use_ms: file.last_use_ms,
+                record: self.record(&file.digest).await?,
+                is_pinned: pinned.contains(&file.digest),
+            };
+            index.insert((file.digest, file.generation), file.size, copy.keep_reason(self.node, &placement));
+            copies.push(copy);
         }
         let input = EvictionInput {
             node: self.node,
@@ -160,16 +216,24 @@ impl CacheEviction {
             limit_bytes,
             needed_bytes,
         };
-        let plan = cache::plan_eviction(&input);
-        let mut remaining_bytes = plan.cache_bytes;
-        for (index, reason) in plan.evictions {
-            let Some(file) = files.get(index) else { continue };
+        for (position, reason) in cache::plan_eviction(&input).evictions {
+            let Some(file) = files.get(position) else { continue };
             if self.blobs.evict(file).await? {
-                remaining_bytes -= file.size;
+                index.remove(&(file.digest, file.generation));
                 tracing::debug!(digest = %file.digest, size_bytes = file.size, %reason, "cached copy removed");
             }
         }
-        self.blobs.metrics().cache_bytes.store(remaining_bytes, Ordering::Relaxed);
         Ok(())
+    }
+
+    /// Reads a blob's record. Yields now and then, since it is called for many files in a row.
+    async fn record(&self, digest: &Digest) -> Result<Option<BlobRecord>, RegistryError> {
+        tokio::task::consume_budget().await;
+        Ok(state::blob::blob(&self.metadata.read_local()?, digest)?)
+    }
+
+    /// Returns the version of the layout, which rises when the homes of blobs may have changed.
+    fn layout_version(&self) -> Result<Option<u64>, RegistryError> {
+        Ok(state::node::layout(&self.metadata.read_local()?)?.map(|layout| layout.version))
     }
 }

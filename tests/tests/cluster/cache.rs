@@ -92,6 +92,34 @@ fn an_edge_keeps_its_cache_within_the_limit_and_what_is_read_most_in_it() {
 }
 
 #[test]
+fn a_copy_counts_as_cached_once_its_blob_has_enough_other_copies() {
+    let mut cluster = Cluster::start(3);
+    let edge = cluster.join_edge(&[]);
+    let follower = (cluster.leader() + 1) % 3;
+    let push = |node: &Server, size| {
+        let content = unique_bytes(size);
+        (node.root().push_blob(REPOSITORY, &content), content)
+    };
+    let wait_for_cache = |bytes| {
+        wait_for("the cache to be counted", CLUSTER_TIMEOUT, || match metric(&edge, "shoal_cache_bytes") {
+            counted if counted == bytes => Ok(()),
+            counted => Err(format!("{counted} bytes instead of {bytes}")),
+        });
+    };
+    let complete = push(&cluster.nodes[0], 1000);
+    cluster.wait_for_status("all copies to be made", |status| {
+        if status["blobs_under_copied"] == 0 { Ok(()) } else { Err(status.to_string()) }
+    });
+    cluster.nodes[follower].kill();
+    let incomplete = push(&cluster.nodes[(follower + 1) % 3], 20_000);
+    pull(&edge, &incomplete);
+    pull(&edge, &complete);
+    wait_for_cache(1000);
+    cluster.nodes[follower].restart();
+    wait_for_cache(21_000);
+}
+
+#[test]
 fn an_edge_whose_disk_is_smaller_than_what_it_pulls_serves_all_of_it() {
     let mut cluster = Cluster::start(3);
     let volume = Volume::new(FileSystem::Ext4, 256);

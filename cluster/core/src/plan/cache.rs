@@ -15,7 +15,7 @@ use super::placement::PlacementNodes;
 use crate::record::BlobRecord;
 
 /// A cache above its limit shrinks to 98 % of the limit, which is 1/50 less. Otherwise each new copy would need another
-/// eviction, which lists all files of the node.
+/// eviction, which reads all cached copies' records.
 const SLACK_DIVISOR: u64 = 50;
 
 /// Complete copy of a blob on this node's disk.
@@ -32,12 +32,19 @@ pub struct LocalCopy {
     pub is_pinned: bool,
 }
 
+impl LocalCopy {
+    /// Returns the result of [`keep_reason`] for this copy on `node`.
+    pub fn keep_reason(&self, node: NodeId, placement: &PlacementNodes) -> Option<Reason> {
+        keep_reason(node, placement, &self.digest, self.generation, self.record.as_ref())
+    }
+}
+
 #[derive(Clone, Debug)]
 pub struct EvictionInput<'a> {
     /// Node that holds the copies.
     pub node: NodeId,
     pub placement: &'a PlacementNodes,
-    /// All complete copies on the node's disk.
+    /// Complete copies on the node's disk, including all cached ones.
     pub copies: &'a [LocalCopy],
     /// Maximum size of the cache.
     pub limit_bytes: u64,
@@ -74,16 +81,21 @@ pub struct Plan {
 }
 
 /// Returns why a copy must be kept, or `None` if it belongs to the cache.
-pub fn keep_reason(node: NodeId, placement: &PlacementNodes, local_copy: &LocalCopy) -> Option<Reason> {
-    let Some(record) = local_copy.record.as_ref().filter(|record| record.generation == local_copy.generation)
-    else {
+pub fn keep_reason(
+    node: NodeId,
+    placement: &PlacementNodes,
+    digest: &Digest,
+    generation: UploadId,
+    record: Option<&BlobRecord>,
+) -> Option<Reason> {
+    let Some(record) = record.filter(|record| record.generation == generation) else {
         return Some(Reason::Staged);
     };
     if record.copies.contains(&node) {
         return Some(Reason::Recorded);
     }
-    let homes = placement.primary_homes(&local_copy.digest);
-    if homes.contains(&node) || placement.homes_in_other_regions(&local_copy.digest, record).contains(&node) {
+    let homes = placement.primary_homes(digest);
+    if homes.contains(&node) || placement.homes_in_other_regions(digest, record).contains(&node) {
         return Some(Reason::Home);
     }
     (placement.primary_copies(record) < homes.len().max(1)).then_some(Reason::TooFewCopies)
@@ -91,8 +103,7 @@ pub fn keep_reason(node: NodeId, placement: &PlacementNodes, local_copy: &LocalC
 
 /// Chooses the copies to evict.
 pub fn plan_eviction(input: &EvictionInput<'_>) -> Plan {
-    let is_cached =
-        |(_, copy): &(usize, &LocalCopy)| keep_reason(input.node, input.placement, copy).is_none();
+    let is_cached = |(_, copy): &(usize, &LocalCopy)| copy.keep_reason(input.node, input.placement).is_none();
     let mut cached: Vec<(usize, &LocalCopy)> = input.copies.iter().enumerate().filter(is_cached).collect();
     cached.sort_by_key(|(index, copy)| (copy.is_pinned, copy.last_use_ms, *index));
     let cache_bytes = cached.iter().fold(0u64, |sum, (_, copy)| sum.saturating_add(copy.bytes));
@@ -201,11 +212,11 @@ mod tests {
     fn a_copy_without_a_record_is_staged_and_stays() {
         let without_record = LocalCopy { record: None, ..copy(1, &[1, 2, 3], false, 10, 0) };
         let placement = placement();
-        assert_eq!(keep_reason(node(9), &placement, &without_record), Some(Reason::Staged));
+        assert_eq!(without_record.keep_reason(node(9), &placement), Some(Reason::Staged));
         let cached = copy(1, &[1, 2, 3], false, 10, 0);
-        assert_eq!(keep_reason(node(9), &placement, &cached), None);
+        assert_eq!(cached.keep_reason(node(9), &placement), None);
         let few = copy(1, &[1, 2], false, 10, 0);
-        assert_eq!(keep_reason(node(9), &placement, &few), Some(Reason::TooFewCopies));
+        assert_eq!(few.keep_reason(node(9), &placement), Some(Reason::TooFewCopies));
     }
 
     #[test]
@@ -254,8 +265,8 @@ mod tests {
         let mut placement = placement();
         placement.other_regions.insert("us".parse().unwrap(), vec![candidate(9)]);
         let mut copy = copy(1, &[1, 2, 3], false, 10, 0);
-        assert_eq!(keep_reason(node(9), &placement, &copy), None);
+        assert_eq!(copy.keep_reason(node(9), &placement), None);
         copy.record.as_mut().unwrap().regions.insert("us".parse().unwrap(), 1);
-        assert_eq!(keep_reason(node(9), &placement, &copy), Some(Reason::Home));
+        assert_eq!(copy.keep_reason(node(9), &placement), Some(Reason::Home));
     }
 }

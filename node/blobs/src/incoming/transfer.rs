@@ -2,7 +2,6 @@
 
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt as _;
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
@@ -159,7 +158,7 @@ impl Transfer {
         disk.replace(&self.paths.data, list, &self.copy)?;
         self.state.lock().phase = Phase::Finished;
         disk.volume.metrics.copies_received.add(1);
-        disk.volume.metrics.uncounted_bytes.fetch_add(self.copy.size, Ordering::Relaxed);
+        disk.received_copies.add(self.copy);
         Ok(self.copy)
     }
 
