@@ -18,7 +18,10 @@ use node_core::registry::{Registry, RegistryError};
 
 /// Scans read from the state at once.
 const PAGE_SIZE: usize = 500;
+/// Images whose packages are in memory at the same time.
 const MAX_CONCURRENT_IMAGES: usize = 4;
+/// Results that wait for their commit at the same time. They share log entries and the waits for the disks.
+const MAX_CONCURRENT_COMMITS: usize = 128;
 /// Longest run, so that other jobs get their turn. The next run skips images that are done.
 const MAX_RUN_TIME: Duration = Duration::from_secs(30);
 
@@ -43,8 +46,10 @@ pub(super) async fn match_all(registry: &Registry, progress: &JobProgress) -> Re
             let ended = scan.ended.filter(|ended| !scan.is_pending && is_outdated(ended))?;
             Some(match_image(registry, changes.as_ref(), repository, digest, ended))
         });
-        let mut matches =
-            futures::stream::iter(matches.collect::<Vec<_>>()).buffer_unordered(MAX_CONCURRENT_IMAGES);
+        let mut matches = futures::stream::iter(matches.collect::<Vec<_>>())
+            .buffer_unordered(MAX_CONCURRENT_IMAGES)
+            .map(|matched| commit(registry, matched))
+            .buffer_unordered(MAX_CONCURRENT_COMMITS);
         while let Some(result) = matches.next().await {
             match result {
                 Ok(()) => {
@@ -71,7 +76,7 @@ async fn match_image(
     repository: RepositoryId,
     digest: Digest,
     scan: EndedScan,
-) -> Result<(), JobError> {
+) -> Result<RecordScan, JobError> {
     let updated = match changes {
         Some(changes) => registry.update_unaffected_scan((&repository, &digest), &scan, changes).await?,
         None => None,
@@ -80,7 +85,10 @@ async fn match_image(
         Some(scan) => scan,
         None => scan_result(registry, &repository, &digest).await?,
     };
-    let command = ImageCommand::RecordScan(RecordScan { repository, digest, scan });
-    registry.metadata.propose(command.into()).await?;
+    Ok(RecordScan { repository, digest, scan })
+}
+
+async fn commit(registry: &Registry, matched: Result<RecordScan, JobError>) -> Result<(), JobError> {
+    registry.metadata.propose(ImageCommand::RecordScan(matched?).into()).await?;
     Ok(())
 }
