@@ -207,6 +207,8 @@ impl RaftNetwork<TypeConfig> for MemberClient {
                 }
             }
         };
+        // Cancelling them would close their streams, which the transport can use again.
+        heartbeats.detach_all();
         self.pending_append = None;
         Ok(reply.unwrap_or(Err(TransportError::NoReply.into()))?)
     }

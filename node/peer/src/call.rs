@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use proto::identity::PeerAddress;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::io::AsyncWriteExt as _;
 use tokio::time::{Instant, timeout_at};
 
 use crate::error::CallError;
@@ -54,38 +54,43 @@ impl Peers {
         let idle =
             swarm.table.newest(&to.key()).and_then(|(connection, _)| limits.idle_streams.take(connection));
         let is_reused = idle.is_some();
-        let (stream, origin) = match idle {
+        let (stream, mut origin) = match idle {
             Some(idle) => idle,
             None => swarm.open(to, protocol, deadline).await?,
         };
+        let reuse_timeout = self.0.shared.limits.stream_reuse_timeout();
+        // Without new streams, both nodes would count the connection as unused, and close it when this stream ends.
+        if origin.pinged.unwrap_or(origin.opened).elapsed() >= reuse_timeout && self.ping(to) {
+            origin.pinged = Some(Instant::now());
+        }
         let mut stream = ByteStream::new(stream, protocol, self.0.shared.metrics.clone(), None, slots)
             .with_peer_limits(peer_limits.clone());
         let exchange =
             timeout_at(deadline, send_and_receive(&mut stream, is_reused, protocol, limits, message));
         let response = match protocol {
             Protocol::Raft | Protocol::Metadata => {
-                loss_probe::ping_while_waiting(exchange, &peer_limits.ping_pace, || self.ping(to)).await
+                loss_probe::ping_while_waiting(exchange, &peer_limits.ping_pace, || _ = self.ping(to)).await
             }
             // Other requests may take long because the peer is still working on them.
             _ => exchange.await,
         };
         let response = response.unwrap_or(Err(CallError::TimedOut))?;
-        // The byte usually arrives with the response. Waiting for it would delay each call to an older release.
-        if protocol.reuses_streams() && matches!(stream.read_u8().now_or_never(), Some(Ok(NEXT_CALL))) {
-            limits.idle_streams.put(stream.into_inner(), origin);
+        if protocol.reuses_streams() {
+            limits.idle_streams.put(stream.into_inner(), origin, reuse_timeout);
         }
         Ok(response)
     }
 
-    /// Sends a ping to `to` and ignores the result. Sends none if too many are in progress.
-    fn ping(&self, to: &PeerAddress) {
-        let Ok(slot) = self.0.shared.stream_limits.pings.clone().try_acquire_owned() else { return };
+    /// Sends a ping to `to` and ignores the result. Returns false and sends none if too many are in progress.
+    fn ping(&self, to: &PeerAddress) -> bool {
+        let Ok(slot) = self.0.shared.stream_limits.pings.clone().try_acquire_owned() else { return false };
         let (peers, to) = (self.clone(), to.clone());
         let ping = async move {
             let _slot = slot;
             let _ = peers.call(&to, Protocol::Ping, Vec::new(), loss_probe::PING_TIMEOUT).await;
         };
         self.0.shared.tasks.spawn(ping.boxed());
+        true
     }
 }
 

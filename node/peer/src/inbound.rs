@@ -191,7 +191,13 @@ impl Inbound {
         let may_reuse = protocol.reuses_streams() && response.is_ok() && sent.is_ok();
         drop(response);
         stream.release_protocol_slot();
-        if may_reuse && let Ok(_offer) = limits.of(protocol).offers.try_acquire() {
+        // Streams that only wait for a next call must leave room for new calls. Those of Raft are few: the leader's.
+        let has_room =
+            protocol == Protocol::Raft || self.streams.available_permits() >= self.shared.limits.streams / 2;
+        if may_reuse
+            && has_room
+            && let Ok(_offer) = limits.of(protocol).offers.try_acquire()
+        {
             return self.wait_for_next_call(stream).await;
         }
         let _ = timeout(CLOSE_TIMEOUT, wait_for_close(stream)).await;

@@ -4,6 +4,8 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use crate::protocol::ConnectionClass;
+
 #[derive(Clone)]
 pub struct Settings {
     /// Secret ed25519 key of this node.
@@ -60,6 +62,14 @@ pub struct Limits {
     pub non_member_idle_timeout: Duration,
     /// Maximum lifetime of a connection to a key that is not a member.
     pub non_member_lifetime: Duration,
+}
+
+impl Limits {
+    /// Returns how long this node keeps a stream for its next call: well below the time after which a peer with the
+    /// same limits closes the stream or its connection.
+    pub(crate) fn stream_reuse_timeout(&self) -> Duration {
+        (self.stream_idle_timeout / 2).min(self.idle_timeouts[ConnectionClass::Control as usize] / 3)
+    }
 }
 
 impl Default for Limits {

@@ -123,7 +123,9 @@ impl SwarmHandle {
             match response.await {
                 // The connection broke before anything was sent, so another one can be tried.
                 Ok(Err(CallError::Unreachable)) | Err(_) => {}
-                Ok(stream) => return Ok((stream?, StreamOrigin { connection, opened: Instant::now() })),
+                Ok(stream) => {
+                    return Ok((stream?, StreamOrigin { connection, opened: Instant::now(), pinged: None }));
+                }
             }
         }
         Err(CallError::Unreachable)

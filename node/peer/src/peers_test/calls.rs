@@ -17,7 +17,12 @@ async fn a_call_is_answered_in_both_directions() {
     }
     let control = a.peers.metrics().of_connections(ConnectionClass::Control);
     assert_eq!(control.connections.get(), 1, "both directions use one connection");
-    assert!(control.sent_bytes_total.get() >= 200_000 && control.received_bytes_total.get() >= 200_000);
+    assert!(control.received_bytes_total.get() >= 200_000);
+    // The other node may have a response before this one has counted its last bytes.
+    until_ok("counts the sent bytes", || async {
+        if control.sent_bytes_total.get() >= 200_000 { Ok(()) } else { Err(CallError::TimedOut) }
+    })
+    .await;
     assert_eq!(a.peers.metrics().protocol(Protocol::Raft).opened_total.get(), 3);
     assert_eq!(a.peers.metrics().protocol(Protocol::Metadata).served_total.get(), 3);
 }

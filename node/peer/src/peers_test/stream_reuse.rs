@@ -76,3 +76,42 @@ async fn a_peer_can_keep_only_a_few_streams_waiting() {
     }
     assert!(call_by_hand(&a, &b, Protocol::Raft).await.read_u8().await.is_err());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stream_that_gets_calls_is_kept_and_causes_pings() {
+    let limits = Limits { idle_timeouts: [Duration::from_secs(3); 2], ..long_timeouts() };
+    let reuse_timeout = limits.stream_reuse_timeout();
+    let (a, b) = (Node::with(Settings { limits, ..settings(1) }), Node::new(2));
+    a.knows(&[&b]);
+    b.knows(&[&a]);
+    count_calls_per_stream(&b, true);
+    let opened = std::cell::Cell::new(Instant::now());
+    until_ok("keeps one stream for longer than it keeps an unused one", || async {
+        if a.call(&b, Protocol::Raft, b"").await? == [1] {
+            opened.set(Instant::now());
+        }
+        let has_pinged = b.peers.metrics().protocol(Protocol::Ping).served_total.get() > 0;
+        if has_pinged && opened.get().elapsed() > 2 * reuse_timeout {
+            Ok(())
+        } else {
+            Err(CallError::TimedOut)
+        }
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn waiting_streams_take_at_most_half_of_all_slots() {
+    let limits = Limits { streams: 4, ..long_timeouts() };
+    let (a, b) = (Node::new(1), Node::with(Settings { limits, ..settings(2) }));
+    a.knows(&[&b]);
+    b.knows(&[&a]);
+    b.serve_echo(Protocol::Metadata);
+    let mut waiting = Vec::new();
+    for _ in 0..2 {
+        let mut stream = call_by_hand(&a, &b, Protocol::Metadata).await;
+        assert_eq!(stream.read_u8().await.expect("an offer"), NEXT_CALL);
+        waiting.push(stream);
+    }
+    assert!(call_by_hand(&a, &b, Protocol::Metadata).await.read_u8().await.is_err());
+}
