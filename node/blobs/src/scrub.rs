@@ -4,6 +4,7 @@ use std::fs::File;
 use std::num::NonZeroU64;
 use std::os::unix::fs::FileExt as _;
 use std::sync::Arc;
+use std::{io, panic, thread};
 
 use proto::blob::BlobCopy;
 use rustix::fs::{Advice, fadvise};
@@ -16,6 +17,10 @@ use crate::verification_cache::FileState;
 
 /// Bytes checked in one call of [`Scrub::check_next_chunk`], after which the caller can apply its rate limit or stop.
 const CHUNK_SIZE: u64 = 4 * 1024 * 1024;
+
+/// Added to the nice value of the threads that check. They get a tenth of a core that another thread also wants, which
+/// is still more than the default rate needs.
+const NICE_INCREMENT: i32 = 10;
 
 /// A check in progress.
 pub struct Scrub {
@@ -36,14 +41,16 @@ pub(crate) fn begin(disk: &Arc<Disk>, copy: BlobCopy) -> Result<Option<Scrub>, B
 }
 
 impl Scrub {
-    /// Checks up to 4 MiB. Returns the number of checked bytes, and the rest of the check unless the copy is complete.
+    /// Checks up to 4 MiB, at low priority. Returns the number of checked bytes, and the rest of the check unless the
+    /// copy is complete.
     ///
     /// # Errors
     /// [`BlobError::Damaged`] after the copy was quarantined. Dropping the future is safe.
     pub async fn check_next_chunk(mut self) -> Result<(u64, Option<Self>), BlobError> {
         let disk = Arc::clone(&self.disk);
         let check = move || {
-            let checked = self.check_chunk()?;
+            let checked = at_low_priority(|| self.check_chunk());
+            let checked = checked.map_err(BlobError::io("start a thread for", self.disk.layout.root()))??;
             Ok((checked, (self.checked < self.copy.size).then_some(self)))
         };
         disk.blocking(check).await
@@ -71,5 +78,32 @@ impl Scrub {
         self.checked = end;
         self.disk.volume.metrics.scrubbed_bytes.add(end - start);
         Ok(end - start)
+    }
+}
+
+/// Runs `work` on a new thread with a low priority, and waits for it. A thread of the runtime cannot be used, because
+/// it could not raise its priority again.
+fn at_low_priority<T: Send>(work: impl FnOnce() -> T + Send) -> io::Result<T> {
+    thread::scope(|scope| {
+        let run = || {
+            // On Linux, this changes only the calling thread. If a sandbox forbids it, the check runs anyway.
+            _ = rustix::process::nice(NICE_INCREMENT);
+            work()
+        };
+        let thread = thread::Builder::new().name("scrub".into()).spawn_scoped(scope, run)?;
+        Ok(thread.join().unwrap_or_else(|payload| panic::resume_unwind(payload)))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_check_runs_at_low_priority() {
+        let nice = || rustix::process::getpriority_process(None).expect("a priority");
+        let before = nice();
+        assert_eq!(at_low_priority(nice).expect("a thread"), (before + NICE_INCREMENT).min(19));
+        assert_eq!(nice(), before);
     }
 }
