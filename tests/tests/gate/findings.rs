@@ -124,6 +124,28 @@ fn blobs_and_ecrs_api_give_no_more_than_manifests() {
 }
 
 #[test]
+fn blobs_of_images_behind_many_newer_ones_get_the_decision_of_their_image() {
+    let node = Server::start(ServerOptions::default());
+    let (root, puller) = (node.root(), puller(&node));
+    import(&node);
+    let (bad, good) = (push(&root, "app", "bad", "1.0-1"), push(&root, "app", "good", "2.0-1"));
+    let (of_bad, of_good) = (blobs(&root, "app", &bad), blobs(&root, "app", &good));
+    let mut newer: Value = serde_json::from_slice(&root.push_image("app", "newer").manifest).expect("JSON");
+    // The gate reads 500 images at a time.
+    for number in 0..500 {
+        newer["annotations"] = json!({"number": number.to_string()});
+        root.put_image("app", "newer", &json_bytes(&newer));
+    }
+    gate(&node, &["set", "*", "--severity", "low"]).expect("a gate");
+    wait_for_refusal(&puller, "app", "bad", Some(VULNERABILITY));
+    wait_for_refusal(&puller, "app", "good", None);
+    // A changed gate forgets the blobs of the image that has just passed.
+    gate(&node, &["set", "*", "--severity", "medium"]).expect("a gate");
+    puller.get(format!("/v2/app/blobs/{}", of_good[1])).send().assert_status(200);
+    puller.get(format!("/v2/app/blobs/{}", of_bad[1])).send().assert_error(403, "DENIED");
+}
+
+#[test]
 fn an_index_of_layers_opens_no_layer_of_a_refused_image() {
     let node = Server::start(ServerOptions::default());
     let (root, puller) = (node.root(), puller(&node));

@@ -7,6 +7,7 @@
 pub(super) mod cosign;
 mod decision;
 mod gate_input;
+mod images_with_blob;
 pub(super) mod key;
 mod outbox_decision;
 mod subject;
@@ -35,6 +36,7 @@ use crate::telemetry::log::{error_chain, now_ms};
 use decision::decide;
 pub use decision::{GateDecision, Reason};
 use gate_input::CollectedInput;
+use images_with_blob::images_with_blob;
 pub use key::PublicKey;
 use outbox_decision::check_queued_image;
 use subject::Subject;
@@ -44,7 +46,6 @@ const CACHE_CAPACITY: NonZeroUsize = NonZeroUsize::new(10_000).unwrap();
 /// Time for which the blobs of an image that passed are served without another decision.
 const PASSED_TTL: Duration = Duration::from_secs(60);
 const MAX_CONCURRENT_DECISIONS: usize = 16;
-const PAGE_SIZE: usize = 500;
 
 /// Everything that a decision depends on.
 #[derive(Clone, PartialEq, Eq, Hash)]
@@ -82,8 +83,8 @@ pub struct Gates {
 impl Default for Gates {
     fn default() -> Self {
         Self {
-            decisions: Arc::new(Mutex::new(LruCache::new(CACHE_CAPACITY))),
-            passed: Arc::new(Mutex::new(LruCache::new(CACHE_CAPACITY))),
+            decisions: Arc::new(Mutex::new(LruCache::sparse(CACHE_CAPACITY))),
+            passed: Arc::new(Mutex::new(LruCache::sparse(CACHE_CAPACITY))),
             locks: Arc::default(),
             counts: Arc::default(),
         }
@@ -250,31 +251,23 @@ impl Registry {
         if self.is_blob_local_only(repository, digest)? {
             return check_queued_image(pattern, &gate);
         }
-        let (reader, id, blob) = (self.metadata.read_local()?, repository.clone(), *digest);
-        let find = move || {
-            let (mut images, mut after) = (Vec::new(), None);
-            let names_blob = |manifest: &ManifestRecord| {
-                manifest.blobs.contains(&blob) || manifest.foreign_layers.contains(&blob)
-            };
-            loop {
-                let page = state::image::images(&reader, &id, after.as_ref(), PAGE_SIZE)?;
-                let containing = page.items.into_iter().filter(|listed| names_blob(&listed.image.manifest));
-                images.extend(containing.map(|listed| listed.digest));
-                after = page.next;
-                if after.is_none() {
-                    return Ok::<_, RegistryError>(images);
+        // Clients mostly pull recent images, so a search of the first page often finds one that passes.
+        let mut refused = None;
+        for max_pages in [1, usize::MAX] {
+            let (reader, id, blob) = (self.metadata.read_local()?, repository.clone(), *digest);
+            let find = move || images_with_blob(&reader, &id, &blob, max_pages);
+            let images = tokio::task::spawn_blocking(find).await.map_err(|_| RegistryError::Unexpected)??;
+            for image in &images.items {
+                match self.check_image(repository, image).await? {
+                    Some(decision) if !decision.is_allowed() => refused = refused.or(Some(decision)),
+                    _ => {
+                        self.gates.remember_passed([passed]);
+                        return Ok(None);
+                    }
                 }
             }
-        };
-        let images = tokio::task::spawn_blocking(find).await.map_err(|_| RegistryError::Unexpected)??;
-        let mut refused = None;
-        for image in images {
-            match self.check_image(repository, &image).await? {
-                Some(decision) if !decision.is_allowed() => refused = refused.or(Some(decision)),
-                _ => {
-                    self.gates.remember_passed([passed]);
-                    return Ok(None);
-                }
+            if !images.more {
+                break;
             }
         }
         Ok(refused)
