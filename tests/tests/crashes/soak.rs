@@ -12,7 +12,7 @@ use crate::{report, size};
 
 /// Environment variable with the duration in minutes, such as 0.5. Default: the value in the table.
 const MINUTES_VARIABLE: &str = "SHOAL_TEST_SOAK_MINUTES";
-/// Maximum growth of memory in MiB an hour.
+/// Maximum growth of anonymous memory in MiB an hour.
 const MAX_MEMORY_GROWTH: f64 = 10.0;
 /// Shortest run in which the growth of memory is checked.
 const MIN_LENGTH_FOR_GROWTH: Duration = Duration::from_secs(1800);
@@ -53,16 +53,16 @@ fn memory_and_descriptors_stay_where_they_are_under_mixed_load() {
         let descriptors = |part: &[(f64, (u64, usize))]| part.iter().map(|(_, state)| state.1).max();
         let (early, late) = settled.split_at(settled.len() / 2);
         let (early, late) = (descriptors(early).unwrap_or(0), descriptors(late).unwrap_or(0));
-        let memory = settled.last().map_or(0, |(_, state)| state.0 >> 20);
+        let resident = node.usage().memory >> 20;
         report(
             "soak",
             &format!(
-                "node {place}: {memory} MiB resident, {slope:+.1} MiB/h; descriptors {early} then {late}; \
+                "node {place}: {resident} MiB resident, anonymous {slope:+.1} MiB/h; descriptors {early} then {late}; \
                  {cpu:.1} % of a core"
             ),
         );
         let curve: Vec<_> = samples.iter().map(|(_, states)| states[place].0 >> 20).collect();
-        report("soak", &format!("node {place}: MiB every {:.0?}: {curve:?}", length / SAMPLES));
+        report("soak", &format!("node {place}: anonymous MiB every {:.0?}: {curve:?}", length / SAMPLES));
         leaks |= late > early + MAX_FILE_GROWTH;
         grows |= checks_growth && slope >= MAX_MEMORY_GROWTH;
     }
@@ -95,14 +95,14 @@ fn fill_caches(nodes: &[Client]) {
     });
 }
 
-/// Watches the nodes for `interval`. Returns the resident memory in bytes and the number of open files of each.
+/// Watches the nodes for `interval`. Returns the anonymous memory in bytes and the number of open files of each.
 ///
 /// Memory is the median of the interval, because a single reading may include the buffers of a few large requests.
 fn measure(nodes: &[Server], interval: Duration) -> Vec<(u64, usize)> {
     let (began, mut readings) = (Instant::now(), vec![Vec::new(); nodes.len()]);
     wait_until("the end of the interval", interval, || {
         for (node, memory) in nodes.iter().zip(&mut readings) {
-            memory.push(node.usage().memory);
+            memory.push(node.usage().anonymous_memory);
         }
         began.elapsed() >= interval
     });
