@@ -175,7 +175,7 @@ impl Metadata {
 
     /// Reports each blob that a new entry drops, once this node has applied the entry. The node can then delete its
     /// files of that generation. A receiver that is far behind misses some reports.
-    pub fn dropped_blobs(&self) -> broadcast::Receiver<DroppedBlob> {
+    pub fn dropped_blobs(&self) -> broadcast::Receiver<Arc<DroppedBlob>> {
         self.inner.state.apply_notifier.dropped_blobs()
     }
 

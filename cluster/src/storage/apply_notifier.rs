@@ -1,5 +1,7 @@
 //! Notifies the rest of this process of applied entries.
 
+use std::sync::Arc;
+
 use cluster_core::command::{Batch, Command, NodeCommand, Response};
 use openraft::LogId;
 use proto::digest::Digest;
@@ -15,7 +17,8 @@ pub type DroppedBlob = (Digest, UploadId);
 /// Notifies receivers once the state has the changes. Clones share the receivers.
 #[derive(Clone, Debug)]
 pub(crate) struct ApplyNotifier {
-    drops: broadcast::Sender<DroppedBlob>,
+    /// Holds pointers, because the channel allocates all its slots at the start.
+    drops: broadcast::Sender<Arc<DroppedBlob>>,
     nodes: watch::Sender<()>,
     apply_starts: watch::Sender<()>,
     applied: watch::Sender<Option<LogId<u64>>>,
@@ -88,7 +91,7 @@ impl ApplyNotifier {
     pub(super) fn notify(&self, applied: Option<LogId<u64>>, effects: Effects) {
         for blob in effects.drops.into_iter().flatten() {
             // Fails if there is no receiver.
-            let _ = self.drops.send(blob);
+            let _ = self.drops.send(Arc::new(blob));
         }
         if effects.changes_nodes {
             self.nodes.send_replace(());
@@ -106,7 +109,7 @@ impl ApplyNotifier {
     }
 
     /// Blobs that are dropped from now on.
-    pub(crate) fn dropped_blobs(&self) -> broadcast::Receiver<DroppedBlob> {
+    pub(crate) fn dropped_blobs(&self) -> broadcast::Receiver<Arc<DroppedBlob>> {
         self.drops.subscribe()
     }
 

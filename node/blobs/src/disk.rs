@@ -10,7 +10,6 @@ use crate::clock::Clock;
 use crate::damage::Damage;
 use crate::error::BlobError;
 use crate::path::{Layout, Shard};
-use crate::received_copies::ReceivedCopies;
 use crate::root;
 use crate::verification_cache::VerificationCache;
 use crate::volume::Volume;
@@ -21,7 +20,6 @@ pub(crate) struct Disk {
     pub(crate) clock: Clock,
     pub(crate) damage: Damage,
     pub(crate) verification_cache: VerificationCache,
-    pub(crate) received_copies: ReceivedCopies,
     pub(crate) tasks: TaskTracker,
     /// Whether this process has synced the folder of each shard.
     pub(crate) durable_shards: [AtomicBool; Shard::COUNT],
@@ -39,7 +37,6 @@ impl Disk {
             volume,
             damage: Damage::restore(quarantined),
             verification_cache: VerificationCache::new(),
-            received_copies: ReceivedCopies::new(),
             tasks: TaskTracker::new(),
             durable_shards: [const { AtomicBool::new(false) }; Shard::COUNT],
             clock,

@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use proto::blob::BlobCopy;
@@ -242,10 +243,21 @@ impl BlobStore {
         Ok(results)
     }
 
+    /// Adds a copy to those that [`BlobStore::take_received_copies`] returns, although it was uploaded to this node.
+    pub fn add_received_copy(&self, copy: BlobCopy) {
+        self.disk.volume.received_copies.add(copy);
+    }
+
     /// Returns the copies that were received from other nodes since the last call; `None` if they were too many to
     /// remember. Supports one caller.
     pub fn take_received_copies(&self) -> Option<Vec<BlobCopy>> {
-        self.disk.received_copies.take()
+        self.disk.volume.received_copies.take()
+    }
+
+    /// Sets the size of the cache, which must include the copies that [`BlobStore::take_received_copies`] has returned.
+    pub fn set_cache_bytes(&self, bytes: u64) {
+        self.metrics().cache_bytes.store(bytes, Ordering::Relaxed);
+        self.disk.volume.received_copies.set_counted();
     }
 
     /// Opens a copy that this node may have evicted. A missing copy is `None` and is not marked as damaged.

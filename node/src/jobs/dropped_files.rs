@@ -5,12 +5,11 @@
 //! remaining files.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use blobs::BlobStore;
-use cluster::Metadata;
-use proto::digest::Digest;
-use proto::upload::UploadId;
+use cluster::{DroppedBlob, Metadata};
 use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::{RecvError, TryRecvError};
 use tokio_util::sync::CancellationToken;
@@ -26,14 +25,12 @@ const BATCH_SIZE: usize = 8;
 /// caused.
 const MAX_PAUSE: Duration = Duration::from_millis(20);
 
-type DroppedBlob = (Digest, UploadId);
-
 /// Runs until `stop`. Cancel-safe.
 pub(crate) async fn delete(metadata: Metadata, blobs: BlobStore, stop: CancellationToken) {
     let (mut drops, mut queue) = (metadata.dropped_blobs(), VecDeque::new());
     while let Some(received) = stop.run_until_cancelled(drops.recv()).await {
         match received {
-            Ok(blob) => queue.push_back(blob),
+            Ok(blob) => queue.push_back(*blob),
             Err(RecvError::Lagged(missed)) => log_missed(missed),
             Err(RecvError::Closed) => return,
         }
@@ -54,10 +51,10 @@ pub(crate) async fn delete(metadata: Metadata, blobs: BlobStore, stop: Cancellat
 }
 
 /// Moves the drops that arrived in the meantime into the queue.
-fn receive_waiting(drops: &mut Receiver<DroppedBlob>, queue: &mut VecDeque<DroppedBlob>) {
+fn receive_waiting(drops: &mut Receiver<Arc<DroppedBlob>>, queue: &mut VecDeque<DroppedBlob>) {
     while queue.len() < QUEUE_CAPACITY {
         match drops.try_recv() {
-            Ok(blob) => queue.push_back(blob),
+            Ok(blob) => queue.push_back(*blob),
             Err(TryRecvError::Lagged(missed)) => log_missed(missed),
             Err(TryRecvError::Empty | TryRecvError::Closed) => return,
         }

@@ -16,13 +16,14 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use blobs::{BlobStore, Shard};
-use cluster::Metadata;
+use cluster::{DroppedBlob, Metadata};
 use cluster_core::plan::cache::{self, EvictionInput, LocalCopy};
 use cluster_core::plan::placement::PlacementNodes;
 use cluster_core::record::BlobRecord;
 use cluster_core::state;
 use proto::digest::Digest;
 use proto::identity::NodeId;
+use tokio::sync::broadcast::Receiver;
 use tokio_util::sync::CancellationToken;
 
 use self::index::{CacheIndex, CopyKey};
@@ -47,12 +48,13 @@ pub(crate) struct CacheEviction {
     pub(crate) pins: PinnedBlobsCache,
 }
 
-/// What the job knows about the cache.
-struct Cache {
+/// State of the job between two rounds.
+struct CacheState {
     index: CacheIndex,
     /// Last listing of all files.
     scan: LastRun,
-    /// Version of the layout during that listing.
+    /// Nodes that can be homes of blobs, and the version of the layout that they were read from.
+    placement: PlacementNodes,
     layout_version: Option<u64>,
     /// Whether `index` may lack cached copies.
     is_incomplete: bool,
@@ -87,63 +89,66 @@ struct LastEviction {
 impl CacheEviction {
     /// Runs until `stop`. Cancel-safe.
     pub(crate) async fn run(self, stop: CancellationToken) {
-        let mut cache = None;
+        let (mut cache, mut drops) = (None, self.metadata.dropped_blobs());
         while stop.run_until_cancelled(tokio::time::sleep(POLL_INTERVAL)).await.is_some() {
-            match stop.run_until_cancelled(self.run_once(cache.take())).await {
-                None => return,
-                Some(Ok(updated)) => cache = Some(updated),
-                Some(Err(error)) => {
-                    tracing::warn!(reason = %error_chain(&error), "cannot check the blob cache");
-                    stop.run_until_cancelled(tokio::time::sleep(RETRY_DELAY)).await;
-                }
+            if let Some(Err(error)) = stop.run_until_cancelled(self.run_once(&mut cache, &mut drops)).await {
+                tracing::warn!(reason = %error_chain(&error), "cannot check the blob cache");
+                stop.run_until_cancelled(tokio::time::sleep(RETRY_DELAY)).await;
             }
         }
     }
 
     /// Updates the size of the cache, and deletes copies if necessary.
-    async fn run_once(&self, cache: Option<Cache>) -> Result<Cache, RegistryError> {
-        let mut cache = match cache {
+    async fn run_once(
+        &self,
+        cache: &mut Option<CacheState>,
+        drops: &mut Receiver<Arc<DroppedBlob>>,
+    ) -> Result<(), RegistryError> {
+        let cache = match cache {
             Some(cache) if !cache.scan.is_due(cache.is_incomplete) => cache,
-            _ => self.scan().await?,
+            _ => cache.insert(self.scan().await?),
         };
-        self.add_new_copies(&mut cache).await?;
-        self.evict_if_needed(&mut cache).await?;
-        self.blobs.metrics().cache_bytes.store(cache.index.bytes(), Ordering::Relaxed);
-        Ok(cache)
+        // Drops that this misses are noticed by the next eviction or listing.
+        while let Ok(blob) = drops.try_recv() {
+            cache.index.remove(&blob);
+        }
+        self.add_new_copies(cache).await?;
+        self.blobs.set_cache_bytes(cache.index.bytes());
+        self.evict_if_needed(cache).await?;
+        self.blobs.set_cache_bytes(cache.index.bytes());
+        Ok(())
     }
 
     /// Lists all files. Holds one shard at a time, because a node may have millions of files that it must keep.
-    async fn scan(&self) -> Result<Cache, RegistryError> {
+    async fn scan(&self) -> Result<CacheState, RegistryError> {
         let (started, mut index) = (Instant::now(), CacheIndex::default());
-        // The listing finds these copies too.
-        self.blobs.take_received_copies();
         let layout_version = self.layout_version()?;
         let placement = PlacementNodes::read(&self.metadata.read().await?)?;
+        // The listing finds these copies too.
+        self.blobs.take_received_copies();
         for shard in Shard::all() {
             for file in self.blobs.files_in(shard).await? {
                 self.add_copy(&mut index, &placement, (file.digest, file.generation), file.size).await?;
             }
         }
-        Ok(Cache {
-            index,
-            scan: LastRun::since(started),
-            layout_version,
-            is_incomplete: false,
-            eviction: None,
-        })
+        let scan = LastRun::since(started);
+        Ok(CacheState { index, scan, placement, layout_version, is_incomplete: false, eviction: None })
     }
 
     /// Adds the copies that have arrived, and some that could not be evicted earlier.
-    async fn add_new_copies(&self, cache: &mut Cache) -> Result<(), RegistryError> {
-        let received = self.blobs.take_received_copies();
-        cache.is_incomplete |= received.is_none() || self.layout_version()? != cache.layout_version;
-        let mut copies = cache.index.take_undecided();
-        copies.extend(received.into_iter().flatten().map(|copy| ((copy.digest, copy.generation), copy.size)));
-        if !copies.is_empty() {
+    async fn add_new_copies(&self, cache: &mut CacheState) -> Result<(), RegistryError> {
+        let layout_version = self.layout_version()?;
+        if layout_version != cache.layout_version {
+            // The version also rises when an edge joins, which changes no homes.
             let placement = PlacementNodes::read(&self.metadata.read_local()?)?;
-            for (key, size) in copies {
-                self.add_copy(&mut cache.index, &placement, key, size).await?;
-            }
+            cache.is_incomplete |= placement != cache.placement;
+            (cache.placement, cache.layout_version) = (placement, layout_version);
+        }
+        let received = self.blobs.take_received_copies();
+        cache.is_incomplete |= received.is_none();
+        let received = received.into_iter().flatten().map(|copy| ((copy.digest, copy.generation), copy.size));
+        for (key, size) in cache.index.take_undecided().into_iter().chain(received) {
+            self.add_copy(&mut cache.index, &cache.placement, key, size).await?;
         }
         Ok(())
     }
@@ -161,7 +166,7 @@ impl CacheEviction {
         Ok(())
     }
 
-    async fn evict_if_needed(&self, cache: &mut Cache) -> Result<(), RegistryError> {
+    async fn evict_if_needed(&self, cache: &mut CacheState) -> Result<(), RegistryError> {
         // The prefetch job has not run yet, so the copies that must stay are unknown.
         let Some(pinned) = self.pins.get().map(|pinned| pinned.digests.clone()) else { return Ok(()) };
         let cache_bytes = cache.index.bytes();
@@ -173,11 +178,13 @@ impl CacheEviction {
         }
         let space = self.blobs.volume_space().await?;
         let limit_bytes = self.limit.unwrap_or(space.size / DEFAULT_LIMIT_DIVISOR);
-        let needed_bytes = schedule::needed_bytes(&space, shortage, cache_bytes);
+        let needed_bytes = |cache_bytes| schedule::needed_bytes(&space, shortage, cache_bytes);
         let may_shrink = |last: &LastEviction| {
             last.run.is_due(last.remaining_bytes != cache_bytes || last.pinned != pinned)
         };
-        if needed_bytes > 0 || (cache_bytes > limit_bytes && cache.eviction.as_ref().is_none_or(may_shrink)) {
+        if needed_bytes(cache_bytes) > 0
+            || (cache_bytes > limit_bytes && cache.eviction.as_ref().is_none_or(may_shrink))
+        {
             let started = Instant::now();
             self.evict(&mut cache.index, limit_bytes, needed_bytes, &pinned).await?;
             let remaining_bytes = cache.index.bytes();
@@ -187,15 +194,19 @@ impl CacheEviction {
     }
 
     /// Deletes the cached copies that the plan chooses. The plan uses state that is newer than the list of files.
+    /// `needed_bytes` returns the bytes to free for pushes, given the size of the cache.
     async fn evict(
         &self,
         index: &mut CacheIndex,
         limit_bytes: u64,
-        needed_bytes: u64,
+        needed_bytes: impl FnOnce(u64) -> u64,
         pinned: &BTreeSet<Digest>,
     ) -> Result<(), RegistryError> {
-        let files = self.blobs.files_of(&index.take_cached()).await?;
+        let keys = index.cached_copies();
+        let files = self.blobs.files_of(&keys).await?;
         let placement = PlacementNodes::read(&self.metadata.read().await?)?;
+        // Other jobs may have deleted files, or the copies may be needed by now.
+        keys.iter().for_each(|key| index.remove(key));
         let mut copies = Vec::with_capacity(files.len());
         for file in &files {
             let copy = LocalCopy {
@@ -214,7 +225,7 @@ impl CacheEviction {
             placement: &placement,
             copies: &copies,
             limit_bytes,
-            needed_bytes,
+            needed_bytes: needed_bytes(index.bytes()),
         };
         for (position, reason) in cache::plan_eviction(&input).evictions {
             let Some(file) = files.get(position) else { continue };

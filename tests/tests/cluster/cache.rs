@@ -112,7 +112,9 @@ fn a_copy_counts_as_cached_once_its_blob_has_enough_other_copies() {
     });
     cluster.nodes[follower].kill();
     let incomplete = push(&cluster.nodes[(follower + 1) % 3], 20_000);
-    pull(&edge, &incomplete);
+    // The edge may have followed the killed node, and then needs a moment to choose another.
+    let path = format!("/v2/{REPOSITORY}/blobs/{}", incomplete.0);
+    edge.root().get(path).send_until_available().assert_status(200);
     pull(&edge, &complete);
     wait_for_cache(1000);
     cluster.nodes[follower].restart();
@@ -130,10 +132,13 @@ fn an_edge_whose_disk_is_smaller_than_what_it_pulls_serves_all_of_it() {
         data: Some(volume.path().join("data")),
         ..ServerOptions::default()
     });
-    // Each blob is much larger than the space that is kept free, so others must be deleted for it.
-    let blobs: Vec<(String, Vec<u8>)> = (0..6)
-        .map(|number| {
-            let content = unique_bytes(60 << 20);
+    // Each blob is much larger than the space that is kept free, so others must be deleted for it. The second one needs
+    // the space of the first, which has only just arrived.
+    let blobs: Vec<(String, Vec<u8>)> = [120, 120, 60, 60, 60, 60]
+        .into_iter()
+        .enumerate()
+        .map(|(number, mib)| {
+            let content = unique_bytes(mib << 20);
             (cluster.nodes[number % 3].root().push_blob(REPOSITORY, &content), content)
         })
         .collect();
@@ -147,5 +152,5 @@ fn an_edge_whose_disk_is_smaller_than_what_it_pulls_serves_all_of_it() {
     edge.root().push_blob(REPOSITORY, &unique_bytes(1 << 20));
     let evicted = metric(&edge, "shoal_cache_evicted_copies_total");
     assert!(evicted >= 3, "{evicted} copies evicted");
-    println!("    cache: 360 MiB pulled through a disk of 256 MiB: {evicted} copies evicted");
+    println!("    cache: 480 MiB pulled through a disk of 256 MiB: {evicted} copies evicted");
 }

@@ -158,7 +158,7 @@ impl Transfer {
         disk.replace(&self.paths.data, list, &self.copy)?;
         self.state.lock().phase = Phase::Finished;
         disk.volume.metrics.copies_received.add(1);
-        disk.received_copies.add(self.copy);
+        disk.volume.received_copies.add(self.copy);
         Ok(self.copy)
     }
 

@@ -47,10 +47,8 @@ impl CacheIndex {
         self.undecided.drain(..self.undecided.len().min(CHECKS_PER_ROUND)).collect()
     }
 
-    /// Removes and returns all cached copies.
-    pub(super) fn take_cached(&mut self) -> Vec<CopyKey> {
-        self.bytes = 0;
-        std::mem::take(&mut self.cached).into_keys().collect()
+    pub(super) fn cached_copies(&self) -> Vec<CopyKey> {
+        self.cached.keys().copied().collect()
     }
 
     /// Returns the size of the cache.
@@ -80,7 +78,8 @@ mod tests {
         index.insert(key(3), 3000, Some(Reason::Home));
         assert_eq!(index.bytes(), 210);
         index.insert(key(2), 200, Some(Reason::Recorded));
-        assert_eq!((index.bytes(), index.take_cached()), (10, vec![key(1)]));
+        assert_eq!((index.bytes(), index.cached_copies()), (10, vec![key(1)]));
+        index.remove(&key(1));
         assert_eq!((index.bytes(), index.take_undecided()), (0, Vec::new()));
     }
 

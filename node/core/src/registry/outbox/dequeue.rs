@@ -103,7 +103,10 @@ impl Outbox {
             let reader = self.0.metadata.read_local().ok();
             let record = reader.and_then(|reader| state::blob::blob(&reader, &copy.digest).ok()?);
             let freed = match record {
-                Some(record) => self.0.blobs.adopt(&copy, record.generation).await.map(drop),
+                Some(record) => {
+                    let adopted = self.0.blobs.adopt(&copy, record.generation).await;
+                    adopted.map(|copy| self.0.blobs.add_received_copy(copy))
+                }
                 None => self.0.blobs.remove(&copy.digest, copy.generation).await.map(drop),
             };
             if let Err(error) = freed {
