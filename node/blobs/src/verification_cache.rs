@@ -156,9 +156,9 @@ struct CacheEntries {
 impl VerificationCache {
     pub(crate) fn new() -> Self {
         Self(Mutex::new(CacheEntries {
-            copies: LruCache::new(MAX_COPIES),
+            copies: LruCache::sparse(MAX_COPIES),
             bytes: 0,
-            last_uses: LruCache::new(MAX_LAST_USES),
+            last_uses: LruCache::sparse(MAX_LAST_USES),
             hasher: RandomState::new(),
         }))
     }

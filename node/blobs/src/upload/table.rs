@@ -56,7 +56,7 @@ impl Uploads {
         let table = Table {
             open: HashMap::new(),
             principals: HashMap::new(),
-            finished: LruCache::new(FINISHED_CAPACITY),
+            finished: LruCache::sparse(FINISHED_CAPACITY),
         };
         let large_buffers = Semaphore::new(MAX_LARGE_APPENDS);
         let uploads =

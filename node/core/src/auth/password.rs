@@ -79,8 +79,8 @@ impl Passwords {
         Self {
             permits: Arc::new(Semaphore::new(MAX_CONCURRENT_CHECKS)),
             queue_slots: Semaphore::new(MAX_WAITING),
-            accepted: Mutex::new(LruCache::new(ACCEPTED_CAPACITY)),
-            refused: Mutex::new(LruCache::new(REFUSED_CAPACITY)),
+            accepted: Mutex::new(LruCache::sparse(ACCEPTED_CAPACITY)),
+            refused: Mutex::new(LruCache::sparse(REFUSED_CAPACITY)),
             key: hmac::Key::new(hmac::HMAC_SHA256, &key),
         }
     }

@@ -54,7 +54,7 @@ impl Failures {
 
 impl Default for Throttle {
     fn default() -> Self {
-        Self(Mutex::new(LruCache::new(PAIRS_CAPACITY)))
+        Self(Mutex::new(LruCache::sparse(PAIRS_CAPACITY)))
     }
 }
 

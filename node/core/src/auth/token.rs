@@ -74,7 +74,7 @@ impl Tokens {
             issuer: format!("shoal:{:032x}", u128::from_be_bytes(cluster_id)),
             default_registry: default,
             clock: Arc::default(),
-            verified: Mutex::new(LruCache::new(VERIFIED_CAPACITY)),
+            verified: Mutex::new(LruCache::sparse(VERIFIED_CAPACITY)),
         }
     }
 

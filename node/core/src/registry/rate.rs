@@ -29,7 +29,7 @@ pub struct RequestLimiter(Arc<Mutex<LruCache<LimitKey, Bucket>>>);
 
 impl Default for RequestLimiter {
     fn default() -> Self {
-        Self(Arc::new(Mutex::new(LruCache::new(BUCKET_CAPACITY))))
+        Self(Arc::new(Mutex::new(LruCache::sparse(BUCKET_CAPACITY))))
     }
 }
 

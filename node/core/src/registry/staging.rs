@@ -17,7 +17,7 @@ pub struct StagingDeadlines(Arc<Mutex<LruCache<UploadId, u64>>>);
 
 impl Default for StagingDeadlines {
     fn default() -> Self {
-        Self(Arc::new(Mutex::new(LruCache::new(CAPACITY))))
+        Self(Arc::new(Mutex::new(LruCache::sparse(CAPACITY))))
     }
 }
 

@@ -68,7 +68,7 @@ pub(super) struct PreviewCache {
 
 impl PreviewCache {
     pub(super) fn new() -> Self {
-        Self { results: Mutex::new(LruCache::new(CACHE_CAPACITY)), computation: Semaphore::new(1) }
+        Self { results: Mutex::new(LruCache::sparse(CACHE_CAPACITY)), computation: Semaphore::new(1) }
     }
 
     /// Returns the cached result of a preview, or computes it with `rows`.

@@ -61,7 +61,7 @@ pub(super) struct SignatureVerifier {
 
 impl SignatureVerifier {
     pub(super) fn new(metadata: Metadata, secrets: SecretStore) -> Result<Self, SigV4Error> {
-        let signing_keys = Mutex::new(LruCache::new(SIGNING_KEY_CAPACITY));
+        let signing_keys = Mutex::new(LruCache::sparse(SIGNING_KEY_CAPACITY));
         Ok(Self { metadata, secrets, signing_keys, dummy_secret: "nobody".parse()? })
     }
 

@@ -48,7 +48,7 @@ enum ShortPart {
 
 impl ShortParts {
     pub(super) fn new() -> Self {
-        Self(Mutex::new(LruCache::new(SHORT_PARTS_CAPACITY)))
+        Self(Mutex::new(LruCache::sparse(SHORT_PARTS_CAPACITY)))
     }
 
     fn record_part(&self, upload: UploadId, bytes: u64) {

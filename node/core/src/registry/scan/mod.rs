@@ -130,12 +130,12 @@ impl Default for ScanCaches {
     fn default() -> Self {
         let cores = std::thread::available_parallelism().map_or(1, NonZeroUsize::get);
         Self {
-            reports: Arc::new(Mutex::new(LruCache::new(REPORT_CAPACITY))),
+            reports: Arc::new(Mutex::new(LruCache::sparse(REPORT_CAPACITY))),
             advisories: LoadedAdvisories::default(),
             layer_permits: Arc::new(Semaphore::new((cores / 2).max(1))),
             image_permits: Arc::new(Semaphore::new(MAX_CONCURRENT_IMAGES)),
             remote_image_permits: Arc::new(Semaphore::new(MAX_CONCURRENT_IMAGES / 2)),
-            edge_inventories: Arc::new(Mutex::new(LruCache::new(EDGE_INVENTORY_CAPACITY))),
+            edge_inventories: Arc::new(Mutex::new(LruCache::sparse(EDGE_INVENTORY_CAPACITY))),
             layer_locks: Arc::default(),
         }
     }

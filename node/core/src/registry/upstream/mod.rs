@@ -156,9 +156,9 @@ impl PullThroughCache {
         Self(Arc::new(Inner {
             tasks,
             ttl,
-            servers: Mutex::new(LruCache::new(CACHE_CAPACITY)),
-            checked: Mutex::new(LruCache::new(CACHE_CAPACITY)),
-            absent: Mutex::new(LruCache::new(CACHE_CAPACITY)),
+            servers: Mutex::new(LruCache::sparse(CACHE_CAPACITY)),
+            checked: Mutex::new(LruCache::sparse(CACHE_CAPACITY)),
+            absent: Mutex::new(LruCache::sparse(CACHE_CAPACITY)),
             manifests: SingleFlight::default(),
             referrers: SingleFlight::default(),
             whole_images: SingleFlight::default(),

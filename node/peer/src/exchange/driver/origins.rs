@@ -26,7 +26,7 @@ pub(super) struct Origins(Mutex<LruCache<Digest, Vec<Origin>>>);
 
 impl Default for Origins {
     fn default() -> Self {
-        Self(Mutex::new(LruCache::new(BLOB_CAPACITY)))
+        Self(Mutex::new(LruCache::sparse(BLOB_CAPACITY)))
     }
 }
 
