@@ -1,5 +1,6 @@
 //! Tests with several nodes that use real sockets on loopback.
 
+mod addresses;
 mod calls;
 mod failures;
 mod shutdown;
