@@ -12,7 +12,7 @@ use crate::codec::{WireError, WireField};
 /// Oldest level that this release supports: that of the first release.
 pub const OLDEST: u32 = 6;
 /// Newest level that this release supports.
-pub const NEWEST: u32 = 9;
+pub const NEWEST: u32 = 10;
 /// First level at which a manifest's record has its platform and who pushed it.
 pub const MANIFEST_ORIGINS: u32 = 7;
 /// First level at which blobs can be freed before their leases end.
@@ -211,7 +211,7 @@ mod tests {
     fn an_inverted_range_of_levels_is_refused() {
         assert_eq!(SupportedLevels::from_numbers(4, 3), None);
         // The first release stores 0 instead of its oldest level, but sends it to the node that lets it join.
-        for (levels, numbers) in [(FIRST_RELEASE, (0, 6)), (SupportedLevels::THIS_RELEASE, (6, 9))] {
+        for (levels, numbers) in [(FIRST_RELEASE, (0, 6)), (SupportedLevels::THIS_RELEASE, (6, 10))] {
             assert_eq!(levels.to_wire(), numbers);
             assert_eq!(SupportedLevels::from_numbers(numbers.0, numbers.1), Some(levels));
             assert_eq!(SupportedLevels::from_numbers(levels.oldest, levels.newest), Some(levels));
