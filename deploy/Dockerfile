@@ -28,7 +28,7 @@ COPY target/release/shoal /usr/local/bin/
 FROM rust:1.95-bookworm AS build
 WORKDIR /shoal
 COPY . .
-RUN cargo build --release --locked
+RUN cargo build --release --locked --package node
 
 FROM node
 COPY --from=build /shoal/target/release/shoal /usr/local/bin/

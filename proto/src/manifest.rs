@@ -3,9 +3,6 @@
 //! Decides which documents the registry accepts (OCI image-spec manifest.md, image-index.md), and extracts the fields
 //! that it needs. Manifests are stored unchanged; nothing here encodes them again. Limits: [`MAX_MANIFEST_BYTES`], and
 //! 128 levels of nesting (serde_json).
-//!
-//! Longer than 300 lines, because the kinds, the format and the rules of a document are only understood
-//! together.
 
 use std::collections::BTreeMap;
 

@@ -95,3 +95,11 @@ pub fn descriptor_of(manifest: &Value) -> Value {
 pub fn json_bytes(document: &Value) -> Vec<u8> {
     document.to_string().into_bytes()
 }
+
+/// Returns a zip archive with one advisory, as `shoal vulndb import` reads it.
+pub fn advisory_archive(advisory: &Value) -> Vec<u8> {
+    let mut archive = zip::ZipWriter::new(std::io::Cursor::new(Vec::new()));
+    archive.start_file("advisory.json", zip::write::SimpleFileOptions::default()).expect("an entry");
+    serde_json::to_writer(&mut archive, advisory).expect("written");
+    archive.finish().expect("an archive").into_inner()
+}

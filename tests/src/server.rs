@@ -2,8 +2,6 @@
 //! ends.
 //!
 //! Tests observe the process only through its ports, data directory and log, and (in [`crate::usage`]) through `/proc`.
-//!
-//! Longer than 300 lines: starting, stopping and restarting belong together.
 
 use std::env;
 use std::fs::{self, Permissions};

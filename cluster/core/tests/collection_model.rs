@@ -5,8 +5,7 @@
 //! state and command, since apply is a pure function. The model adds the rest of the cluster: clients that upload, may
 //! stop at any time, and whose proposals arrive late or twice; homes that follow the log with any delay and delete
 //! files late; a collector with outdated plans; and one lost disk with its repair. The test visits every reachable
-//! state. Each mutant breaks one rule and must be detected. Longer than 300 lines, since the rules depend on each
-//! other.
+//! state. Each mutant breaks one rule and must be detected.
 #![expect(
     clippy::unwrap_used,
     clippy::disallowed_types,

@@ -1,7 +1,5 @@
 //! The public interface of the blob store. Opens the directory and runs file operations on blocking threads, which
 //! never wait for a slow client. The other modules implement the operations.
-//!
-//! Longer than 300 lines: each operation stands here once, with its errors.
 
 use std::collections::BTreeSet;
 use std::path::Path;

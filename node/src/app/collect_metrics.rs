@@ -1,6 +1,4 @@
 //! Collects the metrics of other crates, under the names that `/metrics` shows.
-//!
-//! Longer than 300 lines: each metric needs some lines here, and nothing else grows.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

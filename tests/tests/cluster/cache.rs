@@ -122,6 +122,7 @@ fn a_copy_counts_as_cached_once_its_blob_has_enough_other_copies() {
 }
 
 #[test]
+#[ignore = "needs root: tests/run"]
 fn an_edge_whose_disk_is_smaller_than_what_it_pulls_serves_all_of_it() {
     let mut cluster = Cluster::start(3);
     let volume = Volume::new(FileSystem::Ext4, 256);

@@ -28,6 +28,7 @@ fn copies(cluster: &Cluster, digest: &str) -> usize {
 }
 
 #[test]
+#[ignore = "needs faketime: tests/run"]
 fn blobs_that_nothing_needs_leave_every_disk_after_their_lease() {
     let place = TempDir::with_prefix("shoal-clock-").expect("a temporary directory");
     let clocks: Vec<PathBuf> = (0..3).map(|node| place.path().join(node.to_string())).collect();
@@ -66,6 +67,7 @@ fn blobs_that_nothing_needs_leave_every_disk_after_their_lease() {
 }
 
 #[test]
+#[ignore = "needs faketime: tests/run"]
 fn a_layer_that_head_has_found_outlives_its_first_lease() {
     let place = TempDir::with_prefix("shoal-clock-").expect("a temporary directory");
     let clock = place.path().join("clock");
@@ -251,6 +253,7 @@ fn collect_and_kill(cluster: &mut Cluster, clock: &Path, progress: &Progress, ki
 /// Clients push images with shared layers and delete others while garbage collection runs. Between collections, nodes
 /// are killed.
 #[test]
+#[ignore = "needs faketime: tests/run"]
 fn no_push_loses_a_layer_to_the_collection() {
     let place = TempDir::with_prefix("shoal-clock-").expect("a temporary directory");
     let clock = place.path().join("clock");

@@ -51,6 +51,7 @@ fn has_metric(node: &Server, kind: &str, count: u32) -> bool {
 }
 
 #[test]
+#[ignore = "needs faketime: tests/run"]
 fn a_lost_node_is_named_until_it_is_back() {
     let folder = tempfile::tempdir().expect("a folder");
     let clock = folder.path().join("clock");
@@ -117,6 +118,7 @@ fn a_blob_without_a_good_copy_is_a_problem_until_it_is_pushed_again() {
 }
 
 #[test]
+#[ignore = "needs root and faketime: tests/run"]
 fn a_nearly_full_disk_a_wrong_clock_and_another_release_are_shown_until_they_are_mended() {
     let folder = tempfile::tempdir().expect("a folder");
     let clock = folder.path().join("clock");
@@ -225,6 +227,7 @@ fn a_failed_job_is_a_problem_until_it_succeeds() {
 }
 
 #[test]
+#[ignore = "needs faketime: tests/run"]
 fn an_overdue_backup_is_a_problem_until_there_is_one() {
     let folder = tempfile::tempdir().expect("a folder");
     let [clock, target, moved] = ["clock", "backups", "moved"].map(|name| folder.path().join(name));
@@ -275,10 +278,8 @@ fn old_advisories_are_a_problem_until_new_ones_are_imported() {
         "id": "DEBIAN-CVE-2026-0001", "modified": now.trim(),
         "affected": [{"package": {"ecosystem": "Debian:12", "name": "shoaltest"}, "versions": ["1.0-1"]}],
     });
-    let (zip, record) = (node.file("all.zip"), node.file("advisory.json"));
-    fs::write(&record, advisory.to_string()).expect("a file");
-    let packed = Command::new("python3").args(["-m", "zipfile", "-c"]).args([&zip, &record]).status();
-    assert!(packed.expect("python3").success());
+    let zip = node.file("all.zip");
+    fs::write(&zip, tests::content::advisory_archive(&advisory)).expect("a file");
     // Without --force, so few advisories are taken for a broken download.
     let imported = run_shoal(node, &["vulndb", "import", &zip.to_string_lossy(), "--force"]);
     assert!(imported.status.success(), "{}", String::from_utf8_lossy(&imported.stderr));

@@ -87,6 +87,7 @@ fn a_repeated_request_finds_the_blob_after_a_restart() {
 }
 
 #[test]
+#[ignore = "needs faketime: tests/run"]
 fn the_first_push_after_a_jump_of_the_clocks_succeeds() {
     let folder = tempfile::tempdir().expect("a folder");
     let clock = folder.path().join("clock");

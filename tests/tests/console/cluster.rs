@@ -9,6 +9,7 @@ use tests::wait::wait_for;
 use crate::pages::run_scripts;
 
 #[test]
+#[ignore = "needs Chromium: tests/run"]
 fn users_stay_signed_in_at_every_node_also_while_others_are_down() {
     let mut cluster = Cluster::start(3);
     let edge = cluster.join_edge(&[]);

@@ -64,6 +64,7 @@ fn push_described_image(repository: &str, tag: &str) {
 }
 
 #[test]
+#[ignore = "needs Chromium: tests/run"]
 fn a_node_serves_the_whole_console_without_another_process() {
     let repository = unique_repository("browser");
     for tag in ["v1", "latest", "latest", "v2"] {
@@ -75,6 +76,7 @@ fn a_node_serves_the_whole_console_without_another_process() {
 }
 
 #[test]
+#[ignore = "needs Chromium: tests/run"]
 fn the_packages_of_a_scanned_image_are_listed() {
     let server = Server::start(ServerOptions::default());
     let advisories = workspace().join("node/advisories/tests/real/all.zip");

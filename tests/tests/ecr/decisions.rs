@@ -335,6 +335,7 @@ fn what_is_changed_and_what_is_denied_is_written_down_without_secrets() {
 }
 
 #[test]
+#[ignore = "needs Amazon's clients: tests/run"]
 fn roles_are_assumed_by_whom_they_trust_and_end_with_their_rights() {
     let ground = Fixture::new();
     let node = &ground.node;

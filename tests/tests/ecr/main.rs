@@ -26,37 +26,44 @@ fn run_script(name: &str) {
 }
 
 #[test]
+#[ignore = "needs Amazon's clients: tests/run"]
 fn all_85_operations_take_what_botocores_models_allow_and_refuse_what_they_forbid() {
     run_script("sweep.py");
 }
 
 #[test]
+#[ignore = "needs Amazon's clients: tests/run"]
 fn layers_come_in_parts_and_are_read_by_their_urls() {
     run_script("layers.py");
 }
 
 #[test]
+#[ignore = "needs Amazon's clients: tests/run"]
 fn images_of_one_dialect_are_those_of_the_other() {
     run_script("images.py");
 }
 
 #[test]
+#[ignore = "needs Amazon's clients: tests/run"]
 fn what_is_set_is_what_is_read_and_tags_that_must_not_move_do_not() {
     run_script("settings.py");
 }
 
 #[test]
+#[ignore = "needs Amazon's clients: tests/run"]
 fn lifecycle_policies_are_tried_out_before_they_are_set() {
     run_script("preview.py");
 }
 
 #[test]
+#[ignore = "needs Amazon's clients: tests/run"]
 fn public_repositories_are_read_by_anybody_and_written_by_whom_their_owner_lets() {
     run_script("public.py");
 }
 
 /// Follows the README, section "Instead of Amazon ECR", with each command sent to another of three nodes.
 #[test]
+#[ignore = "needs Amazon's clients: tests/run"]
 fn the_aws_cli_and_docker_clients_work_with_any_node() {
     let cluster = Cluster::start(3);
     let key = access_key(&cluster.nodes[0]);

@@ -9,8 +9,6 @@ mod findings;
 mod managed;
 mod signatures;
 
-use std::process::Command;
-
 use serde_json::{Value, json};
 use tests::Server;
 use tests::cluster::{CLUSTER_TIMEOUT, run_shoal};
@@ -33,10 +31,8 @@ fn import(node: &Server) {
         "affected": [{"package": {"ecosystem": "Debian:12", "name": "shoaltest"},
             "ranges": [{"type": "ECOSYSTEM", "events": [{"introduced": "0"}, {"fixed": "2.0-1"}]}]}],
     });
-    std::fs::write(node.file("advisory.json"), advisory.to_string()).expect("a file");
-    let (zip, record) = (node.file("all.zip"), node.file("advisory.json"));
-    let packed = Command::new("python3").args(["-m", "zipfile", "-c"]).args([&zip, &record]).status();
-    assert!(packed.expect("python3").success());
+    let zip = node.file("all.zip");
+    std::fs::write(&zip, content::advisory_archive(&advisory)).expect("a file");
     command_output(node, DEFAULT_ACCOUNT, &["vulndb", "import", &zip.display().to_string()]);
 }
 

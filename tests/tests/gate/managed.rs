@@ -12,6 +12,7 @@ use crate::{gate, puller, push, refusal, wait_for_refusal};
 const PROFILE: &str = "arn:aws:signer:local:000000000000:/signing-profiles/release";
 
 #[test]
+#[ignore = "needs cosign: tests/run"]
 fn images_are_signed_as_the_registry_says_and_cosign_takes_it() {
     let cluster = Cluster::start(3);
     let (node, root) = (&cluster.nodes[0], cluster.nodes[0].root());

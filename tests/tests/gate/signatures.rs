@@ -28,6 +28,7 @@ fn make_keys(sandbox: &Sandbox, name: &str, arguments: &[&str]) -> String {
 }
 
 #[test]
+#[ignore = "needs cosign: tests/run"]
 fn only_signed_images_are_pulled() {
     let node = Server::start(ServerOptions::default());
     let (sandbox, root, puller) = (Sandbox::new(&node), node.root(), puller(&node));
@@ -74,6 +75,7 @@ fn only_signed_images_are_pulled() {
 }
 
 #[test]
+#[ignore = "needs cosign: tests/run"]
 fn an_index_needs_what_its_images_need_and_is_signed_for_them() {
     let node = Server::start(ServerOptions::default());
     let (sandbox, root, puller) = (Sandbox::new(&node), node.root(), puller(&node));

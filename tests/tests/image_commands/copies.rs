@@ -180,6 +180,7 @@ fn signatures_that_arrive_during_a_copy_keep_their_tag() {
 }
 
 #[test]
+#[ignore = "needs distribution: tests/run"]
 fn an_import_lists_referrers_if_the_registry_does_not() {
     let (node, outside) = (node(), Distribution::start(false));
     let root = node.root();

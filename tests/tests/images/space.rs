@@ -44,6 +44,7 @@ fn collect_now(client: &Client) -> Value {
 }
 
 #[test]
+#[ignore = "needs faketime: tests/run"]
 fn a_deleted_image_frees_its_space_at_all_nodes_and_a_slow_push_keeps_its_layers() {
     let place = tempfile::TempDir::with_prefix("shoal-clock-").expect("a temporary directory");
     let clock = place.path().join("clock");

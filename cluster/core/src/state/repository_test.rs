@@ -1,6 +1,4 @@
 //! Tests what each command about repositories and registries does and refuses, and which pushes an immutable tag stops.
-//!
-//! Longer than 300 lines, because all tests use [`TestCluster::run`], which checks all counts after each command.
 
 use std::collections::BTreeMap;
 

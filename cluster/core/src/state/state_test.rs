@@ -1,5 +1,4 @@
-//! Tests what each command does, and what must hold after any sequence of commands. Longer than 300 lines, because all
-//! tests use `run_at`, which checks all counts after each command.
+//! Tests what each command does, and what must hold after any sequence of commands.
 
 use std::collections::BTreeMap;
 

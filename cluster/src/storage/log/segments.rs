@@ -1,7 +1,5 @@
 //! Files of the log: records in numbered segments.
 //!
-//! Longer than 300 lines: how a log is repaired when it is opened depends on the order of earlier writes and syncs.
-//!
 //! ```text
 //! log/00000001.log   frames (see [`frame`]); the first one has a head
 //! log/00000002.log   started when the previous segment was full and on disk; only the last segment grows

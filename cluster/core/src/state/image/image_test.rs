@@ -1,5 +1,4 @@
-//! Tests what each command about images does and refuses. Longer than 300 lines, so that refused and accepted cases
-//! stand side by side.
+//! Tests what each command about images does and refuses.
 
 use std::collections::BTreeMap;
 
