@@ -30,7 +30,14 @@ fn node_command(command: NodeCommand) -> Command {
 /// Admits node `id`: a full node, or an edge that may see only `repositories`.
 async fn admit(cluster: &Cluster, id: u64, kind: NodeKind, repositories: Vec<RepositoryPattern>) {
     let (token, secret_hash) = ([id as u8; 16], [id as u8; 32]);
-    let create = CreateJoinToken { token, secret_hash, expires_ms: u64::MAX, kind, repositories };
+    let create = CreateJoinToken {
+        token,
+        secret_hash,
+        expires_ms: u64::MAX,
+        kind,
+        repositories,
+        withholds_admin_passwords: false,
+    };
     let created = cluster.leader().propose(node_command(NodeCommand::CreateToken(create))).await.unwrap();
     assert_eq!(created, Response::JoinTokenCreated);
     let admission = if id == 1 { Admission::FirstNode } else { Admission::Token { token, secret_hash } };
@@ -102,7 +109,7 @@ async fn catch_up(cluster: &Cluster, source: u64) {
 async fn an_edge_has_its_part_and_nothing_else_whoever_it_follows() {
     let mut cluster = Cluster::build(2, true).await;
     let repositories = vec![RepositoryPattern::of(repository("a").registry, "team/*").unwrap()];
-    let part = FilteredState(&repositories);
+    let part = FilteredState { repositories: &repositories, withholds_admin_passwords: false };
     admit(&cluster, 1, NodeKind::Full, Vec::new()).await;
     admit(&cluster, 2, NodeKind::Full, Vec::new()).await;
     admit(&cluster, EDGE, NodeKind::Edge, repositories.clone()).await;

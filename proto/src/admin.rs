@@ -118,6 +118,9 @@ pub struct Node {
     /// Edges only: the repositories that the edge may know. Empty: all.
     #[serde(default)]
     pub repositories: Vec<RepositoryPattern>,
+    /// Whether the node is an edge that gets no password hashes of administrators.
+    #[serde(default)]
+    pub withholds_admin_passwords: bool,
     #[serde(flatten)]
     pub report: NodeReport,
 }

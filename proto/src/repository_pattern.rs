@@ -43,6 +43,11 @@ impl RepositoryPattern {
         &self.pattern
     }
 
+    /// Returns the text with which all matching names begin.
+    pub fn prefix(&self) -> &str {
+        self.pattern.split('*').next().unwrap_or_default()
+    }
+
     pub fn matches(&self, name: &str) -> bool {
         matches_wildcards(&self.pattern, name)
     }

@@ -52,6 +52,10 @@ pub const CONDITIONAL_UNTAGGING: u32 = 9;
 pub const TAG_BOUNDS: u32 = 9;
 /// First level at which the policy of a registry can be deleted only if it is unchanged.
 pub const CONDITIONAL_POLICY_DELETION: u32 = 9;
+/// First level at which an edge can join without the password hashes of administrators.
+pub const WITHHELD_ADMIN_PASSWORDS: u32 = 10;
+/// First level at which the URLs of webhooks are stored encrypted.
+pub const ENCRYPTED_WEBHOOK_URLS: u32 = 10;
 /// Oldest level that the first release supports. That release encodes it as 0, so 0 in a message means this level.
 const UNSPECIFIED: u32 = 2;
 
@@ -141,6 +145,7 @@ mod tests {
             expires_ms: 9,
             kind: NodeKind::Full,
             repositories: Vec::new(),
+            withholds_admin_passwords: false,
         };
         apply(view, NodeCommand::CreateToken(create));
         let is_first = state::node::nodes(view).unwrap().is_empty();

@@ -10,6 +10,12 @@ use crate::raft::FetchEntriesError;
 use crate::raft::transport::Member;
 
 impl Metadata {
+    /// Replaces the file of the state by one without remains of deleted values. Blocks, and no entry is applied
+    /// meanwhile.
+    pub fn rewrite_state_file(&self) -> Result<(), crate::StorageError> {
+        self.inner.state.rewrite_file()
+    }
+
     /// Fetches the committed entries that this edge lacks from `source` and applies them. If there are none, waits up
     /// to a second for new ones. Returns within twice the timeout. Dropping the future is safe, but received entries
     /// may still be applied.

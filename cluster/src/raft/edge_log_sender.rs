@@ -11,13 +11,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster_core::record::NodeRecord;
 use openraft::raft::AppendEntriesRequest;
 use openraft::storage::{RaftLogReader, RaftStateMachine};
 use openraft::{BasicNode, LogId, SnapshotMeta, Vote};
 use parking_lot::Mutex;
 use prost::Message as _;
 use proto::identity::NodeId;
-use proto::repository_pattern::RepositoryPattern;
 use proto::wire::raft as wire;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
@@ -109,7 +109,7 @@ impl EdgeLogSender {
         // The connection of a removed node may last a little longer than its record.
         let record = self.state.node(edge).ok_or("the sender is not a node of this cluster")?;
         self.edge_progress.record(edge, request.after.as_ref().map_or(0, |after| after.index));
-        self.next_entries(raft, edge, record.repositories, request).await
+        self.next_entries(raft, edge, record, request).await
     }
 
     /// Returns the entries after those that the edge has, or a part of a snapshot.
@@ -117,7 +117,7 @@ impl EdgeLogSender {
         &self,
         raft: &Raft,
         edge: NodeId,
-        repositories: Vec<RepositoryPattern>,
+        record: NodeRecord,
         request: wire::FollowRequest,
     ) -> Result<Kind, &'static str> {
         let after = message::optional_log_id(request.after).ok_or("the request is invalid")?;
@@ -133,10 +133,11 @@ impl EdgeLogSender {
         if applied < after {
             return Err("this node is behind");
         }
-        if !repositories.is_empty() && applied > after {
-            return self.next_filtered_chunk(vote, edge, repositories, after, &request).await;
+        if !record.repositories.is_empty() && applied > after {
+            return self.next_filtered_chunk(vote, edge, record, after, &request).await;
         }
-        if after.is_some_and(|after| repositories.is_empty() && !self.log.contains(after)) {
+        // A new edge begins with the state, because old entries have secrets that were deleted or encrypted since.
+        if record.repositories.is_empty() && after.is_none_or(|after| !self.log.contains(after)) {
             return self.next_snapshot_chunk(vote, &request).await;
         }
         let next_index = |log_id: Option<LogId<u64>>| log_id.map_or(0, |log_id| log_id.index + 1);
@@ -170,13 +171,13 @@ impl EdgeLogSender {
         *applied.borrow()
     }
 
-    /// Returns the next chunk for an edge that may access only these repositories. The chunks have its part of the
+    /// Returns the next chunk for an edge that may access only some repositories. The chunks have its part of the
     /// state, or the changes of that part since the entry `after`.
     async fn next_filtered_chunk(
         &self,
         vote: Vote<u64>,
         edge: NodeId,
-        repositories: Vec<RepositoryPattern>,
+        record: NodeRecord,
         after: Option<LogId<u64>>,
         request: &wire::FollowRequest,
     ) -> Result<Kind, &'static str> {
@@ -188,8 +189,7 @@ impl EdgeLogSender {
             _ => {
                 let state = self.state.clone();
                 let _permit = self.snapshot_slots.acquire().await;
-                let snapshot =
-                    environment::blocking(move || state.filtered_snapshot(&repositories, after)).await;
+                let snapshot = environment::blocking(move || state.filtered_snapshot(&record, after)).await;
                 let (meta, file) = snapshot.ok().and_then(Result::ok).ok_or(UNREADABLE)?;
                 (meta, Arc::new(file))
             }

@@ -11,6 +11,7 @@ mod checksum;
 mod error;
 mod file_view;
 mod reader;
+mod rewrite;
 mod silent_panic;
 #[cfg(feature = "simulation")]
 mod simulated;
@@ -21,12 +22,12 @@ mod write_buffer;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use redb::{ReadableDatabase, TableDefinition};
 
 use self::checksum::add_checksum;
 use self::error::engine_error;
-use self::file_view::FileView;
+use self::file_view::{FileView, ReplacedFile};
 pub use self::reader::Reader;
 use self::silent_panic::catch_silently;
 use self::waiting_file::{WaitingFile, wait_while_full};
@@ -57,7 +58,8 @@ type Table<'a> = redb::Table<'a, &'static [u8], &'static [u8]>;
 
 /// File of keys and values. Writes are atomic and run one after the other.
 pub(super) struct Engine {
-    database: redb::Database,
+    database: RwLock<redb::Database>,
+    cache_bytes: usize,
     current: Mutex<Current>,
     /// Held during a write, so that the buffer does not change during a transaction.
     writing: Mutex<()>,
@@ -71,6 +73,7 @@ struct Current {
     /// `None` after a transaction, until the next reader opens a view.
     file: Option<Arc<FileView>>,
     buffer: Arc<WriteBuffer>,
+    replaced: ReplacedFile,
 }
 
 impl std::fmt::Debug for Engine {
@@ -128,7 +131,7 @@ impl Engine {
             #[cfg(feature = "simulation")]
             if let Some(file) = simulated::file(path) {
                 let database = file.open(cache_bytes).map_err(failed)?;
-                return Ok(Self::new(database, path, space));
+                return Ok(Self::new(database, cache_bytes, path, space));
             }
             let length = std::fs::metadata(path).map_err(|error| failed(redb::Error::Io(error)))?.len();
             if length == 0 {
@@ -141,28 +144,36 @@ impl Engine {
                 .set_check_integrity_on_open(length <= MAX_VERIFIED_BYTES)
                 .create_with_backend(file)
                 .map_err(|error| failed(error.into()))?;
-            Ok(Self::new(database, path, space))
+            Ok(Self::new(database, cache_bytes, path, space))
         };
         // redb panics on some damaged files.
         let opened = wait_while_full(|| catch_silently(open));
         opened.unwrap_or_else(|| Err(StorageError::EnginePanicked { path: path.to_owned() }))
     }
 
-    fn new(database: redb::Database, path: &Path, space: DiskSpace) -> Self {
-        Self { database, current: Mutex::default(), writing: Mutex::default(), path: path.to_owned(), space }
+    fn new(database: redb::Database, cache_bytes: usize, path: &Path, space: DiskSpace) -> Self {
+        Self {
+            database: RwLock::new(database),
+            cache_bytes,
+            current: Mutex::default(),
+            writing: Mutex::default(),
+            path: path.to_owned(),
+            space,
+        }
     }
 
     /// Returns a view of all writes so far. While the view exists, the space of values that are overwritten after it
     /// cannot be reused.
     pub(super) fn reader(&self) -> Result<Reader, StorageError> {
-        let Current { file, buffer } = &mut *self.current.lock();
+        let Current { file, buffer, replaced } = &mut *self.current.lock();
         let file = match file {
             Some(file) => file,
             None => {
-                let open =
-                    || -> Result<_, redb::Error> { Ok(self.database.begin_read()?.open_table(TABLE)?) };
+                let open = || -> Result<_, redb::Error> {
+                    Ok(self.database.read().begin_read()?.open_table(TABLE)?)
+                };
                 let table = open().map_err(|source| engine_error(&self.path, source))?;
-                file.insert(Arc::new(FileView::new(table, &self.path)))
+                file.insert(Arc::new(FileView::new(table, &self.path, Arc::clone(replaced))))
             }
         };
         Ok(Reader { file: Arc::clone(file), buffer: Arc::clone(buffer) })
@@ -239,7 +250,7 @@ impl Engine {
         change: impl FnOnce(&mut Table<'_>) -> Result<(), redb::Error>,
     ) -> Result<(), StorageError> {
         let run = || -> Result<(), redb::Error> {
-            let mut transaction = self.database.begin_write()?;
+            let mut transaction = self.database.read().begin_write()?;
             match durability {
                 // Makes the next start after a crash fast, at some cost for each write.
                 Durability::Now => transaction.set_quick_repair(true),

@@ -103,11 +103,14 @@ pub(super) fn scan(
             return Ok(());
         }
     }
-    let Some((_, keys)) = changed else { return filter.scan(reader, visit) };
-    filter.changes(reader, keys.iter().map(Vec::as_slice), &mut |key, value| match value {
-        Some(value) => visit(key, value),
-        None => visit(&[DELETED_PREFIX, key].concat(), &[]),
-    })
+    let unusable = |error| StorageError::Unusable { source: Box::new(error) };
+    let Some((_, keys)) = changed else { return filter.scan(reader, visit).map_err(unusable) };
+    filter
+        .changes(reader, keys.iter().map(Vec::as_slice), &mut |key, value| match value {
+            Some(value) => visit(key, value),
+            None => visit(&[DELETED_PREFIX, key].concat(), &[]),
+        })
+        .map_err(unusable)
 }
 
 /// Converts a pair of a snapshot into a change of the state. `None`: the pair is no part of the state.

@@ -12,7 +12,6 @@ use cluster_core::state::{self, StateError, StateResult};
 use cluster_core::view::{StagedView, Visit};
 use openraft::{BasicNode, Entry, EntryPayload, LogId, Snapshot, SnapshotMeta, StorageIOError};
 use proto::identity::NodeId;
-use proto::repository_pattern::RepositoryPattern;
 
 use super::apply::apply_entry;
 use super::apply_notifier::{ApplyNotifier, Effects};
@@ -116,11 +115,11 @@ impl StateStore {
         SnapshotFile::create(&self.snapshots)
     }
 
-    /// Creates a snapshot for an edge that may see only these repositories and has the state at `after`: the changes
+    /// Creates a snapshot for an edge that may see only some repositories and has the state at `after`: the changes
     /// since then, or all of its part of the state. Blocks.
     pub(crate) fn filtered_snapshot(
         &self,
-        repositories: &[RepositoryPattern],
+        edge: &NodeRecord,
         after: Option<LogId<u64>>,
     ) -> Result<(SnapshotMeta<u64, BasicNode>, SnapshotFile), StorageError> {
         let reader = self.reader()?;
@@ -128,9 +127,14 @@ impl StateStore {
         let after_id = after.map_or_else(|| "nothing".to_owned(), |after| after.to_string());
         meta.snapshot_id = format!("{after_id} to {}", meta.snapshot_id);
         let scan = |visit: &mut Visit<'_>| {
-            filtered_snapshot::scan(FilteredState(repositories), &reader, &self.changed_keys, after, visit)
+            filtered_snapshot::scan(FilteredState::of(edge), &reader, &self.changed_keys, after, visit)
         };
         Ok((meta, SnapshotFile::from_pairs(&self.snapshots, self.space(), scan)?))
+    }
+
+    /// See [`Engine::rewrite`]. Blocks.
+    pub(crate) fn rewrite_file(&self) -> Result<(), StorageError> {
+        self.engine.rewrite()
     }
 
     /// Makes all applied entries durable. Blocks.

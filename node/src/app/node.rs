@@ -51,6 +51,7 @@ use crate::jobs::scrub::ScrubState;
 use crate::jobs::upstream_images::UpstreamImageEviction;
 use crate::jobs::warnings::Warnings;
 use crate::jobs::work::Worker;
+use crate::jobs::{password_cleanup, webhook_urls};
 
 /// Services of a node, which are ready to run.
 pub(super) struct Node {
@@ -217,12 +218,14 @@ impl Node {
         ];
         if let Some(edge) = edge {
             jobs.push(edge.run(stop.clone()).boxed());
+            jobs.push(password_cleanup::run(metadata.clone(), node, stop.clone()).boxed());
         } else {
             // An edge never leads and gets no jobs.
             jobs.push(worker.run(stop.clone()).boxed());
             jobs.push(problems.run(stop.clone()).boxed());
             jobs.push(Membership::new(metadata.clone()).run(stop.clone()).boxed());
             jobs.push(JobScheduler::new(metadata.clone()).run(stop.clone()).boxed());
+            jobs.push(webhook_urls::run(registry.clone(), stop.clone()).boxed());
             jobs.push(UpstreamImageEviction { registry }.run(stop.clone()).boxed());
         }
         jobs.extend(delivery.map(|delivery| delivery.run(stop.clone()).boxed()));

@@ -14,6 +14,9 @@ pub struct JoinTokenRequest {
     /// default registry unless it names another one, as in `ACCOUNT/REGION/team/*`.
     #[serde(default)]
     pub repositories: Vec<String>,
+    /// Whether an edge with `repositories` gets the password hashes of administrators. All other nodes always do.
+    #[serde(default)]
+    pub admin_passwords: bool,
 }
 
 /// New join token. The secret is shown only in this response.
@@ -40,6 +43,9 @@ pub struct JoinTokenInfo {
     /// Edges only: the repositories that the edge may know. Empty: all.
     #[serde(default)]
     pub repositories: Vec<RepositoryPattern>,
+    /// Whether the node is an edge that gets no password hashes of administrators.
+    #[serde(default)]
+    pub withholds_admin_passwords: bool,
 }
 
 /// All stored join tokens, sorted by id.

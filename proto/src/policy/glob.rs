@@ -54,6 +54,32 @@ pub(super) fn glob(pattern: &[u8], text: &[u8], case: Case) -> bool {
     }
 }
 
+/// Returns whether some ASCII text matches both patterns. Takes the product of both lengths.
+pub(super) fn overlap(first: &[u8], second: &[u8]) -> bool {
+    // `reached[at]`: some text leads to the current position in `first`, and to `at` in `second`.
+    let mut reached = vec![false; second.len() + 1];
+    reached[0] = true;
+    for own in first.iter().map(Some).chain([None]) {
+        let mut next = vec![false; reached.len()];
+        for at in 0..reached.len() {
+            let other = second.get(at);
+            match (own, other) {
+                _ if !reached[at] => {}
+                (None, None) => return true,
+                // A `*` either ends here, or takes in the next part of the other pattern.
+                (Some(&ANY_CHARS), _) | (_, Some(&ANY_CHARS)) => {
+                    next[at] = true;
+                    reached[at + usize::from(other.is_some())] = true;
+                }
+                (Some(&a), Some(&b)) if a == b || a == ANY_CHAR || b == ANY_CHAR => next[at + 1] = true,
+                _ => {}
+            }
+        }
+        reached = next;
+    }
+    false
+}
+
 /// Returns the length in bytes of a character with this first byte.
 fn char_len(lead: u8) -> usize {
     match lead {

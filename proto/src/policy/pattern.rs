@@ -5,7 +5,7 @@
 //! wildcards nor other variables.
 
 use crate::arn::arn_parts;
-use crate::policy::glob::{ANY_CHAR, ANY_CHARS, glob};
+use crate::policy::glob::{ANY_CHAR, ANY_CHARS, glob, overlap};
 use crate::policy::key::ConditionKey;
 use crate::text::shorten;
 
@@ -84,6 +84,18 @@ impl Pattern {
                 let filled = insert_variables(pieces, text.len(), lookup);
                 filled.is_some_and(|bytes| glob(&bytes, text.as_bytes(), case))
             }
+        }
+    }
+
+    /// Returns the pattern with the values of its variables. A variable without a value becomes `*`.
+    fn widened(&self, lookup: &Lookup<'_>) -> Vec<u8> {
+        let bytes = |piece: &Piece| match piece {
+            Piece::Text(text) => text.clone(),
+            Piece::Variable { key, .. } => lookup(key).map_or(vec![ANY_CHARS], Vec::from),
+        };
+        match &self.0 {
+            PatternForm::Fixed(bytes) => bytes.to_vec(),
+            PatternForm::WithVariables(pieces) => pieces.iter().flat_map(bytes).collect(),
         }
     }
 }
@@ -173,6 +185,35 @@ impl ArnPattern {
                 .zip(texts)
                 .rev()
                 .all(|(pattern, text)| pattern.matches(text, Case::Sensitive, lookup)),
+        }
+    }
+
+    /// Returns whether at least one of `arns` can match. In `arns`, `*` stands for any run of characters, and so does a
+    /// variable without a value.
+    pub fn matches_some(&self, [_, arns @ ..]: [&str; 6], lookup: &Lookup<'_>) -> bool {
+        let Self::Parts(parts) = self else { return true };
+        parts.iter().zip(arns).all(|(pattern, text)| {
+            let other: Vec<u8> =
+                text.bytes().map(|byte| if byte == b'*' { ANY_CHARS } else { byte }).collect();
+            overlap(&pattern.widened(lookup), &other)
+        })
+    }
+
+    /// Returns whether all of `arns` match, see [`ArnPattern::matches_some`]. In doubt, they do not.
+    pub fn matches_all(&self, arns: [&str; 6], lookup: &Lookup<'_>) -> bool {
+        // Without `?`, only a `*` of the pattern can match a `*` of the text.
+        !self.has_in_name(ANY_CHAR, lookup) && self.matches(Some(arns), lookup)
+    }
+
+    /// Returns whether `arn` matches, and no ARN with another last part does.
+    pub fn matches_only(&self, arn: [&str; 6], lookup: &Lookup<'_>) -> bool {
+        !self.has_in_name(ANY_CHARS, lookup) && self.matches_all(arn, lookup)
+    }
+
+    fn has_in_name(&self, wildcard: u8, lookup: &Lookup<'_>) -> bool {
+        match self {
+            Self::Any => wildcard == ANY_CHARS,
+            Self::Parts(parts) => parts[4].widened(lookup).contains(&wildcard),
         }
     }
 

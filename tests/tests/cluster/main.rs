@@ -27,6 +27,7 @@ mod readiness;
 mod regions;
 mod replacing;
 mod root_password;
+mod stolen_edge;
 mod strangers;
 mod under_load;
 mod uploads;

@@ -1,7 +1,5 @@
 //! Tests edges that only see some repositories, and labels of nodes.
 
-use std::path::Path;
-
 use peer::{PeerAddress, Protocol};
 use prost::Message as _;
 use proto::digest::{Algorithm, Digest};
@@ -12,21 +10,10 @@ use tests::Server;
 use tests::blob_files::blob_file;
 use tests::cluster::{CLUSTER_TIMEOUT, Cluster, node_id, run_shoal};
 use tests::content::sha256;
+use tests::file_search::is_in_files;
 use tests::malicious_peer::{self, MaliciousPeer};
 use tests::wait::wait_until;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-
-/// Returns whether a file below `directory` contains `bytes`.
-fn is_in_files(directory: &Path, bytes: &[u8]) -> bool {
-    std::fs::read_dir(directory).expect("a directory").any(|entry| {
-        let path = entry.expect("an entry").path();
-        if path.is_dir() {
-            return is_in_files(&path, bytes);
-        }
-        let content = std::fs::read(&path).unwrap_or_default();
-        content.windows(bytes.len()).any(|part| part == bytes)
-    })
-}
 
 /// Asks `node` whether it has a small blob. The blob's generation is read from the file in the data directory of
 /// `server`.
@@ -70,7 +57,7 @@ fn an_edge_knows_no_repositories_but_its_own_and_gets_no_others_bytes() {
     let mut cluster = Cluster::start(1);
     let [own, other] =
         ["team/app", "secret/app"].map(|repository| cluster.nodes[0].root().push_image(repository, "v1"));
-    let token = cluster.token(&["--edge", "--repositories", "team/*"]);
+    let token = cluster.token(&["--edge", "--repositories", "team/*", "--admin-passwords"]);
     let mut edge = cluster.join_edge_with_token(&token);
     let get = |edge: &Server, path: String| edge.root().get(path).send_until_available();
     wait_until("the edge to receive its repositories", CLUSTER_TIMEOUT, || {
@@ -112,9 +99,9 @@ fn an_edge_knows_no_repositories_but_its_own_and_gets_no_others_bytes() {
     // stolen key.
     edge.stop();
     for hidden in ["secret/app", "secret/other"] {
-        assert!(!is_in_files(&edge.data_dir(), hidden.as_bytes()), "{hidden}");
+        assert!(!is_in_files(&edge.data_dir(), hidden), "{hidden}");
     }
-    assert!(is_in_files(&edge.data_dir(), b"team/app"));
+    assert!(is_in_files(&edge.data_dir(), "team/app"));
     let thief = MaliciousPeer::with_key(malicious_peer::stolen_key(&edge));
     let node = malicious_peer::peer_address(&cluster.nodes[0]);
     thief.set_members([node.key()]);

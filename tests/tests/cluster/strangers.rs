@@ -198,6 +198,7 @@ fn an_edge_changes_nothing_but_itself() {
         expires_ms: u64::MAX,
         kind: NodeKind::Full,
         repositories: Vec::new(),
+        withholds_admin_passwords: false,
     };
     for command in [
         node_command(NodeCommand::Remove { node: victim, removal: Removal::Forced }),

@@ -167,6 +167,7 @@ impl Driver {
             expires_ms: u64::MAX,
             kind: NodeKind::Full,
             repositories: Vec::new(),
+            withholds_admin_passwords: false,
         };
         let create = Command::Node(Box::new(NodeCommand::CreateToken(create)));
         let Some(leader) = liveness::leader(&self.world) else { return false };

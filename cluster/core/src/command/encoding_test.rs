@@ -122,6 +122,7 @@ fn any_node_command() -> impl Strategy<Value = NodeCommand> {
                     expires_ms,
                     kind,
                     repositories,
+                    withholds_admin_passwords: false,
                 })
             }
         ),
@@ -415,6 +416,7 @@ fn commands_about_nodes_keep_their_bytes() {
         expires_ms: 3,
         kind: NodeKind::Edge,
         repositories: Vec::new(),
+        withholds_admin_passwords: false,
     };
     let of_node = |command| Command::Node(Box::new(command));
     let receipt = Receipt { node, incarnation: 1 << 32 };

@@ -118,6 +118,9 @@ impl Command {
             },
             Self::Node(command) => match **command {
                 NodeCommand::SetName { .. } => format_level::NODE_NAMES,
+                NodeCommand::CreateToken(ref create) if create.withholds_admin_passwords => {
+                    format_level::WITHHELD_ADMIN_PASSWORDS
+                }
                 _ => format_level::OLDEST,
             },
             Self::CompleteCluster => format_level::INCOMPLETE_CLUSTERS,

@@ -28,6 +28,8 @@ pub struct CreateJoinToken {
     pub kind: NodeKind,
     /// See `NodeRecord::repositories`.
     pub repositories: Vec<RepositoryPattern>,
+    /// See `NodeRecord::withholds_admin_passwords`.
+    pub withholds_admin_passwords: bool,
 }
 
 impl std::fmt::Debug for CreateJoinToken {

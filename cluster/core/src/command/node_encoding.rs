@@ -22,7 +22,10 @@ oneof!(NodeCommand = Kind {
     ChangeLayout(change) = ChangeLayout(change),
     Remove { node, removal } = RemoveNode(wire::RemoveNode { node, forced: removal }),
 });
-message!(CreateJoinToken = CreateJoinToken { token, secret_hash, expires_ms, kind, repositories });
+message!(
+    CreateJoinToken =
+        CreateJoinToken { token, secret_hash, expires_ms, kind, repositories, withholds_admin_passwords }
+);
 message!(AddNode = AddNode { node, public_key, region, info, incarnation, admission });
 oneof!(Admission = AdmissionKind {
     Token { token, secret_hash } = Token(wire::TokenAdmission { token, secret_hash }),

@@ -18,10 +18,20 @@ pub(crate) fn account(account: &AccountId) -> Vec<u8> {
     [b"a", account.as_str().as_bytes()].concat()
 }
 
+/// Prefix of the [`entity`] keys of all users.
+pub(crate) const USERS: &[u8] = b"U";
+/// Prefix of the [`entity`] keys of all groups.
+pub(crate) const GROUPS: &[u8] = b"G";
+
+/// Returns the account of a [`root`] or [`entity`] key. Its id has twelve digits.
+pub(crate) fn parse_account(key: &[u8]) -> Option<AccountId> {
+    std::str::from_utf8(key.get(1..=12)?).ok()?.parse().ok()
+}
+
 fn entity_prefix(kind: EntityKind) -> &'static [u8] {
     match kind {
-        EntityKind::User => b"U",
-        EntityKind::Group => b"G",
+        EntityKind::User => USERS,
+        EntityKind::Group => GROUPS,
         EntityKind::Role => b"R",
     }
 }

@@ -43,8 +43,15 @@ pub(super) fn repository_prefix(kind: u8, id: &RepositoryId) -> Vec<u8> {
     key
 }
 
+/// First byte of every [`repository_document`] key.
+pub(crate) const REPOSITORY_DOCUMENTS: u8 = b'd';
+
+pub(crate) fn is_repository_policy(key: &[u8]) -> bool {
+    key.first() == Some(&REPOSITORY_DOCUMENTS) && key.last() == Some(&RepositoryDocument::Policy.number())
+}
+
 pub(crate) fn repository_document(id: &RepositoryId, kind: RepositoryDocument) -> Vec<u8> {
-    let mut key = repository_prefix(b'd', id);
+    let mut key = repository_prefix(REPOSITORY_DOCUMENTS, id);
     key.push(kind.number());
     key
 }

@@ -49,6 +49,7 @@ mod tests {
             labels: BTreeSet::new(),
             repositories: Vec::new(),
             name: None,
+            withholds_admin_passwords: false,
         };
         (NodeId::new(id).unwrap(), record)
     }

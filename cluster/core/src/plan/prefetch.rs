@@ -57,6 +57,7 @@ mod tests {
             labels: id.is_multiple_of(10).then(|| "pilot".parse().unwrap()).into_iter().collect(),
             repositories: Vec::new(),
             name: None,
+            withholds_admin_passwords: false,
         }
     }
 

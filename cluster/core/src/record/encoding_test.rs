@@ -120,6 +120,7 @@ fn node() -> NodeRecord {
         labels: BTreeSet::new(),
         repositories: Vec::new(),
         name: None,
+        withholds_admin_passwords: false,
     }
 }
 
@@ -152,8 +153,13 @@ fn records_of_nodes_keep_their_bytes() {
         used_by: NodeId::new(4),
         created_ms: 5,
         repositories: Vec::new(),
+        withholds_admin_passwords: false,
     };
     check(&token, "010a2002020202020202020202020202020202020202020202020202020202020202021003180220042805");
+    check(
+        &JoinTokenRecord { withholds_admin_passwords: true, ..token.clone() },
+        "030a20020202020202020202020202020202020202020202020202020202020202020210031802200428053801",
+    );
     check(
         &JoinTokenRecord { repositories, ..token },
         "020a200202020202020202020202020202020202020202020202020202020202020202100318022004280532113132333435363738393031322f722f612a",

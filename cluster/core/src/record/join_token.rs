@@ -21,6 +21,8 @@ pub struct JoinTokenRecord {
     pub created_ms: u64,
     /// Repositories that the node may access, see [`super::NodeRecord::repositories`].
     pub repositories: Vec<RepositoryPattern>,
+    /// See [`super::NodeRecord::withholds_admin_passwords`].
+    pub withholds_admin_passwords: bool,
 }
 
 impl std::fmt::Debug for JoinTokenRecord {
@@ -33,14 +35,28 @@ impl std::fmt::Debug for JoinTokenRecord {
     }
 }
 
-message!(JoinTokenRecord = JoinToken { secret_hash, expires_ms, kind, used_by, created_ms, repositories });
+message!(
+    JoinTokenRecord = JoinToken {
+        secret_hash,
+        expires_ms,
+        kind,
+        used_by,
+        created_ms,
+        repositories,
+        withholds_admin_passwords
+    }
+);
 
 impl Record for JoinTokenRecord {
     type Wire = wire::JoinToken;
 
-    const VERSION: u8 = 2;
+    const VERSION: u8 = 3;
 
     fn version(&self) -> u8 {
-        if self.repositories.is_empty() { 1 } else { Self::VERSION }
+        if self.withholds_admin_passwords {
+            Self::VERSION
+        } else {
+            1 + u8::from(!self.repositories.is_empty())
+        }
     }
 }

@@ -73,6 +73,8 @@ pub struct NodeRecord {
     pub labels: BTreeSet<NodeLabel>,
     /// Repositories that an edge may access. Empty: all.
     pub repositories: Vec<RepositoryPattern>,
+    /// Whether this edge gets no password hashes of administrators. Only set together with `repositories`.
+    pub withholds_admin_passwords: bool,
     /// Human-readable name. Not unique.
     pub name: Option<NodeName>,
 }
@@ -149,7 +151,7 @@ impl LayoutRecord {
 
 message!(NodeRecord = Node {
     public_key, addresses, region, zone, capacity_bytes, assigned_bytes, kind, state, incarnation, disk_incarnation,
-    pin, joined_ms, release, labels, repositories, name
+    pin, joined_ms, release, labels, repositories, name, withholds_admin_passwords
 } split {
     levels = (oldest_level, newest_level)
 });
@@ -157,11 +159,14 @@ message!(NodeRecord = Node {
 impl Record for NodeRecord {
     type Wire = wire::Node;
 
-    const VERSION: u8 = 5;
+    const VERSION: u8 = 6;
 
     fn version(&self) -> u8 {
+        if self.withholds_admin_passwords {
+            return Self::VERSION;
+        }
         let has_version_4 = !self.labels.is_empty() || !self.repositories.is_empty();
-        if self.name.is_some() { Self::VERSION } else { 3 + u8::from(has_version_4) }
+        if self.name.is_some() { 5 } else { 3 + u8::from(has_version_4) }
     }
 }
 

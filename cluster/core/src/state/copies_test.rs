@@ -69,6 +69,7 @@ fn new_token(token: u8, kind: NodeKind) -> NodeCommand {
         expires_ms: 2000,
         kind,
         repositories: Vec::new(),
+        withholds_admin_passwords: false,
     })
 }
 

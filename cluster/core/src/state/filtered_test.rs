@@ -94,7 +94,7 @@ proptest! {
         steps in prop::collection::vec(prop::collection::vec(any_step(), 1..6), 1..12)
     ) {
         let repositories = ["team/*", "*/base"].map(|pattern| RepositoryPattern::of(id("a").registry, pattern).unwrap());
-        let filtered = FilteredState(&repositories);
+        let filtered = FilteredState { repositories: &repositories, withholds_admin_passwords: true };
         let mut state = new_cluster(&NAMES);
         let mut updated = created_anew(filtered, &state);
         for (index, step) in steps.into_iter().enumerate() {

@@ -35,6 +35,7 @@ pub(super) fn create<V: ViewMut>(
         used_by: None,
         created_ms: context.now_ms,
         repositories: create.repositories.clone(),
+        withholds_admin_passwords: create.withholds_admin_passwords,
     };
     write(view, key::join_token(&create.token), &record);
     Ok(Response::JoinTokenCreated)

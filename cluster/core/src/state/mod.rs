@@ -13,6 +13,7 @@ pub mod cluster;
 pub mod collection;
 pub mod copies;
 pub mod document;
+pub mod edge_passwords;
 pub mod event;
 pub mod event_consumer;
 pub mod filtered;

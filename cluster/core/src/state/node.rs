@@ -44,11 +44,11 @@ fn add<V: ViewMut>(view: &mut V, context: ApplyContext, add: AddNode) -> StateRe
     let nodes = nodes(view)?;
     let existing = nodes.iter().find(|(id, record)| *id == add.node || record.public_key == add.public_key);
     let is_same = existing.is_some_and(|(id, record)| *id == add.node && record.public_key == add.public_key);
-    let (kind, repositories) = match &add.admission {
+    let (kind, repositories, withholds_admin_passwords) = match &add.admission {
         Admission::FirstNode if is_same => return Ok(Response::NodeAdded { node: add.node }),
         Admission::FirstNode => match nodes.first() {
             Some((node, _)) => return Ok(Response::NodeExists { node: *node }),
-            None => (NodeKind::Full, Vec::new()),
+            None => (NodeKind::Full, Vec::new(), false),
         },
         Admission::Token { token, secret_hash } => {
             let Some(mut record) = join_token::verify_token(view, token, secret_hash)? else {
@@ -70,7 +70,7 @@ fn add<V: ViewMut>(view: &mut V, context: ApplyContext, add: AddNode) -> StateRe
             }
             record.used_by = Some(add.node);
             write(view, key::join_token(token), &record);
-            (record.kind, record.repositories)
+            (record.kind, record.repositories, record.withholds_admin_passwords)
         }
     };
     let info = truncated(add.info);
@@ -91,6 +91,7 @@ fn add<V: ViewMut>(view: &mut V, context: ApplyContext, add: AddNode) -> StateRe
         levels: info.levels,
         labels: BTreeSet::new(),
         repositories,
+        withholds_admin_passwords,
         name: None,
     };
     write(view, key::node(add.node), &record);

@@ -41,7 +41,7 @@ fn pages_after_replacement(has_readers: bool) -> u64 {
         let pairs = (0..100).map(|key| Ok((vec![key], Some(vec![content; 16 << 10]))));
         engine.import(pairs, OtherKeys::Delete).unwrap();
     }
-    engine.database.begin_write().unwrap().stats().unwrap().allocated_pages()
+    engine.database.read().begin_write().unwrap().stats().unwrap().allocated_pages()
 }
 
 #[test]

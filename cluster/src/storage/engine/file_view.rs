@@ -2,6 +2,7 @@
 
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
 
 use cluster_core::view::{ReverseView, View, Visit, VisitKey};
 
@@ -15,13 +16,17 @@ pub(super) struct FileView {
     table: Table,
     values: ValueCache,
     path: PathBuf,
+    _replaced: ReplacedFile,
 }
+
+/// Keeps a file open for its remaining views, once another file has replaced it.
+pub(super) type ReplacedFile = Arc<OnceLock<redb::Database>>;
 
 type Table = redb::ReadOnlyTable<&'static [u8], &'static [u8]>;
 
 impl FileView {
-    pub(super) fn new(table: Table, path: &Path) -> Self {
-        Self { table, values: ValueCache::default(), path: path.to_owned() }
+    pub(super) fn new(table: Table, path: &Path, replaced: ReplacedFile) -> Self {
+        Self { table, values: ValueCache::default(), path: path.to_owned(), _replaced: replaced }
     }
 
     pub(super) fn path(&self) -> &Path {

@@ -17,6 +17,11 @@ pub(crate) fn show(node: &Node) -> String {
         [] => "all".to_owned(),
         patterns => join_or_dash(patterns),
     };
+    let passwords = match (&node.repositories[..], node.withholds_admin_passwords) {
+        ([], _) => "of all users",
+        (_, false) => "of administrators, and of users with a permission there",
+        (_, true) => "of users with a permission there, except administrators",
+    };
     let fetches = node.report.fetches.iter().map(|fetch| ("receives", progress(fetch)));
     let rows = [
         ("id", node.id.clone()),
@@ -34,6 +39,7 @@ pub(crate) fn show(node: &Node) -> String {
         ("newest level", node.newest_level.to_string()),
         ("labels", join_or_dash(&node.labels)),
         ("repositories", repositories),
+        ("passwords", passwords.to_owned()),
     ];
     pairs(rows.into_iter().chain(fetches))
 }

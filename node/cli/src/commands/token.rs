@@ -27,6 +27,9 @@ pub enum Command {
         #[arg(long = "repositories", value_name = "REPOSITORIES", requires = "edge",
             add = crate::complete::repository())]
         repositories: Vec<String>,
+        /// Let administrators, such as root, log in at this edge with their passwords. Its disk then has their hashes
+        #[arg(long, requires = "repositories")]
+        admin_passwords: bool,
         #[command(flatten)]
         options: CommonArgs,
     },
@@ -46,9 +49,10 @@ pub enum Command {
 
 pub(crate) fn run(command: Command) -> Result<String, ClientError> {
     match command {
-        Command::Create { ttl, edge, repositories, options } => {
+        Command::Create { ttl, edge, repositories, admin_passwords, options } => {
             let kind = if edge { NodeKind::Edge } else { NodeKind::Full };
-            let request = JoinTokenRequest { ttl_seconds: ttl.as_secs(), kind, repositories };
+            let request =
+                JoinTokenRequest { ttl_seconds: ttl.as_secs(), kind, repositories, admin_passwords };
             options.post("tokens", &request, |token: &IssuedJoinToken| format!("{}\n", token.token))
         }
         Command::List(options) => options.get("tokens", list),

@@ -120,6 +120,7 @@ mod tests {
             newest_level: 9,
             joined_ms: 0,
             labels: Vec::new(),
+            withholds_admin_passwords: false,
             repositories: Vec::new(),
             report: NodeReport { free_bytes: Some(6 << 30), fetches: vec![fetch], ..NodeReport::default() },
         }

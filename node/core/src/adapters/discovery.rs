@@ -158,7 +158,14 @@ async fn create_token(
     let mut secret_hash = [0; 32];
     secret_hash.copy_from_slice(Digest::of(Algorithm::Sha256, &secret).hash());
     let expires_ms = now_ms + TOKEN_TTL_MS;
-    let create = CreateJoinToken { token, secret_hash, expires_ms, kind, repositories: Vec::new() };
+    let create = CreateJoinToken {
+        token,
+        secret_hash,
+        expires_ms,
+        kind,
+        repositories: Vec::new(),
+        withholds_admin_passwords: false,
+    };
     match metadata.propose(Command::Node(Box::new(NodeCommand::CreateToken(create)))).await {
         Ok(Response::JoinTokenCreated) => {
             let members = token_members(metadata, own_address);

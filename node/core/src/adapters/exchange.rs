@@ -179,7 +179,7 @@ impl StoreSource {
             None => requester.kind == NodeKind::Full,
         };
         let is_known = || {
-            let repositories = FilteredState(&requester.repositories);
+            let repositories = FilteredState::of(&requester);
             tokio::task::block_in_place(|| repositories.has_blob(&reader, &blob.digest)).unwrap_or_default()
         };
         is_right && (requester.repositories.is_empty() || is_known())

@@ -9,6 +9,11 @@ pub enum AuthError {
     /// Unknown users and wrong passwords have the same message, so that nobody learns which users exist.
     #[error("unknown user or wrong password")]
     Invalid,
+    /// Replaces `Invalid` for all user names at an edge that lacks some password hashes.
+    #[error(
+        "unknown user or wrong password, or this edge does not know the password: it knows only those of users with a permission for its repositories, and those of administrators only if its join token had --admin-passwords"
+    )]
+    InvalidAtEdge,
     /// The user name is the id of an access key, and no user has that name and password.
     #[error("an access key is no password: log in as AWS with what `aws ecr get-login-password` prints")]
     AccessKey,

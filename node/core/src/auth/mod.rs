@@ -34,6 +34,8 @@ use std::sync::Arc;
 use axum::http::{HeaderMap, header};
 use cluster::Metadata;
 use cluster_core::access::Caller;
+use cluster_core::state;
+use cluster_core::state::edge_passwords::WITHHELD;
 use cluster_core::state::principal::robot_token::TokenId;
 use proto::cluster_key::OPERATOR_PREFIX;
 use proto::credential::AccessKeyId;
@@ -147,14 +149,20 @@ impl Authenticator {
         account: &AccountId,
     ) -> Result<Identity, AuthError> {
         let name = LoginName::parse(user, account);
-        let login = name.find(&self.metadata.read_local()?)?;
+        let login = name.find(&self.metadata.read_local()?)?.filter(|login| login.password_hash != WITHHELD);
         let is_correct =
             self.is_correct_password(&name.to_string(), password, login.as_ref(), address).await?;
         match login.filter(|_| is_correct) {
             Some(login) => Ok(Identity::of(login.caller, AuthMethod::Password)),
             None if user.parse::<AccessKeyId>().is_ok() => Err(AuthError::AccessKey),
+            None if self.is_limited_edge()? => Err(AuthError::InvalidAtEdge),
             None => Err(AuthError::Invalid),
         }
+    }
+
+    fn is_limited_edge(&self) -> Result<bool, AuthError> {
+        let record = state::node::node(&self.metadata.read_local()?, self.tokens.node)?;
+        Ok(record.is_some_and(|record| !record.repositories.is_empty()))
     }
 
     /// Logs in as root of the account with a token that was made with the cluster key.

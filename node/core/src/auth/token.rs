@@ -55,7 +55,7 @@ pub enum TokenError {
 }
 
 pub struct Tokens {
-    node: NodeId,
+    pub(super) node: NodeId,
     key: EncodingKey,
     issuer: String,
     /// Registry of access tokens that name none, which old releases issued.

@@ -11,7 +11,7 @@ use cluster::StateReader;
 use cluster_core::record::{Change, EventRecord, RegistryDocument};
 use cluster_core::state;
 use outgoing::header::{self, HeaderMap, HeaderName, HeaderValue};
-use outgoing::{Method, OutgoingError, StatusCode, Url};
+use outgoing::{Login, Method, OutgoingError, StatusCode, Url};
 use proto::admin::event::EventInfo;
 use proto::identity::RegistryId;
 use proto::integration::{EventFormat, Webhook};
@@ -21,9 +21,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::Registry;
-use super::credential::{self, StoredCredential};
+use super::credential::{self, CredentialError, StoredCredential};
 use super::error::RegistryError;
 use super::outbound::OutboundError;
+use crate::adapters::secrets::SecretStore;
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
 /// Maximum number of bytes that are read of a response's body. The body is ignored.
@@ -61,6 +62,42 @@ pub struct WebhookReceiver {
 pub struct StoredWebhook {
     pub webhook: Webhook,
     pub secret: StoredCredential,
+    /// Many receivers take the URL itself as the password, and edges have this document. `None`: it was stored before
+    /// [`cluster_core::format_level::ENCRYPTED_WEBHOOK_URLS`], and `webhook` has the URL.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub encrypted_url: Option<StoredCredential>,
+}
+
+impl StoredWebhook {
+    /// Moves the URL from `webhook` to `encrypted_url`. A text that is no URL takes its place.
+    pub async fn encrypt_url(
+        &mut self,
+        secrets: &SecretStore,
+        registry: &RegistryId,
+        name: &DocumentId,
+    ) -> Result<(), CredentialError> {
+        let login = Login { user: String::new(), password: self.webhook.url.clone(), realm: None };
+        self.encrypted_url = Some(credential::seal(secrets, (registry, &url_id(name)?), None, &login).await?);
+        "(encrypted)".clone_into(&mut self.webhook.url);
+        Ok(())
+    }
+
+    /// Puts the URL back into `webhook`. Fails at edges, which have no keys.
+    pub async fn decrypt_url(
+        &mut self,
+        secrets: &SecretStore,
+        registry: &RegistryId,
+        name: &DocumentId,
+    ) -> Result<(), CredentialError> {
+        if let Some(url) = self.encrypted_url.take() {
+            self.webhook.url = credential::login(secrets, registry, &url_id(name)?, url).await?.password;
+        }
+        Ok(())
+    }
+}
+
+fn url_id(name: &DocumentId) -> Result<DocumentId, RegistryError> {
+    format!("webhook-url/{name}").parse().map_err(|_| RegistryError::Unexpected)
 }
 
 /// Returns the id of the webhook's secret.
@@ -82,8 +119,10 @@ impl WebhookReceiver {
         };
         let (found, cluster) = read(&registry.metadata.read_local().map_err(RegistryError::from)?)?;
         let Some(found) = found else { return Ok(None) };
-        let StoredWebhook { webhook, secret } =
+        let mut stored: StoredWebhook =
             serde_json::from_str(&found.text).map_err(|_| OutboundError::Settings)?;
+        stored.decrypt_url(&registry.outbound.secrets, registry_id, name).await?;
+        let StoredWebhook { webhook, secret, .. } = stored;
         let url = webhook.url.parse().map_err(|_| OutboundError::Settings)?;
         let login =
             credential::login(&registry.outbound.secrets, registry_id, &secret_id(name)?, secret).await?;

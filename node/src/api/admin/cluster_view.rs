@@ -152,6 +152,7 @@ impl ClusterView {
             joined_ms: record.joined_ms,
             labels: record.labels.into_iter().collect(),
             repositories: record.repositories,
+            withholds_admin_passwords: record.withholds_admin_passwords,
             report: self.report(node),
         })
     }

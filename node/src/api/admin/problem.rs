@@ -24,6 +24,8 @@ pub(crate) type AdminResult<T> = Result<T, AdminError>;
 pub(crate) enum AdminError {
     /// 401.
     LoginNeeded,
+    /// 401. The message gives the reason.
+    LoginRefused(String),
     /// 403.
     Denied,
     /// 429.
@@ -56,6 +58,7 @@ impl AdminError {
     pub(crate) fn into_message(self) -> (StatusCode, String) {
         match self {
             Self::LoginNeeded => (StatusCode::UNAUTHORIZED, "user or password is wrong or missing".into()),
+            Self::LoginRefused(message) => (StatusCode::UNAUTHORIZED, message),
             Self::Denied => (StatusCode::FORBIDDEN, "not allowed".into()),
             Self::Throttled => (StatusCode::TOO_MANY_REQUESTS, "too many wrong passwords: wait".into()),
             Self::NotFound(what) => (StatusCode::NOT_FOUND, what.into()),

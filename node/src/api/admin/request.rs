@@ -147,6 +147,7 @@ impl AdminRequest {
         let (registry, address) = (&self.access_settings.default_registry, self.connection.remote.ip());
         match self.authenticator.authenticate(&self.headers, address, registry).await {
             Err(AuthError::Unavailable(_)) => Err(AdminError::Unavailable("logins cannot be checked now")),
+            Err(error @ AuthError::InvalidAtEdge) => Err(AdminError::LoginRefused(error.to_string())),
             Err(AuthError::Throttled) => Err(AdminError::Throttled),
             Ok(Identity {
                 auth_method:

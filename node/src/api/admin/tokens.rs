@@ -47,13 +47,22 @@ pub(super) async fn create(
         admin::NodeKind::Edge => NodeKind::Edge,
     };
     let repositories = repositories(&admin, &request)?;
-    let command = CreateJoinToken { token: token_id, secret_hash, expires_ms, kind, repositories };
+    let withholds_admin_passwords = !repositories.is_empty() && !request.admin_passwords;
+    let command = CreateJoinToken {
+        token: token_id,
+        secret_hash,
+        expires_ms,
+        kind,
+        repositories,
+        withholds_admin_passwords,
+    };
     let command = Command::Node(Box::new(NodeCommand::CreateToken(command)));
     match admin.propose(command).await? {
         Response::JoinTokenCreated => {}
         Response::NotSupportedYet { .. } => {
             return Err(AdminError::conflict(
-                "some nodes run a release without this kind of edge: upgrade them first",
+                "some nodes run a release that sends all password hashes to edges: upgrade them first, or accept \
+                 that with --admin-passwords",
             ));
         }
         _ => return Err(UNEXPECTED_RESPONSE),
@@ -100,6 +109,7 @@ pub(super) async fn list(admin: AdminRequest) -> JsonResponse<JoinTokens> {
         is_expired: now > record.expires_ms,
         used_by: record.used_by.map(|node| node.to_string()),
         repositories: record.repositories,
+        withholds_admin_passwords: record.withholds_admin_passwords,
     };
     Ok(Json(JoinTokens { tokens: all.into_iter().map(to_info).collect() }))
 }

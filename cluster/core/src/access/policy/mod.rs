@@ -11,6 +11,7 @@ mod caller;
 mod condition;
 mod context;
 mod decision;
+pub(crate) mod possible;
 mod statement;
 
 pub use caller::Caller;

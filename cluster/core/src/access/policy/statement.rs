@@ -4,7 +4,7 @@ use proto::arn::Arn;
 use proto::policy::{Effect, Element, Policy, Statement};
 
 use super::caller::PrincipalMatch;
-use super::{AttachedPolicy, PolicyOrigin, Request, Ruling, condition};
+use super::{AttachedPolicy, Caller, PolicyOrigin, Request, Ruling, condition};
 
 /// Grantee of a statement in a resource-based policy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,7 +72,7 @@ fn matching_grantee(request: &Request<'_>, statement: &Statement) -> Option<Gran
     if !statement.actions.matches(|action| action.matches(request.action)) {
         return None;
     }
-    let grantee = match_principals(request, statement)?;
+    let grantee = match_principals(request.caller, statement)?;
     let arn = request.resource.arn.as_ref().map(Arn::parts);
     let is_match = statement.resources.matches(|resource| resource.matches(arn, &lookup))
         && statement.conditions.iter().all(|condition| condition::is_met(condition, request.context()));
@@ -82,10 +82,10 @@ fn matching_grantee(request: &Request<'_>, statement: &Statement) -> Option<Gran
 /// Matches the caller with Principal or NotPrincipal. NotPrincipal is stricter than in IAM, which only warns about it
 /// (user guide, "NotPrincipal"). A Deny exempts a caller only if it names the caller itself, not just its account or
 /// role. An Allow excludes the caller if it names the caller, its account or its role.
-fn match_principals(request: &Request<'_>, statement: &Statement) -> Option<Grantee> {
+pub(super) fn match_principals(caller: &Caller, statement: &Statement) -> Option<Grantee> {
     match &statement.principals {
         Element::Only(names) => {
-            let best = names.iter().filter_map(|name| request.caller.matched_by(name)).max()?;
+            let best = names.iter().filter_map(|name| caller.matched_by(name)).max()?;
             Some(if best == PrincipalMatch::Account { Grantee::Account } else { Grantee::Caller })
         }
         Element::AllBut(names) => {
@@ -93,7 +93,7 @@ fn match_principals(request: &Request<'_>, statement: &Statement) -> Option<Gran
                 Effect::Allow => PrincipalMatch::Account,
                 Effect::Deny => PrincipalMatch::Name,
             };
-            let is_excluded = names.iter().any(|name| request.caller.matched_by(name) >= Some(min_match));
+            let is_excluded = names.iter().any(|name| caller.matched_by(name) >= Some(min_match));
             (!is_excluded).then_some(Grantee::Caller)
         }
     }

@@ -9,7 +9,7 @@ use axum::routing::{get, post};
 use axum::{Json, Router};
 use cluster::StateReader;
 use cluster_core::command::repository::PutRegistryDocument;
-use cluster_core::record::{DocumentRecord, Job, Outcome};
+use cluster_core::record::{Job, Outcome};
 use cluster_core::state;
 use proto::admin::integration::{
     CreateIntegration, DeadLetter, DeadLetters, Integration, IntegrationCreated, IntegrationList,
@@ -46,7 +46,8 @@ async fn list<T: IntegrationSettings>(admin: AdminRequest) -> JsonResponse<Integ
     let reader = admin.metadata.read().await?;
     let mut integrations = Vec::new();
     for (name, document) in state::document::documents(&reader, &registry, T::KIND, None, usize::MAX)?.items {
-        integrations.extend(describe_integration(&reader, &registry, name, &document)?);
+        let Some(settings) = T::read(&admin, (&registry, &name), &document.text).await else { continue };
+        integrations.extend(describe_integration(&reader, &registry, name, settings)?);
     }
     Ok(Json(IntegrationList { integrations }))
 }
@@ -61,10 +62,10 @@ fn describe_integration<T: IntegrationSettings>(
     reader: &StateReader,
     registry: &RegistryId,
     name: DocumentId,
-    document: &DocumentRecord,
+    settings: T,
 ) -> AdminResult<Option<Integration<T>>> {
     let job = T::JOB(registry.clone(), name.clone());
-    let (Some(settings), Some(record)) = (T::read(&document.text), state::job::job(reader, &job)?) else {
+    let Some(record) = state::job::job(reader, &job)? else {
         return Ok(None);
     };
     let waits = state::event::events_of_registry(reader, registry, record.last_event, 1)?;

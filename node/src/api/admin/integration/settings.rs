@@ -5,6 +5,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use cluster::StateReader;
 use cluster_core::record::{Job, RegistryDocument};
+use cluster_core::{format_level, state};
 use outgoing::{Login, Url};
 use proto::admin::event::EVENT_KINDS;
 use proto::identity::RegistryId;
@@ -39,8 +40,12 @@ pub(in crate::api::admin) trait IntegrationSettings:
     /// Fails if the settings could never work.
     fn check(&self, reader: &StateReader, registry: &RegistryId) -> AdminResult<()>;
 
-    fn read(text: &str) -> Option<Self> {
-        serde_json::from_str(text).ok()
+    fn read(
+        _admin: &AdminState,
+        _id: IntegrationId<'_>,
+        text: &str,
+    ) -> impl Future<Output = Option<Self>> + Send {
+        std::future::ready(serde_json::from_str(text).ok())
     }
 
     /// Returns the text to store instead of `previous`, and a new secret, which is shown only once.
@@ -73,8 +78,11 @@ impl IntegrationSettings for Webhook {
         Ok(())
     }
 
-    fn read(text: &str) -> Option<Self> {
-        serde_json::from_str(text).ok().map(|stored: StoredWebhook| stored.webhook)
+    async fn read(admin: &AdminState, (registry, name): IntegrationId<'_>, text: &str) -> Option<Self> {
+        let mut stored: StoredWebhook = serde_json::from_str(text).ok()?;
+        // Without the key, as at an edge, the webhook is listed without its URL.
+        let _ = stored.decrypt_url(&admin.secrets, registry, name).await;
+        Some(stored.webhook)
     }
 
     async fn store(
@@ -92,7 +100,11 @@ impl IntegrationSettings for Webhook {
             let id = secret_id(name).map_err(AdminError::invalid)?;
             (credential::seal(&admin.secrets, (registry, &id), None, &login).await?, Some(password))
         };
-        Ok((to_json(&StoredWebhook { webhook: self, secret })?, result))
+        let mut stored = StoredWebhook { webhook: self, secret, encrypted_url: None };
+        if state::node::level(&admin.metadata.read_local()?)? >= format_level::ENCRYPTED_WEBHOOK_URLS {
+            stored.encrypt_url(&admin.secrets, registry, name).await?;
+        }
+        Ok((to_json(&stored)?, result))
     }
 
     async fn test(admin: &AdminState, (registry, name): IntegrationId<'_>) -> Result<Option<()>, BoxError> {
