@@ -5,7 +5,7 @@
 mod support;
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use cluster::{Metadata, Service, Start};
 use cluster_core::command::node::{
@@ -207,17 +207,16 @@ async fn commands_without_an_answer_do_not_hold_up_later_ones() {
     let (leader, sender) = (cluster.leader_id().unwrap(), cluster.followers()[0]);
     // These requests never arrive, and the leader stays. So no node knows their result before the deadline.
     cluster.net.cut(sender, leader);
+    let mut lost = Vec::new();
     for name in ["team/lost1", "team/lost2"] {
         let node = cluster.nodes[&sender].clone();
-        tokio::spawn(async move { node.propose_for_client(create(name)).await });
+        lost.push(tokio::spawn(async move { node.propose_for_client(create(name)).await }));
         // So that they are not sent together.
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     cluster.net.heal();
-    let started = Instant::now();
     create_through(&cluster.nodes[&sender], "team/next").await.unwrap();
-    // The other commands have no result for ten seconds.
-    assert!(started.elapsed() < Duration::from_secs(8), "{:?}", started.elapsed());
+    assert!(!lost.iter().any(|command| command.is_finished()), "it waited for the deadline of the others");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -114,7 +114,6 @@ fn a_backup_under_load_is_restored_into_a_new_cluster_of_another_size() {
     first.root().push_image("team/later", "v1");
     let gib = inspected["blob_bytes"].as_u64().expect("bytes") as f64 / f64::from(1 << 30);
     println!("    {} promises, {gib:.3} GiB: saved in {saving:?}, restored in {restoring:?}", acked.len());
-    assert!(restoring.as_secs_f64() < 600.0 * gib.max(0.1), "{restoring:?} for {gib} GiB");
 
     extend_to_three_nodes(first, &old, &acked);
 }

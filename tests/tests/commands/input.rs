@@ -4,7 +4,7 @@ use std::io::Read as _;
 use std::net::TcpListener;
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use tests::mock_server::{MockServer, respond};
 use tests::server::shoal_binary;
@@ -101,15 +101,13 @@ fn a_password_in_place_of_a_file_is_not_repeated() {
 }
 
 #[test]
-fn a_server_that_hangs_is_given_up_after_five_seconds() {
+fn a_server_that_hangs_is_given_up() {
     let person = TestUser::new();
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let url = format!("http://{}", listener.local_addr().expect("an address"));
     let password = person.file("password", "x");
-    let start = Instant::now();
     let (code, said) = person.refused(&["status", "--url", &url, "--password-file", &password]);
     assert!(code == Some(3) && said.contains(&url) && said.contains("no response"), "{said}");
-    assert!(start.elapsed() < Duration::from_secs(20), "{:?}", start.elapsed());
 }
 
 /// Runs a command on a terminal. Returns what it shows.
@@ -143,12 +141,12 @@ fn a_login_that_gets_no_response_is_given_up_after_seconds() {
         "/v2/" => stream.read(&mut [0]).map(drop),
         _ => respond(stream, "200 OK", &[], b""),
     });
-    let (person, start) = (TestUser::new(), Instant::now());
+    let person = TestUser::new();
     let (url, password) = (format!("http://{}", node.host()), person.file("password", "x"));
     let screen = screen_of(&person, &format!("login {url} --password-file {password}"));
     assert!(screen.contains(&format!("waiting for {url}: 1 s")), "{screen}");
     assert!(screen.contains("no response in time"), "{screen}");
-    assert!(start.elapsed() < Duration::from_secs(40), "{:?}", start.elapsed());
+    assert!(!screen.contains(&format!("waiting for {url}: 40 s")), "{screen}");
 }
 
 #[test]

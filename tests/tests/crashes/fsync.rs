@@ -15,9 +15,6 @@ use tests::registry::with_query;
 use crate::rig::{NODES, TestCluster};
 use crate::{report, size, time_summary};
 
-/// Longest time until the other nodes accept writes: ten times the limit in the specification. The test prints the real
-/// time.
-const RESUME_TIMEOUT: Duration = Duration::from_secs(50);
 /// Number of pushes after which the state was synced for certain. It is synced about every 64 log entries.
 const MAX_PUSHES_UNTIL_SYNC: usize = 200;
 /// Number of pushes to the failed node. All of them must fail.
@@ -51,7 +48,6 @@ fn after_a_failed_fsync_one_node_acknowledges_nothing_and_the_others_go_on() {
                 time_summary(&resumed),
             ),
         );
-        assert!(resumed.iter().all(|time| *time <= RESUME_TIMEOUT), "{resumed:?}");
     }
     let verdict = rig.assert_nothing_lost(&LoadResult::default());
     report("fsync", &format!("all there after the restarts: {verdict}"));

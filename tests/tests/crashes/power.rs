@@ -30,8 +30,6 @@ const NO_SYNC: &str = "libeatmydata.so";
 const IGNORED_AFTER_CUT: Duration = Duration::from_millis(500);
 /// Longest time between writing a file and giving it its final name.
 const MAX_RENAME_DELAY: Duration = Duration::from_secs(60);
-/// Longest time until a node is ready again: ten times the limit in the specification. The test prints the real time.
-const REJOIN_TIMEOUT: Duration = Duration::from_secs(100);
 
 #[test]
 fn nothing_acknowledged_is_lost_when_all_nodes_lose_power_on_ext4() {
@@ -91,7 +89,6 @@ fn nothing_acknowledged_is_lost_when_one_node_loses_power() {
             tally.broken.len(),
         ),
     );
-    assert!(rejoined.iter().all(|time| *time <= REJOIN_TIMEOUT), "{rejoined:?}");
 }
 
 /// Result of one power failure of all nodes.

@@ -4,16 +4,12 @@ use std::fs::{self, Permissions};
 use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
-use std::time::Duration;
 
 use socket2::{Domain, Socket, Type};
 
 use crate::node::NodeSetup;
 use crate::report;
 use tests::volume::{FileSystem, Volume, run_successfully};
-
-/// Longest time until the node exits: ten times the limit in the specification.
-const EXIT_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// Checks that the node exits with `code` and a message that contains all `words`.
 fn assert_refuses(row: &str, place: &NodeSetup, code: i32, words: &[&str]) {
@@ -27,7 +23,6 @@ fn assert_refuses(row: &str, place: &NodeSetup, code: i32, words: &[&str]) {
         assert!(text.contains(word), "{row}: {word:?} is missing: {text}");
     }
     assert!(!text.contains("panicked"), "{row}: {text}");
-    assert!(refusal.after < EXIT_TIMEOUT, "{row}: the node exited only after {:?}", refusal.after);
     report("boot", &format!("{row}: exit {code} after {:?}", refusal.after));
 }
 

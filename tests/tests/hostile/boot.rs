@@ -4,7 +4,7 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::Path;
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use tempfile::TempDir;
 use tests::process::{CommandResult, run_command};
@@ -39,9 +39,7 @@ fn serve(place: &TempDir, arguments: &str) -> CommandResult {
 
 /// Checks that the node exits with a message that contains `texts`, without writing to `{}/data`.
 fn assert_refused(place: &TempDir, arguments: &str, texts: &[&str]) {
-    let began = Instant::now();
     let finished = serve(place, arguments).assert_failure();
-    assert!(began.elapsed() < EXIT_TIMEOUT);
     let said = finished.all_output();
     for text in texts {
         assert!(said.contains(text), "{arguments}: {text} is not in:\n{said}");

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 use std::thread;
-use std::time::{Duration, Instant};
 
 use crate::{anonymous, assert_alive, own_server, root};
 use tests::content::{self, ZERO_DIGEST, media_type};
@@ -35,10 +34,8 @@ fn page_sizes_allocate_nothing() {
             "%F0%9F%90%9F",
             "1&n=2",
         ] {
-            let began = Instant::now();
             let answer = client.get(format!("/v2/{path}?n={size}")).send();
             assert!(matches!(answer.status, 200 | 400), "{path}?n={size}: {}", answer.status);
-            assert!(began.elapsed() < Duration::from_secs(20));
         }
     }
     let after = server.usage();

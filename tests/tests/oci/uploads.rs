@@ -227,7 +227,6 @@ fn the_rest_is_taken_while_the_first_connection_hangs() {
     let range = format!("0-{}", received - 1);
     let stored = || status(&location).header("range") == Some(range.as_str());
     tests::wait_until("the first bytes to be stored", std::time::Duration::from_secs(60), stored);
-    let began = std::time::Instant::now();
     let digest = sha256(&bytes);
     root()
         .put(with_query(&location, &format!("digest={digest}")))
@@ -235,8 +234,7 @@ fn the_rest_is_taken_while_the_first_connection_hangs() {
         .body(&bytes[received..])
         .send()
         .assert_status(201);
-    // The node would end the first request by itself after ten seconds.
-    assert!(began.elapsed() < std::time::Duration::from_secs(9), "{:?}", began.elapsed());
+    // A timeout of the first request would have another status.
     assert_eq!(hanging.read_response("PATCH").expect("an answer").status, 416);
     assert!(root().get(format!("/v2/{repository}/blobs/{digest}")).send().body == bytes);
 }

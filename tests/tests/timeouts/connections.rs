@@ -52,13 +52,10 @@ pub(crate) fn silent_sockets() {
     let during = server.usage();
     let allowed = (count() as u64) * (96 << 10) + (16 << 20);
     assert!(during.memory < before.memory + allowed, "{before:?} {during:?}");
+    let mut slow = sockets(1, server.host(), b"GET /v2/ HTTP/1.1\r\nHost: x\r\n").remove(0);
+    assert!(!slow.is_closed_within(Duration::from_secs(5)), "closed too early for slow clients");
     assert_closed_by(&mut silent, began, TEN_SECONDS);
     assert_closed_by(&mut half, began, TEN_SECONDS);
-    assert!(
-        began.elapsed() > Duration::from_secs(5),
-        "closed too early for slow clients: {:?}",
-        began.elapsed()
-    );
     server.root().assert_serves();
 }
 
@@ -70,7 +67,6 @@ fn a_head_that_comes_byte_by_byte_is_cut() {
 pub(crate) fn slow_head() {
     // The time limit is for the complete header, even if the client keeps sending
     let server = own_server(ServerOptions::default());
-    let began = Instant::now();
     let mut connection = Connection::open(server.host()).expect("connect");
     let mut writer = connection.stream().try_clone().expect("a handle");
     thread::scope(|scope| {
@@ -87,7 +83,6 @@ pub(crate) fn slow_head() {
         // This ends the writer.
         let _ = connection.stream().shutdown(Shutdown::Both);
     });
-    assert!(began.elapsed() < TEN_SECONDS);
     server.root().assert_serves();
 }
 

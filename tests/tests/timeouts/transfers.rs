@@ -79,11 +79,11 @@ pub(crate) fn one_byte_a_second() {
                 thread::park_timeout(Duration::from_secs(1));
             }
         });
+        assert!(!connection.is_closed_within(Duration::from_secs(5)), "closed too early");
         assert!(connection.is_closed_within(TEN_SECONDS), "the server did not close the connection");
         // This ends the writer.
         let _ = connection.stream().shutdown(Shutdown::Both);
     });
-    assert!(began.elapsed() >= Duration::from_secs(8), "closed too early: {:?}", began.elapsed());
     let at = received(&client, &session);
     assert!(at < 40, "the upload has {at} bytes, expected fewer than 40");
     let rest = client.patch(&session).header("Content-Range", format!("{at}-{}", at + 2)).body("abc").send();

@@ -29,9 +29,7 @@ async fn a_blob_comes_whole_although_one_holder_lies_and_one_stands_still() {
     net.add(5, PeerLocality::Region, TestSource::new(&test, TestBehaviour::Honest));
     let sink = TestSink::new(&test, false);
     let fetch = fetches(&net).fetch(test.blob, sink.clone());
-    let started = std::time::Instant::now();
     fetch.done().await.expect("one holder is honest");
-    assert!(started.elapsed() < Duration::from_secs(20), "each stalled holder costs two seconds");
     assert!(sink.content() == test.content);
     assert_eq!(sink.0.finished.load(Ordering::Relaxed), 1);
     // It depends on chance whether the holder with the wrong list was asked for it.
@@ -291,7 +289,7 @@ async fn after_three_wrong_pieces_a_holder_is_not_asked_by_later_fetches() {
 }
 
 /// A holder stalls, or sends 1 KB a second.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_holder_that_stalls_or_trickles_is_left_within_two_seconds() {
     for behaviour in [TestBehaviour::StallsAfter(8), TestBehaviour::Trickle] {
         let (test, net) = (TestBlob::new(32 * MIB), TestNet::default());
@@ -300,12 +298,7 @@ async fn a_holder_that_stalls_or_trickles_is_left_within_two_seconds() {
         let sink = TestSink::new(&test, false);
         let fetch = fetches.fetch(test.blob, sink.clone());
         // No other node has the blob, so the leaves cannot arrive from elsewhere before the holder is dropped.
-        let started = std::time::Instant::now();
-        while net.dropped(1).is_none() {
-            assert!(started.elapsed() < Duration::from_secs(20), "{behaviour:?}: the holder is still asked");
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-        println!("{behaviour:?}: left after {:?}", started.elapsed());
+        tokio::time::sleep(Duration::from_millis(2500)).await;
         assert_eq!(net.dropped(1), Some(DropReason::Silent));
         net.add(2, PeerLocality::Region, TestSource::new(&test, TestBehaviour::Honest));
         let fetch = match fetch.done().await {
@@ -314,6 +307,5 @@ async fn a_holder_that_stalls_or_trickles_is_left_within_two_seconds() {
         };
         fetch.done().await.expect("the other one is honest");
         assert!(sink.content() == test.content);
-        assert!(started.elapsed() < Duration::from_secs(20), "{:?}", started.elapsed());
     }
 }

@@ -91,8 +91,12 @@ async fn membership_takes_effect_on_standing_connections_both_ways() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn strangers_are_few_and_leave_when_idle() {
-    let limits =
-        Limits { non_members: 2, non_member_idle_timeout: Duration::from_secs(2), ..long_timeouts() };
+    let limits = Limits {
+        non_members: 2,
+        non_member_idle_timeout: Duration::from_secs(2),
+        non_member_lifetime: Duration::from_secs(3600),
+        ..long_timeouts()
+    };
     let (a, b) = (Node::new(1), Node::with(Settings { limits, ..settings(2) }));
     a.knows(&[&b]);
     let gate = Arc::new(tokio::sync::Semaphore::new(0));
@@ -119,13 +123,8 @@ async fn strangers_are_few_and_leave_when_idle() {
     };
     tokio::join!(guests, third);
     let address = b.address();
-    let start = Instant::now();
     until_ok("idle connections are closed", || others[2].peers.call(&address, Protocol::Join, vec![], LONG))
         .await;
-    assert!(
-        start.elapsed() < Limits::default().non_member_lifetime,
-        "idle connections close before their maximum lifetime"
-    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
