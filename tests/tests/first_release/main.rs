@@ -1,9 +1,12 @@
-//! Tests that this release opens all data of the first release: a data directory, a backup and a bundle.
+//! Tests that this release opens all data of the first release and of format level 9: a data directory, a backup and a
+//! bundle of each.
 //!
-//! `tests/fixtures/first-release/make` stored the data with the first release, and recorded its responses. Later
-//! releases may add members to these responses, but must not change or drop any.
+//! `tests/fixtures/make` stored the data with these releases, and recorded their responses. Later releases may add
+//! members to these responses, but must not change or drop any.
 
 #![expect(clippy::expect_used, reason = "a test that cannot go on fails")]
+
+mod level_9;
 
 use std::fs;
 use std::path::PathBuf;
@@ -19,27 +22,31 @@ use tests::content::sha256;
 use tests::http::Client;
 use tests::process::run_command;
 use tests::raw::HttpResponse;
-use tests::server::shoal_binary;
+use tests::server::{shoal_binary, workspace};
 use tests::signing_client::SigningClient;
 use tests::wait::wait_for;
 use tests::{Server, ServerOptions};
 
-const DATA: &[u8] = include_bytes!("../../fixtures/first-release/data.tar.gz");
-const BACKUP: &[u8] = include_bytes!("../../fixtures/first-release/backup.tar.gz");
-const BUNDLE: &[u8] = include_bytes!("../../fixtures/first-release/bundle.tar.gz");
-const EXPECTED: &str = include_str!("../../fixtures/first-release/expected.json");
+/// Folders in `tests/fixtures`.
+const FIRST_RELEASE: &str = "first-release";
+const LEVEL_9: &str = "level-9";
 
-fn expected() -> Value {
-    serde_json::from_str(EXPECTED).expect("a JSON document")
+fn read(fixture: &str, file: &str) -> Vec<u8> {
+    fs::read(workspace().join("tests/fixtures").join(fixture).join(file)).expect("a file of the fixture")
+}
+
+fn expected(fixture: &str) -> Value {
+    serde_json::from_slice(&read(fixture, "expected.json")).expect("a JSON document")
 }
 
 fn text(value: &Value) -> &str {
     value.as_str().expect("a text")
 }
 
-fn unpack(archive: &[u8]) -> TempDir {
+fn unpack(fixture: &str, name: &str) -> TempDir {
+    let archive = read(fixture, &format!("{name}.tar.gz"));
     let directory = tempfile::tempdir().expect("a directory");
-    let mut archive = Archive::new(GzDecoder::new(archive));
+    let mut archive = Archive::new(GzDecoder::new(archive.as_slice()));
     // Nodes delete an unfinished upload a day after its last change.
     archive.set_preserve_mtime(false);
     archive.unpack(directory.path()).expect("a complete archive");
@@ -48,11 +55,12 @@ fn unpack(archive: &[u8]) -> TempDir {
 
 /// Starts a node of this release, with an existing data directory or a new one.
 fn start(data: Option<PathBuf>, arguments: &[&str]) -> Server {
-    // The recorded responses contain this URL instead of a port.
-    let arguments = [&["--public-url", "https://registry.example"], arguments].concat();
+    // The recorded responses contain this URL instead of a port, and this name instead of the machine's.
+    let arguments = [&["--public-url", "https://registry.example", "--name", "first"], arguments].concat();
     Server::start(ServerOptions {
         arguments: arguments.into_iter().map(str::to_owned).collect(),
-        password: text(&expected()["logins"]["root"]["password"]).to_owned(),
+        // All fixtures have the same one.
+        password: text(&expected(FIRST_RELEASE)["logins"]["root"]["password"]).to_owned(),
         data,
         ..ServerOptions::default()
     })
@@ -65,15 +73,15 @@ fn run(server: &Server, arguments: &[&str]) {
 }
 
 /// Repeats the recorded requests in `list`. Fails with the names of all records whose responses differ.
-fn assert_same_responses(server: &Server, list: &str) {
-    let expected = expected();
+fn assert_same_responses(fixture: &str, server: &Server, list: &str) {
+    let expected = expected(fixture);
     let now_ms = UNIX_EPOCH.elapsed().expect("a time after 1970").as_millis();
     let is_kept =
         |recorded: &&Value| recorded["until_ms"].as_u64().is_none_or(|until| now_ms < u128::from(until));
     let mut remaining: Vec<&Value> =
         expected[list].as_array().expect("requests").iter().filter(is_kept).collect();
     // After a restoration, images are listed in another order until the node has indexed them.
-    wait_for("the responses of the first release", CLUSTER_TIMEOUT, || {
+    wait_for("the recorded responses", CLUSTER_TIMEOUT, || {
         let mut differences = Vec::new();
         remaining.retain(|recorded| {
             let response = repeat(server.host(), &expected["logins"], recorded);
@@ -150,17 +158,22 @@ fn first_difference(expected: &Value, found: &Value) -> Option<String> {
 
 #[test]
 fn a_data_directory_is_opened() {
-    let directory = unpack(DATA);
+    open_data_directory(FIRST_RELEASE);
+}
+
+fn open_data_directory(fixture: &str) {
+    let directory = unpack(fixture, "data");
     let server = start(Some(directory.path().join("data")), &[]);
     // Garbage collection must delete nothing that is needed.
     run(&server, &["job", "run", "collection", "--wait"]);
-    assert_same_responses(&server, "responses");
-    assert_same_responses(&server, "responses_about_nodes");
+    assert_same_responses(fixture, &server, "responses");
+    assert_same_responses(fixture, &server, "responses_about_nodes");
     let root = server.root();
     let audit_log = root.get("/api/v1/audit").send().assert_status(200).text();
     assert!(audit_log.contains("iam:CreateAccessKey"), "no old entries in the audit log: {audit_log}");
 
-    let upload = format!("{}?digest={}", text(&expected()["upload"]), sha256(b"first half, second half"));
+    let upload =
+        format!("{}?digest={}", text(&expected(fixture)["upload"]), sha256(b"first half, second half"));
     root.put(upload).body("second half").send().assert_status(201);
     root.push_image("team/app", "new");
     root.delete("/v2/team/app/manifests/all").send().assert_status(202);
@@ -169,16 +182,24 @@ fn a_data_directory_is_opened() {
 
 #[test]
 fn a_new_node_receives_the_state() {
-    let directory = unpack(DATA);
+    join_new_node(FIRST_RELEASE);
+}
+
+fn join_new_node(fixture: &str) {
+    let directory = unpack(fixture, "data");
     let mut cluster = Cluster { nodes: vec![start(Some(directory.path().join("data")), &[])] };
     let token = cluster.token(&[]);
     let second = start(None, &["--join", &token]);
-    assert_same_responses(&second, "responses");
+    assert_same_responses(fixture, &second, "responses");
 }
 
 #[test]
 fn a_backup_is_restored() {
-    let directory = unpack(BACKUP);
+    restore_backup(FIRST_RELEASE);
+}
+
+fn restore_backup(fixture: &str) {
+    let directory = unpack(fixture, "backup");
     let file = |name: &str| directory.path().join(name);
     let mut restore = Command::new(shoal_binary());
     restore.args(["backup", "restore"]).arg(file("state")).arg("--blobs").arg(file("blobs"));
@@ -186,17 +207,21 @@ fn a_backup_is_restored() {
     run_command(&mut restore, b"", CLUSTER_TIMEOUT).expect("a result").assert_success();
     fs::copy(file("secrets.keys"), file("data/secrets.keys")).expect("a copy");
     let server = start(Some(file("data")), &[]);
-    assert_same_responses(&server, "responses");
+    assert_same_responses(fixture, &server, "responses");
     server.root().assert_serves();
 }
 
 #[test]
 fn a_bundle_is_imported() {
-    let directory = unpack(BUNDLE);
+    import_bundle(FIRST_RELEASE);
+}
+
+fn import_bundle(fixture: &str) {
+    let directory = unpack(fixture, "bundle");
     let file = |name: &str| directory.path().join(name).display().to_string();
     let server = start(None, &[]);
     run(&server, &["bundle", "import", &file("images.bundle"), "--key", &file("bundle.key.pub")]);
-    assert_same_responses(&server, "responses_after_import");
+    assert_same_responses(fixture, &server, "responses_after_import");
 }
 
 #[test]
