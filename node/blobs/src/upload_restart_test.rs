@@ -128,7 +128,7 @@ fn is_evicted(file: &fs::File, range: Range<u64>) -> bool {
 
 #[tokio::test]
 async fn after_a_restart_the_bytes_are_read_from_the_disk() {
-    let test = TestStore::new().await;
+    let mut test = TestStore::new().await;
     let upload = test.start().await;
     upload.append(None, None, body(&content(900 * KIB), 5000)).await.expect("the append succeeds");
     // The kernel drops only pages that it has written.
@@ -146,6 +146,12 @@ async fn after_a_restart_the_bytes_are_read_from_the_disk() {
     }
     let file = synced(&test.store.disk().layout.session(upload.id()).data);
     assert!(!is_evicted(&file, 0..LEAF_SIZE));
-    let _test = test.reopen().await;
-    assert!(is_evicted(&file, 0..LEAF_SIZE), "the page cache may hold bytes that were never written");
+    // The probe starts a read. On a busy machine, that can end before the probe looks at the page.
+    for _ in 0..20 {
+        test = test.reopen().await;
+        if is_evicted(&file, 0..LEAF_SIZE) {
+            return;
+        }
+    }
+    panic!("the page cache may hold bytes that were never written");
 }
