@@ -11,6 +11,7 @@ use std::process::{Command, ExitStatus};
 use std::time::Duration;
 
 use anyhow::{Context, bail};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tempfile::TempDir;
 
 use crate::http::Client;
@@ -83,6 +84,9 @@ impl Server {
 
     /// Like [`Server::start`], but returns an error, for tests in which the server must refuse to start.
     pub fn try_start(options: ServerOptions) -> anyhow::Result<Self> {
+        // Some suites open more connections than the 1024 files that most users may have open by default.
+        let maximum = getrlimit(Resource::Nofile).maximum;
+        setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })?;
         let directory = TempDir::with_prefix("shoal-test-")?;
         let password = directory.path().join("password");
         fs::write(&password, &options.password)?;

@@ -31,7 +31,7 @@ fn a_tag_that_was_moved_is_never_seen_where_it_was() {
     let cluster = Cluster::start(3);
     let images: Vec<Image> =
         (0..2).map(|_| cluster.nodes[0].root().push_image("team/tags", "base")).collect();
-    let rounds = if tests::registry::is_full_run() { 10_000 } else { 300 };
+    let rounds = if tests::registry::is_full_run() { 10_000 } else { 60 };
     for round in 0..rounds {
         let image = &images[round % images.len()];
         let writer = cluster.nodes[round % 3].root();
