@@ -86,6 +86,8 @@ fn a_cut_off_edge_soon_refuses_a_blob_that_it_lacks() {
     rig.network.cut_groups(&[EDGE], &[0, 1, 2]);
     let refused = edge.get(format!("/v2/team/far/blobs/{}", sha256(&image.layer))).send();
     refused.assert_error(503, "UNAVAILABLE");
+    // A request that waits for the end of the fetch gets another message.
+    assert!(refused.text().contains("this site cannot reach the cluster"), "{}", refused.text());
     rig.network.restore_all();
     rig.assert_no_panics();
 }
