@@ -11,7 +11,7 @@ use anyhow::{Context, Result, bail};
 use blobs::BlobStore;
 use cli::{Format, pairs, render};
 use cluster::{BootstrapConfig, OfflineState};
-use cluster_core::record::{ClusterRecord, format_cluster_id};
+use cluster_core::record::{ClusterRecord, NodeKind, format_cluster_id};
 use cluster_core::state;
 use rustix::fs::{CWD, RenameFlags};
 use serde::Serialize;
@@ -53,9 +53,19 @@ struct Report {
     term: u64,
     /// Addresses of the other nodes, which cannot join the new cluster again.
     left_behind: Vec<String>,
+    /// Edges of the old cluster. They get no more changes until they join the new one as new nodes.
+    orphaned_edges: Vec<OrphanedEdge>,
     blobs: u64,
     /// Blobs without a copy on this node. Pulls of them return 503 until they are pushed again.
     lost_blobs: Vec<String>,
+}
+
+#[derive(Debug, Serialize)]
+struct OrphanedEdge {
+    id: String,
+    name: Option<String>,
+    zone: String,
+    addresses: Vec<String>,
 }
 
 impl Recover {
@@ -90,6 +100,7 @@ impl Recover {
             index: position.index,
             term: position.term,
             left_behind,
+            orphaned_edges: orphaned_edges(&offline, &key)?,
             blobs,
             lost_blobs,
         };
@@ -124,9 +135,35 @@ impl Recover {
             if let Some(cluster_id) = &report.cluster_id {
                 rows.insert(0, ("cluster", format!("{cluster_id} (new)")));
             }
-            pairs(rows) + &indented_lines(&report.lost_blobs)
+            pairs(rows) + &indented_lines(&report.lost_blobs) + &show_edges(&report.orphaned_edges)
         })
     }
+}
+
+fn orphaned_edges(offline: &OfflineState, key: &NodeKey) -> Result<Vec<OrphanedEdge>> {
+    let nodes = state::node::nodes(offline)?.into_iter();
+    let edges = nodes.filter(|(node, record)| record.kind == NodeKind::Edge && *node != key.node());
+    let edges = edges.map(|(node, record)| OrphanedEdge {
+        id: node.to_string(),
+        name: record.name.map(|name| name.to_string()),
+        zone: record.zone.to_string(),
+        addresses: record.addresses.iter().map(ToString::to_string).collect(),
+    });
+    Ok(edges.collect())
+}
+
+fn show_edges(edges: &[OrphanedEdge]) -> String {
+    if edges.is_empty() {
+        return String::new();
+    }
+    let line = |OrphanedEdge { id, name, zone, addresses }: &OrphanedEdge| {
+        format!("{id}  {}  zone {zone}  {}", name.as_deref().unwrap_or("-"), addresses.join(","))
+    };
+    format!(
+        "\nThese edges are orphaned: they get no changes from the new cluster. Pull the images that wait in their\n\
+         outboxes, then let each join with an empty data directory and `shoal join-token create --edge`:\n{}",
+        indented_lines(&edges.iter().map(line).collect::<Vec<_>>())
+    )
 }
 
 /// Returns the number of blobs, and the digests of those without a copy on this node.
