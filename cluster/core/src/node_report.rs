@@ -1,12 +1,16 @@
 //! Facts that only a node itself can observe, and that it reports to the other nodes.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use proto::digest::Digest;
+use proto::disk_usage::DiskUsage;
 use proto::identity::NodeId;
+use proto::reachability::Reachability;
 
 /// Maximum number of fetches in a report.
 pub const MAX_FETCHES: usize = 20;
+/// Maximum number of nodes in each list of a [`NetworkReport`] that another node sends.
+pub const MAX_PROBED_NODES: usize = 1024;
 /// Time over which the growth of a disk's content is measured: a day.
 const HISTORY_MS: u64 = 24 * 60 * 60 * 1000;
 /// Time between two kept measurements.
@@ -24,6 +28,18 @@ pub struct NodeReport {
     pub clock_seconds_ahead: Option<i64>,
     /// Blobs that the node receives from other nodes, at most [`MAX_FETCHES`].
     pub fetches: Vec<RunningFetch>,
+    pub network: NetworkReport,
+    /// The limit of open files, if the node has recently reached it or come close.
+    pub exhausted_file_limit: Option<u64>,
+}
+
+/// Results of the probes that a node sends to full nodes.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct NetworkReport {
+    /// Nodes that responded to the last probe, over any transport.
+    pub reached: BTreeSet<NodeId>,
+    /// Nodes for which several probes in a row have failed, including those that do not run.
+    pub faults: BTreeMap<NodeId, Reachability>,
 }
 
 /// Volume with the blobs of a node.
@@ -34,6 +50,8 @@ pub struct DiskReport {
     /// Time at which the disk will be full if it keeps filling as during the last day, in milliseconds since 1970.
     /// `None`: never, or not known yet.
     pub full_ms: Option<u64>,
+    /// `None`: the release of the node does not report it.
+    pub usage: Option<DiskUsage>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,7 +4,11 @@
 //! and `shoal status`. To add a condition, add an [`Obstacle`], and a field to [`NodeFacts`] whose default describes a
 //! healthy node.
 
+use std::collections::BTreeSet;
+
 use derive_more::Display;
+
+use crate::record::LayoutRecord;
 
 /// Free space below which a disk counts as full, in bytes. Enough for the smallest images.
 pub const MIN_FREE_BYTES: u64 = 1 << 20;
@@ -26,6 +30,8 @@ pub struct NodeFacts {
     pub free_bytes: Option<u64>,
     /// Other nodes take the uploads that do not fit on this one.
     pub has_room_elsewhere: bool,
+    /// No transport carries data to the leader, or to enough nodes for the copies of a push.
+    pub lacks_peers: bool,
     /// `None`: the node is a full node.
     pub edge: Option<EdgeFacts>,
 }
@@ -94,6 +100,10 @@ pub enum Obstacle {
     LeaderDiskFull,
     #[display("no leader with a majority of the voters responds: `shoal status` shows which nodes are away")]
     NoQuorum,
+    #[display(
+        "this node cannot send data over TCP or UDP to the nodes that a push needs: `shoal status` names them"
+    )]
+    PeersUnreachable,
     #[display("the storage of the metadata failed: check the log and the disk, then restart the node")]
     MetadataFailed,
     #[display("the metadata stopped because of an internal error: restart the node")]
@@ -107,6 +117,13 @@ impl NodeFacts {
     pub fn lacks_room(&self) -> bool {
         self.free_bytes.is_some_and(|free| free < MIN_FREE_BYTES)
     }
+}
+
+/// Whether some nodes are enough for a push that needs `copies` copies in as many zones. `zones` has the zone of each
+/// node. A smaller cluster needs fewer, as when the blob is committed.
+pub fn can_store_copies<Z: Ord>(zones: &[Z], copies: u32, layout: &LayoutRecord) -> bool {
+    zones.len() >= copies.min(layout.homes) as usize
+        && BTreeSet::from_iter(zones).len() >= copies.min(layout.zones) as usize
 }
 
 /// Returns why the node is not ready for clients. A full node must be able to take pushes. An edge must only be able to
@@ -131,7 +148,8 @@ pub fn push_obstacles(facts: &NodeFacts) -> Vec<Obstacle> {
     obstacles.extend((facts.volume == VolumeState::SyncFailed).then_some(Obstacle::SyncFailed));
     obstacles.extend(is_full.then_some(Obstacle::DiskFull));
     obstacles.extend(facts.is_leader_disk_low.then_some(Obstacle::LeaderDiskFull));
-    obstacles.extend(metadata);
+    // Without a quorum, unreachable nodes are the same fault.
+    obstacles.extend(metadata.or(facts.lacks_peers.then_some(Obstacle::PeersUnreachable)));
     obstacles
 }
 

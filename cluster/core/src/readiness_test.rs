@@ -12,6 +12,7 @@ const FULL: NodeFacts = NodeFacts {
     volume: VolumeState::Writable,
     free_bytes: Some(MIN_FREE_BYTES),
     has_room_elsewhere: false,
+    lacks_peers: false,
     edge: None,
 };
 
@@ -47,6 +48,11 @@ fn each_fact_stops_what_it_must_and_nothing_else() {
         (NodeFacts { free_bytes: Some(MIN_FREE_BYTES - 1), ..FULL }, [vec![DiskFull], vec![], vec![]]),
         (NodeFacts { free_bytes: Some(0), has_room_elsewhere: true, ..FULL }, [vec![], vec![], vec![]]),
         (NodeFacts { is_leader_disk_low: true, ..FULL }, [vec![LeaderDiskFull], vec![], vec![]]),
+        (NodeFacts { lacks_peers: true, ..FULL }, [vec![PeersUnreachable], vec![], vec![]]),
+        (
+            NodeFacts { lacks_peers: true, ..metadata(MetadataState::NoQuorum) },
+            [vec![NoQuorum], vec![], vec![]],
+        ),
         (metadata(MetadataState::DiskFull), [vec![DiskFull], vec![], vec![]]),
         (metadata(MetadataState::NoQuorum), [vec![NoQuorum], vec![], vec![]]),
         (metadata(MetadataState::Failed), [vec![MetadataFailed], vec![], vec![]]),
@@ -56,6 +62,16 @@ fn each_fact_stops_what_it_must_and_nothing_else() {
         assert_eq!(all(facts), expected, "{facts:?}");
         assert_eq!(obstacles(&facts), expected[0], "{facts:?}");
     }
+}
+
+#[test]
+fn a_push_needs_two_nodes_in_two_zones_if_the_cluster_has_them() {
+    let layout = |homes, zones| LayoutRecord { homes, zones, ..LayoutRecord::default() };
+    assert!(can_store_copies(&["a"], 2, &layout(1, 1)));
+    assert!(!can_store_copies(&["a"], 2, &layout(3, 1)));
+    assert!(can_store_copies(&["a", "a"], 2, &layout(3, 1)));
+    assert!(!can_store_copies(&["a", "a"], 2, &layout(3, 2)));
+    assert!(can_store_copies(&["a", "c"], 2, &layout(3, 3)));
 }
 
 #[test]

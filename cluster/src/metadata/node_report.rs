@@ -1,8 +1,12 @@
 //! Report of this node about itself, which other nodes get with its status.
 
-use cluster_core::node_report::{CertificateReport, DiskReport, MAX_FETCHES, NodeReport, RunningFetch};
+use cluster_core::node_report::{
+    CertificateReport, DiskReport, MAX_FETCHES, MAX_PROBED_NODES, NetworkReport, NodeReport, RunningFetch,
+};
 use proto::digest::Digest;
+use proto::disk_usage::DiskUsage;
 use proto::identity::NodeId;
+use proto::reachability::{Reachability, TransportState};
 use proto::wire::raft as wire;
 
 use super::Metadata;
@@ -15,7 +19,9 @@ impl Metadata {
 }
 
 pub(super) fn to_wire(report: NodeReport) -> wire::NodeReport {
-    let NodeReport { disk, certificate, clock_seconds_ahead, fetches } = report;
+    let NodeReport { disk, certificate, clock_seconds_ahead, fetches, network, exhausted_file_limit } =
+        report;
+    let usage = |DiskUsage { used_bytes, available_bytes }| wire::DiskUsage { used_bytes, available_bytes };
     let fetch = |fetch: RunningFetch| wire::RunningFetch {
         digest: fetch.digest.to_bytes(),
         size_bytes: fetch.size_bytes,
@@ -23,18 +29,34 @@ pub(super) fn to_wire(report: NodeReport) -> wire::NodeReport {
         from: fetch.from.into_iter().map(NodeId::get).collect(),
     };
     wire::NodeReport {
-        disk: disk.map(|DiskReport { free_bytes, full_ms }| wire::DiskReport { free_bytes, full_ms }),
+        disk: disk.map(|disk| wire::DiskReport {
+            free_bytes: disk.free_bytes,
+            full_ms: disk.full_ms,
+            usage: disk.usage.map(usage),
+        }),
         certificate: certificate.map(|CertificateReport { expires_ms, lacks_issuer }| {
             wire::CertificateReport { expires_ms, lacks_issuer }
         }),
         clock_seconds_ahead,
         fetches: fetches.into_iter().map(fetch).collect(),
+        reached: network.reached.into_iter().map(NodeId::get).collect(),
+        network_faults: network.faults.into_iter().map(fault_to_wire).collect(),
+        exhausted_file_limit,
     }
 }
 
-/// Returns the report of another node, without invalid fetches.
+/// Returns the report of another node, without invalid entries.
 pub(super) fn from_wire(report: wire::NodeReport) -> NodeReport {
-    let wire::NodeReport { disk, certificate, clock_seconds_ahead, fetches } = report;
+    let wire::NodeReport {
+        disk,
+        certificate,
+        clock_seconds_ahead,
+        fetches,
+        reached,
+        network_faults,
+        exhausted_file_limit,
+    } = report;
+    let usage = |wire::DiskUsage { used_bytes, available_bytes }| DiskUsage { used_bytes, available_bytes };
     let fetch = |fetch: wire::RunningFetch| {
         Some(RunningFetch {
             digest: Digest::from_bytes(&fetch.digest)?,
@@ -44,13 +66,41 @@ pub(super) fn from_wire(report: wire::NodeReport) -> NodeReport {
         })
     };
     NodeReport {
-        disk: disk.map(|wire::DiskReport { free_bytes, full_ms }| DiskReport { free_bytes, full_ms }),
+        disk: disk.map(|disk| DiskReport {
+            free_bytes: disk.free_bytes,
+            full_ms: disk.full_ms,
+            usage: disk.usage.map(usage),
+        }),
         certificate: certificate.map(|wire::CertificateReport { expires_ms, lacks_issuer }| {
             CertificateReport { expires_ms, lacks_issuer }
         }),
         clock_seconds_ahead,
         fetches: fetches.into_iter().take(MAX_FETCHES).filter_map(fetch).collect(),
+        network: NetworkReport {
+            reached: reached.into_iter().take(MAX_PROBED_NODES).filter_map(NodeId::new).collect(),
+            faults: network_faults.into_iter().take(MAX_PROBED_NODES).filter_map(fault_from_wire).collect(),
+        },
+        exhausted_file_limit,
     }
+}
+
+fn fault_to_wire((node, fault): (NodeId, Reachability)) -> wire::NetworkFault {
+    let [udp, tcp] = [fault.udp, fault.tcp].map(|state| match state {
+        TransportState::Works => wire::TransportState::Works,
+        TransportState::DropsLargePackets => wire::TransportState::DropsLargePackets,
+        TransportState::Silent => wire::TransportState::Silent,
+    });
+    wire::NetworkFault { node: node.get(), udp: udp.into(), tcp: tcp.into(), needs_both: fault.needs_both }
+}
+
+fn fault_from_wire(fault: wire::NetworkFault) -> Option<(NodeId, Reachability)> {
+    let [udp, tcp] = [fault.udp(), fault.tcp()].map(|state| match state {
+        wire::TransportState::Works => TransportState::Works,
+        wire::TransportState::DropsLargePackets => TransportState::DropsLargePackets,
+        wire::TransportState::Silent => TransportState::Silent,
+    });
+    let reachability = Reachability { udp, tcp, needs_both: fault.needs_both };
+    reachability.has_fault().then_some((NodeId::new(fault.node)?, reachability))
 }
 
 #[cfg(test)]
@@ -61,8 +111,16 @@ mod tests {
 
     #[test]
     fn a_report_arrives_as_it_was_sent() {
+        let other = NodeId::new(7).unwrap();
+        let fault = Reachability {
+            udp: TransportState::Silent,
+            tcp: TransportState::DropsLargePackets,
+            needs_both: true,
+        };
         let report = NodeReport {
-            disk: Some(DiskReport { free_bytes: 1, full_ms: Some(2) }),
+            network: NetworkReport { reached: [other].into(), faults: [(other, fault)].into() },
+            exhausted_file_limit: Some(8),
+            disk: Some(DiskReport { free_bytes: 1, full_ms: Some(2), usage: DiskUsage::from_free(9, 1) }),
             certificate: Some(CertificateReport { expires_ms: 3, lacks_issuer: true }),
             clock_seconds_ahead: Some(-4),
             fetches: vec![RunningFetch {

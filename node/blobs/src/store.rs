@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use proto::blob::BlobCopy;
 use proto::digest::{Algorithm, Digest};
+use proto::disk_usage::DiskUsage;
 use proto::identity::NodeId;
 use proto::upload::UploadId;
 
@@ -286,6 +287,12 @@ impl BlobStore {
     pub async fn volume_space(&self) -> Result<VolumeSpace, BlobError> {
         let disk = Arc::clone(&self.disk);
         self.disk.blocking(move || disk.volume.measure()).await
+    }
+
+    /// Returns the figures that `df` shows for the volume.
+    pub async fn disk_usage(&self) -> Result<DiskUsage, BlobError> {
+        let disk = Arc::clone(&self.disk);
+        self.disk.blocking(move || disk.volume.usage()).await
     }
 
     /// Returns how many bytes uploads can still use, including the space of cached copies and abandoned uploads.

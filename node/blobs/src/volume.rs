@@ -12,6 +12,7 @@ use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use proto::disk_usage::DiskUsage;
 #[cfg(test)]
 use tokio::sync::oneshot;
 
@@ -168,6 +169,16 @@ impl Volume {
         Ok(VolumeSpace { size, free: available.saturating_sub(self.reserve) })
     }
 
+    pub(crate) fn usage(&self) -> Result<DiskUsage, BlobError> {
+        let stat = self.stat()?;
+        let used_bytes = stat.f_blocks.saturating_sub(stat.f_bfree) * stat.f_frsize;
+        Ok(DiskUsage { used_bytes, available_bytes: stat.f_bavail * stat.f_frsize })
+    }
+
+    fn stat(&self) -> Result<rustix::fs::StatVfs, BlobError> {
+        rustix::fs::statvfs(&self.root).map_err(|error| BlobError::io("measure", &self.root)(error.into()))
+    }
+
     /// Returns the space that uploads and copies could use if `removable` bytes were removed from the volume.
     pub(crate) fn free_after_removal(&self, removable: u64) -> Result<u64, BlobError> {
         let (_, available) = self.size_and_available()?;
@@ -176,8 +187,7 @@ impl Volume {
 
     /// Returns the size of the volume and its free space including the reserve, in bytes.
     fn size_and_available(&self) -> Result<(u64, u64), BlobError> {
-        let stat = rustix::fs::statvfs(&self.root)
-            .map_err(|error| BlobError::io("measure", &self.root)(error.into()))?;
+        let stat = self.stat()?;
         let available = stat.f_bavail * stat.f_frsize;
         #[cfg(test)]
         let available = if self.full.load(Ordering::Relaxed) { self.reserve } else { available };

@@ -174,7 +174,7 @@ impl DataDir {
         std::fs::read_to_string(self.path.join(FORMING_FILE)).ok().filter(|host| !host.is_empty())
     }
 
-    /// Stores the address in `--peers` that leads to this node, for starts at which no other node responds. Blocks.
+    /// Stores the address in `--peers` that leads to this node, for starts at which its name does not resolve. Blocks.
     pub fn write_peer_host(&self, host: &str) -> Result<(), DataDirError> {
         let failed = |source| DataDirError::Io { path: self.path.join(FORMING_FILE), source };
         write_private(&self.path, FORMING_FILE, host.as_bytes()).map_err(failed)

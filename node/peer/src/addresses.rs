@@ -1,6 +1,6 @@
 //! Addresses of peers, whether they are connected, and which nodes are at an address.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -17,8 +17,10 @@ use crate::swarm::NodeAtAddress;
 pub enum IdentifyError {
     #[error("does not resolve")]
     Unresolved,
-    #[error("does not respond")]
+    #[error("does not respond over UDP: start that node, or open its port for both UDP and TCP")]
     Silent,
+    #[error("cannot be reached from {0}: set --peer-listen to [::]:{port}, or to an address in the same network", port = .0.port())]
+    OtherNetwork(SocketAddr),
 }
 
 /// Nodes at the IP addresses of one host.
@@ -47,7 +49,7 @@ impl Peers {
     pub async fn identify(&self, host: &HostPort, time_limit: Duration) -> Result<HostNodes, IdentifyError> {
         let resolved = timeout(time_limit, multiaddress::resolve(std::slice::from_ref(host))).await;
         let mut addresses = resolved.unwrap_or_default();
-        // Prefers this node's IP version: it cannot connect to the other version, and all nodes use the same.
+        // Prefers this node's IP version: all nodes usually listen on the same one.
         let own = self.local_address();
         if addresses.iter().any(|address| address.is_ipv4() == own.is_ipv4()) {
             addresses.retain(|address| address.is_ipv4() == own.is_ipv4());
@@ -63,10 +65,39 @@ impl Peers {
                 nodes.push(node);
             }
         }
-        if nodes.is_empty() { Err(IdentifyError::Silent) } else { Ok(HostNodes { nodes, is_complete }) }
+        if !nodes.is_empty() {
+            Ok(HostNodes { nodes, is_complete })
+        } else if addresses.iter().any(|address| self.shares_network(address.ip())) {
+            Err(IdentifyError::Silent)
+        } else {
+            Err(IdentifyError::OtherNetwork(own))
+        }
     }
 
-    async fn node_at(&self, address: SocketAddr, time_limit: Duration) -> Option<NodeAtAddress> {
+    /// Whether the address on which this node listens can exchange packets with `other`, by their kinds alone.
+    fn shares_network(&self, other: IpAddr) -> bool {
+        let own = self.local_address().ip();
+        let is_dual_stack = own.is_ipv6() && own.is_unspecified();
+        (is_dual_stack || own.is_ipv4() == other.is_ipv4()) && (!own.is_loopback() || other.is_loopback())
+    }
+
+    /// Returns the addresses at which this node accepts connections. For `0.0.0.0` and `[::]`, these are the addresses
+    /// of the interfaces that are up; those of loopback only if there are no others.
+    pub fn listen_addresses(&self) -> std::io::Result<Vec<SocketAddr>> {
+        let own = self.local_address();
+        if !own.ip().is_unspecified() {
+            return Ok(vec![own]);
+        }
+        let mut interfaces = if_addrs::get_if_addrs()?;
+        interfaces
+            .retain(|found| found.is_oper_up() && !found.is_link_local() && self.shares_network(found.ip()));
+        if interfaces.iter().any(|found| !found.is_loopback()) {
+            interfaces.retain(|found| !found.is_loopback());
+        }
+        Ok(interfaces.iter().map(|found| SocketAddr::new(found.ip(), own.port())).collect())
+    }
+
+    pub(crate) async fn node_at(&self, address: SocketAddr, time_limit: Duration) -> Option<NodeAtAddress> {
         if address == self.local_address() {
             return Some(NodeAtAddress::ThisNode);
         }

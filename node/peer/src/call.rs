@@ -1,5 +1,6 @@
 //! Calls a peer: sends one message on a stream, and receives one.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt as _;
@@ -11,9 +12,10 @@ use tokio::time::{Instant, timeout_at};
 use crate::error::CallError;
 use crate::idle_streams::NEXT_CALL;
 use crate::peers::Peers;
-use crate::protocol::Protocol;
+use crate::probe_history::ProbeHistory;
+use crate::protocol::{ConnectionClass, Protocol};
 use crate::stream::ByteStream;
-use crate::stream_limits::ProtocolLimits;
+use crate::stream_limits::{PeerLimits, ProtocolLimits};
 use crate::{frame, loss_probe};
 
 impl Peers {
@@ -49,7 +51,25 @@ impl Peers {
             return Err(CallError::TooLarge);
         }
         let peer_limits = self.peer_limits(to, protocol)?;
-        let (limits, swarm) = (peer_limits.of(protocol), self.handle(protocol.connection_class()));
+        let class = self.class_for(to, protocol, &peer_limits.probes.borrow());
+        let response = self.call_on(class, to, &peer_limits, protocol, message, deadline).await;
+        // The timeout of pings is shorter than some round trips.
+        if protocol != Protocol::Ping && response.as_ref().is_err_and(|error| error.is_silence()) {
+            peer_limits.probes.send_modify(ProbeHistory::suspect);
+        }
+        response
+    }
+
+    pub(crate) async fn call_on(
+        &self,
+        class: ConnectionClass,
+        to: &PeerAddress,
+        peer_limits: &Arc<PeerLimits>,
+        protocol: Protocol,
+        message: &[u8],
+        deadline: Instant,
+    ) -> Result<Vec<u8>, CallError> {
+        let (limits, swarm) = (peer_limits.of(protocol), self.handle(class));
         let slots = [Some(limits.acquire_outgoing(deadline).await?), None];
         let idle =
             swarm.table.newest(&to.key()).and_then(|(connection, _)| limits.idle_streams.take(connection));
@@ -64,11 +84,11 @@ impl Peers {
             origin.pinged = Some(Instant::now());
         }
         let mut stream = ByteStream::new(stream, protocol, self.0.shared.metrics.clone(), None, slots)
-            .with_peer_limits(peer_limits.clone());
+            .with_peer_limits(peer_limits.clone(), class);
         let exchange =
             timeout_at(deadline, send_and_receive(&mut stream, is_reused, protocol, limits, message));
         let response = match protocol {
-            Protocol::Raft | Protocol::Metadata => {
+            Protocol::Raft | Protocol::Metadata if class == ConnectionClass::Control => {
                 loss_probe::ping_while_waiting(exchange, &peer_limits.ping_pace, || _ = self.ping(to)).await
             }
             // Other requests may take long because the peer is still working on them.

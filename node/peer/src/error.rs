@@ -59,6 +59,13 @@ pub enum CallError {
     Stopped,
 }
 
+impl CallError {
+    /// Whether nothing came back from the peer, so that the network may be at fault.
+    pub fn is_silence(self) -> bool {
+        matches!(self, Self::Unreachable | Self::Interrupted | Self::TimedOut)
+    }
+}
+
 impl From<FrameError> for CallError {
     fn from(error: FrameError) -> Self {
         match error {

@@ -81,9 +81,9 @@ impl Inbound {
         drop(handlers);
     }
 
-    /// Returns the protocols that have a handler and are accepted on this kind of connection.
-    pub(crate) fn served(&self, class: ConnectionClass) -> ProtocolSet {
-        ProtocolSet(self.served.load(Relaxed) & ProtocolSet::all_of(class).0)
+    /// Returns the protocols that have a handler.
+    pub(crate) fn served(&self) -> ProtocolSet {
+        ProtocolSet(self.served.load(Relaxed))
     }
 
     /// Waits until no stream is being served. Cancel safe.
@@ -92,7 +92,13 @@ impl Inbound {
     }
 
     /// Serves or refuses a new stream of a peer, or the next call on a stream. Never waits.
-    pub(crate) fn accept(self: &Arc<Self>, key: PeerKey, protocol: Protocol, stream: libp2p::Stream) {
+    pub(crate) fn accept(
+        self: &Arc<Self>,
+        class: ConnectionClass,
+        key: PeerKey,
+        protocol: Protocol,
+        stream: libp2p::Stream,
+    ) {
         let Admission { handler, peer_limits, slots, idle_timeout } = match self.admit(key, protocol) {
             Ok(admission) => admission,
             Err(refusal) => return self.refuse(key, protocol, stream, refusal),
@@ -100,7 +106,7 @@ impl Inbound {
         let metrics = &self.shared.metrics;
         metrics.protocol(protocol).served_total.add(1);
         let mut stream = ByteStream::new(stream, protocol, metrics.clone(), Some(idle_timeout), slots)
-            .with_peer_limits(peer_limits.clone());
+            .with_peer_limits(peer_limits.clone(), class);
         let this = self.clone();
         self.shared.tasks.spawn(async move {
             let work = async {
@@ -109,7 +115,7 @@ impl Inbound {
                     ProtocolHandler::Calls(handler) => {
                         let handler = |message| handler(key, message);
                         if this.serve_call(handler, protocol, &peer_limits, &mut stream).await {
-                            this.accept(key, protocol, stream.into_inner());
+                            this.accept(class, key, protocol, stream.into_inner());
                         }
                     }
                 }

@@ -7,9 +7,9 @@
 //!
 //! A node has one ed25519 key and one port number. On UDP it uses QUIC for calls ([`ConnectionClass::Control`]): each
 //! call sends one frame on a stream and receives one. On TCP it uses TLS and yamux for byte streams
-//! ([`ConnectionClass::Bulk`]), so that Raft's heartbeats never wait behind blob bytes. Pieces of blobs can also use
-//! QUIC, for peers that TCP cannot reach ([`Peers::open_on`]). Each of the two has its own libp2p swarm, in a task that
-//! dials on demand. Callers reach open connections without that task.
+//! ([`ConnectionClass::Bulk`]), so that Raft's heartbeats never wait behind blob bytes. Each of the two has its own
+//! libp2p swarm, in a task that dials on demand. Callers reach open connections without that task. If probes show that
+//! only one of them reaches a member ([`Peers::probe_if_due`]), that one carries everything.
 //!
 //! # Guarantees and limits
 //!
@@ -36,6 +36,8 @@ mod members;
 mod metrics;
 mod multiaddress;
 mod peers;
+mod probe;
+mod probe_history;
 mod protocol;
 mod settings;
 mod shared_state;
@@ -50,6 +52,7 @@ pub use log_throttle::LogThrottle;
 pub use members::Members;
 pub use metrics::{ConnectionMetrics, Counter, Metrics, ProtocolMetrics};
 pub use peers::Peers;
+pub use probe_history::{ProbeIntervals, ProbeResults};
 pub use proto::identity::{HostPort, PeerAddress, PeerKey};
 pub use protocol::{Callers, ConnectionClass, Protocol};
 pub use settings::{Limits, Settings};

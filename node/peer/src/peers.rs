@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use proto::identity::{PeerAddress, PeerKey};
+use proto::reachability::TransportState;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -16,9 +17,11 @@ use crate::error::{CallError, StartError};
 use crate::identity;
 use crate::idle_streams::IdleStreams;
 use crate::inbound::{Inbound, ProtocolHandler};
+use crate::loss_probe::PING_TIMEOUT;
 use crate::mdns_discovery::{MdnsAddresses, MdnsDiscovery};
 use crate::members::Members;
 use crate::metrics::Metrics;
+use crate::probe_history::ProbeHistory;
 use crate::protocol::{Callers, ConnectionClass, Protocol};
 use crate::settings::Settings;
 use crate::shared_state::SharedState;
@@ -26,6 +29,9 @@ use crate::stream::ByteStream;
 use crate::stream_limits::{PeerLimits, StreamLimits};
 use crate::swarm::{self, SwarmHandle};
 use crate::transport;
+
+/// A stream that takes longer to open causes a probe of the peer.
+const SLOW_OPEN_TIME: Duration = Duration::from_millis(800);
 
 /// Connections between this node and its peers. Cheap to clone. When the last clone is dropped, everything stops.
 /// Handlers that hold a clone keep the connections open until [`Peers::shutdown`].
@@ -45,8 +51,8 @@ pub(crate) struct Inner {
 }
 
 impl Peers {
-    /// Binds the port and starts. Only pings are served at first. `members` is read for every stream; keys that leave
-    /// it lose their connections. Must be called inside a tokio runtime.
+    /// Binds the port and starts. Only pings and probes are served at first. `members` is read for every stream; keys
+    /// that leave it lose their connections. Must be called inside a tokio runtime.
     pub fn start(settings: Settings, members: watch::Receiver<Members>) -> Result<Self, StartError> {
         let Settings { seed, listen, enable_discovery, limits } = settings;
         let keypair = identity::keypair(seed)?;
@@ -66,6 +72,8 @@ impl Peers {
         let inbound = Arc::new(Inbound::new(shared.clone()));
         let pong = |_, _| futures::future::ready(Some(Vec::new())).boxed();
         inbound.serve(Protocol::Ping, ProtocolHandler::Calls(Arc::new(pong)));
+        let echo = |_, message| futures::future::ready(Some(message)).boxed();
+        inbound.serve(Protocol::Probe, ProtocolHandler::Calls(Arc::new(echo)));
         let discovered = MdnsAddresses::default();
         let discovery =
             enable_discovery.then(|| MdnsDiscovery::new(local_peer, discovered.clone())).transpose()?;
@@ -103,11 +111,56 @@ impl Peers {
         protocol: Protocol,
         timeout: Duration,
     ) -> Result<ByteStream, CallError> {
-        self.open_on(protocol.connection_class(), to, protocol, timeout).await
+        let limits = self.peer_limits(to, protocol)?;
+        let (deadline, mut probes) = (Instant::now() + timeout, limits.probes.subscribe());
+        let class = self.class_for(to, protocol, &probes.borrow());
+        let switched = async {
+            tokio::time::sleep(SLOW_OPEN_TIME).await;
+            limits.probes.send_modify(ProbeHistory::suspect);
+            let _ = probes.wait_for(|history| self.class_for(to, protocol, history) != class).await;
+        };
+        tokio::select! {
+            opened = self.open_on(class, to, protocol, timeout) => match opened {
+                // A firewall that rejects connections fails all retries of the caller sooner than a probe ends.
+                Err(CallError::Unreachable) => {
+                    limits.probes.send_modify(ProbeHistory::suspect);
+                    if !self.responds_on(class.other(), to).await {
+                        return Err(CallError::Unreachable);
+                    }
+                }
+                opened => return opened,
+            },
+            () = switched => {}
+        }
+        self.open_on(class.other(), to, protocol, deadline - Instant::now()).await
     }
 
-    /// Like [`Peers::open`], on the given kind of connection. [`Protocol::Blob`] works on both, for peers that TCP
-    /// cannot reach. Calls to the peer may then wait behind blob bytes.
+    /// Whether the peer answers a ping on a connection that is open already. That of a killed peer looks open for seconds.
+    async fn responds_on(&self, class: ConnectionClass, to: &PeerAddress) -> bool {
+        let Ok(limits) = self.peer_limits(to, Protocol::Ping) else { return false };
+        let deadline = Instant::now() + PING_TIMEOUT;
+        self.is_connected(class, &to.key())
+            && self.call_on(class, to, &limits, Protocol::Ping, &[], deadline).await.is_ok()
+    }
+
+    /// Returns the protocol's usual kind of connection, unless only the other one works.
+    pub(crate) fn class_for(
+        &self,
+        to: &PeerAddress,
+        protocol: Protocol,
+        probes: &ProbeHistory,
+    ) -> ConnectionClass {
+        let latest = probes.latest();
+        // Every release accepts pieces of blobs on both.
+        let is_accepted = !latest.needs_both || protocol == Protocol::Blob;
+        // A silent QUIC connection ends within seconds, so an open one is better evidence than the last probe.
+        let is_outdated =
+            latest.udp == TransportState::Silent && self.is_connected(ConnectionClass::Control, &to.key());
+        probes.only_class().filter(|_| is_accepted && !is_outdated).unwrap_or(protocol.connection_class())
+    }
+
+    /// Like [`Peers::open`], on the given kind of connection. On a control connection, calls to the peer may wait behind
+    /// the bytes of the stream.
     pub async fn open_on(
         &self,
         class: ConnectionClass,
@@ -122,7 +175,8 @@ impl Peers {
             let (stream, _) = self.handle(class).open(to, protocol, deadline).await?;
             let (metrics, idle_timeout) =
                 (self.0.shared.metrics.clone(), self.0.shared.limits.stream_idle_timeout);
-            Ok(ByteStream::new(stream, protocol, metrics, Some(idle_timeout), slots).with_peer_limits(limits))
+            Ok(ByteStream::new(stream, protocol, metrics, Some(idle_timeout), slots)
+                .with_peer_limits(limits, class))
         };
         self.with_metrics(protocol, open).await
     }

@@ -16,6 +16,13 @@ pub enum ConnectionClass {
 impl ConnectionClass {
     pub const ALL: [Self; 2] = [Self::Control, Self::Bulk];
 
+    pub(crate) fn other(self) -> Self {
+        match self {
+            Self::Control => Self::Bulk,
+            Self::Bulk => Self::Control,
+        }
+    }
+
     /// Name in logs and metrics.
     pub fn name(self) -> &'static str {
         match self {
@@ -64,6 +71,8 @@ pub enum Protocol {
     Ping,
     /// Asks any node to which cluster it belongs.
     Form,
+    /// Returns its request, to show whether a transport carries messages of that size.
+    Probe,
 }
 
 const KIB: usize = 1024;
@@ -87,7 +96,7 @@ const fn streams(name: &'static str, max_concurrent: usize) -> Properties {
 
 impl Protocol {
     /// All protocols, in the order of their declaration.
-    pub const ALL: [Self; 14] = [
+    pub const ALL: [Self; 15] = [
         Self::Raft,
         Self::Metadata,
         Self::EdgeLog,
@@ -102,6 +111,7 @@ impl Protocol {
         Self::HolePunching,
         Self::Ping,
         Self::Form,
+        Self::Probe,
     ];
 
     const fn properties(self) -> Properties {
@@ -123,6 +133,7 @@ impl Protocol {
             Self::HolePunching => calls("/shoal/meet/1", KIB, 4),
             Self::Ping => calls("/shoal/ping/1", KIB, 8),
             Self::Form => calls("/shoal/form/1", 16 * KIB, 16),
+            Self::Probe => calls("/shoal/probe/1", 16 * KIB, 8),
         }
     }
 
@@ -131,15 +142,9 @@ impl Protocol {
         self.properties().name
     }
 
-    /// Kind of connection that the protocol uses.
+    /// Kind of connection that the protocol uses if both work. It is accepted on either.
     pub fn connection_class(self) -> ConnectionClass {
         self.properties().class
-    }
-
-    /// Whether streams of the protocol are accepted on this kind of connection. Pieces of blobs are accepted on both,
-    /// for peers that only one of them can reach.
-    pub(crate) fn runs_on(self, class: ConnectionClass) -> bool {
-        self.connection_class() == class || self == Self::Blob
     }
 
     /// Maximum length of a message in bytes. For a byte stream, only the first frame is limited.
@@ -193,11 +198,6 @@ impl ProtocolSet {
     pub(crate) fn one(protocol: Protocol) -> Self {
         Self(1 << protocol as u16)
     }
-
-    pub(crate) fn all_of(class: ConnectionClass) -> Self {
-        let protocols = Protocol::ALL.into_iter().filter(|protocol| protocol.runs_on(class));
-        Self(protocols.map(|protocol| Self::one(protocol).0).sum())
-    }
 }
 
 impl Iterator for ProtocolSet {
@@ -216,27 +216,8 @@ mod tests {
 
     #[test]
     fn a_set_gives_back_what_was_put_in() {
-        let control: Vec<_> = ProtocolSet::all_of(ConnectionClass::Control).collect();
-        use Protocol::{
-            AddressGossip, Blob, Copy, EdgeLog, Form, Holdings, HolePunching, Join, Metadata, Ping, Raft,
-            Secrets,
-        };
-        let calls = [
-            Raft,
-            Metadata,
-            EdgeLog,
-            Join,
-            Copy,
-            Blob,
-            AddressGossip,
-            Secrets,
-            Holdings,
-            HolePunching,
-            Ping,
-            Form,
-        ];
-        assert_eq!(control, calls);
-        assert_eq!(ProtocolSet::all_of(ConnectionClass::Bulk).count(), 3);
+        let all = ProtocolSet(Protocol::ALL.into_iter().map(|protocol| ProtocolSet::one(protocol).0).sum());
+        assert_eq!(all.collect::<Vec<_>>(), Protocol::ALL);
         assert_eq!(ProtocolSet::default().next(), None);
         for protocol in Protocol::ALL {
             assert_eq!(ProtocolSet::one(protocol).collect::<Vec<_>>(), [protocol]);

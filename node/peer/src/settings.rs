@@ -11,7 +11,7 @@ pub struct Settings {
     /// Secret ed25519 key of this node.
     pub seed: [u8; 32],
     /// Address to listen on, for UDP and TCP. Port 0 selects a port that is free for both. Outgoing connections use the
-    /// same address, unless it is the unspecified one. An IPv6 address accepts IPv6 only.
+    /// same address, unless it is the unspecified one. `[::]` accepts IPv4 too.
     pub listen: SocketAddr,
     /// Discovers members in the same network segment by multicast DNS, and announces this node there.
     pub enable_discovery: bool,

@@ -22,10 +22,11 @@ use crate::stream_limits::PeerLimits;
 /// peer reads the flushed bytes, then the end.
 pub struct ByteStream {
     inner: Compat<libp2p::Stream>,
+    /// Usual class of the protocol, by which the metrics tell calls from blobs.
     class: ConnectionClass,
     metrics: Arc<Metrics>,
-    /// Limits and counters of the peer; `None` for a refused stream.
-    peer_limits: Option<Arc<PeerLimits>>,
+    /// Limits and counters of the peer, and the connection that carries the stream; `None` for a refused stream.
+    peer_limits: Option<(Arc<PeerLimits>, ConnectionClass)>,
     idle_timeout: Option<IdleTimeout>,
     slots: Slots,
 }
@@ -53,8 +54,8 @@ impl ByteStream {
     }
 
     /// Also counts the bytes for the peer that has these limits.
-    pub(crate) fn with_peer_limits(self, peer_limits: Arc<PeerLimits>) -> Self {
-        Self { peer_limits: Some(peer_limits), ..self }
+    pub(crate) fn with_peer_limits(self, peer_limits: Arc<PeerLimits>, carrier: ConnectionClass) -> Self {
+        Self { peer_limits: Some((peer_limits, carrier)), ..self }
     }
 
     /// Returns the stream itself, and releases the slots.
@@ -74,8 +75,8 @@ impl ByteStream {
             Direction::Write => &metrics.sent_bytes_total,
         };
         total.add(bytes as u64);
-        if let Some(limits) = &self.peer_limits {
-            limits.bytes.add(bytes as u64);
+        if let Some((limits, carrier)) = &self.peer_limits {
+            limits.bytes[*carrier as usize].add(bytes as u64);
         }
     }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use proto::identity::PeerKey;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::{Instant, timeout_at};
 
 use crate::error::CallError;
@@ -16,7 +16,8 @@ use crate::idle_streams::{IdleStreams, MAX_OFFERS};
 use crate::loss_probe::{self, PingPace};
 use crate::members::Members;
 use crate::metrics::Counter;
-use crate::protocol::Protocol;
+use crate::probe_history::ProbeHistory;
+use crate::protocol::{ConnectionClass, Protocol};
 
 /// Frames up to this length, in bytes, are exempt from the memory [`Budget`].
 const UNBUDGETED_FRAME_SIZE: usize = 64 * 1024;
@@ -95,14 +96,20 @@ pub(crate) struct PeerLimits {
     protocols: [ProtocolLimits; Protocol::ALL.len()],
     /// Time of the last ping.
     pub(crate) ping_pace: PingPace,
-    /// Bytes sent and received on streams.
-    pub(crate) bytes: Counter,
+    /// Bytes sent and received on streams, for each kind of connection.
+    pub(crate) bytes: [Counter; ConnectionClass::ALL.len()],
+    pub(crate) probes: watch::Sender<ProbeHistory>,
 }
 
 impl PeerLimits {
     fn new(waiting: usize) -> Self {
         let limits = Protocol::ALL.map(|protocol| ProtocolLimits::new(protocol, waiting));
-        Self { protocols: limits, ping_pace: PingPace::default(), bytes: Counter::default() }
+        Self {
+            protocols: limits,
+            ping_pace: PingPace::default(),
+            bytes: Default::default(),
+            probes: watch::Sender::default(),
+        }
     }
 
     pub(crate) fn of(&self, protocol: Protocol) -> &ProtocolLimits {
@@ -130,7 +137,7 @@ impl StreamLimits {
     /// Returns the bytes sent to and received from each member since it became one.
     pub(crate) fn moved_bytes(&self) -> Vec<(PeerKey, u64)> {
         let peers = self.peers.lock();
-        peers.iter().map(|(key, limits)| (*key, limits.bytes.get())).collect()
+        peers.iter().map(|(key, limits)| (*key, limits.bytes.iter().map(Counter::get).sum())).collect()
     }
 
     /// Calls `visit` with the idle streams of each member and protocol.

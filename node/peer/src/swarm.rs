@@ -84,6 +84,7 @@ pub(crate) fn start(
         address_dials: AddressDials::new(class, shared.clone()),
         resolving: JoinSet::new(),
         handshake_log: LogThrottle::default(),
+        accept_log: LogThrottle::default(),
     };
     shared.tasks.spawn(event_loop.run());
     SwarmHandle { table, dials }

@@ -6,7 +6,7 @@ mod tcp;
 mod tls;
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
 use libp2p::core::muxing::StreamMuxerBox;
@@ -19,6 +19,8 @@ use crate::error::StartError;
 use crate::multiaddress;
 use crate::protocol::ConnectionClass;
 use crate::settings::Limits;
+
+pub(crate) use tcp::greet;
 
 /// Transport with authenticated and multiplexed connections.
 pub(crate) type MuxedTransport = Boxed<(PeerId, StreamMuxerBox)>;
@@ -67,6 +69,10 @@ fn bind_once(
     let address = tcp.address();
     let mut control = control(keypair, limits);
     listen_on(&mut control, ConnectionClass::Control, address)?;
+    if address.ip() == Ipv6Addr::UNSPECIFIED {
+        // libp2p's UDP sockets serve one IP version each.
+        listen_on(&mut control, ConnectionClass::Control, (Ipv4Addr::UNSPECIFIED, address.port()).into())?;
+    }
     let mut bulk = bulk(tcp, tls, limits.handshake_timeout);
     listen_on(&mut bulk, ConnectionClass::Bulk, address)?;
     Ok(BoundTransports { control, bulk, address })

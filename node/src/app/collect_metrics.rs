@@ -28,6 +28,7 @@ use node_core::registry::prefetch::PinnedBlobsCache;
 use node_core::telemetry::audit::AuditLog;
 use node_core::telemetry::log::now_ms;
 use node_core::telemetry::metrics::ObservableMetric;
+use node_core::telemetry::open_files;
 
 /// Metrics for each class of connections between nodes: bytes sent, bytes received, waits for the rate limit.
 const EXCHANGE_METRICS: [(PeerLocality, [&str; 3]); 3] = [
@@ -95,6 +96,7 @@ pub(super) fn metrics_reader(
             gate_metrics(&gates),
             prefetch_metrics(&jobs.pins),
             heap_metrics(),
+            open_file_metrics(),
             vec![counter(
                 "region_loss_copied_bytes",
                 "Blob bytes copied to this node because they must survive the loss of a region",
@@ -339,6 +341,13 @@ fn backup_metrics(metadata: &Metadata) -> Option<Vec<ObservableMetric>> {
             missing,
         ),
     ])
+}
+
+fn open_file_metrics() -> Vec<ObservableMetric> {
+    vec![
+        gauge("open_files", "File descriptors in use, including connections", open_files::count()),
+        gauge("open_files_limit", "File descriptors that this node may use", open_files::limit()),
+    ]
 }
 
 fn peer_metrics(peers: &Peers) -> Vec<ObservableMetric> {

@@ -34,7 +34,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 pub(super) struct Forming<'a> {
     config: &'a Config,
     peers: Peers,
-    reason: WaitReason,
+    pub(super) reason: WaitReason,
     /// Answers clients until the node serves them.
     server: Option<StartingServer>,
 }
@@ -156,23 +156,6 @@ impl<'a> Forming<'a> {
             );
         }
         Ok(())
-    }
-
-    /// Returns the address in `--peers` that leads to this node, if it has a cluster key. A node that was restored from
-    /// a backup, or that got the key after it had joined, has not looked for this address before.
-    pub(super) async fn own_host(&self, data: &DataDir) -> Result<Option<String>> {
-        let Some(key_file) = &self.config.cluster_key_file else { return Ok(None) };
-        if data.peer_host().is_some() || !self.config.peer_addresses.is_empty() {
-            return Ok(data.peer_host());
-        }
-        let key = read_key(key_file).await.map_err(anyhow::Error::msg)?;
-        let probed = discovery::probe_all(&self.peers, &key, &self.config.peers).await;
-        // Here the address is stored only for a member. On another node, its file makes the next start begin anew:
-        // without a join token, that deletes the metadata and the node's key.
-        if data.was_member()? {
-            store_own_host(data, &probed)?;
-        }
-        Ok(own_host(&probed))
     }
 
     /// Answers from now on that this node is a member, so that others can join. Does nothing without a cluster key.

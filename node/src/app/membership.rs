@@ -3,6 +3,7 @@
 //! A joining node keeps its token in `<data-dir>/join.token` until it is a member, so that it can continue after a
 //! crash. It may repeat the join with the same token and key. The cluster refuses the token for any other key.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
@@ -13,13 +14,15 @@ use cluster_core::command::{Command, NodeCommand, Response};
 use cluster_core::format_level::SupportedLevels;
 use cluster_core::record::ClusterRecord;
 use cluster_core::state;
-use peer::{PeerAddress, Peers, Protocol};
+use peer::{CallError, PeerAddress, Peers, Protocol};
 use prost::Message as _;
 use proto::identity::HostPort;
 use proto::wire::peer::{JoinAccepted, JoinReply, JoinRequest, join_reply};
 
 use super::bootstrap;
+use super::own_address::host_list;
 use super::pending_token::PendingToken;
+use super::starting::WaitReason;
 use crate::config::Config;
 use crate::jobs::edge_sync::EdgeSync;
 use crate::jobs::registration::StopReason;
@@ -37,21 +40,6 @@ const RETRY_DELAY: Duration = Duration::from_millis(200);
 const MAX_ROUNDS: u32 = 100;
 /// Time limit for catching up, after the cluster has accepted this node.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(600);
-
-/// Returns the addresses at which other nodes reach this one. `found` is the address in `--peers` that leads to it.
-pub(super) fn own_address(config: &Config, peers: &Peers, found: Option<String>) -> Result<PeerAddress> {
-    let bound = peers.local_address();
-    let hosts: Vec<HostPort> = match (config.peer_addresses.as_slice(), found) {
-        ([], Some(host)) => vec![host.parse().context("the stored address is invalid")?],
-        ([], None) if bound.ip().is_unspecified() => {
-            // A single node is not dialled by others. It announces its address again at each start.
-            vec![format!("127.0.0.1:{}", bound.port()).parse().context("the loopback address is invalid")?]
-        }
-        ([], None) => vec![bound.to_string().parse().context("the address for other nodes is invalid")?],
-        (given, _) => given.to_vec(),
-    };
-    Ok(PeerAddress::new(peers.key(), hosts)?)
-}
 
 /// Returns what this node reports about itself.
 pub(super) fn node_info(config: &Config, here: &PeerAddress) -> NodeInfo {
@@ -77,6 +65,7 @@ pub(super) struct MembershipSetup<'a> {
     pub(super) peers: &'a Peers,
     pub(super) own_address: &'a PeerAddress,
     pub(super) edge_sync: &'a EdgeSync,
+    pub(super) wait_reason: WaitReason,
     /// Whether this node got its token, or founds the cluster, by a cluster key.
     pub(super) is_forming: bool,
 }
@@ -187,6 +176,7 @@ impl MembershipSetup<'_> {
         pending.write_file(self.data.path())?;
         address_writer.set_members(pending.token.members.iter().cloned());
         let accepted = self.request_join(pending).await?;
+        self.wait_reason.set("it waits for the state of the cluster".to_owned());
         address_writer.set_members(accepted.members.iter().filter_map(|text| text.parse().ok()));
         super::process::print("the cluster accepted this node; catching up\n")?;
         let state = async {
@@ -230,7 +220,9 @@ impl MembershipSetup<'_> {
             newest_level: info.levels.newest,
             clock_ms: unix_seconds().saturating_mul(1000),
         };
-        let mut last = None;
+        // Last failure with each member.
+        let mut failures = BTreeMap::new();
+        let mut summary = String::new();
         for _ in 0..MAX_ROUNDS {
             for member in &token.members {
                 match self.request_join_from(member, &request).await {
@@ -242,12 +234,16 @@ impl MembershipSetup<'_> {
                         }
                         bail!("the cluster refuses this node: {reason}")
                     }
-                    Err(JoinError::Temporary(reason)) => last = Some(reason),
+                    Err(JoinError::Temporary(reason)) => {
+                        failures.insert(member, format!("{}: {reason}", host_list(member)));
+                        summary = failures.values().cloned().collect::<Vec<_>>().join("; ");
+                        self.wait_reason.set(format!("it tries to join at {summary}"));
+                    }
                 }
             }
             tokio::time::sleep(RETRY_DELAY).await;
         }
-        bail!("no node in the join token can be reached: {}", last.unwrap_or_default())
+        bail!("no node in the join token can be reached: {summary}")
     }
 
     async fn request_join_from(
@@ -256,9 +252,9 @@ impl MembershipSetup<'_> {
         request: &JoinRequest,
     ) -> Result<JoinAccepted, JoinError> {
         let reply = self.peers.call(member, Protocol::Join, request.encode_to_vec(), REQUEST_TIMEOUT).await;
-        let reply = reply.map_err(|error| JoinError::Temporary(format!("{member}: {error}")))?;
+        let reply = reply.map_err(|error| JoinError::Temporary(self.explain(member, error)))?;
         let reply = JoinReply::decode(reply.as_slice())
-            .map_err(|_| JoinError::Temporary(format!("{member}: the response is invalid")))?;
+            .map_err(|_| JoinError::Temporary("the response is invalid".to_owned()))?;
         match reply.outcome {
             Some(join_reply::Outcome::JoinAccepted(accepted)) => Ok(accepted),
             Some(join_reply::Outcome::Refused(refused)) if refused.again => {
@@ -267,9 +263,28 @@ impl MembershipSetup<'_> {
             Some(join_reply::Outcome::Refused(refused)) => Err(JoinError::Refused(refused.reason)),
             // `Removed` is not expected, because this request has a token.
             Some(join_reply::Outcome::Removed(_)) | None => {
-                Err(JoinError::Temporary(format!("{member}: the response is from a newer release")))
+                Err(JoinError::Temporary("the response is from a newer release".to_owned()))
             }
         }
+    }
+
+    /// Describes a failed request to `member`, with its most likely remedy.
+    fn explain(&self, member: &PeerAddress, error: CallError) -> String {
+        if error == CallError::Unsupported {
+            return "that node is still starting".to_owned();
+        }
+        if !error.is_silence() {
+            return error.to_string();
+        }
+        let is_loopback = |host: &HostPort| host.ip().is_some_and(|ip| ip.is_loopback());
+        let remedy = if member.hosts().iter().all(is_loopback) {
+            "start that node; if it is on another machine, set --peer-listen there and make a new token"
+        } else if self.peers.local_address().ip().is_loopback() {
+            "this node listens on loopback only: set --peer-listen"
+        } else {
+            "start that node, or open its port for both UDP and TCP"
+        };
+        format!("no response over UDP ({remedy})")
     }
 
     async fn wait_for_state(&self) -> Result<ClusterRecord> {

@@ -8,6 +8,7 @@ mod forming;
 mod membership;
 mod node;
 mod outbox;
+mod own_address;
 mod parts;
 mod pending_token;
 mod process;
@@ -95,7 +96,7 @@ async fn serve(config: Config) -> Result<()> {
     } else {
         join_token
     };
-    let own_address = membership::own_address(&config, &peers, forming.own_host(&data).await?)?;
+    let own_address = own_address::find(&config, &peers, &data).await?;
     let start = if join_token.is_some() { Start::Join } else { Start::Bootstrap };
     let transport = PeerTransport { peers: peers.clone(), address_book: address_book.clone() };
     let metadata = open_metadata(&data, key.node(), &own_address, transport, start).await?;
@@ -107,6 +108,7 @@ async fn serve(config: Config) -> Result<()> {
         peers: &peers,
         own_address: &own_address,
         edge_sync: &edge_sync,
+        wait_reason: forming.reason.clone(),
         is_forming,
     };
     address_writer.publish_members(&metadata);

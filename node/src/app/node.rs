@@ -37,6 +37,7 @@ use crate::jobs::cluster_clock::ClusterClockUpdater;
 use crate::jobs::eviction::CacheEviction;
 use crate::jobs::janitor::Janitor;
 use crate::jobs::membership::Membership;
+use crate::jobs::network;
 use crate::jobs::node_name;
 use crate::jobs::node_report::NodeReporter;
 use crate::jobs::prefetch::Prefetch;
@@ -203,6 +204,7 @@ impl Node {
             pulls.run(stop.clone()).boxed(),
             registration.run(stop.clone()).boxed(),
             readiness.run(stop.clone()).boxed(),
+            network::probe(registry.clone(), holders.clone(), stop.clone()).boxed(),
             reporter.run(stop.clone()).boxed(),
             clock.run(stop.clone()).boxed(),
             Warnings { blobs: blobs.clone(), certificate: certificate.clone() }.run(stop.clone()).boxed(),

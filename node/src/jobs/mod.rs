@@ -20,6 +20,7 @@ pub(crate) mod janitor;
 mod lifecycle;
 mod matching;
 pub(crate) mod membership;
+pub(crate) mod network;
 pub(crate) mod node_name;
 pub(crate) mod node_report;
 pub(crate) mod outbox;

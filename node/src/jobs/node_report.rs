@@ -1,5 +1,5 @@
-//! Reports what only this node can observe: its disk, certificate, clock and running fetches. Other nodes get the
-//! report when they request its status.
+//! Reports what only this node can observe: its disk, certificate, clock, network, open files and running fetches.
+//! Other nodes get the report when they request its status.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -7,10 +7,14 @@ use std::time::{Duration, Instant};
 use cluster_core::node_report::{
     CertificateReport, DiskHistory, DiskReport, MAX_FETCHES, NodeReport, RunningFetch,
 };
+use cluster_core::readiness::VolumeState;
 use node_core::auth::cluster_clock::ClusterClock;
 use node_core::registry::Registry;
+use node_core::telemetry::open_files;
+use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
+use super::network;
 use super::readiness::ReadinessMonitor;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -30,17 +34,25 @@ impl NodeReporter {
     pub(crate) async fn run(self, stop: CancellationToken) {
         let (started, mut disk_history) = (Instant::now(), DiskHistory::default());
         loop {
+            // A disk that does not respond must not hold up the rest of the report.
+            let usage = match self.readiness.latest().volume {
+                VolumeState::Unresponsive => None,
+                _ => timeout(POLL_INTERVAL, self.registry.blobs.disk_usage()).await.ok().and_then(Result::ok),
+            };
+            let _ = timeout(POLL_INTERVAL, tokio::task::spawn_blocking(open_files::measure)).await;
             let disk = self.readiness.latest().free_bytes.map(|free_bytes| {
                 let uptime_ms = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
                 let remaining_ms = disk_history.time_until_full_ms(uptime_ms, free_bytes);
                 let full_ms = remaining_ms.map(|remaining| self.clock.now_ms().saturating_add(remaining));
-                DiskReport { free_bytes, full_ms }
+                DiskReport { free_bytes, full_ms, usage }
             });
             self.registry.metadata.set_report(NodeReport {
                 disk,
                 certificate: (self.certificate)(),
                 clock_seconds_ahead: Some(self.clock.seconds_ahead()),
                 fetches: self.running_fetches(),
+                network: network::report(&self.registry),
+                exhausted_file_limit: open_files::exhausted_limit(),
             });
             if stop.run_until_cancelled(tokio::time::sleep(POLL_INTERVAL)).await.is_none() {
                 return;

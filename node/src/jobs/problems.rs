@@ -136,6 +136,7 @@ impl ProblemMonitor {
                 kind: record.kind,
                 state: record.state,
                 is_voter: voters.contains(&node),
+                addresses: record.addresses,
                 release: record.release,
                 newest_level: record.levels.newest,
                 capacity_bytes: record.capacity_bytes,

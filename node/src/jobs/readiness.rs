@@ -16,6 +16,7 @@ use parking_lot::Mutex;
 use proto::identity::NodeId;
 use tokio_util::sync::CancellationToken;
 
+use super::network;
 use node_core::adapters::request_forwarder::RequestForwarder;
 use node_core::data_dir::DataDirPresence;
 use node_core::registry::edge::{Audience, Edge, RequestKind};
@@ -99,6 +100,8 @@ impl ReadinessMonitor {
             is_removed: self.is_removed(),
             is_forming: self.is_forming(),
             is_leader_disk_low,
+            // An unreadable state is an obstacle of its own.
+            lacks_peers: network::lacks_peers(&self.registry).unwrap_or(false),
             volume,
             free_bytes,
             edge,

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::node_role::{NodeKind, NodeState, RaftRole};
+use crate::disk_usage::DiskUsage;
 use crate::identity::NodeName;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,6 +46,8 @@ pub struct NodeHealth {
 pub struct NodeReport {
     /// Bytes that uploads can still use, including the space of cached copies.
     pub free_bytes: Option<u64>,
+    /// Figures of `df` for the volume with the blobs.
+    pub disk_usage: Option<DiskUsage>,
     /// Time at which the disk will be full at the rate of the last day. Also absent if the free space does not shrink.
     pub disk_full_ms: Option<u64>,
     /// Seconds by which the clock of the node is ahead of the cluster's time. Negative if it is behind.

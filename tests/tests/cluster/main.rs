@@ -16,6 +16,7 @@ mod forming;
 mod identity;
 mod links;
 mod membership;
+mod open_files;
 mod operators;
 mod outbox;
 mod partial_restore;

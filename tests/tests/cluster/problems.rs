@@ -153,6 +153,13 @@ fn a_nearly_full_disk_a_wrong_clock_and_another_release_are_shown_until_they_are
         let missing = expected.iter().find(|text| !shown.contains(**text));
         missing.map_or(Ok(()), |text| Err(format!("no {text:?} in {shown}")))
     });
+    wait_for("the percentage of df", CLUSTER_TIMEOUT, || {
+        let df = Command::new("df").arg("--output=pcent").arg(volume.path()).output().expect("df runs");
+        let percent: String = String::from_utf8_lossy(&df.stdout).matches(char::is_numeric).collect();
+        let shown = String::from_utf8_lossy(&run_shoal(node, &["status"]).stdout).into_owned();
+        let is_equal = shown.contains(&format!("{other_id} is {percent} % full"));
+        if is_equal { Ok(()) } else { Err(format!("not {percent} % in {shown}")) }
+    });
 
     fs::remove_file(ballast).expect("removed");
     clock::set(&clock, "+0");

@@ -6,6 +6,7 @@
 mod cluster;
 mod facts;
 mod history;
+mod network;
 mod node;
 mod problem;
 
@@ -17,6 +18,7 @@ pub use problem::{Problem, ProblemKind};
 pub fn find_problems(facts: &ClusterFacts) -> Vec<Problem> {
     let of_nodes = facts.nodes.iter().flat_map(|node| node::node_problems(node, facts));
     let mut problems: Vec<Problem> = cluster::cluster_problems(facts).into_iter().chain(of_nodes).collect();
+    problems.extend(network::network_problems(facts));
     problems.sort_by_key(|problem| problem.kind);
     problems
 }

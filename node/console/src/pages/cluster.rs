@@ -120,19 +120,12 @@ fn zone_rows(nodes: &[NodeHealth]) -> Vec<ZoneRow> {
     for node in nodes {
         zones.entry((node.region.as_str(), node.zone.as_str())).or_default().push(node);
     }
-    let row = |((region, zone), nodes): ((&str, &str), Vec<&NodeHealth>)| {
-        // Nodes that reported no free space, such as those that do not respond, are left out.
-        let known = nodes.iter().filter_map(|node| Some((node.capacity_bytes, node.report.free_bytes?)));
-        let (capacity, free) = known.fold((0_u64, 0_u64), |(capacity, free), (more_capacity, more_free)| {
-            (capacity.saturating_add(more_capacity), free.saturating_add(more_free))
-        });
-        ZoneRow {
-            region: region.to_owned(),
-            zone: zone.to_owned(),
-            nodes: number(nodes.len() as u64),
-            silent: nodes.iter().filter(|node| node.lag_entries.is_none()).count() as u64,
-            disk: Disk::new(capacity, Some(free)),
-        }
+    let row = |((region, zone), nodes): ((&str, &str), Vec<&NodeHealth>)| ZoneRow {
+        region: region.to_owned(),
+        zone: zone.to_owned(),
+        nodes: number(nodes.len() as u64),
+        silent: nodes.iter().filter(|node| node.lag_entries.is_none()).count() as u64,
+        disk: Disk::new(nodes.iter().map(|node| (node.capacity_bytes, &node.report))),
     };
     zones.into_iter().map(row).collect()
 }
@@ -145,7 +138,7 @@ fn node_row(frame: &Frame, status: &Status, node: &NodeHealth) -> NodeRow {
         is_this: node.id == status.node,
         zone: node.zone.clone(),
         role: role_text(node.kind, node.role).to_owned(),
-        disk: Disk::new(node.capacity_bytes, node.report.free_bytes),
+        disk: Disk::new([(node.capacity_bytes, &node.report)]),
         state: state.text,
         is_good: state.is_good,
     }

@@ -46,7 +46,7 @@ impl NodePage {
             cluster: frame.link("/cluster", &[]),
             state: state.text,
             is_good: state.is_good,
-            disk: Disk::new(node.capacity_bytes, node.report.free_bytes),
+            disk: Disk::new([(node.capacity_bytes, &node.report)]),
             facts: facts(node),
             joined: DisplayTime::new(node.joined_ms, now_ms),
             removal: (node.copies_needed == Some(0))

@@ -53,7 +53,7 @@ impl Holders {
         let are_edges = edges.contains(&node) && edges.contains(&self.address_book.this_node());
         let are_neighbours = are_edges && self.locality(node) != PeerLocality::OtherRegion;
         let is_wanted = are_neighbours || (is_translated && edges.contains(&node));
-        // Full nodes use only TCP for blobs, so that calls on the control connection do not wait behind blob bytes.
+        // Full nodes prefer TCP for blobs, so that calls on the control connection do not wait behind blob bytes.
         if !is_wanted || self.peers.is_connected(ConnectionClass::Bulk, &address.key()) {
             return direct.await.map_err(io::Error::other);
         }

@@ -61,7 +61,7 @@ pub(super) fn unreadable<E>(_: E) -> Refused {
 pub fn token_members(metadata: &Metadata, own_address: &PeerAddress) -> Vec<PeerAddress> {
     let members = metadata.members().borrow().clone();
     let others = members.voters_first().filter_map(|member| member.address.parse::<PeerAddress>().ok());
-    let others = others.filter(|other| other != own_address);
+    let others = others.filter(|other| other.key() != own_address.key());
     std::iter::once(own_address.clone()).chain(others).take(MAX_MEMBERS).collect()
 }
 

@@ -16,6 +16,7 @@ use futures::future::BoxFuture;
 use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use peer::LogThrottle;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -31,6 +32,7 @@ use super::stream::{Activity, GuardedStream, MAX_UNSENT_BYTES};
 use super::tracked::{RequestActivity, TrackedBody};
 use super::trusted_proxies::TrustedProxies;
 use crate::telemetry::metrics::ConnectionMetrics;
+use crate::telemetry::open_files;
 pub use crate::telemetry::request_id::RequestId;
 
 /// Maximum number of open connections. Further ones wait in the kernel's queue.
@@ -114,12 +116,17 @@ struct AcceptedConnection {
 
 /// Accepts the next connection once the limit allows it. Returns `None` after an error that may be temporary.
 async fn accept(listener: &TcpListener, permits: &Arc<Semaphore>) -> Option<AcceptedConnection> {
+    static ERROR_LOG: LogThrottle = LogThrottle::new();
     let permit = permits.clone().acquire_owned().await.ok()?;
     match listener.accept().await {
         Ok((tcp, remote)) => Some(AcceptedConnection { tcp, remote, permit }),
         Err(error) => {
             // File descriptors or memory ran out. Only waiting helps; the pause avoids a busy loop.
-            tracing::warn!(%error, "cannot accept a connection");
+            if open_files::is_shortage(&error) {
+                open_files::record_shortage();
+            } else if let Some(times) = ERROR_LOG.count(tokio::time::Instant::now()) {
+                tracing::warn!(%error, times, "cannot accept a connection");
+            }
             tokio::time::sleep(Duration::from_millis(50)).await;
             None
         }

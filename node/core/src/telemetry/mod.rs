@@ -3,4 +3,5 @@
 pub mod audit;
 pub mod log;
 pub mod metrics;
+pub mod open_files;
 pub mod request_id;

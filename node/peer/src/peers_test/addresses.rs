@@ -95,3 +95,12 @@ async fn a_dial_whose_packets_are_lost_is_begun_anew_before_it_fails() {
     let response = a.peers.call(&address, Protocol::Raft, b"first".to_vec(), LONG).await;
     assert_eq!(response.as_deref(), Ok(&b"first"[..]), "the call succeeds");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_is_reached_although_another_node_responds_first_at_its_old_address() {
+    let ((a, b), other) = (pair(), Node::new(3));
+    let slow = without_the_first_connection(b.peers.local_address()).await;
+    let hosts = [other.peers.local_address(), slow].map(|host| host.to_string().parse().expect("a host"));
+    let address = PeerAddress::new(b.peers.key(), hosts.into()).expect("a valid peer address");
+    assert_eq!(a.peers.call(&address, Protocol::Raft, vec![1], LONG).await, Ok(vec![1]));
+}

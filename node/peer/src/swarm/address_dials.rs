@@ -39,7 +39,7 @@ impl AddressDials {
         Self { class, shared, waiting: HashMap::new() }
     }
 
-    /// Starts to dial an address. Drops `reply` if that is impossible.
+    /// Starts to dial an address.
     pub(super) fn start(
         &mut self,
         swarm: &mut Swarm<Behaviour>,
@@ -48,11 +48,11 @@ impl AddressDials {
     ) {
         let dial = DialOpts::unknown_peer_id().address(multiaddress::multiaddr(self.class, address)).build();
         let id = dial.connection_id();
+        self.waiting.extend(reply.map(|reply| (id, reply)));
         if let Err(error) = swarm.dial(dial) {
             self.shared.metrics.of_connections(self.class).dials_failed_total.add(1);
             tracing::debug!(link = self.class.name(), place = %address, %error, "cannot dial an address");
-        } else if let Some(reply) = reply {
-            self.waiting.insert(id, reply);
+            self.on_failed(id, &error);
         }
     }
 
@@ -64,7 +64,8 @@ impl AddressDials {
 
     pub(super) fn on_failed(&mut self, id: ConnectionId, error: &DialError) {
         if let Some(reply) = self.waiting.remove(&id) {
-            let is_this_node = matches!(error, DialError::LocalPeerId { .. });
+            // libp2p removes the addresses on which it listens from a dial: with 0.0.0.0, those of all interfaces.
+            let is_this_node = matches!(error, DialError::LocalPeerId { .. } | DialError::NoAddresses);
             let _ = reply.send(if is_this_node {
                 Ok(NodeAtAddress::ThisNode)
             } else {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures::StreamExt;
 use libp2p::core::ConnectedPoint;
 use libp2p::swarm::dial_opts::{DialOpts, PeerCondition};
-use libp2p::swarm::{ConnectionId, ListenError, Swarm, SwarmEvent};
+use libp2p::swarm::{ConnectionId, DialError, ListenError, Swarm, SwarmEvent};
 use libp2p::{Multiaddr, PeerId};
 use proto::identity::{PeerAddress, PeerKey};
 use tokio::sync::{mpsc, oneshot};
@@ -75,6 +75,7 @@ pub(crate) struct EventLoop {
     pub(super) resolving: JoinSet<(PeerKey, Vec<Multiaddr>)>,
     /// Limits log lines about failed handshakes.
     pub(super) handshake_log: LogThrottle,
+    pub(super) accept_log: LogThrottle,
 }
 
 impl EventLoop {
@@ -164,6 +165,18 @@ impl EventLoop {
         }
     }
 
+    /// Dials again without an address at which another node responded, as after nodes have swapped their addresses.
+    /// libp2p gives up the other addresses as soon as one handshake ends.
+    fn dial_other_addresses(&mut self, key: PeerKey, wrong: &Multiaddr) {
+        let Some(Attempt::Running(running)) = self.attempts.get_mut(&key) else { return };
+        let mut others = running.addresses.clone();
+        others.retain(|address| multiaddress::socket_address(address) != multiaddress::socket_address(wrong));
+        if (1..running.addresses.len()).contains(&others.len()) {
+            running.dial = None;
+            self.dial(key, others);
+        }
+    }
+
     /// Repeats dials that got no response yet, because their first packet may be lost. QUIC and TCP themselves only
     /// repeat it after one second, then after two.
     fn repeat_slow_dials(&mut self) {
@@ -195,13 +208,18 @@ impl EventLoop {
                 let (link, peer) = (self.class.name(), key.map(|key| key.to_string()));
                 tracing::debug!(link, peer, %error, "dialling a peer failed");
                 self.address_dials.on_failed(connection_id, &error);
+                if let (Some(key), DialError::WrongPeerId { address, .. }) = (key, &error) {
+                    self.dial_other_addresses(key, address);
+                }
                 self.on_dial_failed(key, connection_id);
             }
             SwarmEvent::IncomingConnectionError { send_back_addr, error, .. } => {
                 self.on_failed_handshake(&send_back_addr, &error);
             }
             SwarmEvent::ListenerError { error, .. } => {
-                tracing::warn!(link = self.class.name(), %error, "cannot accept a connection of a peer");
+                if let Some(times) = self.accept_log.count(Instant::now()) {
+                    tracing::warn!(link = self.class.name(), %error, times, "cannot accept a connection of a peer");
+                }
             }
             SwarmEvent::ListenerClosed { reason, .. } => {
                 let link = self.class.name();

@@ -94,8 +94,7 @@ impl ConnectionHandler for Handler {
     type OutboundOpenInfo = oneshot::Sender<OpenStreamResult>;
 
     fn listen_protocol(&self) -> SubstreamProtocol<AcceptedProtocols> {
-        SubstreamProtocol::new(AcceptedProtocols(self.inbound.served(self.class)), ())
-            .with_timeout(self.handshake)
+        SubstreamProtocol::new(AcceptedProtocols(self.inbound.served()), ()).with_timeout(self.handshake)
     }
 
     fn connection_keep_alive(&self) -> bool {
@@ -138,7 +137,7 @@ impl ConnectionHandler for Handler {
         match event {
             ConnectionEvent::FullyNegotiatedInbound(FullyNegotiatedInbound { protocol, info: () }) => {
                 let (stream, protocol) = protocol;
-                self.inbound.accept(self.connection.key, protocol, stream);
+                self.inbound.accept(self.class, self.connection.key, protocol, stream);
             }
             // If the caller gave up, this drops the stream.
             ConnectionEvent::FullyNegotiatedOutbound(FullyNegotiatedOutbound { protocol, info }) => {

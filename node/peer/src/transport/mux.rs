@@ -21,10 +21,10 @@ const HEADER_SIZE: usize = 12;
 const MAX_PAYLOAD_SIZE: usize = MAX_FRAME_SIZE - HEADER_SIZE;
 /// Maximum number of streams on one connection, in both directions. More than all protocols need, including streams
 /// that are still being negotiated.
-const MAX_STREAMS: usize = 512;
+const MAX_STREAMS: usize = 1024;
 /// Sum of the receive windows of a connection, in bytes. Each window starts at 256 KiB and grows with the reader's
 /// speed.
-const CONNECTION_WINDOW: usize = 160 << 20;
+const CONNECTION_WINDOW: usize = (MAX_STREAMS << 18) + (32 << 20);
 /// Maximum number of incoming streams that the swarm has not taken yet. Equal to yamux's own limit on unacknowledged
 /// streams, so only a peer that ignores that limit reaches this one.
 const MAX_UNTAKEN_STREAMS: usize = 256;

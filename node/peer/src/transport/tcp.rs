@@ -16,6 +16,7 @@ use futures::{AsyncRead, AsyncWrite, FutureExt};
 use libp2p::Multiaddr;
 use libp2p::core::transport::{DialOpts, ListenerId, Transport, TransportError, TransportEvent};
 use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::time::Sleep;
 use tokio_util::compat::{Compat, TokioAsyncReadCompatExt};
@@ -59,8 +60,7 @@ impl Tcp {
     pub(super) fn bind(address: SocketAddr) -> io::Result<Self> {
         let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
         if address.is_ipv6() {
-            // libp2p does the same for UDP.
-            socket.set_only_v6(true)?;
+            socket.set_only_v6(!address.ip().is_unspecified())?;
         }
         // Lets a restarted node bind its port while old connections still linger.
         socket.set_reuse_address(true)?;
@@ -184,6 +184,16 @@ impl AsyncWrite for VectoredStream {
     fn poll_close(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.0).poll_close(cx)
     }
+}
+
+/// Returns whether a libp2p node answers the first message of a connection. A connection alone would not show that a
+/// node runs: the kernel or a proxy accepts it.
+pub(crate) async fn greet(from: IpAddr, to: SocketAddr) -> io::Result<bool> {
+    const GREETING: &[u8] = b"\x13/multistream/1.0.0\n";
+    let (mut stream, mut reply) = (connect(from, to).await?, [0; GREETING.len()]);
+    stream.write_all(GREETING).await?;
+    stream.read_exact(&mut reply).await?;
+    Ok(reply == GREETING)
 }
 
 /// Connects from the listening IP address, if it has the right family, and any port.

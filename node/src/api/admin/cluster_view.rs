@@ -85,6 +85,7 @@ impl ClusterView {
         };
         admin::NodeReport {
             free_bytes: report.disk.map(|disk| disk.free_bytes),
+            disk_usage: report.disk.and_then(|disk| disk.usage),
             disk_full_ms: report.disk.and_then(|disk| disk.full_ms),
             clock_seconds_ahead: report.clock_seconds_ahead,
             certificate_expires_ms: report.certificate.map(|certificate| certificate.expires_ms),

@@ -32,8 +32,15 @@ fn no_quorum(facts: &ClusterFacts) -> Option<Problem> {
     }
     let voters = facts.nodes.iter().filter(|node| node.is_voter).count();
     let silent = facts.nodes.iter().filter(|node| node.is_voter && node.silent_since_ms.is_some());
-    let silent: Vec<String> = silent.map(|node| node.node.to_string()).collect();
-    let (remedy, command) = match &silent[..] {
+    let silent: Vec<&ObservedNode> = silent.collect();
+    let stopped = silent.iter().filter(|node| !facts.is_blocked(node.node));
+    let stopped: Vec<String> = stopped.map(|node| node.node.to_string()).collect();
+    let (remedy, command) = match &stopped[..] {
+        [] if !silent.is_empty() => (
+            "These nodes run, but the network blocks them. Open the ports that the other problems name, then check:"
+                .to_owned(),
+            "shoal status",
+        ),
         [] => (
             "All voters respond, but elect no leader. Their logs tell why:".to_owned(),
             "journalctl -u shoal",
@@ -41,7 +48,7 @@ fn no_quorum(facts: &ClusterFacts) -> Option<Problem> {
         _ => (
             format!(
                 "Start these nodes, each on its machine: {}. If their disks are lost, see `shoal recover --help`:",
-                silent.join(", ")
+                stopped.join(", ")
             ),
             "systemctl start shoal",
         ),
@@ -65,13 +72,19 @@ fn no_spare_voter(facts: &ClusterFacts) -> Option<Problem> {
     if !facts.has_quorum || full_nodes < 2 || responding > facts.quorum {
         return None;
     }
+    let is_blocked = |node: &ObservedNode| node.is_away(facts.now_ms) && facts.is_blocked(node.node);
+    let first_step = if facts.nodes.iter().any(is_blocked) {
+        "Open the ports that the other problems name."
+    } else {
+        "Start the nodes that are away."
+    };
     Some(Problem {
         kind: ProblemKind::NoSpareVoter,
         subject: None,
         since_ms: None,
         summary: format!("no voter may fail: {responding} respond, and {} must agree", facts.quorum),
         effect: "If one more node fails, pushes and pulls by tag stop.".to_owned(),
-        remedy: "Start the nodes that are away. Or let another node join, with a token:".to_owned(),
+        remedy: format!("{first_step} Or let another node join, with a token:"),
         command: "shoal join-token create".to_owned(),
     })
 }

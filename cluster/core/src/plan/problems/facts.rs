@@ -1,6 +1,6 @@
 //! Facts from which the problems of a cluster follow.
 
-use proto::identity::NodeId;
+use proto::identity::{HostPort, NodeId};
 
 use crate::node_report::NodeReport;
 use crate::record::{NodeKind, NodeState};
@@ -36,6 +36,8 @@ pub struct ObservedNode {
     pub kind: NodeKind,
     pub state: NodeState,
     pub is_voter: bool,
+    /// Addresses at which other nodes reach it.
+    pub addresses: Vec<HostPort>,
     /// Version of Shoal that it runs.
     pub release: String,
     /// Newest level that this release supports, see [`crate::format_level`].
@@ -67,7 +69,20 @@ pub struct ScheduledBackups {
     pub interval_ms: u64,
 }
 
+impl ClusterFacts {
+    /// Whether some probes reach `node` and others fail. Then it runs, and the network keeps it from responding.
+    pub(super) fn is_blocked(&self, node: NodeId) -> bool {
+        let reports = || self.nodes.iter().map(|other| &other.report.network);
+        reports().any(|report| report.reached.contains(&node))
+            && reports().any(|report| report.faults.contains_key(&node))
+    }
+}
+
 impl ObservedNode {
+    pub(super) fn address_list(&self) -> String {
+        self.addresses.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
+    }
+
     /// Whether the node has been silent for longer than a slow node would be.
     pub(super) fn is_away(&self, now_ms: u64) -> bool {
         self.silent_since_ms.is_some_and(|since_ms| now_ms.saturating_sub(since_ms) >= MIN_SILENCE_MS)

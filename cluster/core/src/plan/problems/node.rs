@@ -1,5 +1,7 @@
 //! Problems of single nodes.
 
+use proto::disk_usage::DiskUsage;
+
 use super::facts::{ClusterFacts, ObservedNode};
 use super::problem::{Problem, ProblemKind, format_hour};
 use crate::node_report::CertificateReport;
@@ -7,7 +9,7 @@ use crate::record::{NodeKind, NodeState};
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 /// Used share of a disk, in percent, above which it is a problem.
-const MAX_DISK_PERCENT: u128 = 85;
+const MAX_DISK_PERCENT: u64 = 85;
 /// Maximum time ahead for which a full disk is forecast. The growth of one day says little about later times.
 const MAX_FORECAST_MS: u64 = 90 * DAY_MS;
 /// Largest tolerated difference between the clocks of two nodes.
@@ -18,7 +20,12 @@ const CERTIFICATE_WARNING_MS: u64 = 5 * DAY_MS;
 /// Returns the problems of one node.
 pub(super) fn node_problems(node: &ObservedNode, facts: &ClusterFacts) -> Vec<Problem> {
     let now_ms = facts.now_ms;
-    let problems = [node_away(node, now_ms), disk_filling(node, now_ms), clock_apart(node, facts)];
+    let problems = [
+        node_away(node, facts),
+        too_many_open_files(node),
+        disk_filling(node, now_ms),
+        clock_apart(node, facts),
+    ];
     let certificate = node.report.certificate;
     let certificate = certificate.into_iter().flat_map(|certificate| {
         [certificate_expires(node, certificate, now_ms), certificate_incomplete(node, certificate)]
@@ -26,21 +33,21 @@ pub(super) fn node_problems(node: &ObservedNode, facts: &ClusterFacts) -> Vec<Pr
     problems.into_iter().chain(certificate).flatten().collect()
 }
 
-fn node_away(node: &ObservedNode, now_ms: u64) -> Option<Problem> {
+fn node_away(node: &ObservedNode, facts: &ClusterFacts) -> Option<Problem> {
     // Edges may come and go.
-    if node.kind == NodeKind::Edge || !node.is_away(now_ms) {
+    if node.kind == NodeKind::Edge || !node.is_away(facts.now_ms) || facts.is_blocked(node.node) {
         return None;
     }
     let id = node.node;
     let (effect, remedy, command) = match node.state {
         NodeState::Lost => (
             "Its copies are made on other nodes.",
-            "Start it on its machine. Or if it is gone for good, remove it:",
+            "Otherwise start it on its machine. Or if it is gone for good, remove it:",
             format!("shoal node remove {id}"),
         ),
         NodeState::Active | NodeState::Draining => (
             "After 10 minutes, its copies are made on other nodes.",
-            "Start it, on its machine:",
+            "Otherwise start it, on its machine:",
             "systemctl start shoal".to_owned(),
         ),
     };
@@ -50,17 +57,34 @@ fn node_away(node: &ObservedNode, now_ms: u64) -> Option<Problem> {
         since_ms: node.silent_since_ms,
         summary: format!("node {id} does not respond"),
         effect: effect.to_owned(),
-        remedy: remedy.to_owned(),
+        remedy: format!("If it runs, let UDP and TCP pass to {}. {remedy}", node.address_list()),
         command,
     })
 }
 
+fn too_many_open_files(node: &ObservedNode) -> Option<Problem> {
+    let limit = node.report.exhausted_file_limit?;
+    Some(Problem {
+        kind: ProblemKind::TooManyOpenFiles,
+        subject: Some(node.node.to_string()),
+        since_ms: None,
+        summary: format!("node {} runs out of file descriptors: its limit is {limit} open files", node.node),
+        effect: "At the limit, it accepts no connections, and pushes and pulls fail.".to_owned(),
+        remedy:
+            "Raise LimitNOFILE (for a container, --ulimit nofile), then restart the node. On its machine:"
+                .to_owned(),
+        command: "systemctl edit shoal".to_owned(),
+    })
+}
+
 fn disk_filling(node: &ObservedNode, now_ms: u64) -> Option<Problem> {
-    let disk = node.report.disk.filter(|_| node.capacity_bytes > 0)?;
-    let used_bytes = node.capacity_bytes.saturating_sub(disk.free_bytes);
-    let percent = u128::from(used_bytes) * 100 / u128::from(node.capacity_bytes);
+    let disk = node.report.disk?;
+    let usage = disk.usage.or_else(|| DiskUsage::from_free(node.capacity_bytes, disk.free_bytes))?;
+    let percent = usage.percent();
+    // Cached copies may fill the disk: they make way for uploads.
+    let without_cache = DiskUsage::from_free(usage.usable_bytes(), disk.free_bytes)?.percent();
     let is_full_soon = disk.full_ms.is_some_and(|full_ms| full_ms.saturating_sub(now_ms) < DAY_MS);
-    if percent <= MAX_DISK_PERCENT && !is_full_soon {
+    if percent.min(without_cache) <= MAX_DISK_PERCENT && !is_full_soon {
         return None;
     }
     let is_near = |full_ms: &u64| full_ms.saturating_sub(now_ms) < MAX_FORECAST_MS;

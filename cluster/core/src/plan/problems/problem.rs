@@ -10,6 +10,8 @@ pub enum ProblemKind {
     NoQuorum,
     DamagedBlobs,
     NodeAway,
+    NetworkBlocked,
+    TooManyOpenFiles,
     NoSpareVoter,
     DiskFilling,
     TooFewCopies,
@@ -23,10 +25,12 @@ pub enum ProblemKind {
 }
 
 impl ProblemKind {
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 15] = [
         Self::NoQuorum,
         Self::DamagedBlobs,
         Self::NodeAway,
+        Self::NetworkBlocked,
+        Self::TooManyOpenFiles,
         Self::NoSpareVoter,
         Self::DiskFilling,
         Self::TooFewCopies,
@@ -45,6 +49,8 @@ impl ProblemKind {
             Self::NoQuorum => "no-quorum",
             Self::DamagedBlobs => "damaged-blobs",
             Self::NodeAway => "node-away",
+            Self::NetworkBlocked => "network-blocked",
+            Self::TooManyOpenFiles => "too-many-open-files",
             Self::NoSpareVoter => "no-spare-voter",
             Self::DiskFilling => "disk-filling",
             Self::TooFewCopies => "too-few-copies",
@@ -63,7 +69,8 @@ impl ProblemKind {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
     pub kind: ProblemKind,
-    /// Id of the node or name of the job that has the problem. `None`: the cluster.
+    /// Id of the node or name of the job that has the problem; for a pair of nodes, both ids with a comma between them.
+    /// `None`: the cluster.
     pub subject: Option<String>,
     /// Start of the problem, milliseconds since 1970. `None`: the facts do not contain it.
     pub since_ms: Option<u64>,

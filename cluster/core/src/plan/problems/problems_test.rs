@@ -1,4 +1,6 @@
+use proto::disk_usage::DiskUsage;
 use proto::identity::NodeId;
+use proto::reachability::{Reachability, TransportState};
 
 use super::*;
 use crate::node_report::{CertificateReport, DiskReport};
@@ -16,6 +18,7 @@ fn node(id: u64) -> ObservedNode {
         kind: NodeKind::Full,
         state: NodeState::Active,
         is_voter: true,
+        addresses: vec![format!("10.0.0.{id}:5001").parse().unwrap()],
         release: "1.0.0".to_owned(),
         newest_level: 9,
         capacity_bytes: 1000,
@@ -116,7 +119,9 @@ fn two_nodes_have_no_voter_to_spare() {
 #[test]
 fn a_disk_is_a_problem_when_it_is_nearly_full_or_will_be_within_a_day() {
     let disk = |free_bytes, full_ms| {
-        move |facts: &mut ClusterFacts| facts.nodes[0].report.disk = Some(DiskReport { free_bytes, full_ms })
+        move |facts: &mut ClusterFacts| {
+            facts.nodes[0].report.disk = Some(DiskReport { free_bytes, full_ms, usage: None })
+        }
     };
     assert_eq!(kinds(disk(150, None)), []);
     assert_eq!(kinds(disk(140, None)), [ProblemKind::DiskFilling]);
@@ -134,6 +139,75 @@ fn a_disk_is_a_problem_when_it_is_nearly_full_or_will_be_within_a_day() {
         facts.nodes[0].capacity_bytes = 0;
     };
     assert_eq!(kinds(unknown_size), []);
+}
+
+#[test]
+fn a_disk_is_as_full_as_df_says_but_a_cache_is_no_problem() {
+    let disk = |used_bytes, available_bytes, free_bytes| {
+        let usage = Some(DiskUsage { used_bytes, available_bytes });
+        find(|facts| facts.nodes[0].report.disk = Some(DiskReport { free_bytes, full_ms: None, usage }))
+    };
+    assert_eq!(disk(100, 100, 90), [], "most of the 1000 bytes are reserved");
+    assert!(disk(856, 94, 80)[0].summary.ends_with("is 91 % full"));
+    assert_eq!(disk(900, 50, 600), []);
+}
+
+/// Lets the node with index `from` report this about the one with index `to`.
+fn probed(facts: &mut ClusterFacts, from: usize, to: usize, result: Reachability) {
+    let to = facts.nodes[to].node;
+    let report = &mut facts.nodes[from].report.network;
+    report.reached.extend(result.responds().then_some(to));
+    report.faults.extend(result.has_fault().then_some((to, result)));
+}
+
+#[test]
+fn a_blocked_transport_is_named_once_with_pair_and_port() {
+    let no_tcp = Reachability { tcp: TransportState::Silent, ..Reachability::default() };
+    let problems = find(|facts| {
+        probed(facts, 0, 2, no_tcp);
+        probed(facts, 2, 0, no_tcp);
+    });
+    let [problem] = &problems[..] else { panic!("{problems:?}") };
+    let (one, other) = (node(1).node, node(3).node);
+    assert_eq!(
+        problem.summary,
+        format!("TCP is blocked between node {one} (10.0.0.1:5001) and node {other} (10.0.0.3:5001)")
+    );
+    assert!(problem.effect.contains("over UDP"), "{problem:?}");
+    assert_eq!(problem.command, "ufw allow 5001/tcp");
+}
+
+#[test]
+fn nobody_is_told_to_start_a_node_that_runs() {
+    let no_udp = Reachability { udp: TransportState::Silent, tcp: TransportState::Works, needs_both: true };
+    let problems = find(|facts| {
+        facts.has_quorum = false;
+        for other in [1, 2] {
+            facts.nodes[other].silent_since_ms = Some(0);
+            probed(facts, 0, other, no_udp);
+        }
+    });
+    let commands: Vec<&str> = problems.iter().map(|problem| problem.command.as_str()).collect();
+    assert_eq!(commands, ["shoal status", "ufw allow 5001/udp", "ufw allow 5001/udp"]);
+    assert!(problems[1].effect.contains("fail"), "{problems:?}");
+}
+
+#[test]
+fn silence_on_both_transports_is_a_fault_of_the_network_only_if_the_node_runs() {
+    let silent = Reachability { udp: TransportState::Silent, tcp: TransportState::Silent, needs_both: false };
+    let seen_by_third = |result| {
+        kinds(|facts| {
+            facts.nodes[1].silent_since_ms = Some(0);
+            probed(facts, 0, 1, silent);
+            probed(facts, 2, 1, result);
+        })
+    };
+    assert_eq!(seen_by_third(silent), [ProblemKind::NodeAway, ProblemKind::NoSpareVoter]);
+    assert_eq!(
+        seen_by_third(Reachability::default()),
+        [ProblemKind::NetworkBlocked, ProblemKind::NoSpareVoter]
+    );
+    assert_eq!(kinds(|facts| probed(facts, 0, 1, silent)), [], "it has just started again");
 }
 
 #[test]

@@ -1,0 +1,103 @@
+//! Probes a member over UDP and TCP, each with an empty message and with one that fills packets.
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use proto::identity::{PeerAddress, PeerKey};
+use proto::reachability::{Reachability, TransportState};
+use tokio::time::{Instant, timeout};
+
+use crate::error::CallError;
+use crate::peers::Peers;
+use crate::probe_history::{ProbeIntervals, ProbeResults};
+use crate::protocol::{ConnectionClass, Protocol};
+use crate::stream_limits::PeerLimits;
+use crate::swarm::NodeAtAddress;
+use crate::{multiaddress, transport};
+
+/// Size of the large message in bytes. It fills a jumbo frame.
+const LARGE_SIZE: usize = 9 * 1024;
+/// Time limit for each message, including a handshake.
+const TIMEOUT: Duration = Duration::from_secs(3);
+/// Time limit for two round trips without a handshake.
+const GREETING_TIMEOUT: Duration = Duration::from_secs(1);
+/// If TCP moves this many bytes during a probe, it works: on a slow link, the probe waits behind blobs.
+const BUSY_BYTES: u64 = 48 * 1024;
+
+impl Peers {
+    /// Starts a probe of this member in the background, if one is due.
+    pub fn probe_if_due(&self, to: &PeerAddress, intervals: ProbeIntervals) {
+        let Ok(limits) = self.peer_limits(to, Protocol::Probe) else { return };
+        if !limits.probes.send_if_modified(|history| history.start_if_due(intervals, Instant::now())) {
+            return;
+        }
+        let (peers, to) = (self.clone(), to.clone());
+        self.0.shared.tasks.spawn(async move {
+            let result = peers.0.shared.closing.run_until_cancelled(peers.probe(&to, &limits)).await;
+            limits.probes.send_modify(|history| history.finish(result.flatten()));
+        });
+    }
+
+    pub fn probe_results(&self, key: PeerKey) -> ProbeResults {
+        let members = self.0.shared.members.borrow().clone();
+        self.0.shared.stream_limits.of(key, &members).probes.borrow().results()
+    }
+
+    /// Returns `None` if the peer refuses, for example because it is stopping.
+    async fn probe(&self, to: &PeerAddress, limits: &PeerLimits) -> Option<Reachability> {
+        let tcp_bytes = &limits.bytes[ConnectionClass::Bulk as usize];
+        let bytes_before = tcp_bytes.get();
+        let (udp, tcp) = tokio::join!(
+            self.probe_on(ConnectionClass::Control, to),
+            self.probe_on(ConnectionClass::Bulk, to)
+        );
+        // A release without probes responds by declining the protocol.
+        let needs_both = [udp, tcp].contains(&Err(CallError::Unsupported));
+        let state = |result| match result {
+            Err(CallError::Unsupported) => Some(TransportState::Works),
+            other => other.ok(),
+        };
+        let (udp, tcp) = (state(udp)?, state(tcp)?);
+        let is_busy = udp == TransportState::Works && tcp_bytes.get() - bytes_before >= BUSY_BYTES;
+        // The first failure moves traffic, which must not wait for a closer look.
+        let has_failed_before = limits.probes.borrow().latest().tcp != TransportState::Works;
+        let tcp = match tcp {
+            _ if is_busy => TransportState::Works,
+            TransportState::Silent if has_failed_before && self.greets_over_tcp(to).await => {
+                TransportState::DropsLargePackets
+            }
+            other => other,
+        };
+        Some(Reachability { udp, tcp, needs_both })
+    }
+
+    /// Whether short packets pass on a new TCP connection. The empty message cannot show this: a TLS handshake has large
+    /// packets, and on an open connection, everything is stuck behind the first one that is lost.
+    async fn greets_over_tcp(&self, to: &PeerAddress) -> bool {
+        let addresses =
+            timeout(GREETING_TIMEOUT, multiaddress::resolve(to.hosts())).await.unwrap_or_default();
+        let greetings = addresses.into_iter().map(|address| async move {
+            let greeting = timeout(GREETING_TIMEOUT, transport::greet(self.local_address().ip(), address));
+            // The greeting has no key, and another node may have taken over the address.
+            matches!(greeting.await, Ok(Ok(true)))
+                && self
+                    .node_at(address, TIMEOUT)
+                    .await
+                    .is_none_or(|node| node == NodeAtAddress::Peer(to.key()))
+        });
+        join_all(greetings).await.contains(&true)
+    }
+
+    async fn probe_on(&self, class: ConnectionClass, to: &PeerAddress) -> Result<TransportState, CallError> {
+        let limits = self.peer_limits(to, Protocol::Probe)?;
+        for (size, fault) in [(0, TransportState::Silent), (LARGE_SIZE, TransportState::DropsLargePackets)] {
+            let (message, deadline) = (vec![0; size], Instant::now() + TIMEOUT);
+            match self.call_on(class, to, &limits, Protocol::Probe, &message, deadline).await {
+                Ok(_) => {}
+                Err(error) if error.is_silence() => return Ok(fault),
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(TransportState::Works)
+    }
+}

@@ -1,0 +1,143 @@
+//! Decides from the probes of one peer which transport to use, when to probe again, and what to report.
+
+use std::time::Duration;
+
+use proto::reachability::{Reachability, TransportState};
+use tokio::time::Instant;
+
+use crate::protocol::ConnectionClass;
+
+/// Number of failed probes in a row after which a fault is reported. A busy machine or a restart can fail fewer. Traffic
+/// changes its transport after the first one, because a mistake there costs little.
+const FAILURES_TO_REPORT: u32 = 3;
+
+/// Times between the starts of two probes of a peer.
+#[derive(Clone, Copy, Debug)]
+pub struct ProbeIntervals {
+    /// After a call or stream has failed, and until a fault is confirmed.
+    pub in_doubt: Duration,
+    /// While a fault lasts.
+    pub degraded: Duration,
+    /// While everything works. `None`: never.
+    pub healthy: Option<Duration>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ProbeResults {
+    /// Whether the last probe got any response.
+    pub is_reached: bool,
+    /// Faults that several probes in a row have found.
+    pub confirmed: Reachability,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct ProbeHistory {
+    latest: Option<Reachability>,
+    /// Failed probes in a row, over UDP and TCP.
+    failures: [u32; 2],
+    started: Option<Instant>,
+    is_running: bool,
+    is_suspected: bool,
+}
+
+impl ProbeHistory {
+    /// Requests an early probe, because a call or stream failed or is slow to open.
+    pub(crate) fn suspect(&mut self) {
+        self.is_suspected = true;
+    }
+
+    /// Returns whether a probe is due. If so, it counts as running until [`Self::finish`].
+    pub(crate) fn start_if_due(&mut self, intervals: ProbeIntervals, now: Instant) -> bool {
+        let is_unconfirmed = self.failures.iter().any(|failures| (1..FAILURES_TO_REPORT).contains(failures));
+        let interval = if self.is_suspected || is_unconfirmed {
+            Some(intervals.in_doubt)
+        } else if self.latest().has_fault() {
+            Some(intervals.degraded)
+        } else {
+            intervals.healthy
+        };
+        let has_passed = |interval| self.started.is_none_or(|started| now - started >= interval);
+        let is_due = !self.is_running && interval.is_some_and(has_passed);
+        if is_due {
+            (self.started, self.is_running, self.is_suspected) = (Some(now), true, false);
+        }
+        is_due
+    }
+
+    /// Records a result. `None`: the peer refused the probe, which says nothing about the network.
+    pub(crate) fn finish(&mut self, result: Option<Reachability>) {
+        let (before, now) = (self.latest(), result.unwrap_or_default());
+        // Failures while the peer was down do not count against a transport, nor the other way round.
+        if before.responds() != now.responds() {
+            self.failures = [0; 2];
+        }
+        for (failures, state) in self.failures.iter_mut().zip([now.udp, now.tcp]) {
+            *failures = if state == TransportState::Works { 0 } else { failures.saturating_add(1) };
+        }
+        (self.latest, self.is_running) = (result, false);
+    }
+
+    pub(crate) fn latest(&self) -> Reachability {
+        self.latest.unwrap_or_default()
+    }
+
+    /// Returns the only kind of connection that works. `None`: both do, or neither.
+    pub(crate) fn only_class(&self) -> Option<ConnectionClass> {
+        let latest = self.latest();
+        match (latest.udp == TransportState::Works, latest.tcp == TransportState::Works) {
+            (true, false) => Some(ConnectionClass::Control),
+            (false, true) => Some(ConnectionClass::Bulk),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn results(&self) -> ProbeResults {
+        let latest = self.latest();
+        let confirm =
+            |state, failures| if failures >= FAILURES_TO_REPORT { state } else { TransportState::Works };
+        let (udp, tcp) = (confirm(latest.udp, self.failures[0]), confirm(latest.tcp, self.failures[1]));
+        ProbeResults {
+            is_reached: self.latest.is_some_and(Reachability::responds),
+            confirmed: Reachability { udp, tcp, ..latest },
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use TransportState::{Silent, Works};
+
+    use super::*;
+
+    const NO_TCP: Reachability = Reachability { udp: Works, tcp: Silent, needs_both: false };
+
+    #[test]
+    fn traffic_moves_at_once_but_only_a_lasting_fault_is_reported() {
+        let mut history = ProbeHistory::default();
+        // The peer was down before.
+        (0..5).for_each(|_| history.finish(Some(Reachability { udp: Silent, ..NO_TCP })));
+        assert_eq!((history.only_class(), history.results().is_reached), (None, false));
+        for probe in 1..=FAILURES_TO_REPORT {
+            history.finish(Some(NO_TCP));
+            assert_eq!(history.only_class(), Some(ConnectionClass::Control));
+            assert_eq!(history.results().confirmed.has_fault(), probe == FAILURES_TO_REPORT);
+        }
+        history.finish(Some(Reachability::default()));
+        assert_eq!((history.only_class(), history.results().confirmed.has_fault()), (None, false));
+    }
+
+    #[test]
+    fn without_a_regular_interval_only_trouble_causes_probes() {
+        let (mut history, now, second) = (ProbeHistory::default(), Instant::now(), Duration::from_secs(1));
+        let intervals = ProbeIntervals { in_doubt: second, degraded: 60 * second, healthy: None };
+        assert!(!history.start_if_due(intervals, now));
+        history.suspect();
+        for probe in 0..FAILURES_TO_REPORT {
+            assert!(history.start_if_due(intervals, now + probe * second));
+            assert!(!history.start_if_due(intervals, now + 99 * second), "one at a time");
+            history.finish(Some(NO_TCP));
+        }
+        assert!(!history.start_if_due(intervals, now + 9 * second));
+        assert!(history.start_if_due(intervals, now + 99 * second));
+    }
+}
