@@ -7,6 +7,7 @@
 #![expect(clippy::expect_used, reason = "a test that cannot go on fails")]
 
 mod agreement;
+mod blocked;
 mod chaos;
 mod churn;
 mod clocks;
@@ -15,9 +16,11 @@ mod dice;
 mod far_behind;
 mod flapping;
 mod hole_punching;
+mod lan;
 mod nearby;
 mod partitions;
 mod pauses;
+mod recipes;
 mod regions;
 mod rig;
 mod rolling;
