@@ -297,7 +297,7 @@ fn protocols_of_another_release_are_declined_by_name() {
     runtime().block_on(async {
         let mut connection = QuicConnection::open(to).await.expect("a handshake");
         let long = format!("/shoal/{}/1", "x".repeat(100));
-        for protocol in ["/shoal/join/2", "/shoal/raft/0", "/shoal/upload/1", "/ipfs/id/1.0.0", "/", &long] {
+        for protocol in ["/shoal/join/2", "/shoal/raft/0", "/shoal/upload/2", "/ipfs/id/1.0.0", "/", &long] {
             let (_, said) = connection.propose(protocol).await.expect("an answer");
             assert_eq!(said, "na", "{protocol}");
         }
