@@ -47,6 +47,7 @@ fn image(number: u64) -> LifecycleImage {
         digest: Digest::of(Algorithm::Sha256, &number.to_be_bytes()),
         tags: tags.iter().map(|tag| tag.parse().expect("a tag")).collect(),
         pushed_ms: number * 60_000,
+        last_use_ms: number * 60_000,
         state: ImageState::default(),
         parent_indexes: ParentIndexes::default(),
         subject: None,

@@ -12,6 +12,8 @@ use crate::settings::matches_wildcards;
 pub const MAX_PATTERNS: usize = 100;
 /// Maximum length of a pattern, bytes.
 pub const MAX_PATTERN: usize = 256;
+/// `User-Agent` with which an export checks what its target has. Shoal does not record these requests as pulls.
+pub const EXPORT_USER_AGENT: &str = "shoal-export";
 
 /// Repositories and tags that an integration covers. `*` in a pattern matches any run of characters. An empty list of
 /// patterns matches everything; an exception overrides a match.

@@ -5,7 +5,8 @@
 //! repository.
 //!
 //! Extensions beyond ECR, refused with [`Extensions::Refused`](crate::policy::Extensions::Refused): rules that keep
-//! images, expiry by the last pull, lists of which one tag must match, tags that exclude an image, and artifact types.
+//! images, expiry by the last pull, lists of which one tag must match, tags that exclude an image, artifact types, and
+//! those of [`LifecyclePolicy::has_usage_options`].
 //!
 //! Limits: [`MAX_LIFECYCLE_POLICY`] characters and [`MAX_RULES`] rules.
 
@@ -14,6 +15,7 @@ mod pattern;
 mod read;
 mod rule_conflicts;
 
+use crate::name::Tag;
 pub use error::LifecyclePolicyError;
 pub use pattern::{ArtifactType, TagPattern, TagPrefix};
 
@@ -42,6 +44,16 @@ impl LifecyclePolicy {
     pub fn rules(&self) -> &[Rule] {
         &self.rules
     }
+
+    /// Whether a rule counts from the loss of a tag, counts cached images by their use, or keeps other tags. Releases
+    /// before format level 10 cannot read such a policy.
+    pub fn has_usage_options(&self) -> bool {
+        self.rules.iter().any(|rule| {
+            rule.keeps_other_tags
+                || rule.selection.counts_cached_by_use
+                || matches!(rule.selection.count, Count::DaysSinceUntagged(_))
+        })
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,6 +65,9 @@ pub struct Rule {
     /// Effect on the images that [`Selection::count`] selects. `None` (extension): these images are left to later
     /// rules. The rule's other images are kept, whatever later rules say.
     pub action: Option<Action>,
+    /// Extension: an image that also has tags which the selection does not name loses only the named ones. Only for
+    /// [`Action::Expire`] and a list of tags.
+    pub keeps_other_tags: bool,
 }
 
 /// Images that a rule considers, and those of them on which it acts.
@@ -67,6 +82,8 @@ pub struct Selection {
     pub class: StorageClass,
     /// Selects the images on which the rule acts.
     pub count: Count,
+    /// Extension: [`Count::ImagesMoreThan`] orders images of pull-through caches by their last use alone.
+    pub counts_cached_by_use: bool,
 }
 
 /// Condition on the tags of an image.
@@ -80,6 +97,19 @@ pub enum TagStatus {
     AnyOf(Vec<TagPattern>),
     Untagged,
     Any,
+}
+
+impl TagStatus {
+    /// Whether one of the patterns or prefixes matches the tag.
+    pub fn names(&self, tag: &Tag) -> bool {
+        match self {
+            Self::Patterns(patterns) | Self::AnyOf(patterns) => {
+                patterns.iter().any(|pattern| pattern.matches(tag))
+            }
+            Self::Prefixes(prefixes) => prefixes.iter().any(|prefix| prefix.matches(tag)),
+            Self::Untagged | Self::Any => false,
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -100,6 +130,8 @@ pub enum Count {
     DaysSincePushed(u32),
     /// Images not pulled for this many days. Without extensions the action must be [`Action::Archive`].
     DaysSincePulled(u32),
+    /// Extension: images that were neither pushed nor lost a tag for this many days. Only for [`TagStatus::Untagged`].
+    DaysSinceUntagged(u32),
     /// Images archived more than this many days ago, at least [`MIN_ARCHIVED_DAYS`]. The class must be
     /// [`StorageClass::Archived`]. If a rule for that class has an action, the rule must use this count and
     /// [`Action::Expire`].

@@ -108,7 +108,9 @@ fn a_policy_is_read_with_all_its_members_and_sorted_by_priority() {
             artifact_types: Vec::new(),
             class: StorageClass::Active,
             count: Count::DaysSincePulled(MAX_NUMBER),
+            counts_cached_by_use: false,
         },
+        keeps_other_tags: false,
         action: Some(Action::Archive),
     };
     let second = Rule {
@@ -120,7 +122,9 @@ fn a_policy_is_read_with_all_its_members_and_sorted_by_priority() {
             artifact_types: Vec::new(),
             class: StorageClass::Archived,
             count: Count::DaysSinceTransitioned(90),
+            counts_cached_by_use: false,
         },
+        keeps_other_tags: false,
         action: Some(Action::Expire),
     };
     assert_eq!(read.rules(), [first, second]);
@@ -408,5 +412,33 @@ fn what_ecr_cannot_say_is_read_unless_extensions_are_refused() {
     ];
     for text in bad {
         assert!(LifecyclePolicy::parse(&text, Extensions::Allowed).is_err(), "{text}");
+    }
+}
+
+#[test]
+fn usage_options_are_extensions_and_need_a_rule_that_fits() {
+    let text = |tags: &str, count: &str, action: &str| {
+        format!(
+            r#"{{"rules":[{{"rulePriority":1,"selection":{{{tags},{count},"countNumber":1}},"action":{{{action}}}}}]}}"#
+        )
+    };
+    let (tagged, untagged) = (r#""tagStatus":"tagged","tagPrefixList":["a"]"#, r#""tagStatus":"untagged""#);
+    let (number, days) =
+        (r#""countType":"imageCountMoreThan""#, r#""countType":"sinceImageUntagged","countUnit":"days""#);
+    let by_use = |count: &str| format!(r#"{count},"countCachedBy":"lastUse""#);
+    let (expire, untag) = (r#""type":"expire""#, r#""type":"expire","otherTags":"keep""#);
+    for valid in
+        [text(untagged, days, expire), text(tagged, &by_use(number), expire), text(tagged, number, untag)]
+    {
+        assert!(LifecyclePolicy::parse(&valid, Extensions::Allowed).unwrap().has_usage_options());
+        assert!(parse(&valid).is_err(), "{valid}");
+    }
+    for (invalid, error) in [
+        (text(tagged, days, expire), LifecyclePolicyError::UntaggedCount),
+        (text(untagged, &by_use(days), expire), LifecyclePolicyError::CachedCount),
+        (text(untagged, number, untag), LifecyclePolicyError::OtherTags),
+        (text(tagged, number, r#""type":"retain","otherTags":"keep""#), LifecyclePolicyError::OtherTags),
+    ] {
+        assert_eq!(LifecyclePolicy::parse(&invalid, Extensions::Allowed), Err(error));
     }
 }

@@ -25,6 +25,12 @@ pub const CONDITIONAL_POLICIES: u32 = 8;
 pub const LATE_LAYERS: u32 = 8;
 /// First level at which replications and exports copy an image again when a missing layer of it arrives.
 pub const LATE_LAYER_EVENTS: u32 = 9;
+/// First level at which images record repeated pushes and lost tags, and lifecycle rules can remove single tags.
+pub const IMAGE_USE: u32 = 10;
+/// First level at which a new repository gets the lifecycle policy of a pattern.
+pub const LIFECYCLE_PATTERNS: u32 = 10;
+/// First level at which exports record what they put into their targets, and are woken to retry failed images.
+pub const EXPORT_RECORDS: u32 = 10;
 /// First level at which policies can test the account and the organization of the resource.
 pub const RESOURCE_CONDITIONS: u32 = 9;
 /// First level at which the `mediaType` of a manifest can be empty or have capitals.

@@ -187,7 +187,8 @@ impl Node {
             limit: config.cache_size,
             pins: pins.clone(),
         };
-        let pulls = PullReporter { registry: registry.clone(), server: holders.server.clone() };
+        let file = config.data_dir.join("pulls.txt");
+        let pulls = PullReporter { registry: registry.clone(), server: holders.server.clone(), file };
         let janitor = Janitor::new(node, metadata.clone(), blobs.clone(), parts.outbox.clone());
         let clock = ClusterClockUpdater { metadata: metadata.clone(), clock: cluster_clock.clone() };
         let used_certificate = certificate.clone();

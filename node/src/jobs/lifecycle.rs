@@ -2,7 +2,6 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use cluster::Metadata;
 use cluster_core::key::RepositoryId;
 use cluster_core::record::RepositoryDocument;
 use cluster_core::state;
@@ -12,6 +11,7 @@ use proto::policy::Extensions;
 use super::clock::SteadyClock;
 use super::error::JobError;
 use super::progress::{JobProgress, JobResult};
+use node_core::registry::Registry;
 use node_core::registry::lifecycle::{LifecycleCounts, RepositoryPlan, execute_steps};
 
 /// Maximum number of images in one run. The next run continues.
@@ -19,11 +19,13 @@ const MAX_IMAGES: usize = 10_000;
 
 /// Applies the policy to the images of `repository`, the oldest first.
 pub(super) async fn apply_policy(
-    metadata: &Metadata,
+    registry: &Registry,
     repository: &RepositoryId,
     clock: SteadyClock,
     progress: &JobProgress,
 ) -> Result<JobResult, JobError> {
+    registry.report_pulls_for_plan().await;
+    let metadata = &registry.metadata;
     let reader = metadata.read().await?;
     let kind = RepositoryDocument::LifecyclePolicy;
     let Some(document) = state::repository::document(&reader, repository, kind)? else {
@@ -35,17 +37,17 @@ pub(super) async fn apply_policy(
     let now_ms = clock.now_ms().min(state::log_time(&reader)?);
     drop(reader);
     let plan = RepositoryPlan::new(metadata, repository, policy, now_ms).await?;
-    let due = plan.steps(repository);
-    let is_complete = due.len() <= MAX_IMAGES;
-    let steps: Vec<_> = due.take(MAX_IMAGES).collect();
+    let steps: Vec<_> = plan.steps(repository).take(MAX_IMAGES).collect();
+    let is_complete = steps.len() < MAX_IMAGES;
     drop(plan);
     progress.total.store(steps.len() as u64, Relaxed);
     let add_progress = |count: usize| {
         progress.done.fetch_add(count as u64, Relaxed);
     };
-    let LifecycleCounts { expired, archived, kept } =
+    let LifecycleCounts { expired, archived, untagged, kept } =
         execute_steps(metadata, &steps, &"lifecycle".into(), add_progress).await?;
-    let summary =
-        format!("{expired} images expired, {archived} archived, {kept} kept because they changed meanwhile");
+    let summary = format!(
+        "{expired} images expired, {archived} archived, {kept} kept because they changed meanwhile, {untagged} lost tags"
+    );
     Ok(JobResult { is_complete, summary })
 }

@@ -160,7 +160,7 @@ impl Run {
                 collection.run(self.record.is_urgent).await
             }
             Job::Lifecycle(repository) => {
-                lifecycle::apply_policy(&registry.metadata, repository, self.clock, progress).await
+                lifecycle::apply_policy(registry, repository, self.clock, progress).await
             }
             Job::Replication(from, to) => replication::run(&self.context, (from, to), progress).await,
             Job::Backfill(from, id) => backfill::run(&self.context, from, id, progress).await,

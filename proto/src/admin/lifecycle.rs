@@ -25,6 +25,15 @@ pub struct LifecyclePlan {
     pub expire: u64,
     /// Number of images that are archived, or were if the plan was applied.
     pub archive: u64,
+    /// Number of images that stay, but lose some of their tags.
+    #[serde(default)]
+    pub untag: u64,
+    /// Whether the repository is in a pull-through cache.
+    #[serde(default)]
+    pub is_cache: bool,
+    /// Whether the registry accepts `sinceImageUntagged`, `countCachedBy` and `otherTags`.
+    #[serde(default)]
+    pub accepts_usage_options: bool,
     /// Number of images that were kept because they changed after the plan was made.
     pub kept: u64,
     /// Size of the blobs that the repository no longer needs when the images have left the trash.
@@ -38,7 +47,7 @@ pub struct ImageDecision {
     pub digest: String,
     pub tags: Vec<String>,
     pub pushed_ms: u64,
-    /// `expire`, `archive` or `keep`.
+    /// `expire`, `archive`, `untag` or `keep`.
     pub action: String,
     /// Priority of the rule that decided; absent: no rule selects the image.
     pub rule: Option<u32>,

@@ -1,5 +1,7 @@
 //! JSON documents of the lifecycle policies that repositories have. Plans made from them are in [`super::lifecycle`].
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -20,4 +22,13 @@ pub struct LifecyclePolicyInfo {
     pub last_run_ms: Option<u64>,
     /// Start of the next run, milliseconds since 1970.
     pub next_run_ms: Option<u64>,
+}
+
+/// Policies that new repositories get.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LifecyclePatterns {
+    /// Policy documents by pattern of repository names, such as `team/*`. The most specific pattern applies.
+    pub patterns: BTreeMap<String, String>,
+    /// Whether the registry accepts `sinceImageUntagged`, `countCachedBy` and `otherTags`.
+    pub accepts_usage_options: bool,
 }

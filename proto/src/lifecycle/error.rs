@@ -58,6 +58,17 @@ pub enum LifecyclePolicyError {
     /// Archived images must be kept for a minimum time.
     #[error("countType=sinceImageTransitioned needs a countNumber of at least {MIN_ARCHIVED_DAYS}")]
     TransitionedDays,
+    #[error("countType=sinceImageUntagged needs tagStatus=UNTAGGED")]
+    UntaggedCount,
+    #[error("countCachedBy needs countType=imageCountMoreThan")]
+    CachedCount,
+    #[error("otherTags needs tagStatus=TAGGED and an action of type expire")]
+    OtherTags,
+    #[error(
+        "sinceImageUntagged, countCachedBy and otherTags work once all nodes run this release: `shoal status` shows \
+         which ones to update"
+    )]
+    NotSupportedYet,
     #[error("two rules have the rulePriority {0}")]
     SamePriority(u32),
     /// A rule for all images of a storage class is followed by another rule for this class.

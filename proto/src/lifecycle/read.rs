@@ -21,6 +21,9 @@ const MAX_DEPTH: usize = 5;
 const ANY_OF: &str = "anyTagPatternList";
 const EXCLUDE: &str = "excludeTagPatternList";
 const ARTIFACT_TYPES: &str = "artifactTypeList";
+const CACHED_BY: &str = "countCachedBy";
+/// Name of our extension in actions.
+const OTHER_TAGS: &str = "otherTags";
 
 type Members = Map<String, Value>;
 
@@ -59,13 +62,22 @@ fn rule(value: &Value, extensions: Extensions) -> Result<Rule, LifecyclePolicyEr
     let action = action(&members["action"], extensions)?;
     let selection = selection(&members["selection"], action, extensions)?;
     check_combination(&selection, action, extensions)?;
-    Ok(Rule { priority, description, selection, action })
+    let keeps_other_tags = has_option(object(&members["action"])?, OTHER_TAGS, &["keep"])?;
+    let lists_tags = !matches!(selection.tags, TagStatus::Any | TagStatus::Untagged);
+    if keeps_other_tags && !(lists_tags && action == Some(Action::Expire)) {
+        return Err(LifecyclePolicyError::OtherTags);
+    }
+    Ok(Rule { priority, description, selection, action, keeps_other_tags })
 }
 
 /// Returns `None` for a rule that keeps images.
 fn action(value: &Value, extensions: Extensions) -> Result<Option<Action>, LifecyclePolicyError> {
     let members = object(value)?;
-    check_members(members, &["type"], &["targetStorageClass"])?;
+    let optional: &[&str] = match extensions {
+        Extensions::Allowed => &["targetStorageClass", OTHER_TAGS],
+        Extensions::Refused => &["targetStorageClass"],
+    };
+    check_members(members, &["type"], optional)?;
     check_no_null(members)?;
     let actions = [Some(Action::Expire), Some(Action::Archive), None];
     let possible: &[&str] = match extensions {
@@ -88,7 +100,7 @@ fn selection(
     let mut required = vec!["countNumber", "countType", "tagStatus"];
     let mut optional = vec!["countUnit", "storageClass", "tagPatternList", "tagPrefixList"];
     if extensions == Extensions::Allowed {
-        optional.extend([ANY_OF, EXCLUDE, ARTIFACT_TYPES]);
+        optional.extend([ANY_OF, EXCLUDE, ARTIFACT_TYPES, CACHED_BY]);
     }
     let keeps_all = action.is_none() && !members.keys().any(|name| name.starts_with("count"));
     if keeps_all {
@@ -103,7 +115,8 @@ fn selection(
         excluded: members.get(EXCLUDE).map_or(Ok(Vec::new()), texts)?,
         artifact_types: members.get(ARTIFACT_TYPES).map_or(Ok(Vec::new()), texts)?,
         class: class.transpose()?.unwrap_or_default(),
-        count: if keeps_all { Count::ImagesMoreThan(MAX_NUMBER) } else { count(members)? },
+        count: if keeps_all { Count::ImagesMoreThan(MAX_NUMBER) } else { count(members, extensions)? },
+        counts_cached_by_use: has_option(members, CACHED_BY, &["lastUse"])?,
     })
 }
 
@@ -123,12 +136,22 @@ fn tags(members: &Members) -> Result<TagStatus, LifecyclePolicyError> {
     }
 }
 
-fn count(members: &Members) -> Result<Count, LifecyclePolicyError> {
-    let has_unit = members.get("countUnit").map(|unit| choice(unit, &["days"], &[()])).transpose()?.is_some();
+/// Returns whether a member exists that has only one possible value.
+fn has_option(
+    members: &Members,
+    name: &str,
+    value: &'static [&'static str; 1],
+) -> Result<bool, LifecyclePolicyError> {
+    Ok(members.get(name).map(|found| choice(found, value, &[()])).transpose()?.is_some())
+}
+
+fn count(members: &Members, extensions: Extensions) -> Result<Count, LifecyclePolicyError> {
+    let has_unit = has_option(members, "countUnit", &["days"])?;
     let (count, needs_unit): (fn(u32) -> Count, _) = match text(&members["countType"])? {
         "imageCountMoreThan" => (Count::ImagesMoreThan, false),
         "sinceImagePushed" => (Count::DaysSincePushed, true),
         "sinceImagePulled" => (Count::DaysSincePulled, true),
+        "sinceImageUntagged" if extensions == Extensions::Allowed => (Count::DaysSinceUntagged, true),
         "sinceImageTransitioned" => (Count::DaysSinceTransitioned, true),
         _ => return Err(LifecyclePolicyError::Shape),
     };
@@ -143,7 +166,13 @@ fn check_combination(
     action: Option<Action>,
     extensions: Extensions,
 ) -> Result<(), LifecyclePolicyError> {
+    if selection.counts_cached_by_use && !matches!(selection.count, Count::ImagesMoreThan(_)) {
+        return Err(LifecyclePolicyError::CachedCount);
+    }
     match (selection.count, selection.class, action) {
+        (Count::DaysSinceUntagged(_), ..) if selection.tags != TagStatus::Untagged => {
+            Err(LifecyclePolicyError::UntaggedCount)
+        }
         (Count::DaysSinceTransitioned(_), StorageClass::Active, _) => {
             Err(LifecyclePolicyError::TransitionedClass)
         }

@@ -43,7 +43,7 @@ pub enum ImageIdentifier {
 
 /// Moves an image to the trash or archives it, by the rules of [`ImageCommand::Delete`] or
 /// [`ImageCommand::SetStorageClass`]. Refused if the image changed since the command was planned. The fields from
-/// `tags` to `last_pull_ms` describe the image as the planner saw it.
+/// `tags` to `idle_since_ms` describe the image as the planner saw it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeleteOrArchive {
     pub repository: RepositoryId,
@@ -54,7 +54,11 @@ pub struct DeleteOrArchive {
     /// Last time at which the image became active again.
     pub activated_ms: Option<u64>,
     pub last_pull_ms: Option<u64>,
+    /// The image was not used and lost no tag after this time. `None`: this is not checked.
+    pub idle_since_ms: Option<u64>,
     pub action: Action,
+    /// If there are any, these tags are removed instead of the action, and the image stays.
+    pub only_tags: Vec<Tag>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -163,7 +167,7 @@ impl ImageCommand {
             Self::Put(put) => put.manifest.estimated_len(),
             Self::RecordPulls(pulls) => 512 * (1 + pulls.len()),
             Self::RecordTraffic(traffic) => 512 * (1 + traffic.len()),
-            Self::DeleteOrArchive(change) => 1024 + 132 * change.tags.len(),
+            Self::DeleteOrArchive(change) => 1024 + 132 * (change.tags.len() + change.only_tags.len()),
             _ => 1024,
         }
     }

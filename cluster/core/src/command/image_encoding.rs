@@ -102,7 +102,7 @@ message!(ManifestOrigin = ManifestOrigin { pushed_by, platform });
 message!(Pull = Pull { repository, digest, at_ms });
 message!(RecordReplica = RecordReplica { repository, digest, to, failure, backfill });
 message!(DeleteOrArchive = DeleteOrArchive {
-    repository, digest, tags, pushed_ms, activated_ms, last_pull_ms; action = archives
+    repository, digest, tags, pushed_ms, activated_ms, last_pull_ms, idle_since_ms, only_tags; action = archives
 });
 choice!(Action: bool => { Expire = false, Archive = true });
 

@@ -77,6 +77,8 @@ pub(in crate::command) fn any_image_command() -> impl Strategy<Value = ImageComm
                         pushed_ms,
                         activated_ms,
                         last_pull_ms,
+                        idle_since_ms: None,
+                        only_tags: Vec::new(),
                         action,
                     })
                 }
@@ -151,6 +153,8 @@ fn commands_of_every_kind() -> Vec<ImageCommand> {
             pushed_ms: 2,
             activated_ms,
             last_pull_ms: activated_ms,
+            idle_since_ms: None,
+            only_tags: Vec::new(),
             action,
         })
     };

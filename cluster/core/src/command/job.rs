@@ -21,6 +21,8 @@ pub enum JobChange {
     Request,
     /// As `Request`, for an urgent run: see `JobRun::is_urgent`.
     RequestUrgent,
+    /// Makes an idle job due. Unlike after `Request`, the run does not count as a person's.
+    Wake,
     /// Starts a run on this node, if the job is due.
     Start(NodeId),
     /// Reports that the run is still under way.

@@ -10,6 +10,7 @@ message!(JobCommand = JobCommand { job; change = kind });
 oneof!(JobChange = Kind {
     Request = Request(wire::RequestJob {}),
     RequestUrgent = RequestUrgent(wire::RequestJob {}),
+    Wake = Wake(wire::RequestJob {}),
     Start(node) = Start(node),
     Report { number, done, total } = Report(wire::ReportJob { number, done, total }),
     ReportFreedBytes { number, bytes } = ReportFreedBytes(wire::ReportFreedBytes { number, bytes }),

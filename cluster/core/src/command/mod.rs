@@ -92,6 +92,9 @@ impl Command {
                 ImageCommand::ReleaseLink { .. } | ImageCommand::DeleteTrash { .. } => {
                     format_level::EARLY_COLLECTION
                 }
+                ImageCommand::DeleteOrArchive(ref change) if !change.only_tags.is_empty() => {
+                    format_level::IMAGE_USE
+                }
                 ImageCommand::Put(ref put) if put.manifest.origin.is_some() => format_level::MANIFEST_ORIGINS,
                 _ => format_level::OLDEST,
             },
@@ -99,7 +102,16 @@ impl Command {
             Self::Repository(command) if command.document_kind() == Some(RegistryDocument::Backup) => {
                 format_level::SCHEDULED_BACKUPS
             }
+            Self::Repository(command)
+                if command.document_kind() == Some(RegistryDocument::LifecyclePattern) =>
+            {
+                format_level::LIFECYCLE_PATTERNS
+            }
+            Self::Repository(command) if command.document_kind() == Some(RegistryDocument::Exported) => {
+                format_level::EXPORT_RECORDS
+            }
             Self::Job(command) => match command.change {
+                JobChange::Wake => format_level::EXPORT_RECORDS,
                 JobChange::RequestUrgent | JobChange::ReportFreedBytes { .. } => {
                     format_level::EARLY_COLLECTION
                 }
@@ -138,12 +150,21 @@ impl Command {
                 ImageCommand::CommitBlob(_) | ImageCommand::MountBlob(_) => {
                     &[format_level::LATE_LAYERS, format_level::LATE_LAYER_EVENTS]
                 }
-                ImageCommand::LinkBlob { .. } | ImageCommand::Put(_) => &[format_level::LATE_LAYERS],
-                ImageCommand::DeleteTag { digest: Some(_), .. } => &[format_level::CONDITIONAL_UNTAGGING],
+                ImageCommand::LinkBlob { .. } => &[format_level::LATE_LAYERS],
+                ImageCommand::Put(_) => &[format_level::LATE_LAYERS, format_level::IMAGE_USE],
+                ImageCommand::DeleteTag { digest: Some(_), .. } => {
+                    &[format_level::CONDITIONAL_UNTAGGING, format_level::IMAGE_USE]
+                }
+                ImageCommand::DeleteTag { .. } | ImageCommand::DeleteOrArchive(_) => {
+                    &[format_level::IMAGE_USE]
+                }
                 // These record events.
                 ImageCommand::RecordPulls(_) | ImageCommand::RecordScan(_) => &[format_level::CHANGE_INDEX],
                 _ => &[],
             },
+            Self::Repository(command) if matches!(**command, RepositoryCommand::Create(_)) => {
+                &[format_level::LIFECYCLE_PATTERNS]
+            }
             // Older releases would serve clients at once. `cluster_level` is ignored, because it is always the oldest
             // level before the first node has joined.
             Self::InitCluster(init) if init.is_incomplete => return format_level::INCOMPLETE_CLUSTERS,

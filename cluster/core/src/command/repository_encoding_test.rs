@@ -167,7 +167,7 @@ fn commands_of_every_kind() -> Vec<RepositoryCommand> {
     ];
     let conditions = [DocumentCondition::Create, DocumentCondition::Replace(7), DocumentCondition::Any];
     // The fixture has no later kinds.
-    let kinds = RegistryDocument::ALL.into_iter().filter(|kind| *kind != RegistryDocument::Backup);
+    let kinds = RegistryDocument::ALL.into_iter().filter(|kind| *kind < RegistryDocument::Backup);
     for (kind, condition) in kinds.zip(conditions.into_iter().cycle()) {
         let id: DocumentId = "prod/".parse().unwrap();
         let put = PutRegistryDocument {

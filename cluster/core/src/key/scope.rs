@@ -52,8 +52,10 @@ pub(crate) fn scope(key: &[u8]) -> KeyScope<'_> {
 /// Whether all edges get the registry's documents of this kind. Edges need the documents that decide on requests. They
 /// get no documents with secrets, and none that only jobs read.
 fn is_for_all_nodes(document: Option<u8>) -> bool {
-    use RegistryDocument::{Backfill, Backup, Credential, DeadLetter, Export, Scanner, SigningKey, Webhook};
-    let hidden = [Backfill, Backup, Credential, DeadLetter, Export, Scanner, SigningKey, Webhook];
+    use RegistryDocument::{
+        Backfill, Backup, Credential, DeadLetter, Export, Exported, Scanner, SigningKey, Webhook,
+    };
+    let hidden = [Backfill, Backup, Credential, DeadLetter, Export, Exported, Scanner, SigningKey, Webhook];
     document.is_some_and(|kind| hidden.iter().all(|hidden| hidden.number() != kind))
 }
 

@@ -7,8 +7,10 @@
 //! An index and its platforms count as one image. Referrers and cosign's signatures share the decision of their subject
 //! and are not counted.
 //!
-//! Two extensions go beyond ECR. A rule with the action `retain` protects the selected images that its count does not
+//! Some extensions go beyond ECR. A rule with the action `retain` protects the selected images that its count does not
 //! match, and leaves the others to later rules. A rule with `artifactTypeList` also selects referrers.
+//!
+//! Only a rule that asks for it deletes by another order than ECR's. Otherwise the use of an image can only spare it.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,6 +33,8 @@ pub struct LifecycleImage {
     pub digest: Digest,
     pub tags: Vec<Tag>,
     pub pushed_ms: u64,
+    /// See [`crate::state::image::last_use_ms`].
+    pub last_use_ms: u64,
     pub state: ImageState,
     /// Indexes of the repository that contain the image.
     pub parent_indexes: ParentIndexes,
@@ -44,6 +48,8 @@ pub struct LifecycleImage {
 pub enum LifecycleDecision {
     /// A rule acts on the image.
     Due { priority: u32, action: Action },
+    /// A rule removes the tags that it names, and the image stays with its other tags.
+    Untag { priority: u32 },
     /// A rule selects the image but does not act on it, so no later rule does.
     Kept { priority: u32 },
     /// A rule would act on the image, but this index, which contains it, must be expired or archived first.
@@ -89,15 +95,18 @@ impl LifecycleImage {
     }
 
     /// Returns the time from which the days since the push are counted. For an image from an upstream registry this is
-    /// its last pull, because the next pull would have to fetch a deleted image again.
-    fn age_begins_ms(&self) -> u64 {
+    /// its last use, because the next pull would have to fetch a deleted image again.
+    fn age_begins_ms(&self, rule: &Rule) -> u64 {
         let since_ms = self.in_class_since_ms();
-        if self.state.is_from_upstream { since_ms.max(self.last_used_ms()) } else { since_ms }
+        if self.state.is_from_upstream { since_ms.max(self.unpulled_since_ms(rule)) } else { since_ms }
     }
 
-    /// Returns when the image was last pulled or restored. Without a recorded pull, the push counts as one.
-    fn last_used_ms(&self) -> u64 {
-        self.state.last_pull_ms.unwrap_or(self.pushed_ms).max(self.state.activated_ms.unwrap_or(0))
+    /// Returns the time from which the days without a pull are counted. ECR has this count for rules that archive, so
+    /// these go by ECR's definition. All others go by the last use.
+    fn unpulled_since_ms(&self, rule: &Rule) -> u64 {
+        let as_in_ecr =
+            self.state.last_pull_ms.unwrap_or(self.pushed_ms).max(self.state.activated_ms.unwrap_or(0));
+        if rule.action == Some(Action::Archive) { as_in_ecr } else { as_in_ecr.max(self.last_use_ms) }
     }
 }
 
@@ -105,7 +114,8 @@ impl LifecycleImage {
 /// in their order. `log_ms` is the log time, by which images are dated. If a leader's clock was ahead, `log_ms` stays
 /// later than `now_ms` for a while.
 ///
-/// Cost: the images are sorted once, and each rule compares all tags with all its patterns.
+/// Cost: the images are sorted once, in caches once more for each rule. Each rule compares all tags with all its
+/// patterns.
 pub fn evaluate(
     policy: &LifecyclePolicy,
     images: &[LifecycleImage],
@@ -126,13 +136,12 @@ pub fn evaluate(
         let selected = newest_first.iter().copied().filter(|index| {
             (may_be_referrer || subjects[*index].is_none()) && selects(&rule.selection, &images[*index])
         });
-        let mut newer = 0;
-        for index in selected {
+        let selected: Vec<usize> = selected.collect();
+        for (index, newer) in selected.iter().copied().zip(count_newer(rule, images, &selected)) {
             let image = &images[index];
-            let is_due = is_due(rule.selection.count, image, newer, (now_ms, log_ms));
+            let is_due = is_due(rule, image, newer, (now_ms, log_ms));
             let decision = decide(rule, image, subjects[index], is_due);
             decisions[index] = decisions[index].or(decision);
-            newer += usize::from(image.parent_indexes.any.is_none());
         }
     }
     let decisions = decisions.into_iter().zip(subjects);
@@ -141,6 +150,38 @@ pub fn evaluate(
             (Some(decision), _) => decision,
             (None, Some(subject)) => LifecycleDecision::Referrer { subject },
             (None, None) => LifecycleDecision::Unselected,
+        })
+        .collect()
+}
+
+/// Returns for each selected image how many of the others are newer, without the platforms of indexes. `selected` has
+/// positions in `images`, the last pushed first.
+fn count_newer(rule: &Rule, images: &[LifecycleImage], selected: &[usize]) -> Vec<usize> {
+    let image = |place: usize| &images[selected[place]];
+    let count = |order: &[usize]| {
+        let (mut counts, mut newer) = (vec![0; order.len()], 0);
+        for place in order {
+            counts[*place] = newer;
+            newer += usize::from(image(*place).parent_indexes.any.is_none());
+        }
+        counts
+    };
+    let mut order: Vec<usize> = (0..selected.len()).collect();
+    let by_push = count(&order);
+    let is_by_use = rule.selection.counts_cached_by_use;
+    let has_cached = order.iter().any(|place| image(*place).state.is_from_upstream);
+    if !has_cached || (rule.action == Some(Action::Archive) && !is_by_use) {
+        return by_push;
+    }
+    // Indexes that share a platform have the same last use. Their own pulls then show which one clients want.
+    order.sort_by_key(|place| Reverse((image(*place).age_begins_ms(rule), image(*place).state.last_pull_ms)));
+    let counts = by_push.into_iter().zip(count(&order)).enumerate();
+    counts
+        .map(|(place, (by_push, by_use))| match image(place).state.is_from_upstream {
+            // Pulls of cached images must not displace one that was pushed here: it cannot be fetched again.
+            false => by_push,
+            true if is_by_use => by_use,
+            true => by_use.min(by_push),
         })
         .collect()
 }
@@ -163,6 +204,9 @@ fn decide(
     is_due: bool,
 ) -> Option<LifecycleDecision> {
     let priority = rule.priority;
+    if is_due && rule.keeps_other_tags && !image.tags.iter().all(|tag| rule.selection.tags.names(tag)) {
+        return Some(LifecycleDecision::Untag { priority });
+    }
     match rule.action {
         Some(action) if is_due => Some(match image.blocking_index(action) {
             Some(index) => LifecycleDecision::BlockedByIndex { priority, index },
@@ -216,6 +260,31 @@ pub fn due<'a>(images: &'a [LifecycleImage], decisions: &[LifecycleDecision]) ->
     due
 }
 
+/// Tags that a rule removes from an image that stays.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DueTags<'a> {
+    pub image: &'a LifecycleImage,
+    pub priority: u32,
+    /// Never empty.
+    pub tags: Vec<Tag>,
+}
+
+/// Returns the tags to remove for the decisions [`LifecycleDecision::Untag`].
+pub fn due_tags<'a>(
+    policy: &LifecyclePolicy,
+    images: &'a [LifecycleImage],
+    decisions: &[LifecycleDecision],
+) -> Vec<DueTags<'a>> {
+    let due = images.iter().zip(decisions).filter_map(|(image, decision)| {
+        let LifecycleDecision::Untag { priority } = *decision else { return None };
+        let rule = policy.rules().iter().find(|rule| rule.priority == priority)?;
+        let tags: Vec<Tag> =
+            image.tags.iter().filter(|tag| rule.selection.tags.names(tag)).cloned().collect();
+        (!tags.is_empty()).then_some(DueTags { image, priority, tags })
+    });
+    due.collect()
+}
+
 fn selects(selection: &Selection, image: &LifecycleImage) -> bool {
     selection.class == image.state.class
         && match &selection.tags {
@@ -243,16 +312,20 @@ fn matches_any(patterns: &[TagPattern], image: &LifecycleImage) -> bool {
 
 /// Returns whether a rule acts on an image that it selects. `newer` is the number of selected images that are newer,
 /// without the platforms of indexes.
-fn is_due(count: Count, image: &LifecycleImage, newer: usize, (now_ms, log_ms): (u64, u64)) -> bool {
+fn is_due(rule: &Rule, image: &LifecycleImage, newer: usize, (now_ms, log_ms): (u64, u64)) -> bool {
     let is_past = |days: u32, since_ms: u64| {
         // An image is dated by the log time. If that date is ahead of the clock, its age is measured in log time, too.
         let now_ms = if since_ms > now_ms { log_ms } else { now_ms };
         now_ms.saturating_sub(since_ms) > u64::from(days) * DAY_MS
     };
-    match count {
+    match rule.selection.count {
         Count::ImagesMoreThan(kept) => newer >= kept as usize,
-        Count::DaysSincePushed(days) => is_past(days, image.age_begins_ms()),
-        Count::DaysSincePulled(days) => is_past(days, image.last_used_ms()),
+        Count::DaysSincePushed(days) => is_past(days, image.age_begins_ms(rule)),
+        Count::DaysSincePulled(days) => is_past(days, image.unpulled_since_ms(rule)),
+        Count::DaysSinceUntagged(days) => {
+            let changed_ms = image.state.untagged_ms.max(image.state.pushed_again_ms);
+            is_past(days, image.age_begins_ms(rule).max(changed_ms.unwrap_or(0)))
+        }
         Count::DaysSinceTransitioned(days) => {
             image.state.archived_ms.is_some_and(|archived_ms| is_past(days, archived_ms))
         }

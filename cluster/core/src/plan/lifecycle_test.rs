@@ -28,6 +28,7 @@ fn image(name: &str, tags: &[&str], pushed_days: u64) -> LifecycleImage {
         digest: digest(name),
         tags: tags.iter().map(|tag| tag.parse().unwrap()).collect(),
         pushed_ms: ago(pushed_days),
+        last_use_ms: 0,
         state: ImageState::default(),
         parent_indexes: ParentIndexes::default(),
         subject: None,
@@ -407,6 +408,7 @@ fn matched_by_count<'a>(count: Count, pool: &[&'a LifecycleImage], now_ms: u64) 
                 (None, None) => image.pushed_ms,
             })
         }),
+        Count::DaysSinceUntagged(_) => unreachable!("random policies have no usage options"),
         Count::DaysSinceTransitioned(limit) => older_than(limit, &|image| image.state.archived_ms),
     }
 }
@@ -540,8 +542,67 @@ fn any_policy() -> impl Strategy<Value = LifecyclePolicy> {
     })
 }
 
+#[test]
+fn only_the_usage_options_spare_an_image_that_ecr_would_delete() {
+    let state = ImageState { untagged_ms: Some(ago(1)), ..ImageState::default() };
+    let images = [
+        ("former", LifecycleImage { state, ..image("former", &[], 40) }),
+        ("never", image("never", &[], 40)),
+        ("released", LifecycleImage { last_use_ms: ago(1), ..image("released", &["pr-1", "v1"], 40) }),
+        ("closed", image("closed", &["pr-2"], 40)),
+    ];
+    let (requests, since) = (patterns(r#"["pr-*"]"#), |what| pushed(7).replace("Pushed", what));
+    for (rule, expected) in [
+        (rule(1, UNTAGGED, &pushed(7), EXPIRE), &["former by 1", "never by 1"][..]),
+        (rule(1, UNTAGGED, &since("Untagged"), EXPIRE), &["never by 1"]),
+        (rule(1, &requests, &pushed(7), EXPIRE), &["released by 1", "closed by 1"]),
+        (rule(1, &requests, &pushed(7), r#"{"type":"expire","otherTags":"keep"}"#), &["closed by 1"]),
+        (rule(1, &requests, &since("Pulled"), ARCHIVE), &["released by 1", "closed by 1"]),
+        (rule(1, &requests, &since("Pulled"), EXPIRE), &["closed by 1"]),
+    ] {
+        assert_eq!(acted_on(std::slice::from_ref(&rule), &images), set(expected), "{rule}");
+    }
+}
+
+#[test]
+fn the_use_of_a_cached_image_displaces_another_one_only_if_the_rule_says_so() {
+    let state = ImageState { is_from_upstream: true, ..ImageState::default() };
+    let cached = |name, pushed, used| {
+        (name, LifecycleImage { state, last_use_ms: ago(used), ..image(name, &[], pushed) })
+    };
+    let mut images = [cached("used", 9, 1), cached("old", 8, 8), cached("new", 7, 7)];
+    let by_use = [rule(1, ANY, &format!(r#"{},"countCachedBy":"lastUse""#, more_than(1)), EXPIRE)];
+    assert_eq!(acted_on(&[rule(1, ANY, &more_than(1), EXPIRE)], &images), set(&["old by 1"]));
+    assert_eq!(acted_on(&by_use, &images), set(&["old by 1", "new by 1"]));
+    images[2].1.state.is_from_upstream = false;
+    assert_eq!(acted_on(&by_use, &images), set(&["old by 1"]));
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(10_000))]
+
+    /// The second evaluator knows nothing of the last use, as the releases that stored such policies.
+    #[test]
+    fn a_policy_without_usage_options_deletes_no_other_image_because_of_uses(
+        (mut images, indexes) in any_images(),
+        policy in any_policy(),
+        uses in prop::collection::vec((0u64..200, any::<bool>()), 10),
+    ) {
+        let is_expiry = |priority| {
+            policy.rules().iter().any(|rule| (rule.priority, rule.action) == (priority, Some(Action::Expire)))
+        };
+        let before = evaluate_directly(&policy, &images, &indexes, ago(0));
+        // In caches, these rules have always counted from the last pull, which the second evaluator lacks.
+        let counts_age = policy.rules().iter().any(|rule| matches!(rule.selection.count, Count::DaysSincePushed(_)));
+        for (image, (days, is_cached)) in images.iter_mut().zip(uses) {
+            image.last_use_ms = ago(days);
+            image.state.is_from_upstream = is_cached && !counts_age;
+        }
+        let decisions = evaluate(&policy, &images, ago(0), ago(0));
+        for due in due(&images, &decisions).iter().filter(|due| due.action == Action::Expire) {
+            prop_assert!(before.iter().any(|(digest, rule)| *digest == due.image.digest && is_expiry(*rule)));
+        }
+    }
 
     #[test]
     fn both_evaluators_act_on_the_same_images((images, indexes) in any_images(), policy in any_policy()) {

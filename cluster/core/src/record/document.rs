@@ -62,10 +62,16 @@ pub enum RegistryDocument {
     /// Schedule and target of the cluster's backups. Only in the cluster's default registry, since
     /// [`crate::format_level::SCHEDULED_BACKUPS`].
     Backup,
+    /// Lifecycle policy that new repositories get, one for each pattern of names. Since
+    /// [`crate::format_level::LIFECYCLE_PATTERNS`].
+    LifecyclePattern,
+    /// Tag or manifest that an export has put into its target, one for each. Since
+    /// [`crate::format_level::EXPORT_RECORDS`].
+    Exported,
 }
 
 impl RegistryDocument {
-    pub const ALL: [Self; 20] = [
+    pub const ALL: [Self; 22] = [
         Self::Policy,
         Self::Replication,
         Self::Scanning,
@@ -86,6 +92,8 @@ impl RegistryDocument {
         Self::Scanner,
         Self::Prefetch,
         Self::Backup,
+        Self::LifecyclePattern,
+        Self::Exported,
     ];
 
     /// Returns the number of the kind in keys and messages.

@@ -25,6 +25,11 @@ pub struct ImageState {
     pub is_from_upstream: bool,
     /// The image has at most this many tags. `None`: unknown, which is usual for images with few tags.
     pub tag_bound: Option<u64>,
+    /// Time of the last push after the first one.
+    pub pushed_again_ms: Option<u64>,
+    /// For an image without tags, the time at which it lost the last one. `None`: it never had one, or lost it before
+    /// [`crate::format_level::IMAGE_USE`].
+    pub untagged_ms: Option<u64>,
 }
 
 /// State of an image. Images in their initial state have no such record.
@@ -58,6 +63,8 @@ impl WireField<wire::Image> for ImageRecord {
             protected_until_ms: self.state.protected_until_ms,
             is_from_upstream: self.state.is_from_upstream,
             tag_bound: self.state.tag_bound,
+            pushed_again_ms: self.state.pushed_again_ms,
+            untagged_ms: self.state.untagged_ms,
         }
     }
 
@@ -70,6 +77,8 @@ impl WireField<wire::Image> for ImageRecord {
             protected_until_ms: image.protected_until_ms,
             is_from_upstream: image.is_from_upstream,
             tag_bound: image.tag_bound,
+            pushed_again_ms: image.pushed_again_ms,
+            untagged_ms: image.untagged_ms,
         };
         Ok(Self { pushed_ms: image.pushed_ms, state })
     }
@@ -120,7 +129,7 @@ mod tests {
             activated_ms: None,
             protected_until_ms: Some(3),
             is_from_upstream: true,
-            tag_bound: None,
+            ..ImageState::default()
         };
         let image = ImageRecord { pushed_ms: 1, state };
         assert_eq!(image.encode(), [1, 8, 1, 16, 0, 24, 1, 32, 2, 48, 3, 56, 1]);

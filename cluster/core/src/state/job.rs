@@ -76,6 +76,8 @@ impl JobRecord {
                 self.is_next_run_requested = true;
                 self.is_next_run_urgent |= change == JobChange::RequestUrgent;
             }
+            JobChange::Wake if self.run.is_some() => return Err(JobRefusal::Running),
+            JobChange::Wake => self.due_ms = self.due_ms.or(Some(context.now_ms)),
             JobChange::Pause(is_paused) => self.is_paused = is_paused,
             JobChange::Start(node) => {
                 self.check_start(context.now_ms)?;

@@ -169,13 +169,13 @@ fn apply_to_images<V: ViewMut>(
         }
         ImageCommand::DeleteTag { repository, tag, digest } => {
             let expected = digest.filter(|_| context.entry_level >= format_level::CONDITIONAL_UNTAGGING);
-            tag::delete_if_unmoved(view, &repository, &tag, expected)
+            image::delete::delete_tag(view, context, &repository, &tag, expected)
         }
         ImageCommand::SetStorageClass { repository, digest, target } => {
             image::storage_class::set(view, context, &repository, &digest, target)
         }
         ImageCommand::Protect { repository, digest, until_ms } => {
-            image::protection::set(view, &repository, digest.as_ref(), until_ms)
+            image::protection::set(view, context, &repository, digest.as_ref(), until_ms)
         }
         ImageCommand::DeleteOrArchive(change) => {
             image::delete_or_archive::delete_or_archive(view, context, change)

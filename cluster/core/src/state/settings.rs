@@ -5,9 +5,9 @@
 //! that record anyway, so the versions cost no further read.
 
 use proto::identity::RegistryId;
-use proto::settings::{DocumentId, MAX_RESOURCE_TAGS, Quota};
+use proto::settings::{DocumentId, MAX_RESOURCE_TAGS, Quota, matches_wildcards};
 
-use super::document::document;
+use super::document::{document, documents};
 use super::event_consumer::document_jobs;
 use super::job::{self, next_start};
 use super::page::has_at_least;
@@ -19,12 +19,13 @@ use crate::command::repository::{
     CreateRepository, DocumentCondition, MAX_DOCUMENT_BYTES, PutRegistryDocument,
 };
 use crate::command::{RepositoryCommand, RepositoryRefusal, Response};
+use crate::format_level;
 use crate::key::{self, RepositoryId};
 use crate::record::{
     CountRecord, DocumentRecord, Job, JobRecord, RegistryDocument, RepositoryDocument, RepositoryRecord,
     RepositorySettings,
 };
-use crate::view::ViewMut;
+use crate::view::{View, ViewMut};
 
 pub(super) fn apply<V: ViewMut>(
     view: &mut V,
@@ -65,7 +66,7 @@ pub(super) fn apply<V: ViewMut>(
 fn create<V: ViewMut>(
     view: &mut V,
     context: ApplyContext,
-    create: CreateRepository,
+    mut create: CreateRepository,
 ) -> StateResult<Response, V> {
     let id = &create.repository;
     if repository(view, id)?.is_some() {
@@ -84,6 +85,11 @@ fn create<V: ViewMut>(
     write(view, key::repository_count(&id.registry), &CountRecord { count: count + 1 });
     let created_ms = context.now_ms;
     let mut record = RepositoryRecord { settings: create.settings, ..RepositoryRecord::new(created_ms) };
+    if context.entry_level >= format_level::LIFECYCLE_PATTERNS
+        && let Some(policy) = policy_of_pattern(view, id)?
+    {
+        create.documents.entry(RepositoryDocument::LifecyclePolicy).or_insert(policy);
+    }
     for (kind, text) in create.documents {
         *record.document_index_mut(kind) = Some(context.index);
         write(view, key::repository_document(id, kind), &new_document(context, text));
@@ -93,6 +99,15 @@ fn create<V: ViewMut>(
     }
     write(view, key::repository(id), &record);
     Ok(Response::RepositoryChanged { created_ms })
+}
+
+/// Returns the lifecycle policy of the matching pattern that has the most characters other than `*`.
+fn policy_of_pattern<V: View>(view: &V, id: &RepositoryId) -> StateResult<Option<String>, V> {
+    let mut patterns =
+        documents(view, &id.registry, RegistryDocument::LifecyclePattern, None, usize::MAX)?.items;
+    patterns.retain(|(pattern, _)| matches_wildcards(pattern.as_str(), id.name.as_str()));
+    let closest = patterns.into_iter().max_by_key(|(pattern, _)| pattern.as_str().replace('*', "").len());
+    Ok(closest.map(|(_, policy)| policy.text))
 }
 
 fn change_settings<V: ViewMut>(

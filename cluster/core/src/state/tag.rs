@@ -12,19 +12,20 @@ use crate::key::{self, RepositoryId};
 use crate::record::TagRecord;
 use crate::view::{View, ViewMut};
 
-/// Points a tag to `record.digest`, wherever it pointed before.
+/// Points a tag to `record.digest`, wherever it pointed before. Returns the other manifest that has lost the tag.
 pub(super) fn point<V: ViewMut>(
     view: &mut V,
     id: &RepositoryId,
     name: &Tag,
     record: &TagRecord,
-) -> StateResult<(), V> {
-    if let Some(before) = tag(view, id, name)? {
-        view.delete(key::tag_of_manifest(id, &before.digest, name));
+) -> StateResult<Option<Digest>, V> {
+    let before = tag(view, id, name)?.map(|before| before.digest);
+    if let Some(before) = &before {
+        view.delete(key::tag_of_manifest(id, before, name));
     }
     write(view, key::tag(id, name), record);
     view.put(key::tag_of_manifest(id, &record.digest, name), Vec::new());
-    Ok(())
+    Ok(before.filter(|before| *before != record.digest))
 }
 
 pub(super) fn delete<V: ViewMut>(view: &mut V, id: &RepositoryId, name: &Tag) -> StateResult<Response, V> {
@@ -34,20 +35,6 @@ pub(super) fn delete<V: ViewMut>(view: &mut V, id: &RepositoryId, name: &Tag) ->
     view.delete(key::tag(id, name));
     view.delete(key::tag_of_manifest(id, &record.digest, name));
     Ok(Response::Deleted)
-}
-
-/// Like [`delete`], but keeps a tag that points to another image than `expected`.
-pub(super) fn delete_if_unmoved<V: ViewMut>(
-    view: &mut V,
-    id: &RepositoryId,
-    name: &Tag,
-    expected: Option<Digest>,
-) -> StateResult<Response, V> {
-    let current = tag(view, id, name)?.map(|record| record.digest);
-    if expected.is_some() && current != expected {
-        return Ok(Response::NotFound);
-    }
-    delete(view, id, name)
 }
 
 /// Returns the manifest to which a tag points.

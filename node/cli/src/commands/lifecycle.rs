@@ -1,27 +1,29 @@
 //! `shoal lifecycle`: manages the policies that delete old images automatically.
 
+mod patterns;
 mod plan;
 mod rules;
 mod words;
 
+use std::collections::BTreeMap;
+
 use clap::Subcommand;
 use proto::admin::lifecycle::LifecyclePlan;
 use proto::admin::lifecycle_policy::{LifecyclePolicyInfo, NewLifecyclePolicy};
-use proto::lifecycle::LifecyclePolicy;
-use proto::policy::Extensions;
 use serde_json::Value;
 
 use super::registry_args::{RegistryArgs, RepositoryArgs};
 use crate::client::{Client, ClientError};
 use crate::confirm::Confirmation;
-use crate::output::{format_time, render};
-use plan::{Effect, confirm, effects_table, plan, plan_table};
+use crate::output::{format_time, render, warn};
+use plan::{Effect, confirm, effects_table, plan, plan_rules, plan_table};
 use rules::RuleArgs;
-use words::describe_policy;
+use words::{describe_document, show_replaced};
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Set which old images of a repository are deleted automatically. The first run begins 10 minutes later
+    /// Set which old images of a repository are deleted automatically. Replaces all its earlier rules. A pattern
+    /// also covers later repositories. The first run begins 10 minutes later
     #[command(mut_group("RuleArgs", |group| group.required(true)))]
     Set {
         #[command(flatten)]
@@ -88,6 +90,21 @@ impl RepositoriesArgs {
         self.args.matching(client, &self.pattern)
     }
 
+    /// Like [`Self::matching`], but also returns the stored patterns that this one includes, with their policies.
+    fn with_patterns(&self, client: &Client) -> Result<(Vec<String>, BTreeMap<String, String>), ClientError> {
+        let patterns = if self.is_pattern() {
+            patterns::included(client, &self.args, &self.pattern)
+        } else {
+            BTreeMap::new()
+        };
+        let names = if patterns.is_empty() {
+            self.matching(client)?
+        } else {
+            self.args.matching_or_none(client, &self.pattern)?
+        };
+        Ok((names, patterns))
+    }
+
     fn is_pattern(&self) -> bool {
         self.pattern.contains('*')
     }
@@ -96,19 +113,22 @@ impl RepositoriesArgs {
 pub(crate) fn run(command: Command) -> Result<String, ClientError> {
     match command {
         Command::Set { repositories, rules, allow_delete_all, confirmation } => {
-            let policy = rules.policy()?.unwrap_or_default();
-            set(&repositories, &policy, allow_delete_all, confirmation)
+            set(&repositories, &rules, allow_delete_all, confirmation)
         }
         Command::Show(repositories) => show(&repositories),
         Command::Preview { repository: RepositoryArgs { repository, args }, rules } => {
-            let plan = plan(&args.client()?, &args, &repository, rules.policy()?, None)?;
+            let (plan, _) =
+                plan_rules(&args.client()?, &args, &repository, &rules, rules.policy()?.as_deref())?;
+            if !plan.accepts_usage_options {
+                rules.warn_of_basic_dialect();
+            }
             Ok(render(args.options.output, &plan, plan_table))
         }
         Command::Run { repositories, confirmation } => run_now(&repositories, confirmation),
         Command::Remove { repositories, confirmation } => remove(&repositories, confirmation),
         Command::Apply { repository: RepositoryArgs { repository, args }, rules, plan: id, yes } => {
             let (client, policy) = (args.client()?, rules.policy()?);
-            let now = plan(&client, &args, &repository, policy.clone(), None)?;
+            let (now, policy) = plan_rules(&client, &args, &repository, &rules, policy.as_deref())?;
             if !yes && now.expire * 2 > now.images {
                 let message =
                     format!("{} of {} images would expire: add --yes to confirm", now.expire, now.images);
@@ -126,14 +146,19 @@ pub(crate) fn run(command: Command) -> Result<String, ClientError> {
 
 fn set(
     repositories: &RepositoriesArgs,
-    policy: &str,
+    rules: &RuleArgs,
     allow_delete_all: bool,
     confirmation: Confirmation,
 ) -> Result<String, ClientError> {
-    let (args, client) = (&repositories.args, repositories.args.client()?);
-    let mut planned = Vec::new();
-    for repository in repositories.matching(&client)? {
-        let plan = plan(&client, args, &repository, Some(policy.to_owned()), None)?;
+    let basic = rules.policy()?;
+    let RepositoriesArgs { pattern, args } = repositories;
+    let client = args.client()?;
+    let (mut planned, mut policies) = (Vec::new(), Vec::new());
+    for repository in args.matching_or_none(&client, pattern)? {
+        let (plan, policy) = plan_rules(&client, args, &repository, rules, basic.as_deref())?;
+        if !plan.accepts_usage_options {
+            rules.warn_of_basic_dialect();
+        }
         if plan.expire == plan.images && plan.images > 0 && !allow_delete_all {
             let message = format!(
                 "this would delete all {} images of {repository}: keep some, or add --allow-delete-all",
@@ -141,21 +166,45 @@ fn set(
             );
             return Err(ClientError::refused(message));
         }
+        let policy = policy.unwrap_or_default();
+        match client.get::<LifecyclePolicyInfo>(&policy_path(args, &repository)) {
+            Ok(before) => show_replaced(&repository, before.policy.as_deref(), &policy),
+            // Setting a policy does not need the right to read it.
+            Err(error) => {
+                warn(&format!("this replaces any rules of {repository}, which cannot be shown: {error}"))
+            }
+        }
+        policies.push(NewLifecyclePolicy {
+            registry: args.registry(),
+            repository: repository.clone(),
+            policy,
+        });
         planned.push(Effect::new(repository, plan));
     }
+    let mut later = String::new();
     if repositories.is_pattern() {
-        confirm(&planned, "Set the policy?", confirmation)?;
+        let request = patterns::prepare(&client, args, pattern, rules, basic.as_deref());
+        if planned.is_empty() {
+            confirmation
+                .ask(&format!("There is no repository like {pattern} yet. Set the policy for later ones?"))?;
+        } else {
+            confirm(&planned, "Set the policy, also for later repositories?", confirmation)?;
+        }
+        match request.and_then(|request| patterns::set(&client, &request)) {
+            Ok(()) => later = format!("New repositories like {pattern} get this policy.\n"),
+            Err(error) if planned.is_empty() => return Err(error),
+            Err(error) => warn(&format!("the policy covers only existing repositories: {error}")),
+        }
     }
-    for Effect { repository, .. } in &planned {
-        let (registry, repository, policy) = (args.registry(), repository.clone(), policy.to_owned());
-        let _: LifecyclePolicyInfo =
-            client.post("lifecycle/policy", &NewLifecyclePolicy { registry, repository, policy })?;
+    for policy in &policies {
+        let _: LifecyclePolicyInfo = client.post("lifecycle/policy", policy)?;
     }
-    Ok(render(args.options.output, &planned, |planned| {
-        format!(
-            "The policy is set. Its first run begins in 10 minutes, and would now do this:\n{}",
+    Ok(render(args.options.output, &planned, |planned| match &planned[..] {
+        [] => later,
+        planned => format!(
+            "The policy is set. Its first run begins in 10 minutes, and would now do this:\n{}{later}",
             effects_table(planned)
-        )
+        ),
     }))
 }
 
@@ -171,10 +220,16 @@ fn show(repositories: &RepositoriesArgs) -> Result<String, ClientError> {
         return Ok(render(args.options.output, &document, |_| describe(&info)));
     }
     let mut policies: Vec<LifecyclePolicyInfo> = Vec::new();
-    for repository in repositories.matching(&client)? {
+    let (names, patterns) = repositories.with_patterns(&client)?;
+    for repository in names {
         policies.push(client.get(&policy_path(args, &repository))?);
     }
-    Ok(render(args.options.output, &policies, |policies| policies.iter().map(describe).collect()))
+    let later = patterns
+        .iter()
+        .map(|(pattern, policy)| format!("New repositories like {pattern}\n{}", describe_document(policy)));
+    Ok(render(args.options.output, &policies, |policies| {
+        policies.iter().map(describe).chain(later).collect()
+    }))
 }
 
 /// Parses the policy document as it was set.
@@ -192,10 +247,7 @@ fn without_policy(repository: &str) -> String {
 fn describe(info: &LifecyclePolicyInfo) -> String {
     let LifecyclePolicyInfo { repository, policy, last_run_ms, next_run_ms } = info;
     let Some(policy) = policy else { return format!("{}\n", without_policy(repository)) };
-    let rules = match LifecyclePolicy::parse(policy, Extensions::Allowed) {
-        Ok(policy) => describe_policy(&policy),
-        Err(_) => format!("{policy}\n"),
-    };
+    let rules = describe_document(policy);
     let run = |name: &str, ms: &Option<u64>| ms.map(|ms| format!("  {name} run: {}\n", format_time(ms)));
     let runs = [run("Last", last_run_ms), run("Next", next_run_ms)];
     format!("{repository}\n{rules}{}", runs.into_iter().flatten().collect::<String>())
@@ -212,20 +264,21 @@ fn run_now(repositories: &RepositoriesArgs, confirmation: Confirmation) -> Resul
         let plan = plan(&client, args, &repository, None, None)?;
         planned.push(Effect::new(repository, plan));
     }
-    planned.retain(|effect| effect.expire + effect.archive > 0);
+    planned.retain(|effect| effect.expire + effect.archive + effect.untag > 0);
     if !planned.is_empty() {
         confirm(&planned, "Do it now?", confirmation)?;
     }
     for effect in &mut planned {
         let done = plan(&client, args, &effect.repository, None, Some(effect.plan.clone()))?;
-        (effect.expire, effect.archive) = (done.expire, done.archive);
+        (effect.expire, effect.archive, effect.untag) = (done.expire, done.archive, done.untag);
     }
     Ok(render(args.options.output, &planned, |planned| match &planned[..] {
         [] => "There is nothing to delete or archive.\n".to_owned(),
         planned => planned
             .iter()
-            .map(|Effect { repository, expire, archive, .. }| {
-                format!("{repository}: {expire} images deleted, {archive} archived\n")
+            .map(|Effect { repository, expire, archive, untag, .. }| {
+                let untagged = if *untag > 0 { format!(", {untag} lost tags") } else { String::new() };
+                format!("{repository}: {expire} images deleted, {archive} archived{untagged}\n")
             })
             .collect(),
     }))
@@ -233,11 +286,19 @@ fn run_now(repositories: &RepositoriesArgs, confirmation: Confirmation) -> Resul
 
 fn remove(repositories: &RepositoriesArgs, confirmation: Confirmation) -> Result<String, ClientError> {
     let (args, client) = (&repositories.args, repositories.args.client()?);
-    let matching = repositories.matching(&client)?;
+    let (matching, patterns) = repositories.with_patterns(&client)?;
     if let [first, _, ..] = &matching[..] {
         let count = matching.len();
         confirmation
             .ask_if_terminal(&format!("Delete the policies of {count} repositories, such as {first}?"))?;
+    }
+    let mut later = String::new();
+    for pattern in patterns.keys() {
+        match patterns::remove(&client, args, pattern) {
+            Ok(()) => later += &format!("The policy for new repositories like {pattern} is deleted\n"),
+            Err(error) if matching.is_empty() => return Err(error),
+            Err(error) => warn(&format!("new repositories like {pattern} still get their policy: {error}")),
+        }
     }
     let mut removed: Vec<LifecyclePolicyInfo> = Vec::new();
     for repository in matching {
@@ -245,6 +306,6 @@ fn remove(repositories: &RepositoriesArgs, confirmation: Confirmation) -> Result
     }
     Ok(render(args.options.output, &removed, |removed| {
         let line = |info: &LifecyclePolicyInfo| format!("{} has no lifecycle policy now\n", info.repository);
-        removed.iter().map(line).collect()
+        removed.iter().map(line).chain([later]).collect()
     }))
 }

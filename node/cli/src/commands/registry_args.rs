@@ -84,14 +84,23 @@ impl RegistryArgs {
     /// Returns the repositories that match a pattern with `*`. A plain name is returned without checking that it
     /// exists.
     pub(super) fn matching(&self, client: &Client, pattern: &str) -> Result<Vec<String>, ClientError> {
-        let Some((prefix, _)) = pattern.split_once('*') else { return Ok(vec![pattern.to_owned()]) };
-        let all = self.repositories(client, Some(prefix))?.into_iter().map(|repository| repository.name);
-        let names: Vec<String> = all.filter(|name| matches_wildcards(pattern, name)).collect();
+        let names = self.matching_or_none(client, pattern)?;
         if names.is_empty() {
             let message = format!("no repository is called {pattern}: `shoal repo list` shows all");
             return Err(ClientError::refused(message));
         }
         Ok(names)
+    }
+
+    /// Like [`Self::matching`], but the result may be empty.
+    pub(super) fn matching_or_none(
+        &self,
+        client: &Client,
+        pattern: &str,
+    ) -> Result<Vec<String>, ClientError> {
+        let Some((prefix, _)) = pattern.split_once('*') else { return Ok(vec![pattern.to_owned()]) };
+        let all = self.repositories(client, Some(prefix))?.into_iter().map(|repository| repository.name);
+        Ok(all.filter(|name| matches_wildcards(pattern, name)).collect())
     }
 }
 

@@ -1,14 +1,16 @@
 //! Account settings: named settings of one registry (`PutAccountSetting`).
 
+use cluster_core::format_level;
 use cluster_core::record::RegistryDocument;
 use cluster_core::state::{self, StateResult};
 use cluster_core::view::View;
 use proto::identity::RegistryId;
+use proto::lifecycle::{LifecyclePolicy, LifecyclePolicyError};
 use proto::policy::Extensions;
 use serde_json::Value;
 
 use super::Registry;
-use super::error::Result;
+use super::error::{RefusableResult, Result};
 
 /// Whether a push can mount blobs from other repositories.
 const BLOB_MOUNTING: &str = "BLOB_MOUNTING";
@@ -61,6 +63,26 @@ impl AccountSettings {
 }
 
 impl Registry {
+    /// Whether new lifecycle policies may have the options of [`LifecyclePolicy::has_usage_options`].
+    pub fn accepts_usage_options(&self, registry: &RegistryId) -> Result<bool> {
+        let level = state::node::level(&self.metadata.read_local()?)?;
+        Ok(level >= format_level::IMAGE_USE && !self.account_settings(registry)?.is_strict)
+    }
+
+    /// Parses a lifecycle policy that a client sends. Refuses what the registry or one of the nodes does not support.
+    pub fn parse_lifecycle_policy(
+        &self,
+        registry: &RegistryId,
+        text: &str,
+    ) -> RefusableResult<LifecyclePolicy, LifecyclePolicyError> {
+        Ok(match LifecyclePolicy::parse(text, self.account_settings(registry)?.extensions()) {
+            Ok(policy) if policy.has_usage_options() && !self.accepts_usage_options(registry)? => {
+                Err(LifecyclePolicyError::NotSupportedYet)
+            }
+            parsed => parsed,
+        })
+    }
+
     pub(super) fn account_settings(&self, registry: &RegistryId) -> Result<AccountSettings> {
         Ok(AccountSettings::read(&self.metadata.read_local()?, registry)?)
     }

@@ -242,6 +242,19 @@ impl Registry {
         if let Err(lost) = self.link_blobs(copy.to, &stored.record.blobs).await? {
             return Ok(Err(ImageCopyError::LayerLost(lost)));
         }
+        // A repeated push counts as a use, and a backfill would repeat that of every image.
+        if copy.by.replicated_from.is_some() {
+            let reader = self.metadata.read().await?;
+            let there = state::image::image(&reader, copy.to, &digest)?;
+            let tags_there = state::tag::tags_of_manifest(&reader, copy.to, &digest)?;
+            let there = there
+                .filter(|there| there.state.class == StorageClass::Active && !there.state.is_from_upstream);
+            if there.is_some_and(|there| there.manifest.blobs == stored.record.blobs)
+                && tags.iter().all(|tag| tags_there.contains(tag))
+            {
+                return Ok(Ok(()));
+            }
+        }
         loop {
             let (manifest, content, by) = (stored.parse()?, stored.content.clone(), copy.by.clone());
             // Without tags, the condition would apply to the manifest itself.

@@ -116,6 +116,8 @@ fn deletion_command(
         pushed_ms: image.manifest.pushed_ms,
         activated_ms: image.state.activated_ms,
         last_pull_ms: image.state.last_pull_ms,
+        idle_since_ms: None,
+        only_tags: Vec::new(),
         action: Action::Expire,
     };
     Ok(Some((command, is_protected)))

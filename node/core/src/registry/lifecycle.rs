@@ -1,7 +1,7 @@
 //! Sets the lifecycle policy of a repository, plans what it does to the images, and executes the plan.
 //!
 //! `cluster_core::plan::lifecycle` makes the plan from the state at one log index. Each command checks again whether
-//! its image is unchanged: an image that was tagged, untagged or restored meanwhile stays. Repeated commands have no
+//! its image is unchanged: an image that was tagged, untagged or used meanwhile stays. Repeated commands have no
 //! effect.
 
 use std::collections::HashMap;
@@ -10,12 +10,14 @@ use cluster::{Metadata, StateReader};
 use cluster_core::command::image::{DeleteOrArchive, ImageCommand};
 use cluster_core::command::{Author, Command, RepositoryCommand, RepositoryRefusal, Response};
 use cluster_core::key::RepositoryId;
-use cluster_core::plan::lifecycle::{DueImage, LifecycleDecision, LifecycleImage, due, evaluate};
-use cluster_core::record::{RepositoryDocument, StorageClass};
+use cluster_core::plan::lifecycle::{
+    DueImage, DueTags, LifecycleDecision, LifecycleImage, due, due_tags, evaluate,
+};
+use cluster_core::record::{Change, RepositoryDocument, StorageClass};
 use cluster_core::state::image::ParentIndexes;
 use cluster_core::state::{self, StateResult};
 use proto::digest::{Algorithm, Digest};
-use proto::lifecycle::{Action, LifecyclePolicy, LifecyclePolicyError};
+use proto::lifecycle::{Action, Count, LifecyclePolicy, LifecyclePolicyError};
 use proto::name::Tag;
 use tokio::sync::Semaphore;
 
@@ -23,6 +25,7 @@ use super::Registry;
 use super::error::{RegistryError, Result};
 use super::freed_space::{FreedSpace, Scope};
 use super::propose::propose_all;
+use crate::telemetry::log::error_chain;
 
 /// Number of images that are expired or archived in parallel. Each may move 4 MiB to the trash.
 const MAX_CONCURRENT_STEPS: usize = 8;
@@ -39,6 +42,14 @@ pub enum LifecyclePolicyRefusal {
 }
 
 impl Registry {
+    /// Reports the latest pulls at this node, so that the next plan knows them. A failure is only logged: a cluster with
+    /// full disks refuses the report, and must still be able to delete images.
+    pub async fn report_pulls_for_plan(&self) {
+        if let Err(error) = self.pulls.report(&self.metadata).await {
+            tracing::warn!(reason = %error_chain(&error), "a lifecycle plan lacks the latest pulls at this node");
+        }
+    }
+
     /// Stores the policy `text`. A job applies it regularly from then on.
     pub async fn set_lifecycle_policy(
         &self,
@@ -46,7 +57,7 @@ impl Registry {
         text: &str,
         author: &Author,
     ) -> Result<(), LifecyclePolicyRefusal> {
-        LifecyclePolicy::parse(text, self.account_settings(&repository.registry)?.extensions())?;
+        self.parse_lifecycle_policy(&repository.registry, text)??;
         let (repository, kind) = (repository.clone(), RepositoryDocument::LifecyclePolicy);
         let set = RepositoryCommand::SetDocument { repository, kind, text: text.to_owned() };
         let command = Command::Repository(Box::new(set)).with_author(author);
@@ -65,6 +76,7 @@ pub struct RepositoryPlan {
     pub images: Vec<LifecycleImage>,
     /// The decision for each image, in the same order.
     pub decisions: Vec<LifecycleDecision>,
+    policy: LifecyclePolicy,
 }
 
 /// Allows one plan at a time, because each reads all images of a repository.
@@ -84,9 +96,12 @@ impl RepositoryPlan {
         let (reader, repository) = (metadata.read().await?, repository.clone());
         let work = move || {
             let _permit = permit;
-            let images = images(&reader, &repository)?;
+            let mut images = images(&reader, &repository)?;
+            if policy.rules().iter().any(|rule| matches!(rule.selection.count, Count::DaysSinceUntagged(_))) {
+                add_earlier_tag_losses(&reader, &repository, &mut images)?;
+            }
             let decisions = evaluate(&policy, &images, at_ms, state::log_time(&reader)?);
-            Ok(Self { images, decisions })
+            Ok(Self { images, decisions, policy })
         };
         tokio::task::spawn_blocking(work).await.unwrap_or(Err(RegistryError::Unexpected))
     }
@@ -96,20 +111,30 @@ impl RepositoryPlan {
         due(&self.images, &self.decisions)
     }
 
-    /// Returns the priority of the rule and the command for each due image, as input for [`execute_steps`].
-    pub fn steps(&self, repository: &RepositoryId) -> impl ExactSizeIterator<Item = (u32, DeleteOrArchive)> {
-        self.due().into_iter().map(move |due| {
-            let image = DeleteOrArchive {
-                repository: repository.clone(),
-                digest: due.image.digest,
-                tags: due.image.tags.clone(),
-                pushed_ms: due.image.pushed_ms,
-                activated_ms: due.image.state.activated_ms,
-                last_pull_ms: due.image.state.last_pull_ms,
-                action: due.action,
-            };
-            (due.priority, image)
-        })
+    pub fn due_tags(&self) -> Vec<DueTags<'_>> {
+        due_tags(&self.policy, &self.images, &self.decisions)
+    }
+
+    /// Returns the priority of the rule and the command for each image that changes, as input for [`execute_steps`].
+    pub fn steps(&self, repository: &RepositoryId) -> impl Iterator<Item = (u32, DeleteOrArchive)> {
+        let command = move |image: &LifecycleImage, action, only_tags| DeleteOrArchive {
+            repository: repository.clone(),
+            digest: image.digest,
+            tags: image.tags.clone(),
+            pushed_ms: image.pushed_ms,
+            activated_ms: image.state.activated_ms,
+            last_pull_ms: image.state.last_pull_ms,
+            idle_since_ms: Some(image.last_use_ms.max(image.state.untagged_ms.unwrap_or(0))),
+            action,
+            only_tags,
+        };
+        let images =
+            self.due().into_iter().map(move |due| (due.priority, command(due.image, due.action, Vec::new())));
+        images.chain(
+            self.due_tags()
+                .into_iter()
+                .map(move |due| (due.priority, command(due.image, Action::Expire, due.tags))),
+        )
     }
 
     /// Returns a hash that is equal for plans that do the same to the same images.
@@ -119,6 +144,9 @@ impl RepositoryPlan {
             let tags: Vec<&str> = image.tags.iter().map(Tag::as_str).collect();
             let (pushed, since) = (image.pushed_ms, image.state.activated_ms.unwrap_or(0));
             text += &format!("{} {action:?} {pushed} {since} {}\n", image.digest, tags.join(" "));
+        }
+        for DueTags { image, tags, .. } in self.due_tags() {
+            text.extend(tags.iter().map(|tag| format!("{} Untag {tag}\n", image.digest)));
         }
         Digest::of(Algorithm::Sha256, text.as_bytes()).hex()[..16].to_owned()
     }
@@ -143,6 +171,7 @@ fn images(reader: &StateReader, repository: &RepositoryId) -> StateResult<Vec<Li
     loop {
         let page = state::image::images(reader, repository, after.as_ref(), PAGE_SIZE)?;
         for listed in page.items {
+            let last_use_ms = state::image::last_use_ms(reader, repository, &listed.image)?;
             let manifest = listed.image.manifest;
             if !manifest.children.is_empty() {
                 indexes.push((listed.digest, listed.image.state.class));
@@ -152,6 +181,7 @@ fn images(reader: &StateReader, repository: &RepositoryId) -> StateResult<Vec<Li
                 parent_indexes: ParentIndexes::default(),
                 digest: listed.digest,
                 pushed_ms: manifest.pushed_ms,
+                last_use_ms,
                 state: listed.image.state,
                 subject: manifest.subject,
                 artifact_type: manifest.artifact_type,
@@ -179,12 +209,42 @@ fn images(reader: &StateReader, repository: &RepositoryId) -> StateResult<Vec<Li
     Ok(images)
 }
 
+/// Takes from the repository's history when images lost their tags, where an older release did not record it.
+fn add_earlier_tag_losses(
+    reader: &StateReader,
+    repository: &RepositoryId,
+    images: &mut [LifecycleImage],
+) -> StateResult<(), StateReader> {
+    let unknown =
+        images.iter_mut().filter(|image| image.tags.is_empty() && image.state.untagged_ms.is_none());
+    let mut unknown: HashMap<Digest, &mut LifecycleImage> =
+        unknown.map(|image| (image.digest, image)).collect();
+    let mut before = None;
+    while !unknown.is_empty() {
+        let page = state::history::changes(reader, repository, None, before, PAGE_SIZE)?;
+        for (_, event) in page.changes {
+            if let Change::TagMoved { from: Some(digest), .. } = event.change
+                && let Some(image) = unknown.remove(&digest)
+            {
+                image.state.untagged_ms = Some(event.time_ms);
+            }
+        }
+        before = page.next;
+        if before.is_none() {
+            break;
+        }
+    }
+    Ok(())
+}
+
 #[derive(Clone, Copy, Debug, Default)]
 pub struct LifecycleCounts {
     /// Number of images moved to the trash.
     pub expired: u64,
     /// Number of archived images, which cannot be pulled until they are restored.
     pub archived: u64,
+    /// Number of images that have only lost tags.
+    pub untagged: u64,
     /// Number of images that have changed since they were planned and were kept.
     pub kept: u64,
 }
@@ -204,10 +264,15 @@ pub async fn execute_steps(
         };
         let responses = propose_all(metadata, batch.iter().map(command)).await?;
         for ((priority, image), response) in batch.iter().zip(responses) {
-            let DeleteOrArchive { repository, digest, action, .. } = image;
+            let DeleteOrArchive { repository, digest, action, only_tags, .. } = image;
             match response {
                 Response::ImagesDeleted(_) => counts.expired += 1,
                 Response::ImageChanged => counts.archived += 1,
+                Response::Deleted => {
+                    tracing::info!(%repository, %digest, priority, tags = ?only_tags, "a lifecycle rule removed tags");
+                    counts.untagged += 1;
+                    continue;
+                }
                 Response::ImageRefused(why) => {
                     tracing::info!(%repository, %digest, priority, ?why, "kept an image that has changed");
                     counts.kept += 1;

@@ -1,13 +1,13 @@
-//! Records when images were last pulled, in memory, and reports it to the cluster regularly.
+//! Keeps the times at which this node served images, until the cluster has recorded them.
 //!
-//! A crash loses the pulls since the last report. A node that serves more than [`MAX_IMAGES`] images between two
-//! reports does not record the rest. AWS promises the time of a pull within 24 hours; Shoal reports it within an hour.
+//! AWS promises the time of a pull within 24 hours; Shoal's is exact to an hour.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
 use cluster::Metadata;
 use cluster_core::access::Caller;
+use cluster_core::command::Response;
 use cluster_core::command::image::{ImageCommand, MAX_USAGE_ENTRIES, Pull};
 use cluster_core::key::RepositoryId;
 use cluster_core::record::RegistryDocument;
@@ -17,11 +17,11 @@ use parking_lot::Mutex;
 use proto::digest::Digest;
 use proto::identity::RegistryId;
 
-use super::error::Result;
+use super::error::{RegistryError, Result};
 use crate::telemetry::log::now_ms;
 
-/// Maximum number of images whose pulls are recorded between two reports.
-const MAX_IMAGES: usize = 10_000;
+/// Maximum number of images whose pulls wait for a report. Pulls of further images are not recorded.
+const MAX_IMAGES: usize = 100_000;
 /// Minimum time between two recorded pulls of an image, in milliseconds.
 const MIN_RECORD_INTERVAL_MS: u64 = 60 * 60 * 1000;
 
@@ -32,32 +32,51 @@ pub struct PullTimes(Arc<Mutex<HashMap<(RepositoryId, Digest), u64>>>);
 impl PullTimes {
     /// Records a pull of the image at the current time.
     pub fn record(&self, repository: &RepositoryId, digest: &Digest) {
-        let mut times = self.0.lock();
-        let image = (repository.clone(), *digest);
+        self.add(Pull { repository: repository.clone(), digest: *digest, at_ms: now_ms() });
+    }
+
+    pub fn add(&self, Pull { repository, digest, at_ms }: Pull) {
+        let (mut times, image) = (self.0.lock(), (repository, digest));
         if times.len() < MAX_IMAGES || times.contains_key(&image) {
-            times.insert(image, now_ms());
+            let time_ms = times.entry(image).or_default();
+            *time_ms = at_ms.max(*time_ms);
         }
     }
 
-    /// Reports the recorded pulls to the cluster. If this fails they are forgotten; the next pull of an image is
-    /// recorded again.
-    pub async fn report(&self, metadata: &Metadata) -> Result<()> {
-        let times = std::mem::take(&mut *self.0.lock());
-        let mut pulls = Vec::new();
-        {
-            let reader = metadata.read_local()?;
-            for ((repository, digest), at_ms) in times {
-                let found = state::image::image(&reader, &repository, &digest)?;
-                if found.is_some_and(|found| is_due(found.state.last_pull_ms, at_ms)) {
-                    pulls.push(Pull { repository, digest, at_ms });
-                }
+    /// Returns the pulls that the cluster has yet to record, and forgets the others. Blocks.
+    pub fn unreported(&self, metadata: &Metadata) -> Result<Vec<Pull>> {
+        let times = self.0.lock().clone();
+        let (reader, mut pulls) = (metadata.read_local()?, Vec::new());
+        for ((repository, digest), at_ms) in times {
+            let found = state::image::image(&reader, &repository, &digest)?;
+            let pull = Pull { repository, digest, at_ms };
+            if found.is_some_and(|found| is_due(found.state.last_pull_ms, at_ms)) {
+                pulls.push(pull);
+            } else {
+                self.forget(&pull);
             }
         }
-        for pulls in pulls.chunks(MAX_USAGE_ENTRIES) {
+        Ok(pulls)
+    }
+
+    /// Reports the pulls to the cluster. Cancel safe: those that it has not confirmed stay for the next report.
+    pub async fn report(&self, metadata: &Metadata) -> Result<()> {
+        for pulls in tokio::task::block_in_place(|| self.unreported(metadata))?.chunks(MAX_USAGE_ENTRIES) {
             let command = ImageCommand::RecordPulls(pulls.to_vec());
-            metadata.propose(command.into()).await?;
+            if metadata.propose(command.into()).await? != Response::ImageChanged {
+                return Err(RegistryError::Unexpected);
+            }
+            pulls.iter().for_each(|pull| self.forget(pull));
         }
         Ok(())
+    }
+
+    /// Forgets a pull, but not a later one of the same image.
+    fn forget(&self, pull: &Pull) {
+        let (mut times, image) = (self.0.lock(), (pull.repository.clone(), pull.digest));
+        if times.get(&image) == Some(&pull.at_ms) {
+            times.remove(&image);
+        }
     }
 }
 

@@ -12,13 +12,15 @@ use super::Registry;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the quota {quota} does not allow this (used: {used}, allowed: {allowed}); an administrator can raise it with: {command}"
+    "the quota {quota} does not allow this (used: {used}, allowed: {allowed}){trash}; an administrator can raise it with: {command}"
 )]
 pub struct ExceededQuota {
     quota: Quota,
     used: u64,
     allowed: u64,
     command: String,
+    /// Remark that deleted images count, or nothing.
+    trash: String,
 }
 
 impl ExceededQuota {
@@ -45,7 +47,7 @@ impl ExceededQuota {
         if let Some(name) = repository {
             command.push_str(&format!(" --repository {name}"));
         }
-        Ok(Self { quota, used, allowed, command })
+        Ok(Self { quota, used, allowed, command, trash: String::new() })
     }
 }
 
@@ -70,6 +72,16 @@ impl Registry {
             _ => 0,
         };
         let name = Some(&repository.name);
-        Ok(ExceededQuota::new(&reader, &repository.registry, name, quota, used)?)
+        let mut exceeded = ExceededQuota::new(&reader, &repository.registry, name, quota, used)?;
+        let has_trash = !state::image::trash(&reader, repository, None, 1)?.items.is_empty();
+        // The trash of any repository counts for the registry.
+        if quota == Quota::Bytes || (quota == Quota::RepositoryBytes && has_trash) {
+            let name = if has_trash { repository.name.as_str() } else { "REPOSITORY" };
+            exceeded.trash = format!(
+                "; deleted images count while they are in the trash: `shoal image trash {name}` lists them, and \
+                 `shoal image delete {name}@DIGEST --permanent` removes one"
+            );
+        }
+        Ok(exceeded)
     }
 }

@@ -23,13 +23,16 @@ impl Registry {
 
     /// Moves a tag back to the image `to`, and returns that image. Without `to`, this is the image to which the tag
     /// pointed before its last change, so that a second call reverts the first. An image that has expired comes back
-    /// from the trash. Nothing changes if the tag's current image does not meet `condition`.
+    /// from the trash, with its other tags if `may_set` allows them all.
+    ///
+    /// Nothing changes if the tag's current image does not meet `condition`.
     pub async fn restore_tag(
         &self,
         repository: &RepositoryId,
         tag: &Tag,
         to: Option<Digest>,
         condition: Option<Condition>,
+        may_set: impl FnOnce(&[Tag]) -> bool,
         by: &Author,
     ) -> RefusableResult<Digest, RestoreError> {
         let (before, now) = {
@@ -44,10 +47,11 @@ impl Registry {
             return Ok(Err(RestoreError::Refused(ManifestRefusal::ConditionFailed(now))));
         }
         let Some(digest) = before else { return Ok(Err(RestoreError::NotFound)) };
-        if state::manifest::manifest(&self.metadata.read().await?, repository, &digest)?.is_none()
-            && let Err(refusal) = self.restore(repository, &digest, Some(tag), by).await?
-        {
-            return Ok(Err(refusal));
+        if state::manifest::manifest(&self.metadata.read().await?, repository, &digest)?.is_none() {
+            let only_tag = (!may_set(&self.tags_in_trash(repository, &digest).await?)).then_some(tag);
+            if let Err(refusal) = self.restore(repository, &digest, only_tag, by).await? {
+                return Ok(Err(refusal));
+            }
         }
         let stored = StoredManifest::read(&self.metadata.read().await?, repository, &digest)?;
         let Some(stored) = stored else { return Ok(Err(RestoreError::NotFound)) };

@@ -11,7 +11,7 @@ use proto::digest::Digest;
 use proto::image_manifests::{ManifestLinks, TooManyManifests, manifests_of_image};
 use proto::manifest::Manifest;
 use proto::name::Tag;
-use proto::referrer::{fallback_tag, is_fallback_tag};
+use proto::referrer::{fallback_tag, is_fallback_tag, is_fallback_tag_of};
 
 use super::Registry;
 use super::error::{RefusableResult, RegistryError, Result};
@@ -58,6 +58,13 @@ impl Registry {
             }
         }
         Ok(if order.is_empty() { Err(RestoreError::NotFound) } else { Ok(tags) })
+    }
+
+    /// Returns the image in the trash of which a manifest there is a platform or an attachment. Returns the manifest
+    /// itself if there is none, or if it has a tag of its own.
+    pub async fn whole_image_in_trash(&self, repository: &RepositoryId, digest: Digest) -> Result<Digest> {
+        let reader = self.metadata.read().await?;
+        Ok(tokio::task::block_in_place(|| whole_image(&reader, repository, digest))?)
     }
 
     /// Returns the tags that [`Registry::restore`] may restore.
@@ -154,6 +161,33 @@ fn trashed(
 ) -> StateResult<Option<(TrashRecord, Vec<u8>)>, StateReader> {
     let record = state::image::trashed(reader, repository, digest)?;
     Ok(record.zip(state::image::trashed_content(reader, repository, digest)?))
+}
+
+fn whole_image(
+    reader: &StateReader,
+    repository: &RepositoryId,
+    mut digest: Digest,
+) -> StateResult<Digest, StateReader> {
+    let mut all = state::image::trash(reader, repository, None, usize::MAX)?.items;
+    // A platform of several indexes was deleted with the last of them.
+    all.sort_by_key(|(_, record)| record.deleted_ms);
+    let mut indexes = BTreeMap::new();
+    for (index, record) in &all {
+        let content = state::image::trashed_content(reader, repository, index)?.unwrap_or_default();
+        let manifest = Manifest::parse(Some(&record.media_type), &content);
+        indexes.extend(
+            manifest.into_iter().flat_map(|manifest| manifest.children).map(|child| (child.digest, *index)),
+        );
+    }
+    // Each record is visited once, because tags can form a circle.
+    let mut unvisited = BTreeMap::from_iter(all);
+    while let Some(part) = unvisited.remove(&digest).filter(|part| part.tags.iter().all(is_fallback_tag)) {
+        let named =
+            part.tags.first().and_then(|tag| unvisited.keys().find(|other| is_fallback_tag_of(tag, other)));
+        let whole = part.subject.or(named.or(indexes.get(&digest)).copied());
+        digest = whole.filter(|whole| unvisited.contains_key(whole)).unwrap_or(digest);
+    }
+    Ok(digest)
 }
 
 /// Returns the manifests in the trash that belong to an image, followed by the image itself. Empty if the image is not

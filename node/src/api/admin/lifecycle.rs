@@ -21,7 +21,6 @@ use super::names::{NO_REPOSITORY, tag_names};
 use super::problem::{AdminError, AdminResult};
 use super::request::{AdminRequest, JsonBody, JsonResponse};
 use node_core::registry::ManifestRefusal;
-use node_core::registry::account_setting::AccountSettings;
 use node_core::registry::lifecycle::{LifecycleCounts, RepositoryPlan, execute_steps};
 use node_core::registry::trash::RestoreError;
 use node_core::telemetry::log::{error_chain, now_ms};
@@ -45,23 +44,24 @@ pub(super) async fn plan(
     let action =
         if request.apply.is_some() { "ecr:BatchDeleteImage" } else { "ecr:GetLifecyclePolicyPreview" };
     let identity = admin.authorize_repository(&repository, action).await?;
+    admin.registry.report_pulls_for_plan().await;
     let reader = admin.metadata.read().await?;
     if state::repository::repository(&reader, &repository)?.is_none() {
         return Err(NO_REPOSITORY);
     }
     // The stored policy was checked when it was set.
-    let (text, extensions) = match request.policy {
-        Some(text) => (text, AccountSettings::read(&reader, &repository.registry)?.extensions()),
+    let policy = match request.policy {
+        Some(text) => admin.registry.parse_lifecycle_policy(&repository.registry, &text)?,
         None => {
             let stored =
                 state::repository::document(&reader, &repository, RepositoryDocument::LifecyclePolicy)?;
             let stored = stored.ok_or(AdminError::NotFound(
                 "the repository has no lifecycle policy: send one with the request",
             ))?;
-            (stored.text, Extensions::Allowed)
+            LifecyclePolicy::parse(&stored.text, Extensions::Allowed)
         }
     };
-    let policy = LifecyclePolicy::parse(&text, extensions).map_err(AdminError::invalid)?;
+    let policy = policy.map_err(AdminError::invalid)?;
     // Uses the earlier of this node's clock and log time, because a clock that is ahead would expire images too early.
     let now_ms = now_ms().min(state::log_time(&reader)?);
     drop(reader);
@@ -71,6 +71,8 @@ pub(super) async fn plan(
     let freed_bytes = tokio::task::block_in_place(|| plan.freed_bytes(&reader, &repository))?;
     drop(reader);
     let mut document = plan_document(&plan, format!("{at_ms}-{}", plan.fingerprint()), freed_bytes);
+    document.is_cache = admin.registry.upstream_of(&repository)?.is_some();
+    document.accepts_usage_options = admin.registry.accepts_usage_options(&repository.registry)?;
     if let Some(id) = request.apply {
         if id != document.id {
             return Err(AdminError::conflict(
@@ -86,12 +88,16 @@ pub(super) async fn plan(
         let mut expiring =
             steps.iter().map(|(_, image)| image).filter(|image| image.action == Action::Expire);
         tokio::task::block_in_place(|| {
-            expiring.try_for_each(|image| admin.authorize_tags((&repository, action), &image.tags, &identity))
+            expiring.try_for_each(|image| {
+                let tags = if image.only_tags.is_empty() { &image.tags } else { &image.only_tags };
+                admin.authorize_tags((&repository, action), tags, &identity)
+            })
         })?;
-        let LifecycleCounts { expired, archived, kept } =
+        let LifecycleCounts { expired, archived, untagged, kept } =
             execute_steps(&admin.metadata, &steps, &admin.connection.author(&identity.caller), |_| ())
                 .await?;
-        (document.expire, document.archive, document.kept) = (expired, archived, kept);
+        (document.expire, document.archive, document.untag, document.kept) =
+            (expired, archived, untagged, kept);
         document.decisions.clear();
     }
     Ok(Json(document))
@@ -133,7 +139,17 @@ fn plan_document(plan: &RepositoryPlan, id: String, freed_bytes: u64) -> Lifecyc
         };
         image_decision(due.image, action, Some(due.priority), reason)
     });
-    let due_digests: HashSet<Digest> = due.iter().map(|due| due.image.digest).collect();
+    let due_tags = plan.due_tags();
+    let tag_decisions = due_tags.iter().map(|due| {
+        let reason = format!(
+            "loses {} by rule {}, and stays with its other tags",
+            tag_names(&due.tags).join(", "),
+            due.priority
+        );
+        image_decision(due.image, "untag", Some(due.priority), reason)
+    });
+    let due_digests: HashSet<Digest> =
+        due.iter().map(|due| due.image.digest).chain(due_tags.iter().map(|due| due.image.digest)).collect();
     let kept_images =
         plan.images.iter().zip(&plan.decisions).filter(|(image, _)| !due_digests.contains(&image.digest));
     let kept_decisions = kept_images.map(|(image, decision)| {
@@ -145,9 +161,12 @@ fn plan_document(plan: &RepositoryPlan, id: String, freed_bytes: u64) -> Lifecyc
         images: plan.images.len() as u64,
         expire: due.len() as u64 - archive,
         archive,
+        untag: due_tags.len() as u64,
+        is_cache: false,
+        accepts_usage_options: false,
         kept: 0,
         freed_bytes,
-        decisions: due_decisions.chain(kept_decisions).take(MAX_DECISIONS).collect(),
+        decisions: due_decisions.chain(tag_decisions).chain(kept_decisions).take(MAX_DECISIONS).collect(),
     }
 }
 
@@ -156,7 +175,7 @@ fn reason_to_keep(decision: &LifecycleDecision) -> (Option<u32>, String) {
         LifecycleDecision::Due { priority, .. } => {
             (Some(*priority), "an index that is kept contains it".to_owned())
         }
-        LifecycleDecision::Kept { priority } => {
+        LifecycleDecision::Kept { priority } | LifecycleDecision::Untag { priority } => {
             (Some(*priority), format!("rule {priority} selects and keeps it, so later rules do not apply"))
         }
         LifecycleDecision::BlockedByIndex { priority, index } => {
@@ -230,6 +249,7 @@ pub(super) async fn restore_image(
         request.digest.map(|text| text.parse()).transpose().map_err(AdminError::invalid)?;
     let restored = match (digest, &request.tag) {
         (Some(digest), None) => {
+            let digest = admin.registry.whole_image_in_trash(&repository, digest).await?;
             let tags = admin.registry.tags_in_trash(&repository, &digest).await?;
             admin.authorize_tags((&repository, "ecr:PutImage"), &tags, &identity)?;
             let tags = admin.registry.restore(&repository, &digest, None, author).await;
@@ -238,7 +258,9 @@ pub(super) async fn restore_image(
         (to, Some(tag)) => {
             let tag: Tag = tag.parse().map_err(AdminError::invalid)?;
             admin.authorize_tags((&repository, "ecr:PutImage"), std::slice::from_ref(&tag), &identity)?;
-            let digest = admin.registry.restore_tag(&repository, &tag, to, condition, author).await;
+            let may_set =
+                |tags: &[Tag]| admin.authorize_tags((&repository, "ecr:PutImage"), tags, &identity).is_ok();
+            let digest = admin.registry.restore_tag(&repository, &tag, to, condition, may_set, author).await;
             digest.map(|digest| digest.map(|digest| (digest, vec![tag.to_string()])))
         }
         (None, None) => return Err(AdminError::invalid("expected a digest or a tag")),

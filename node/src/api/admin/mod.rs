@@ -27,6 +27,7 @@ pub(super) mod jobs;
 mod layout;
 mod leadership;
 mod lifecycle;
+mod lifecycle_patterns;
 mod lifecycle_policies;
 mod metrics_key;
 mod names;

@@ -16,8 +16,8 @@ use super::admin_state::AdminState;
 use super::{
     accounts, advisories, audit, backup, backup_schedule, bandwidth, blobs, caches, credentials, events,
     gates, harbor_scanner, health, holders, iam, images, integration, jobs, layout, leadership, lifecycle,
-    lifecycle_policies, nodes, outbox, prefetches, quotas, regions, repositories, sbom, scan_on_push, scans,
-    scrub, search, secrets, status, support, tokens, uploads, usage,
+    lifecycle_patterns, lifecycle_policies, nodes, outbox, prefetches, quotas, regions, repositories, sbom,
+    scan_on_push, scans, scrub, search, secrets, status, support, tokens, uploads, usage,
 };
 use node_core::api::body::{BodyError, with_min_speed};
 use node_core::api::observe::log_request;
@@ -175,6 +175,10 @@ fn image_routes() -> Router<Arc<AdminState>> {
         .route(
             "/api/v1/lifecycle/policy",
             get(lifecycle_policies::show).post(lifecycle_policies::set).delete(lifecycle_policies::remove),
+        )
+        .route(
+            "/api/v1/lifecycle/patterns",
+            get(lifecycle_patterns::list).post(lifecycle_patterns::set).delete(lifecycle_patterns::remove),
         )
         .route("/api/v1/trash", get(lifecycle::trash).post(lifecycle::restore))
 }

@@ -103,7 +103,10 @@ async fn delete_document(
 
 /// Parses a lifecycle policy. Errors have the wording of Amazon ECR.
 pub(super) fn parse_lifecycle(call: &EcrRequest<'_>, text: &str) -> EcrResult<LifecyclePolicy> {
-    LifecyclePolicy::parse(text, call.account_settings()?.extensions()).map_err(invalid_lifecycle)
+    call.use_cases()
+        .parse_lifecycle_policy(&call.registry, text)
+        .map_err(server_failure)?
+        .map_err(invalid_lifecycle)
 }
 
 fn invalid_lifecycle(error: LifecyclePolicyError) -> Failure {

@@ -4,13 +4,12 @@
 use cluster_core::command::repository::{DocumentCondition, RepositoryRefusal};
 use cluster_core::record::RegistryDocument;
 use proto::ecr::{Exception, Failure, Output};
-use proto::lifecycle::LifecyclePolicy;
 use proto::policy::PolicyKind;
 use proto::settings::Quota;
 use serde_json::{Map, Value, json};
 
 use super::document::{self, DocumentKey, StoredDocument};
-use super::failure::EcrResult;
+use super::failure::{EcrResult, server_failure};
 use super::request::EcrRequest;
 use super::rule::{limit_exceeded, list_documents, rule_members};
 use super::{policy, settings};
@@ -46,7 +45,9 @@ fn validate(call: &EcrRequest<'_>, stored: Option<&StoredDocument>) -> EcrResult
         policy::check(call, "repositoryPolicy", text, PolicyKind::Repository)?;
     }
     if let Some(text) = call.input.optional_text("lifecyclePolicy").filter(|text| !text.is_empty()) {
-        LifecyclePolicy::parse(text, call.account_settings()?.extensions())
+        call.use_cases()
+            .parse_lifecycle_policy(&call.registry, text)
+            .map_err(server_failure)?
             .map_err(|error| Failure::invalid_parameter("lifecyclePolicy", error))?;
     }
     Ok(())

@@ -1,13 +1,14 @@
 //! Deletes images: by the rules of Amazon ECR's BatchDeleteImage, or just the manifest with its tags.
 
 use proto::digest::Digest;
+use proto::name::Tag;
 
 use super::super::manifest::manifest;
 use super::super::page::delete_rows;
 use super::super::records::{ApplyContext, StateResult};
 use super::super::{link, tag};
 use super::protection::is_protected;
-use super::{count, rows, scan};
+use super::{count, last_use, rows, scan};
 use crate::command::image::ImageIdentifier;
 use crate::command::{ImageRefusal, Response};
 use crate::key::{self, RepositoryId};
@@ -37,6 +38,22 @@ pub(in crate::state) fn delete<V: ViewMut>(
     }
     tag::delete(view, id, &name)?;
     Ok(Response::ImagesDeleted(vec![(digest, Some(name))]))
+}
+
+/// Deletes a tag, unless it points to another image than `expected`. The image stays.
+pub(in crate::state) fn delete_tag<V: ViewMut>(
+    view: &mut V,
+    context: ApplyContext,
+    id: &RepositoryId,
+    name: &Tag,
+    expected: Option<Digest>,
+) -> StateResult<Response, V> {
+    let current = tag::tag(view, id, name)?.map(|record| record.digest);
+    let Some(digest) = current.filter(|_| expected.is_none() || current == expected) else {
+        return Ok(Response::NotFound);
+    };
+    last_use::record_lost_tag(view, context, id, &digest)?;
+    tag::delete(view, id, name)
 }
 
 /// Deletes an image with all its tags, unless it is protected or an index contains it.

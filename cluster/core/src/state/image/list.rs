@@ -8,6 +8,7 @@ use proto::name::Tag;
 use super::super::page::{Page, Row, filtered_page, page, reverse_page};
 use super::super::records::{StateError, StateResult};
 use super::super::tag;
+use super::last_use::last_use_ms;
 use super::lookup::{Image, image, state};
 use crate::key::{self, RepositoryId};
 use crate::record::{ImageRecord, StorageClass};
@@ -41,7 +42,7 @@ pub struct ImagePage {
 pub struct UpstreamImage {
     pub repository: RepositoryId,
     pub digest: Digest,
-    /// Time of the last recorded pull, or of the fetch.
+    /// See [`last_use_ms`].
     pub last_use_ms: u64,
 }
 
@@ -53,12 +54,13 @@ pub fn upstream_images<V: View>(
 ) -> StateResult<Page<UpstreamImage>, V> {
     let after = after.map(|image| key::image(&image.repository, &image.digest)[key::IMAGES.len()..].to_vec());
     filtered_page(view, key::IMAGES, after, limit, |row| {
-        let ImageRecord { pushed_ms, state } = row.record()?;
+        let ImageRecord { state, .. } = row.record()?;
         if !state.is_from_upstream {
             return Ok(None);
         }
         let (repository, digest) = row.check(key::parse_image(row.key))?;
-        let last_use_ms = state.last_pull_ms.unwrap_or(0).max(pushed_ms);
+        let Some(image) = image(view, &repository, &digest)? else { return Ok(None) };
+        let last_use_ms = last_use_ms(view, &repository, &image)?;
         Ok(Some(UpstreamImage { repository, digest, last_use_ms }))
     })
 }

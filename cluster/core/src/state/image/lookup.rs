@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 use proto::digest::Digest;
 use proto::identity::NodeId;
 
-use super::super::records::{StateResult, read, write};
+use super::super::records::{ApplyContext, StateResult, read, write};
 use super::super::{blob, manifest};
+use crate::format_level;
 use crate::key::{self, RepositoryId};
 use crate::record::{ImageRecord, ImageState, ManifestRecord, StorageClass};
 use crate::view::{View, ViewMut};
@@ -58,11 +59,16 @@ pub(super) fn state<V: View>(view: &V, id: &RepositoryId, digest: &Digest) -> St
 
 pub(super) fn put_state(
     view: &mut impl ViewMut,
+    context: ApplyContext,
     id: &RepositoryId,
     digest: &Digest,
     manifest: &ManifestRecord,
-    state: ImageState,
+    mut state: ImageState,
 ) {
+    // A node that went back to an older release drops these fields here, and all nodes must write the same record.
+    if context.cluster_level < format_level::IMAGE_USE {
+        (state.pushed_again_ms, state.untagged_ms) = (None, None);
+    }
     let key = key::image(id, digest);
     if state == ImageState::default() {
         view.delete(key);

@@ -8,6 +8,7 @@
 mod count;
 pub(super) mod delete;
 pub(super) mod delete_or_archive;
+mod last_use;
 pub(super) mod late_layer;
 mod list;
 mod lookup;
@@ -31,6 +32,7 @@ use crate::key::RepositoryId;
 use crate::record::ImageState;
 use crate::view::{View, ViewMut};
 
+pub use last_use::last_use_ms;
 pub use list::{
     ImageCursor, ImageEntry, ImagePage, ListedImage, NameCursor, NamePage, UpstreamImage, images, names,
     newest_cursors, newest_images, upstream_images,
@@ -53,7 +55,7 @@ pub(super) fn record_pulls<V: ViewMut>(
         let at_ms = Some(context.now_ms.min(*at_ms));
         if at_ms > image.state.last_pull_ms {
             let state = ImageState { last_pull_ms: at_ms, ..image.state };
-            put_state(view, id, digest, &image.manifest, state);
+            put_state(view, context, id, digest, &image.manifest, state);
             event::record_pull(view, context, id, digest)?;
         }
     }

@@ -18,6 +18,7 @@ use crate::view::{View, ViewMut};
 /// Sets the protection of an image, or of the repository itself if `digest` is `None`.
 pub(in crate::state) fn set<V: ViewMut>(
     view: &mut V,
+    context: ApplyContext,
     id: &RepositoryId,
     digest: Option<&Digest>,
     protected_until_ms: Option<u64>,
@@ -32,7 +33,7 @@ pub(in crate::state) fn set<V: ViewMut>(
     let Some(image) = image(view, id, digest)? else {
         return Ok(Response::ImageRefused(ImageRefusal::NotFound));
     };
-    put_state(view, id, digest, &image.manifest, ImageState { protected_until_ms, ..image.state });
+    put_state(view, context, id, digest, &image.manifest, ImageState { protected_until_ms, ..image.state });
     Ok(Response::ImageChanged)
 }
 

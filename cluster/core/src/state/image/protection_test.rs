@@ -35,6 +35,8 @@ fn a_protected_image_is_neither_deleted_nor_archived_until_its_time_is_over() {
             pushed_ms: 1,
             activated_ms: None,
             last_pull_ms: None,
+            idle_since_ms: None,
+            only_tags: Vec::new(),
             action,
         })
     };

@@ -11,7 +11,7 @@ use super::super::records::{ApplyContext, StateResult, write};
 use super::super::{blob, link, repository, tag, usage};
 use super::lookup::{image, put_state, state};
 use super::tag_quota::{self, TagCheck};
-use super::{count, rows, scan, trash};
+use super::{count, last_use, rows, scan, trash};
 use crate::command::image::{PushRules, PutImage};
 use crate::command::{ImageRefusal, PutManifest, RepositoryRefusal, Response};
 use crate::format_level;
@@ -55,11 +55,22 @@ pub(in crate::state) fn push<V: ViewMut>(
         put.blobs.extend(linked.map(|(_, blob)| (*layer, blob.size)));
     }
     let response = put_manifest(view, context, put)?;
+    // A cache also stores an image again when no client pulls it.
+    if rules != PushRules::Upstream && matches!(response, Response::ManifestStored { created: false, .. }) {
+        last_use::record_repeated_push(view, context, &id, &digest)?;
+    }
     if matches!(response, Response::ManifestStored { .. })
         && let Some(stored) = image(view, &id, &digest)?
         && stored.state.is_from_upstream != is_from_upstream
     {
-        put_state(view, &id, &digest, &stored.manifest, ImageState { is_from_upstream, ..stored.state });
+        put_state(
+            view,
+            context,
+            &id,
+            &digest,
+            &stored.manifest,
+            ImageState { is_from_upstream, ..stored.state },
+        );
     }
     Ok(response)
 }
@@ -124,7 +135,9 @@ fn put_manifest<V: ViewMut>(
             pushed_ms: context.now_ms,
             updated_index: context.index,
         };
-        tag::point(view, &put.repository, name, &tag)?;
+        if let Some(former) = tag::point(view, &put.repository, name, &tag)? {
+            last_use::record_lost_tag(view, context, &put.repository, &former)?;
+        }
     }
     update_rows(view, context, &put, &record, tag_bound)?;
     Ok(Response::ManifestStored { created, index: context.index })
@@ -257,7 +270,7 @@ fn update_rows<V: ViewMut>(
             state.class = StorageClass::Active;
             state.activated_ms = Some(context.now_ms);
         }
-        put_state(view, id, digest, record, state);
+        put_state(view, context, id, digest, record, state);
         // The image exists again, so the trash need not keep it.
         trash::remove(view, id, digest)?;
         scan::request_after_push(view, context, id, digest, record)

@@ -39,7 +39,7 @@ pub(in crate::state) fn set<V: ViewMut>(
         }
     };
     count::change_and_count(view, id, digest, &image.manifest, |view| {
-        put_state(view, id, digest, &image.manifest, state);
+        put_state(view, context, id, digest, &image.manifest, state);
         Ok(())
     })?;
     Ok(Response::ImageChanged)

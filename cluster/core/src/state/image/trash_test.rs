@@ -16,7 +16,17 @@ fn delete_or_archive(view: &mut MemoryView, content: &str, tags: &[&str], action
     let tags = tags.iter().map(|tag| tag.parse().unwrap()).collect();
     let (repository, digest) = (id("a"), digest(content));
     let (pushed_ms, activated_ms, last_pull_ms) = (1, None, None);
-    let change = DeleteOrArchive { repository, digest, tags, pushed_ms, activated_ms, last_pull_ms, action };
+    let change = DeleteOrArchive {
+        repository,
+        digest,
+        tags,
+        pushed_ms,
+        activated_ms,
+        last_pull_ms,
+        idle_since_ms: None,
+        only_tags: Vec::new(),
+        action,
+    };
     at(view, 1, Command::Image(Box::new(ImageCommand::DeleteOrArchive(change))))
 }
 

@@ -5,6 +5,7 @@ use std::io::Write as _;
 use proto::admin::lifecycle::{ImageDecision, LifecyclePlan, LifecyclePlanRequest};
 use serde::Serialize;
 
+use super::rules::{Dialect, RuleArgs};
 use crate::client::{Client, ClientError};
 use crate::commands::registry_args::RegistryArgs;
 use crate::confirm::Confirmation;
@@ -22,6 +23,28 @@ pub(super) fn plan(
     client.post("lifecycle", &LifecyclePlanRequest { registry, repository, policy, apply })
 }
 
+/// Plans the rules in the best dialect that the repository accepts, and returns that policy too. `basic` is the result
+/// of [`RuleArgs::policy`].
+pub(super) fn plan_rules(
+    client: &Client,
+    args: &RegistryArgs,
+    repository: &str,
+    rules: &RuleArgs,
+    basic: Option<&str>,
+) -> Result<(LifecyclePlan, Option<String>), ClientError> {
+    let first = plan(client, args, repository, basic.map(str::to_owned), None)?;
+    let dialect = match (first.accepts_usage_options, first.is_cache) {
+        (false, _) => Dialect::Basic,
+        (true, false) => Dialect::Usage,
+        (true, true) => Dialect::Cache,
+    };
+    let policy = rules.in_dialect(basic, dialect);
+    if policy.as_deref() == basic {
+        return Ok((first, policy));
+    }
+    Ok((plan(client, args, repository, policy.clone(), None)?, policy))
+}
+
 /// Effect of a lifecycle policy on one repository now.
 #[derive(Serialize)]
 pub(super) struct Effect {
@@ -29,6 +52,7 @@ pub(super) struct Effect {
     pub(super) images: u64,
     pub(super) expire: u64,
     pub(super) archive: u64,
+    pub(super) untag: u64,
     pub(super) freed_bytes: u64,
     #[serde(skip)]
     pub(super) plan: String,
@@ -36,8 +60,8 @@ pub(super) struct Effect {
 
 impl Effect {
     pub(super) fn new(repository: String, plan: LifecyclePlan) -> Self {
-        let LifecyclePlan { id, images, expire, archive, freed_bytes, .. } = plan;
-        Self { repository, images, expire, archive, freed_bytes, plan: id }
+        let LifecyclePlan { id, images, expire, archive, untag, freed_bytes, .. } = plan;
+        Self { repository, images, expire, archive, untag, freed_bytes, plan: id }
     }
 }
 
@@ -49,10 +73,12 @@ pub(super) fn confirm(
     confirmation: Confirmation,
 ) -> Result<(), ClientError> {
     match effects {
-        [Effect { repository, images, expire, archive, .. }] => {
+        [Effect { repository, images, expire, archive, untag, .. }] => {
+            let untagged =
+                if *untag > 0 { format!(", and removes tags from {untag}") } else { String::new() };
             let archived = if *archive > 0 { format!(" and archives {archive}") } else { String::new() };
             confirmation.ask(&format!(
-                "This deletes {expire} of {images} images of {repository}{archived}. {question}"
+                "This deletes {expire} of {images} images of {repository}{archived}{untagged}. {question}"
             ))
         }
         several => {
@@ -66,9 +92,12 @@ pub(super) fn effects_table(effects: &[Effect]) -> String {
     let row = |effect: &Effect| {
         let Effect { repository, images, expire, archive, freed_bytes, .. } = effect;
         let [images, expire, archive] = [images, expire, archive].map(ToString::to_string);
-        vec![repository.clone(), images, expire, archive, bytes(*freed_bytes)]
+        vec![repository.clone(), images, expire, archive, bytes(*freed_bytes), effect.untag.to_string()]
     };
-    columns(&["REPOSITORY", "IMAGES", "TO DELETE", "TO ARCHIVE", "SPACE"], effects.iter().map(row))
+    columns(
+        &["REPOSITORY", "IMAGES", "TO DELETE", "TO ARCHIVE", "SPACE", "TO UNTAG"],
+        effects.iter().map(row),
+    )
 }
 
 pub(super) fn plan_table(plan: &LifecyclePlan) -> String {
@@ -83,6 +112,7 @@ pub(super) fn plan_table(plan: &LifecyclePlan) -> String {
         ("plan", plan.id.clone()),
         ("expire", format!("{} of {} images", plan.expire, plan.images)),
         ("archive", plan.archive.to_string()),
+        ("untag", plan.untag.to_string()),
         ("bytes freed", bytes(plan.freed_bytes)),
     ]);
     format!("{images}{rest}\n{sum}")

@@ -1,25 +1,29 @@
 //! Builds a lifecycle policy in Amazon ECR's format from the flags of a command.
 
 use std::path::PathBuf;
+use std::sync::Once;
 
 use serde_json::{Value, json};
 
 use crate::client::ClientError;
+use crate::output::warn;
 use crate::text_file::read_text;
 
 /// Rules for old images, given by flags or by a policy document.
 #[derive(Debug, Default, clap::Args)]
 pub struct RuleArgs {
-    /// Keep this many images, the newest by push time, and delete older ones
+    /// Keep this many images, the newest by push time, in caches by last use, and delete the others
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
     keep_last: Option<u32>,
-    /// Delete images without a tag after this time, such as 7d
+    /// Delete images that have had no tag for this time, such as 7d
     #[arg(long, value_name = "TIME", value_parser = parse_days)]
     untagged_after: Option<u32>,
-    /// Delete images that were not pulled for this time, such as 90d; with --keep-last, only images beyond that number
+    /// Delete images that were neither pulled nor pushed for this time, such as 90d; with --keep-last, only images
+    /// beyond that number
     #[arg(long, value_name = "TIME", value_parser = parse_days)]
     expire_unpulled_after: Option<u32>,
-    /// Apply --keep-last and --expire-unpulled-after only to images with a tag like this, such as 'pr-*'
+    /// Apply --keep-last and --expire-unpulled-after only to images with a tag like this, such as 'pr-*'. An image
+    /// with other tags loses only these
     #[arg(long, value_name = "PATTERN")]
     tags: Vec<String>,
     /// File with a lifecycle policy of Amazon ECR, instead of the other flags; - is standard input
@@ -29,6 +33,16 @@ pub struct RuleArgs {
         conflicts_with_all = ["keep_last", "untagged_after", "expire_unpulled_after", "tags"]
     )]
     policy: Option<PathBuf>,
+}
+
+/// Options that the rules from flags may use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Dialect {
+    /// For strict registries, and for clusters with older releases.
+    Basic,
+    Usage,
+    /// Also counts cached images by their use. Other repositories go without, so that ECR can read `--keep-last`.
+    Cache,
 }
 
 /// Parses a time such as `7d` or `2w` into days, the only unit of lifecycle policies.
@@ -42,7 +56,22 @@ fn parse_days(text: &str) -> Result<u32, String> {
 }
 
 impl RuleArgs {
-    /// Returns the text of the policy, or `None` if no flag was given.
+    /// Returns the policy in `dialect`, given its `basic` form. A file is not read again: it may be standard input.
+    pub(super) fn in_dialect(&self, basic: Option<&str>, dialect: Dialect) -> Option<String> {
+        self.document(dialect).or(basic.map(str::to_owned))
+    }
+
+    /// Warns, once, if these flags delete more in [`Dialect::Basic`] than their help says.
+    pub(super) fn warn_of_basic_dialect(&self) {
+        if self.document(Dialect::Basic) != self.document(Dialect::Usage) {
+            static WARNING: Once = Once::new();
+            WARNING.call_once(|| warn(
+                "the registry is strict, or some nodes run an older release, so the rules have ECR's meaning: \
+                 --untagged-after counts from the push, and --tags deletes images with all their tags"));
+        }
+    }
+
+    /// Returns the text of the policy in [`Dialect::Basic`], or `None` if no flag was given.
     pub(super) fn policy(&self) -> Result<Option<String>, ClientError> {
         if let Some(path) = &self.policy {
             return read_text(path).map(Some);
@@ -52,24 +81,34 @@ impl RuleArgs {
                 "--tags needs --keep-last or --expire-unpulled-after: these set when the images are deleted";
             return Err(ClientError::refused(message));
         }
-        let rules = self.rules();
-        if rules.is_empty() {
-            return Ok(None);
-        }
-        let numbered = rules.into_iter().enumerate().map(|(place, (selection, action))| {
-            json!({"rulePriority": place + 1, "selection": selection, "action": {"type": action}})
+        Ok(self.document(Dialect::Basic))
+    }
+
+    fn document(&self, dialect: Dialect) -> Option<String> {
+        let numbered = self.rules(dialect).into_iter().enumerate().map(|(place, (mut selection, kind))| {
+            let mut action = json!({"type": kind});
+            let deletes_by_tag =
+                !self.tags.is_empty() && kind == "expire" && selection["tagStatus"] == "tagged";
+            if deletes_by_tag && dialect != Dialect::Basic {
+                action["otherTags"] = json!("keep");
+            }
+            if dialect == Dialect::Cache && selection["countType"] == "imageCountMoreThan" {
+                selection["countCachedBy"] = json!("lastUse");
+            }
+            json!({"rulePriority": place + 1, "selection": selection, "action": action})
         });
-        Ok(Some(format!("{:#}", json!({"rules": numbered.collect::<Vec<_>>()}))))
+        let rules: Vec<Value> = numbered.collect();
+        (!rules.is_empty()).then(|| format!("{:#}", json!({"rules": rules})))
     }
 
     /// Returns pairs of selection and action. The first rule that selects an image applies, so rules for untagged
     /// images come first, and rules that keep images come before rules that delete them.
-    fn rules(&self) -> Vec<(Value, &'static str)> {
+    fn rules(&self, dialect: Dialect) -> Vec<(Value, &'static str)> {
         let mut rules = Vec::new();
         match (self.untagged_after, self.keep_last) {
             (Some(days), _) => {
-                let count =
-                    json!({"countType": "sinceImagePushed", "countUnit": "days", "countNumber": days});
+                let since = if dialect == Dialect::Basic { "sinceImagePushed" } else { "sinceImageUntagged" };
+                let count = json!({"countType": since, "countUnit": "days", "countNumber": days});
                 rules.push((merged(json!({"tagStatus": "untagged"}), count), "expire"));
             }
             // Without this rule, an image would stay forever after its only tag moved to another image. Untagged images
@@ -124,7 +163,7 @@ mod tests {
     use super::*;
 
     fn words(args: &RuleArgs) -> Vec<String> {
-        let text = args.policy().expect("a policy").expect("rules");
+        let text = args.document(Dialect::Usage).expect("rules");
         let policy = LifecyclePolicy::parse(&text, Extensions::Allowed).expect("a valid policy");
         policy.rules().iter().map(describe).collect()
     }
@@ -144,13 +183,15 @@ mod tests {
             ..RuleArgs::default()
         };
         let expected = [
-            "Delete images without a tag 7 days after their push.",
+            "Delete images without a tag once they have had none for 7 days.",
             "Keep the 5 images with a tag that were pushed last.",
             "Delete images that nobody pulled for 90 days.",
         ];
         assert_eq!(words(&all), expected);
         let tags = vec!["pr-*".to_owned(), "nightly-*".to_owned()];
-        let expected = ["Delete images with a tag like pr-* or nightly-* that nobody pulled for 14 days."];
+        let expected =
+            ["Delete images with a tag like pr-* or nightly-* that nobody pulled for 14 days. An image \
+             with other tags loses only these."];
         assert_eq!(
             words(&RuleArgs { expire_unpulled_after: Some(14), tags, ..RuleArgs::default() }),
             expected

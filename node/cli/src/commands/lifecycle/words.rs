@@ -3,9 +3,12 @@
 use proto::lifecycle::{
     Action, Count, LifecyclePolicy, MAX_NUMBER, Rule, Selection, StorageClass, TagStatus,
 };
+use proto::policy::Extensions;
+
+use crate::output::warn;
 
 /// Describes each rule on its own line.
-pub(super) fn describe_policy(policy: &LifecyclePolicy) -> String {
+fn describe_policy(policy: &LifecyclePolicy) -> String {
     let rules = policy.rules();
     let mut text: String =
         rules.iter().map(|rule| format!("  {}. {}\n", rule.priority, describe(rule))).collect();
@@ -15,8 +18,32 @@ pub(super) fn describe_policy(policy: &LifecyclePolicy) -> String {
     text
 }
 
-/// Describes a rule in one sentence.
+/// Like [`describe_policy`], for a stored document. One of a later release is shown as it is.
+pub(super) fn describe_document(text: &str) -> String {
+    LifecyclePolicy::parse(text, Extensions::Allowed)
+        .map_or_else(|_| format!("{text}\n"), |policy| describe_policy(&policy))
+}
+
+/// Shows on standard error the rules that a repository or pattern loses by getting the policy `new`.
+pub(super) fn show_replaced(name: &str, before: Option<&str>, new: &str) {
+    if let Some(before) = before.filter(|before| *before != new) {
+        warn(&format!("the new policy replaces these rules of {name}:"));
+        describe_document(before).lines().for_each(warn);
+    }
+}
+
 pub(super) fn describe(rule: &Rule) -> String {
+    let mut text = main_sentence(rule);
+    if rule.selection.counts_cached_by_use {
+        text += " Cached images count by their last use.";
+    }
+    if rule.keeps_other_tags {
+        text += " An image with other tags loses only these.";
+    }
+    text
+}
+
+fn main_sentence(rule: &Rule) -> String {
     let images = selected(&rule.selection);
     let verb = match rule.action {
         None => return kept(&images, rule.selection.count),
@@ -27,6 +54,9 @@ pub(super) fn describe(rule: &Rule) -> String {
     match rule.selection.count {
         Count::ImagesMoreThan(number) => {
             format!("Of the {images}, keep the {number} that were pushed last and {verb} the others.")
+        }
+        Count::DaysSinceUntagged(days) => {
+            format!("{capital} {images} once they have had none for {}.", in_days(days))
         }
         Count::DaysSincePushed(days) => format!("{capital} {images} {} after their push.", in_days(days)),
         Count::DaysSincePulled(days) => {
@@ -43,6 +73,9 @@ fn kept(images: &str, count: Count) -> String {
     match count {
         Count::ImagesMoreThan(MAX_NUMBER) => format!("Keep all {images}."),
         Count::ImagesMoreThan(number) => format!("Keep the {number} {images} that were pushed last."),
+        Count::DaysSinceUntagged(days) => {
+            format!("Keep {images} until they have had none for {}.", in_days(days))
+        }
         Count::DaysSincePushed(days) => format!("Keep {images} for {} after their push.", in_days(days)),
         Count::DaysSincePulled(days) => {
             format!("Keep {images} that were pulled in the last {}.", in_days(days))
@@ -89,8 +122,6 @@ fn list(names: &[impl ToString], between: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use proto::policy::Extensions;
-
     use super::*;
 
     #[test]

@@ -85,7 +85,10 @@ impl ChangePage {
     pub fn confirm_image_change(frame: Frame, name: &str, kind: ChangeKind) -> Self {
         let facts = match kind {
             ChangeKind::Restore => {
-                vec!["The image gets its tags back, except those that now name another image.".to_owned()]
+                vec![
+                    "The image gets its tags back, except those that now name another image.".to_owned(),
+                    "All platforms and signatures of the image come back together.".to_owned(),
+                ]
             }
             _ => Vec::new(),
         };

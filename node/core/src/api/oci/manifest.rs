@@ -5,6 +5,7 @@ use axum::http::{HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use cluster_core::key::RepositoryId;
 use proto::digest::{Algorithm, Digest};
+use proto::integration::EXPORT_USER_AGENT;
 use proto::manifest::Manifest;
 use proto::name::{Reference, RepositoryName, Tag};
 use serde_json::json;
@@ -59,13 +60,14 @@ pub(super) async fn read(
         Reference::Tag(_) => "no-cache",
         Reference::Digest(_) => "private, max-age=31536000, immutable",
     };
+    // A client that has the image already pulls it with only a `HEAD` or a conditional request.
+    if !is_from_job(request) {
+        registry.record_pull(&request.identity.caller, &repository, &manifest.digest)?;
+    }
     if conditions::not_modified(&request.parts.headers, &manifest.digest) {
         return Ok(with_content_headers(StatusCode::NOT_MODIFIED.into_response(), &manifest, cache));
     }
     if content.is_some() {
-        if request.identity.auth_method != AuthMethod::Scanner {
-            registry.record_pull(&request.identity.caller, &repository, &manifest.digest)?;
-        }
         if let (UpstreamCheck::Incomplete, Some(upstream)) = (&upstream_check, &upstream) {
             registry.upstreams.fetch_missing_layers(registry, &repository, upstream, manifest.digest);
         }
@@ -80,6 +82,12 @@ pub(super) async fn read(
         reply::mark_stale(&mut response, age);
     }
     Ok(warning.add_to(with_content_headers(response, &manifest, cache)))
+}
+
+/// Whether the request belongs to a scan, or to the export of another cluster.
+fn is_from_job(request: &OciRequest<'_>) -> bool {
+    request.identity.auth_method == AuthMethod::Scanner
+        || request.parts.headers.get(header::USER_AGENT).is_some_and(|agent| agent == EXPORT_USER_AGENT)
 }
 
 /// Returns the manifest, with its bytes unless the request is a `HEAD` request.
