@@ -102,7 +102,7 @@ impl RegistryClient {
 }
 
 /// Returns the URL of the next page, if it is on the same server (RFC 8288).
-fn next_page(response: &HttpResponse) -> Option<Url> {
+pub(crate) fn next_page(response: &HttpResponse) -> Option<Url> {
     let (target, parameters) = response.header(header::LINK)?.trim().strip_prefix('<')?.split_once('>')?;
     let is_next = parameters.contains("rel=\"next\"") || parameters.contains("rel=next");
     let url = response.url().join(target).ok().filter(|_| is_next)?;

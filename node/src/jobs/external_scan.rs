@@ -142,6 +142,7 @@ impl ExternalScan<'_> {
             event: to_event_info(number, event.clone(), EventDetail::Actor),
             reason,
             at_ms: now_ms(),
+            retry_ms: None,
         };
         Ok(dead_letter::store(&self.context.registry.metadata, &job, &dead_letter).await?)
     }

@@ -152,6 +152,7 @@ impl ProblemMonitor {
             wanted_copies: state::node::layout(&reader)?.unwrap_or_default().wanted_copies(),
             blobs: counts.blobs,
             failed_jobs: counts.failed_jobs.clone(),
+            incomplete_exports: counts.incomplete_exports.clone(),
             advisories_ms: self.registry.advisories_time_ms()?,
             backups: scheduled_backups(&reader)?,
         })

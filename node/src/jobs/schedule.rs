@@ -14,7 +14,7 @@ use cluster_core::state;
 use proto::identity::NodeId;
 use tokio_util::sync::CancellationToken;
 
-use super::backup;
+use super::{backup, export};
 use node_core::registry::{RegistryError, propose_all};
 use node_core::telemetry::log::{error_chain, now_ms};
 
@@ -22,17 +22,20 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Time for which a node that stopped reporting during a job gets no new job, unless all nodes did so. After this time,
 /// the cluster knows whether the node is unreachable.
 const AVOID_TIME: Duration = Duration::from_secs(600);
+/// Time between two searches for exports with images to retry, which read all their dead letters.
+const RETRY_POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 pub(crate) struct JobScheduler {
     metadata: Metadata,
     /// Nodes that stopped reporting during a job, and when this was noticed. The clock of this process is sufficient,
     /// because the time only decides which nodes get no new job.
     lost: BTreeMap<NodeId, Instant>,
+    retries_polled: Instant,
 }
 
 impl JobScheduler {
     pub(crate) fn new(metadata: Metadata) -> Self {
-        Self { metadata, lost: BTreeMap::new() }
+        Self { metadata, lost: BTreeMap::new(), retries_polled: Instant::now() }
     }
 
     /// Runs until `stop`. Cancel-safe.
@@ -84,6 +87,10 @@ impl JobScheduler {
             workers.retain(|node| !self.lost.contains_key(node));
         }
         steps.extend(backup::due_request(&reader, now_ms)?);
+        if self.retries_polled.elapsed() >= RETRY_POLL_INTERVAL {
+            self.retries_polled = Instant::now();
+            steps.extend(export::due_retries(&reader, now_ms)?);
+        }
         let mut due = state::job::due_jobs(&reader, now_ms, workers.len() * MAX_JOBS_PER_NODE)?;
         // Rotates the accounts and the nodes every 500 ms, because `assign` breaks ties in favour of the first.
         let turn = usize::try_from(now_ms / 500).unwrap_or(0);

@@ -1,12 +1,13 @@
-//! Reads the blob counts and the failed jobs that the cluster's status shows. The first read after a start or a
-//! snapshot counts the totals, so only its duration grows with the size of the state.
+//! Reads the blob counts, failed jobs and incomplete exports that the cluster's status shows. The first read after a
+//! start or a snapshot counts the totals, so only its duration grows with the size of the state.
 
 use cluster::Metadata;
-use cluster_core::plan::problems::FailedJob;
+use cluster_core::plan::problems::{FailedJob, IncompleteExport};
 use cluster_core::record::{Job, JobRecord, Outcome};
 use cluster_core::state;
 use cluster_core::state::incomplete_blobs::{self, IncompleteBlobs};
-use node_core::registry::RegistryError;
+use node_core::registry::{RegistryError, dead_letter};
+use proto::admin::integration::DeadLetter;
 
 #[derive(Clone, Debug)]
 pub(crate) struct StateCounts {
@@ -14,6 +15,7 @@ pub(crate) struct StateCounts {
     /// Blobs that must survive the loss of a region, but have no copies in a second one.
     pub(crate) blobs_in_one_region: u64,
     pub(crate) failed_jobs: Vec<FailedJob>,
+    pub(crate) incomplete_exports: Vec<IncompleteExport>,
 }
 
 impl StateCounts {
@@ -25,8 +27,22 @@ impl StateCounts {
             failed_jobs.extend(state::job::job(&reader, &job)?.and_then(|record| failed_job(&job, &record)));
         }
         let blobs = incomplete_blobs::count(&reader, &totals, now_ms)?;
-        Ok(Self { blobs, blobs_in_one_region: totals.blobs_in_one_region, failed_jobs })
+        let exports = dead_letter::of_exports(&reader)?;
+        let incomplete_exports =
+            exports.iter().filter_map(|(job, letters)| incomplete_export(job, letters)).collect();
+        Ok(Self { blobs, blobs_in_one_region: totals.blobs_in_one_region, failed_jobs, incomplete_exports })
     }
+}
+
+fn incomplete_export(job: &Job, letters: &[DeadLetter]) -> Option<IncompleteExport> {
+    let last = letters.iter().max_by_key(|letter| letter.at_ms)?;
+    Some(IncompleteExport {
+        name: job.document()?.id.to_string(),
+        job: job.to_string(),
+        changes: letters.len(),
+        since_ms: letters.iter().map(|letter| letter.event.time_ms).min()?,
+        reason: format!("{}: {}", last.event.repository, last.reason),
+    })
 }
 
 /// Describes a job whose last run failed.

@@ -130,7 +130,7 @@ impl EventSender<'_> {
                 || matches!(error, WebhookError::ReceiverFailed(_)) && is_out_of_retries())
         {
             tracing::warn!(job = %self.job, event = event.id, reason = %error, "event not delivered to the webhook");
-            let letter = DeadLetter { event, reason: error.to_string(), at_ms: now_ms() };
+            let letter = DeadLetter { event, reason: error.to_string(), at_ms: now_ms(), retry_ms: None };
             return Ok(dead_letter::store(&self.registry.metadata, self.job, &letter).await?);
         }
         Ok(result?)

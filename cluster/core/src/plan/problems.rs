@@ -10,7 +10,7 @@ mod network;
 mod node;
 mod problem;
 
-pub use facts::{ClusterFacts, FailedJob, ObservedNode, ScheduledBackups};
+pub use facts::{ClusterFacts, FailedJob, IncompleteExport, ObservedNode, ScheduledBackups};
 pub use history::{ProblemChanges, ProblemHistory};
 pub use problem::{Problem, ProblemKind};
 

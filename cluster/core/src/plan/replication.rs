@@ -1,7 +1,7 @@
 //! Turns the events of a registry into steps that replicate its changes to another registry.
 //!
 //! A step names an image or a tag, not its state at the time of the event: the current state is read when the step is
-//! carried out. So the order of the steps does not matter, and repeating a step changes nothing.
+//! carried out. So steps in any order give the same images and tags, and repeating a step changes nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,6 +20,15 @@ pub enum Step {
     Untag { repository: RepositoryId, tag: Tag, digest: Digest },
     /// Delete the image in the other registry, unless it exists here again.
     Delete { repository: RepositoryId, digest: Digest },
+}
+
+impl Step {
+    pub fn repository(&self) -> &RepositoryId {
+        let (Self::Copy { repository, .. }
+        | Self::Untag { repository, .. }
+        | Self::Delete { repository, .. }) = self;
+        repository
+    }
 }
 
 /// Tags to copy with an image, if they still point to it.
@@ -41,23 +50,26 @@ impl TagSelection {
 
 /// Returns the steps for some events of a registry, without duplicates. Changes that came from another registry by
 /// replication are skipped, so registries that replicate to each other do not loop.
+/// Copies come first, in the order of their first events.
 pub fn steps<'a>(events: impl IntoIterator<Item = &'a EventRecord>) -> Vec<Step> {
-    let mut copies: BTreeMap<(&RepositoryId, Digest), TagSelection> = BTreeMap::new();
-    let no_tags = || TagSelection::Only(BTreeSet::new());
+    let mut copies: BTreeMap<(&RepositoryId, Digest), (usize, TagSelection)> = BTreeMap::new();
     let mut deletions: Vec<Step> = Vec::new();
     for EventRecord { repository, change, .. } in
         events.into_iter().filter(|event| event.replicated_from.is_none())
     {
+        let place = copies.len();
+        let no_tags = || (place, TagSelection::Only(BTreeSet::new()));
         match change {
             Change::ImagePushed(digest) => {
                 copies.entry((repository, *digest)).or_insert_with(no_tags);
             }
             // A restored image has kept its tags.
             Change::ImageRestored(digest) => {
-                copies.insert((repository, *digest), TagSelection::All);
+                copies.entry((repository, *digest)).or_insert_with(no_tags).1 = TagSelection::All;
             }
             Change::TagMoved { tag, to: Some(digest), .. } => {
-                if let TagSelection::Only(tags) = copies.entry((repository, *digest)).or_insert_with(no_tags)
+                if let (_, TagSelection::Only(tags)) =
+                    copies.entry((repository, *digest)).or_insert_with(no_tags)
                 {
                     tags.insert(tag.clone());
                 }
@@ -77,12 +89,14 @@ pub fn steps<'a>(events: impl IntoIterator<Item = &'a EventRecord>) -> Vec<Step>
             | Change::RepositoryDeleted => {}
         }
     }
-    let copy = |((repository, digest), tags): ((&RepositoryId, Digest), TagSelection)| Step::Copy {
+    let mut copies = Vec::from_iter(copies);
+    copies.sort_by_key(|(_, (place, _))| *place);
+    let copies = copies.into_iter().map(|((repository, digest), (_, tags))| Step::Copy {
         repository: repository.clone(),
         digest,
         tags,
-    };
-    copies.into_iter().map(copy).chain(deletions).collect()
+    });
+    copies.chain(deletions).collect()
 }
 
 #[cfg(test)]

@@ -98,7 +98,7 @@ pub struct ExportSettings {
     /// Maximum speed for each image in bytes a second, such as 10MiB
     #[arg(long, value_name = "SIZE", value_parser = crate::size::parse)]
     rate: Option<u64>,
-    /// Also delete images there that are deleted here
+    /// Also delete images there that are deleted here, if this export put them there and they are unchanged
     #[arg(long)]
     deletes: bool,
 }

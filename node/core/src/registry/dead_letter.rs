@@ -1,4 +1,4 @@
-//! Dead letters: events that a webhook or another registry refused permanently. They are kept so that an operator can
+//! Dead letters: events that a webhook or another registry did not take. They are kept so that an operator can
 //! inspect and resend them.
 
 use cluster::{Metadata, StateReader};
@@ -14,7 +14,7 @@ use super::error::{RegistryError, Result};
 
 const DOCUMENT_KIND: RegistryDocument = RegistryDocument::DeadLetter;
 /// Maximum number of events kept per job. The oldest are deleted.
-const MAX_LETTERS: usize = 1000;
+pub const MAX_LETTERS: usize = 1000;
 
 /// Returns the registry that stores a job's dead letters, and the prefix of their ids.
 fn location(job: &Job) -> Option<(&RegistryId, String)> {
@@ -36,9 +36,22 @@ pub fn list(reader: &StateReader, job: &Job) -> Result<Vec<(DocumentId, DeadLett
     .collect()
 }
 
+/// Returns the exports of the cluster that have dead letters, with these letters.
+pub fn of_exports(reader: &StateReader) -> Result<Vec<(Job, Vec<DeadLetter>)>> {
+    let mut exports = Vec::new();
+    for job in state::job::jobs_with_prefix(reader, "export/", None, usize::MAX)?.items {
+        let letters = list(reader, &job)?;
+        if !letters.is_empty() {
+            exports.push((job, letters.into_iter().map(|(_, letter)| letter).collect()));
+        }
+    }
+    Ok(exports)
+}
+
 pub async fn store(metadata: &Metadata, job: &Job, letter: &DeadLetter) -> Result<()> {
     let Some((registry, prefix)) = location(job) else { return Ok(()) };
-    let letters = list(&metadata.read_local()?, job)?;
+    let mut letters = list(&metadata.read_local()?, job)?;
+    letters.retain(|(_, other)| other.event.id != letter.event.id);
     for id in surplus(letters) {
         remove(metadata, job, &id).await?;
     }
@@ -77,7 +90,7 @@ mod tests {
     fn the_letter_that_was_stored_first_is_deleted_first() {
         let letter = |(id, at_ms): (u64, u64)| {
             let id: DocumentId = id.to_string().parse().expect("an id");
-            (id, DeadLetter { event: EventInfo::default(), reason: String::new(), at_ms })
+            (id, DeadLetter { event: EventInfo::default(), reason: String::new(), at_ms, retry_ms: None })
         };
         // After a run by hand in which 999 images were refused, an event was refused.
         let mut letters = vec![letter((7, 2000))];

@@ -1,94 +1,44 @@
 //! Exports images to registries outside the cluster.
 
+mod deletion;
+mod error;
 mod manifest;
+pub mod records;
 mod selection;
 mod shared_work;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use blobs::Reader;
 use bytes::Bytes;
 use cluster_core::key::RepositoryId;
 use cluster_core::plan::replication::{Step, TagSelection};
 use cluster_core::record::RegistryDocument;
-use cluster_core::state;
 use outgoing::{BandwidthLimit, LayerSource, RegistryClient, RemoteError};
 use proto::digest::Digest;
 use proto::identity::RegistryId;
-use proto::image_manifests::{ImageManifest, TooManyManifests};
+use proto::image_manifests::ImageManifest;
 use proto::integration::Export;
 use proto::name::{Reference, RepositoryName, Tag};
+use proto::referrer::is_fallback_tag;
 use proto::settings::DocumentId;
 use tokio::sync::OnceCell;
 
 use super::Registry;
-use super::error::RegistryError;
 use super::outbound::OutboundError;
 use super::stored_manifest::StoredManifest;
+use deletion::{Deletion, TargetTags};
+pub use error::ExportError;
 use manifest::store_manifest;
+use records::ExportRecords;
 use selection::selected_manifests;
 use shared_work::SharedWork;
 
 const CHUNK_SIZE: usize = 1 << 20;
-
-#[derive(Debug, thiserror::Error)]
-pub enum ExportError {
-    /// The registry will never accept this image.
-    #[error("{host} refuses the image")]
-    ImageRefused {
-        host: String,
-        #[source]
-        source: RemoteError,
-    },
-    /// The registry accepts no image at the moment.
-    #[error("cannot send images to {host}")]
-    RegistryUnavailable {
-        host: String,
-        #[source]
-        source: RemoteError,
-    },
-    /// Everything else that belongs to the image was sent.
-    #[error(
-        "{host} has other signatures or documents under the tag {tag}: delete that tag there, then export again"
-    )]
-    TagInUse { host: String, tag: Tag },
-    #[error(transparent)]
-    TooMany(#[from] TooManyManifests),
-    #[error("no node has the layer {0}")]
-    LayerLost(Digest),
-    /// This node repairs the damaged copy, so a retry can succeed.
-    #[error("the layer {digest} cannot be sent")]
-    LayerUnreadable {
-        digest: Digest,
-        #[source]
-        source: RemoteError,
-    },
-    /// The image may have come from the other registry, so exporting it could start a cycle.
-    #[error("the repository's name already contains the export's prefix: the image may have come from there")]
-    Cycle,
-    #[error("the export's prefix makes the repository's name invalid")]
-    InvalidName,
-    #[error(transparent)]
-    Outbound(#[from] OutboundError),
-    #[error(transparent)]
-    Registry(#[from] RegistryError),
-}
-
-impl ExportError {
-    /// Whether a retry would fail again. The error concerns only this image, so the next images can be sent.
-    pub fn is_final(&self) -> bool {
-        matches!(
-            self,
-            Self::ImageRefused { .. }
-                | Self::TagInUse { .. }
-                | Self::TooMany(_)
-                | Self::LayerLost(_)
-                | Self::Cycle
-                | Self::InvalidName
-        )
-    }
-}
+/// Pause before manifests are sent a second time. A short failure then does not change the order of the images.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Sends images to the registry of an export.
 pub struct Exporter<'a> {
@@ -97,9 +47,8 @@ pub struct Exporter<'a> {
     remote: RegistryClient,
     /// Blobs of the images that are being sent, by their repository in the other registry.
     blobs: SharedWork<(RepositoryName, Digest), ()>,
-    /// Manifests of the images that are being sent, with the tags to set. The value is the result of
-    /// [`store_manifest`].
-    manifests: SharedWork<(RepositoryName, Digest, Vec<Tag>), Option<Tag>>,
+    records: ExportRecords<'a>,
+    target_tags: TargetTags,
 }
 
 /// Layer on this node's disk, for sending it to another registry.
@@ -125,8 +74,9 @@ impl<'a> Exporter<'a> {
         let credential = credential.transpose().map_err(|_| OutboundError::Settings)?;
         let (remote, _) =
             registry.outbound.remote(registry, registry_id, &export.url, credential.as_ref()).await?;
-        let (blobs, manifests) = (SharedWork::default(), SharedWork::default());
-        Ok(Some(Self { registry, export, remote, blobs, manifests }))
+        let records = ExportRecords::new(&registry.metadata, name, &export);
+        let (blobs, target_tags) = (SharedWork::default(), TargetTags::default());
+        Ok(Some(Self { registry, export, remote, blobs, records, target_tags }))
     }
 
     /// Whether the registry responds and accepts the credential.
@@ -134,50 +84,45 @@ impl<'a> Exporter<'a> {
         self.remote.ping().await.map_err(|error| self.export_error(error))
     }
 
-    /// Executes one replication step, unless the export excludes it. Cancel safe and idempotent.
-    pub async fn execute(&self, step: &Step) -> Result<(), ExportError> {
-        match self.try_to_execute(step).await {
-            // The credential works, so the registry denies access to this repository only.
-            Err(ExportError::RegistryUnavailable {
-                host,
-                source: source @ (RemoteError::Denied(_) | RemoteError::Inaccessible),
-            }) if self.remote.ping().await.is_ok() => Err(ExportError::ImageRefused { host, source }),
+    /// Executes one replication step, unless the export excludes it. Sends blobs at once, but changes manifests and tags
+    /// only after `turn`. Cancel safe and idempotent.
+    pub async fn execute(&self, step: &Step, turn: impl Future) -> Result<(), ExportError> {
+        match self.try_to_execute(step, turn).await {
+            // The registry and the credential work, so the error concerns this repository or image only.
+            Err(ExportError::RegistryUnavailable { host, source })
+                if !matches!(source, RemoteError::RateLimited(_)) && self.remote.ping().await.is_ok() =>
+            {
+                Err(match source {
+                    RemoteError::Denied(_) | RemoteError::Inaccessible => {
+                        ExportError::ImageRefused { host, source }
+                    }
+                    source => ExportError::ImageFailed { host, source },
+                })
+            }
             done => done,
         }
     }
 
-    async fn try_to_execute(&self, step: &Step) -> Result<(), ExportError> {
-        let (Step::Copy { repository, .. }
-        | Step::Untag { repository, .. }
-        | Step::Delete { repository, .. }) = step;
-        let selection = &self.export.selection;
-        if !selection.matches_repository(&repository.name) {
-            return Ok(());
-        }
-        let there = self.remote_name(&repository.name)?;
+    async fn try_to_execute(&self, step: &Step, turn: impl Future) -> Result<(), ExportError> {
+        let (repository, filter) = (step.repository(), &self.export.selection);
+        let is_selected = filter.matches_repository(&repository.name);
         let deleted = match step {
-            Step::Copy { digest, tags, .. } => return self.copy(repository, digest, tags, &there).await,
-            Step::Untag { tag, .. } if !selection.matches_tag(tag) => return Ok(()),
+            Step::Copy { .. } if !is_selected => return Ok(()),
+            Step::Copy { digest, tags, .. } => return self.copy(repository, digest, tags, turn).await,
             Step::Untag { tag, .. } => Reference::Tag(tag.clone()),
             Step::Delete { digest, .. } => Reference::Digest(*digest),
         };
-        if !self.export.deletes || self.exists(repository, &deleted)? {
+        turn.await;
+        let Self { remote, records, target_tags, .. } = self;
+        if records.exists_here(repository, &deleted)? {
             return Ok(());
         }
-        match self.remote.delete_manifest(&there, &deleted).await {
-            // Some registries cannot delete a tag. It then stays until its image is deleted.
-            Err(RemoteError::Refused(_)) if matches!(deleted, Reference::Tag(_)) => Ok(()),
-            done => done.map_err(|error| self.export_error(error)),
+        match &self.remote_name(&repository.name) {
+            Ok(there) if is_selected && self.export.deletes => {
+                Deletion { remote, records, target_tags, filter, repository, there }.delete(&deleted).await
+            }
+            _ => Ok(records.remove(repository, &deleted).await?),
         }
-    }
-
-    /// Whether the tag or image exists in this cluster.
-    fn exists(&self, repository: &RepositoryId, reference: &Reference) -> Result<bool, RegistryError> {
-        let reader = self.registry.metadata.read_local()?;
-        Ok(match reference {
-            Reference::Tag(tag) => state::tag::tag(&reader, repository, tag)?.is_some(),
-            Reference::Digest(digest) => state::manifest::manifest(&reader, repository, digest)?.is_some(),
-        })
     }
 
     /// Returns the repository's name in the other registry. Refuses names that contain the prefix already: if both
@@ -198,22 +143,30 @@ impl<'a> Exporter<'a> {
         repository: &RepositoryId,
         digest: &Digest,
         tags: &TagSelection,
-        target_repository: &RepositoryName,
+        turn: impl Future,
     ) -> Result<(), ExportError> {
+        let there = &self.remote_name(&repository.name)?;
         let select = || selected_manifests(self.registry, &self.export.selection, repository, digest, tags);
         let manifests = tokio::task::block_in_place(select)??;
         self.blobs.remove_unused();
-        self.manifests.remove_unused();
-        // Held until the whole image is sent, so that other images do not send these parts again meanwhile.
-        let (mut sent_manifests, mut sent_blobs) = (Vec::new(), BTreeMap::new());
+        // Held until the whole image is sent, so that other images do not send these blobs again meanwhile.
+        let mut sent_blobs: BTreeMap<Digest, Arc<OnceCell<()>>> = BTreeMap::new();
+        for manifest in &manifests {
+            let Some(stored) = self.registry.stored_manifest(repository, &manifest.digest)? else { continue };
+            for blob in stored.record.blobs {
+                let cell = sent_blobs.entry(blob).or_insert_with(|| self.blobs.cell((there.clone(), blob)));
+                cell.get_or_try_init(|| self.send_blob(repository, &blob, there)).await?;
+            }
+        }
+        turn.await;
         let mut conflicting = None;
-        for manifest in manifests {
-            let key = (target_repository.clone(), manifest.digest, manifest.tags.clone());
-            let cell = self.manifests.cell(key);
-            let sending = self.send(repository, &manifest, target_repository, &mut sent_blobs);
-            let tag = cell.get_or_try_init(|| sending).await?.clone();
-            conflicting = tag.or(conflicting);
-            sent_manifests.push(cell);
+        for manifest in &manifests {
+            let mut sent = self.send_manifest(repository, manifest, there).await;
+            if let Err(ExportError::RegistryUnavailable { source: RemoteError::Unavailable(_), .. }) = sent {
+                tokio::time::sleep(RETRY_DELAY).await;
+                sent = self.send_manifest(repository, manifest, there).await;
+            }
+            conflicting = sent?.or(conflicting);
         }
         match conflicting {
             Some(tag) => Err(ExportError::TagInUse { host: self.remote.host(), tag }),
@@ -221,29 +174,52 @@ impl<'a> Exporter<'a> {
         }
     }
 
-    /// Sends a manifest after those of its blobs that were not sent with an earlier one. Returns a fallback tag that
-    /// was not moved, because the manifest under it lists signatures that this one lacks.
-    async fn send(
+    /// Sends a manifest with its tags, and records which of them are new there. Returns a fallback tag that was not
+    /// moved, because the manifest under it lists signatures that this one lacks.
+    async fn send_manifest(
         &self,
         repository: &RepositoryId,
         manifest: &ImageManifest,
-        target_repository: &RepositoryName,
-        sent_blobs: &mut BTreeMap<Digest, Arc<OnceCell<()>>>,
+        there: &RepositoryName,
     ) -> Result<Option<Tag>, ExportError> {
-        let stored = self.registry.stored_manifest(repository, &manifest.digest)?;
+        let digest = manifest.digest;
         // The image was deleted meanwhile.
-        let Some(StoredManifest { record, content }) = stored else { return Ok(None) };
-        for blob in &record.blobs {
-            if sent_blobs.contains_key(blob) {
-                continue;
-            }
-            let cell = self.blobs.cell((target_repository.clone(), *blob));
-            cell.get_or_try_init(|| self.send_blob(repository, blob, target_repository)).await?;
-            sent_blobs.insert(*blob, cell);
+        let Some(StoredManifest { record, content }) = self.registry.stored_manifest(repository, &digest)?
+        else {
+            return Ok(None);
+        };
+        let mut names = vec![Reference::Digest(digest)];
+        names.extend(manifest.tags.iter().cloned().map(Reference::Tag));
+        let (mut new_names, mut is_complete) = (Vec::new(), true);
+        for name in names {
+            // If the registry does not say what it has, the name is sent, but never deleted.
+            let found = self
+                .remote
+                .find_manifest(there, &name)
+                .await
+                .ok()
+                .map(|found| found.map(|found| found.digest));
+            is_complete &= found == Some(Some(digest));
+            let is_new = match (found, &name) {
+                (Some(None), _) => true,
+                // A list under a fallback tag keeps the signatures of others.
+                (Some(Some(other)), Reference::Tag(tag)) if other != digest => {
+                    !is_fallback_tag(tag) || self.records.get(repository, &name)? == Some(other)
+                }
+                _ => false,
+            };
+            new_names.extend(is_new.then_some(name));
         }
-        let stored =
-            store_manifest(&self.remote, target_repository, manifest, &record.media_type, content.into());
-        stored.await.map_err(|error| self.export_error(error))
+        // A repeated push would count as a use there. It is needed to list a referrer, and to add layers that came late.
+        let has_late_layers =
+            !record.foreign_layers.is_empty() || (!record.children.is_empty() && !record.blobs.is_empty());
+        if is_complete && record.subject.is_none() && !has_late_layers {
+            return Ok(None);
+        }
+        let stored = store_manifest(&self.remote, there, manifest, &record.media_type, content.into()).await;
+        let conflicting = stored.map_err(|error| self.push_error(there, error))?;
+        self.records.add(repository, &new_names, &digest).await;
+        Ok(conflicting)
     }
 
     /// Sends a blob unless the other registry has it.
@@ -263,18 +239,20 @@ impl<'a> Exporter<'a> {
         let sent = self.remote.push_blob(target_repository, blob, layer.0.size(), &layer, limit).await;
         sent.map_err(|error| match error {
             source @ RemoteError::LocalLayer(_) => ExportError::LayerUnreadable { digest: *blob, source },
-            error => self.export_error(error),
+            error => self.push_error(target_repository, error),
         })
     }
 
-    /// Decides whether the error concerns this image only or all images.
-    fn export_error(&self, source: RemoteError) -> ExportError {
-        let host = self.remote.host();
+    fn push_error(&self, there: &RepositoryName, source: RemoteError) -> ExportError {
         match source {
-            RemoteError::Refused(_) | RemoteError::InvalidResponse(_) | RemoteError::NotFound => {
-                ExportError::ImageRefused { host, source }
+            RemoteError::NotFound => {
+                ExportError::NoRepository { host: self.remote.host(), name: there.clone() }
             }
-            source => ExportError::RegistryUnavailable { host, source },
+            source => self.export_error(source),
         }
+    }
+
+    fn export_error(&self, source: RemoteError) -> ExportError {
+        ExportError::of(&self.remote, source)
     }
 }

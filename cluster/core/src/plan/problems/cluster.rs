@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::facts::{ClusterFacts, FailedJob, ObservedNode, ScheduledBackups};
+use super::facts::{ClusterFacts, FailedJob, IncompleteExport, ObservedNode, ScheduledBackups};
 use super::problem::{Problem, ProblemKind, format_hour};
 use crate::record::NodeKind;
 
@@ -23,7 +23,8 @@ pub(super) fn cluster_problems(facts: &ClusterFacts) -> Vec<Problem> {
         old_advisories(facts),
         old_backup(facts),
     ];
-    problems.into_iter().flatten().chain(facts.failed_jobs.iter().map(failed_job)).collect()
+    let exports = facts.incomplete_exports.iter().map(incomplete_export);
+    problems.into_iter().flatten().chain(facts.failed_jobs.iter().map(failed_job)).chain(exports).collect()
 }
 
 fn no_quorum(facts: &ClusterFacts) -> Option<Problem> {
@@ -143,6 +144,21 @@ fn failed_job(job: &FailedJob) -> Problem {
         effect: "Its work waits until a run succeeds.".to_owned(),
         remedy: "Fix the cause, then start the job again:".to_owned(),
         command: format!("shoal job run '{name}'"),
+    }
+}
+
+fn incomplete_export(export: &IncompleteExport) -> Problem {
+    let IncompleteExport { name, job, changes, since_ms, reason } = export;
+    Problem {
+        kind: ProblemKind::IncompleteExport,
+        subject: Some(job.clone()),
+        since_ms: Some(*since_ms),
+        summary: format!(
+            "changes that the export {name} could not send: {changes}, the last one in {reason}"
+        ),
+        effect: "The other registry lacks images, or still has deleted ones.".to_owned(),
+        remedy: format!("`shoal export dead {name}` lists them. Fix the cause, then send all images again:"),
+        command: format!("shoal job run '{job}'"),
     }
 }
 

@@ -23,6 +23,7 @@ pub struct ClusterFacts {
     pub wanted_copies: u32,
     pub blobs: IncompleteBlobs,
     pub failed_jobs: Vec<FailedJob>,
+    pub incomplete_exports: Vec<IncompleteExport>,
     /// Time of the newest advisory. `None`: no advisories were imported.
     pub advisories_ms: Option<u64>,
     /// `None`: no backups are scheduled.
@@ -47,6 +48,19 @@ pub struct ObservedNode {
     /// Size of the volume with its blobs. 0: unknown.
     pub capacity_bytes: u64,
     pub report: NodeReport,
+}
+
+/// Export that has set changes aside, because its target did not take them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct IncompleteExport {
+    pub name: String,
+    /// Name of its job.
+    pub job: String,
+    pub changes: usize,
+    /// Time of the oldest of these changes.
+    pub since_ms: u64,
+    /// Repository and error of the last attempt.
+    pub reason: String,
 }
 
 /// Job whose last run failed.

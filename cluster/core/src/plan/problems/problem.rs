@@ -20,12 +20,13 @@ pub enum ProblemKind {
     ClocksApart,
     OldBackup,
     FailedJob,
+    IncompleteExport,
     OldAdvisories,
     DifferentReleases,
 }
 
 impl ProblemKind {
-    pub const ALL: [Self; 15] = [
+    pub const ALL: [Self; 16] = [
         Self::NoQuorum,
         Self::DamagedBlobs,
         Self::NodeAway,
@@ -39,6 +40,7 @@ impl ProblemKind {
         Self::ClocksApart,
         Self::OldBackup,
         Self::FailedJob,
+        Self::IncompleteExport,
         Self::OldAdvisories,
         Self::DifferentReleases,
     ];
@@ -59,6 +61,7 @@ impl ProblemKind {
             Self::ClocksApart => "clocks-apart",
             Self::OldBackup => "old-backup",
             Self::FailedJob => "failed-job",
+            Self::IncompleteExport => "incomplete-export",
             Self::OldAdvisories => "old-advisories",
             Self::DifferentReleases => "different-releases",
         }

@@ -1,4 +1,4 @@
-//! Makes sure that a layer or manifest is sent only once if several images that share it are exported at the same time.
+//! Makes sure that a layer is sent only once if several images that share it are exported at the same time.
 
 use std::collections::HashMap;
 use std::hash::Hash;

@@ -23,6 +23,7 @@ use super::documents::if_unchanged;
 use super::problem::{AdminError, AdminResult};
 use super::request::{AdminRequest, JsonBody, JsonResponse};
 use node_core::registry::dead_letter;
+use node_core::registry::export::records;
 use node_core::telemetry::log::error_chain;
 use settings::IntegrationSettings;
 pub(super) use settings::check_credential;
@@ -132,6 +133,9 @@ async fn remove<T: IntegrationSettings>(admin: AdminRequest) -> JsonResponse<Int
     // Deletes the dead letters too. Otherwise a new integration with this name would show them.
     for (id, _) in read_dead_letters(&admin, &job)? {
         let _ = dead_letter::remove(&admin.metadata, &job, &id).await;
+    }
+    if let Job::Export(registry, name) = &job {
+        records::remove_all(&admin.metadata, registry, name).await?;
     }
     Ok(Json(IntegrationCreated { job: job.to_string(), secret: None }))
 }

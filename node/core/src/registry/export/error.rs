@@ -1,0 +1,92 @@
+//! Errors of exports, and whether they concern one image or all.
+
+use outgoing::{RegistryClient, RemoteError};
+use proto::digest::Digest;
+use proto::image_manifests::TooManyManifests;
+use proto::name::{RepositoryName, Tag};
+
+use crate::registry::error::RegistryError;
+use crate::registry::outbound::OutboundError;
+
+#[derive(Debug, thiserror::Error)]
+pub enum ExportError {
+    /// The registry will never accept this image.
+    #[error("{host} refuses the image")]
+    ImageRefused {
+        host: String,
+        #[source]
+        source: RemoteError,
+    },
+    #[error("{host} has no repository {name}, and creates none for a push: create it there")]
+    NoRepository { host: String, name: RepositoryName },
+    /// The registry works, and may accept this image later.
+    #[error("{host} fails at this image")]
+    ImageFailed {
+        host: String,
+        #[source]
+        source: RemoteError,
+    },
+    /// The registry accepts no image at the moment.
+    #[error("cannot send images to {host}")]
+    RegistryUnavailable {
+        host: String,
+        #[source]
+        source: RemoteError,
+    },
+    /// Everything else that belongs to the image was sent.
+    #[error(
+        "{host} has other signatures or documents under the tag {tag}: delete that tag there, then export again"
+    )]
+    TagInUse { host: String, tag: Tag },
+    #[error(transparent)]
+    TooMany(#[from] TooManyManifests),
+    #[error("no node has the layer {0}")]
+    LayerLost(Digest),
+    /// This node repairs the damaged copy, so a retry can succeed.
+    #[error("the layer {digest} cannot be sent")]
+    LayerUnreadable {
+        digest: Digest,
+        #[source]
+        source: RemoteError,
+    },
+    /// The image may have come from the other registry, so exporting it could start a cycle.
+    #[error("the repository's name already contains the export's prefix: the image may have come from there")]
+    Cycle,
+    #[error("the export's prefix makes the repository's name invalid")]
+    InvalidName,
+    #[error(transparent)]
+    Outbound(#[from] OutboundError),
+    #[error(transparent)]
+    Registry(#[from] RegistryError),
+}
+
+impl ExportError {
+    pub(super) fn of(remote: &RegistryClient, source: RemoteError) -> Self {
+        let host = remote.host();
+        match source {
+            RemoteError::Refused(_) | RemoteError::InvalidResponse(_) | RemoteError::NotFound => {
+                Self::ImageRefused { host, source }
+            }
+            source => Self::RegistryUnavailable { host, source },
+        }
+    }
+
+    /// Whether the next images would fail too.
+    pub fn concerns_all_images(&self) -> bool {
+        matches!(self, Self::RegistryUnavailable { .. } | Self::Outbound(_))
+    }
+
+    /// Whether a retry would fail again. The error concerns only this image, so the next images can be sent.
+    pub fn is_final(&self) -> bool {
+        matches!(
+            self,
+            Self::ImageRefused { .. }
+                | Self::NoRepository { .. }
+                | Self::TagInUse { .. }
+                | Self::TooMany(_)
+                | Self::LayerLost(_)
+                | Self::Cycle
+                | Self::InvalidName
+        )
+    }
+}

@@ -1,0 +1,116 @@
+//! Finds out what another registry has, before an export changes it. Unlike for pulls, only the status 404 means that
+//! something is absent: a refusal is an error.
+
+use proto::digest::{Algorithm, Digest};
+use proto::integration::EXPORT_USER_AGENT;
+use proto::manifest::{MAX_MANIFEST_BYTES, Manifest};
+use proto::name::{Reference, RepositoryName, Tag};
+use reqwest::header::{self, HeaderMap, HeaderValue};
+use reqwest::{Method, StatusCode};
+use serde::Deserialize;
+
+use crate::client::HttpResponse;
+use crate::referrers::next_page;
+use crate::remote::{
+    RESPONSE_TIMEOUT, RegistryAction, RegistryClient, RemoteError, accept_header, check_status,
+    content_digest,
+};
+
+const MAX_TAGS: usize = 100_000;
+const MAX_TAG_PAGES: usize = 2000;
+
+#[derive(Clone, Copy, Debug)]
+pub struct PresentManifest {
+    pub digest: Digest,
+    /// Whether its media type shows that it is no index.
+    pub is_single: bool,
+}
+
+#[derive(Deserialize)]
+struct TagList {
+    /// CNCF Distribution sends `null` for none.
+    tags: Option<Vec<String>>,
+}
+
+impl RegistryClient {
+    /// Returns the manifest that the registry has under `reference`, if possible without downloading it.
+    pub async fn find_manifest(
+        &self,
+        name: &RepositoryName,
+        reference: &Reference,
+    ) -> Result<Option<PresentManifest>, RemoteError> {
+        let head = match self.inspect(Method::HEAD, name, reference).await {
+            Ok(None) => return Ok(None),
+            Err(RemoteError::Refused(StatusCode::METHOD_NOT_ALLOWED | StatusCode::NOT_IMPLEMENTED)) => None,
+            head => head?,
+        };
+        if let Some(head) = head
+            && let Some(digest) = content_digest(&head)
+        {
+            let is_single =
+                head.header(header::CONTENT_TYPE).is_some_and(|kind| kind.contains(".manifest.v"));
+            return Ok(Some(PresentManifest { digest, is_single }));
+        }
+        let Some(response) = self.inspect(Method::GET, name, reference).await? else { return Ok(None) };
+        let content = response.read(MAX_MANIFEST_BYTES, RESPONSE_TIMEOUT).await?;
+        Ok(Some(PresentManifest { digest: Digest::of(Algorithm::Sha256, &content), is_single: false }))
+    }
+
+    pub async fn parsed_manifest(
+        &self,
+        name: &RepositoryName,
+        digest: Digest,
+    ) -> Result<Option<Manifest>, RemoteError> {
+        let Some(response) = self.inspect(Method::GET, name, &Reference::Digest(digest)).await? else {
+            return Ok(None);
+        };
+        let media_type = response.header(header::CONTENT_TYPE).map(str::to_owned);
+        let content = response.read(MAX_MANIFEST_BYTES, RESPONSE_TIMEOUT).await?;
+        let manifest = Manifest::parse(media_type.as_deref(), &content);
+        manifest.map(Some).map_err(|_| RemoteError::InvalidResponse("one of its manifests is not valid"))
+    }
+
+    async fn inspect(
+        &self,
+        method: Method,
+        name: &RepositoryName,
+        reference: &Reference,
+    ) -> Result<Option<HttpResponse>, RemoteError> {
+        let (url, mut headers) = (self.url(&format!("{name}/manifests/{reference}"))?, accept_header());
+        headers.insert(header::USER_AGENT, HeaderValue::from_static(EXPORT_USER_AGENT));
+        match check_status(self.request(method, &url, headers, name, RegistryAction::Push).await?) {
+            Err(RemoteError::NotFound) => Ok(None),
+            response => response.map(Some),
+        }
+    }
+
+    /// Returns all tags of a repository, or an error: never a part of them.
+    pub async fn all_tags(&self, name: &RepositoryName) -> Result<Vec<Tag>, RemoteError> {
+        let incomplete =
+            || RemoteError::InvalidResponse("its list of tags is invalid, incomplete or too long");
+        let (mut tags, mut url) = (Vec::new(), self.url(&format!("{name}/tags/list"))?);
+        for page in 0..MAX_TAG_PAGES {
+            let response =
+                self.request(Method::GET, &url, HeaderMap::new(), name, RegistryAction::Push).await?;
+            if response.status() == StatusCode::NOT_FOUND {
+                // CNCF Distribution does not know a repository that never had a tag.
+                let body = response.read(MAX_MANIFEST_BYTES, RESPONSE_TIMEOUT).await?;
+                let has_none = page == 0 && String::from_utf8_lossy(&body).contains("NAME_UNKNOWN");
+                return if has_none { Ok(tags) } else { Err(incomplete()) };
+            }
+            let response = check_status(response)?;
+            let has_more = response.header(header::LINK).is_some_and(|link| link.contains("next"));
+            let next = next_page(&response);
+            let body = response.read(MAX_MANIFEST_BYTES, RESPONSE_TIMEOUT).await?;
+            let list: TagList = serde_json::from_slice(&body).map_err(|_| incomplete())?;
+            for tag in list.tags.unwrap_or_default() {
+                tags.push(tag.parse().map_err(|_| incomplete())?);
+            }
+            if !has_more {
+                return Ok(tags);
+            }
+            url = next.filter(|_| tags.len() < MAX_TAGS).ok_or_else(incomplete)?;
+        }
+        Err(incomplete())
+    }
+}
