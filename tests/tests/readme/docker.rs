@@ -51,7 +51,7 @@ impl Docker {
         Self { _daemon: daemon, hub, folder }
     }
 
-    /// Redirects the address of Docker Hub to the registry, and that of osv.dev's files to a few advisories, for all
+    /// Redirects Docker Hub and `old.example` to the registry, and osv.dev's files to a few advisories, for all
     /// programs on this copy of the machine.
     pub(crate) fn serve_as_internet(&self) -> Daemon {
         let folder = self.folder.path().display();
@@ -62,9 +62,9 @@ impl Docker {
              new='openssl req -x509 -newkey rsa:2048 -nodes'
              $new -subj /CN=authority -keyout ca.key -out ca.crt
              $new -subj /CN=hub -CA ca.crt -CAkey ca.key -addext basicConstraints=critical,CA:FALSE \\
-                 -addext subjectAltName=DNS:registry-1.docker.io,DNS:{OSV_HOST} -keyout hub.key -out hub.crt
+                 -addext subjectAltName=DNS:registry-1.docker.io,DNS:old.example,DNS:{OSV_HOST} -keyout hub.key -out hub.crt
              cat ca.crt >>/etc/ssl/certs/ca-certificates.crt
-             echo 127.0.0.2 registry-1.docker.io {OSV_HOST} >>/etc/hosts
+             echo 127.0.0.2 registry-1.docker.io old.example {OSV_HOST} >>/etc/hosts
              iptables -t nat -A OUTPUT -d 127.0.0.2 -p tcp --dport 443 -j REDIRECT --to-ports 8443"
         );
         let mut prepare = Command::new("/bin/sh");
