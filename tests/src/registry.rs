@@ -66,6 +66,32 @@ impl Request<'_> {
 }
 
 impl Client {
+    /// Pushes an index of two new platforms. Returns the digests of the index and of the platforms.
+    pub fn push_platforms(&self, repository: &str, tag: &str) -> [String; 3] {
+        let platforms = [Image::new(repository), Image::new(repository)];
+        let entries = platforms.each_ref().map(|image| {
+            self.push_blobs_of(image);
+            self.put_image(repository, &image.digest, &image.manifest);
+            content::descriptor(media_type::IMAGE, &image.manifest)
+        });
+        let index = content::json_bytes(&content::index(&entries));
+        self.put_manifest(repository, tag, media_type::INDEX, &index).assert_status(201);
+        let [first, second] = platforms.map(|image| image.digest);
+        [sha256(&index), first, second]
+    }
+
+    /// Whether the repository has this tag or digest. Shoal counts the request as a pull.
+    pub fn has_manifest(&self, repository: &str, reference: &str) -> bool {
+        let accept = [media_type::IMAGE, media_type::INDEX].join(", ");
+        let status = self
+            .head(format!("/v2/{repository}/manifests/{reference}"))
+            .header("accept", accept)
+            .send()
+            .status;
+        assert!(status == 200 || status == 404, "status {status} for {repository} {reference}");
+        status == 200
+    }
+
     /// Pushes a blob with one request and returns its digest. Panics unless the status is 201.
     pub fn push_blob(&self, repository: &str, bytes: &[u8]) -> String {
         let digest = sha256(bytes);

@@ -4,8 +4,10 @@
 
 mod caches;
 mod copies;
+mod exports;
 mod images;
 mod lifecycle;
+mod retention;
 
 use std::process::Output;
 

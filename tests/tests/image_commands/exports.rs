@@ -1,0 +1,190 @@
+//! Tests what exports delete in their targets, in which order they send, and what they do about failing images.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
+
+use tests::cluster::{CLUSTER_TIMEOUT, run_shoal};
+use tests::content::{descriptor, image, index, json_bytes, media_type, unique_bytes};
+use tests::mock_server::{MockServer, ReceivedRequest, respond};
+use tests::registry::Image;
+use tests::{Server, wait_until};
+
+use crate::{node, run};
+
+const JOB: &str = "export/000000000000/local/standby";
+
+fn export(node: &Server, target: &Server, flags: &[&str]) {
+    let (url, password) = (target.url(), target.file("password").display().to_string());
+    run(node, &["credential", "set", "standby", &url, "--login", "root", "--secret", &password]);
+    run(node, &[&["export", "set", "standby", &url, "--credential", "standby"], flags].concat());
+}
+
+/// Starts a registry that has nothing and accepts all, unless `fail` returns a status, and exports to it.
+fn export_to_mock(
+    node: &Server,
+    flags: &[&str],
+    fail: impl Fn(&ReceivedRequest) -> Option<&'static str> + Send + Sync + 'static,
+) -> MockServer {
+    let target = MockServer::start(move |request, stream| {
+        let status = match request.method.as_str() {
+            _ if request.target == "/v2/" => "200 OK",
+            "POST" | "PATCH" | "PUT" => fail(request).unwrap_or("202 Accepted"),
+            _ => fail(request).unwrap_or("404 Not Found"),
+        };
+        respond(stream, status, &[("Location", "/upload")], b"")
+    });
+    run(node, &[&["export", "set", "standby", &format!("http://{}", target.host())], flags].concat());
+    target
+}
+
+fn sent_tags(target: &MockServer, repository: &str) -> Vec<String> {
+    let prefix = format!("/v2/{repository}/manifests/");
+    let puts = target.requests().into_iter().filter(|request| request.method == "PUT");
+    puts.filter_map(|put| put.target.strip_prefix(&prefix).map(str::to_owned)).collect()
+}
+
+fn wait_for_export(node: &Server) {
+    wait_until("the export to be current", CLUSTER_TIMEOUT, || {
+        run(node, &["export", "list"]).contains("nothing waits")
+    });
+}
+
+fn status(node: &Server) -> String {
+    String::from_utf8_lossy(&run_shoal(node, &["status"]).stdout).into_owned()
+}
+
+fn push(registry: &Server, image: &Image, tag: &str) {
+    registry.root().push_blobs_of(image);
+    registry.root().put_image("app", tag, &image.manifest);
+}
+
+#[test]
+fn an_export_deletes_only_what_it_put_there_and_what_is_unchanged() {
+    let (target, node) = (node(), node());
+    let (here, there) = (node.root(), target.root());
+    export(&node, &target, &["--tag", "v*", "--deletes"]);
+    for (theirs, ours) in [("prod", "dev"), ("theirs", "v-ours"), ("v-both", "v-both")] {
+        push(&node, &there.push_image("app", theirs), ours);
+    }
+    let [_, listed] = ["v-moved", "v-listed"].map(|tag| here.push_image("app", tag));
+    let [promoted, plain] = ["v-promoted", "v-plain"].map(|tag| here.push_platforms("app", tag));
+    let signatures = [&promoted, &plain].map(|[index, ..]| format!("{}.sig", index.replace(':', "-")));
+    let [_, signature] = signatures.each_ref().map(|tag| here.push_image("app", tag).digest);
+    wait_for_export(&node);
+    there.push_image("app", "v-moved");
+    run(&target, &["image", "copy", "app:v-promoted", "app:stable"]);
+    let list = json_bytes(&index(&[descriptor(media_type::IMAGE, &listed.manifest)]));
+    there.put_manifest("app", "list", media_type::INDEX, &list).assert_status(201);
+
+    run(&node, &["repo", "delete", "app", "--yes"]);
+    wait_for_export(&node);
+    wait_until("platforms to follow their index", CLUSTER_TIMEOUT, || !status(&node).contains("standby"));
+    assert_eq!(there.tags("app"), ["list", "prod", &signatures[0], "stable", "theirs", "v-both", "v-moved"]);
+    assert!(promoted.iter().chain([&listed.digest]).all(|digest| there.has_manifest("app", digest)));
+    assert!(!plain.iter().chain([&signature]).any(|digest| there.has_manifest("app", digest)));
+}
+
+#[test]
+fn an_export_deletes_nothing_that_an_earlier_one_sent_or_that_it_sent_elsewhere() {
+    let (target, node) = (node(), node());
+    export(&node, &target, &["--deletes"]);
+    node.root().push_image("app", "earlier");
+    wait_for_export(&node);
+    run(&node, &["export", "remove", "standby"]);
+    export(&node, &target, &["--deletes", "--prefix", "mirror"]);
+    push(&target, &node.root().push_image("app", "elsewhere"), "elsewhere");
+    wait_for_export(&node);
+    export(&node, &target, &["--deletes"]);
+    run(&node, &["job", "run", JOB, "--wait"]);
+    run(&node, &["repo", "delete", "app", "--yes"]);
+    wait_for_export(&node);
+    assert_eq!(target.root().tags("app"), ["earlier", "elsewhere"]);
+}
+
+#[test]
+fn an_export_deletes_nothing_if_the_target_does_not_show_what_it_has() {
+    let (node, is_hidden) = (node(), Arc::new(AtomicBool::new(false)));
+    let hides = Arc::clone(&is_hidden);
+    let target =
+        export_to_mock(&node, &["--deletes"], move |_| hides.load(Relaxed).then_some("403 Forbidden"));
+    node.root().push_image("app", "v1");
+    wait_for_export(&node);
+    is_hidden.store(true, Relaxed);
+    run(&node, &["image", "delete", "app:v1", "--yes"]);
+    wait_for_export(&node);
+    assert!(target.requests().iter().all(|request| request.method != "DELETE"));
+    assert!(status(&node).contains("standby"));
+}
+
+#[test]
+fn images_arrive_in_the_order_of_their_pushes_although_the_first_is_slow() {
+    let node = node();
+    let target = export_to_mock(&node, &["--rate", "1MiB"], |_| None);
+    run(&node, &["job", "pause", JOB]);
+    let (root, large) = (node.root(), unique_bytes(1 << 20));
+    root.push_blob("app", &large);
+    let tags = ["v7", "v8", "v9", "v10", "v11", "v12"];
+    root.put_image("app", tags[0], &json_bytes(&image(&large, &[&large])));
+    for tag in &tags[1..] {
+        root.push_image("app", tag);
+    }
+    run(&node, &["job", "resume", JOB]);
+    wait_for_export(&node);
+    run(&node, &["job", "run", JOB, "--wait"]);
+    assert_eq!(sent_tags(&target, "app"), [tags, tags].concat());
+}
+
+#[test]
+fn a_platform_is_never_sent_twice_at_the_same_time() {
+    let (node, is_busy) = (node(), AtomicBool::new(false));
+    for tag in ["1", "2"] {
+        node.root().push_platforms("app", tag);
+    }
+    let has_overlapped = Arc::new(AtomicBool::new(false));
+    let overlaps = Arc::clone(&has_overlapped);
+    export_to_mock(&node, &[], move |request| {
+        if request.method == "PUT" && request.target.contains("/manifests/") {
+            overlaps.fetch_or(is_busy.swap(true, Relaxed), Relaxed);
+            // Time that the registry takes to store a manifest.
+            std::thread::sleep(std::time::Duration::from_millis(50));
+            is_busy.store(false, Relaxed);
+        }
+        None
+    });
+    let said = run(&node, &["job", "run", JOB, "--wait"]);
+    assert!(said.contains("6 images exported, 0 refused") && !has_overlapped.load(Relaxed), "{said}");
+}
+
+#[test]
+fn a_failing_image_stops_no_other_and_follows_by_itself() {
+    let (node, is_broken) = (node(), Arc::new(AtomicBool::new(true)));
+    let fails = Arc::clone(&is_broken);
+    let target = export_to_mock(&node, &[], move |request| {
+        (fails.load(Relaxed) && request.target.ends_with("/bad")).then_some("500 Internal Server Error")
+    });
+    for (repository, tag) in [("app", "bad"), ("app", "good"), ("other", "good")] {
+        node.root().push_image(repository, tag);
+    }
+    wait_for_export(&node);
+    assert!(["app", "other"].iter().all(|name| sent_tags(&target, name).contains(&"good".to_owned())));
+    assert!(status(&node).contains("standby"));
+    is_broken.store(false, Relaxed);
+    wait_until("the image to be sent again", CLUSTER_TIMEOUT, || !status(&node).contains("standby"));
+    assert_eq!(sent_tags(&target, "app").pop().as_deref(), Some("bad"));
+}
+
+#[test]
+fn a_missing_repository_is_a_problem_until_its_images_are_sent() {
+    let (node, is_missing) = (node(), Arc::new(AtomicBool::new(true)));
+    let lacks = Arc::clone(&is_missing);
+    let target = export_to_mock(&node, &[], move |_| lacks.load(Relaxed).then_some("404 Not Found"));
+    node.root().push_image("app", "v1");
+    wait_for_export(&node);
+    assert!(run(&node, &["export", "dead", "standby"]).contains("has no repository app"));
+    assert!(status(&node).contains(JOB));
+    is_missing.store(false, Relaxed);
+    run(&node, &["job", "run", JOB, "--wait"]);
+    assert_eq!(sent_tags(&target, "app"), ["v1"]);
+    assert!(!status(&node).contains("standby"));
+}

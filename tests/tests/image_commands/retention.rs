@@ -1,0 +1,172 @@
+//! Tests that lifecycle rules spare what is in use, and that deleted images come back whole. Rules that count days are
+//! tested in the suite `outside`.
+
+use serde_json::json;
+use tests::amazon::access_key;
+use tests::cluster::{CLUSTER_TIMEOUT, Cluster, run_shoal};
+use tests::console::{sign_in_at, submit};
+use tests::principal::write_file;
+use tests::signing_client::SigningClient;
+use tests::{Server, wait_until};
+
+use crate::{errors, json, node, refused, run};
+
+fn clean(node: &Server, repository: &str, rules: &[&str]) -> String {
+    run(node, &[&["lifecycle", "set", repository], rules].concat());
+    run(node, &["lifecycle", "run", repository, "--yes"])
+}
+
+#[test]
+fn a_release_only_loses_the_tag_of_its_pull_request_unless_a_document_of_ecr_decides() {
+    let node = node();
+    let root = node.root();
+    for repository in ["flags", "ecr"] {
+        let [released, ..] = ["pr-1", "pr-2", "pr-3"].map(|tag| root.push_image(repository, tag));
+        root.put_image(repository, "v1", &released.manifest);
+    }
+    let done = clean(&node, "flags", &["--tags", "pr-*", "--keep-last", "1"]);
+    assert!(done.contains("1 images deleted, 0 archived, 1 lost tags"), "{done}");
+    assert_eq!(root.tags("flags"), ["pr-3", "v1"]);
+    run(&node, &["image", "undo", "flags:pr-1"]);
+    run(&node, &["job", "run", "lifecycle/000000000000/local/flags", "--wait"]);
+    assert_eq!(root.tags("flags"), ["pr-3", "v1"]);
+
+    let policy = json!({"rules": [{"rulePriority": 1, "action": {"type": "expire"}, "selection":
+        {"tagStatus": "tagged", "tagPatternList": ["pr-*"], "countType": "imageCountMoreThan", "countNumber": 1}}]});
+    clean(&node, "ecr", &["--policy", &write_file(&node, "policy.json", &policy.to_string())]);
+    assert_eq!(root.tags("ecr"), ["pr-3"]);
+
+    let strict = json!({"name": "SHOAL_STRICT", "value": "ENABLED"});
+    SigningClient::new(&access_key(&node)).call(node.host(), "PutAccountSetting", &strict).assert_status(200);
+    let set = run_shoal(&node, &["lifecycle", "set", "flags", "--tags", "pr-*", "--keep-last", "1"]);
+    assert!(set.status.success() && errors(&set).contains("ECR's meaning"), "{set:?}");
+    assert_eq!(json(&node, &["lifecycle", "show", "flags"]), policy);
+}
+
+#[test]
+fn a_cache_keeps_the_images_that_were_used_last() {
+    let (mut upstream, node) = (node(), node());
+    let password = upstream.file("password").display().to_string();
+    run(
+        &node,
+        &[
+            "cache",
+            "add",
+            &upstream.url(),
+            "--prefix",
+            "other",
+            "--upstream-user",
+            "root",
+            "--upstream-password-file",
+            &password,
+        ],
+    );
+    let images = ["1", "2", "3"].map(|tag| upstream.root().push_image("app", tag));
+    for tag in ["1", "2", "3", "1"] {
+        node.root().get(format!("/v2/other/app/manifests/{tag}")).send().assert_status(200);
+    }
+    clean(&node, "other/app", &["--keep-last", "2"]);
+    upstream.kill();
+    let trash = run(&node, &["image", "trash", "other/app"]);
+    assert_eq!(images.map(|image| trash.contains(&image.digest)), [false, true, false]);
+    assert!(node.root().has_manifest("other/app", "1"));
+}
+
+#[test]
+fn a_pattern_covers_later_repositories_however_they_are_created() {
+    let node = node();
+    run(&node, &["lifecycle", "set", "team/prod/*", "--keep-last", "99", "--yes"]);
+    run(&node, &["lifecycle", "set", "team/*", "--keep-last", "5", "--yes"]);
+    for repository in ["team/pushed", "team/prod/app", "other"] {
+        node.root().push_image(repository, "v1");
+    }
+    run(&node, &["repo", "create", "team/created"]);
+    run(&node, &["image", "copy", "other:v1", "team/copied:v1"]);
+    let create = json!({"repositoryName": "team/ecr"});
+    SigningClient::new(&access_key(&node)).call(node.host(), "CreateRepository", &create).assert_status(200);
+    for (name, kept) in [("pushed", 5), ("created", 5), ("copied", 5), ("ecr", 5), ("prod/app", 99)] {
+        let shown = run(&node, &["lifecycle", "show", &format!("team/{name}")]);
+        assert!(shown.contains(&format!("keep the {kept} ")) && shown.contains("Next run"), "{shown}");
+    }
+    refused(&node, &["lifecycle", "show", "other"]);
+    assert!(run(&node, &["lifecycle", "show", "*"]).contains("New repositories like team/prod/*"));
+
+    run(&node, &["lifecycle", "remove", "team/*"]);
+    node.root().push_image("team/prod/last", "v1");
+    refused(&node, &["lifecycle", "show", "team/prod/last"]);
+}
+
+#[test]
+fn set_shows_the_rules_that_it_replaces() {
+    let node = node();
+    node.root().push_image("app", "v1");
+    let set = |rules: &[&str]| errors(&run_shoal(&node, &[&["lifecycle", "set", "app"], rules].concat()));
+    assert_eq!(set(&["--tags", "pr-*", "--keep-last", "5"]), "");
+    let said = set(&["--untagged-after", "7d"]);
+    assert!(said.contains("replaces") && said.contains("pr-*"), "{said}");
+    assert_eq!(set(&["--untagged-after", "7d"]), "");
+}
+
+#[test]
+fn a_pull_at_a_cut_off_edge_is_reported_after_a_crash() {
+    let mut cluster = Cluster::start(1);
+    cluster.nodes[0].root().push_image("app", "v1");
+    let mut edge = cluster.join_edge(&["--stale-tags"]);
+    wait_until("the edge to know the image", CLUSTER_TIMEOUT, || {
+        edge.root().get("/v2/app/tags/list").send().status == 200
+    });
+    let node = &mut cluster.nodes[0];
+    node.stop();
+    assert!(edge.root().has_manifest("app", "v1"));
+    wait_until("the pull to be saved", CLUSTER_TIMEOUT, || edge.data_dir().join("pulls.txt").exists());
+    edge.kill();
+    node.restart();
+    edge.restart();
+    wait_until("the cluster to know of the pull", CLUSTER_TIMEOUT, || {
+        json(node, &["image", "list", "app"])[0]["last_pulled_ms"].is_number()
+    });
+}
+
+#[test]
+fn a_quota_says_that_the_trash_holds_the_space_and_how_to_free_it() {
+    let node = node();
+    let image = node.root().push_image("app", "v1");
+    run(&node, &["quota", "set", "bytes-per-repository", "1KiB"]);
+    let upload = || node.root().post("/v2/app/blobs/uploads/").send();
+    assert!(!upload().assert_status(403).text().contains("trash"));
+    run(&node, &["image", "delete", "app:v1", "--yes"]);
+    assert!(upload().assert_status(403).text().contains("shoal image trash app"));
+    run(&node, &["image", "delete", &format!("app@{}", image.digest), "--permanent", "--yes"]);
+    upload().assert_status(202);
+}
+
+#[test]
+fn a_multi_platform_image_comes_back_whole_whichever_part_is_named() {
+    let node = node();
+    let root = node.root();
+    let [index, first, second] = root.push_platforms("app", "v1");
+    run(&node, &["image", "copy", "app:v1", "app:latest"]);
+    let signature = root.push_image("app", &format!("{}.sig", second.replace(':', "-"))).digest;
+    let (tags, browser) = (root.tags("app"), node.anonymous());
+    let cookie = sign_in_at(&browser, "root", node.password());
+    let page = browser.get("/repositories").header("cookie", &cookie).send().text();
+    let token = page.split(r#"name="token" value=""#).nth(1).and_then(|rest| rest.split('"').next());
+    let token = [("token", token.expect("the token of a form"))];
+    let check = |restore: &dyn Fn()| {
+        run(&node, &["image", "delete", &format!("app@{index}"), "--yes"]);
+        assert!(!root.has_manifest("app", &first));
+        restore();
+        assert_eq!(root.tags("app"), tags);
+        assert!(root.has_manifest("app", &first) && root.has_manifest("app", &second));
+    };
+    let in_console = |name: &str, fields: &[(&str, &str)]| {
+        submit(&browser, &format!("/repositories/{name}"), &cookie, &[fields, &token].concat())
+            .assert_status(200);
+    };
+    for name in [&index, &first, &signature].map(|digest| format!("app@{digest}")) {
+        check(&|| _ = run(&node, &["image", "undo", &name]));
+        check(&|| in_console(&name, &[("do", "restore")]));
+    }
+    check(&|| _ = run(&node, &["image", "undo", "app:v1"]));
+    check(&|| in_console("app:v1", &[("do", "put-back"), ("to", &index), ("current", "")]));
+}
