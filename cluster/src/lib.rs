@@ -18,6 +18,6 @@ pub use metadata::{
 pub use raft::FetchEntriesError;
 pub use raft::transport::{MAX_MESSAGE_BYTES, Member, NoPeers, Service, Transport, TransportError};
 pub use storage::{
-    BootstrapConfig, DirectoryError, DroppedBlob, OfflineState, Position, StateReader, StorageError,
-    bootstrap, position, release_ballast,
+    BootstrapConfig, DirectoryError, Diverged, DroppedBlob, OfflineState, Position, StateReader,
+    StorageError, bootstrap, position, release_ballast,
 };

@@ -31,6 +31,8 @@ pub struct NodeReport {
     pub network: NetworkReport,
     /// The limit of open files, if the node has recently reached it or come close.
     pub exhausted_file_limit: Option<u64>,
+    /// See [`crate::state_check::Comparison::DiffersFromLeader`].
+    pub differs_from_leader: bool,
 }
 
 /// Results of the probes that a node sends to full nodes.

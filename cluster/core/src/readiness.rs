@@ -46,9 +46,11 @@ pub enum MetadataState {
     NoQuorum,
     /// The disk of the node is full. The metadata changes again once there is space.
     DiskFull,
+    /// The state of the node differs from that of the leader, or of most voters.
+    Differs,
     /// The storage of the metadata has failed.
     Failed,
-    /// The task that keeps the metadata has panicked.
+    /// A task that keeps the metadata has ended by an internal error.
     Crashed,
 }
 
@@ -104,6 +106,10 @@ pub enum Obstacle {
         "this node cannot send data over TCP or UDP to the nodes that a push needs: `shoal status` names them"
     )]
     PeersUnreachable,
+    #[display(
+        "the metadata of this node differs from the leader's: use another node, and see `shoal status`"
+    )]
+    MetadataDiffers,
     #[display("the storage of the metadata failed: check the log and the disk, then restart the node")]
     MetadataFailed,
     #[display("the metadata stopped because of an internal error: restart the node")]
@@ -136,7 +142,7 @@ pub fn obstacles(facts: &NodeFacts) -> Vec<Obstacle> {
 pub fn push_obstacles(facts: &NodeFacts) -> Vec<Obstacle> {
     let stores_pushes = facts.edge.is_some_and(|edge| edge.stores_pushes);
     let metadata = match facts.metadata {
-        MetadataState::Current | MetadataState::DiskFull => None,
+        MetadataState::Current | MetadataState::DiskFull | MetadataState::Differs => None,
         MetadataState::NoQuorum if stores_pushes => None,
         MetadataState::NoQuorum => Some(Obstacle::NoQuorum),
         MetadataState::Failed => Some(Obstacle::MetadataFailed),
@@ -183,6 +189,7 @@ fn common_obstacles(facts: &NodeFacts) -> Vec<Obstacle> {
     obstacles.extend(facts.is_removed.then_some(Obstacle::Removed));
     obstacles.extend(facts.is_forming.then_some(Obstacle::Forming));
     obstacles.extend(volume);
+    obstacles.extend((facts.metadata == MetadataState::Differs).then_some(Obstacle::MetadataDiffers));
     obstacles
 }
 

@@ -55,6 +55,7 @@ fn each_fact_stops_what_it_must_and_nothing_else() {
         ),
         (metadata(MetadataState::DiskFull), [vec![DiskFull], vec![], vec![]]),
         (metadata(MetadataState::NoQuorum), [vec![NoQuorum], vec![], vec![]]),
+        (metadata(MetadataState::Differs), [vec![MetadataDiffers], vec![MetadataDiffers], vec![]]),
         (metadata(MetadataState::Failed), [vec![MetadataFailed], vec![], vec![]]),
         (metadata(MetadataState::Crashed), [vec![MetadataCrashed], vec![], vec![MetadataCrashed]]),
     ];

@@ -121,13 +121,40 @@ async fn a_panic_of_raft_is_noticed() {
     let metadata = Metadata::open(config(&dir), NoPeers, Start::Bootstrap).await.unwrap();
     assert!(!metadata.has_crashed() && !metadata.is_leader_disk_low());
     metadata.inner.group.raft.external_request(|_| panic!("a bug"));
+    wait_for_crash(&metadata).await;
+    assert!(metadata.read().await.is_err());
+}
+
+#[derive(Clone)]
+struct PanickingTransport;
+
+impl Transport for PanickingTransport {
+    async fn call(
+        &self,
+        _: &Member,
+        _: Service,
+        _: Vec<u8>,
+        _: Duration,
+    ) -> Result<Vec<u8>, crate::TransportError> {
+        panic!("a bug")
+    }
+}
+
+#[tokio::test]
+async fn a_panic_of_the_replication_to_one_node_is_noticed() {
+    let dir = TempDir::new().unwrap();
+    let metadata = Metadata::open(config(&dir), PanickingTransport, Start::Bootstrap).await.unwrap();
+    metadata.add_learner(Member { node: NodeId::new(2).unwrap(), address: String::new() }).await.unwrap();
+    wait_for_crash(&metadata).await;
+}
+
+async fn wait_for_crash(metadata: &Metadata) {
     let crashed = async {
         while !metadata.has_crashed() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
     tokio::time::timeout(TIMEOUT, crashed).await.expect("the crash is noticed");
-    assert!(metadata.read().await.is_err());
 }
 
 #[tokio::test]

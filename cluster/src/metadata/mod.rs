@@ -9,6 +9,7 @@
 //! - [`wait_until_applied`] waits until all nodes have applied an entry.
 //! - [`request_handler`] serves other nodes.
 //! - [`membership`] changes the Raft group.
+//! - [`state_check`] compares the state with those of other nodes.
 //!
 //! Public functions return boxed futures, so that Raft is compiled once, in this crate. The code of an `async fn` is
 //! compiled in each crate that awaits it.
@@ -28,6 +29,7 @@ mod read;
 mod repeats;
 mod request_handler;
 mod shutdown;
+mod state_check;
 mod status;
 mod transfer;
 mod unanswered;
@@ -51,7 +53,7 @@ pub use self::propose::ProposeError;
 pub use self::read::ReadError;
 pub use self::status::{PeerStatus, ReplicationProgress, Role, Status};
 use crate::raft;
-use crate::raft::transport::{Member, Service, Transport, TransportHandle};
+use crate::raft::transport::{Member, Service, Transport};
 use crate::storage::{DroppedBlob, LogStore, StateReader, StateStore};
 
 /// Handle to the cluster's metadata on this node. Clones share one Raft node.
@@ -71,6 +73,7 @@ struct Inner {
     membership_changer: membership::MembershipChanger,
     members: watch::Receiver<Members>,
     counters: Arc<status::Counters>,
+    check_results: Arc<parking_lot::Mutex<state_check::CheckResults>>,
     own_report: parking_lot::Mutex<cluster_core::node_report::NodeReport>,
     stop: CancellationToken,
     /// Tasks that end when `stop` is cancelled.
@@ -117,7 +120,7 @@ impl Metadata {
         transport: impl Transport,
         start: Start,
     ) -> Result<Self, OpenError> {
-        open::open(config, TransportHandle::new(transport), start).await
+        open::open(config, Arc::new(transport), start).await
     }
 
     /// Returns the reply to a request from the member `from`. Even invalid bytes get a reply, in bounded memory. It
@@ -161,8 +164,11 @@ impl Metadata {
     /// Returns a view of what this node has applied, which may be out of date.
     ///
     /// # Errors
-    /// [`ReadError::StorageFailed`].
+    /// [`ReadError::StorageFailed`], also if this node has [diverged](Metadata::diverged).
     pub fn read_local(&self) -> Result<StateReader, ReadError> {
+        if let Some(diverged) = self.diverged() {
+            return Err(ReadError::StorageFailed(Arc::new(diverged)));
+        }
         self.inner.state.reader().map_err(|error| ReadError::StorageFailed(Arc::new(error)))
     }
 

@@ -19,8 +19,15 @@ impl Metadata {
 }
 
 pub(super) fn to_wire(report: NodeReport) -> wire::NodeReport {
-    let NodeReport { disk, certificate, clock_seconds_ahead, fetches, network, exhausted_file_limit } =
-        report;
+    let NodeReport {
+        disk,
+        certificate,
+        clock_seconds_ahead,
+        fetches,
+        network,
+        exhausted_file_limit,
+        differs_from_leader,
+    } = report;
     let usage = |DiskUsage { used_bytes, available_bytes }| wire::DiskUsage { used_bytes, available_bytes };
     let fetch = |fetch: RunningFetch| wire::RunningFetch {
         digest: fetch.digest.to_bytes(),
@@ -42,6 +49,7 @@ pub(super) fn to_wire(report: NodeReport) -> wire::NodeReport {
         reached: network.reached.into_iter().map(NodeId::get).collect(),
         network_faults: network.faults.into_iter().map(fault_to_wire).collect(),
         exhausted_file_limit,
+        differs_from_leader,
     }
 }
 
@@ -55,6 +63,7 @@ pub(super) fn from_wire(report: wire::NodeReport) -> NodeReport {
         reached,
         network_faults,
         exhausted_file_limit,
+        differs_from_leader,
     } = report;
     let usage = |wire::DiskUsage { used_bytes, available_bytes }| DiskUsage { used_bytes, available_bytes };
     let fetch = |fetch: wire::RunningFetch| {
@@ -81,6 +90,7 @@ pub(super) fn from_wire(report: wire::NodeReport) -> NodeReport {
             faults: network_faults.into_iter().take(MAX_PROBED_NODES).filter_map(fault_from_wire).collect(),
         },
         exhausted_file_limit,
+        differs_from_leader,
     }
 }
 
@@ -120,6 +130,7 @@ mod tests {
         let report = NodeReport {
             network: NetworkReport { reached: [other].into(), faults: [(other, fault)].into() },
             exhausted_file_limit: Some(8),
+            differs_from_leader: true,
             disk: Some(DiskReport { free_bytes: 1, full_ms: Some(2), usage: DiskUsage::from_free(9, 1) }),
             certificate: Some(CertificateReport { expires_ms: 3, lacks_issuer: true }),
             clock_seconds_ahead: Some(-4),

@@ -10,7 +10,6 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use openraft::BasicNode;
 use openraft::error::Fatal;
-use openraft::storage::RaftLogStorage as _;
 use proto::identity::NodeId;
 use tokio::sync::{Mutex, watch};
 use tokio::task::JoinSet;
@@ -21,14 +20,15 @@ use super::leader::RaftContext;
 use super::low_disk::watch_free_space;
 use super::membership::{Members, MembershipChanger};
 use super::repeats::AcceptedRequests;
+use super::state_check::StateCheck;
 use super::{Inner, Metadata, ReadError, SharedError, membership, read, status};
 use crate::environment;
-use crate::raft::transport::TransportHandle;
+use crate::raft::transport::{DynTransport, TransportHandle};
 use crate::raft::{
     self, EdgeLogSender, ElectionTask, IncomingSnapshot, LeadershipTransfer, Network, Raft,
-    RaftRequestHandler,
+    RaftRequestHandler, RollbackGuard,
 };
-use crate::storage::{Directory, DirectoryError, LogStore, OutgoingSnapshot, ReleaseSupport};
+use crate::storage::{Directory, DirectoryError, Diverged, LogStore, OutgoingSnapshot, ReleaseSupport};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Start {
@@ -46,6 +46,8 @@ pub struct MetadataConfig {
     /// Directory of the metadata files, created if it is missing.
     pub dir: PathBuf,
     pub node: NodeId,
+    /// Identifies this start of the node, see [`cluster_core::incarnation`]. 0: other nodes do not check it.
+    pub incarnation: u64,
     /// Address at which other nodes reach this one. A new group of one stores it.
     pub address: String,
     /// Longest wait for a leader at the start.
@@ -71,6 +73,7 @@ impl MetadataConfig {
         Self {
             dir: dir.into(),
             node,
+            incarnation: 0,
             address: String::new(),
             start_timeout: Duration::from_secs(10),
             cache_bytes: 8 << 20,
@@ -86,6 +89,8 @@ impl MetadataConfig {
 pub enum OpenError {
     #[error(transparent)]
     Directory(#[from] DirectoryError),
+    #[error(transparent)]
+    Diverged(Diverged),
     #[error("{} belongs to node {found:x}: give each node a directory of its own", .dir.display())]
     OtherNode { dir: PathBuf, found: u64 },
     /// Raft cannot continue from its files, for example because of an entry from a newer release.
@@ -97,7 +102,7 @@ pub enum OpenError {
 
 pub(super) fn open(
     config: MetadataConfig,
-    transport: TransportHandle,
+    transport: Arc<dyn DynTransport>,
     start: Start,
 ) -> BoxFuture<'static, Result<Metadata, OpenError>> {
     async move {
@@ -128,7 +133,7 @@ pub(super) fn open(
 async fn start_raft(
     config: &MetadataConfig,
     directory: Directory,
-    transport: TransportHandle,
+    transport: Arc<dyn DynTransport>,
 ) -> Result<Metadata, OpenError> {
     let Directory { log, mut state } = directory;
     state.release = ReleaseSupport::new(config.levels);
@@ -136,6 +141,8 @@ async fn start_raft(
     if let Some(bytes) = reserve_bytes {
         state.space().set_reserve(bytes);
     }
+    let rollback_guard = Arc::new(RollbackGuard { incarnation: config.incarnation, state: state.clone() });
+    let transport = TransportHandle::new(transport, Arc::clone(&rollback_guard));
     let (outgoing, leadership_transfer) = (state.outgoing.clone(), LeadershipTransfer::default());
     let network = Network {
         transport: transport.clone(),
@@ -144,7 +151,7 @@ async fn start_raft(
         leadership_transfer: leadership_transfer.clone(),
     };
     let settings = raft::openraft_config(entries_per_snapshot, entries_kept);
-    let accepted_requests = Arc::new(AcceptedRequests::new(stored_term(&log).await?));
+    let accepted_requests = Arc::new(AcceptedRequests::new(log.vote().map_or(0, |vote| vote.leader_id.term)));
     let raft = Raft::new(node.get(), settings, network, log.clone(), state.clone()).await;
     let raft = raft.map_err(|error| OpenError::Failed(Arc::new(error)))?;
     let group = RaftContext {
@@ -156,17 +163,24 @@ async fn start_raft(
         accepted_requests,
         is_leader_disk_low: Arc::default(),
     };
-    let incoming = IncomingSnapshot::default();
-    let edge_log_sender = EdgeLogSender::new(node.get(), &transport, log.clone(), state.clone());
     let raft_handler = RaftRequestHandler {
         node: node.get(),
         state: state.clone(),
-        incoming: incoming.clone(),
+        rollback_guard,
+        incoming: IncomingSnapshot::default(),
         leadership_transfer,
-        edge_log_sender: edge_log_sender.clone(),
+        edge_log_sender: EdgeLogSender::new(node.get(), &transport, log, state),
     };
+    Ok(start_tasks(dir, group, raft_handler))
+}
+
+/// Starts the tasks that run beside Raft.
+fn start_tasks(dir: PathBuf, group: RaftContext, raft_handler: RaftRequestHandler) -> Metadata {
+    let RaftContext { node, raft, transport, state, .. } = group.clone();
+    let (log, outgoing) = (state.log.clone(), state.outgoing.clone());
+    let (incoming, edge_log_sender) = (raft_handler.incoming.clone(), raft_handler.edge_log_sender.clone());
     let mut election_tasks = JoinSet::new();
-    let elections = ElectionTask { node: node.get(), raft: raft.clone(), transport, log: log.clone() };
+    let elections = ElectionTask { node: node.get(), raft, transport, log: log.clone() };
     election_tasks.spawn(elections.run());
     let (sender, members) = watch::channel(Members::default());
     election_tasks.spawn(membership::watch_members(group.clone(), sender));
@@ -179,6 +193,15 @@ async fn start_raft(
     let batcher = Batcher { group: group.clone(), log: log.clone(), outgoing, nodes, counters: counted };
     let proposals = batcher.start(&mut tasks, stop.clone());
     tasks.spawn(watch_free_space(group.clone(), stop.clone()));
+    let check_results = Arc::default();
+    let check = StateCheck {
+        group: group.clone(),
+        members: members.clone(),
+        results: Arc::clone(&check_results),
+        dir: dir.clone(),
+        stop: stop.clone(),
+    };
+    tasks.spawn(check.run());
     let reads = read::start(group.clone(), &mut tasks, &stop);
     let membership_changer = MembershipChanger::new(group.clone());
     let inner = Inner {
@@ -192,18 +215,13 @@ async fn start_raft(
         membership_changer,
         members,
         counters,
+        check_results,
         own_report: Default::default(),
         stop,
         tasks: Mutex::new(tasks),
         election_tasks: Mutex::new(election_tasks),
     };
-    Ok(Metadata { inner: Arc::new(inner) })
-}
-
-/// Returns the term of the stored vote; 0 if there is none.
-async fn stored_term(log: &LogStore) -> Result<u64, OpenError> {
-    let vote = log.clone().read_vote().await.map_err(|error| OpenError::Failed(Arc::new(error)))?;
-    Ok(vote.map_or(0, |vote| vote.leader_id.term))
+    Metadata { inner: Arc::new(inner) }
 }
 
 /// Deletes snapshots whose transfer has stalled.
@@ -231,6 +249,9 @@ async fn delete_purged_files(log: LogStore, stop: CancellationToken) {
 
 fn open_directory(dir: PathBuf, node: NodeId, cache_bytes: usize) -> Result<Directory, OpenError> {
     let directory = Directory::open(&dir, cache_bytes)?;
+    if let Some(diverged) = Diverged::read(&dir)? {
+        return Err(OpenError::Diverged(diverged));
+    }
     match directory.log.owner() {
         None => directory.log.set_owner(node).map_err(DirectoryError::from)?,
         Some(owner) if owner == node.get() => {}

@@ -21,7 +21,7 @@ use super::leader::{Leader, RaftContext};
 use super::message::{ReplyKind, RequestKind};
 use super::{SharedError, Unavailable};
 use crate::raft::transport::Member;
-use crate::storage::StorageError;
+use crate::storage::{Storable, StorageError};
 
 /// Maximum number of readers that wait for the next round.
 const MAX_WAITING_READERS: usize = 4096;
@@ -125,7 +125,11 @@ async fn confirm_with_leader(
 ) -> Option<ReadIndexResult> {
     let timeout = deadline.saturating_duration_since(Instant::now()).min(READ_INDEX_TIMEOUT);
     let reply = group.call_leader(leader, RequestKind::ReadIndex(wire::ReadIndex {}), timeout).await;
-    let Ok(ReplyKind::ReadIndex(wire::ReadIndexReply { index, is_full })) = reply else { return None };
+    let Ok(ReplyKind::ReadIndex(wire::ReadIndexReply { index, is_full, entry })) = reply else { return None };
+    // This node has applied another entry at that index. It stops as soon as the leader sends its own.
+    if entry.and_then(Storable::from_wire).is_some_and(|entry| group.state.contradicts(entry)) {
+        return None;
+    }
     group.is_leader_disk_low.store(is_full, Ordering::Relaxed);
     let timeout = deadline.saturating_duration_since(Instant::now());
     let applied = group.raft.wait(Some(timeout)).applied_index_at_least(Some(index), "a read index").await;

@@ -15,6 +15,7 @@ use super::low_disk::has_low_disk;
 use super::message::{self, ReplyKind, RequestKind};
 use super::propose::{MAX_COMMANDS, PROPOSE_TIMEOUT, ProposalSource};
 use super::{Inner, ReadError, Unavailable, node_report, status};
+use crate::storage::Storable as _;
 
 /// Longest wait until this node and the edges that follow it have applied an entry that another node waits for.
 pub(super) const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(800);
@@ -97,7 +98,8 @@ async fn read_index(inner: &Inner) -> Result<ReplyKind, &'static str> {
     match inner.reads.confirm().await {
         Ok(index) => {
             let is_full = has_low_disk(&inner.group);
-            Ok(ReplyKind::ReadIndex(wire::ReadIndexReply { index, is_full }))
+            let entry = inner.log.log_id(index).map(|log_id| log_id.to_wire());
+            Ok(ReplyKind::ReadIndex(wire::ReadIndexReply { index, is_full, entry }))
         }
         Err(ReadError::Unavailable(Unavailable::Stopping)) => Ok(not_leader(inner)),
         Err(ReadError::Unavailable(_)) => Err("the leader has no quorum"),
@@ -143,5 +145,6 @@ fn status_reply(inner: &Inner, from: NodeId) -> ReplyKind {
             .map(|(edge, applied_index)| wire::EdgeProgress { edge: edge.get(), applied_index })
             .collect(),
         report: Some(node_report::to_wire(report)),
+        state_hash: inner.check_results.lock().newest_to_wire(),
     })
 }

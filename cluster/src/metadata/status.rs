@@ -9,16 +9,18 @@ use cluster_core::node_report::NodeReport;
 use cluster_core::state::StateResult;
 use cluster_core::state::totals::Totals;
 use futures::future::join_all;
-use openraft::ServerState;
+use openraft::error::Fatal;
+use openraft::{ServerState, StorageError};
 use proto::identity::NodeId;
 use proto::wire::raft as wire;
 
-use super::leader::Leader;
+use super::leader::{Leader, RaftContext};
 use super::membership::Members;
 use super::message::{self, ReplyKind, RequestKind};
 use super::{Inner, Metadata, node_report};
+use crate::raft;
 use crate::raft::transport::{Member, Service};
-use crate::storage::StateReader;
+use crate::storage::{Diverged, StateReader};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
@@ -49,6 +51,7 @@ pub struct Status {
     pub ready: bool,
     pub node: u64,
     pub role: Role,
+    /// `None` also if the last leader has been silent for longer than its lease.
     pub leader: Option<u64>,
     pub term: u64,
     /// Voters. While a membership change is under way, the old and the new ones.
@@ -60,6 +63,8 @@ pub struct Status {
     pub followers: Vec<ReplicationProgress>,
     pub last_log_index: u64,
     pub applied_index: u64,
+    /// Index at which a majority of the voters last had the same hash of the state as this node; 0: never since the start.
+    pub verified_index: u64,
     /// Index up to which the state is certainly on disk.
     pub snapshot_index: u64,
     /// Index up to which entries were purged from the log.
@@ -87,7 +92,7 @@ pub struct PeerStatus {
 pub(super) async fn member_statuses(inner: &Inner, timeout: Duration) -> BTreeMap<NodeId, PeerStatus> {
     let Members { members, edges, .. } = inner.members.borrow().clone();
     let peers = members.values().filter(|peer| peer.node != inner.group.node && !edges.contains(&peer.node));
-    let replies = join_all(peers.map(|peer| request_status(inner, peer, timeout))).await;
+    let replies = join_all(peers.map(|peer| request_status(&inner.group, peer, timeout))).await;
     let Status { term, last_log_index, applied_index, .. } = status(inner);
     let edge = |term, applied_index| PeerStatus {
         term,
@@ -116,13 +121,13 @@ pub(super) async fn member_statuses(inner: &Inner, timeout: Duration) -> BTreeMa
     statuses
 }
 
-async fn request_status(
-    inner: &Inner,
+pub(super) async fn request_status(
+    group: &RaftContext,
     peer: &Member,
     timeout: Duration,
 ) -> Option<(NodeId, wire::StatusReply)> {
     let request = message::encode_request(RequestKind::Status(wire::StatusRequest {}));
-    let reply = inner.group.transport.call(peer, Service::Metadata, request, timeout).await.ok()?;
+    let reply = group.transport.call(peer, Service::Metadata, request, timeout).await.ok()?;
     let Some(ReplyKind::Status(reply)) = message::decode_reply(&reply) else { return None };
     (reply.node == peer.node.get()).then_some((peer.node, reply))
 }
@@ -158,13 +163,30 @@ impl Metadata {
         self.inner.state.space().is_exhausted()
     }
 
-    /// Whether Raft's task has panicked. Only a restart of the process helps.
+    /// `Some`: the state of this node contradicts that of the cluster. It can no longer be read, Raft has stopped, and
+    /// the directory is refused at later starts.
+    pub fn diverged(&self) -> Option<Diverged> {
+        self.inner.state.divergence.get().cloned()
+    }
+
+    /// Whether this node and the leader have different hashes of the state, and no majority has shown yet which of them
+    /// is wrong.
+    pub fn differs_from_leader(&self) -> bool {
+        self.inner.check_results.lock().differs_from_leader
+    }
+
+    /// Whether one of Raft's tasks, or of those beside it, has ended by an internal error. Only a restart of the process
+    /// helps.
     pub fn has_crashed(&self) -> bool {
         let metrics = self.inner.group.raft.metrics();
         let has_ended = metrics.has_changed().is_err();
-        // Unless it panics, Raft's task stores an error in `running_state` before it ends.
-        let has_reason = metrics.borrow().running_state.is_err();
-        has_ended && !has_reason
+        let has_core_crashed = match metrics.borrow().running_state {
+            // Unless it panics, Raft's task stores an error here before it ends.
+            Ok(()) => has_ended,
+            Err(Fatal::Panicked | Fatal::StorageError(StorageError::Defensive { .. })) => true,
+            Err(Fatal::Stopped | Fatal::StorageError(StorageError::IO { .. })) => false,
+        };
+        has_core_crashed || self.inner.log.has_user_panicked()
     }
 }
 
@@ -198,6 +220,10 @@ pub(super) fn status(inner: &Inner) -> Status {
     let membership = metrics.membership_config.membership();
     let quorum = membership.get_joint_config().iter().map(|config| config.len() / 2 + 1).max();
     let can_write = !inner.state.space().is_exhausted() && !inner.stop.is_cancelled();
+    // Raft names the last leader until another one is elected, which needs a quorum.
+    let is_alive = |leader: &u64| {
+        metrics.running_state.is_ok() && (*leader == metrics.id || raft::hears_leader(&inner.group.transport))
+    };
     Status {
         ready: inner.group.leader() == Leader::ThisNode && can_write,
         node: metrics.id,
@@ -208,7 +234,7 @@ pub(super) fn status(inner: &Inner) -> Status {
             (_, ServerState::Candidate) => Role::Candidate,
             (_, ServerState::Learner) => Role::Learner,
         },
-        leader: metrics.current_leader,
+        leader: metrics.current_leader.filter(is_alive),
         term: metrics.current_term,
         voters: membership.voter_ids().collect(),
         learners: membership.learner_ids().collect(),
@@ -216,6 +242,7 @@ pub(super) fn status(inner: &Inner) -> Status {
         followers: others.map(progress).collect(),
         last_log_index,
         applied_index: index(metrics.last_applied),
+        verified_index: inner.check_results.lock().verified_index,
         snapshot_index: index(metrics.snapshot),
         purged_index: index(metrics.purged),
         log_bytes: inner.log.bytes(),

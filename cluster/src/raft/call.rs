@@ -17,6 +17,8 @@ pub(super) enum CallError {
     Refused(String),
     #[error("the reply is invalid")]
     InvalidReply,
+    #[error("the reply is ignored: {0}")]
+    Ignored(&'static str),
 }
 
 // Every error becomes `Unreachable`, since openraft retries the other kinds without a delay.
@@ -38,10 +40,16 @@ pub(super) async fn call(
     request: RequestKind,
     timeout: Duration,
 ) -> Result<ReplyKind, CallError> {
-    let reply = transport.call(to, Service::Raft, message::encode_request(request), timeout).await?;
-    match message::decode_reply(&reply) {
-        Some(ReplyKind::Refused(refused)) => Err(CallError::Refused(refused.reason)),
-        Some(reply) => Ok(reply),
-        None => Err(CallError::InvalidReply),
+    let guard = &transport.rollback_guard;
+    let request = message::encode_request(request, guard.incarnation);
+    let reply = transport.call(to, Service::Raft, request, timeout).await?;
+    let (reply, incarnation) = message::decode_reply(&reply).ok_or(CallError::InvalidReply)?;
+    guard.check_peer(to.node, incarnation).map_err(CallError::Ignored)?;
+    if let Some(vote) = message::vote_in(&reply) {
+        guard.check_vote(vote).map_err(CallError::Ignored)?;
+    }
+    match reply {
+        ReplyKind::Refused(refused) => Err(CallError::Refused(refused.reason)),
+        reply => Ok(reply),
     }
 }

@@ -108,7 +108,6 @@ impl EdgeLogSender {
         }
         // The connection of a removed node may last a little longer than its record.
         let record = self.state.node(edge).ok_or("the sender is not a node of this cluster")?;
-        self.edge_progress.record(edge, request.after.as_ref().map_or(0, |after| after.index));
         self.next_entries(raft, edge, record, request).await
     }
 
@@ -121,17 +120,27 @@ impl EdgeLogSender {
         request: wire::FollowRequest,
     ) -> Result<Kind, &'static str> {
         let after = message::optional_log_id(request.after).ok_or("the request is invalid")?;
+        self.edge_progress.record(edge, self.usable_base(after)?.map_or(0, |after| after.index));
         let applied = self.wait_for_entries(after).await;
         // A reply makes the edge believe that there is a leader.
         let vote = raft.server_metrics().borrow().vote;
         // Raft does not respond while the disk hangs.
         let has_leader =
             tokio::time::timeout(LEARNER_HEARTBEAT_INTERVAL, election::has_leader(raft, self.node)).await;
-        if !vote.committed || self.quorum_check.is_silent() || has_leader != Ok(true) {
+        if !vote.committed
+            || self.quorum_check.is_silent()
+            || self.state.divergence.get().is_some()
+            || has_leader != Ok(true)
+        {
             return Err(NO_LEADER);
         }
         if applied < after {
             return Err("this node is behind");
+        }
+        // Again, since this node may have been too far behind to tell.
+        let after = self.usable_base(after)?;
+        if after.is_none() && request.after.is_some() && request.received == 0 {
+            tracing::warn!(node.id = %edge, "an edge has entries that the cluster lost: it gets the whole state");
         }
         if !record.repositories.is_empty() && applied > after {
             return self.next_filtered_chunk(vote, edge, record, after, &request).await;
@@ -154,6 +163,16 @@ impl EdgeLogSender {
         let leader_commit = entries.last().map_or(after, |entry| Some(entry.log_id));
         let append = AppendEntriesRequest { vote, prev_log_id: after, entries, leader_commit };
         Ok(Kind::Entries(message::append_to_wire(&append)))
+    }
+
+    /// Returns `after`, or `None` if the cluster has lost that entry (see [`super::rollback`]), so that the edge needs the
+    /// whole state. Fails until that state has a higher index, since the log of the edge cannot go back.
+    fn usable_base(&self, after: Option<LogId<u64>>) -> Result<Option<LogId<u64>>, &'static str> {
+        match after.filter(|after| self.state.contradicts(*after)) {
+            None => Ok(after),
+            Some(lost) if self.state.applied_index() > Some(lost.index) => Ok(None),
+            Some(_) => Err("the edge has entries that the cluster lost"),
+        }
     }
 
     /// Waits for an entry later than `after`, for at most [`LEARNER_HEARTBEAT_INTERVAL`]. Returns the last entry that
@@ -214,6 +233,8 @@ impl EdgeLogSender {
         let outgoing = &self.state.outgoing;
         let (meta, file) = {
             let _guard = self.snapshot_lock.lock().await;
+            // A snapshot for other nodes can be older than an edge whose entries the cluster lost.
+            outgoing.clear_up_to(request.after.map(|after| after.index));
             let snapshot = self.state.clone().get_current_snapshot().await.map_err(|_| UNREADABLE)?;
             let snapshot = snapshot.ok_or("this node has no state yet")?;
             let meta = snapshot.meta.clone();

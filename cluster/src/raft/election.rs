@@ -260,6 +260,11 @@ pub(crate) fn was_led_lately(transport: &TransportHandle) -> bool {
     transport.quorum_check.last_leader_contact().is_some_and(|time| time.elapsed() <= RECENT)
 }
 
+/// Whether another node has been heard as the leader within the longest lease. Does not wait for Raft's task.
+pub(crate) fn hears_leader(transport: &TransportHandle) -> bool {
+    transport.quorum_check.last_leader_contact().is_some_and(|time| time.elapsed() <= LEARNER_LEASE)
+}
+
 /// Lets this node grant `ballot` during the lease of the current leader, which asked for this election.
 pub(super) async fn allow_transfer(raft: &Raft, ballot: &VoteRequest<u64>) {
     let Some(state) = ElectionState::read(raft).await else { return };

@@ -1,11 +1,15 @@
 //! Tests of when a voter starts an election, and of the leader it heard from.
 
 use super::*;
+use crate::raft::RollbackGuard;
 use crate::raft::transport::NoPeers;
+use crate::storage::Directory;
 
 #[tokio::test(start_paused = true)]
 async fn a_node_that_replies_but_does_not_lead_is_no_recent_leader() {
-    let transport = TransportHandle::new(NoPeers);
+    let dir = tempfile::tempdir().unwrap();
+    let guard = RollbackGuard { incarnation: 0, state: Directory::open(dir.path(), 1 << 20).unwrap().state };
+    let transport = TransportHandle::new(Arc::new(NoPeers), Arc::new(guard));
     transport.quorum_check.set_last_leader_contact(Some(Instant::now()));
     assert!(was_led_lately(&transport));
     tokio::time::advance(Duration::from_secs(6)).await;

@@ -27,16 +27,16 @@ const MAX_TERM_AND_INDEX: u64 = 1 << 56;
 /// Maximum length of a snapshot id, in bytes.
 const MAX_SNAPSHOT_ID_LEN: usize = 128;
 
-pub(crate) fn encode_request(kind: RequestKind) -> Vec<u8> {
-    wire::RaftRequest { version: VERSION, kind: Some(kind) }.encode_to_vec()
+pub(crate) fn encode_request(kind: RequestKind, incarnation: u64) -> Vec<u8> {
+    wire::RaftRequest { version: VERSION, kind: Some(kind), incarnation }.encode_to_vec()
 }
 
-pub(crate) fn encode_reply(kind: ReplyKind) -> Vec<u8> {
-    wire::RaftReply { kind: Some(kind) }.encode_to_vec()
+pub(crate) fn encode_reply(kind: ReplyKind, incarnation: u64) -> Vec<u8> {
+    wire::RaftReply { kind: Some(kind), incarnation }.encode_to_vec()
 }
 
-/// Decodes a request. `Err`: the reason why it is invalid.
-pub(crate) fn decode_request(bytes: &[u8]) -> Result<RequestKind, &'static str> {
+/// Decodes a request and the incarnation of its sender. `Err`: the reason why it is invalid.
+pub(crate) fn decode_request(bytes: &[u8]) -> Result<(RequestKind, u64), &'static str> {
     if bytes.len() > MAX_MESSAGE_BYTES {
         return Err("the request is too large");
     }
@@ -44,12 +44,24 @@ pub(crate) fn decode_request(bytes: &[u8]) -> Result<RequestKind, &'static str> 
     if request.version != VERSION {
         return Err("the request has a version that this release does not know");
     }
-    request.kind.ok_or("the request is of a kind that this release does not know")
+    let kind = request.kind.ok_or("the request is of a kind that this release does not know")?;
+    Ok((kind, request.incarnation))
 }
 
-/// Decodes a reply. `None`: the bytes are not a valid reply.
-pub(crate) fn decode_reply(bytes: &[u8]) -> Option<ReplyKind> {
-    wire::RaftReply::decode(bytes).ok()?.kind
+/// Decodes a reply and the incarnation of its sender. `None`: the bytes are not a valid reply.
+pub(crate) fn decode_reply(bytes: &[u8]) -> Option<(ReplyKind, u64)> {
+    let reply = wire::RaftReply::decode(bytes).ok()?;
+    Some((reply.kind?, reply.incarnation))
+}
+
+/// Returns the vote of the node that replied, if the reply has a valid one.
+pub(super) fn vote_in(reply: &ReplyKind) -> Option<Vote<u64>> {
+    vote_from_wire(match reply {
+        ReplyKind::Append(wire::Appended { outcome: Some(Outcome::HigherVote(vote)) }) => *vote,
+        ReplyKind::Vote(reply) => reply.vote?,
+        ReplyKind::SnapshotChunk(reply) => reply.vote?,
+        _ => return None,
+    })
 }
 
 pub(crate) fn append_to_wire(request: &AppendEntriesRequest<TypeConfig>) -> wire::Append {

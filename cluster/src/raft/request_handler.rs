@@ -4,6 +4,8 @@
 //! is a leader, a node that is not a voter cannot raise the term. All requests of edges are refused. The transport
 //! decides which nodes are members.
 
+use std::sync::Arc;
+
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest};
 use proto::identity::NodeId;
 use proto::wire::raft as wire;
@@ -12,6 +14,7 @@ use super::config::Raft;
 use super::edge_log_sender::EdgeLogSender;
 use super::election::{self, LeadershipTransfer};
 use super::message::{self, ElectionReason, ReplyKind, RequestKind};
+use super::rollback::RollbackGuard;
 use super::snapshot_receiver::IncomingSnapshot;
 use crate::storage::{StateStore, TypeConfig};
 
@@ -19,6 +22,7 @@ use crate::storage::{StateStore, TypeConfig};
 pub(crate) struct RaftRequestHandler {
     pub(crate) node: u64,
     pub(crate) state: StateStore,
+    pub(crate) rollback_guard: Arc<RollbackGuard>,
     pub(crate) incoming: IncomingSnapshot,
     pub(crate) leadership_transfer: LeadershipTransfer,
     pub(crate) edge_log_sender: EdgeLogSender,
@@ -40,13 +44,17 @@ impl RaftRequestHandler {
         let reply = match message::decode_request(request) {
             // An edge only follows: even with a stolen key it must not unseat a leader or become one.
             Ok(_) if self.state.is_edge(from) => Err(SENDER_IS_EDGE),
-            Ok(kind) => self.dispatch(raft, from.get(), kind).await,
+            Ok((kind, incarnation)) => match self.rollback_guard.check_peer(from, incarnation) {
+                Ok(()) => self.dispatch(raft, from.get(), kind).await,
+                Err(reason) => Err(reason),
+            },
             Err(reason) => Err(reason),
         };
-        message::encode_reply(reply.unwrap_or_else(|reason| {
+        let reply = reply.unwrap_or_else(|reason| {
             tracing::debug!(node.id = %from, reason, "refused a Raft request");
             ReplyKind::Refused(wire::Refused { reason: reason.to_owned() })
-        }))
+        });
+        message::encode_reply(reply, self.rollback_guard.incarnation)
     }
 
     async fn dispatch(&self, raft: &Raft, from: u64, kind: RequestKind) -> ReplyResult {
@@ -69,6 +77,7 @@ impl RaftRequestHandler {
                 let (chunk, data) = message::chunk_from_wire(chunk).ok_or(INVALID_REQUEST)?;
                 check_sender(from, chunk.vote.leader_id.node_id)?;
                 self.check_may_lead(raft, from).await?;
+                self.rollback_guard.check_log_ids(chunk.vote, chunk.meta.last_log_id)?;
                 let reply = self.incoming.receive_chunk(raft, &self.state, chunk, data).await?;
                 Ok(ReplyKind::SnapshotChunk(reply))
             }
@@ -90,6 +99,7 @@ impl RaftRequestHandler {
             return Err(INVALID_REQUEST);
         }
         self.check_may_lead(raft, from).await?;
+        self.rollback_guard.check_append(&request).await?;
         let response = self.append_to_log(raft, request).await?;
         Ok(ReplyKind::Append(message::appended_to_wire(&response)))
     }

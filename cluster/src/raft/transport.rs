@@ -14,6 +14,7 @@ use proto::identity::NodeId;
 use tokio::time::Instant;
 
 use super::check_quorum::QuorumCheck;
+use super::rollback::RollbackGuard;
 
 /// Maximum size of a request and of a reply, in bytes.
 pub const MAX_MESSAGE_BYTES: usize = 16 << 20;
@@ -79,7 +80,7 @@ impl Transport for NoPeers {
 
 type Reply<'a> = BoxFuture<'a, Result<Vec<u8>, TransportError>>;
 
-trait DynTransport: Send + Sync {
+pub(crate) trait DynTransport: Send + Sync {
     fn call<'a>(&'a self, to: &'a Member, service: Service, request: Vec<u8>, timeout: Duration)
     -> Reply<'a>;
 }
@@ -101,11 +102,12 @@ impl<T: Transport> DynTransport for T {
 pub(crate) struct TransportHandle {
     transport: Arc<dyn DynTransport>,
     pub(super) quorum_check: QuorumCheck,
+    pub(super) rollback_guard: Arc<RollbackGuard>,
 }
 
 impl TransportHandle {
-    pub(crate) fn new(transport: impl Transport) -> Self {
-        Self { transport: Arc::new(transport), quorum_check: QuorumCheck::default() }
+    pub(crate) fn new(transport: Arc<dyn DynTransport>, rollback_guard: Arc<RollbackGuard>) -> Self {
+        Self { transport, quorum_check: QuorumCheck::default(), rollback_guard }
     }
 
     /// Like [`Transport::call`], but enforces the timeout for every implementation.

@@ -1,8 +1,8 @@
 //! Applies a log entry to the state.
 
 use cluster_core::command::{Batch, Response};
-use cluster_core::state;
 use cluster_core::view::{StagedView, View, ViewMut};
+use cluster_core::{state, state_check};
 use openraft::{Entry, EntryPayload, StorageIOError, StoredMembership};
 
 use super::apply_notifier::Effects;
@@ -12,14 +12,22 @@ use super::position::{APPLIED, MEMBERSHIP};
 use super::release::ReleaseSupport;
 use super::type_config::TypeConfig;
 
-/// Returns the responses to the commands of the entry, and the effects to notify receivers of.
+#[derive(Debug, Default)]
+pub(super) struct AppliedEntry {
+    /// Response to each command.
+    pub(super) responses: Vec<Response>,
+    pub(super) effects: Effects,
+    /// Whether nodes compare their states after this entry.
+    pub(super) is_checkpoint: bool,
+}
+
 pub(super) fn apply_entry(
     staged: &mut StagedView<impl View<Error = StorageError>>,
     release: &ReleaseSupport,
     entry: Entry<TypeConfig>,
-) -> Result<(Vec<Response>, Effects), StorageIOError<u64>> {
+) -> Result<AppliedEntry, StorageIOError<u64>> {
     let log_id = entry.log_id;
-    let mut applied = (Vec::new(), Effects::default());
+    let mut applied = AppliedEntry::default();
     match entry.payload {
         EntryPayload::Blank => {}
         EntryPayload::Membership(membership) => {
@@ -29,11 +37,13 @@ pub(super) fn apply_entry(
             let (level, batch) = Batch::decode_entry(release.levels, &encoded.0)
                 .inspect_err(|error| release.record_unsupported(log_id.index, error))
                 .map_err(|error| StorageIOError::apply(log_id, &error))?;
+            let is_checkpoint = state_check::is_checkpoint(staged, &batch)
+                .map_err(|error| StorageIOError::apply(log_id, &error))?;
             let possible_effects = Effects::possible(&batch);
             let responses = state::apply_entry(staged, log_id.index, level, batch)
                 .map_err(|error| StorageIOError::apply(log_id, &error))?;
             let effects = possible_effects.confirmed(&responses);
-            applied = (responses, effects);
+            applied = AppliedEntry { responses, effects, is_checkpoint };
         }
     }
     staged.put(APPLIED.to_vec(), log_id.encode());

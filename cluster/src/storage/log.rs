@@ -3,6 +3,7 @@
 //! Each change is appended to the [`Segments`] as a [`Record`]. [`EntryTable`] is the result of all records, in memory.
 //! All records are read at the start, so that a node with a damaged or incomplete log never answers a request.
 
+mod conflict;
 mod disk_sync;
 mod entry_table;
 mod frame;
@@ -35,6 +36,7 @@ use super::disk_space::DiskSpace;
 use super::encoding::Storable;
 use super::engine::{Durability, Engine};
 use super::error::StorageError;
+use super::panic_flag::PanicFlag;
 use super::position::applied_index;
 use super::snapshot_transfer::InstallStatus;
 use super::type_config::TypeConfig;
@@ -58,6 +60,7 @@ pub(crate) struct LogStore {
     durable_state_end: Arc<AtomicU64>,
     /// Notified after each purge.
     purges: Arc<Notify>,
+    panic_flag: PanicFlag,
 }
 
 /// Time at which a record must be on disk.
@@ -101,12 +104,23 @@ impl LogStore {
             syncs_before_apply: Arc::default(),
             durable_state_end: Arc::default(),
             purges: Arc::default(),
+            panic_flag: PanicFlag::default(),
         })
     }
 
     /// Disk of the log and the state.
     pub(crate) fn space(&self) -> &DiskSpace {
         &self.state.space
+    }
+
+    /// Whether a task that used this log has panicked.
+    pub(crate) fn has_user_panicked(&self) -> bool {
+        self.panic_flag.is_set()
+    }
+
+    /// Newest vote that this node has given or accepted.
+    pub(crate) fn vote(&self) -> Option<Vote<u64>> {
+        self.head().vote
     }
 
     /// Id of the node that the log belongs to; `None` in a new log.

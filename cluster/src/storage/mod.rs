@@ -5,6 +5,7 @@
 //! log/         the Raft log and vote; synced before the node acts on a write
 //! state.db     the replicated state; after a crash it may lack the last entries, which are applied again
 //! snapshot/    snapshots that are being sent or received; emptied at the start
+//! DIVERGED     says how the state differs from that of the cluster; no node starts with this file
 //! ballast      takes up space that the node needs when other programs fill the disk
 //! ```
 //!
@@ -20,8 +21,10 @@ mod apply;
 mod apply_notifier;
 mod awaited_commands;
 mod blocking;
+mod checkpoint;
 mod directory;
 mod disk_space;
+mod divergence;
 pub(crate) mod encoding;
 mod engine;
 mod error;
@@ -30,6 +33,7 @@ mod filtered_snapshot;
 mod kept_totals;
 mod log;
 mod offline;
+mod panic_flag;
 mod position;
 mod release;
 mod snapshot;
@@ -42,9 +46,11 @@ mod type_config;
 
 pub use self::apply_notifier::DroppedBlob;
 pub(crate) use self::awaited_commands::{AwaitedGuard, CommandOutcome};
+pub(crate) use self::checkpoint::CheckpointHash;
 pub(crate) use self::directory::Directory;
 pub use self::directory::DirectoryError;
 pub use self::disk_space::release_ballast;
+pub use self::divergence::Diverged;
 pub(crate) use self::encoding::{EncodedBatch, Storable};
 pub use self::engine::Reader as StateReader;
 pub use self::error::StorageError;

@@ -79,6 +79,11 @@ impl OutgoingSnapshot {
         *self.sent.lock() = None;
     }
 
+    /// Deletes the snapshot unless it has an entry after `index`.
+    pub(crate) fn clear_up_to(&self, index: Option<u64>) {
+        self.sent.lock().take_if(|sent| sent.meta.last_log_id.map(|last| last.index) <= index);
+    }
+
     /// Deletes the snapshot if it has been idle for too long.
     pub(crate) fn expire(&self) {
         self.sent.lock().take_if(|sent| sent.used.elapsed() > TRANSFER_TTL);

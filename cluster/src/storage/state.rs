@@ -16,7 +16,9 @@ use proto::identity::NodeId;
 use super::apply::apply_entry;
 use super::apply_notifier::{ApplyNotifier, Effects};
 use super::awaited_commands::{AppliedCommand, AwaitedCommands};
+use super::checkpoint::Checkpoints;
 use super::disk_space::DiskSpace;
+use super::divergence::Divergence;
 use super::engine::{Durability, Engine, OtherKeys, Reader};
 use super::error::StorageError;
 use super::filtered_snapshot::{self, ChangedKeys};
@@ -34,11 +36,14 @@ const MAX_BATCH_BYTES: usize = 16 << 20;
 /// Clones share the storage engine.
 #[derive(Clone, Debug)]
 pub(crate) struct StateStore {
+    /// Dropped before the engine, since it may have a view.
+    pub(crate) checkpoints: Checkpoints,
     engine: Arc<Engine>,
     snapshots: PathBuf,
     pub(crate) outgoing: OutgoingSnapshot,
     pub(crate) installing: InstallStatus,
-    pub(super) log: LogStore,
+    pub(crate) log: LogStore,
+    pub(crate) divergence: Divergence,
     pub(crate) release: ReleaseSupport,
     pub(crate) apply_notifier: ApplyNotifier,
     pub(crate) awaited_commands: AwaitedCommands,
@@ -63,8 +68,10 @@ impl StateStore {
         log.record_durable_state(applied);
         let (apply_notifier, changed_keys) = (ApplyNotifier::new(applied), ChangedKeys::new(applied));
         Ok(Self {
+            checkpoints: Checkpoints::default(),
             engine,
             log,
+            divergence: Divergence::default(),
             snapshots,
             outgoing,
             installing,
@@ -108,6 +115,12 @@ impl StateStore {
     /// Index of the last applied entry. `None` also if it cannot be read; `Directory::open` fails in that case.
     pub(crate) fn applied_index(&self) -> Option<u64> {
         applied_index(&self.engine)
+    }
+
+    /// Whether a log with the entry `other` certainly lacks an entry that this node has applied, or is about to.
+    pub(crate) fn contradicts(&self, other: LogId<u64>) -> bool {
+        let applied = *self.apply_notifier.applied().borrow();
+        self.log.contradicts(applied, other)
     }
 
     /// Creates an empty file for a snapshot that is about to arrive. Blocks.
@@ -180,13 +193,18 @@ impl StateStore {
             }
             last = Some(entry.log_id);
             let (index, found) = (entry.log_id.index, self.awaited_commands.find_in(&entry));
-            let (entry_responses, entry_effects) = apply_entry(&mut staged, &self.release, entry)?;
+            let applied = apply_entry(&mut staged, &self.release, entry)?;
             awaited.extend(found.into_iter().filter_map(|(position, id)| {
-                let response = entry_responses.get(position)?.clone();
+                let response = applied.responses.get(position)?.clone();
                 Some(AppliedCommand { id, index, response })
             }));
-            responses.push(entry_responses);
-            effects.extend(entry_effects);
+            responses.push(applied.responses);
+            effects.extend(applied.effects);
+            if applied.is_checkpoint {
+                self.write(staged, last, Durability::Later)?;
+                self.checkpoints.offer(self.reader().map_err(write_error)?);
+                (staged, staged_bytes) = (stage()?, 0);
+            }
         }
         self.write(staged, last, durability)?;
         // Before the notification, so that its receivers know the outcomes of all entries up to `last`.

@@ -29,6 +29,7 @@ use std::io::{self, Read, Seek, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
+use cluster_core::incarnation::RANDOM_BITS;
 use rustix::fs::FlockOperation;
 
 pub use error::DataDirError;
@@ -44,8 +45,6 @@ const NEW_DISK_FILE: &str = "new-disk";
 const SUPERSEDED_FILE: &str = "superseded";
 const MEMBER_FILE: &str = "member";
 const FORMING_FILE: &str = "forming";
-/// Number of low bits of an incarnation that are random. The higher bits are the start count.
-pub const RANDOM_BITS: u32 = 24;
 
 /// A data directory, locked while this value lives.
 #[derive(Debug)]

@@ -284,6 +284,11 @@ fn raft_metrics(metadata: &Metadata, facts: &NodeFacts) -> Vec<ObservableMetric>
         gauge("raft_last_log_index", "Index of the last log entry", raft.last_log_index),
         gauge("raft_applied_index", "Index of the last applied entry", raft.applied_index),
         gauge("raft_snapshot_index", "Index of the last entry in a snapshot", raft.snapshot_index),
+        gauge(
+            "raft_verified_index",
+            "Last entry after which most voters had the same state as this node",
+            raft.verified_index,
+        ),
         gauge("raft_ready", "1 while writes are possible", u64::from(can_write)),
         counter("raft_entries", "Entries proposed", raft.entries_proposed),
         counter("raft_commands", "Commands proposed", raft.commands_proposed),

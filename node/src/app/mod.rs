@@ -170,8 +170,11 @@ async fn open_metadata(
     transport: PeerTransport,
     start: Start,
 ) -> Result<Metadata> {
-    let settings =
-        MetadataConfig { address: own_address.to_string(), ..MetadataConfig::new(data.metadata(), node) };
+    let settings = MetadataConfig {
+        address: own_address.to_string(),
+        incarnation: data.incarnation(),
+        ..MetadataConfig::new(data.metadata(), node)
+    };
     let peers = transport.peers.clone();
     let metadata = Metadata::open(settings, transport, start).await?;
     transport::serve(&peers, &metadata);

@@ -53,6 +53,7 @@ impl NodeReporter {
                 fetches: self.running_fetches(),
                 network: network::report(&self.registry),
                 exhausted_file_limit: open_files::exhausted_limit(),
+                differs_from_leader: self.registry.metadata.differs_from_leader(),
             });
             if stop.run_until_cancelled(tokio::time::sleep(POLL_INTERVAL)).await.is_none() {
                 return;

@@ -82,7 +82,7 @@ impl ProblemMonitor {
         if node.is_removed || node.is_stopping {
             return Ok(());
         }
-        let has_quorum = node.metadata == MetadataState::Current;
+        let has_quorum = matches!(node.metadata, MetadataState::Current | MetadataState::Differs);
         let facts = self.facts(&statuses, has_quorum, &self.counts().await?)?;
         let changes = self.history.lock().update(find_problems(&facts), facts.now_ms);
         self.update_metrics();

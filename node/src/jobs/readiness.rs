@@ -124,6 +124,9 @@ impl ReadinessMonitor {
         if metadata.has_crashed() {
             return MetadataState::Crashed;
         }
+        if metadata.diverged().is_some() {
+            return MetadataState::Differs;
+        }
         if metadata.waits_for_space() {
             return MetadataState::DiskFull;
         }
@@ -137,6 +140,7 @@ impl ReadinessMonitor {
             };
         }
         match metadata.wait_until_current().await {
+            Ok(()) if metadata.differs_from_leader() => MetadataState::Differs,
             Ok(()) => MetadataState::Current,
             Err(ReadError::Unavailable(_)) => MetadataState::NoQuorum,
             Err(ReadError::StorageFailed(_)) => MetadataState::Failed,

@@ -11,16 +11,17 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use cluster::Metadata;
+use cluster::{Diverged, Metadata};
 use cluster_core::command::node::{DiskState, NodeInfo, UpdateNode};
 use cluster_core::command::{Command, NodeCommand, Response};
 use cluster_core::format_level::SupportedLevels;
+use cluster_core::incarnation::{is_outdated, start_count};
 use cluster_core::state;
 use proto::identity::NodeId;
 use tokio_util::sync::CancellationToken;
 
 use node_core::adapters::address_gossip::{AddressGossip, GossipResult};
-use node_core::data_dir::{RANDOM_BITS, mark_removed};
+use node_core::data_dir::mark_removed;
 
 /// Time between checks whether another start has replaced this one.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -48,6 +49,8 @@ pub(crate) enum StopReason {
     /// would differ from that of the others.
     #[error("{0}; this node stops before this entry, and continues with it after the upgrade")]
     NewerEntry(String),
+    #[error(transparent)]
+    Diverged(Diverged),
     #[error(
         "this node was removed from the cluster: stop it for good, or let it join as a new node, with an empty data \
          directory and a token of `shoal join-token create`"
@@ -81,6 +84,9 @@ impl Registration {
         loop {
             if let Some(entry) = self.metadata.unsupported_entry() {
                 return self.stop_process(StopReason::NewerEntry(entry), &stop);
+            }
+            if let Some(diverged) = self.metadata.diverged() {
+                return self.stop_process(StopReason::Diverged(diverged), &stop);
             }
             let gossip = self.address_gossip.run_round().await;
             if self.is_replaced(gossip) {
@@ -191,12 +197,13 @@ impl Registration {
 /// that the data directory has not counted, or if another process has `reported` a higher count to a voter. Each start
 /// of a node has a higher count than all earlier ones.
 fn is_superseded(own: u64, registered: u64, reported: u64) -> bool {
-    let count = |incarnation: u64| incarnation >> RANDOM_BITS;
-    (registered != own && count(registered) >= count(own)) || count(reported) > count(own)
+    is_outdated(own, registered) || start_count(reported) > start_count(own)
 }
 
 #[cfg(test)]
 mod tests {
+    use cluster_core::incarnation::RANDOM_BITS;
+
     use super::*;
 
     #[test]

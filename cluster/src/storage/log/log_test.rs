@@ -192,3 +192,32 @@ fn only_the_leader_that_a_node_is_may_go_ahead_of_its_disk() {
         assert_eq!(is_leading(log_id(3, 0)), expected, "{vote:?}");
     }
 }
+
+#[test]
+fn only_committed_entries_can_be_contradicted() {
+    let test = TestLogDir::new();
+    let log = test.open().unwrap();
+    let entries: Vec<_> = (0..).zip([1, 2, 2, 4, 4]).map(|(index, term)| entry(term, index, 1)).collect();
+    log.write_blocking(&entries, SyncMode::Now).unwrap();
+    assert!(!log.contradicts(None, log_id(9, 0)), "nothing is committed");
+    log.write_blocking(&[Record::Committed(log_id(4, 3)), Record::Purged(log_id(2, 1))], SyncMode::Now)
+        .unwrap();
+    for (term, index) in [(1, 0), (2, 1), (2, 2), (4, 3), (5, 4), (4, 9)] {
+        assert!(!log.contradicts(None, log_id(term, index)), "term {term} at {index}");
+    }
+    for (term, index) in [(3, 0), (1, 1), (3, 2), (5, 3), (3, 3), (3, 9)] {
+        assert!(log.contradicts(None, log_id(term, index)), "term {term} at {index}");
+    }
+    assert!(!log.contradicts(Some(log_id(5, 9)), log_id(5, 4)), "a snapshot has replaced entry 4");
+}
+
+#[tokio::test]
+async fn an_entry_with_a_known_id_and_another_content_is_noticed() {
+    let test = TestLogDir::new();
+    let log = test.open().unwrap();
+    log.write_blocking(&[entry(1, 0, 5), entry(1, 1, 5)], SyncMode::Now).unwrap();
+    for (term, size, expected) in [(1, 5, None), (2, 6, None), (1, 6, Some(1))] {
+        let Record::Entry(sent) = entry(term, 1, size) else { unreachable!() };
+        assert_eq!(log.first_rewritten(&[sent]).await, expected);
+    }
+}

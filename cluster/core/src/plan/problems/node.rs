@@ -22,6 +22,7 @@ pub(super) fn node_problems(node: &ObservedNode, facts: &ClusterFacts) -> Vec<Pr
     let now_ms = facts.now_ms;
     let problems = [
         node_away(node, facts),
+        different_metadata(node),
         too_many_open_files(node),
         disk_filling(node, now_ms),
         clock_apart(node, facts),
@@ -59,6 +60,18 @@ fn node_away(node: &ObservedNode, facts: &ClusterFacts) -> Option<Problem> {
         effect: effect.to_owned(),
         remedy: format!("If it runs, let UDP and TCP pass to {}. {remedy}", node.address_list()),
         command,
+    })
+}
+
+fn different_metadata(node: &ObservedNode) -> Option<Problem> {
+    node.report.differs_from_leader.then(|| Problem {
+        kind: ProblemKind::DifferentMetadata,
+        subject: Some(node.node.to_string()),
+        since_ms: None,
+        summary: format!("node {} has other metadata than the leader", node.node),
+        effect: "It is not ready for clients. Either of the two may be wrong.".to_owned(),
+        remedy: "Start all voters, so that a majority decides. If all of them run, replace this node. They are listed by:".to_owned(),
+        command: "shoal node list".to_owned(),
     })
 }
 

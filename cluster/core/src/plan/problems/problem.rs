@@ -8,6 +8,7 @@ const HOUR_MS: u64 = 60 * 60 * 1000;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ProblemKind {
     NoQuorum,
+    DifferentMetadata,
     DamagedBlobs,
     NodeAway,
     NetworkBlocked,
@@ -26,8 +27,9 @@ pub enum ProblemKind {
 }
 
 impl ProblemKind {
-    pub const ALL: [Self; 16] = [
+    pub const ALL: [Self; 17] = [
         Self::NoQuorum,
+        Self::DifferentMetadata,
         Self::DamagedBlobs,
         Self::NodeAway,
         Self::NetworkBlocked,
@@ -49,6 +51,7 @@ impl ProblemKind {
     pub fn as_str(self) -> &'static str {
         match self {
             Self::NoQuorum => "no-quorum",
+            Self::DifferentMetadata => "different-metadata",
             Self::DamagedBlobs => "damaged-blobs",
             Self::NodeAway => "node-away",
             Self::NetworkBlocked => "network-blocked",
