@@ -45,6 +45,9 @@ struct State {
     torn: u64,
 }
 
+/// Synced content of all files of a disk at one moment, by name.
+pub(crate) type DiskCopy = BTreeMap<String, Vec<u8>>;
+
 /// Clones share the same disk.
 #[derive(Clone, Debug)]
 pub(crate) struct Disk {
@@ -101,6 +104,17 @@ impl Disk {
             content.current = content.durable.clone();
         }
         state.torn += torn;
+    }
+
+    pub(crate) fn copy(&self) -> DiskCopy {
+        self.state().files.iter().map(|(name, content)| (name.clone(), content.durable.clone())).collect()
+    }
+
+    /// Replaces all files. The power must be off.
+    pub(crate) fn restore(&self, copy: DiskCopy) {
+        let content =
+            |bytes: Vec<u8>| Content { durable: bytes.clone(), current: bytes, pending: Vec::new() };
+        self.state().files = copy.into_iter().map(|(name, bytes)| (name, content(bytes))).collect();
     }
 
     /// Lets the power fail after this number of writes and syncs.

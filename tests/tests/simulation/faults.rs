@@ -11,9 +11,6 @@ use super::random::Random;
 use super::run::Driver;
 use super::world::node_id;
 
-/// How long faults are injected, in milliseconds.
-const FAULTS_MS: u64 = 12_000;
-
 /// A fault, or a change of the cluster.
 #[derive(Clone, Copy)]
 enum Fault {
@@ -69,7 +66,7 @@ fn kinds(random: &Random) -> Vec<Fault> {
 }
 
 impl Driver {
-    pub(crate) async fn faults(&mut self) {
+    pub(crate) async fn faults(&mut self, millis: u64) {
         let world = Arc::clone(&self.world);
         let random = Arc::clone(&world.random);
         {
@@ -81,7 +78,7 @@ impl Driver {
         *world.slowness.lock() = random.pick(&[1, 2, 10, 40]);
         let kinds = kinds(&random);
         let between_us = random.pick(&[300_000, 1_500_000, 1_500_000, 3_000_000]);
-        let until = world.elapsed_us() + FAULTS_MS * 1000;
+        let until = world.elapsed_us() + millis * 1000;
         let mut next = world.elapsed_us();
         while world.elapsed_us() < until && self.has_no_violation() {
             if world.elapsed_us() >= next {

@@ -24,6 +24,7 @@ mod homes;
 mod invariants;
 mod network;
 mod random;
+mod rollback;
 mod run;
 mod world;
 
@@ -32,7 +33,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Instant;
 
 use parking_lot::Mutex;
-use run::RunResult;
+use run::{RunResult, Scenario};
 
 /// A deliberate bug that the invariants must detect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,7 +80,7 @@ struct RunTotals {
 }
 
 impl RunTotals {
-    fn add(&mut self, seed: u64, ended: RunResult) {
+    fn add(&mut self, scenario: Scenario, seed: u64, ended: RunResult) {
         // XOR, so that the order in which runs end does not matter.
         self.trace ^= ended.trace;
         for (what, by) in ended.counts {
@@ -87,14 +88,20 @@ impl RunTotals {
         }
         if !ended.violations.is_empty() {
             eprintln!("seed {seed}: {:#?}", ended.violations);
-            eprintln!("repeat with: tests/simulate seed {seed}");
+            let word = if matches!(scenario, Scenario::Rollback) { "rollback " } else { "" };
+            eprintln!("repeat with: tests/simulate {word}seed {seed}");
             self.broken.push(seed);
         }
     }
 }
 
 /// Runs all seeds on as many threads as there are processors. Stops early if `then` returns false.
-fn run_all(seeds: &[u64], mutant: Option<Mutant>, then: impl Fn(u64, RunResult) -> bool + Sync) {
+fn run_all(
+    seeds: &[u64],
+    scenario: Scenario,
+    mutant: Option<Mutant>,
+    then: impl Fn(u64, RunResult) -> bool + Sync,
+) {
     let next = AtomicUsize::new(0);
     let processors = std::thread::available_parallelism().map_or(1, usize::from);
     let threads = number("SHOAL_SIM_THREADS").map_or(processors, |threads| threads as usize);
@@ -102,7 +109,7 @@ fn run_all(seeds: &[u64], mutant: Option<Mutant>, then: impl Fn(u64, RunResult) 
         for _ in 0..threads.min(seeds.len()) {
             scope.spawn(|| {
                 while let Some(seed) = seeds.get(next.fetch_add(1, Ordering::Relaxed)) {
-                    if !then(*seed, run::run(*seed, mutant)) {
+                    if !then(*seed, run::run(*seed, scenario, mutant)) {
                         next.store(seeds.len(), Ordering::Relaxed);
                     }
                 }
@@ -111,21 +118,21 @@ fn run_all(seeds: &[u64], mutant: Option<Mutant>, then: impl Fn(u64, RunResult) 
     });
 }
 
-#[test]
-fn no_seed_breaks_an_invariant() {
+/// Runs `regressions` and the seeds that the environment selects. Returns their number, and the numbers of events.
+fn check_seeds(scenario: Scenario, regressions: &[(u64, &str)]) -> (usize, BTreeMap<&'static str, u64>) {
     let first = number("SHOAL_SIM_FIRST").unwrap_or(0);
     let seeds: Vec<u64> = match (number("SHOAL_SIM_SEED"), number("SHOAL_SIM_SEEDS")) {
         (Some(seed), _) => vec![seed],
-        (None, count) => REGRESSIONS
-            .into_iter()
-            .map(|(seed, _)| seed)
+        (None, count) => regressions
+            .iter()
+            .map(|(seed, _)| *seed)
             .chain(first..first + count.unwrap_or(DEFAULT_SEEDS))
             .collect(),
     };
     let started = Instant::now();
     let sum = Mutex::new(RunTotals::default());
-    run_all(&seeds, None, |seed, ended| {
-        sum.lock().add(seed, ended);
+    run_all(&seeds, scenario, None, |seed, ended| {
+        sum.lock().add(scenario, seed, ended);
         true
     });
     let RunTotals { counts, broken, trace } = sum.into_inner();
@@ -133,6 +140,25 @@ fn no_seed_breaks_an_invariant() {
     let pace = count as f64 / seconds;
     eprintln!("{count} seeds in {seconds:.1} s ({pace:.1}/s), trace {trace:x}: {counts:?}");
     assert!(broken.is_empty(), "{} of {count} seeds broke an invariant: {broken:?}", broken.len());
+    (count, counts)
+}
+
+#[test]
+fn no_rollback_leaves_ready_nodes_with_different_states() {
+    let (count, counts) = check_seeds(Scenario::Rollback, &[]);
+    let events = [
+        "copies known to be old",
+        "nodes stopped by the leader's log",
+        "runs that end with several ready nodes",
+    ];
+    for event in events.iter().filter(|_| count >= 100) {
+        assert!(counts.get(event) > Some(&0), "no {event} in {count} seeds, so the runs test too little");
+    }
+}
+
+#[test]
+fn no_seed_breaks_an_invariant() {
+    let (count, counts) = check_seeds(Scenario::Faults, &REGRESSIONS);
     // The runs must contain both successes and failures, otherwise they would test nothing.
     let often = ["pushes acknowledged", "reads", "swaps", "crashes", "messages"];
     let seldom = ["snapshots installed", "blobs dropped", "copies released", "nodes removed", "writes torn"];
@@ -161,7 +187,7 @@ fn each_mutant_is_caught_by_its_invariant() {
     let mutants = if tests::registry::is_full_run() { MUTANTS.len() } else { MUTANTS.len() - 1 };
     for (mutant, most, invariants) in MUTANTS.into_iter().take(mutants) {
         let caught = Mutex::new(None);
-        run_all(&(0..most).collect::<Vec<_>>(), Some(mutant), |seed, ended| {
+        run_all(&(0..most).collect::<Vec<_>>(), Scenario::Faults, Some(mutant), |seed, ended| {
             // Other invariants may detect the mutant too, but this test is about the given ones.
             let is_named = |violation: &String| {
                 let names = violation.split(" at ").next().unwrap_or_default();
@@ -183,7 +209,7 @@ fn each_mutant_is_caught_by_its_invariant() {
 #[test]
 fn a_seed_repeats_itself() {
     for seed in 0..10 {
-        let (one, two) = (run::run(seed, None), run::run(seed, None));
+        let (one, two) = (run::run(seed, Scenario::Faults, None), run::run(seed, Scenario::Faults, None));
         assert_eq!(one.trace, two.trace, "seed {seed} differs: {:?} and {:?}", one.counts, two.counts);
         assert_eq!(one.counts, two.counts);
     }

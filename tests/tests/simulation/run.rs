@@ -22,6 +22,16 @@ use super::world::{SimulatedCluster, node_id};
 /// Time between two checks of the nodes.
 const STEP: Duration = Duration::from_millis(40);
 const CLIENTS: u64 = 3;
+/// How long faults are injected, in milliseconds.
+const FAULTS_MS: u64 = 12_000;
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Scenario {
+    /// Random faults that Raft tolerates.
+    Faults,
+    /// A node goes back to an old copy of its disk.
+    Rollback,
+}
 
 /// Result of a run.
 #[derive(Debug)]
@@ -32,7 +42,7 @@ pub(crate) struct RunResult {
 }
 
 /// Runs one seed to its end, or until the first violation.
-pub(crate) fn run(seed: u64, mutant: Option<Mutant>) -> RunResult {
+pub(crate) fn run(seed: u64, scenario: Scenario, mutant: Option<Mutant>) -> RunResult {
     let memory = std::path::Path::new("/dev/shm");
     let root = if memory.is_dir() { tempfile::tempdir_in(memory) } else { tempfile::tempdir() };
     let root = root.expect("a directory can be made");
@@ -53,7 +63,7 @@ pub(crate) fn run(seed: u64, mutant: Option<Mutant>) -> RunResult {
             removing: None,
             world: Arc::clone(&world),
         };
-        driver.drive().await;
+        driver.drive(scenario).await;
         RunResult { trace: world.trace(), violations: world.violations(), counts: world.counters().counts }
     });
     drop(runtime);
@@ -63,9 +73,9 @@ pub(crate) fn run(seed: u64, mutant: Option<Mutant>) -> RunResult {
 
 pub(crate) struct Driver {
     pub(crate) world: Arc<SimulatedCluster>,
-    known: SharedHistory,
-    invariants: Invariants,
-    clients: JoinSet<()>,
+    pub(crate) known: SharedHistory,
+    pub(crate) invariants: Invariants,
+    pub(crate) clients: JoinSet<()>,
     /// Stopped nodes, with the time of their next start in microseconds of the run.
     waiting: BTreeMap<u64, u64>,
     pub(crate) next_node: u64,
@@ -80,12 +90,17 @@ impl Driver {
         self.world.violations().is_empty()
     }
 
-    async fn drive(mut self) {
+    async fn drive(mut self, scenario: Scenario) {
         let nodes = self.world.random.pick(&[3, 3, 3, 4, 5]);
         if self.bootstrap(nodes).await {
-            self.faults().await;
-            if self.has_no_violation() {
-                self.heal().await;
+            match scenario {
+                Scenario::Faults => {
+                    self.faults(FAULTS_MS).await;
+                    if self.has_no_violation() {
+                        self.heal().await;
+                    }
+                }
+                Scenario::Rollback => self.roll_back_a_disk().await,
             }
         }
         self.clients.shutdown().await;
@@ -222,7 +237,8 @@ impl Driver {
         self.waiting.insert(id, self.world.elapsed_us() + wait);
     }
 
-    async fn heal(&mut self) {
+    /// Mends the network and the disks, and starts those of `nodes` that are down. Returns whether all of them run.
+    pub(crate) async fn end_faults(&mut self, nodes: &[u64]) -> bool {
         let world = Arc::clone(&self.world);
         world.network.clear();
         *world.slowness.lock() = 1;
@@ -233,15 +249,19 @@ impl Driver {
             world.nodes().iter().filter(|(_, node)| node.disk.has_failed()).map(|(id, _)| *id).collect();
         broken.into_iter().for_each(|id| world.crash(id));
         self.waiting.clear();
-        for id in world.all() {
+        let mut all_run = true;
+        for &id in nodes {
             if world.metadata(id).is_none() {
                 world.crash(id);
-                if !world.start(id, Start::Resume).await {
-                    return;
-                }
+                all_run &= world.start(id, Start::Resume).await;
             }
         }
-        if !liveness::writes(&world).await {
+        all_run
+    }
+
+    async fn heal(&mut self) {
+        let world = Arc::clone(&self.world);
+        if !self.end_faults(&world.all()).await || !liveness::writes(&world).await {
             return;
         }
         if self.is_joining {
@@ -352,7 +372,7 @@ impl Driver {
     }
 
     /// Moves all clocks to this number of hours after the log time, which may be ahead of them.
-    fn advance_clocks(&self, hours: u64) {
+    pub(crate) fn advance_clocks(&self, hours: u64) {
         let reader = liveness::leader(&self.world).and_then(|leader| leader.read_local().ok());
         let now_ms = reader.and_then(|reader| state::log_time(&reader).ok()).unwrap_or(0);
         for id in self.world.all() {

@@ -10,6 +10,7 @@ use std::time::Duration;
 use cluster::simulation::{self, File, Machine};
 use cluster::{Metadata, MetadataConfig, Start};
 use cluster_core::command::Receipt;
+use cluster_core::incarnation::{RANDOM_BITS, start_count};
 use parking_lot::{Mutex, MutexGuard};
 use proto::digest::Digest;
 use proto::identity::NodeId;
@@ -20,6 +21,7 @@ use tokio::time::Instant;
 use super::Mutant;
 use super::disk::Disk;
 use super::homes;
+use super::invariants::no_silent_divergence;
 use super::network::{Network, SimulatedTransport};
 use super::random::Random;
 
@@ -69,6 +71,8 @@ pub(crate) struct SimulatedCluster {
     violations: Mutex<Vec<String>>,
     /// Longest time that a disk access takes, in milliseconds.
     pub(crate) slowness: Mutex<u64>,
+    /// Whether a disk was rolled back so that no node can know it. Raft promises nothing from then on.
+    pub(crate) may_diverge: Mutex<bool>,
     /// Nodes that have lost their blobs.
     pub(crate) lost_disks: Mutex<BTreeSet<u64>>,
     /// Nodes with a staged copy while the upload pauses, by client.
@@ -139,6 +143,7 @@ impl SimulatedCluster {
             figures: Mutex::default(),
             violations: Mutex::default(),
             slowness: Mutex::new(1),
+            may_diverge: Mutex::default(),
             lost_disks: Mutex::default(),
             dropped: Mutex::default(),
             staged: Mutex::default(),
@@ -195,6 +200,9 @@ impl SimulatedCluster {
     }
 
     pub(crate) fn violated(&self, invariant: &str, what: impl std::fmt::Display) {
+        if *self.may_diverge.lock() && invariant != no_silent_divergence::NAME {
+            return;
+        }
         let at = self.elapsed_us() / 1000;
         self.violations.lock().push(format!("{invariant} at {at} ms: {what}"));
     }
@@ -283,7 +291,9 @@ impl SimulatedCluster {
                 jobs: JoinSet::new(),
             });
             node.life += 1;
-            node.incarnation += 1;
+            // Of two starts with the same count, the later one gets the lower number and cannot register. A real
+            // process stops before it tries.
+            node.incarnation = ((start_count(node.incarnation) + 2) << RANDOM_BITS) - node.life;
             node.disk.power_on();
             node.life
         };
@@ -291,6 +301,7 @@ impl SimulatedCluster {
         let config = MetadataConfig {
             reserve_bytes: Some(0),
             address: format!("node-{id}"),
+            incarnation: self.receipt(id).incarnation,
             cache_bytes: 1 << 20,
             entries_per_snapshot: self.log.0,
             entries_kept: self.log.1,

@@ -13,6 +13,7 @@ pub(crate) mod lease_holds;
 pub(crate) mod liveness;
 pub(crate) mod no_early_unlink;
 pub(crate) mod no_second_sync;
+pub(crate) mod no_silent_divergence;
 pub(crate) mod nothing_falls;
 pub(crate) mod one_entry_per_index;
 pub(crate) mod one_leader_per_term;
@@ -21,7 +22,6 @@ pub(crate) mod refused_has_no_effect;
 pub(crate) mod registers;
 
 use std::collections::BTreeMap;
-use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use cluster::{Metadata, Role, Status};
@@ -52,7 +52,7 @@ pub(crate) struct Invariants {
     leaders: one_leader_per_term::OneLeaderPerTerm,
     entries: one_entry_per_index::OneEntryPerIndex,
     committed: leader_has_committed::LeaderHasCommitted,
-    falls: nothing_falls::NothingFalls,
+    pub(crate) falls: nothing_falls::NothingFalls,
     states: equal_states::EqualStates,
     last: BTreeMap<u64, LogId>,
     hashes: BTreeMap<u64, [u8; 32]>,
@@ -61,6 +61,10 @@ pub(crate) struct Invariants {
 impl Invariants {
     /// Checks every running node.
     pub(crate) fn check(&mut self, world: &Arc<SimulatedCluster>, known: &SharedHistory) {
+        if *world.may_diverge.lock() {
+            return;
+        }
+        no_silent_divergence::check_no_alarm(world);
         let mut most: Option<NodeSnapshot> = None;
         for node in world.up() {
             let Some(seen) = self.snapshot(world, node) else { continue };
@@ -99,14 +103,7 @@ impl Invariants {
         let applied = reader.get(b"\0applied").ok()?.and_then(|value| LogId::decode(value.get(1..)?).ok())?;
         let is_new = self.last.insert(node, applied) != Some(applied);
         if is_new {
-            let mut hasher = blake3::Hasher::new();
-            let mut add = |key: &[u8], value: &[u8]| {
-                hasher.update(&(key.len() as u64).to_le_bytes()).update(key);
-                hasher.update(&(value.len() as u64).to_le_bytes()).update(value);
-                ControlFlow::Continue(())
-            };
-            reader.scan(b"\0", b"\xff", &mut add).ok()?;
-            self.hashes.insert(node, *hasher.finalize().as_bytes());
+            self.hashes.insert(node, equal_states::hash(&reader)?);
         }
         let hash = self.hashes.get(&node).copied()?;
         world.add_to_trace(&[6, node, status.term, applied.index, u64::from(status.role == Role::Leader)]);

@@ -12,6 +12,11 @@ use crate::world::SimulatedCluster;
 pub(crate) struct NothingFalls(BTreeMap<u64, (u64, u64, u64)>);
 
 impl NothingFalls {
+    /// Starts anew with a node whose disk was rolled back.
+    pub(crate) fn forget(&mut self, node: u64) {
+        self.0.remove(&node);
+    }
+
     pub(crate) fn check(&mut self, world: &SimulatedCluster, seen: &NodeSnapshot) {
         if seen.status.role == Role::Stopped {
             return;
