@@ -162,6 +162,24 @@ impl Cluster {
     }
 }
 
+impl Server {
+    /// Returns the value of a metric without labels.
+    pub fn metric(&self, name: &str) -> u64 {
+        let metrics = self.root().get("/metrics").send().text();
+        metrics
+            .lines()
+            .find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok())
+            .expect("a figure")
+    }
+
+    /// Waits until most voters had the same state as this node, at an entry after `index`.
+    pub fn wait_until_verified_after(&self, index: u64) {
+        crate::wait_until("equal states", CLUSTER_TIMEOUT, || {
+            self.metric("shoal_raft_verified_index") > index
+        });
+    }
+}
+
 /// End of the message of a command that failed because the cluster had no leader.
 const LEADER_MISSING: &str = "is a majority of the voters up?";
 /// Longest time for which such a command is repeated.

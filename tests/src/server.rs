@@ -46,6 +46,8 @@ pub struct ServerOptions {
     pub listen: String,
     /// Data directory, such as one on a volume of the test. Default: a temporary directory.
     pub data: Option<PathBuf>,
+    /// Another program than [`shoal_binary`], such as an earlier release.
+    pub binary: Option<PathBuf>,
 }
 
 impl Default for ServerOptions {
@@ -58,6 +60,7 @@ impl Default for ServerOptions {
             password: ROOT_PASSWORD.to_owned(),
             listen: "127.0.0.1:0".to_owned(),
             data: None,
+            binary: None,
         }
     }
 }
@@ -248,7 +251,7 @@ fn data_dir(options: &ServerOptions, directory: &Path) -> PathBuf {
 }
 
 fn command(options: &ServerOptions, listen: &str, directory: &Path) -> Command {
-    let mut command = Command::new(shoal_binary());
+    let mut command = Command::new(options.binary.clone().unwrap_or_else(shoal_binary));
     command.arg("serve").arg("--data-dir").arg(data_dir(options, directory));
     command.args(["--listen", listen]).arg("--root-password-file").arg(directory.join("password"));
     // Let the kernel choose: the default port, one above the HTTP port, may be in use.

@@ -91,7 +91,7 @@ fn the_second_copy_is_under_way_while_the_upload_arrives() {
 
 /// Pushes a blob of 20 MiB and checks it at all nodes. Returns how many of its bytes were copied early.
 fn push_in_two_parts(cluster: &Cluster) -> u64 {
-    let ahead = || cluster.nodes.iter().map(|node| metric(node, "shoal_blob_ahead_bytes_total")).sum::<u64>();
+    let ahead = || cluster.nodes.iter().map(|node| node.metric("shoal_blob_ahead_bytes_total")).sum::<u64>();
     let before = ahead();
     let bytes = unique_bytes(20 << 20);
     let digest = sha256(&bytes);
@@ -154,15 +154,8 @@ fn a_node_without_a_copy_serves_ranges_while_it_fetches() {
         whole.assert_status(200);
         assert_eq!(whole.body, bytes);
     }
-    let fetched = |node: &Server| metric(node, "shoal_blob_fetched_bytes_total");
+    let fetched = |node: &Server| node.metric("shoal_blob_fetched_bytes_total");
     let all: u64 = cluster.nodes.iter().map(fetched).sum();
     // Every node except the one that received the push.
     assert!(all >= 3 * bytes.len() as u64, "{all} bytes");
-}
-
-/// Reads a number from a node's metrics.
-fn metric(node: &Server, name: &str) -> u64 {
-    let metrics = String::from_utf8_lossy(&node.root().get("/metrics").send().body).into_owned();
-    let line = metrics.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
-    line.and_then(|value| value.parse().ok()).expect("a figure")
 }

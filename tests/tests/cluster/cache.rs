@@ -29,12 +29,6 @@ fn cached_bytes(node: &Server, blobs: &[(String, Vec<u8>)]) -> u64 {
     blobs.iter().filter_map(file).filter_map(|file| Some(fs::metadata(file).ok()?.len())).sum()
 }
 
-fn metric(node: &Server, name: &str) -> u64 {
-    let metrics = String::from_utf8_lossy(&node.root().get("/metrics").send().body).into_owned();
-    let line = metrics.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
-    line.and_then(|value| value.parse().ok()).expect("a figure")
-}
-
 #[test]
 fn an_edge_keeps_its_cache_within_the_limit_and_what_is_read_most_in_it() {
     let count = if tests::registry::is_full_run() { 400 } else { 40 };
@@ -61,7 +55,7 @@ fn an_edge_keeps_its_cache_within_the_limit_and_what_is_read_most_in_it() {
             most = most.max(cached_bytes(&limited, &blobs));
         }
         wait_until("the cache to shrink below its limit", CLUSTER_TIMEOUT, || {
-            cached_bytes(&limited, &blobs) <= LIMIT && metric(&limited, "shoal_cache_bytes") <= LIMIT
+            cached_bytes(&limited, &blobs) <= LIMIT && limited.metric("shoal_cache_bytes") <= LIMIT
         });
         // This blob is read between all others, so it must never be the oldest one.
         wait_until("the frequently read blob to be kept", CLUSTER_TIMEOUT, || {
@@ -78,7 +72,7 @@ fn an_edge_keeps_its_cache_within_the_limit_and_what_is_read_most_in_it() {
     // The last blob may be stored after the wait above, and the next eviction follows later.
     let left = wait_for("the cache to settle below its limit", CLUSTER_TIMEOUT, || {
         let left = cached_bytes(&limited, &blobs);
-        let evicted = metric(&limited, "shoal_cache_evicted_bytes_total");
+        let evicted = limited.metric("shoal_cache_evicted_bytes_total");
         let is_right = left > 0 && left <= LIMIT && evicted + left >= total;
         if is_right { Ok(left) } else { Err(format!("{evicted} bytes evicted, {left} left of {total}")) }
     });
@@ -101,7 +95,7 @@ fn a_copy_counts_as_cached_once_its_blob_has_enough_other_copies() {
         (node.root().push_blob(REPOSITORY, &content), content)
     };
     let wait_for_cache = |bytes| {
-        wait_for("the cache to be counted", CLUSTER_TIMEOUT, || match metric(&edge, "shoal_cache_bytes") {
+        wait_for("the cache to be counted", CLUSTER_TIMEOUT, || match edge.metric("shoal_cache_bytes") {
             counted if counted == bytes => Ok(()),
             counted => Err(format!("{counted} bytes instead of {bytes}")),
         });
@@ -151,7 +145,7 @@ fn an_edge_whose_disk_is_smaller_than_what_it_pulls_serves_all_of_it() {
     }
     // A push through this edge succeeds; it must not fail with 507 for lack of space.
     edge.root().push_blob(REPOSITORY, &unique_bytes(1 << 20));
-    let evicted = metric(&edge, "shoal_cache_evicted_copies_total");
+    let evicted = edge.metric("shoal_cache_evicted_copies_total");
     assert!(evicted >= 3, "{evicted} copies evicted");
     println!("    cache: 480 MiB pulled through a disk of 256 MiB: {evicted} copies evicted");
 }

@@ -84,12 +84,6 @@ fn wait_for_copies(cluster: &mut Cluster) {
     });
 }
 
-pub(crate) fn metric(node: &Server, name: &str) -> u64 {
-    let metrics = String::from_utf8_lossy(&node.root().get("/metrics").send().body).into_owned();
-    let line = metrics.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
-    line.and_then(|value| value.parse().ok()).expect("a figure")
-}
-
 #[test]
 fn a_damaged_or_missing_copy_is_answered_from_others_and_made_again() {
     let count = if tests::registry::is_full_run() { 1000 } else { 24 };
@@ -114,14 +108,14 @@ fn a_damaged_or_missing_copy_is_answered_from_others_and_made_again() {
         slowest = slowest.max(began.elapsed());
         cluster.nodes.iter().for_each(|node| blob.assert_served_by(node));
     }
-    let found: u64 = cluster.nodes.iter().map(|node| metric(node, "shoal_blob_damaged_copies_total")).sum();
+    let found: u64 = cluster.nodes.iter().map(|node| node.metric("shoal_blob_damaged_copies_total")).sum();
     println!(
         "    {count} copies harmed, {found} found, 0 wrong bytes, all answered and made again, slowest {slowest:?}"
     );
     assert_eq!(found, u64::try_from(count).expect("few"));
     wait_for_copies(&mut cluster);
     wait_until("no copy to be reported as damaged", CLUSTER_TIMEOUT, || {
-        cluster.nodes.iter().all(|node| metric(node, "shoal_blob_damaged_now") == 0)
+        cluster.nodes.iter().all(|node| node.metric("shoal_blob_damaged_now") == 0)
     });
 }
 

@@ -22,7 +22,7 @@ fn id_of(node: &Server) -> String {
     status["node"].as_str().expect("an id").to_owned()
 }
 
-fn copy_dir(from: &Path, to: &Path) {
+pub(crate) fn copy_dir(from: &Path, to: &Path) {
     let done = Command::new("cp").arg("-a").arg(from).arg(to).status().expect("cp runs");
     assert!(done.success());
 }

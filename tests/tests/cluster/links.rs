@@ -7,8 +7,6 @@ use tests::cluster::{CLUSTER_TIMEOUT, Cluster, run_shoal};
 use tests::content::unique_bytes;
 use tests::{Server, wait_until};
 
-use crate::damage::metric;
-
 const REPOSITORY: &str = "linked/blobs";
 /// Rate limit between regions, in bytes a second.
 const WIDE_AREA_RATE: u64 = 512 << 10;
@@ -33,21 +31,21 @@ fn a_limited_wide_area_keeps_its_rate_and_near_nodes_are_not_limited() {
 
     let began = Instant::now();
     pull(&far, &digest, &content);
-    let sent = metric(holder, "shoal_exchange_wide_area_sent_bytes_total");
+    let sent = holder.metric("shoal_exchange_wide_area_sent_bytes_total");
     let seconds = began.elapsed().as_secs_f64();
     assert!(sent >= size, "the holder sent the whole blob: {sent}");
     // After an idle time, a burst of a tenth of a second is allowed.
     let most = WIDE_AREA_RATE as f64 * (seconds + 0.1) + 65_536.0;
     assert!(sent as f64 <= most, "{sent} bytes in {seconds} s");
-    assert!(metric(holder, "shoal_exchange_wide_area_rate_waits_total") > 0);
-    assert!(metric(&far, "shoal_exchange_wide_area_received_bytes_total") >= size);
+    assert!(holder.metric("shoal_exchange_wide_area_rate_waits_total") > 0);
+    assert!(far.metric("shoal_exchange_wide_area_received_bytes_total") >= size);
 
     pull(&near, &digest, &content);
     // This edge is in another zone of the same region. It may have received some of the blob from the other edge.
-    assert!(metric(holder, "shoal_exchange_region_sent_bytes_total") > 0);
-    assert!(metric(&near, "shoal_exchange_region_received_bytes_total") > 0);
+    assert!(holder.metric("shoal_exchange_region_sent_bytes_total") > 0);
+    assert!(near.metric("shoal_exchange_region_received_bytes_total") > 0);
     for class in ["site", "region"] {
-        assert_eq!(metric(holder, &format!("shoal_exchange_{class}_rate_waits_total")), 0, "{class}");
+        assert_eq!(holder.metric(&format!("shoal_exchange_{class}_rate_waits_total")), 0, "{class}");
     }
     println!("    links: {sent} bytes in {seconds:.1} s at {WIDE_AREA_RATE} a second");
 }
@@ -62,7 +60,7 @@ fn a_pull_goes_on_when_the_same_blob_is_pushed_to_its_node() {
     // Large enough that the push ends before the pull, on a busy machine too.
     let content = unique_bytes(16 << 20);
     let digest = near.root().push_blob(REPOSITORY, &content);
-    let received = || metric(far, "shoal_exchange_wide_area_received_bytes_total");
+    let received = || far.metric("shoal_exchange_wide_area_received_bytes_total");
     thread::scope(|scope| {
         let pulling = scope.spawn(|| pull(far, &digest, &content));
         wait_until("the first MiB to arrive", CLUSTER_TIMEOUT, || received() > 1 << 20);
@@ -93,12 +91,8 @@ fn a_metered_edge_takes_no_faster_than_its_rate_and_no_more_than_its_budget() {
         .collect();
 
     pull(&slow, &blobs[0].0, &blobs[0].1);
-    assert!(metric(&slow, "shoal_exchange_wide_area_rate_waits_total") > 0);
-    assert_eq!(
-        metric(holder, "shoal_exchange_wide_area_rate_waits_total"),
-        0,
-        "the holder has no rate limit"
-    );
+    assert!(slow.metric("shoal_exchange_wide_area_rate_waits_total") > 0);
+    assert_eq!(holder.metric("shoal_exchange_wide_area_rate_waits_total"), 0, "the holder has no rate limit");
 
     let open = |node: &Server| bandwidth_status(node)["budget"]["open"].as_str().map(str::to_owned);
     assert_eq!(open(&metered).as_deref(), Some("for_all"));

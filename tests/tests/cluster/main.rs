@@ -10,6 +10,7 @@ mod backup_schedule;
 mod cache;
 mod collection;
 mod damage;
+mod divergence;
 mod edge;
 mod failure;
 mod forming;

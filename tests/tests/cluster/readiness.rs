@@ -55,6 +55,9 @@ fn a_node_is_ready_as_long_as_there_is_a_quorum() {
     assert_eq!(checked.status.code(), Some(1), "{said}");
     assert!(said.contains("no leader with a majority"), "{said}");
     assert!(String::from_utf8_lossy(&checked.stdout).contains("NO: "), "the status is shown, too");
+    wait_until("the status to name no dead leader", CLUSTER_TIMEOUT, || {
+        node.root().get("/api/v1/status").send().assert_status(200).json()["leader"].is_null()
+    });
     cluster.nodes[leader].restart();
     let node = &cluster.nodes[left];
     wait_until("the node to be ready again", CLUSTER_TIMEOUT, || status(node, "/readyz") == 200);

@@ -5,8 +5,6 @@ use tests::cluster::{CLUSTER_TIMEOUT, Cluster, run_shoal};
 use tests::content::unique_bytes;
 use tests::{Server, wait_until};
 
-use crate::damage::metric;
-
 const REPOSITORY: &str = "team/app";
 
 fn json(node: &Server, arguments: &[&str]) -> Value {
@@ -41,7 +39,7 @@ fn a_repository_in_two_regions_survives_the_loss_of_one() {
     wait_for_lost_blobs(near, 2);
     let planned = json(near, &[&two_regions[..], &["--dry-run"]].concat());
     assert!(planned["has_second_region"] == true && planned["bytes_to_copy"] == old.len(), "{planned}");
-    let copied = || metric(far, "shoal_region_loss_copied_bytes_total");
+    let copied = || far.metric("shoal_region_loss_copied_bytes_total");
     assert_eq!(copied(), 0, "a dry run changes nothing");
 
     json(near, &two_regions);

@@ -26,8 +26,6 @@ use tests::malicious_peer::{self, MaliciousPeer};
 use tests::wait::wait_until;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use crate::damage::metric;
-
 /// A term that no cluster reaches by itself.
 const FAR_TERM: u64 = 1 << 40;
 /// Number of elections that a busy machine may cause during a test.
@@ -58,7 +56,7 @@ fn status_request() -> Vec<u8> {
 }
 
 fn raft_message(kind: raft_request::Kind) -> Vec<u8> {
-    raft::RaftRequest { version: 1, kind: Some(kind) }.encode_to_vec()
+    raft::RaftRequest { version: 1, kind: Some(kind), incarnation: 0 }.encode_to_vec()
 }
 
 /// Returns the reason with which a node refused a request.
@@ -460,7 +458,7 @@ fn a_member_that_sends_wrong_bytes_is_quarantined_and_every_pull_is_right() {
     let holder = &cluster.nodes[0];
     rogue.set_members(malicious_peer::create_token(holder, &[]).members.iter().map(PeerAddress::key));
     wait_until("the malicious member to confirm copies", CLUSTER_TIMEOUT, || accepts_push(holder));
-    let quarantines = || metric(&reader, "shoal_exchange_quarantines_total");
+    let quarantines = || reader.metric("shoal_exchange_quarantines_total");
     let pull = |size: usize| {
         let content = unique_bytes(size);
         let digest = holder.root().push_blob("team/lies", &content);
@@ -486,19 +484,19 @@ fn a_member_that_sends_wrong_bytes_is_quarantined_and_every_pull_is_right() {
         assert!(pulls < 30, "the malicious member is not quarantined");
     }
     println!("    strangers: a liar is quarantined after {pulls} pulls");
-    assert_eq!((quarantines(), metric(&reader, "shoal_exchange_quarantined_nodes")), (1, 1));
+    assert_eq!((quarantines(), reader.metric("shoal_exchange_quarantined_nodes")), (1, 1));
     let log = reader.log();
     let told = log
         .lines()
         .find(|line| line.contains("quarantined a node that repeatedly sent wrong pieces"))
         .expect("a line");
     assert!(told.contains(&rogue.node_id().to_string()), "{told}");
-    let received = metric(&reader, "shoal_exchange_site_received_bytes_total");
+    let received = reader.metric("shoal_exchange_site_received_bytes_total");
     for size in [1000, 900_000, 3 << 20] {
         pull(size);
     }
     assert_eq!(
-        metric(&reader, "shoal_exchange_site_received_bytes_total"),
+        reader.metric("shoal_exchange_site_received_bytes_total"),
         received,
         "the quarantined member still receives requests"
     );

@@ -28,12 +28,6 @@ fn socket_of(address: &PeerAddress) -> SocketAddr {
     SocketAddr::new(host.ip().expect("an address, no name"), host.port())
 }
 
-fn metric(node: &Server, name: &str) -> u64 {
-    let metrics = String::from_utf8_lossy(&node.root().get("/metrics").send().body).into_owned();
-    let line = metrics.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
-    line.and_then(|value| value.parse().ok()).expect("a figure")
-}
-
 /// Connects from a loopback address that no node uses.
 fn connect(to: SocketAddr, from: u8) -> TcpStream {
     let socket = Socket::new(Domain::IPV4, Type::STREAM, None).expect("a socket");
@@ -63,7 +57,7 @@ fn read_until_closed(stream: &mut TcpStream) -> Vec<u8> {
 fn assert_unharmed(node: &Server, memory_before: u64) {
     node.root().assert_serves();
     for figure_of in ["shoal_peer_control_connections", "shoal_peer_bulk_connections"] {
-        wait_until("all connections to be closed", CLOSE_TIMEOUT, || metric(node, figure_of) == 0);
+        wait_until("all connections to be closed", CLOSE_TIMEOUT, || node.metric(figure_of) == 0);
     }
     let memory = node.usage().memory;
     assert!(memory < memory_before + (64 << 20), "{memory} bytes of memory, {memory_before} before");
@@ -97,7 +91,7 @@ fn noise_is_dropped_counted_and_told_once() {
         let said = read_until_closed(&mut stream);
         assert!(said.len() <= 64, "the node answered invalid data with {} bytes", said.len());
     }
-    assert!(metric(&node, "shoal_peer_handshakes_failed_total") >= count as u64);
+    assert!(node.metric("shoal_peer_handshakes_failed_total") >= count as u64);
     assert!(node.log().contains("handshakes of peers failed"));
     assert_unharmed(&node, memory);
     let lines = node.log().lines().filter(|line| line.contains("handshakes of peers failed")).count();
@@ -177,7 +171,7 @@ fn who_is_silent_or_dribbles_is_cut_and_keeps_nobody_out() {
     println!("    strangers: 200 silent and 10 dribbling connections cut after {:?}", began.elapsed());
     drop(guest);
     assert!(
-        metric(&node, "shoal_peer_refused_total") > 0,
+        node.metric("shoal_peer_refused_total") > 0,
         "the node must refuse connections above the limit for one address"
     );
     assert_unharmed(&node, memory);
@@ -202,8 +196,8 @@ fn a_stranger_gets_refusals_and_nothing_else() {
     let told = log.lines().find(|line| line.contains("requests of peers were refused")).expect("a line");
     assert!(told.contains(&stranger.peers().key().to_string()), "{told}");
     assert!(log.lines().any(|line| line.contains("peers were not let in") && line.contains("not a member")));
-    assert!(metric(&node, "shoal_peer_requests_refused_total") >= 9);
-    assert!(metric(&node, "shoal_peer_refused_total") >= 3);
+    assert!(node.metric("shoal_peer_requests_refused_total") >= 9);
+    assert!(node.metric("shoal_peer_refused_total") >= 3);
     drop(stranger);
     assert_unharmed(&node, memory);
 }
@@ -370,7 +364,7 @@ fn streams_without_end_end_with_their_connection() {
     assert!(count > 100, "{count}");
     node.root().assert_serves();
     wait_until("the connection to be closed", CLOSE_TIMEOUT, || {
-        metric(&node, "shoal_peer_control_connections") == 0
+        node.metric("shoal_peer_control_connections") == 0
     });
     let after = node.usage().memory;
     assert!(after < memory + (64 << 20), "{after} bytes of memory, {memory} before");
@@ -400,7 +394,7 @@ fn a_crowd_of_keys_gets_few_connections_and_then_none() {
             );
         }
     });
-    assert!(metric(&node, "shoal_peer_refused_total") >= 100);
+    assert!(node.metric("shoal_peer_refused_total") >= 100);
     assert_unharmed(&node, memory);
     // Afterwards, a new node can join.
     let (guest, token) = (MaliciousPeer::new(), malicious_peer::create_token(&node, &["--edge"]));

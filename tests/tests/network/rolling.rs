@@ -53,6 +53,13 @@ impl Pushers {
         Self { journal, counts, threads }
     }
 
+    fn wait_for_progress(&self) {
+        let before = self.counts.pushed.load(Ordering::Relaxed);
+        tests::wait_until("pushes to continue", tests::cluster::CLUSTER_TIMEOUT, || {
+            self.counts.pushed.load(Ordering::Relaxed) >= before + PUSHERS
+        });
+    }
+
     /// Stops the clients.
     pub(crate) fn stop(self) -> (Arc<Journal>, Arc<Counts>) {
         self.counts.stop.store(true, Ordering::Relaxed);
@@ -87,10 +94,7 @@ fn restarting_all_nodes_in_turn_loses_nothing_and_stops_no_push_for_long() {
             rig.cluster.nodes[node].restart();
             // An operator would also wait for each node before restarting the next one.
             rig.leader(node);
-            let before = pushers.counts.pushed.load(Ordering::Relaxed);
-            tests::wait_until("pushes to continue", tests::cluster::CLUSTER_TIMEOUT, || {
-                pushers.counts.pushed.load(Ordering::Relaxed) >= before + PUSHERS
-            });
+            pushers.wait_for_progress();
         }
     }
     let (journal, counts) = pushers.stop();
@@ -110,5 +114,34 @@ fn restarting_all_nodes_in_turn_loses_nothing_and_stops_no_push_for_long() {
     );
     assert_eq!(of(&counts.failed), 0, "pushes failed after {RETRIES} retries");
     verdicts.iter().for_each(|verdict| verdict.assert_intact(String::new));
+    rig.assert_no_panics();
+}
+
+/// `tests/upgrade` sets `SHOAL_OLD_BIN` to an earlier release. Without it, the nodes are updated to the same release.
+#[test]
+fn an_update_during_which_leaders_are_killed_loses_nothing_and_ends_with_equal_states() {
+    let old = std::env::var_os("SHOAL_OLD_BIN").map(std::path::PathBuf::from);
+    let mut rig = Rig::start_with(3, 3, |_, options| options.binary.clone_from(&old));
+    let pushers = Pushers::start(&rig.clients(), PUSHERS);
+    let (kills, mut index) = (if old.is_some() { 4 } else { 1 }, 0);
+    for node in 0..rig.count() {
+        rig.cluster.nodes[node].options_mut().binary = None;
+        rig.cluster.nodes[node].restart();
+        for _ in 0..kills {
+            pushers.wait_for_progress();
+            let leader = rig.leader(node);
+            index = rig.cluster.nodes[leader].metric("shoal_raft_applied_index");
+            rig.cluster.nodes[leader].kill();
+            pushers.wait_for_progress();
+            rig.cluster.nodes[leader].restart();
+        }
+    }
+    let (journal, counts) = pushers.stop();
+    for node in &rig.cluster.nodes {
+        journal.verify_until_available(&node.root(), 2).assert_intact(String::new);
+        node.wait_until_verified_after(index);
+    }
+    let pushed = counts.pushed.load(Ordering::Relaxed);
+    report("update", &format!("{} leaders killed, {pushed} images pushed, none lost", kills * rig.count()));
     rig.assert_no_panics();
 }
