@@ -12,7 +12,7 @@ use crate::raft::transport::Member;
 impl Metadata {
     /// Replaces the file of the state by one without remains of deleted values. Blocks, and no entry is applied
     /// meanwhile.
-    pub fn rewrite_state_file(&self) -> Result<(), crate::StorageError> {
+    pub fn rewrite_state_file(&self) -> Result<(), crate::storage::StorageError> {
         self.inner.state.rewrite_file()
     }
 

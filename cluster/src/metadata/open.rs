@@ -249,7 +249,8 @@ async fn delete_purged_files(log: LogStore, stop: CancellationToken) {
 
 fn open_directory(dir: PathBuf, node: NodeId, cache_bytes: usize) -> Result<Directory, OpenError> {
     let directory = Directory::open(&dir, cache_bytes)?;
-    if let Some(diverged) = Diverged::read(&dir)? {
+    let marker = Diverged::read(&dir).map_err(|source| DirectoryError::Io { path: dir.clone(), source })?;
+    if let Some(diverged) = marker {
         return Err(OpenError::Diverged(diverged));
     }
     match directory.log.owner() {

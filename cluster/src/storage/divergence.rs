@@ -9,8 +9,6 @@ use std::sync::Arc;
 
 use tokio::sync::SetOnce;
 
-use super::directory::DirectoryError;
-
 const MARKER_FILE: &str = "DIVERGED";
 
 /// This node must neither serve nor vote again. Has the evidence, as text.
@@ -25,12 +23,11 @@ pub struct Diverged(String);
 
 impl Diverged {
     /// Reads the marker in the metadata directory `dir`. Blocks.
-    pub(crate) fn read(dir: &Path) -> Result<Option<Self>, DirectoryError> {
-        let path = dir.join(MARKER_FILE);
-        match fs::read_to_string(&path) {
+    pub(crate) fn read(dir: &Path) -> io::Result<Option<Self>> {
+        match fs::read_to_string(dir.join(MARKER_FILE)) {
             Ok(evidence) => Ok(Some(Self(evidence.trim_end().to_owned()))),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            Err(source) => Err(DirectoryError::Io { path, source }),
+            Err(error) => Err(error),
         }
     }
 

@@ -16,7 +16,7 @@ use proto::settings::DocumentId;
 use super::page::all_rows;
 use super::principal::policy::policies;
 use super::principal::principal_info::principal_info;
-use super::records::{StateResult, decode, inconsistent, read};
+use super::records::{StateError, StateResult, decode, inconsistent, read};
 use crate::access::policy::possible::{PossibleRequests, Resources};
 use crate::access::{Action, Caller, Verb};
 use crate::key::{self, KeyScope};
@@ -75,7 +75,7 @@ impl PasswordFilter {
 
     /// Returns the edge's value of a key for which [`is_login`] holds. `None`: the key does not exist.
     pub(super) fn value<V: View>(&self, view: &V, key: &[u8]) -> StateResult<Option<Vec<u8>>, V> {
-        let Some(value) = view.get(key).map_err(super::StateError::View)? else { return Ok(None) };
+        let Some(value) = view.get(key).map_err(StateError::View)? else { return Ok(None) };
         let account =
             key::parse_account(key).ok_or_else(|| inconsistent(key.to_vec(), "the key names no account"))?;
         let (caller, withheld) = if key.starts_with(key::ROOTS) {
