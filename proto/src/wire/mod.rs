@@ -13,6 +13,7 @@ pub mod record {
 }
 
 /// Values of Raft, and messages between nodes about Raft and the metadata.
+#[allow(clippy::large_enum_variant, reason = "generated")]
 pub mod raft {
     include!(concat!(env!("OUT_DIR"), "/shoal.raft.v1.rs"));
 }
