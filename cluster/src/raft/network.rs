@@ -210,7 +210,11 @@ impl RaftNetwork<TypeConfig> for MemberClient {
         // Cancelling them would close their streams, which the transport can use again.
         heartbeats.detach_all();
         self.pending_append = None;
-        Ok(reply.unwrap_or(Err(TransportError::NoReply.into()))?)
+        match reply {
+            // A retry would panic again, while the node looked healthy.
+            Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+            reply => Ok(reply.unwrap_or(Err(TransportError::NoReply.into()))?),
+        }
     }
 
     async fn vote(
