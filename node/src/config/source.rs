@@ -75,7 +75,7 @@ pub(crate) struct Flags {
     #[arg(long, value_name = "ADDRESS")]
     peer_listen: Option<String>,
     /// Addresses at which other nodes reach this one, as host:port, separated by commas [env: SHOAL_PEER_ADDRESSES]
-    /// [default: this node's address in --peers, or --peer-listen; for 0.0.0.0 and [::], the addresses of this machine]
+    /// [default: this node's address in --peers, or --peer-listen; for a wildcard address, those of this machine]
     #[arg(long, value_name = "ADDRESSES")]
     peer_addresses: Option<String>,
     /// Addresses at which the nodes of the cluster are found, as host:port, separated by commas. With
