@@ -216,7 +216,10 @@ async fn commands_without_an_answer_do_not_hold_up_later_ones() {
     }
     cluster.net.heal();
     create_through(&cluster.nodes[&sender], "team/next").await.unwrap();
-    assert!(!lost.iter().any(|command| command.is_finished()), "it waited for the deadline of the others");
+    // A lost request may have been repeated with success by now, but it has not reached its deadline.
+    for command in lost.into_iter().filter(|command| command.is_finished()) {
+        assert!(command.await.unwrap().is_ok(), "it waited for the deadline of the others");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
