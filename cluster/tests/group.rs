@@ -156,6 +156,20 @@ async fn a_leader_that_stops_hands_over() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn the_status_of_a_former_leader_names_its_successor_at_once() {
+    let cluster = Cluster::with_voters(3).await;
+    for _ in 0..3 {
+        // Longer than any lease, so that the leader has heard from no other one lately.
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        let (former, successor) = (cluster.leader(), cluster.followers()[0]);
+        assert!(former.transfer_leadership(Some(node(successor))).await);
+        assert_eq!(former.status().leader, Some(successor));
+        cluster.wait_for_leader().await;
+        cluster.wait_until_caught_up().await;
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn voters_come_and_go_under_delay_and_loss() {
     let mut cluster = Cluster::with_voters(3).await;

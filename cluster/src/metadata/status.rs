@@ -222,7 +222,8 @@ pub(super) fn status(inner: &Inner) -> Status {
     let can_write = !inner.state.space().is_exhausted() && !inner.stop.is_cancelled();
     // Raft names the last leader until another one is elected, which needs a quorum.
     let is_alive = |leader: &u64| {
-        metrics.running_state.is_ok() && (*leader == metrics.id || raft::hears_leader(&inner.group.transport))
+        metrics.running_state.is_ok()
+            && (*leader == metrics.id || !raft::is_leader_silent(&inner.group.transport))
     };
     Status {
         ready: inner.group.leader() == Leader::ThisNode && can_write,

@@ -260,9 +260,10 @@ pub(crate) fn was_led_lately(transport: &TransportHandle) -> bool {
     transport.quorum_check.last_leader_contact().is_some_and(|time| time.elapsed() <= RECENT)
 }
 
-/// Whether another node has been heard as the leader within the longest lease. Does not wait for Raft's task.
-pub(crate) fn hears_leader(transport: &TransportHandle) -> bool {
-    transport.quorum_check.last_leader_contact().is_some_and(|time| time.elapsed() <= LEARNER_LEASE)
+/// Whether the node that Raft names as the leader has been silent for longer than the longest lease. A node that led
+/// until a moment ago has recorded no contact yet. Does not wait for Raft's task.
+pub(crate) fn is_leader_silent(transport: &TransportHandle) -> bool {
+    transport.quorum_check.last_leader_contact().is_some_and(|time| time.elapsed() > LEARNER_LEASE)
 }
 
 /// Lets this node grant `ballot` during the lease of the current leader, which asked for this election.

@@ -29,7 +29,9 @@ pub(crate) mod transport;
 pub(crate) use self::config::{Raft, openraft_config};
 pub use self::edge_log_receiver::FetchEntriesError;
 pub(crate) use self::edge_log_sender::EdgeLogSender;
-pub(crate) use self::election::{ElectionTask, LeadershipTransfer, has_leader, hears_leader, was_led_lately};
+pub(crate) use self::election::{
+    ElectionTask, LeadershipTransfer, has_leader, is_leader_silent, was_led_lately,
+};
 pub(crate) use self::network::Network;
 pub(crate) use self::request_handler::RaftRequestHandler;
 pub(crate) use self::rollback::RollbackGuard;
