@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
+use crate::content::unique_number;
 use crate::journal::random;
 use crate::namespace;
 use crate::server::{Server, ServerOptions, make_private, shoal_binary};
@@ -188,7 +189,8 @@ const ELECTION_TIMEOUT: Duration = Duration::from_secs(20);
 /// Runs a `shoal` command against `node`, as root. Repeats it while the cluster has no leader, which may take some
 /// seconds on a busy machine.
 pub fn run_shoal(node: &Server, arguments: &[&str]) -> Output {
-    let password = node.file("operator");
+    // A file for each command, because commands of other tests may be reading theirs.
+    let password = node.file(&format!("{}-operator", unique_number()));
     let written = std::fs::write(&password, node.password()).map_err(anyhow::Error::from);
     if let Err(error) = written.and_then(|()| make_private(&password)) {
         panic!("{error:#}");

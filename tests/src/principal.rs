@@ -3,6 +3,7 @@
 use std::process::Output;
 
 use crate::cluster::run_shoal;
+use crate::content::unique_number;
 use crate::http::Client;
 use crate::server::Server;
 
@@ -37,9 +38,9 @@ pub fn command_error(node: &Server, account: &str, arguments: &[&str]) -> String
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
-/// Writes `text` to a file in the node's directory and returns its path.
+/// Writes `text` to a new file in the node's directory and returns its path. Tests that share a node never share a file.
 pub fn write_file(node: &Server, name: &str, text: &str) -> String {
-    let path = node.file(name);
+    let path = node.file(&format!("{}-{name}", unique_number()));
     if let Err(error) = std::fs::write(&path, text) {
         panic!("{}: {error}", path.display());
     }
