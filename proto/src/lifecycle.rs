@@ -45,12 +45,12 @@ impl LifecyclePolicy {
         &self.rules
     }
 
-    /// Whether a rule counts from the loss of a tag, counts cached images by their use, or keeps other tags. Releases
+    /// Whether a rule counts from the loss of a tag, counts images by their use, or keeps other tags. Releases
     /// before format level 10 cannot read such a policy.
     pub fn has_usage_options(&self) -> bool {
         self.rules.iter().any(|rule| {
             rule.keeps_other_tags
-                || rule.selection.counts_cached_by_use
+                || rule.selection.counts_use
                 || matches!(rule.selection.count, Count::DaysSinceUntagged(_))
         })
     }
@@ -82,8 +82,9 @@ pub struct Selection {
     pub class: StorageClass,
     /// Selects the images on which the rule acts.
     pub count: Count,
-    /// Extension: [`Count::ImagesMoreThan`] orders images of pull-through caches by their last use alone.
-    pub counts_cached_by_use: bool,
+    /// Extension: [`Count::ImagesMoreThan`] orders images of pull-through caches by their last use alone. It also spares
+    /// other images that are within the number by their latest push.
+    pub counts_use: bool,
 }
 
 /// Condition on the tags of an image.

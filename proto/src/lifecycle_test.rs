@@ -108,7 +108,7 @@ fn a_policy_is_read_with_all_its_members_and_sorted_by_priority() {
             artifact_types: Vec::new(),
             class: StorageClass::Active,
             count: Count::DaysSincePulled(MAX_NUMBER),
-            counts_cached_by_use: false,
+            counts_use: false,
         },
         keeps_other_tags: false,
         action: Some(Action::Archive),
@@ -122,7 +122,7 @@ fn a_policy_is_read_with_all_its_members_and_sorted_by_priority() {
             artifact_types: Vec::new(),
             class: StorageClass::Archived,
             count: Count::DaysSinceTransitioned(90),
-            counts_cached_by_use: false,
+            counts_use: false,
         },
         keeps_other_tags: false,
         action: Some(Action::Expire),
@@ -425,7 +425,7 @@ fn usage_options_are_extensions_and_need_a_rule_that_fits() {
     let (tagged, untagged) = (r#""tagStatus":"tagged","tagPrefixList":["a"]"#, r#""tagStatus":"untagged""#);
     let (number, days) =
         (r#""countType":"imageCountMoreThan""#, r#""countType":"sinceImageUntagged","countUnit":"days""#);
-    let by_use = |count: &str| format!(r#"{count},"countCachedBy":"lastUse""#);
+    let by_use = |count: &str| format!(r#"{count},"countBy":"lastUse""#);
     let (expire, untag) = (r#""type":"expire""#, r#""type":"expire","otherTags":"keep""#);
     for valid in
         [text(untagged, days, expire), text(tagged, &by_use(number), expire), text(tagged, number, untag)]
@@ -435,7 +435,7 @@ fn usage_options_are_extensions_and_need_a_rule_that_fits() {
     }
     for (invalid, error) in [
         (text(tagged, days, expire), LifecyclePolicyError::UntaggedCount),
-        (text(untagged, &by_use(days), expire), LifecyclePolicyError::CachedCount),
+        (text(untagged, &by_use(days), expire), LifecyclePolicyError::CountBy),
         (text(untagged, number, untag), LifecyclePolicyError::OtherTags),
         (text(tagged, number, r#""type":"retain","otherTags":"keep""#), LifecyclePolicyError::OtherTags),
     ] {

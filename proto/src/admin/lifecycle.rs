@@ -28,10 +28,7 @@ pub struct LifecyclePlan {
     /// Number of images that stay, but lose some of their tags.
     #[serde(default)]
     pub untag: u64,
-    /// Whether the repository is in a pull-through cache.
-    #[serde(default)]
-    pub is_cache: bool,
-    /// Whether the registry accepts `sinceImageUntagged`, `countCachedBy` and `otherTags`.
+    /// Whether the registry accepts `sinceImageUntagged`, `countBy` and `otherTags`.
     #[serde(default)]
     pub accepts_usage_options: bool,
     /// Number of images that were kept because they changed after the plan was made.
@@ -91,4 +88,7 @@ pub struct Restored {
     pub digest: String,
     /// Tags that name the image again. Tags that name another image now are left out.
     pub tags: Vec<String>,
+    /// Digests of platforms that the index names and the repository lacks.
+    #[serde(default)]
+    pub missing_platforms: Vec<String>,
 }

@@ -29,6 +29,6 @@ pub struct LifecyclePolicyInfo {
 pub struct LifecyclePatterns {
     /// Policy documents by pattern of repository names, such as `team/*`. The most specific pattern applies.
     pub patterns: BTreeMap<String, String>,
-    /// Whether the registry accepts `sinceImageUntagged`, `countCachedBy` and `otherTags`.
+    /// Whether the registry accepts `sinceImageUntagged`, `countBy` and `otherTags`.
     pub accepts_usage_options: bool,
 }

@@ -60,12 +60,12 @@ pub enum LifecyclePolicyError {
     TransitionedDays,
     #[error("countType=sinceImageUntagged needs tagStatus=UNTAGGED")]
     UntaggedCount,
-    #[error("countCachedBy needs countType=imageCountMoreThan")]
-    CachedCount,
+    #[error("countBy needs countType=imageCountMoreThan")]
+    CountBy,
     #[error("otherTags needs tagStatus=TAGGED and an action of type expire")]
     OtherTags,
     #[error(
-        "sinceImageUntagged, countCachedBy and otherTags work once all nodes run this release: `shoal status` shows \
+        "sinceImageUntagged, countBy and otherTags work once all nodes run this release: `shoal status` shows \
          which ones to update"
     )]
     NotSupportedYet,

@@ -21,7 +21,7 @@ const MAX_DEPTH: usize = 5;
 const ANY_OF: &str = "anyTagPatternList";
 const EXCLUDE: &str = "excludeTagPatternList";
 const ARTIFACT_TYPES: &str = "artifactTypeList";
-const CACHED_BY: &str = "countCachedBy";
+const COUNT_BY: &str = "countBy";
 /// Name of our extension in actions.
 const OTHER_TAGS: &str = "otherTags";
 
@@ -100,7 +100,7 @@ fn selection(
     let mut required = vec!["countNumber", "countType", "tagStatus"];
     let mut optional = vec!["countUnit", "storageClass", "tagPatternList", "tagPrefixList"];
     if extensions == Extensions::Allowed {
-        optional.extend([ANY_OF, EXCLUDE, ARTIFACT_TYPES, CACHED_BY]);
+        optional.extend([ANY_OF, EXCLUDE, ARTIFACT_TYPES, COUNT_BY]);
     }
     let keeps_all = action.is_none() && !members.keys().any(|name| name.starts_with("count"));
     if keeps_all {
@@ -116,7 +116,7 @@ fn selection(
         artifact_types: members.get(ARTIFACT_TYPES).map_or(Ok(Vec::new()), texts)?,
         class: class.transpose()?.unwrap_or_default(),
         count: if keeps_all { Count::ImagesMoreThan(MAX_NUMBER) } else { count(members, extensions)? },
-        counts_cached_by_use: has_option(members, CACHED_BY, &["lastUse"])?,
+        counts_use: has_option(members, COUNT_BY, &["lastUse"])?,
     })
 }
 
@@ -166,8 +166,8 @@ fn check_combination(
     action: Option<Action>,
     extensions: Extensions,
 ) -> Result<(), LifecyclePolicyError> {
-    if selection.counts_cached_by_use && !matches!(selection.count, Count::ImagesMoreThan(_)) {
-        return Err(LifecyclePolicyError::CachedCount);
+    if selection.counts_use && !matches!(selection.count, Count::ImagesMoreThan(_)) {
+        return Err(LifecyclePolicyError::CountBy);
     }
     match (selection.count, selection.class, action) {
         (Count::DaysSinceUntagged(_), ..) if selection.tags != TagStatus::Untagged => {

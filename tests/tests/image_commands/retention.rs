@@ -5,6 +5,7 @@ use serde_json::json;
 use tests::amazon::access_key;
 use tests::cluster::{CLUSTER_TIMEOUT, Cluster, run_shoal};
 use tests::console::{sign_in_at, submit};
+use tests::content::{descriptor, index, json_bytes, media_type};
 use tests::principal::write_file;
 use tests::signing_client::SigningClient;
 use tests::{Server, wait_until};
@@ -41,6 +42,21 @@ fn a_release_only_loses_the_tag_of_its_pull_request_unless_a_document_of_ecr_dec
     let set = run_shoal(&node, &["lifecycle", "set", "flags", "--tags", "pr-*", "--keep-last", "1"]);
     assert!(set.status.success() && errors(&set).contains("ECR's meaning"), "{set:?}");
     assert_eq!(json(&node, &["lifecycle", "show", "flags"]), policy);
+}
+
+#[test]
+fn an_image_that_was_pushed_again_stays_and_displaces_no_newer_one() {
+    let node = node();
+    let root = node.root();
+    let [_, promoted, ..] = ["v1", "v2", "v3", "v4"].map(|tag| root.push_image("app", tag));
+    root.put_image("app", "stable", &promoted.manifest);
+    clean(&node, "app", &["--keep-last", "2"]);
+    assert_eq!(root.tags("app"), ["stable", "v2", "v3", "v4"]);
+    for tag in ["v5", "v6"] {
+        root.push_image("app", tag);
+    }
+    run(&node, &["lifecycle", "run", "app", "--yes"]);
+    assert_eq!(root.tags("app"), ["v5", "v6"]);
 }
 
 #[test]
@@ -169,4 +185,35 @@ fn a_multi_platform_image_comes_back_whole_whichever_part_is_named() {
     }
     check(&|| _ = run(&node, &["image", "undo", "app:v1"]));
     check(&|| in_console("app:v1", &[("do", "put-back"), ("to", &index), ("current", "")]));
+}
+
+#[test]
+fn an_index_in_the_trash_keeps_its_platforms() {
+    let node = node();
+    let root = node.root();
+    let [both, shared, own] = root.push_platforms("app", "both");
+    let platform = root.get(format!("/v2/app/manifests/{shared}")).send().body;
+    let list = json_bytes(&index(&[descriptor(media_type::IMAGE, &platform)]));
+    root.put_manifest("app", "one", media_type::INDEX, &list).assert_status(201);
+    for name in ["app:both", "app:one"] {
+        run(&node, &["image", "delete", name, "--yes"]);
+    }
+    let said = refused(&node, &["image", "delete", &format!("app@{own}"), "--permanent", "--yes"]);
+    assert!(said.contains(&format!("part of the index {both}")), "{said}");
+    run(&node, &["image", "delete", &format!("app@{both}"), "--permanent", "--yes"]);
+    assert!(!run(&node, &["image", "trash", "app"]).contains(&own));
+    run(&node, &["image", "undo", "app:one"]);
+    assert!(root.has_manifest("app", &shared));
+}
+
+#[test]
+fn a_restore_names_a_platform_that_is_gone() {
+    let node = node();
+    let root = node.root();
+    let [_, tagged, _] = root.push_platforms("app", "v1");
+    run(&node, &["image", "copy", &format!("app@{tagged}"), "app:amd64"]);
+    run(&node, &["image", "delete", "app:v1", "--yes"]);
+    root.delete(format!("/v2/app/manifests/{tagged}")).send().assert_status(202);
+    let said = run(&node, &["image", "undo", "app:v1"]);
+    assert!(said.contains(&format!("lacks the platform {tagged}")), "{said}");
 }

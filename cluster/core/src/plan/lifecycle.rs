@@ -94,6 +94,17 @@ impl LifecycleImage {
         }
     }
 
+    /// Whether `rule` can only remove some of the image's tags.
+    fn has_tags_spared_by(&self, rule: &Rule) -> bool {
+        rule.keeps_other_tags && !self.tags.iter().all(|tag| rule.selection.tags.names(tag))
+    }
+
+    /// Returns the time of the latest push. A push that may have set a tag which `rule` spares does not count.
+    fn latest_push_ms(&self, rule: &Rule) -> u64 {
+        let again_ms = self.state.pushed_again_ms.filter(|_| !self.has_tags_spared_by(rule));
+        self.in_class_since_ms().max(again_ms.unwrap_or(0))
+    }
+
     /// Returns the time from which the days since the push are counted. For an image from an upstream registry this is
     /// its last use, because the next pull would have to fetch a deleted image again.
     fn age_begins_ms(&self, rule: &Rule) -> u64 {
@@ -114,7 +125,7 @@ impl LifecycleImage {
 /// in their order. `log_ms` is the log time, by which images are dated. If a leader's clock was ahead, `log_ms` stays
 /// later than `now_ms` for a while.
 ///
-/// Cost: the images are sorted once, in caches once more for each rule. Each rule compares all tags with all its
+/// Cost: the images are sorted once, and up to twice more for each rule. Each rule compares all tags with all its
 /// patterns.
 pub fn evaluate(
     policy: &LifecyclePolicy,
@@ -167,8 +178,18 @@ fn count_newer(rule: &Rule, images: &[LifecycleImage], selected: &[usize]) -> Ve
         counts
     };
     let mut order: Vec<usize> = (0..selected.len()).collect();
-    let by_push = count(&order);
-    let is_by_use = rule.selection.counts_cached_by_use;
+    let mut by_push = count(&order);
+    let is_by_use = rule.selection.counts_use;
+    if is_by_use {
+        // A repeated push spares an image, but displaces none: a job may push all old tags again, in any order.
+        let mut by_latest_push = order.clone();
+        by_latest_push.sort_by_key(|place| Reverse(image(*place).latest_push_ms(rule)));
+        by_push = by_push
+            .into_iter()
+            .zip(count(&by_latest_push))
+            .map(|(first, latest)| first.min(latest))
+            .collect();
+    }
     let has_cached = order.iter().any(|place| image(*place).state.is_from_upstream);
     if !has_cached || (rule.action == Some(Action::Archive) && !is_by_use) {
         return by_push;
@@ -204,7 +225,7 @@ fn decide(
     is_due: bool,
 ) -> Option<LifecycleDecision> {
     let priority = rule.priority;
-    if is_due && rule.keeps_other_tags && !image.tags.iter().all(|tag| rule.selection.tags.names(tag)) {
+    if is_due && image.has_tags_spared_by(rule) {
         return Some(LifecycleDecision::Untag { priority });
     }
     match rule.action {

@@ -571,7 +571,7 @@ fn the_use_of_a_cached_image_displaces_another_one_only_if_the_rule_says_so() {
         (name, LifecycleImage { state, last_use_ms: ago(used), ..image(name, &[], pushed) })
     };
     let mut images = [cached("used", 9, 1), cached("old", 8, 8), cached("new", 7, 7)];
-    let by_use = [rule(1, ANY, &format!(r#"{},"countCachedBy":"lastUse""#, more_than(1)), EXPIRE)];
+    let by_use = [rule(1, ANY, &format!(r#"{},"countBy":"lastUse""#, more_than(1)), EXPIRE)];
     assert_eq!(acted_on(&[rule(1, ANY, &more_than(1), EXPIRE)], &images), set(&["old by 1"]));
     assert_eq!(acted_on(&by_use, &images), set(&["old by 1", "new by 1"]));
     images[2].1.state.is_from_upstream = false;

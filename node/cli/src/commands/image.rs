@@ -219,7 +219,18 @@ fn restore(
 
 /// Confirms that an image was restored.
 fn restored_text(restored: &Restored) -> String {
-    format!("{} is restored, with the tags {}\n", restored.digest, join_or_dash(&restored.tags))
+    let Restored { digest, tags, .. } = restored;
+    format!(
+        "{digest} is restored, with the tags {}\n{}",
+        join_or_dash(tags),
+        missing_platforms_text(restored)
+    )
+}
+
+fn missing_platforms_text(restored: &Restored) -> String {
+    let line =
+        |digest| format!("It lacks the platform {digest}: pulls of that one fail until you push it again\n");
+    restored.missing_platforms.iter().map(line).collect()
 }
 
 /// Reads all pages of the list of deleted images.

@@ -1,6 +1,6 @@
 //! Restores images from the trash, or deletes them permanently.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use cluster::{ReadError, StateReader, StorageError};
 use cluster_core::command::{Author, Condition, ImageCommand, Response};
@@ -16,6 +16,7 @@ use proto::referrer::{fallback_tag, is_fallback_tag, is_fallback_tag_of};
 use super::Registry;
 use super::error::{RefusableResult, RegistryError, Result};
 use super::freed_space::{FreedSpace, Scope};
+use super::image_deletion::DeletionRefusal;
 use super::push::{ManifestPut, ManifestRefusal};
 
 /// Maximum number of attempts to restore an image. An attempt fails if a client pushes one of its tags meanwhile.
@@ -86,25 +87,41 @@ impl Registry {
     }
 
     /// Plans the permanent deletion of an image in the trash, with the images that [`Registry::restore`] would restore
-    /// with it. If these are too many, they stay until they expire. Returns the digests for [`Registry::drop_trashed`];
-    /// none if the image is not in the trash.
+    /// with it, except the platforms of other indexes there. If these are too many, they stay until they expire. Returns
+    /// the digests for [`Registry::drop_trashed`].
     pub async fn plan_emptying_trash(
         &self,
         repository: &RepositoryId,
         digest: &Digest,
         scope: Scope,
-    ) -> Result<(Vec<Digest>, FreedSpace)> {
+    ) -> RefusableResult<(Vec<Digest>, FreedSpace), DeletionRefusal> {
         let reader = self.metadata.read().await?;
         Ok(tokio::task::block_in_place(|| {
-            let images = related_images(&reader, repository, digest)?.unwrap_or_else(|_| vec![*digest]);
+            let images = match deletable_images(&reader, repository, digest)? {
+                Ok(images) => images,
+                Err(refusal) => return Ok(Err(refusal)),
+            };
             let mut blobs = Vec::new();
             for image in &images {
                 let record = state::image::trashed(&reader, repository, image)?;
                 blobs.extend(record.into_iter().flat_map(|record| record.blobs));
             }
             let freed = FreedSpace::of_references(&reader, repository, blobs, scope)?;
-            Ok::<_, StateError<StorageError>>((images, freed))
+            Ok::<_, StateError<StorageError>>(Ok((images, freed)))
         })?)
+    }
+
+    /// Returns the platforms of an index that the repository lacks. They may have been deleted while the index was in the
+    /// trash.
+    pub async fn missing_platforms(&self, repository: &RepositoryId, index: &Digest) -> Result<Vec<Digest>> {
+        let (reader, mut missing) = (self.metadata.read().await?, Vec::new());
+        let record = state::manifest::manifest(&reader, repository, index)?;
+        for platform in record.into_iter().flat_map(|record| record.children) {
+            if state::manifest::manifest(&reader, repository, &platform)?.is_none() {
+                missing.push(platform);
+            }
+        }
+        Ok(missing)
     }
 
     /// Permanently deletes one image if it is in the trash.
@@ -163,6 +180,48 @@ fn trashed(
     Ok(record.zip(state::image::trashed_content(reader, repository, digest)?))
 }
 
+/// Returns for each platform of these images in the trash the last of them that contains it.
+fn indexes_of_platforms(
+    reader: &StateReader,
+    repository: &RepositoryId,
+    images: &[(Digest, TrashRecord)],
+) -> StateResult<BTreeMap<Digest, Digest>, StateReader> {
+    let mut indexes = BTreeMap::new();
+    for (index, record) in images {
+        let content = state::image::trashed_content(reader, repository, index)?.unwrap_or_default();
+        let manifest = Manifest::parse(Some(&record.media_type), &content);
+        indexes.extend(
+            manifest.into_iter().flat_map(|manifest| manifest.children).map(|child| (child.digest, *index)),
+        );
+    }
+    Ok(indexes)
+}
+
+/// Like [`related_images`], without those that another index in the trash needs. Refuses if the image is one of these.
+fn deletable_images(
+    reader: &StateReader,
+    repository: &RepositoryId,
+    digest: &Digest,
+) -> StateResult<Result<Vec<Digest>, DeletionRefusal>, StateReader> {
+    let related = related_images(reader, repository, digest)?.unwrap_or_else(|_| vec![*digest]);
+    if related.is_empty() {
+        return Ok(Err(DeletionRefusal::NotFound));
+    }
+    let own = BTreeSet::from_iter(&related);
+    let mut others = state::image::trash(reader, repository, None, usize::MAX)?.items;
+    // A list of referrers only helps to find them.
+    others.retain(|(other, record)| !own.contains(other) && !record.tags.iter().any(is_fallback_tag));
+    let indexes = indexes_of_platforms(reader, repository, &others)?;
+    if let Some((index, record)) = others.into_iter().find(|(other, _)| indexes.get(digest) == Some(other)) {
+        return Ok(Err(DeletionRefusal::NeededByIndex { index, tags: record.tags }));
+    }
+    let mut needed = BTreeSet::new();
+    for platform in related.iter().filter(|image| indexes.contains_key(image)) {
+        needed.extend(related_images(reader, repository, platform)?.unwrap_or_else(|_| vec![*platform]));
+    }
+    Ok(Ok(related.into_iter().filter(|image| !needed.contains(image)).collect()))
+}
+
 fn whole_image(
     reader: &StateReader,
     repository: &RepositoryId,
@@ -171,14 +230,7 @@ fn whole_image(
     let mut all = state::image::trash(reader, repository, None, usize::MAX)?.items;
     // A platform of several indexes was deleted with the last of them.
     all.sort_by_key(|(_, record)| record.deleted_ms);
-    let mut indexes = BTreeMap::new();
-    for (index, record) in &all {
-        let content = state::image::trashed_content(reader, repository, index)?.unwrap_or_default();
-        let manifest = Manifest::parse(Some(&record.media_type), &content);
-        indexes.extend(
-            manifest.into_iter().flat_map(|manifest| manifest.children).map(|child| (child.digest, *index)),
-        );
-    }
+    let indexes = indexes_of_platforms(reader, repository, &all)?;
     // Each record is visited once, because tags can form a circle.
     let mut unvisited = BTreeMap::from_iter(all);
     while let Some(part) = unvisited.remove(&digest).filter(|part| part.tags.iter().all(is_fallback_tag)) {

@@ -71,7 +71,6 @@ pub(super) async fn plan(
     let freed_bytes = tokio::task::block_in_place(|| plan.freed_bytes(&reader, &repository))?;
     drop(reader);
     let mut document = plan_document(&plan, format!("{at_ms}-{}", plan.fingerprint()), freed_bytes);
-    document.is_cache = admin.registry.upstream_of(&repository)?.is_some();
     document.accepts_usage_options = admin.registry.accepts_usage_options(&repository.registry)?;
     if let Some(id) = request.apply {
         if id != document.id {
@@ -162,7 +161,6 @@ fn plan_document(plan: &RepositoryPlan, id: String, freed_bytes: u64) -> Lifecyc
         expire: due.len() as u64 - archive,
         archive,
         untag: due_tags.len() as u64,
-        is_cache: false,
         accepts_usage_options: false,
         kept: 0,
         freed_bytes,
@@ -179,7 +177,7 @@ fn reason_to_keep(decision: &LifecycleDecision) -> (Option<u32>, String) {
             (Some(*priority), format!("rule {priority} selects and keeps it, so later rules do not apply"))
         }
         LifecycleDecision::BlockedByIndex { priority, index } => {
-            (Some(*priority), format!("the index {index} contains it and is deleted first"))
+            (Some(*priority), format!("the index {index} contains it, and would have to be deleted first"))
         }
         LifecycleDecision::Protected => (None, "it is protected".to_owned()),
         LifecycleDecision::Referrer { subject } => {
@@ -266,7 +264,11 @@ pub(super) async fn restore_image(
         (None, None) => return Err(AdminError::invalid("expected a digest or a tag")),
     };
     match restored {
-        Ok(Ok((digest, tags))) => Ok(Restored { digest: digest.to_string(), tags }),
+        Ok(Ok((digest, tags))) => {
+            let missing = admin.registry.missing_platforms(&repository, &digest).await?;
+            let missing_platforms = missing.iter().map(ToString::to_string).collect();
+            Ok(Restored { digest: digest.to_string(), tags, missing_platforms })
+        }
         Ok(Err(RestoreError::NotFound)) => Err(AdminError::NotFound(match request.tag {
             Some(_) => "the tag never pointed to another image before, or that image is deleted",
             None => "no such image in the trash",

@@ -5,7 +5,7 @@ use proto::admin::images::{ImageChange, ImageHistory, ImageHistoryQuery, UndoReq
 use proto::admin::lifecycle::Restored;
 
 use super::list::principal_name;
-use super::{ImageArgs, restored_text};
+use super::{ImageArgs, missing_platforms_text, restored_text};
 use crate::client::ClientError;
 use crate::commands::registry_args::RegistryArgs;
 use crate::output::{format_time, render};
@@ -88,7 +88,7 @@ pub(super) fn undo(image: ImageArgs, to: Option<String>) -> Result<String, Clien
         if image.contains('@') {
             restored_text(restored)
         } else {
-            format!("{image} is {} again\n", restored.digest)
+            format!("{image} is {} again\n{}", restored.digest, missing_platforms_text(restored))
         }
     })
 }

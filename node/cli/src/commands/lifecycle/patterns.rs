@@ -36,7 +36,7 @@ pub(super) fn prepare(
     basic: Option<&str>,
 ) -> Result<NewLifecyclePolicy, ClientError> {
     let stored: LifecyclePatterns = client.get(&args.path(PATH, &[]))?;
-    let dialect = if stored.accepts_usage_options { Dialect::Cache } else { Dialect::Basic };
+    let dialect = if stored.accepts_usage_options { Dialect::Usage } else { Dialect::Basic };
     if dialect == Dialect::Basic {
         rules.warn_of_basic_dialect();
     }

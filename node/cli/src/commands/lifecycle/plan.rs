@@ -33,11 +33,7 @@ pub(super) fn plan_rules(
     basic: Option<&str>,
 ) -> Result<(LifecyclePlan, Option<String>), ClientError> {
     let first = plan(client, args, repository, basic.map(str::to_owned), None)?;
-    let dialect = match (first.accepts_usage_options, first.is_cache) {
-        (false, _) => Dialect::Basic,
-        (true, false) => Dialect::Usage,
-        (true, true) => Dialect::Cache,
-    };
+    let dialect = if first.accepts_usage_options { Dialect::Usage } else { Dialect::Basic };
     let policy = rules.in_dialect(basic, dialect);
     if policy.as_deref() == basic {
         return Ok((first, policy));

@@ -41,8 +41,6 @@ pub(super) enum Dialect {
     /// For strict registries, and for clusters with older releases.
     Basic,
     Usage,
-    /// Also counts cached images by their use. Other repositories go without, so that ECR can read `--keep-last`.
-    Cache,
 }
 
 /// Parses a time such as `7d` or `2w` into days, the only unit of lifecycle policies.
@@ -67,7 +65,7 @@ impl RuleArgs {
             static WARNING: Once = Once::new();
             WARNING.call_once(|| warn(
                 "the registry is strict, or some nodes run an older release, so the rules have ECR's meaning: \
-                 --untagged-after counts from the push, and --tags deletes images with all their tags"));
+                 --keep-last and --untagged-after count from the first push, and --tags deletes images with all their tags"));
         }
     }
 
@@ -89,11 +87,11 @@ impl RuleArgs {
             let mut action = json!({"type": kind});
             let deletes_by_tag =
                 !self.tags.is_empty() && kind == "expire" && selection["tagStatus"] == "tagged";
-            if deletes_by_tag && dialect != Dialect::Basic {
+            if deletes_by_tag && dialect == Dialect::Usage {
                 action["otherTags"] = json!("keep");
             }
-            if dialect == Dialect::Cache && selection["countType"] == "imageCountMoreThan" {
-                selection["countCachedBy"] = json!("lastUse");
+            if dialect == Dialect::Usage && selection["countType"] == "imageCountMoreThan" {
+                selection["countBy"] = json!("lastUse");
             }
             json!({"rulePriority": place + 1, "selection": selection, "action": action})
         });
@@ -174,7 +172,8 @@ mod tests {
         let expected = [
             "Of the images without a tag, keep the 10 that were pushed last and delete the others.",
             "Of the images with a tag, keep the 10 that were pushed last and delete the others.",
-        ];
+        ]
+        .map(|rule| format!("{rule} Repeated pushes count too, and in caches pulls."));
         assert_eq!(words(&keep_ten), expected);
         let all = RuleArgs {
             keep_last: Some(5),
@@ -184,7 +183,7 @@ mod tests {
         };
         let expected = [
             "Delete images without a tag once they have had none for 7 days.",
-            "Keep the 5 images with a tag that were pushed last.",
+            "Keep the 5 images with a tag that were pushed last. Repeated pushes count too, and in caches pulls.",
             "Delete images that nobody pulled for 90 days.",
         ];
         assert_eq!(words(&all), expected);

@@ -34,8 +34,8 @@ pub(super) fn show_replaced(name: &str, before: Option<&str>, new: &str) {
 
 pub(super) fn describe(rule: &Rule) -> String {
     let mut text = main_sentence(rule);
-    if rule.selection.counts_cached_by_use {
-        text += " Cached images count by their last use.";
+    if rule.selection.counts_use {
+        text += " Repeated pushes count too, and in caches pulls.";
     }
     if rule.keeps_other_tags {
         text += " An image with other tags loses only these.";

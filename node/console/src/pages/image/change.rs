@@ -72,6 +72,15 @@ fn change_form(frame: &Frame, name: &str, kind: ChangeKind, button: &'static str
     ChangeForm { address, fields: vec![("do", kind.name().to_owned())], button, typed: None }
 }
 
+fn missing_platforms(restored: &Restored) -> impl Iterator<Item = String> {
+    restored.missing_platforms.iter().map(|digest| {
+        format!(
+            "It lacks the platform {}: pulls of that one fail until you push it again.",
+            short_digest(digest)
+        )
+    })
+}
+
 /// Makes the form that moves a tag to the image `to`, provided that the tag still names `current`. An empty digest
 /// stands for no image.
 fn put_back_form(frame: &Frame, name: &str, (to, current): (&str, &str), button: &'static str) -> ChangeForm {
@@ -169,7 +178,7 @@ impl ChangePage {
         let title = format!("Done: {} is {} again", shorten(name), short_digest(&restored.digest));
         let undo = || put_back_form(&frame, name, (previous, &restored.digest), "Undo");
         let form = (!previous.is_empty()).then(undo);
-        Self::done(frame, name, title, Vec::new(), form)
+        Self::done(frame, name, title, missing_platforms(restored).collect(), form)
     }
 
     pub fn restored(frame: Frame, name: &str, restored: &Restored) -> Self {
@@ -177,7 +186,8 @@ impl ChangePage {
             [] => "It has no tags, because they name other images now.".to_owned(),
             tags => format!("Its tags: {}.", shorten(&tags.join(", "))),
         };
-        Self::done(frame, name, format!("Done: {} is restored", shorten(name)), vec![fact], None)
+        let facts = [fact].into_iter().chain(missing_platforms(restored)).collect();
+        Self::done(frame, name, format!("Done: {} is restored", shorten(name)), facts, None)
     }
 
     fn done(frame: Frame, name: &str, title: String, facts: Vec<String>, form: Option<ChangeForm>) -> Self {

@@ -243,7 +243,7 @@ fn a_tag_that_was_put_back_can_return() {
     assert!(html.contains(&format!("name=\"current\" value=\"{new}\"")), "{html}");
     let html = ChangePage::confirm_move(frame(), "team/app:v7", &old, &old).render().expect("a page");
     assert!(html.contains("already") && !html.contains("Do it"), "{html}");
-    let restored = Restored { digest: old.clone(), tags: Vec::new() };
+    let restored = Restored { digest: old.clone(), tags: Vec::new(), missing_platforms: Vec::new() };
     let html = ChangePage::moved(frame(), "team/app:v7", &restored, &new).render().expect("a page");
     assert!(html.contains(&format!("name=\"to\" value=\"{new}\"")) && html.contains("Undo"), "{html}");
 }

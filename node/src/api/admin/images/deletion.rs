@@ -117,10 +117,8 @@ async fn empty_trash(
     scope: Scope,
     query: &ImageDeletionQuery,
 ) -> JsonResponse<Report> {
-    let (deleted, freed) = admin.registry.plan_emptying_trash(repository, &digest, scope).await?;
-    if deleted.is_empty() {
-        return Err(NO_IMAGE);
-    }
+    let (deleted, freed) =
+        admin.registry.plan_emptying_trash(repository, &digest, scope).await?.map_err(deletion_error)?;
     if !query.dry_run {
         admin.refuse_on_edge()?;
         for image in &deleted {
