@@ -179,9 +179,10 @@ fn a_missing_repository_is_a_problem_until_its_images_are_sent() {
     let (node, is_missing) = (node(), Arc::new(AtomicBool::new(true)));
     let lacks = Arc::clone(&is_missing);
     let target = export_to_mock(&node, &[], move |_| lacks.load(Relaxed).then_some("404 Not Found"));
-    node.root().push_image("app", "v1");
+    let digest = node.root().push_image("app", "v1").digest;
     wait_for_export(&node);
-    assert!(run(&node, &["export", "dead", "standby"]).contains("has no repository app"));
+    let dead = run(&node, &["export", "dead", "standby"]);
+    assert!(dead.contains("has no repository app") && dead.contains(&format!("app@{digest}")), "{dead}");
     assert!(status(&node).contains(JOB));
     is_missing.store(false, Relaxed);
     run(&node, &["job", "run", JOB, "--wait"]);

@@ -215,9 +215,11 @@ fn show<T: IntegrationKind>(all: &IntegrationList<T::Settings>) -> String {
 fn show_dead(dead: &DeadLetters) -> String {
     let row = |letter: &DeadLetter| {
         let event = &letter.event;
-        let tag = event.tag.as_ref().map(|tag| format!(":{tag}")).unwrap_or_default();
-        let (image, time) = (format!("{}{tag}", event.repository), format_time(letter.at_ms));
+        let tag = event.tag.as_ref().map(|tag| format!(":{tag}"));
+        let name = tag.or_else(|| event.digest.as_ref().map(|digest| format!("@{digest}")));
+        let (image, time) =
+            (format!("{}{}", event.repository, name.unwrap_or_default()), format_time(letter.at_ms));
         vec![event.id.to_string(), event.kind.clone(), image, time, letter.reason.clone()]
     };
-    columns(&["EVENT", "KIND", "IMAGE", "GIVEN UP", "WHY"], dead.letters.iter().map(row))
+    columns(&["EVENT", "KIND", "IMAGE", "LAST TRY", "WHY"], dead.letters.iter().map(row))
 }

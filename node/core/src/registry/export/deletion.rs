@@ -55,7 +55,11 @@ impl Deletion<'_> {
         }
         match remote.delete_manifest(there, name).await {
             // Some registries cannot delete a tag. It then stays, with its record, until its image is deleted.
-            Err(RemoteError::Refused(_)) if matches!(name, Reference::Tag(_)) => return Ok(()),
+            Err(RemoteError::Refused(_)) if matches!(name, Reference::Tag(_)) => {
+                let reason = "the target deletes no single tags";
+                tracing::info!(%repository, %name, host = remote.host(), reason, "not deleted in the target of an export");
+                return Ok(());
+            }
             done => self.check(done)?,
         }
         tracing::info!(%repository, %name, host = remote.host(), "deleted in the target of an export");
