@@ -62,7 +62,7 @@ pub(crate) struct Config {
     pub(crate) log_format: LogFormat,
     /// Address for requests of other nodes. Port 0: any free port.
     pub(crate) peer_listen: SocketAddr,
-    /// Addresses at which other nodes reach this one. Empty: `peer_listen`.
+    /// Addresses at which other nodes reach this one. Empty: the node finds them at its start.
     pub(crate) peer_addresses: Vec<HostPort>,
     /// Addresses at which the nodes of the cluster may be found.
     pub(crate) peers: Vec<HostPort>,

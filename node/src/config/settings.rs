@@ -47,9 +47,8 @@ pub(super) fn resolve(values: &Values, mistakes: &mut Vec<String>) -> Option<Con
     let audit_size = audit_size(values, mistakes);
     let outgoing = outgoing::resolve(values, mistakes);
     let peer_listen = peer_listen(values, listen, mistakes);
-    let peer_addresses = peer_addresses(values, peer_listen, mistakes);
-    let peers =
-        values.get("peers").map_or_else(|| Some(Vec::new()), |value| parse_addresses(value, mistakes));
+    let peer_addresses = addresses(values, "peer_addresses", mistakes);
+    let peers = addresses(values, "peers", mistakes);
     let cluster_key_file = forming::cluster_key_file(values, mistakes);
     let tls = tls(values, mistakes);
     let root_password = root_password(values, mistakes);
@@ -156,27 +155,9 @@ fn peer_listen(
     }
 }
 
-/// Returns the addresses at which other nodes reach this one. Empty: the address that the node listens on.
-fn peer_addresses(
-    values: &Values,
-    listen: Option<SocketAddr>,
-    mistakes: &mut Vec<String>,
-) -> Option<Vec<HostPort>> {
-    let Some(value) = values.get("peer_addresses") else {
-        // Other nodes cannot connect to an unspecified address such as 0.0.0.0. A single node needs no address yet.
-        if let Some(listen) = listen.filter(|listen| listen.ip().is_unspecified())
-            && values.contains_key("join")
-        {
-            mistakes.push(format!(
-                "peer_listen = {listen}: other nodes cannot connect to this address; set --peer-addresses"
-            ));
-        }
-        return Some(Vec::new());
-    };
-    parse_addresses(value, mistakes)
-}
-
-fn parse_addresses(value: &Value, mistakes: &mut Vec<String>) -> Option<Vec<HostPort>> {
+/// Parses a list of `host:port`. It is empty if the setting is missing.
+fn addresses(values: &Values, key: &str, mistakes: &mut Vec<String>) -> Option<Vec<HostPort>> {
+    let Some(value) = values.get(key) else { return Some(Vec::new()) };
     let parsed: Result<Vec<HostPort>, _> = value.text.split(',').map(|one| one.trim().parse()).collect();
     match parsed {
         Ok(hosts) if hosts.len() <= MAX_HOSTS => Some(hosts),

@@ -141,9 +141,9 @@ fn nodes_without_a_cluster_key_find_each_other_after_all_have_moved() {
     let serve = "shoal serve --peer-listen 0.0.0.0:5001";
     lan[0].start_node(serve);
     lan[0].wait_for_readyz(200, "ready");
-    for (place, ip) in [(1, "10.0.0.12"), (2, "10.0.0.13")] {
+    for place in [1, 2] {
         let token = lan[0].run("shoal join-token create");
-        lan[place].start_node(&format!("{serve} --peer-addresses {ip}:5001 --join {token}"));
+        lan[place].start_node(&format!("{serve} --join {token}"));
         lan[place].wait_for_readyz(200, "ready");
     }
     lan[0].wait_for_output("shoal status", "3, of which 3");
