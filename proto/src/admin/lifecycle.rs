@@ -89,6 +89,6 @@ pub struct Restored {
     /// Tags that name the image again. Tags that name another image now are left out.
     pub tags: Vec<String>,
     /// Digests of platforms that the index names and the repository lacks.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub missing_platforms: Vec<String>,
 }
