@@ -48,7 +48,8 @@ fn no_quorum(facts: &ClusterFacts) -> Option<Problem> {
         ),
         _ => (
             format!(
-                "Start these nodes, each on its machine: {}. If their disks are lost, see `shoal recover --help`:",
+                "Start these nodes, each on its machine: {}. If they run at new addresses, restart this node with those \
+                 as `--peers`. If their disks are lost, see `shoal recover --help`:",
                 stopped.join(", ")
             ),
             "systemctl start shoal",
