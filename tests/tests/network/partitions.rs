@@ -51,10 +51,16 @@ fn a_leader_in_a_minority_answers_nothing_and_all_that_was_answered_is_lineariza
         parts.push((leader, since, load.now()));
         rig.network.restore_all();
         converged.push(converge(&rig));
+        // A former leader that kept a stale state would show it in these responses.
+        let restored = load.now();
+        let is_answered = |call: &Operation| call.began > restored && call.outcome != Outcome::Unknown;
+        wait_until("a response of the former leader", CLUSTER_TIMEOUT, || {
+            load.has(|call| call.node == leader && is_answered(call))
+        });
         thread::sleep(Duration::from_secs(off));
     }
-    // Enough recorded requests for a meaningful check.
-    let wanted = size(10_000, 200_000);
+    // Few at the small size: each request takes 14 ms of processor time in a debug build, and other tests run as well.
+    let wanted = size(500, 200_000);
     wait_until("enough requests", CLUSTER_TIMEOUT * size(5, 60), || load.len() >= wanted);
     let history = load.stop();
     rig.wait_until_equal();
