@@ -116,6 +116,25 @@ async fn a_late_learner_gets_a_snapshot_through_lost_chunks_and_converges() {
     cluster.wait_until_caught_up().await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_large_entry_crosses_a_slow_link_once_although_writes_go_on() {
+    const SIZE: usize = 1 << 20;
+    let mut cluster = Cluster::with_voters(1).await;
+    let leader = cluster.leader();
+    write(&leader, "team/app").await;
+    cluster.join(2).await;
+    cluster.wait_until_caught_up().await;
+    cluster.net.limit_rate(512 << 10);
+    leader.propose(support::manifest("team/app", "large", &vec![b' '; SIZE], &[])).await.unwrap();
+    for n in 0..20 {
+        write(&leader, &format!("team/r{n}")).await;
+        tokio::time::sleep(Duration::from_millis(200)).await;
+    }
+    cluster.wait_until_caught_up().await;
+    assert!(has_repository(&cluster.nodes[&2], "team/r19").await);
+    assert_eq!(cluster.net.request_bytes(2) / SIZE, 1, "times that the large entry was sent");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn all_restart_from_disk() {
     let mut cluster = Cluster::with_voters(3).await;

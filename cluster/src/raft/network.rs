@@ -1,8 +1,8 @@
 //! Sends Raft's requests over a [`TransportHandle`].
 //!
 //! openraft waits [`REQUEST_TIMEOUT`] for a reply, then sends the request again. A large entry may take longer over a
-//! slow link. So a request in progress is not cancelled: its repetition waits for the same reply. Meanwhile, empty
-//! requests keep the follower from starting an election.
+//! slow link. So a request in progress is not cancelled: its repetition waits for the same reply, even if it has gained
+//! newer entries. Meanwhile, empty requests keep the follower from starting an election.
 
 use std::future::Future;
 use std::time::Duration;
@@ -70,12 +70,19 @@ struct PendingAppend {
     reply: AbortOnDropHandle<AppendResult>,
 }
 
-/// Identifies the entries in a request. Requests with the same key get the same reply.
+/// Identifies the entries in a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct EntriesKey {
     vote: Vote<u64>,
     previous: Option<LogId<u64>>,
     last: LogId<u64>,
+}
+
+impl EntriesKey {
+    /// Whether `other` begins with these entries. The log of one leader only grows.
+    fn is_prefix_of(&self, other: &Self) -> bool {
+        self.vote == other.vote && self.previous == other.previous && self.last <= other.last
+    }
 }
 
 impl RaftNetworkFactory<TypeConfig> for Network {
@@ -112,14 +119,14 @@ impl MemberClient {
         Ok(self.member.clone().ok_or(TransportError::Unreachable)?)
     }
 
-    /// Starts the request, or continues to wait for an earlier one with the same entries.
+    /// Starts the request, or continues to wait for an earlier one with its first entries.
     fn start_append(
         &mut self,
         key: EntriesKey,
         request: AppendEntriesRequest<TypeConfig>,
         to: Member,
     ) -> &mut PendingAppend {
-        let pending = self.pending_append.take().filter(|pending| pending.key == key);
+        let pending = self.pending_append.take().filter(|pending| pending.key.is_prefix_of(&key));
         let pending = pending.unwrap_or_else(|| {
             let timeout = APPEND_TIMEOUT + Duration::from_secs(size_of(&request) / MIN_BYTES_PER_SECOND);
             let task = tokio::spawn(append(self.network.transport.clone(), to, request, timeout));
@@ -191,6 +198,7 @@ impl RaftNetwork<TypeConfig> for MemberClient {
             leader_commit: None,
         };
         let pending = self.start_append(key, request, to.clone());
+        let last_sent = pending.key.last;
         // Heartbeats during the wait. Their replies are ignored.
         let mut heartbeats = JoinSet::new();
         let reply = loop {
@@ -213,6 +221,9 @@ impl RaftNetwork<TypeConfig> for MemberClient {
         match reply {
             // A retry would panic again, while the node looked healthy.
             Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+            Ok(Ok(AppendEntriesResponse::Success)) if last_sent < last => {
+                Ok(AppendEntriesResponse::PartialSuccess(Some(last_sent)))
+            }
             reply => Ok(reply.unwrap_or(Err(TransportError::NoReply.into()))?),
         }
     }

@@ -19,6 +19,10 @@ struct NetworkState {
     /// Cut connections: from, to.
     cut: BTreeSet<(u64, u64)>,
     delay: Duration,
+    /// Time that each byte of a request adds to its delay.
+    time_per_byte: Duration,
+    /// Total bytes of the requests to each node, including those that were cancelled.
+    request_bytes: BTreeMap<u64, usize>,
     /// `Some(n)`: every n-th request of the service Raft is lost.
     loss_interval: Option<u64>,
     sent: u64,
@@ -54,6 +58,14 @@ impl TestNetwork {
 
     pub(crate) fn delay(&self, delay: Duration) {
         self.0.lock().unwrap().delay = delay;
+    }
+
+    pub(crate) fn limit_rate(&self, bytes_per_second: u32) {
+        self.0.lock().unwrap().time_per_byte = Duration::from_secs(1) / bytes_per_second;
+    }
+
+    pub(crate) fn request_bytes(&self, to: u64) -> usize {
+        self.0.lock().unwrap().request_bytes.get(&to).copied().unwrap_or_default()
     }
 
     pub(crate) fn set_loss(&self, one_in: Option<u64>) {
@@ -102,9 +114,10 @@ impl Transport for TestTransport {
         _timeout: Duration,
     ) -> Result<Vec<u8>, TransportError> {
         let (from, to) = (self.from.get(), to.node.get());
-        let (target, delay, is_lost) = {
+        let (target, delay, transfer_time, is_lost) = {
             let mut state = self.net.0.lock().unwrap();
             state.sent += 1;
+            *state.request_bytes.entry(to).or_default() += request.len();
             let mut is_lost = service == Service::Raft
                 && state.loss_interval.is_some_and(|one_in| state.sent.is_multiple_of(one_in));
             if let Some((size, every)) = state.large
@@ -123,13 +136,14 @@ impl Transport for TestTransport {
                 state.held_request = Some(request.clone());
                 is_lost = true;
             }
-            (state.nodes.get(&to).cloned(), state.delay, is_lost)
+            let transfer_time = state.time_per_byte * u32::try_from(request.len()).unwrap();
+            (state.nodes.get(&to).cloned(), state.delay, transfer_time, is_lost)
         };
         let Some(target) = target else { return Err(TransportError::Unreachable) };
         if is_lost {
             return Err(TransportError::NoReply);
         }
-        tokio::time::sleep(delay).await;
+        tokio::time::sleep(delay + transfer_time).await;
         if !self.net.passes(from, to) {
             return std::future::pending().await;
         }
