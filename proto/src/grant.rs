@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use crate::identity::AccountId;
+use crate::policy::action::ActionName;
 use crate::text::{consists_of, text_type};
 
 /// Right on repositories. Each right includes the weaker ones.
@@ -53,6 +54,13 @@ const PUSH: [&str; 5] = [
 impl Right {
     /// The weakest first.
     pub const ALL: [Self; 3] = [Self::Pull, Self::Push, Self::Admin];
+
+    /// Returns the weakest right that allows the action on a repository. `None`: no right does.
+    pub fn weakest_with(action: &ActionName) -> Option<Self> {
+        let listed =
+            [Self::Pull, Self::Push].into_iter().find(|right| right.actions().contains(&action.as_str()));
+        listed.or((action.service() == "ecr").then_some(Self::Admin))
+    }
 
     fn actions(self) -> Vec<&'static str> {
         match self {

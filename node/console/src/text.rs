@@ -84,10 +84,11 @@ pub fn short_digest(digest: &str) -> String {
     format!("{algorithm}:{}", hash.chars().take(12).collect::<String>())
 }
 
-/// Returns the name of the user or role in an ARN. `actor` is no ARN if the cluster made the change itself, and empty
-/// if the reader may not know the author.
+/// Returns the name of the user, role or robot token in an ARN. `actor` is no ARN if the cluster made the change
+/// itself, and empty if the reader may not know the author.
 pub fn author(actor: &str) -> String {
     match actor.strip_prefix("arn:").and_then(|arn| arn.rsplit([':', '/']).next()) {
+        Some(name) if actor.contains(":robot/") => format!("robot {}", shorten(name)),
         Some(name) => shorten(name),
         None if actor.is_empty() => "unknown".to_owned(),
         None => shorten(actor),
@@ -179,6 +180,7 @@ mod tests {
         for (actor, name) in [
             ("arn:aws:iam::000000000000:user/dev/alice", "alice"),
             ("arn:aws:iam::000000000000:root", "root"),
+            ("arn:aws:iam::000000000000:robot/alice/root", "robot root"),
             ("lifecycle", "lifecycle"),
             ("", "unknown"),
         ] {

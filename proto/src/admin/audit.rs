@@ -6,8 +6,14 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuditEntry {
     pub time_ms: u64,
-    /// ARN of the caller, or `anonymous`.
+    /// ARN of the caller, or `anonymous`. For a robot token: its user, whose policies decide.
     pub principal: String,
+    /// ARN of the robot token that made the request, as events name it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub robot: Option<String>,
+    /// Id of that token. Several tokens can have one name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub robot_id: Option<String>,
     /// IP address of the client.
     pub source: String,
     /// Action as policies name it, such as `ecr:PutImage`.

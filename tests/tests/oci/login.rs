@@ -116,12 +116,12 @@ fn a_refused_request_says_which_right_is_missing() {
     for client in [alice, Client::bearer(server.host(), &token)] {
         let answer = client.get("/v2/team/app/manifests/v1").send();
         answer.assert_error(403, "DENIED");
-        let expected =
-            "user/alice may not pull from repository team/app: the action ecr:BatchGetImage is not allowed";
+        let expected = "user/alice may not pull from repository team/app: the action ecr:BatchGetImage is not allowed; \
+             an administrator allows it with `shoal grant user/alice pull team/app`";
         assert_eq!(message(&answer), expected);
         let answer = client.post("/v2/no/app/blobs/uploads/").send();
-        let expected =
-            "user/alice may not push to repository no/app: the action ecr:InitiateLayerUpload is not allowed";
+        let expected = "user/alice may not push to repository no/app: the action ecr:InitiateLayerUpload is not allowed; \
+             an administrator allows it with `shoal grant user/alice push no/app`";
         assert_eq!(message(&answer), expected);
     }
     let anonymous = Client::bearer(server.host(), &server.anonymous().token(&["repository:team/app:pull"]));

@@ -3,6 +3,7 @@
 //! All requests go through [`decide`]; no handler decides by itself. [`policy`] evaluates policies by IAM's rules.
 
 mod action;
+mod grant;
 pub mod policy;
 mod request;
 mod resource;
@@ -12,6 +13,7 @@ use proto::identity::NodeId;
 use crate::command::node::Admission;
 use crate::command::{Command, ImageCommand, NodeCommand};
 pub use action::{Action, Verb};
+pub use grant::grant_command;
 pub use policy::{AllowReason, Caller, Context, Decision, DenyReason, Policies};
 pub use request::{AccessSettings, ConditionRefusal, Permission, Request, decide};
 pub use resource::Resource;

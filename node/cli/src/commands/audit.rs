@@ -18,7 +18,7 @@ pub struct Command {
     /// Show only denied requests
     #[arg(long)]
     denied: bool,
-    /// Show only requests of this principal
+    /// Show only requests of this user and its robot tokens, or of this robot token
     #[arg(long, value_name = "ARN", add = crate::complete::user_arn())]
     principal: Option<String>,
     /// Keep running and show new decisions, until interrupted
@@ -30,7 +30,8 @@ pub struct Command {
 
 impl Command {
     fn matches(&self, entry: &AuditEntry) -> bool {
-        let matches_principal = self.principal.as_ref().is_none_or(|principal| *principal == entry.principal);
+        let is_caller = |arn: &String| *arn == entry.principal || entry.robot.as_ref() == Some(arn);
+        let matches_principal = self.principal.as_ref().is_none_or(is_caller);
         matches_principal && !(self.denied && entry.is_allowed)
     }
 
@@ -46,7 +47,11 @@ fn text(entry: &AuditEntry) -> String {
     let tag = entry.tag.as_ref().map(|tag| format!(":{tag}")).unwrap_or_default();
     let detail = entry.detail.as_ref().map(|detail| format!(" [{detail}]")).unwrap_or_default();
     let reason = entry.reason.split_once(": ").map_or(entry.reason.as_str(), |(_, reason)| reason);
-    let AuditEntry { time_ms, principal, source, action, resource, .. } = entry;
+    let principal = match (&entry.robot, &entry.robot_id) {
+        (Some(robot), Some(id)) => format!("{robot} (token {id})"),
+        _ => entry.principal.clone(),
+    };
+    let AuditEntry { time_ms, source, action, resource, .. } = entry;
     let line = format!(
         "{} {decision:7} {principal} from {source}: {action} {resource}{tag}{detail} ({reason})",
         format_time(*time_ms)

@@ -10,7 +10,6 @@ use std::time::{Duration, Instant};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, Method, StatusCode, header};
 use axum::response::Response;
-use cluster_core::access::Caller;
 use parking_lot::Mutex;
 use tracing::field::{Empty, display};
 use tracing::{Instrument, Span};
@@ -99,7 +98,7 @@ pub async fn log_request(
 }
 
 /// Adds the user to the log lines of the current request.
-pub fn record_user(caller: &Caller) {
+pub fn record_user(caller: &impl std::fmt::Display) {
     Span::current().record("user", display(caller));
 }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use cluster_core::access::policy::AttachedPolicy;
 use cluster_core::access::{
-    AccessSettings, Caller, Context, Decision, Permission, Policies, Request, Resource, decide,
+    AccessSettings, Caller, Context, Decision, DenyReason, Permission, Policies, Request, Resource, decide,
 };
 use cluster_core::record::EntityKind;
 use cluster_core::state::principal::{policy, principal_info};
@@ -20,6 +20,7 @@ use proto::policy::key::ConditionKey;
 use proto::settings::{ResourceTagKey, ResourceTagValue};
 
 use super::client_info::ClientInfo;
+use super::denial::Denial;
 use super::identity::{AuthMethod, Identity};
 use super::policies::{ParsedPolicies, PolicyCache, PolicyOwner};
 use super::robot;
@@ -81,7 +82,7 @@ impl Authorizer {
         })?;
         let is_allowed = result == AccessResult::Allowed;
         if result == AccessResult::Denied || is_allowed && permission.is_write() {
-            self.record(&identity.caller, client, permission, is_allowed, reason);
+            self.record_identity(identity, client, permission, is_allowed, reason);
         }
         Ok(result)
     }
@@ -95,10 +96,28 @@ impl Authorizer {
         is_allowed: bool,
         reason: String,
     ) {
+        let identity = Identity::of(caller.clone(), AuthMethod::Anonymous);
+        self.record_identity(&identity, client, permission, is_allowed, reason);
+    }
+
+    fn record_identity(
+        &self,
+        identity: &Identity,
+        client: ClientInfo,
+        permission: &Permission,
+        is_allowed: bool,
+        reason: String,
+    ) {
         let Some(action) = permission.policy_action() else { return };
+        let robot_id = match identity.auth_method {
+            AuthMethod::RobotToken(id) => Some(robot::format_id(id)),
+            _ => None,
+        };
         self.audit.record(&AuditEntry {
             time_ms: log::now_ms(),
-            principal: caller.to_string(),
+            principal: identity.caller.to_string(),
+            robot: identity.robot_arn.clone(),
+            robot_id,
             source: client.address.to_string(),
             action: action.to_string(),
             resource: permission.resource().to_policy_resource(action).as_str().to_owned(),
@@ -119,6 +138,27 @@ impl Authorizer {
         permission: &Permission,
     ) -> StateResult<AccessResult, V> {
         self.check_access(view, identity, client, permission, |_| {})
+    }
+
+    /// Returns what to tell the caller after [`AccessResult::Denied`]. Decides again, so that allowed requests do not
+    /// pay for the reason.
+    pub fn denial<V: View>(
+        &self,
+        view: &V,
+        identity: &Identity,
+        client: ClientInfo,
+        permission: &Permission,
+    ) -> StateResult<Denial, V> {
+        let new = |reason: Option<DenyReason<'_>>| {
+            Denial::new(&identity.caller, permission, reason, &self.settings)
+        };
+        let mut denial = new(None);
+        self.check_access(view, identity, client, permission, |decision| {
+            if let Decision::Deny(reason) = decision {
+                denial = new(Some(*reason));
+            }
+        })?;
+        Ok(denial)
     }
 
     /// Returns what would be decided on a request of `caller` with these condition values, and why. `None`: the caller

@@ -10,7 +10,7 @@ use cluster_core::view::View;
 use proto::arn::PrincipalArn;
 use serde::{Deserialize, Serialize};
 
-use super::identity::AuthMethod;
+use super::identity::{AuthMethod, Identity};
 use super::robot;
 use super::scope::Grant;
 
@@ -61,29 +61,24 @@ impl Claims {
         Ok(principal.filter(|principal| self.index >= principal.tokens_valid_from_index).map(|_| caller))
     }
 
-    /// Returns the method by which `caller` authenticated when the token was issued, or `None` if that credential was
-    /// revoked.
-    pub(super) fn auth_method<V: View>(
-        &self,
-        view: &V,
-        caller: &Caller,
-    ) -> StateResult<Option<AuthMethod>, V> {
+    /// Returns `caller` with the credential for which the token was issued, or `None` if that credential was revoked.
+    pub(super) fn identity<V: View>(&self, view: &V, caller: Caller) -> StateResult<Option<Identity>, V> {
         if self.scans {
-            return Ok(Some(AuthMethod::Scanner));
+            return Ok(Some(Identity::of(caller, AuthMethod::Scanner)));
         }
         if let Some(id) = &self.authorization {
             let Some(id) = robot::parse_id(id) else { return Ok(None) };
-            if !self.is_valid_authorization(view, caller, &id)? {
+            if !self.is_valid_authorization(view, &caller, &id)? {
                 return Ok(None);
             }
         }
         let Some(id) = &self.robot else {
-            let is_anonymous = *caller == Caller::Anonymous;
-            return Ok(Some(if is_anonymous { AuthMethod::Anonymous } else { AuthMethod::Token }));
+            let method = if caller == Caller::Anonymous { AuthMethod::Anonymous } else { AuthMethod::Token };
+            return Ok(Some(Identity::of(caller, method)));
         };
         let Some(id) = robot::parse_id(id) else { return Ok(None) };
         let record = robot::valid_token(view, &id)?;
-        Ok(record.filter(|record| *caller == record.owner.clone().into()).map(|_| AuthMethod::RobotToken(id)))
+        Ok(record.map(|record| Identity::of_robot(id, &record)).filter(|robot| robot.caller == caller))
     }
 
     /// Whether the authorization token `id` is still valid: neither the token nor its access key was revoked.
@@ -175,7 +170,9 @@ mod tests {
         let root = Caller::Root(account(DEFAULT_ACCOUNT));
         let id = state.create_robot(7, Owner::Root(account(DEFAULT_ACCOUNT)), None, None);
         let proof = |state: &TestState, caller: &Caller, robot: Option<&str>| {
-            claims("", 0, robot).auth_method(&state.view, caller).expect("a readable state")
+            let identity =
+                claims("", 0, robot).identity(&state.view, caller.clone()).expect("a readable state");
+            identity.map(|identity| identity.auth_method)
         };
         let shown = robot::format_id(id);
         assert_eq!(proof(&state, &root, Some(&shown)), Some(AuthMethod::RobotToken(id)));

@@ -1,9 +1,11 @@
 //! The caller of a request, after its credentials were checked.
 
 use cluster_core::access::{Action, Caller, Permission};
+use cluster_core::record::RobotTokenRecord;
 use cluster_core::state::principal::robot_token::TokenId;
 use proto::credential::AccessKeyId;
 
+use super::robot;
 use super::scope::Grant;
 
 /// Name of the root user of each account.
@@ -34,6 +36,8 @@ pub struct Identity {
     pub grants: Option<Vec<Grant>>,
     /// The authorization token that the caller used, if any. Tokens issued for it expire with it.
     pub authorization: Option<AuthorizationToken>,
+    /// ARN of the robot token that the caller used, if any. Policies know only `caller`.
+    pub robot_arn: Option<String>,
 }
 
 /// An authorization token. Access tokens issued for it expire no later than it does.
@@ -53,11 +57,27 @@ impl Identity {
         auth_method: AuthMethod::Anonymous,
         grants: None,
         authorization: None,
+        robot_arn: None,
     };
 
     /// Creates an identity without scopes.
     pub fn of(caller: Caller, auth_method: AuthMethod) -> Self {
         Self { caller, auth_method, ..Self::ANONYMOUS }
+    }
+
+    pub(super) fn of_robot(id: TokenId, token: &RobotTokenRecord) -> Self {
+        let robot_arn = Some(robot::arn(&token.owner, &token.name));
+        Self { robot_arn, ..Self::of(token.owner.clone().into(), AuthMethod::RobotToken(id)) }
+    }
+
+    /// Returns the name under which events and the log show the caller: its ARN, or that of its robot token.
+    pub fn name(&self) -> String {
+        self.robot_arn.clone().unwrap_or_else(|| self.caller.to_string())
+    }
+
+    /// Like [`Self::name`], without the account: `root`, `user/alice` or `robot/alice/ci`.
+    pub fn short_name(&self) -> String {
+        self.name().rsplit(':').next().unwrap_or_default().to_owned()
     }
 
     /// Whether the scopes of the token, if there is one, include `permission`.

@@ -10,6 +10,7 @@ pub mod cluster_clock;
 pub mod cluster_key;
 pub mod console_session;
 mod credential;
+mod denial;
 mod download;
 mod error;
 mod identity;
@@ -44,6 +45,7 @@ use tracing::Span;
 
 pub use credential::AWS_USER;
 use credential::{PasswordKind, parse_basic};
+pub use denial::{Denial, DenialCause};
 pub use error::AuthError;
 pub use identity::{AuthMethod, AuthorizationToken, Identity, ROOT_USER};
 use login::{Login, LoginName};
@@ -179,7 +181,7 @@ impl Authenticator {
         if robot::has_expired(&view, &token)? {
             return Err(AuthError::NoLongerValid);
         }
-        Ok(Identity::of(token.owner.into(), AuthMethod::RobotToken(id)))
+        Ok(Identity::of_robot(id, &token))
     }
 
     /// Returns the hash of a new password. `None`: too many passwords are being checked at the moment.

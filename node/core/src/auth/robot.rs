@@ -6,18 +6,21 @@
 use argon2::password_hash::Output;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use cluster_core::record::RobotTokenRecord;
+use cluster_core::record::{Owner, RobotTokenRecord};
 use cluster_core::state::principal::robot_token::{self, TokenId};
 use cluster_core::state::{self, StateResult};
 use cluster_core::view::View;
 use proto::digest::{Algorithm, Digest};
 
+use super::identity::ROOT_USER;
 use super::secret::Secret;
 
 /// Prefix of the user names of robot tokens.
 const USER_NAME_PREFIX: &str = "robot$";
 /// Length of a secret, in bytes.
 pub const SECRET_SIZE: usize = 32;
+/// Maximum length of a token's name in its ARN, in characters. Every event of the robot stores the ARN.
+const MAX_NAME_IN_ARN: usize = 64;
 
 /// Returns the id of the robot token that a user name stands for, if it has that form.
 pub(super) fn id_from_user_name(user: &str) -> Option<TokenId> {
@@ -38,6 +41,18 @@ pub fn format_id(id: TokenId) -> String {
 /// Returns the user name for Basic credentials.
 pub fn user_name(id: TokenId) -> String {
     format!("{USER_NAME_PREFIX}{}", format_id(id))
+}
+
+/// Returns the ARN under which a token appears in events and the audit log, such as `…:robot/alice/ci`. Names of tokens
+/// are free text, so characters such as `:` and `/` become `_`: otherwise a token could pass for another principal.
+pub(super) fn arn(owner: &Owner, name: &str) -> String {
+    let user = match owner {
+        Owner::Root(_) => ROOT_USER,
+        Owner::User(_, user) => user.name(),
+    };
+    let plain = |c: char| if c.is_alphanumeric() || "+=,.@_-".contains(c) { c } else { '_' };
+    let name: String = name.chars().take(MAX_NAME_IN_ARN).map(plain).collect();
+    format!("arn:aws:iam::{}:robot/{user}/{name}", owner.account())
 }
 
 /// Returns the password for Basic credentials, and the hash that is stored.
@@ -83,7 +98,7 @@ fn is_secret(password: &Secret, wanted: &[u8; 32]) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use cluster_core::record::{EntityKind, Owner};
+    use cluster_core::record::EntityKind;
 
     use super::super::test_state::{DEFAULT_ACCOUNT, TestState, account, user};
     use super::*;
@@ -98,6 +113,14 @@ mod tests {
         for id in ["+b".repeat(16), "ab".repeat(17), "é".repeat(16)] {
             assert_eq!(id_from_user_name(&format!("robot${id}")), None, "{id}");
         }
+    }
+
+    #[test]
+    fn the_name_of_a_robot_cannot_pass_for_another_principal() {
+        let alice = Owner::User(account(DEFAULT_ACCOUNT), "dev/alice".parse().expect("a name"));
+        assert_eq!(arn(&alice, "nightly-build"), "arn:aws:iam::000000000001:robot/alice/nightly-build");
+        assert_eq!(arn(&alice, "a b:user/bob"), "arn:aws:iam::000000000001:robot/alice/a_b_user_bob");
+        assert_eq!(arn(&alice, &"é".repeat(200)), arn(&alice, &"é".repeat(MAX_NAME_IN_ARN)));
     }
 
     #[test]

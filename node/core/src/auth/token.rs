@@ -194,8 +194,7 @@ impl Tokens {
             return Err(AuthError::ForeignToken);
         }
         let caller = caller_of(reader, &claims)?;
-        let method = claims.auth_method(reader, &caller)?.ok_or(AuthError::NoLongerValid)?;
-        let identity = Identity::of(caller, method);
+        let identity = claims.identity(reader, caller)?.ok_or(AuthError::NoLongerValid)?;
         Ok(Identity { grants: Some(claims.access.clone()), ..identity })
     }
 

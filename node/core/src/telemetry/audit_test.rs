@@ -6,6 +6,8 @@ fn entry(number: u64) -> AuditEntry {
     AuditEntry {
         time_ms: now_ms(),
         principal: format!("user {number}"),
+        robot: None,
+        robot_id: None,
         source: "127.0.0.1".to_owned(),
         action: "ecr:PutImage".to_owned(),
         resource: "*".to_owned(),

@@ -31,7 +31,7 @@ pub(super) async fn authorize(request: &OciRequest<'_>, operation: &Operation) -
             return Err(if is_expired { refusal.routine() } else { refusal });
         }
     };
-    check_access(request, operation, &identity).inspect_err(|_| record_user(&identity.caller))?;
+    check_access(request, operation, &identity).inspect_err(|_| record_user(&identity.name()))?;
     Ok(identity)
 }
 
@@ -51,7 +51,8 @@ fn check_access(request: &OciRequest<'_>, operation: &Operation, identity: &Iden
         return Ok(());
     }
     let insufficient = |message: String| challenge(request, operation, Some(("insufficient_scope", message)));
-    match authorize_each_tag(request, operation, identity)? {
+    let (result, permission) = authorize_each_tag(request, operation, identity)?;
+    match result {
         // Requests that another node forwarded were counted there.
         AccessResult::Allowed if api.forwarder.is_some() => {
             Ok(api.registry.count_request(registry_id, &identity.caller)?)
@@ -63,9 +64,7 @@ fn check_access(request: &OciRequest<'_>, operation: &Operation, identity: &Iden
         AccessResult::InsufficientScope => {
             Err(insufficient(format!("the token was not issued to {}", describe(operation))).routine())
         }
-        AccessResult::Denied => {
-            Err(OciError::new(Code::Denied, denial(identity, operation)).remedy(Refusal::GRANT))
-        }
+        AccessResult::Denied => Err(request.denied(identity, &permission, &describe(operation))),
     }
 }
 
@@ -83,36 +82,31 @@ fn describe(operation: &Operation) -> String {
     }
 }
 
-/// Returns the message for a caller without the right. It names the caller and the action that a policy has to allow.
-fn denial(identity: &Identity, operation: &Operation) -> String {
-    let arn = identity.caller.to_string();
-    let caller = arn.rsplit(':').next().unwrap_or_default();
-    let right = action(operation).policy_actions().first().copied().unwrap_or_default();
-    format!("{caller} may not {}: the action {right} is not allowed", describe(operation))
-}
-
-/// Authorizes `operation`. If it moves or removes several tags, each of them must be allowed.
+/// Authorizes `operation`. If it moves or removes several tags, each of them must be allowed. Returns the result with
+/// the permission that it is about.
 fn authorize_each_tag(
     request: &OciRequest<'_>,
     operation: &Operation,
     identity: &Identity,
-) -> Result<AccessResult, ReadError> {
+) -> Result<(AccessResult, Permission), ReadError> {
     let OciRequest { state: api, connection, .. } = request;
     let reader = api.registry.metadata.read_local()?;
     let permission = request.permission(action(operation), operation.repository());
+    let authorize = |permission: &Permission| {
+        api.authorizer.authorize(&reader, identity, (*connection).into(), permission)
+    };
     let tags = tags(request, &reader, operation)?;
-    let mut permissions: Vec<Permission> =
-        tags.into_iter().map(|tag| permission.clone().with_tag(tag)).collect();
-    if permissions.is_empty() {
-        permissions.push(permission);
+    if tags.is_empty() {
+        return Ok((authorize(&permission)?, permission));
     }
-    for permission in &permissions {
-        let result = api.authorizer.authorize(&reader, identity, (*connection).into(), permission)?;
+    for tag in tags {
+        let permission = permission.clone().with_tag(tag);
+        let result = authorize(&permission)?;
         if result != AccessResult::Allowed {
-            return Ok(result);
+            return Ok((result, permission));
         }
     }
-    Ok(AccessResult::Allowed)
+    Ok((AccessResult::Allowed, permission))
 }
 
 /// Returns the tags that `operation` reads, moves or removes. An image that is read by digest is authorized without its

@@ -104,7 +104,7 @@ async fn handle(api: &OciState, parts: &Parts, body: Body, operation: Operation)
         }
     };
     if result.is_err() {
-        record_user(&request.identity.caller);
+        record_user(&request.identity.name());
     }
     if let Some(repository) = repository {
         metering::count_response(&request, &repository, is_pull, &result);

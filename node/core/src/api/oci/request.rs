@@ -14,6 +14,7 @@ use proto::name::RepositoryName;
 use super::error::{Code, OciError, OciResult};
 use super::query::Query;
 use crate::adapters::request_forwarder::RequestForwarder;
+use crate::api::observe::Refusal;
 use crate::auth::authorizer::{AccessResult, Authorizer};
 use crate::auth::{Authenticator, Identity};
 use crate::http::registry_host::{Hosts, request_host};
@@ -65,7 +66,7 @@ impl<'a> OciRequest<'a> {
 impl OciRequest<'_> {
     /// Returns the author of the changes that this request makes.
     pub(super) fn author(&self) -> Author {
-        self.connection.author(&self.identity.caller)
+        Author { name: self.identity.name(), ..self.connection.author(&self.identity.caller) }
     }
 
     pub(super) fn repository(&self, name: &RepositoryName) -> RepositoryId {
@@ -97,6 +98,20 @@ impl OciRequest<'_> {
         let permission = self.permission(action, name);
         let result = self.state.authorizer.check(&reader, identity, self.connection.into(), &permission);
         Ok(result.map_err(ReadError::from)?)
+    }
+
+    /// Returns the error for a caller without `permission`. `attempt` completes "may not …".
+    pub(super) fn denied(&self, identity: &Identity, permission: &Permission, attempt: &str) -> OciError {
+        let denial = self.state.registry.metadata.read_local().and_then(|reader| {
+            Ok(self.state.authorizer.denial(&reader, identity, self.connection.into(), permission)?)
+        });
+        match denial {
+            Ok(denial) => {
+                let message = format!("{} may not {attempt}: {denial}", identity.short_name());
+                OciError::new(Code::Denied, message).remedy(Refusal::GRANT)
+            }
+            Err(error) => error.into(),
+        }
     }
 
     /// Whether this caller may push to the repository.
