@@ -54,8 +54,17 @@ groups:
         expr: shoal_alive == 0
         labels: { severity: critical }
         annotations:
-          summary: "An internal error stopped the metadata of {{ $labels.instance }}"
+          summary: "An internal error stopped the metadata or a background task of {{ $labels.instance }}"
           description: "`systemctl restart shoal` there. The log has the error."
+
+      # A node without a leader has its own alert, and an edge may be cut off for long.
+      - alert: ShoalTaskFails
+        expr: shoal_task_consecutive_failures > 0 unless on (instance) shoal_raft_ready == 0
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: "Every run of the task {{ $labels.task }} fails on {{ $labels.instance }}"
+          description: "`journalctl -u shoal | grep 'a background task failed'` there shows the reason."
 
       - alert: ShoalTakesNoWrites
         expr: shoal_raft_ready == 0

@@ -10,16 +10,17 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// Module of `node` or `node/core`, and the other modules of these crates that it may use.
-const ALLOWED_USES: [(&str, &[&str]); 11] = [
+const ALLOWED_USES: [(&str, &[&str]); 12] = [
     ("telemetry", &[]),
     ("allocator", &["telemetry"]),
+    ("tasks", &["telemetry"]),
     ("config", &["auth", "http", "registry", "telemetry"]),
     ("data_dir", &[]),
     ("http", &["telemetry"]),
     ("auth", &["data_dir", "telemetry"]),
     ("adapters", &["auth", "http"]),
     ("registry", &["adapters", "telemetry"]),
-    ("jobs", &["adapters", "auth", "data_dir", "http", "registry", "telemetry"]),
+    ("jobs", &["adapters", "auth", "data_dir", "http", "registry", "tasks", "telemetry"]),
     ("api", &["adapters", "auth", "http", "jobs", "registry", "telemetry"]),
     (
         "app",
@@ -34,6 +35,7 @@ const ALLOWED_USES: [(&str, &[&str]); 11] = [
             "http",
             "jobs",
             "registry",
+            "tasks",
             "telemetry",
         ],
     ),

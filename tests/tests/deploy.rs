@@ -39,7 +39,7 @@ fn expressions() -> Vec<String> {
 }
 
 /// Metrics that make each alert fire, as series of `promtool test rules` with a value each minute.
-const FIRING: [(&str, &[(&str, &str)]); 22] = [
+const FIRING: [(&str, &[(&str, &str)]); 23] = [
     ("ShoalNodeDown", &[(r#"up{job="shoal"}"#, "0+0x130")]),
     ("ShoalNotReady", &[("shoal_ready", "0+0x130")]),
     ("ShoalNodeRemoved", &[("shoal_removed", "1+0x130")]),
@@ -51,7 +51,11 @@ const FIRING: [(&str, &[(&str, &str)]); 22] = [
     // The test ends two hours after 1970 began.
     ("ShoalCertificateExpires", &[("shoal_certificate_expiry_seconds", "432000+0x130")]),
     ("ShoalNeedsRestart", &[("shoal_alive", "0+0x130")]),
-    ("ShoalTakesNoWrites", &[("shoal_raft_ready", "0+0x130")]),
+    ("ShoalTaskFails", &[(r#"shoal_task_consecutive_failures{task="janitor"}"#, "1+1x130")]),
+    (
+        "ShoalTakesNoWrites",
+        &[("shoal_raft_ready", "0+0x130"), (r#"shoal_task_consecutive_failures{task="janitor"}"#, "1+1x130")],
+    ),
     ("ShoalProblem", &[(r#"shoal_problems{kind="failed-job"}"#, "1+0x130")]),
     ("ShoalVolumeFailed", &[("shoal_blob_volume_failed", "1+0x130")]),
     ("ShoalDiskFills", &[("shoal_disk_free_bytes", "1000000-1000x130")]),

@@ -32,6 +32,8 @@ pub struct NodeFacts {
     pub has_room_elsewhere: bool,
     /// No transport carries data to the leader, or to enough nodes for the copies of a push.
     pub lacks_peers: bool,
+    /// A background task has panicked, or has ended although the node runs.
+    pub has_dead_task: bool,
     /// `None`: the node is a full node.
     pub edge: Option<EdgeFacts>,
 }
@@ -114,6 +116,8 @@ pub enum Obstacle {
     MetadataFailed,
     #[display("the metadata stopped because of an internal error: restart the node")]
     MetadataCrashed,
+    #[display("a background task stopped because of an internal error: restart the node")]
+    TaskDead,
     #[display("this edge has had no contact to the cluster for too long: check its network")]
     NoContact,
 }
@@ -174,7 +178,8 @@ pub fn pull_obstacles(facts: &NodeFacts) -> Vec<Obstacle> {
 /// hide the damage. An operator must check the disk first.
 pub fn restart_reasons(facts: &NodeFacts) -> Vec<Obstacle> {
     let has_crashed = facts.metadata == MetadataState::Crashed;
-    has_crashed.then_some(Obstacle::MetadataCrashed).into_iter().collect()
+    let crashed = has_crashed.then_some(Obstacle::MetadataCrashed);
+    crashed.into_iter().chain(facts.has_dead_task.then_some(Obstacle::TaskDead)).collect()
 }
 
 /// Returns the obstacles to every request.

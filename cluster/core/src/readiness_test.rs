@@ -13,6 +13,7 @@ const FULL: NodeFacts = NodeFacts {
     free_bytes: Some(MIN_FREE_BYTES),
     has_room_elsewhere: false,
     lacks_peers: false,
+    has_dead_task: false,
     edge: None,
 };
 
@@ -53,6 +54,7 @@ fn each_fact_stops_what_it_must_and_nothing_else() {
             NodeFacts { lacks_peers: true, ..metadata(MetadataState::NoQuorum) },
             [vec![NoQuorum], vec![], vec![]],
         ),
+        (NodeFacts { has_dead_task: true, ..FULL }, [vec![], vec![], vec![TaskDead]]),
         (metadata(MetadataState::DiskFull), [vec![DiskFull], vec![], vec![]]),
         (metadata(MetadataState::NoQuorum), [vec![NoQuorum], vec![], vec![]]),
         (metadata(MetadataState::Differs), [vec![MetadataDiffers], vec![MetadataDiffers], vec![]]),

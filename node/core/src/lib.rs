@@ -10,4 +10,5 @@ pub mod auth;
 pub mod data_dir;
 pub mod http;
 pub mod registry;
+pub mod tasks;
 pub mod telemetry;

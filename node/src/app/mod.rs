@@ -28,7 +28,8 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result, bail};
 use blobs::BlobStore;
-use cluster::{Metadata, MetadataConfig, Start};
+use cluster::{Metadata, MetadataConfig, Role, Start};
+use cluster_core::record::NodeKind;
 use cluster_core::state;
 use forming::Forming;
 use membership::MembershipSetup;
@@ -41,6 +42,7 @@ use node_core::auth::ROOT_USER;
 use node_core::auth::keyring::Keyring;
 use node_core::auth::node_key::NodeKey;
 use node_core::data_dir::DataDir;
+use node_core::tasks::TaskRunner;
 use node_core::telemetry::audit::AuditLog;
 use parts::NodeParts;
 use peer::{PeerAddress, Peers};
@@ -52,7 +54,6 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::config::Config;
-use crate::jobs::dropped_files;
 use crate::jobs::edge_sync::EdgeSync;
 use crate::jobs::registration::StopReason;
 
@@ -124,13 +125,19 @@ async fn serve(config: Config) -> Result<()> {
         forming.refuse_clients(&listener)?;
     }
     root_password::log_ignored_file(&config, had_root);
-    tasks.spawn(address_writer.run(metadata.clone(), stop.clone()));
-    tasks.spawn(edge_sync.clone().run(stop.clone()));
+    let record = state::node::node(&metadata.read_local()?, key.node())?;
+    let kind = record.map_or(NodeKind::Full, |record| record.kind);
+    let group = metadata.clone();
+    let runner =
+        TaskRunner::new(tasks.clone(), stop.clone(), kind, move || group.status().role == Role::Leader);
+    runner.supervise("address_book", |stop| address_writer.run(metadata.clone(), stop));
+    if kind == NodeKind::Edge {
+        runner.supervise("edge_sync", |stop| edge_sync.clone().run(stop));
+    }
     // Opened only after the cluster exists: blobs without metadata mean that the metadata was lost, not that this is a
     // first start.
-    let parts = open_parts(&setup, address_book, stopping).await?;
-    let node = Node::build(&config, &parts, gossip, &key, &cluster, &tasks, &stop)?;
-    tasks.spawn(dropped_files::delete(parts.metadata.clone(), parts.blobs.clone(), stop.clone()));
+    let parts = open_parts(&setup, address_book, stopping, runner).await?;
+    let node = Node::build(&config, &parts, gossip, &key, &cluster, &tasks)?;
     let address = listener.local_addr()?;
     let opened = async {
         forming.wait_until_open(&parts.metadata, &parts.own_address).await?;
@@ -206,6 +213,7 @@ async fn open_parts(
     setup: &MembershipSetup<'_>,
     address_book: AddressBook,
     stopping: Arc<AtomicBool>,
+    runner: TaskRunner,
 ) -> Result<NodeParts> {
     let MembershipSetup { config, data, metadata, peers, own_address, .. } = *setup;
     let node = address_book.this_node();
@@ -233,6 +241,7 @@ async fn open_parts(
         outbox,
         stopping,
         removed: Arc::default(),
+        runner,
     })
 }
 

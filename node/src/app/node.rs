@@ -6,8 +6,6 @@ use std::sync::atomic::AtomicU64;
 use anyhow::Result;
 use cluster_core::access::AccessSettings;
 use cluster_core::record::ClusterRecord;
-use futures::FutureExt as _;
-use futures::future::BoxFuture;
 use node_core::adapters::address_gossip::AddressGossip;
 use node_core::adapters::request_forwarder::{self, RequestForwarder};
 use node_core::api::oci::{self, OciState};
@@ -34,16 +32,18 @@ use crate::api::ecr::{self, EcrServices};
 use crate::config::{Config, TlsFiles};
 use crate::jobs::bandwidth::{BandwidthLimiter, BandwidthUsage};
 use crate::jobs::cluster_clock::ClusterClockUpdater;
+use crate::jobs::dropped_files;
 use crate::jobs::eviction::CacheEviction;
 use crate::jobs::janitor::Janitor;
 use crate::jobs::membership::Membership;
-use crate::jobs::network;
-use crate::jobs::node_name;
+use crate::jobs::network::NetworkProbe;
+use crate::jobs::node_name::NameReporter;
 use crate::jobs::node_report::NodeReporter;
+use crate::jobs::password_cleanup::PasswordCleanup;
 use crate::jobs::prefetch::Prefetch;
-use crate::jobs::problems::ProblemMonitor;
-use crate::jobs::pulls::PullReporter;
-use crate::jobs::readiness::ReadinessMonitor;
+use crate::jobs::problems::{ProblemCheck, ProblemMonitor};
+use crate::jobs::pulls::{PullReporter, TrafficReporter};
+use crate::jobs::readiness::{ReadinessCheck, ReadinessMonitor};
 use crate::jobs::registration::StopSignal;
 use crate::jobs::repair::Repair;
 use crate::jobs::replication::JobContext;
@@ -51,16 +51,14 @@ use crate::jobs::schedule::JobScheduler;
 use crate::jobs::scrub::ScrubState;
 use crate::jobs::upstream_images::UpstreamImageEviction;
 use crate::jobs::warnings::Warnings;
+use crate::jobs::webhook_urls::WebhookUrlEncryption;
 use crate::jobs::work::Worker;
-use crate::jobs::{password_cleanup, webhook_urls};
 
 /// Services of a node, which are ready to run.
 pub(super) struct Node {
     router: axum::Router,
     metrics: Arc<Metrics>,
     certificate: Option<Arc<Certificate>>,
-    /// Background jobs, which run until the node stops.
-    jobs: Vec<BoxFuture<'static, ()>>,
     /// Reason to stop, if the registration of this node finds one.
     stop_signal: StopSignal,
 }
@@ -74,6 +72,7 @@ fn access_settings(config: &Config, cluster: &ClusterRecord) -> AccessSettings {
 }
 
 impl Node {
+    /// Builds the services, and starts their background tasks.
     #[expect(clippy::too_many_lines, reason = "each service of the node stands here once")]
     pub(super) fn build(
         config: &Config,
@@ -82,9 +81,8 @@ impl Node {
         key: &NodeKey,
         cluster: &ClusterRecord,
         tasks: &TaskTracker,
-        stop: &CancellationToken,
     ) -> Result<Self> {
-        let NodeParts { metadata, blobs, peers, address_book, own_address, audit, .. } = parts;
+        let NodeParts { metadata, blobs, peers, address_book, own_address, audit, runner, .. } = parts;
         let node = key.node();
         let edge = Edge::of(metadata, node, config.edge.limits)?;
         let scrub = Arc::new(ScrubState::default());
@@ -99,6 +97,7 @@ impl Node {
             parts.data_dir.clone(),
             parts.stopping.clone(),
             parts.removed.clone(),
+            runner.clone(),
         ));
         let bandwidth = BandwidthUsage::new(config.bandwidth.clone(), metadata.clone());
         let pins = PinnedBlobsCache::default();
@@ -119,7 +118,7 @@ impl Node {
             region_loss_bytes: region_loss_bytes.clone(),
         };
         let read_metrics = metrics_reader(parts, &registry, &holders, observed);
-        let metrics = Arc::new(Metrics::new(&cluster.cluster_id, read_metrics));
+        let metrics = Arc::new(Metrics::new(&cluster.cluster_id, runner.metrics(), read_metrics));
         let cluster_clock = authenticator.tokens.clock.clone();
         let problems = Arc::new(ProblemMonitor::new(
             registry.clone(),
@@ -180,66 +179,53 @@ impl Node {
             registry: cluster.registry.clone(),
             is_edge: edge.is_some(),
         };
-        let cache = CacheEviction {
-            node,
-            metadata: metadata.clone(),
-            blobs: blobs.clone(),
-            limit: config.cache_size,
-            pins: pins.clone(),
-        };
-        let file = config.data_dir.join("pulls.txt");
-        let pulls = PullReporter { registry: registry.clone(), server: holders.server.clone(), file };
-        let janitor = Janitor::new(node, metadata.clone(), blobs.clone(), parts.outbox.clone());
-        let clock = ClusterClockUpdater { metadata: metadata.clone(), clock: cluster_clock.clone() };
-        let used_certificate = certificate.clone();
-        let reporter = NodeReporter {
-            registry: registry.clone(),
-            readiness: readiness.clone(),
-            clock: cluster_clock,
-            certificate: Box::new(move || used_certificate.as_ref()?.report()),
-        };
         let context = JobContext { registry: registry.clone(), authorizer, authenticator, holdings };
-        let worker = Worker::new(node, context, metrics.jobs.clone());
-        let mut jobs: Vec<BoxFuture<'static, ()>> = vec![
-            janitor.run(stop.clone()).boxed(),
-            pulls.run(stop.clone()).boxed(),
-            registration.run(stop.clone()).boxed(),
-            readiness.run(stop.clone()).boxed(),
-            network::probe(registry.clone(), holders.clone(), stop.clone()).boxed(),
-            reporter.run(stop.clone()).boxed(),
-            clock.run(stop.clone()).boxed(),
-            Warnings { blobs: blobs.clone(), certificate: certificate.clone() }.run(stop.clone()).boxed(),
-            Repair { metadata: metadata.clone(), copies, region_loss_bytes }.run(stop.clone()).boxed(),
-            cache.run(stop.clone()).boxed(),
-            node_name::report(metadata.clone(), node, config.name.clone(), stop.clone()).boxed(),
-            Prefetch { node, registry: registry.clone(), pins }.run(stop.clone()).boxed(),
-            root_password.run(config.data_dir.clone(), stop.clone()).boxed(),
-            parts.scrub(config, scrub).run(stop.clone()).boxed(),
-            BandwidthLimiter { usage: bandwidth, holders, data_dir: config.data_dir.clone() }
-                .run(stop.clone())
-                .boxed(),
-        ];
-        if let Some(edge) = edge {
-            jobs.push(edge.run(stop.clone()).boxed());
-            jobs.push(password_cleanup::run(metadata.clone(), node, stop.clone()).boxed());
-        } else {
-            // An edge never leads and gets no jobs.
-            jobs.push(worker.run(stop.clone()).boxed());
-            jobs.push(problems.run(stop.clone()).boxed());
-            jobs.push(Membership::new(metadata.clone()).run(stop.clone()).boxed());
-            jobs.push(JobScheduler::new(metadata.clone()).run(stop.clone()).boxed());
-            jobs.push(webhook_urls::run(registry.clone(), stop.clone()).boxed());
-            jobs.push(UpstreamImageEviction { registry }.run(stop.clone()).boxed());
+        runner.start(Worker::new(node, context, metrics.jobs.clone()));
+        runner.start(JobScheduler::new(metadata.clone()));
+        runner.start(Membership::new(metadata.clone()));
+        runner.start(WebhookUrlEncryption { registry: registry.clone() });
+        runner.start(ProblemCheck(problems));
+        runner.start(ReadinessCheck::new(readiness.clone()));
+        runner.start(NetworkProbe::new(registry.clone(), holders.clone()));
+        runner.start(ClusterClockUpdater::new(metadata.clone(), cluster_clock.clone()));
+        runner.start(NodeReporter::new(registry.clone(), readiness, cluster_clock, certificate.clone()));
+        runner.start(NameReporter { metadata: metadata.clone(), node, name: config.name.clone() });
+        runner.start(PullReporter::new(registry.clone(), config.data_dir.join("pulls.txt")));
+        runner.start(TrafficReporter::new(registry.clone(), holders.server.clone()));
+        runner.start(Warnings::new(blobs.clone(), certificate.clone()));
+        runner.start(Janitor::new(node, metadata.clone(), blobs.clone(), parts.outbox.clone()));
+        runner.start(CacheEviction::new(
+            node,
+            metadata.clone(),
+            blobs.clone(),
+            config.cache_size,
+            pins.clone(),
+        ));
+        runner.start(Prefetch::new(node, registry.clone(), pins));
+        runner.start(UpstreamImageEviction::new(registry));
+        runner.start(BandwidthLimiter::new(bandwidth, holders, config.data_dir.clone()));
+        runner.start(PasswordCleanup::new(metadata.clone(), node));
+        if let Some(delivery) = delivery {
+            runner.start(delivery);
         }
-        jobs.extend(delivery.map(|delivery| delivery.run(stop.clone()).boxed()));
-        jobs.extend(
-            certificate.clone().map(|certificate| certificate.reload_on_change(stop.clone()).boxed()),
-        );
-        Ok(Self { router, metrics, certificate, jobs, stop_signal })
+        let repair = Repair { metadata: metadata.clone(), copies, region_loss_bytes };
+        runner.supervise("repair", |stop| repair.run(stop));
+        runner.supervise("scrub", |stop| parts.scrub(config, scrub).run(stop));
+        runner
+            .supervise("dropped_files", |stop| dropped_files::delete(metadata.clone(), blobs.clone(), stop));
+        runner.supervise("registration", |stop| registration.run(stop));
+        runner.supervise("root_password", |stop| root_password.run(config.data_dir.clone(), stop));
+        if let Some(edge) = edge {
+            runner.supervise("edge_contact", |stop| edge.run(stop));
+        }
+        if let Some(certificate) = certificate.clone() {
+            runner.supervise("certificate_reload", |stop| certificate.reload_on_change(stop));
+        }
+        Ok(Self { router, metrics, certificate, stop_signal })
     }
 
-    /// Runs the jobs, and handles requests once `opened` has succeeded. After SIGTERM or SIGINT, waits for running
-    /// requests.
+    /// Handles requests once `opened` has succeeded. After SIGTERM or SIGINT, waits for running requests and for the
+    /// background tasks.
     pub(super) async fn run(
         self,
         listener: TcpListener,
@@ -248,9 +234,6 @@ impl Node {
         tasks: TaskTracker,
         opened: impl Future<Output = Result<()>>,
     ) -> Result<()> {
-        for job in self.jobs {
-            tasks.spawn(job);
-        }
         let opened = stop.run_until_cancelled(opened).await;
         match &opened {
             Some(Ok(())) => {

@@ -19,6 +19,7 @@ use node_core::registry::edge::Edge;
 use node_core::registry::outbound::OutboundClient;
 use node_core::registry::outbox::Outbox;
 use node_core::registry::upstream::PullThroughCache;
+use node_core::tasks::TaskRunner;
 use node_core::telemetry::audit::AuditLog;
 use node_core::telemetry::log::error_chain;
 use outgoing::Client;
@@ -47,6 +48,7 @@ pub(super) struct NodeParts {
     pub(super) stopping: Arc<AtomicBool>,
     /// Whether the voters said that this node was removed.
     pub(super) removed: Arc<AtomicBool>,
+    pub(super) runner: TaskRunner,
 }
 
 impl NodeParts {

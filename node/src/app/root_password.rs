@@ -136,7 +136,7 @@ impl RootPasswordService {
             Ok(listener) => listener,
             Err(error) => {
                 tracing::warn!(%error, "no socket in the data directory: `shoal root-password` will not work");
-                return;
+                return stop.cancelled().await;
             }
         };
         while let Some(accepted) = stop.run_until_cancelled(listener.accept()).await {

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,12 +15,12 @@ use parking_lot::Mutex;
 use peer::PeerKey;
 use peer::exchange::{CrossRegionPolicy, PeerLocality};
 use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
 
 use node_core::adapters::exchange::Holders;
 use node_core::auth::node_key::derive_node_id;
 use node_core::data_dir::write_private;
 use node_core::registry::bandwidth::{BandwidthPolicy, BudgetUse, CurrentLimits};
+use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
 use node_core::telemetry::log::now_ms;
 
 /// Time between updates of the rates and of the used bytes.
@@ -50,6 +50,19 @@ impl BandwidthUsage {
         self.add(0)
     }
 
+    fn restore(&self, data_dir: &Path) {
+        let text = match std::fs::read(data_dir.join(FILE_NAME)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return,
+            text => text,
+        };
+        match text.and_then(|text| Ok(serde_json::from_slice(&text)?)) {
+            Ok(used) => *self.used.lock() = used,
+            Err(error) => {
+                tracing::warn!(%error, "cannot read the used part of the budget; counting from zero");
+            }
+        }
+    }
+
     fn add(&self, new_bytes: u64) -> (BudgetUse, CurrentLimits) {
         // Uses the log time as well: a machine without a clock battery starts in the past, where each start would begin
         // a new month.
@@ -61,53 +74,72 @@ impl BandwidthUsage {
 }
 
 pub(crate) struct BandwidthLimiter {
-    pub(crate) usage: Arc<BandwidthUsage>,
-    pub(crate) holders: Holders,
-    pub(crate) data_dir: PathBuf,
+    usage: Arc<BandwidthUsage>,
+    holders: Holders,
+    data_dir: PathBuf,
+    /// Bytes to and from each node that are part of `usage`.
+    counted: BTreeMap<PeerKey, u64>,
+    /// Usage in the file, and when it was written.
+    saved: (BudgetUse, Instant),
+    wide_area: CrossRegionPolicy,
+}
+
+impl PeriodicTask for BandwidthLimiter {
+    const NAME: &'static str = "bandwidth";
+    const RUNS_ON: RunsOn = RunsOn::EveryNode;
+    const STARTS_AT_ONCE: bool = true;
+    /// Two writes of the file must not overlap.
+    const IS_CANCEL_SAFE: bool = false;
+
+    fn interval(&self) -> Duration {
+        POLL_INTERVAL
+    }
+
+    async fn run_once(&mut self) -> TaskResult {
+        let budget = self.usage.policy.budget;
+        let new_bytes = if budget.is_some() { self.new_wide_area_bytes() } else { 0 };
+        let (used, limits) = self.usage.add(new_bytes);
+        self.holders.server.bandwidth_limits().set(limits.rates, limits.wide_area);
+        if limits.wide_area != self.wide_area {
+            self.wide_area = limits.wide_area;
+            log_change(limits.wide_area, used);
+        }
+        let (saved, saved_at) = self.saved;
+        let save_step = budget.map_or(u64::MAX, |budget| budget.bytes / SAVE_FRACTION);
+        if used.since_ms != saved.since_ms
+            || used.bytes - saved.bytes >= save_step.max(1)
+            || saved_at.elapsed() >= MAX_SAVE_INTERVAL
+        {
+            self.save(used).await;
+        }
+        Ok(())
+    }
+
+    /// Without a budget and hours, the initial limits of the exchange never change.
+    fn is_done(&self) -> bool {
+        let BandwidthPolicy { rates, budget, .. } = &self.usage.policy;
+        budget.is_none() && rates.iter().all(|rates| rates.hours.is_empty())
+    }
+
+    async fn on_stop(&mut self) {
+        self.save(self.usage.current().0).await;
+    }
 }
 
 impl BandwidthLimiter {
-    /// Runs until `stop`.
-    pub(crate) async fn run(self, stop: CancellationToken) {
-        let BandwidthPolicy { rates, budget, .. } = &self.usage.policy;
-        if budget.is_none() && rates.iter().all(|rates| rates.hours.is_empty()) {
-            // The initial limits of the exchange never change.
-            return;
+    /// Continues with the usage that an earlier process saved. Blocks.
+    pub(crate) fn new(usage: Arc<BandwidthUsage>, holders: Holders, data_dir: PathBuf) -> Self {
+        if usage.policy.budget.is_some() {
+            usage.restore(&data_dir);
         }
-        if budget.is_some() {
-            self.restore().await;
-        }
-        let (mut counted, mut saved, mut saved_at) =
-            (BTreeMap::new(), self.usage.current().0, Instant::now());
-        let mut wide_area = CrossRegionPolicy::Open;
-        loop {
-            let new_bytes = if budget.is_some() { self.new_wide_area_bytes(&mut counted) } else { 0 };
-            let (used, limits) = self.usage.add(new_bytes);
-            self.holders.server.bandwidth_limits().set(limits.rates, limits.wide_area);
-            if limits.wide_area != wide_area {
-                wide_area = limits.wide_area;
-                log_change(wide_area, used);
-            }
-            let is_stopping = stop.run_until_cancelled(tokio::time::sleep(POLL_INTERVAL)).await.is_none();
-            let save_step = budget.map_or(u64::MAX, |budget| budget.bytes / SAVE_FRACTION);
-            let is_due = used.since_ms != saved.since_ms
-                || used.bytes - saved.bytes >= save_step.max(1)
-                || saved_at.elapsed() >= MAX_SAVE_INTERVAL
-                || is_stopping;
-            if budget.is_some() && used != saved && is_due {
-                self.save(used).await;
-                (saved, saved_at) = (used, Instant::now());
-            }
-            if is_stopping {
-                return;
-            }
-        }
+        let saved = (usage.current().0, Instant::now());
+        Self { usage, holders, data_dir, counted: BTreeMap::new(), saved, wide_area: CrossRegionPolicy::Open }
     }
 
     /// Returns the bytes to and from nodes of other regions since the last call.
-    fn new_wide_area_bytes(&self, counted: &mut BTreeMap<PeerKey, u64>) -> u64 {
+    fn new_wide_area_bytes(&mut self) -> u64 {
         let added = self.holders.peers.moved_bytes().into_iter().map(|(key, total)| {
-            let previous = counted.insert(key, total).unwrap_or(0);
+            let previous = self.counted.insert(key, total).unwrap_or(0);
             // A lower count than before means that the node left and came back.
             (key, total.checked_sub(previous).unwrap_or(total))
         });
@@ -118,20 +150,11 @@ impl BandwidthLimiter {
         added.filter(|(key, bytes)| *bytes > 0 && is_far(key)).map(|(_, bytes)| bytes).sum()
     }
 
-    async fn restore(&self) {
-        let text = match tokio::fs::read(self.data_dir.join(FILE_NAME)).await {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return,
-            text => text,
-        };
-        match text.and_then(|text| Ok(serde_json::from_slice(&text)?)) {
-            Ok(used) => *self.usage.used.lock() = used,
-            Err(error) => {
-                tracing::warn!(%error, "cannot read the used part of the budget; counting from zero");
-            }
+    async fn save(&mut self, used: BudgetUse) {
+        if self.usage.policy.budget.is_none() || used == self.saved.0 {
+            return;
         }
-    }
-
-    async fn save(&self, used: BudgetUse) {
+        self.saved = (used, Instant::now());
         let dir = self.data_dir.clone();
         let write = move || write_private(&dir, FILE_NAME, &serde_json::to_vec(&used)?);
         let result = tokio::task::spawn_blocking(write).await.map_err(io::Error::other);

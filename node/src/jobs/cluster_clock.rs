@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use cluster::{Metadata, ReadError};
 use node_core::auth::cluster_clock::ClusterClock;
-use tokio_util::sync::CancellationToken;
+use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// A larger difference between the clocks is logged as a warning. Nodes of older releases refuse tokens if the
@@ -13,46 +13,57 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_DIFFERENCE_SECONDS: u64 = 20;
 
 pub(crate) struct ClusterClockUpdater {
-    pub(crate) metadata: Metadata,
-    pub(crate) clock: Arc<ClusterClock>,
+    metadata: Metadata,
+    clock: Arc<ClusterClock>,
+    /// Log time at the last update.
+    last_ms: u64,
+    is_wrong: bool,
+}
+
+impl PeriodicTask for ClusterClockUpdater {
+    const NAME: &'static str = "cluster_clock";
+    const RUNS_ON: RunsOn = RunsOn::EveryNode;
+
+    fn interval(&self) -> Duration {
+        self.metadata.poll_interval(POLL_INTERVAL)
+    }
+
+    async fn run_once(&mut self) -> TaskResult {
+        let updated = self.update().await;
+        let seconds_ahead = self.clock.seconds_ahead();
+        let is_wrong = seconds_ahead.unsigned_abs() > MAX_DIFFERENCE_SECONDS;
+        match (std::mem::replace(&mut self.is_wrong, is_wrong), is_wrong) {
+            (false, true) => tracing::warn!(
+                seconds_ahead,
+                "the clocks of this node and of the leader differ: set the clocks of all nodes by NTP"
+            ),
+            (true, false) => tracing::info!("the clock of this node agrees with the cluster's time again"),
+            _ => {}
+        }
+        match updated {
+            // The readiness check reports a missing leader.
+            Ok(()) | Err(ReadError::Unavailable(_)) => Ok(()),
+            Err(error) => Err(error.into()),
+        }
+    }
 }
 
 impl ClusterClockUpdater {
-    /// Runs until `stop`. Cancel-safe.
-    pub(crate) async fn run(self, stop: CancellationToken) {
+    pub(crate) fn new(metadata: Metadata, clock: Arc<ClusterClock>) -> Self {
         // The log time at the start can be old. It shows the current time only once it has advanced.
-        let mut last_ms = self.metadata.applied_log_time().unwrap_or_default();
-        let mut is_wrong = false;
-        let pause = || tokio::time::sleep(self.metadata.poll_interval(POLL_INTERVAL));
-        while stop.run_until_cancelled(pause()).await.is_some() {
-            if let Some(Ok(log_ms)) = stop.run_until_cancelled(self.update(last_ms)).await {
-                last_ms = log_ms;
-            }
-            let seconds_ahead = self.clock.seconds_ahead();
-            let was_wrong =
-                std::mem::replace(&mut is_wrong, seconds_ahead.unsigned_abs() > MAX_DIFFERENCE_SECONDS);
-            match (was_wrong, is_wrong) {
-                (false, true) => tracing::warn!(
-                    seconds_ahead,
-                    "the clocks of this node and of the leader differ: set the clocks of all nodes by NTP"
-                ),
-                (true, false) => {
-                    tracing::info!("the clock of this node agrees with the cluster's time again")
-                }
-                _ => {}
-            }
-        }
+        let last_ms = metadata.applied_log_time().unwrap_or_default();
+        Self { metadata, clock, last_ms, is_wrong: false }
     }
 
-    /// Sets the clock if the log time has advanced since `last_ms`. Returns the newest log time.
-    async fn update(&self, last_ms: u64) -> Result<u64, ReadError> {
-        if self.metadata.applied_log_time()? == last_ms {
-            return Ok(last_ms);
+    /// Sets the clock if the log time has advanced.
+    async fn update(&mut self) -> Result<(), ReadError> {
+        if self.metadata.applied_log_time()? == self.last_ms {
+            return Ok(());
         }
         // A node that was cut off first applies old entries.
         self.metadata.wait_until_current().await?;
-        let log_ms = self.metadata.applied_log_time()?;
-        self.clock.set(log_ms);
-        Ok(log_ms)
+        self.last_ms = self.metadata.applied_log_time()?;
+        self.clock.set(self.last_ms);
+        Ok(())
     }
 }

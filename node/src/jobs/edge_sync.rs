@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use cluster::{FetchEntriesError, Member, Metadata};
-use cluster_core::record::NodeKind;
 use cluster_core::{plan, state};
 use proto::identity::{NodeId, Region, Zone};
 use tokio_util::sync::CancellationToken;
@@ -34,14 +33,9 @@ impl EdgeSync {
         Self { metadata: metadata.clone(), address_book: address_book.clone(), location }
     }
 
-    /// Runs until `stop`, if this node is an edge.
+    /// Runs until `stop`. Only for an edge.
     pub(crate) async fn run(self, stop: CancellationToken) {
-        let reader = self.metadata.read_local().ok();
-        let record =
-            reader.and_then(|reader| state::node::node(&reader, self.address_book.this_node()).ok()?);
-        if record.is_some_and(|record| record.kind == NodeKind::Edge) {
-            stop.run_until_cancelled(self.fetch_forever()).await;
-        }
+        stop.run_until_cancelled(self.fetch_forever()).await;
     }
 
     /// Fetches entries forever. Cancel-safe.

@@ -24,12 +24,11 @@ use cluster_core::state;
 use proto::digest::Digest;
 use proto::identity::NodeId;
 use tokio::sync::broadcast::Receiver;
-use tokio_util::sync::CancellationToken;
 
 use self::index::{CacheIndex, CopyKey};
 use node_core::registry::RegistryError;
 use node_core::registry::prefetch::PinnedBlobsCache;
-use node_core::telemetry::log::error_chain;
+use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
 
 /// Time between checks of the free disk space and of new copies. Writes between two checks must fit into the headroom,
 /// the disk space that is kept free.
@@ -40,12 +39,15 @@ const RETRY_DELAY: Duration = Duration::from_secs(10);
 const DEFAULT_LIMIT_DIVISOR: u64 = 10;
 
 pub(crate) struct CacheEviction {
-    pub(crate) node: NodeId,
-    pub(crate) metadata: Metadata,
-    pub(crate) blobs: BlobStore,
+    node: NodeId,
+    metadata: Metadata,
+    blobs: BlobStore,
     /// Maximum size in bytes, by default a tenth of the volume.
-    pub(crate) limit: Option<u64>,
-    pub(crate) pins: PinnedBlobsCache,
+    limit: Option<u64>,
+    pins: PinnedBlobsCache,
+    drops: Receiver<Arc<DroppedBlob>>,
+    /// `None`: the files were not listed yet.
+    cache: Option<CacheState>,
 }
 
 /// State of the job between two rounds.
@@ -86,30 +88,46 @@ struct LastEviction {
     pinned: Arc<BTreeSet<Digest>>,
 }
 
+impl PeriodicTask for CacheEviction {
+    const NAME: &'static str = "cache_eviction";
+    const RUNS_ON: RunsOn = RunsOn::EveryNode;
+
+    fn interval(&self) -> Duration {
+        POLL_INTERVAL
+    }
+
+    fn retry_delay(&self) -> Duration {
+        RETRY_DELAY
+    }
+
+    async fn run_once(&mut self) -> TaskResult {
+        let mut cache = self.cache.take();
+        let result = self.update(&mut cache).await;
+        self.cache = cache;
+        Ok(result?)
+    }
+}
+
 impl CacheEviction {
-    /// Runs until `stop`. Cancel-safe.
-    pub(crate) async fn run(self, stop: CancellationToken) {
-        let (mut cache, mut drops) = (None, self.metadata.dropped_blobs());
-        while stop.run_until_cancelled(tokio::time::sleep(POLL_INTERVAL)).await.is_some() {
-            if let Some(Err(error)) = stop.run_until_cancelled(self.run_once(&mut cache, &mut drops)).await {
-                tracing::warn!(reason = %error_chain(&error), "cannot check the blob cache");
-                stop.run_until_cancelled(tokio::time::sleep(RETRY_DELAY)).await;
-            }
-        }
+    pub(crate) fn new(
+        node: NodeId,
+        metadata: Metadata,
+        blobs: BlobStore,
+        limit: Option<u64>,
+        pins: PinnedBlobsCache,
+    ) -> Self {
+        let drops = metadata.dropped_blobs();
+        Self { node, metadata, blobs, limit, pins, drops, cache: None }
     }
 
     /// Updates the size of the cache, and deletes copies if necessary.
-    async fn run_once(
-        &self,
-        cache: &mut Option<CacheState>,
-        drops: &mut Receiver<Arc<DroppedBlob>>,
-    ) -> Result<(), RegistryError> {
+    async fn update(&mut self, cache: &mut Option<CacheState>) -> Result<(), RegistryError> {
         let cache = match cache {
             Some(cache) if !cache.scan.is_due(cache.is_incomplete) => cache,
             _ => cache.insert(self.scan().await?),
         };
         // Drops that this misses are noticed by the next eviction or listing.
-        while let Ok(blob) = drops.try_recv() {
+        while let Ok(blob) = self.drops.try_recv() {
             cache.index.remove(&blob);
         }
         self.add_new_copies(cache).await?;

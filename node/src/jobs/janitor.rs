@@ -15,10 +15,10 @@ use cluster_core::state;
 use proto::digest::Digest;
 use proto::identity::NodeId;
 use proto::upload::UploadId;
-use tokio_util::sync::CancellationToken;
 
 use node_core::registry::outbox::Outbox;
 use node_core::registry::{RegistryError, STAGING_MS};
+use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
 use node_core::telemetry::log::error_chain;
 
 /// Time after which an upload that no client continues is removed.
@@ -37,49 +37,50 @@ pub(crate) struct Janitor {
     outbox: Option<Outbox>,
     /// Files without a record, and the log time at which each was first seen.
     orphans: HashMap<(Digest, UploadId), u64>,
+    round: u32,
+}
+
+impl PeriodicTask for Janitor {
+    const NAME: &'static str = "janitor";
+    const RUNS_ON: RunsOn = RunsOn::EveryNode;
+
+    fn interval(&self) -> Duration {
+        POLL_INTERVAL
+    }
+
+    async fn run_once(&mut self) -> TaskResult {
+        // Log time advances with entries only. Commits and leases need it to be roughly right. It is enough if the
+        // leader advances it.
+        let is_leader = self.metadata.leader() == Some(self.node);
+        if is_leader && let Err(error) = self.metadata.tick().await {
+            tracing::warn!(reason = %error_chain(&error), "cannot advance the log time");
+        }
+        let expired = self.blobs.expire_uploads(UPLOAD_IDLE_TIMEOUT);
+        match self.blobs.expire_incoming(UPLOAD_IDLE_TIMEOUT).await {
+            Ok(0) => {}
+            Ok(expired) => tracing::info!(expired, "idle incoming copies removed"),
+            Err(error) => tracing::warn!(reason = %error_chain(&error), "cannot check incoming copies"),
+        }
+        if expired > 0 {
+            tracing::info!(expired, "idle uploads removed");
+        }
+        let round = self.round;
+        self.round = round.wrapping_add(1);
+        match round % FILE_SCAN_EVERY {
+            0 => Ok(self.scan_files().await?),
+            _ => Ok(self.check_orphans().await?),
+        }
+    }
 }
 
 impl Janitor {
     pub(crate) fn new(node: NodeId, metadata: Metadata, blobs: BlobStore, outbox: Option<Outbox>) -> Self {
-        Self { node, metadata, blobs, outbox, orphans: HashMap::new() }
+        Self { node, metadata, blobs, outbox, orphans: HashMap::new(), round: 0 }
     }
 
-    /// Runs until `stop`. Cancel-safe.
-    pub(crate) async fn run(mut self, stop: CancellationToken) {
-        let mut round = 0_u32;
-        while stop.run_until_cancelled(tokio::time::sleep(POLL_INTERVAL)).await.is_some() {
-            // Log time advances with entries only. Commits and leases need it to be roughly right. It is enough if the
-            // leader advances it.
-            let is_leader = self.metadata.leader() == Some(self.node);
-            if is_leader && let Err(error) = self.metadata.tick().await {
-                tracing::warn!(reason = %error_chain(&error), "cannot advance the log time");
-            }
-            let expired = self.blobs.expire_uploads(UPLOAD_IDLE_TIMEOUT);
-            match self.blobs.expire_incoming(UPLOAD_IDLE_TIMEOUT).await {
-                Ok(0) => {}
-                Ok(expired) => tracing::info!(expired, "idle incoming copies removed"),
-                Err(error) => tracing::warn!(reason = %error_chain(&error), "cannot check incoming copies"),
-            }
-            if expired > 0 {
-                tracing::info!(expired, "idle uploads removed");
-            }
-            let result = match round % FILE_SCAN_EVERY {
-                0 => self.scan_files(&stop).await,
-                _ => self.check_orphans().await,
-            };
-            if let Err(error) = result {
-                tracing::warn!(reason = %error_chain(&error), "cannot check for files without a record");
-            }
-            round = round.wrapping_add(1);
-        }
-    }
-
-    async fn scan_files(&mut self, stop: &CancellationToken) -> Result<(), RegistryError> {
+    async fn scan_files(&mut self) -> Result<(), RegistryError> {
         let mut orphans = HashMap::new();
         for shard in Shard::all() {
-            if stop.is_cancelled() {
-                return Ok(());
-            }
             let files = self.blobs.files_in(shard).await?;
             // Reads the log time after the listing: each listed file was staged before `now`, so the deadline of its
             // commit is at most `now` plus the staging time.

@@ -2,22 +2,21 @@
 //! plan chooses the voters, and nodes that are away for long are no longer homes of blobs. A node that lost its disk
 //! and joined again replaces its earlier record.
 //!
-//! The job runs on every node, but acts only on the leader. Each step is one change, so the next leader can continue at
-//! any point.
+//! Each step is one change, so the next leader can continue at any point.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use cluster::{Member, Members, MembershipError, Metadata, Role};
+use cluster::{Member, Members, MembershipError, Metadata};
 use cluster_core::command::node::Removal;
 use cluster_core::command::{Command, ImageCommand, NodeCommand, Response};
 use cluster_core::plan::voters::{self, NodeStatus, Plan, VoterStatus};
 use cluster_core::record::{NodeKind, NodeRecord, NodeState};
 use cluster_core::state;
 use proto::identity::NodeId;
-use tokio_util::sync::CancellationToken;
 
 use node_core::registry::RegistryError;
+use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
 use node_core::telemetry::log::error_chain;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -46,31 +45,36 @@ pub(crate) struct Membership {
     last_removal: Option<Instant>,
 }
 
+impl PeriodicTask for Membership {
+    const NAME: &'static str = "membership";
+    const RUNS_ON: RunsOn = RunsOn::Leader;
+
+    fn interval(&self) -> Duration {
+        POLL_INTERVAL
+    }
+
+    async fn run_once(&mut self) -> TaskResult {
+        match self.maintain().await {
+            Ok(()) => Ok(()),
+            Err(MaintenanceError::Registry(error)) => Err(error.into()),
+            Err(MaintenanceError::Membership(error)) => {
+                tracing::debug!(reason = %error_chain(&error), "cannot change the members of the cluster yet");
+                Ok(())
+            }
+        }
+    }
+
+    fn on_follower(&mut self) {
+        self.progress.clear();
+    }
+}
+
 impl Membership {
     pub(crate) fn new(metadata: Metadata) -> Self {
         Self { metadata, progress: BTreeMap::new(), last_removal: None }
     }
 
-    /// Runs until `stop`. Cancel-safe.
-    pub(crate) async fn run(mut self, stop: CancellationToken) {
-        while stop.run_until_cancelled(tokio::time::sleep(POLL_INTERVAL)).await.is_some() {
-            if self.metadata.status().role != Role::Leader {
-                self.progress.clear();
-                continue;
-            }
-            match stop.run_until_cancelled(self.run_once()).await {
-                Some(Err(MaintenanceError::Registry(error))) => {
-                    tracing::warn!(reason = %error_chain(&error), "cannot check the members of the cluster");
-                }
-                Some(Err(MaintenanceError::Membership(error))) => {
-                    tracing::debug!(reason = %error_chain(&error), "cannot change the members of the cluster yet");
-                }
-                Some(Ok(())) | None => {}
-            }
-        }
-    }
-
-    async fn run_once(&mut self) -> Result<(), MaintenanceError> {
+    async fn maintain(&mut self) -> Result<(), MaintenanceError> {
         let read_state = || {
             let reader = self.metadata.read_local()?;
             let is_recounting = state::copies::is_recounting(&reader)?;

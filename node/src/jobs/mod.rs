@@ -2,7 +2,8 @@
 //!
 //! Work for the whole cluster is a job in the state. The leader assigns it to a node (`schedule`), which runs it
 //! (`work`: `lifecycle`, `collection`, `replication`, `backfill`, `export`, `webhook`, `signing`, `backup`, `scan`,
-//! `matching`, `external_scan`). The other jobs are background tasks that each node starts for itself (`app/node.rs`).
+//! `matching`, `external_scan`). The other jobs are background tasks that each node starts for itself (`app/node.rs`),
+//! and that `node_core::tasks` runs.
 
 pub(crate) mod backfill;
 pub(crate) mod backup;

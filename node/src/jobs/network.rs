@@ -7,23 +7,41 @@ use cluster_core::record::NodeState;
 use cluster_core::{readiness, state};
 use node_core::adapters::exchange::Holders;
 use node_core::registry::{COPIES_AT_PUSH, Registry, RegistryError};
+use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
 use peer::exchange::PeerLocality;
 use peer::{PeerAddress, ProbeIntervals};
 use proto::identity::NodeId;
 use proto::reachability::TransportState;
-use tokio_util::sync::CancellationToken;
 
 /// Time between two checks for probes that are due.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Shortest time between two probes of a node. Longer in large clusters.
 const MIN_PROBE_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Runs until `stop`. Cancel-safe.
-pub(crate) async fn probe(registry: Registry, holders: Holders, stop: CancellationToken) {
-    let mut known = NetworkReport::default();
-    while stop.run_until_cancelled(tokio::time::sleep(POLL_INTERVAL)).await.is_some() {
+pub(crate) struct NetworkProbe {
+    registry: Registry,
+    holders: Holders,
+    known: NetworkReport,
+}
+
+impl NetworkProbe {
+    pub(crate) fn new(registry: Registry, holders: Holders) -> Self {
+        Self { registry, holders, known: NetworkReport::default() }
+    }
+}
+
+impl PeriodicTask for NetworkProbe {
+    const NAME: &'static str = "network";
+    const RUNS_ON: RunsOn = RunsOn::EveryNode;
+
+    fn interval(&self) -> Duration {
+        POLL_INTERVAL
+    }
+
+    async fn run_once(&mut self) -> TaskResult {
+        let Self { registry, holders, known } = self;
         let in_doubt = registry.metadata.poll_interval(MIN_PROBE_INTERVAL);
-        for (node, address) in other_full_nodes(&registry) {
+        for (node, address) in other_full_nodes(registry) {
             // A probe moves 36 KiB. Between regions, bytes cost money or count against a budget, and edges are many.
             let (degraded, healthy) = if registry.edge.is_some() {
                 (30 * in_doubt, None)
@@ -34,9 +52,10 @@ pub(crate) async fn probe(registry: Registry, holders: Holders, stop: Cancellati
             };
             holders.peers.probe_if_due(&address, ProbeIntervals { in_doubt, degraded, healthy });
         }
-        let report = report(&registry);
-        log_new_faults(&registry, &known, &report);
-        known = report;
+        let report = report(registry);
+        log_new_faults(registry, known, &report);
+        *known = report;
+        Ok(())
     }
 }
 

@@ -5,30 +5,42 @@ use std::time::Duration;
 use cluster::Metadata;
 use cluster_core::command::{Command, NodeCommand, Response};
 use cluster_core::state;
+use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
 use proto::identity::{NodeId, NodeName};
-use tokio_util::sync::CancellationToken;
 
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 
-/// Runs until the node's record has the name, or until `stop`. Cancel-safe.
-pub(crate) async fn report(
-    metadata: Metadata,
-    node: NodeId,
-    name: Option<NodeName>,
-    stop: CancellationToken,
-) {
-    let Some(name) = name else { return };
-    while !has_name(&metadata, node, &name) {
-        let command = NodeCommand::SetName { node, name: name.clone() };
-        let reported = metadata.propose(Command::Node(Box::new(command)));
-        match stop.run_until_cancelled(reported).await {
-            None | Some(Ok(Response::NodeUpdated)) => return,
-            // Some nodes run an older release, there is no leader, or the node is not registered yet.
-            Some(_) => {}
+pub(crate) struct NameReporter {
+    pub(crate) metadata: Metadata,
+    pub(crate) node: NodeId,
+    /// Name that the cluster may still lack. `None`: there is nothing to report.
+    pub(crate) name: Option<NodeName>,
+}
+
+impl PeriodicTask for NameReporter {
+    const NAME: &'static str = "node_name";
+    const RUNS_ON: RunsOn = RunsOn::EveryNode;
+    const STARTS_AT_ONCE: bool = true;
+
+    fn interval(&self) -> Duration {
+        RETRY_DELAY
+    }
+
+    async fn run_once(&mut self) -> TaskResult {
+        let Some(name) = &self.name else { return Ok(()) };
+        let command = Command::Node(Box::new(NodeCommand::SetName { node: self.node, name: name.clone() }));
+        // Other results are no failure: some nodes run an older release, there is no leader, or the node is not
+        // registered yet.
+        if has_name(&self.metadata, self.node, name)
+            || matches!(self.metadata.propose(command).await, Ok(Response::NodeUpdated))
+        {
+            self.name = None;
         }
-        if stop.run_until_cancelled(tokio::time::sleep(RETRY_DELAY)).await.is_none() {
-            return;
-        }
+        Ok(())
+    }
+
+    fn is_done(&self) -> bool {
+        self.name.is_none()
     }
 }
 

@@ -4,61 +4,73 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use cluster_core::node_report::{
-    CertificateReport, DiskHistory, DiskReport, MAX_FETCHES, NodeReport, RunningFetch,
-};
+use cluster_core::node_report::{DiskHistory, DiskReport, MAX_FETCHES, NodeReport, RunningFetch};
 use cluster_core::readiness::VolumeState;
 use node_core::auth::cluster_clock::ClusterClock;
+use node_core::http::tls::Certificate;
 use node_core::registry::Registry;
+use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
 use node_core::telemetry::open_files;
 use tokio::time::timeout;
-use tokio_util::sync::CancellationToken;
 
 use super::network;
 use super::readiness::ReadinessMonitor;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Returns the report about the certificate in use. `None`: there is none.
-pub(crate) type CertificateSource = Box<dyn Fn() -> Option<CertificateReport> + Send + Sync>;
-
 pub(crate) struct NodeReporter {
-    pub(crate) registry: Registry,
-    pub(crate) readiness: Arc<ReadinessMonitor>,
-    pub(crate) clock: Arc<ClusterClock>,
-    pub(crate) certificate: CertificateSource,
+    registry: Registry,
+    readiness: Arc<ReadinessMonitor>,
+    clock: Arc<ClusterClock>,
+    certificate: Option<Arc<Certificate>>,
+    started: Instant,
+    disk_history: DiskHistory,
+}
+
+impl PeriodicTask for NodeReporter {
+    const NAME: &'static str = "node_report";
+    const RUNS_ON: RunsOn = RunsOn::EveryNode;
+    const STARTS_AT_ONCE: bool = true;
+
+    fn interval(&self) -> Duration {
+        POLL_INTERVAL
+    }
+
+    async fn run_once(&mut self) -> TaskResult {
+        // A disk that does not respond must not hold up the rest of the report.
+        let usage = match self.readiness.latest().volume {
+            VolumeState::Unresponsive => None,
+            _ => timeout(POLL_INTERVAL, self.registry.blobs.disk_usage()).await.ok().and_then(Result::ok),
+        };
+        let _ = timeout(POLL_INTERVAL, tokio::task::spawn_blocking(open_files::measure)).await;
+        let disk = self.readiness.latest().free_bytes.map(|free_bytes| {
+            let uptime_ms = u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX);
+            let remaining_ms = self.disk_history.time_until_full_ms(uptime_ms, free_bytes);
+            let full_ms = remaining_ms.map(|remaining| self.clock.now_ms().saturating_add(remaining));
+            DiskReport { free_bytes, full_ms, usage }
+        });
+        self.registry.metadata.set_report(NodeReport {
+            disk,
+            certificate: self.certificate.as_deref().and_then(Certificate::report),
+            clock_seconds_ahead: Some(self.clock.seconds_ahead()),
+            fetches: self.running_fetches(),
+            network: network::report(&self.registry),
+            exhausted_file_limit: open_files::exhausted_limit(),
+            differs_from_leader: self.registry.metadata.differs_from_leader(),
+        });
+        Ok(())
+    }
 }
 
 impl NodeReporter {
-    /// Runs until `stop`. Cancel-safe.
-    pub(crate) async fn run(self, stop: CancellationToken) {
-        let (started, mut disk_history) = (Instant::now(), DiskHistory::default());
-        loop {
-            // A disk that does not respond must not hold up the rest of the report.
-            let usage = match self.readiness.latest().volume {
-                VolumeState::Unresponsive => None,
-                _ => timeout(POLL_INTERVAL, self.registry.blobs.disk_usage()).await.ok().and_then(Result::ok),
-            };
-            let _ = timeout(POLL_INTERVAL, tokio::task::spawn_blocking(open_files::measure)).await;
-            let disk = self.readiness.latest().free_bytes.map(|free_bytes| {
-                let uptime_ms = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
-                let remaining_ms = disk_history.time_until_full_ms(uptime_ms, free_bytes);
-                let full_ms = remaining_ms.map(|remaining| self.clock.now_ms().saturating_add(remaining));
-                DiskReport { free_bytes, full_ms, usage }
-            });
-            self.registry.metadata.set_report(NodeReport {
-                disk,
-                certificate: (self.certificate)(),
-                clock_seconds_ahead: Some(self.clock.seconds_ahead()),
-                fetches: self.running_fetches(),
-                network: network::report(&self.registry),
-                exhausted_file_limit: open_files::exhausted_limit(),
-                differs_from_leader: self.registry.metadata.differs_from_leader(),
-            });
-            if stop.run_until_cancelled(tokio::time::sleep(POLL_INTERVAL)).await.is_none() {
-                return;
-            }
-        }
+    pub(crate) fn new(
+        registry: Registry,
+        readiness: Arc<ReadinessMonitor>,
+        clock: Arc<ClusterClock>,
+        certificate: Option<Arc<Certificate>>,
+    ) -> Self {
+        let (started, disk_history) = (Instant::now(), DiskHistory::default());
+        Self { registry, readiness, clock, certificate, started, disk_history }
     }
 
     fn running_fetches(&self) -> Vec<RunningFetch> {

@@ -6,28 +6,49 @@ use std::time::Duration;
 
 use cluster::Metadata;
 use cluster_core::state;
+use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
 use proto::identity::NodeId;
-use tokio_util::sync::CancellationToken;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const RETRY_DELAY: Duration = Duration::from_secs(60);
 
-/// Runs until `stop`.
-pub(crate) async fn run(metadata: Metadata, node: NodeId, stop: CancellationToken) {
-    let (mut in_file, mut delay) = (None, POLL_INTERVAL);
-    while stop.run_until_cancelled(tokio::time::sleep(delay)).await.is_some() {
-        let (metadata, before) = (metadata.clone(), in_file.take());
-        match tokio::task::spawn_blocking(move || clean(&metadata, node, before)).await {
-            Ok(Ok(Some(hashes))) => (in_file, delay) = (Some(hashes), POLL_INTERVAL),
-            Ok(Err(error)) => {
-                tracing::warn!(
-                    reason = format!("{error:#}"),
-                    "cannot remove old password hashes from the state's file"
-                );
-                delay = RETRY_DELAY;
-            }
-            Ok(Ok(None)) | Err(_) => return,
-        }
+pub(crate) struct PasswordCleanup {
+    metadata: Metadata,
+    node: NodeId,
+    /// Hashes in the state's file. `None`: unknown.
+    in_file: Option<BTreeSet<String>>,
+    has_all_repositories: bool,
+}
+
+impl PasswordCleanup {
+    pub(crate) fn new(metadata: Metadata, node: NodeId) -> Self {
+        Self { metadata, node, in_file: None, has_all_repositories: false }
+    }
+}
+
+impl PeriodicTask for PasswordCleanup {
+    const NAME: &'static str = "password_cleanup";
+    const RUNS_ON: RunsOn = RunsOn::Edges;
+    /// The storage must not be closed while its file is rewritten.
+    const IS_CANCEL_SAFE: bool = false;
+
+    fn interval(&self) -> Duration {
+        POLL_INTERVAL
+    }
+
+    fn retry_delay(&self) -> Duration {
+        RETRY_DELAY
+    }
+
+    async fn run_once(&mut self) -> TaskResult {
+        let (metadata, node, before) = (self.metadata.clone(), self.node, self.in_file.take());
+        self.in_file = tokio::task::spawn_blocking(move || clean(&metadata, node, before)).await??;
+        self.has_all_repositories = self.in_file.is_none();
+        Ok(())
+    }
+
+    fn is_done(&self) -> bool {
+        self.has_all_repositories
     }
 }
 

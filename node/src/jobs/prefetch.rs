@@ -15,11 +15,11 @@ use cluster_core::state;
 use futures::future::join_all;
 use proto::digest::Digest;
 use proto::identity::NodeId;
-use tokio_util::sync::CancellationToken;
 
 use node_core::adapters::holdings::held_bytes_here;
 use node_core::registry::prefetch::{PinnedBlobs, PinnedBlobsCache, PrefetchRule, blobs_of, rules};
 use node_core::registry::{Registry, RegistryError};
+use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
 use node_core::telemetry::log::{error_chain, now_ms};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -39,9 +39,10 @@ const CLIENT_POLL_INTERVAL: Duration = Duration::from_millis(100);
 const MAX_CLIENT_WAIT: Duration = Duration::from_secs(10);
 
 pub(crate) struct Prefetch {
-    pub(crate) node: NodeId,
-    pub(crate) registry: Registry,
-    pub(crate) pins: PinnedBlobsCache,
+    node: NodeId,
+    registry: Registry,
+    pins: PinnedBlobsCache,
+    last: Option<LastPass>,
 }
 
 /// Input of a scan. As long as it stays the same, so does the result.
@@ -70,24 +71,23 @@ struct PendingCopies {
     allowed_now: Vec<BlobCopy>,
 }
 
-impl Prefetch {
-    /// Runs until `stop`. Cancel-safe: the received part of a blob stays.
-    pub(crate) async fn run(self, stop: CancellationToken) {
-        let mut last = None;
-        loop {
-            if let Some(Err(error)) = stop.run_until_cancelled(self.run_once(&mut last)).await {
-                tracing::warn!(reason = %error_chain(&error), "cannot prefetch images");
-                stop.run_until_cancelled(tokio::time::sleep(RETRY_DELAY)).await;
-            }
-            if stop.run_until_cancelled(tokio::time::sleep(POLL_INTERVAL)).await.is_none() {
-                return;
-            }
-        }
+impl PeriodicTask for Prefetch {
+    const NAME: &'static str = "prefetch";
+    const RUNS_ON: RunsOn = RunsOn::EveryNode;
+    const STARTS_AT_ONCE: bool = true;
+
+    fn interval(&self) -> Duration {
+        POLL_INTERVAL
     }
 
-    async fn run_once(&self, last: &mut Option<LastPass>) -> Result<(), RegistryError> {
+    fn retry_delay(&self) -> Duration {
+        RETRY_DELAY
+    }
+
+    /// Cancel-safe: the received part of a blob stays.
+    async fn run_once(&mut self) -> TaskResult {
         let input = self.input()?;
-        let is_due = last.as_ref().is_none_or(|last| {
+        let is_due = self.last.as_ref().is_none_or(|last| {
             let since = last.started.elapsed();
             let is_retry = last.retry_at.is_some_and(|retry_at| retry_at <= Instant::now());
             (last.input != input || is_retry || since >= MAX_SCAN_INTERVAL)
@@ -102,8 +102,14 @@ impl Prefetch {
         let duration = started.elapsed();
         let is_complete = self.fetch(pending, missing, started).await?;
         let retry_at = (!is_complete).then(|| Instant::now() + RETRY_DELAY);
-        *last = Some(LastPass { input, started, duration, retry_at });
+        self.last = Some(LastPass { input, started, duration, retry_at });
         Ok(())
+    }
+}
+
+impl Prefetch {
+    pub(crate) fn new(node: NodeId, registry: Registry, pins: PinnedBlobsCache) -> Self {
+        Self { node, registry, pins, last: None }
     }
 
     fn input(&self) -> Result<PrefetchInput, RegistryError> {

@@ -17,11 +17,10 @@ use cluster_core::record::NodeRecord;
 use cluster_core::state;
 use node_core::auth::cluster_clock::ClusterClock;
 use node_core::registry::{Registry, RegistryError};
-use node_core::telemetry::log::error_chain;
+use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
 use node_core::telemetry::metrics::ProblemMetrics;
 use parking_lot::Mutex;
 use proto::identity::NodeId;
-use tokio_util::sync::CancellationToken;
 
 use super::backup::CurrentSchedule;
 use super::readiness::ReadinessMonitor;
@@ -65,17 +64,7 @@ impl ProblemMonitor {
         monitor
     }
 
-    /// Runs until `stop`. Cancel-safe.
-    pub(crate) async fn run(self: Arc<Self>, stop: CancellationToken) {
-        let pause = || tokio::time::sleep(self.registry.metadata.poll_interval(POLL_INTERVAL));
-        while stop.run_until_cancelled(pause()).await.is_some() {
-            if let Some(Err(error)) = stop.run_until_cancelled(self.run_once()).await {
-                tracing::debug!(reason = %error_chain(&error), "cannot check the cluster for problems");
-            }
-        }
-    }
-
-    async fn run_once(&self) -> Result<(), RegistryError> {
+    async fn check(&self) -> Result<(), RegistryError> {
         let statuses = self.registry.metadata.member_statuses(STATUS_TIMEOUT).await;
         let node = self.readiness.latest();
         // A removed node no longer learns what happens in the cluster.
@@ -173,6 +162,22 @@ impl ProblemMonitor {
         let updated: BTreeMap<NodeId, u64> = nodes.iter().map(|(node, _)| last_response(node)).collect();
         *last_responses = updated.clone();
         updated
+    }
+}
+
+/// Keeps the history and the metrics of a monitor current.
+pub(crate) struct ProblemCheck(pub(crate) Arc<ProblemMonitor>);
+
+impl PeriodicTask for ProblemCheck {
+    const NAME: &'static str = "problems";
+    const RUNS_ON: RunsOn = RunsOn::FullNodes;
+
+    fn interval(&self) -> Duration {
+        self.0.registry.metadata.poll_interval(POLL_INTERVAL)
+    }
+
+    async fn run_once(&mut self) -> TaskResult {
+        Ok(self.0.check().await?)
     }
 }
 

@@ -11,10 +11,10 @@ use cluster_core::command::image::Pull;
 use cluster_core::record::Traffic;
 use peer::exchange::PeerLocality;
 use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
 
 use node_core::adapters::exchange::BlobServer;
 use node_core::registry::Registry;
+use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
 use node_core::telemetry::log::error_chain;
 
 const REPORT_INTERVAL: Duration = Duration::from_secs(60);
@@ -22,75 +22,117 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 const SAVE_INTERVAL: Duration = Duration::from_secs(5);
 
 pub(crate) struct PullReporter {
-    pub(crate) registry: Registry,
-    /// Server of blobs for other nodes, which counts the bytes that it sends.
-    pub(crate) server: Arc<BlobServer>,
+    registry: Registry,
     /// Exists only while pulls wait for a report.
-    pub(crate) file: PathBuf,
+    file: PathBuf,
+    /// Present text of the file.
+    saved: String,
+    /// Time of the next report.
+    due: Instant,
+}
+
+impl PeriodicTask for PullReporter {
+    const NAME: &'static str = "pull_report";
+    const RUNS_ON: RunsOn = RunsOn::EveryNode;
+
+    fn interval(&self) -> Duration {
+        SAVE_INTERVAL
+    }
+
+    async fn run_once(&mut self) -> TaskResult {
+        self.save();
+        if Instant::now() >= self.due {
+            match self.registry.pulls.report(&self.registry.metadata).await {
+                // Usual at an edge that is cut off. The file keeps the pulls.
+                Err(error) => tracing::debug!(reason = %error_chain(&error), "cannot report pulls"),
+                Ok(_) => self.due = Instant::now() + REPORT_INTERVAL,
+            }
+        }
+        Ok(())
+    }
+
+    async fn on_stop(&mut self) {
+        // The process may end before the last report does.
+        self.save();
+        if self.registry.pulls.report(&self.registry.metadata).await.is_ok() {
+            self.save();
+        }
+    }
 }
 
 impl PullReporter {
-    /// Runs until `stop`, then reports once more. Dropping the future loses the traffic since the last report.
-    pub(crate) async fn run(self, stop: CancellationToken) {
-        tokio::join!(self.report_pulls(&stop), self.report_traffic(&stop));
+    /// Takes over the pulls that an earlier process left in `file`. Blocks.
+    pub(crate) fn new(registry: Registry, file: PathBuf) -> Self {
+        let saved = std::fs::read_to_string(&file).unwrap_or_default();
+        saved.lines().filter_map(parse_pull).for_each(|pull| registry.pulls.add(pull));
+        let due = Instant::now() + if saved.is_empty() { REPORT_INTERVAL } else { Duration::ZERO };
+        Self { registry, file, saved, due }
     }
 
-    async fn report_pulls(&self, stop: &CancellationToken) {
-        let Registry { pulls, metadata, .. } = &self.registry;
-        let mut saved = tokio::fs::read_to_string(&self.file).await.unwrap_or_default();
-        saved.lines().filter_map(parse_pull).for_each(|pull| pulls.add(pull));
-        let mut due = Instant::now() + if saved.is_empty() { REPORT_INTERVAL } else { Duration::ZERO };
-        while stop.run_until_cancelled(tokio::time::sleep(SAVE_INTERVAL)).await.is_some() {
-            self.save(&mut saved);
-            if Instant::now() >= due {
-                match stop.run_until_cancelled(pulls.report(metadata)).await {
-                    Some(Err(error)) => tracing::debug!(reason = %error_chain(&error), "cannot report pulls"),
-                    _ => due = Instant::now() + REPORT_INTERVAL,
-                }
-            }
-        }
-        // The process may end before the last report does.
-        self.save(&mut saved);
-        if pulls.report(metadata).await.is_ok() {
-            self.save(&mut saved);
-        }
-    }
-
-    async fn report_traffic(&self, stop: &CancellationToken) {
-        let Registry { meter, metadata, .. } = &self.registry;
-        let mut is_running = true;
-        let mut reported = Traffic::default();
-        while is_running {
-            is_running = stop.run_until_cancelled(tokio::time::sleep(REPORT_INTERVAL)).await.is_some();
-            let sent = self.sent_to_nodes();
-            let new_traffic = Traffic {
-                near_bytes: sent.near_bytes - reported.near_bytes,
-                far_bytes: sent.far_bytes - reported.far_bytes,
-                ..sent
-            };
-            reported = sent;
-            meter.record(None, new_traffic);
-            if let Err(error) = meter.report(metadata).await {
-                tracing::debug!(reason = %error_chain(&error), "cannot report traffic");
-            }
-        }
-    }
-
-    /// Writes the unreported pulls to the file, unless they equal `saved`, its present text.
-    fn save(&self, saved: &mut String) {
+    /// Writes the unreported pulls to the file, unless it has them already.
+    fn save(&mut self) {
         tokio::task::block_in_place(|| {
             let Ok(pulls) = self.registry.pulls.unreported(&self.registry.metadata) else { return };
             let line = |Pull { repository, digest, at_ms }| format!("{repository} {digest} {at_ms}\n");
             let text: String = pulls.into_iter().map(line).collect();
-            if text != *saved {
+            if text != self.saved {
                 match replace_file(&self.file, &text) {
-                    Ok(()) => *saved = text,
+                    Ok(()) => self.saved = text,
                     Err(error) => {
                         tracing::warn!(%error, "cannot save the times of pulls: a restart may lose them")
                     }
                 }
             }
         });
+    }
+}
+
+pub(crate) struct TrafficReporter {
+    registry: Registry,
+    /// Server of blobs for other nodes, which counts the bytes that it sends.
+    server: Arc<BlobServer>,
+    /// Bytes of `server` that the meter has already.
+    counted: Traffic,
+}
+
+impl PeriodicTask for TrafficReporter {
+    const NAME: &'static str = "traffic_report";
+    const RUNS_ON: RunsOn = RunsOn::EveryNode;
+    /// A dropped report loses its traffic.
+    const IS_CANCEL_SAFE: bool = false;
+
+    fn interval(&self) -> Duration {
+        REPORT_INTERVAL
+    }
+
+    async fn run_once(&mut self) -> TaskResult {
+        self.report().await;
+        Ok(())
+    }
+
+    async fn on_stop(&mut self) {
+        self.report().await;
+    }
+}
+
+impl TrafficReporter {
+    pub(crate) fn new(registry: Registry, server: Arc<BlobServer>) -> Self {
+        Self { registry, server, counted: Traffic::default() }
+    }
+
+    async fn report(&mut self) {
+        let sent = self.sent_to_nodes();
+        let new_traffic = Traffic {
+            near_bytes: sent.near_bytes - self.counted.near_bytes,
+            far_bytes: sent.far_bytes - self.counted.far_bytes,
+            ..sent
+        };
+        self.counted = sent;
+        self.registry.meter.record(None, new_traffic);
+        // Usual at an edge that is cut off.
+        if let Err(error) = self.registry.meter.report(&self.registry.metadata).await {
+            tracing::debug!(reason = %error_chain(&error), "cannot report traffic");
+        }
     }
 
     /// Returns the bytes that this node has sent to other nodes since its start.

@@ -14,13 +14,13 @@ use cluster_core::state;
 use futures::future::join_all;
 use parking_lot::Mutex;
 use proto::identity::NodeId;
-use tokio_util::sync::CancellationToken;
 
 use super::network;
 use node_core::adapters::request_forwarder::RequestForwarder;
 use node_core::data_dir::DataDirPresence;
 use node_core::registry::edge::{Audience, Edge, RequestKind};
 use node_core::registry::{COPIES_AT_PUSH, Registry};
+use node_core::tasks::{PeriodicTask, RunsOn, TaskResult, TaskRunner};
 
 /// Time between two observations. Longer in large clusters, since each of them asks the leader.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -38,6 +38,7 @@ pub(crate) struct ReadinessMonitor {
     stopping: Arc<AtomicBool>,
     /// Whether the voters said that this node was removed.
     removed: Arc<AtomicBool>,
+    tasks: TaskRunner,
     latest: Mutex<NodeFacts>,
 }
 
@@ -49,29 +50,11 @@ impl ReadinessMonitor {
         data_dir: DataDirPresence,
         stopping: Arc<AtomicBool>,
         removed: Arc<AtomicBool>,
+        tasks: TaskRunner,
     ) -> Self {
         // Before the first observation, no leader has confirmed anything.
         let latest = NodeFacts { metadata: MetadataState::NoQuorum, ..NodeFacts::default() };
-        Self { node, registry, forwarder, data_dir, stopping, removed, latest: Mutex::new(latest) }
-    }
-
-    /// Runs until the node stops. Logs each change. Cancel-safe.
-    pub(crate) async fn run(self: Arc<Self>, stop: CancellationToken) {
-        let mut known = None;
-        while let Some(facts) = stop.run_until_cancelled(self.observe()).await {
-            if facts.is_stopping {
-                return;
-            }
-            let obstacles = readiness::obstacles(&facts);
-            if known.as_ref() != Some(&obstacles) {
-                log_change(&obstacles);
-                known = Some(obstacles);
-            }
-            let pause = tokio::time::sleep(self.registry.metadata.poll_interval(POLL_INTERVAL));
-            if stop.run_until_cancelled(pause).await.is_none() {
-                return;
-            }
-        }
+        Self { node, registry, forwarder, data_dir, stopping, removed, tasks, latest: Mutex::new(latest) }
     }
 
     /// Returns the facts of this moment. Waits for the leader as long as a push would, at most 2 s, so that a change of
@@ -113,6 +96,7 @@ impl ReadinessMonitor {
     pub(crate) fn latest(&self) -> NodeFacts {
         let mut facts = *self.latest.lock();
         facts.is_stopping = self.stopping.load(Ordering::Relaxed);
+        facts.has_dead_task = self.tasks.has_dead_task();
         if self.registry.metadata.has_crashed() {
             facts.metadata = MetadataState::Crashed;
         }
@@ -192,6 +176,38 @@ impl ReadinessMonitor {
         let reader = self.registry.metadata.read_local().ok();
         let cluster = reader.and_then(|reader| state::cluster::cluster(&reader).ok()?);
         cluster.is_some_and(|cluster| cluster.is_incomplete)
+    }
+}
+
+/// Keeps the facts of a monitor current, and logs each change.
+pub(crate) struct ReadinessCheck {
+    monitor: Arc<ReadinessMonitor>,
+    logged: Option<Vec<Obstacle>>,
+}
+
+impl ReadinessCheck {
+    pub(crate) fn new(monitor: Arc<ReadinessMonitor>) -> Self {
+        Self { monitor, logged: None }
+    }
+}
+
+impl PeriodicTask for ReadinessCheck {
+    const NAME: &'static str = "readiness";
+    const RUNS_ON: RunsOn = RunsOn::EveryNode;
+    const STARTS_AT_ONCE: bool = true;
+
+    fn interval(&self) -> Duration {
+        self.monitor.registry.metadata.poll_interval(POLL_INTERVAL)
+    }
+
+    async fn run_once(&mut self) -> TaskResult {
+        let facts = self.monitor.observe().await;
+        let obstacles = readiness::obstacles(&facts);
+        if !facts.is_stopping && self.logged.as_ref() != Some(&obstacles) {
+            log_change(&obstacles);
+            self.logged = Some(obstacles);
+        }
+        Ok(())
     }
 }
 

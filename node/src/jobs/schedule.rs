@@ -1,22 +1,21 @@
 //! The leader assigns due jobs to nodes, and ends the runs of nodes that no longer report.
 //!
-//! The job runs on every node, but acts only on the leader. Its whole state is replicated, and each step is one entry,
-//! so the next leader continues where this one stopped.
+//! The whole state is replicated, and each step is one entry, so the next leader continues where this one stopped.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use cluster::{Metadata, Role};
+use cluster::Metadata;
 use cluster_core::command::{Command, JobChange, JobCommand};
 use cluster_core::plan::jobs::{MAX_JOBS_PER_NODE, assign};
 use cluster_core::record::{Job, NodeKind, NodeRecord, NodeState, Outcome};
 use cluster_core::state;
 use proto::identity::NodeId;
-use tokio_util::sync::CancellationToken;
 
 use super::{backup, export};
 use node_core::registry::{RegistryError, propose_all};
-use node_core::telemetry::log::{error_chain, now_ms};
+use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
+use node_core::telemetry::log::now_ms;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Time for which a node that stopped reporting during a job gets no new job, unless all nodes did so. After this time,
@@ -33,28 +32,25 @@ pub(crate) struct JobScheduler {
     retries_polled: Instant,
 }
 
-impl JobScheduler {
-    pub(crate) fn new(metadata: Metadata) -> Self {
-        Self { metadata, lost: BTreeMap::new(), retries_polled: Instant::now() }
+impl PeriodicTask for JobScheduler {
+    const NAME: &'static str = "job_scheduler";
+    const RUNS_ON: RunsOn = RunsOn::Leader;
+
+    fn interval(&self) -> Duration {
+        POLL_INTERVAL
     }
 
-    /// Runs until `stop`. Cancel-safe.
-    pub(crate) async fn run(mut self, stop: CancellationToken) {
-        while stop.run_until_cancelled(tokio::time::sleep(POLL_INTERVAL)).await.is_some() {
-            if self.metadata.status().role != Role::Leader {
-                continue;
-            }
-            if let Some(Err(error)) = stop.run_until_cancelled(self.run_once()).await {
-                tracing::warn!(reason = %error_chain(&error), "cannot schedule jobs");
-            }
-        }
-    }
-
-    async fn run_once(&mut self) -> Result<(), RegistryError> {
+    async fn run_once(&mut self) -> TaskResult {
         let commands = self.steps()?.into_iter().map(|step| Command::Job(Box::new(step)));
         // A refused step means that the state has changed. The next check uses the new state.
         propose_all(&self.metadata, commands).await?;
         Ok(())
+    }
+}
+
+impl JobScheduler {
+    pub(crate) fn new(metadata: Metadata) -> Self {
+        Self { metadata, lost: BTreeMap::new(), retries_polled: Instant::now() }
     }
 
     /// Returns the necessary steps, by this node's state and clock. They are checked again when they are applied, with

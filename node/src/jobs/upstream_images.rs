@@ -15,12 +15,11 @@ use cluster_core::state::{self, StateResult};
 use cluster_core::view::View;
 use proto::digest::Digest;
 use proto::name::Reference;
-use tokio_util::sync::CancellationToken;
 
 use node_core::registry::freed_space::{FreedSpace, Scope};
 use node_core::registry::image_deletion::ImageDeletion;
 use node_core::registry::{Registry, RegistryError};
-use node_core::telemetry::log::error_chain;
+use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
 
 /// Time between checks of the free disk space.
 const POLL_INTERVAL: Duration = Duration::from_secs(60);
@@ -33,7 +32,9 @@ const FREED_DIVISOR: u64 = 10;
 const PAGE_SIZE: usize = 1000;
 
 pub(crate) struct UpstreamImageEviction {
-    pub(crate) registry: Registry,
+    registry: Registry,
+    /// Whether the last round deleted images.
+    has_deleted: bool,
 }
 
 /// Returns the bytes to free on a volume. 0: it has enough space for pushes.
@@ -41,24 +42,31 @@ fn needed_bytes(space: VolumeSpace) -> u64 {
     if space.is_nearly_full() { (space.size / FREED_DIVISOR).saturating_sub(space.free) } else { 0 }
 }
 
+impl PeriodicTask for UpstreamImageEviction {
+    const NAME: &'static str = "upstream_image_eviction";
+    const RUNS_ON: RunsOn = RunsOn::FullNodes;
+
+    fn interval(&self) -> Duration {
+        if self.has_deleted { DELETION_INTERVAL } else { POLL_INTERVAL }
+    }
+
+    fn retry_delay(&self) -> Duration {
+        POLL_INTERVAL
+    }
+
+    async fn run_once(&mut self) -> TaskResult {
+        self.has_deleted = self.evict().await? > 0;
+        Ok(())
+    }
+}
+
 impl UpstreamImageEviction {
-    /// Runs until `stop`. Cancel-safe.
-    pub(crate) async fn run(self, stop: CancellationToken) {
-        let mut delay = POLL_INTERVAL;
-        while stop.run_until_cancelled(tokio::time::sleep(delay)).await.is_some() {
-            delay = match stop.run_until_cancelled(self.run_once()).await {
-                Some(Ok(0)) | None => POLL_INTERVAL,
-                Some(Ok(_)) => DELETION_INTERVAL,
-                Some(Err(error)) => {
-                    tracing::warn!(reason = %error_chain(&error), "cannot delete images of upstream registries");
-                    POLL_INTERVAL
-                }
-            };
-        }
+    pub(crate) fn new(registry: Registry) -> Self {
+        Self { registry, has_deleted: false }
     }
 
     /// Deletes images if the disk is nearly full. Returns their number.
-    async fn run_once(&self) -> Result<u64, RegistryError> {
+    async fn evict(&self) -> Result<u64, RegistryError> {
         let space = self.registry.blobs.volume_space().await?;
         let needed = needed_bytes(space);
         let level = state::node::level(&self.registry.metadata.read_local()?)?;

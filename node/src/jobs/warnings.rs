@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use blobs::{BlobStore, VolumeSpace};
 use node_core::http::tls::Certificate;
+use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
 use node_core::telemetry::log::now_ms;
-use tokio_util::sync::CancellationToken;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(60);
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
@@ -15,43 +15,55 @@ const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 const MIN_CERTIFICATE_DAYS: u64 = 5;
 
 pub(crate) struct Warnings {
-    pub(crate) blobs: BlobStore,
+    blobs: BlobStore,
     /// `None`: this node serves plain HTTP.
-    pub(crate) certificate: Option<Arc<Certificate>>,
+    certificate: Option<Arc<Certificate>>,
+    was_nearly_full: bool,
+    known_days: Option<u64>,
+}
+
+impl PeriodicTask for Warnings {
+    const NAME: &'static str = "warnings";
+    const RUNS_ON: RunsOn = RunsOn::EveryNode;
+    const STARTS_AT_ONCE: bool = true;
+
+    fn interval(&self) -> Duration {
+        POLL_INTERVAL
+    }
+
+    /// Logs only changes, so an expiring certificate causes one line a day.
+    async fn run_once(&mut self) -> TaskResult {
+        let is_nearly_full = self.is_disk_nearly_full().await;
+        match (self.was_nearly_full, is_nearly_full) {
+            (false, true) => tracing::warn!(
+                "the disk of this node is nearly full: free space with `shoal gc run --now`, or add a node"
+            ),
+            (true, false) => tracing::info!("the disk of this node has enough space again"),
+            _ => {}
+        }
+        self.was_nearly_full = is_nearly_full;
+        let expires_ms = self.certificate.as_deref().and_then(Certificate::expires_ms);
+        let days = expires_ms.and_then(|expires_ms| few_days_left(expires_ms, now_ms()));
+        match days {
+            _ if days == self.known_days => {}
+            Some(0) => tracing::error!(
+                "the certificate of this node expires today or has expired: clients refuse it, so replace the file \
+                 of --tls-cert"
+            ),
+            Some(days) => tracing::warn!(
+                days,
+                "the certificate of this node expires in a few days: replace the file of --tls-cert"
+            ),
+            None => tracing::info!("the certificate of this node is valid for long again"),
+        }
+        self.known_days = days;
+        Ok(())
+    }
 }
 
 impl Warnings {
-    /// Runs until `stop`. Logs only changes, so an expiring certificate causes one line a day. Cancel-safe.
-    pub(crate) async fn run(self, stop: CancellationToken) {
-        let (mut was_nearly_full, mut known_days) = (false, None);
-        while let Some(is_nearly_full) = stop.run_until_cancelled(self.is_disk_nearly_full()).await {
-            match (was_nearly_full, is_nearly_full) {
-                (false, true) => tracing::warn!(
-                    "the disk of this node is nearly full: free space with `shoal gc run --now`, or add a node"
-                ),
-                (true, false) => tracing::info!("the disk of this node has enough space again"),
-                _ => {}
-            }
-            was_nearly_full = is_nearly_full;
-            let expires_ms = self.certificate.as_deref().and_then(Certificate::expires_ms);
-            let days = expires_ms.and_then(|expires_ms| few_days_left(expires_ms, now_ms()));
-            match days {
-                _ if days == known_days => {}
-                Some(0) => tracing::error!(
-                    "the certificate of this node expires today or has expired: clients refuse it, so replace the file \
-                     of --tls-cert"
-                ),
-                Some(days) => tracing::warn!(
-                    days,
-                    "the certificate of this node expires in a few days: replace the file of --tls-cert"
-                ),
-                None => tracing::info!("the certificate of this node is valid for long again"),
-            }
-            known_days = days;
-            if stop.run_until_cancelled(tokio::time::sleep(POLL_INTERVAL)).await.is_none() {
-                return;
-            }
-        }
+    pub(crate) fn new(blobs: BlobStore, certificate: Option<Arc<Certificate>>) -> Self {
+        Self { blobs, certificate, was_nearly_full: false, known_days: None }
     }
 
     /// Whether the disk is nearly full, even if the space of cached copies is counted as free. `false` if the disk does

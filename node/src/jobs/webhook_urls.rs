@@ -2,31 +2,37 @@
 
 use std::time::Duration;
 
-use cluster::Role;
 use cluster_core::command::repository::{DocumentCondition, PutRegistryDocument};
 use cluster_core::command::{Command, RepositoryCommand, Response};
 use cluster_core::format_level::ENCRYPTED_WEBHOOK_URLS;
 use cluster_core::record::{Job, JobDocument};
 use cluster_core::state;
-use tokio_util::sync::CancellationToken;
 
 use node_core::registry::Registry;
 use node_core::registry::webhook::StoredWebhook;
+use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 const RETRY_DELAY: Duration = Duration::from_secs(60);
 
-/// Runs until `stop`. Cancel-safe.
-pub(crate) async fn run(registry: Registry, stop: CancellationToken) {
-    let mut delay = POLL_INTERVAL;
-    while stop.run_until_cancelled(tokio::time::sleep(delay)).await.is_some() {
-        delay = POLL_INTERVAL;
-        if registry.metadata.status().role == Role::Leader
-            && let Some(Err(error)) = stop.run_until_cancelled(encrypt_all(&registry)).await
-        {
-            tracing::warn!(reason = format!("{error:#}"), "cannot encrypt the URL of a webhook");
-            delay = RETRY_DELAY;
-        }
+pub(crate) struct WebhookUrlEncryption {
+    pub(crate) registry: Registry,
+}
+
+impl PeriodicTask for WebhookUrlEncryption {
+    const NAME: &'static str = "webhook_url_encryption";
+    const RUNS_ON: RunsOn = RunsOn::Leader;
+
+    fn interval(&self) -> Duration {
+        POLL_INTERVAL
+    }
+
+    fn retry_delay(&self) -> Duration {
+        RETRY_DELAY
+    }
+
+    async fn run_once(&mut self) -> TaskResult {
+        Ok(encrypt_all(&self.registry).await?)
     }
 }
 

@@ -23,6 +23,7 @@ use super::error::JobError;
 use super::progress::{JobProgress, JobResult};
 use super::replication::{self, JobContext};
 use super::{backfill, backup, export, external_scan, lifecycle, matching, scan, signing, webhook};
+use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
 use node_core::telemetry::log::{error_chain, now_ms};
 use node_core::telemetry::metrics::{JobLabels, JobMetrics};
 
@@ -44,6 +45,8 @@ pub(crate) struct Worker {
     /// Runs that were started here and are still assigned to this node.
     runs: HashMap<(Job, u64), CancellationToken>,
     tasks: TaskTracker,
+    /// Tells the runs that the node stops.
+    stop: CancellationToken,
 }
 
 impl Worker {
@@ -56,19 +59,7 @@ impl Worker {
             }
         }
         let (clock, tasks) = (SteadyClock::new(), TaskTracker::new());
-        Self { node, context, metrics, clock, runs: HashMap::new(), tasks }
-    }
-
-    /// Runs until `stop`, then returns unfinished jobs to the cluster. Cancel-safe.
-    pub(crate) async fn run(mut self, stop: CancellationToken) {
-        while stop.run_until_cancelled(tokio::time::sleep(POLL_INTERVAL)).await.is_some() {
-            match self.assigned_runs() {
-                Ok(assigned) => self.update_runs(assigned, &stop),
-                Err(error) => tracing::warn!(reason = %error_chain(&error), "cannot read the assigned jobs"),
-            }
-        }
-        self.tasks.close();
-        self.tasks.wait().await;
+        Self { node, context, metrics, clock, runs: HashMap::new(), tasks, stop: CancellationToken::new() }
     }
 
     fn assigned_runs(&self) -> Result<Vec<(Job, JobRun)>, JobError> {
@@ -83,7 +74,7 @@ impl Worker {
     }
 
     /// Cancels the runs that are no longer assigned to this node, and starts new ones.
-    fn update_runs(&mut self, assigned: Vec<(Job, JobRun)>, stop: &CancellationToken) {
+    fn update_runs(&mut self, assigned: Vec<(Job, JobRun)>) {
         self.runs.retain(|(job, number), cancelled| {
             let is_assigned = assigned.iter().any(|(other, run)| other == job && run.number == *number);
             if !is_assigned {
@@ -97,12 +88,33 @@ impl Worker {
             let (context, metrics) = (self.context.clone(), self.metrics.clone());
             let run =
                 Run { job, record, context, metrics, clock: self.clock, progress: JobProgress::default() };
-            let stop = stop.clone();
+            let stop = self.stop.clone();
             self.tasks.spawn(async move {
                 // The last command of a cancelled run may still take effect.
                 let _ = cancelled.run_until_cancelled(run.execute(stop)).await;
             });
         }
+    }
+}
+
+impl PeriodicTask for Worker {
+    const NAME: &'static str = "job_worker";
+    const RUNS_ON: RunsOn = RunsOn::FullNodes;
+
+    fn interval(&self) -> Duration {
+        POLL_INTERVAL
+    }
+
+    async fn run_once(&mut self) -> TaskResult {
+        self.update_runs(self.assigned_runs()?);
+        Ok(())
+    }
+
+    /// Returns unfinished jobs to the cluster.
+    async fn on_stop(&mut self) {
+        self.stop.cancel();
+        self.tasks.close();
+        self.tasks.wait().await;
     }
 }
 

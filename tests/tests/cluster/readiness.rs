@@ -50,6 +50,8 @@ fn a_node_is_ready_as_long_as_there_is_a_quorum() {
         has_metric(node, "shoal_ready 0") && has_metric(node, "shoal_raft_ready 0")
     });
     assert!(has_metric(node, "shoal_ready_pulls 1") && has_metric(node, "shoal_alive 1"));
+    assert!(has_metric(node, r#"shoal_task_alive{task="repair"} 1"#));
+    assert!(has_metric(node, r#"shoal_task_consecutive_failures{task="readiness"} 0"#));
     let checked = run_shoal(node, &["status", "--check"]);
     let said = String::from_utf8_lossy(&checked.stderr).into_owned();
     assert_eq!(checked.status.code(), Some(1), "{said}");

@@ -186,8 +186,10 @@ impl AddressBookWriter {
         loop {
             members.mark_unchanged();
             self.publish_members(&metadata);
-            let Some(Ok(())) = stop.run_until_cancelled(members.changed()).await else { return };
+            let Some(Ok(())) = stop.run_until_cancelled(members.changed()).await else { break };
         }
+        // Raft also ends when its disk fails, which is no reason for a restart.
+        stop.cancelled().await;
     }
 }
 

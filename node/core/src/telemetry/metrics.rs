@@ -98,6 +98,64 @@ pub struct JobMetrics {
     pub freed_bytes: Counter,
 }
 
+#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct TaskLabels {
+    task: &'static str,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct TaskRunLabels {
+    task: &'static str,
+    outcome: &'static str,
+}
+
+/// Metrics of the background tasks of this node.
+#[derive(Clone, Debug, Default)]
+pub struct TaskMetrics {
+    alive: Family<TaskLabels, Gauge>,
+    runs: Family<TaskRunLabels, Counter>,
+    consecutive_failures: Family<TaskLabels, Gauge>,
+    last_success: Family<TaskLabels, Gauge>,
+}
+
+/// Metrics of one periodic task.
+pub(crate) struct RunMetrics {
+    pub(crate) succeeded: Counter,
+    pub(crate) failed: Counter,
+    pub(crate) consecutive_failures: Gauge,
+    /// Seconds since 1970.
+    pub(crate) last_success: Gauge,
+}
+
+impl TaskMetrics {
+    pub(crate) fn alive(&self, task: &'static str) -> Gauge {
+        self.alive.get_or_create(&TaskLabels { task }).clone()
+    }
+
+    pub(crate) fn runs(&self, task: &'static str) -> RunMetrics {
+        let runs = |outcome| self.runs.get_or_create(&TaskRunLabels { task, outcome }).clone();
+        RunMetrics {
+            succeeded: runs("done"),
+            failed: runs("failed"),
+            consecutive_failures: self.consecutive_failures.get_or_create(&TaskLabels { task }).clone(),
+            last_success: self.last_success.get_or_create(&TaskLabels { task }).clone(),
+        }
+    }
+
+    fn register(&self, registry: &mut Registry) {
+        registry.register(
+            "task_alive",
+            "0 if an internal error ended this background task",
+            self.alive.clone(),
+        );
+        registry.register("task_runs", "Runs of periodic tasks", self.runs.clone());
+        let help = "Failed runs of this task since its last successful one";
+        registry.register("task_consecutive_failures", help, self.consecutive_failures.clone());
+        let help = "End of the last successful run of this task, Unix time; 0: none since the start";
+        registry.register("task_last_success_seconds", help, self.last_success.clone());
+    }
+}
+
 fn duration_histogram() -> Histogram {
     Histogram::new([0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0, 60.0])
 }
@@ -115,6 +173,7 @@ impl Metrics {
     /// Registers all metrics. `observe` runs at each scrape and returns the current values of the other metrics.
     pub fn new(
         cluster_id: &[u8; 16],
+        tasks: &TaskMetrics,
         observe: impl Fn() -> Vec<ObservableMetric> + Send + Sync + 'static,
     ) -> Self {
         let mut registry = Registry::with_prefix("shoal");
@@ -167,6 +226,7 @@ impl Metrics {
             "Size of the blobs that collections on this node have dropped, one copy of each",
             jobs.freed_bytes.clone(),
         );
+        tasks.register(&mut registry);
         let problems = ProblemMetrics::default();
         let help = "Problems of the cluster, as this node sees them: `shoal status` shows how to mend them";
         registry.register("problems", help, problems.0.clone());

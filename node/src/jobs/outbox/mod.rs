@@ -22,13 +22,13 @@ use cluster::Metadata;
 use cluster_core::state;
 use proto::identity::NodeId;
 use proto::name::Reference;
-use tokio_util::sync::CancellationToken;
 
 use blob_upload::UploadSession;
 use delivery_result::DeliveryResult;
 use node_core::adapters::request_forwarder::RequestForwarder;
 use node_core::registry::edge::{Audience, Edge, ReadConsistency, RequestKind};
 use node_core::registry::outbox::{Outbox, OutboxError, PushRefusal, QueuedPush};
+use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
 use node_core::telemetry::log::error_chain;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -70,22 +70,27 @@ enum DeliveryError {
     Outbox(#[from] OutboxError),
 }
 
-impl OutboxDelivery {
-    /// Runs until `stop`. Cancel-safe: an interrupted push is sent again.
-    pub(crate) async fn run(mut self, stop: CancellationToken) {
-        let mut pause = POLL_INTERVAL;
-        while stop.run_until_cancelled(tokio::time::sleep(pause)).await.is_some() {
-            let Some(result) = stop.run_until_cancelled(self.deliver_all()).await else { return };
-            let problem = result.err().map(|error| error_chain(&error));
-            pause = if problem.is_some() { RETRY_DELAY } else { POLL_INTERVAL };
-            if self.outbox.set_problem(problem.clone())
-                && let Some(reason) = problem
-            {
-                tracing::warn!(reason, "pushes wait in the outbox");
-            }
-        }
+impl PeriodicTask for OutboxDelivery {
+    const NAME: &'static str = "outbox_delivery";
+    const RUNS_ON: RunsOn = RunsOn::Edges;
+
+    fn interval(&self) -> Duration {
+        POLL_INTERVAL
     }
 
+    fn retry_delay(&self) -> Duration {
+        RETRY_DELAY
+    }
+
+    /// Cancel-safe: an interrupted push is sent again.
+    async fn run_once(&mut self) -> TaskResult {
+        let result = self.deliver_all().await;
+        self.outbox.set_problem(result.as_ref().err().map(|error| error_chain(error)));
+        Ok(result?)
+    }
+}
+
+impl OutboxDelivery {
     /// Delivers all pushes in the outbox.
     async fn deliver_all(&mut self) -> Result<(), DeliveryError> {
         if self.outbox.stats().bytes == 0 {

@@ -121,11 +121,8 @@ impl Outbox {
         self.index().problem.clone()
     }
 
-    /// Stores why no push is delivered, or `None` if delivery works. Returns whether this has changed.
-    pub fn set_problem(&self, problem: Option<String>) -> bool {
-        let mut index = self.index();
-        let has_changed = index.problem != problem;
-        index.problem = problem;
-        has_changed
+    /// Stores why no push is delivered, or `None` if delivery works.
+    pub fn set_problem(&self, problem: Option<String>) {
+        self.index().problem = problem;
     }
 }
