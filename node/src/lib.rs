@@ -6,7 +6,6 @@
 mod api;
 mod app;
 mod config;
-mod jobs;
 
 use std::io::Write;
 use std::path::{Path, PathBuf};

@@ -20,8 +20,8 @@ const ALLOWED_USES: [(&str, &[&str]); 12] = [
     ("auth", &["data_dir", "telemetry"]),
     ("adapters", &["auth", "http"]),
     ("registry", &["adapters", "telemetry"]),
-    ("jobs", &["adapters", "auth", "data_dir", "http", "registry", "tasks", "telemetry"]),
-    ("api", &["adapters", "auth", "http", "jobs", "registry", "telemetry"]),
+    ("edge", &["adapters", "auth", "http", "registry", "tasks", "telemetry"]),
+    ("api", &["adapters", "auth", "http", "registry", "telemetry"]),
     (
         "app",
         &[
@@ -32,8 +32,8 @@ const ALLOWED_USES: [(&str, &[&str]); 12] = [
             "auth",
             "config",
             "data_dir",
+            "edge",
             "http",
-            "jobs",
             "registry",
             "tasks",
             "telemetry",

@@ -8,6 +8,7 @@ pub mod allocator;
 pub mod api;
 pub mod auth;
 pub mod data_dir;
+pub mod edge;
 pub mod http;
 pub mod registry;
 pub mod tasks;

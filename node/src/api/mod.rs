@@ -3,3 +3,4 @@
 pub(crate) mod admin;
 pub(crate) mod console;
 pub(crate) mod ecr;
+mod status_code;

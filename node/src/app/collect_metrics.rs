@@ -12,10 +12,10 @@ use peer::exchange::PeerLocality;
 use peer::{ConnectionClass, Peers, Protocol};
 
 use super::parts::NodeParts;
-use crate::jobs::backup::CurrentSchedule;
-use crate::jobs::bandwidth::BandwidthUsage;
-use crate::jobs::readiness::ReadinessMonitor;
-use crate::jobs::scrub::ScrubState;
+use control::backup::CurrentSchedule;
+use control::nodes::readiness::ReadinessMonitor;
+use control::storage::bandwidth::BandwidthUsage;
+use control::storage::scrub::ScrubState;
 use node_core::adapters::exchange::{BlobServer, Fetches, Holders};
 use node_core::allocator::heap_metrics;
 use node_core::auth::cluster_clock::ClusterClock;

@@ -54,8 +54,8 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::config::Config;
-use crate::jobs::edge_sync::EdgeSync;
-use crate::jobs::registration::StopReason;
+use control::edges::edge_sync::EdgeSync;
+use control::nodes::registration::StopReason;
 
 /// Time limit for closing the storage.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);

@@ -1,5 +1,6 @@
 //! Builds all services of a node, runs them while it handles requests, and stops them.
 
+use control::{Control, NodeServices};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
@@ -30,29 +31,29 @@ use crate::api::admin::{self, AdminState};
 use crate::api::console::{self, ConsoleState};
 use crate::api::ecr::{self, EcrServices};
 use crate::config::{Config, TlsFiles};
-use crate::jobs::bandwidth::{BandwidthLimiter, BandwidthUsage};
-use crate::jobs::cluster_clock::ClusterClockUpdater;
-use crate::jobs::dropped_files;
-use crate::jobs::eviction::CacheEviction;
-use crate::jobs::janitor::Janitor;
-use crate::jobs::membership::Membership;
-use crate::jobs::network::NetworkProbe;
-use crate::jobs::node_name::NameReporter;
-use crate::jobs::node_report::NodeReporter;
-use crate::jobs::password_cleanup::PasswordCleanup;
-use crate::jobs::prefetch::Prefetch;
-use crate::jobs::problems::{ProblemCheck, ProblemMonitor};
-use crate::jobs::pulls::{PullReporter, TrafficReporter};
-use crate::jobs::readiness::{ReadinessCheck, ReadinessMonitor};
-use crate::jobs::registration::StopSignal;
-use crate::jobs::repair::Repair;
-use crate::jobs::replication::JobContext;
-use crate::jobs::schedule::JobScheduler;
-use crate::jobs::scrub::ScrubState;
-use crate::jobs::upstream_images::UpstreamImageEviction;
-use crate::jobs::warnings::Warnings;
-use crate::jobs::webhook_urls::WebhookUrlEncryption;
-use crate::jobs::work::Worker;
+use control::caches::upstream_images::UpstreamImageEviction;
+use control::edges::password_cleanup::PasswordCleanup;
+use control::edges::prefetch::Prefetch;
+use control::integrations::webhook_urls::WebhookUrlEncryption;
+use control::jobs::schedule::JobScheduler;
+use control::jobs::work::Worker;
+use control::lifecycle::pulls::{PullReporter, TrafficReporter};
+use control::nodes::cluster_clock::ClusterClockUpdater;
+use control::nodes::membership::Membership;
+use control::nodes::network::NetworkProbe;
+use control::nodes::node_name::NameReporter;
+use control::nodes::node_report::NodeReporter;
+use control::nodes::problems::{ProblemCheck, ProblemMonitor};
+use control::nodes::readiness::{ReadinessCheck, ReadinessMonitor};
+use control::nodes::registration::StopSignal;
+use control::nodes::warnings::Warnings;
+use control::replication::JobContext;
+use control::storage::bandwidth::{BandwidthLimiter, BandwidthUsage};
+use control::storage::dropped_files;
+use control::storage::eviction::CacheEviction;
+use control::storage::janitor::Janitor;
+use control::storage::repair::Repair;
+use control::storage::scrub::ScrubState;
 
 /// Services of a node, which are ready to run.
 pub(super) struct Node {
@@ -127,6 +128,24 @@ impl Node {
             metrics.problems.clone(),
         ));
         let holdings = parts.register_handlers(&copies, &holders);
+        let services = NodeServices {
+            authenticator: authenticator.clone(),
+            authorizer: authorizer.clone(),
+            access_settings: access_settings.clone(),
+            metrics: metrics.clone(),
+            settings: config.settings.clone(),
+            stopping: parts.stopping.clone(),
+            readiness: readiness.clone(),
+            problems: problems.clone(),
+            cluster_id: cluster.cluster_id,
+            own_address: own_address.clone(),
+            audit: audit.clone(),
+            scrub: scrub.clone(),
+            bandwidth: bandwidth.clone(),
+            holdings: holdings.clone(),
+            tasks: tasks.clone(),
+        };
+        let control = Control::new(registry.clone(), services);
         let signed = EcrServices::new(metadata.clone(), parts.secrets.clone())?;
         let client_routes = |forwarder| {
             let api = Arc::new(OciState {
@@ -141,33 +160,14 @@ impl Node {
             oci::router(api.clone()).merge(ecr::router(api, signed.clone()))
         };
         let admin = Arc::new(AdminState {
-            metadata: metadata.clone(),
-            registry: registry.clone(),
-            authenticator: authenticator.clone(),
-            authorizer: authorizer.clone(),
-            access_settings: access_settings.clone(),
-            metrics: metrics.clone(),
-            settings: config.settings.clone(),
-            stopping: parts.stopping.clone(),
-            readiness: readiness.clone(),
-            problems: problems.clone(),
-            console_statuses: admin::recent::RecentResult::default(),
-            cluster_id: cluster.cluster_id,
-            own_address: own_address.clone(),
+            control: control.clone(),
             cluster_key_file: config.cluster_key_file.clone(),
-            secrets: parts.secrets.clone(),
-            audit: audit.clone(),
-            scrub: scrub.clone(),
-            bandwidth: bandwidth.clone(),
-            external_scans: admin::ExternalScans::default(),
-            holdings: holdings.clone(),
             forwarder: forwarder.clone(),
-            tasks: tasks.clone(),
         });
         // The node also handles requests that other nodes forward.
         request_forwarder::serve(peers, client_routes(None).merge(admin::forwarded_routes(admin.clone())));
         let delivery = outbox::delivery(config, parts, edge.as_ref(), &forwarder);
-        let console = Arc::new(ConsoleState::new(admin.clone(), config.hosts.clone()));
+        let console = Arc::new(ConsoleState::new(control.clone(), config.hosts.clone()));
         let router =
             client_routes(Some(forwarder)).merge(console::router(console)).merge(admin::router(admin));
         let registration = parts.registration(config, gossip);

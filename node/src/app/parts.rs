@@ -28,8 +28,8 @@ use tokio_util::task::TaskTracker;
 
 use super::membership;
 use crate::config::Config;
-use crate::jobs::registration::{Registration, StopSignal};
-use crate::jobs::scrub::{Scrub, ScrubState};
+use control::nodes::registration::{Registration, StopSignal};
+use control::storage::scrub::{Scrub, ScrubState};
 
 pub(super) struct NodeParts {
     pub(super) metadata: Metadata,

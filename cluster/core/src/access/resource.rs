@@ -29,6 +29,18 @@ impl From<Owner> for Resource {
     }
 }
 
+impl From<&RegistryId> for Resource {
+    fn from(registry: &RegistryId) -> Self {
+        Self::Registry(registry.clone())
+    }
+}
+
+impl From<&RepositoryId> for Resource {
+    fn from(repository: &RepositoryId) -> Self {
+        Self::Repository(repository.clone())
+    }
+}
+
 impl Resource {
     /// Returns the registry that the resource is or belongs to. `None` for accounts and principals.
     pub fn registry(&self) -> Option<&RegistryId> {

@@ -12,7 +12,7 @@ use axum::Router;
 use axum::body::Body;
 use axum::extract::Request;
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Version, header};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Uri, Version, header};
 use axum::response::{IntoResponse, Response};
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
@@ -66,6 +66,13 @@ impl RequestForwarder {
 
     pub fn is_other_node(&self, node: NodeId) -> bool {
         node != self.address_book.this_node()
+    }
+
+    /// Whether `node` responds that it can take over uploads.
+    pub async fn takes_uploads(&self, node: NodeId) -> bool {
+        let mut request = Request::new(Body::empty());
+        *request.uri_mut() = Uri::from_static("/readyz");
+        self.send(node, request).await.is_ok_and(|response| response.status().is_success())
     }
 
     /// Forwards a client's request to `node` and returns the response. If the future is dropped, the other node sees a

@@ -15,6 +15,7 @@ use cluster_core::state::principal::{policy, principal_info};
 use cluster_core::state::{self, StateResult};
 use cluster_core::view::View;
 use proto::admin::audit::AuditEntry;
+use proto::identity::RegistryId;
 use proto::policy::PolicyKind;
 use proto::policy::key::ConditionKey;
 use proto::settings::{ResourceTagKey, ResourceTagValue};
@@ -63,6 +64,11 @@ impl Authorizer {
     /// Creates an authorizer with the operator's settings. Decisions are written to `audit`.
     pub fn new(settings: AccessSettings, audit: Arc<AuditLog>) -> Self {
         Self { settings, policies: PolicyCache::default(), audit }
+    }
+
+    /// Returns the registry that stands for the whole cluster in policies.
+    pub fn default_registry(&self) -> &RegistryId {
+        &self.settings.default_registry
     }
 
     /// Authorizes a request. Denials and allowed changes are written to the audit log, by this method only. A missing

@@ -3,6 +3,7 @@
 //! [`Authenticator`] turns credentials into an [`Identity`]. [`authorizer`] decides whether that identity may do what
 //! the request wants, with the policies in the replicated state.
 
+pub mod actor;
 pub mod authorizer;
 mod claims;
 pub mod client_info;

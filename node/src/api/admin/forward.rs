@@ -9,17 +9,12 @@ use node_core::adapters::request_forwarder::ForwardError;
 use proto::identity::NodeId;
 use serde::de::DeserializeOwned;
 
-use super::admin_state::AdminState;
 use super::request::AdminRequest;
 
 /// Maximum time for a node to reply with a document.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum size of such a document in bytes.
 const MAX_REPLY_SIZE: usize = 8 << 20;
-
-pub(super) fn this_node(admin: &AdminState) -> NodeId {
-    admin.holdings.holders.address_book.this_node()
-}
 
 /// Sends a request without a body to `node`, with the caller's credentials. `target` is a path with a query; ids in it
 /// consist of hexadecimal digits and hyphens.

@@ -8,37 +8,33 @@ use axum::response::{IntoResponse, Response};
 use cluster_core::access::Action;
 use cluster_core::readiness::{self, NodeFacts, Obstacle};
 
-use super::admin_state::AdminState;
 use super::problem::AdminResult;
 use super::request::AdminRequest;
-use crate::jobs::readiness::lines;
+use super::request::AdminState;
+use control::nodes::readiness::lines;
 
 /// `GET /readyz`: whether this node can take pushes; on an edge, whether it can answer pulls.
 pub(super) async fn ready(State(admin): State<Arc<AdminState>>) -> Response {
-    respond("ready\n", &readiness::obstacles(&admin.readiness.observe().await))
-}
-
-/// Returns the lines of `/readyz`. Empty: this node is ready.
-pub(crate) async fn obstacles(admin: &AdminState) -> Vec<String> {
-    lines(&readiness::obstacles(&admin.readiness.observe().await))
+    respond("ready\n", &readiness::obstacles(&admin.control.node().readiness.observe().await))
 }
 
 /// `GET /readyz/pulls`: whether this node can answer pulls by digest, which need no quorum.
 pub(super) async fn ready_for_pulls(State(admin): State<Arc<AdminState>>) -> Response {
-    respond("ready\n", &readiness::pull_obstacles(&admin.readiness.observe_locally().await))
+    respond("ready\n", &readiness::pull_obstacles(&admin.control.node().readiness.observe_locally().await))
 }
 
 /// `GET /readyz`, sent by a node whose disk is full: whether this node can take over its uploads. Does not ask other
 /// nodes, because two nodes with full disks would each report that the other has room.
 pub(super) async fn ready_for_uploads(State(admin): State<Arc<AdminState>>) -> Response {
-    let facts = NodeFacts { has_room_elsewhere: false, ..admin.readiness.observe_locally().await };
+    let facts =
+        NodeFacts { has_room_elsewhere: false, ..admin.control.node().readiness.observe_locally().await };
     respond("ready\n", &readiness::push_obstacles(&facts))
 }
 
 /// `GET /healthz`: whether this process can go on without a restart. Waits for nothing, so that a supervisor does not
 /// end a node whose disk or network is slow.
 pub(super) async fn alive(State(admin): State<Arc<AdminState>>) -> Response {
-    respond("ok\n", &readiness::restart_reasons(&admin.readiness.latest()))
+    respond("ok\n", &readiness::restart_reasons(&admin.control.node().readiness.latest()))
 }
 
 /// Returns 200 with the text `success`, or 503 with a line for each obstacle.
@@ -51,8 +47,8 @@ fn respond(success: &'static str, obstacles: &[Obstacle]) -> Response {
 
 pub(super) async fn metrics(admin: AdminRequest) -> AdminResult<Response> {
     if !admin.has_metrics_key().await {
-        admin.authorize_cluster(Action::ReadMetrics).await?;
+        admin.actor().await?.require_on_cluster(Action::ReadMetrics)?;
     }
     let content_type = "application/openmetrics-text; version=1.0.0; charset=utf-8";
-    Ok(([(header::CONTENT_TYPE, content_type)], admin.metrics.encode()).into_response())
+    Ok(([(header::CONTENT_TYPE, content_type)], admin.control.node().metrics.encode()).into_response())
 }

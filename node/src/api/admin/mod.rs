@@ -1,61 +1,22 @@
-//! Operators' API: health, metrics, and the admin API below `/api/v1/`, whose documents are in `proto::admin`. This
-//! module authenticates and authorizes each request.
+//! Operators' API: health, metrics, and the admin API below `/api/v1/`, whose documents are in `proto::admin`.
+//!
+//! `routes` binds most paths directly to an operation of the crate `control`. The other modules have the handlers that
+//! stream, forward to another node, or speak another program's protocol.
 
-mod accounts;
-mod admin_state;
 mod advisories;
-mod audit;
 mod backup;
-mod backup_schedule;
-mod bandwidth;
-mod blobs;
-mod caches;
-mod cluster_view;
-mod credentials;
-mod documents;
-pub(super) mod events;
-mod external_scans;
+mod events;
 mod forward;
-pub(super) mod gates;
 mod harbor_scanner;
-pub(super) mod health;
-mod holders;
-pub(super) mod iam;
-pub(super) mod images;
-mod integration;
-pub(super) mod jobs;
-mod layout;
+mod health;
 mod leadership;
-mod lifecycle;
-mod lifecycle_patterns;
-mod lifecycle_policies;
 mod metrics_key;
-mod names;
-pub(super) mod nodes;
-mod outbox;
-mod prefetches;
+mod operation;
 mod problem;
-mod quotas;
-mod random;
-pub(crate) mod recent;
-mod regions;
-pub(super) mod repositories;
 mod request;
 mod routes;
-pub(super) mod sbom;
-mod scan_on_push;
-pub(super) mod scans;
-mod scrub;
-pub(super) mod search;
-mod secrets;
-pub(super) mod status;
 mod support;
-mod tokens;
 mod uploads;
-pub(super) mod usage;
 
-pub(crate) use admin_state::AdminState;
-pub(crate) use external_scans::ExternalScans;
-pub(super) use problem::{AdminError, AdminResult};
-pub(super) use request::AdminRequest;
+pub(crate) use request::AdminState;
 pub(crate) use routes::{forwarded_routes, router};

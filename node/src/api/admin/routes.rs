@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use axum::body::Body;
 use axum::extract::Request;
 use axum::middleware::{self, Next};
 use axum::response::Response;
@@ -12,13 +11,19 @@ use bytes::Bytes;
 use futures::{Stream, StreamExt as _};
 use proto::integration::{Export, Scanner, Webhook};
 
-use super::admin_state::AdminState;
-use super::{
-    accounts, advisories, audit, backup, backup_schedule, bandwidth, blobs, caches, credentials, events,
-    gates, harbor_scanner, health, holders, iam, images, integration, jobs, layout, leadership, lifecycle,
-    lifecycle_patterns, lifecycle_policies, nodes, outbox, prefetches, quotas, regions, repositories, sbom,
-    scan_on_push, scans, scrub, search, secrets, status, support, tokens, uploads, usage,
-};
+use super::operation::{Body, Path, Query, call};
+use super::request::AdminState;
+use super::{advisories, backup, events, harbor_scanner, health, leadership, support, uploads};
+use control::access::{accounts, audit, iam, secrets};
+use control::backup::schedule_changes;
+use control::edges::{prefetch_rules, queued_pushes};
+use control::integrations::{self, IntegrationSettings};
+use control::lifecycle::{self, patterns, policies};
+use control::nodes::{self, join_tokens, layout};
+use control::repositories::{self, quotas, regions, usage};
+use control::scans::{self, on_push, sbom, search};
+use control::storage::{damaged, holders, link, scrub_status};
+use control::{caches, credentials, gates, images, jobs};
 use node_core::api::body::{BodyError, with_min_speed};
 use node_core::api::observe::log_request;
 
@@ -33,77 +38,106 @@ pub(crate) fn router(admin: Arc<AdminState>) -> Router {
         .route("/readyz", get(health::ready))
         .route("/readyz/pulls", get(health::ready_for_pulls))
         .route("/metrics", get(health::metrics))
-        .route("/api/v1/status", get(status::show))
+        .route("/api/v1/status", get(call(nodes::status::show, ())))
         .route("/api/v1/support", get(support::show))
-        .route("/api/v1/tokens", get(tokens::list).post(tokens::create))
-        .route("/api/v1/tokens/{id}", delete(tokens::revoke))
-        .route("/api/v1/iam", post(iam::call))
-        .route("/api/v1/accounts", get(accounts::list).post(accounts::create))
-        .route("/api/v1/accounts/{id}/root", post(accounts::set_root_password))
-        .route("/api/v1/quotas", get(quotas::list).post(quotas::set))
-        .route("/api/v1/jobs", get(jobs::list))
-        .route("/api/v1/jobs/summary", get(jobs::summary))
-        .route("/api/v1/jobs/{*job}", get(jobs::show).post(jobs::change))
-        .route("/api/v1/layout", post(layout::apply))
-        .route("/api/v1/layout/plan", post(layout::plan))
+        .route("/api/v1/tokens", get(call(join_tokens::list, ())).post(call(join_tokens::create, Body)))
+        .route("/api/v1/tokens/{id}", delete(call(join_tokens::revoke, Path)))
+        .route("/api/v1/iam", post(call(iam::call, (Query, Body))))
+        .route("/api/v1/accounts", get(call(accounts::list, Query)).post(call(accounts::create, Body)))
+        .route("/api/v1/accounts/{id}/root", post(call(accounts::set_root_password, (Path, Body))))
+        .route("/api/v1/quotas", get(call(quotas::list, Query)).post(call(quotas::set, (Query, Body))))
+        .route("/api/v1/jobs", get(call(jobs::list, Query)))
+        .route("/api/v1/jobs/summary", get(call(jobs::summary, ())))
+        .route("/api/v1/jobs/{*job}", get(call(jobs::show, Path)).post(call(jobs::change, (Path, Body))))
+        .route("/api/v1/layout", post(call(layout::apply, Body)))
+        .route("/api/v1/layout/plan", post(call(layout::plan, Body)))
         .route("/api/v1/events", get(events::list))
-        .route("/api/v1/usage", get(usage::show))
+        .route("/api/v1/usage", get(call(usage::show, Query)))
         .route(
             "/api/v1/credentials",
-            get(credentials::list).post(credentials::set).delete(credentials::remove),
+            get(call(credentials::list, Query))
+                .post(call(credentials::set, Body))
+                .delete(call(credentials::remove, Query)),
         )
         .merge(image_routes())
         .merge(upload_routes())
         .merge(node_routes())
         .merge(backup_routes())
-        .merge(integration::routes::<Webhook>("/api/v1/webhooks"))
-        .merge(integration::routes::<Export>("/api/v1/exports"))
-        .merge(integration::routes::<Scanner>("/api/v1/scanners"))
-        .route("/api/v1/scans", get(scans::list).post(scans::start))
-        .route("/api/v1/scans/search", get(search::find))
-        .route("/api/v1/findings", get(scans::findings))
-        .route("/api/v1/findings/others", get(scans::external_reports))
-        .route("/api/v1/gates", get(gates::list).post(gates::set).delete(gates::remove))
-        .route("/api/v1/gates/exceptions", post(gates::set_exception))
-        .route("/api/v1/gates/check", get(gates::check))
-        .route("/api/v1/gates/keys", get(gates::keys))
+        .merge(integration_routes::<Webhook>("/api/v1/webhooks"))
+        .merge(integration_routes::<Export>("/api/v1/exports"))
+        .merge(integration_routes::<Scanner>("/api/v1/scanners"))
+        .route("/api/v1/scans", get(call(scans::list, Query)).post(call(scans::start, Body)))
+        .route("/api/v1/scans/search", get(call(search::find, Query)))
+        .route("/api/v1/findings", get(call(scans::findings, Query).for_robots()))
+        .route("/api/v1/findings/others", get(call(scans::external_reports, Query).for_robots()))
+        .route(
+            "/api/v1/gates",
+            get(call(gates::list, Query)).post(call(gates::set, Body)).delete(call(gates::remove, Query)),
+        )
+        .route("/api/v1/gates/exceptions", post(call(gates::set_exception, Body)))
+        .route("/api/v1/gates/check", get(call(gates::check, Query).for_robots()))
+        .route("/api/v1/gates/keys", get(call(gates::keys, Query)))
         .route("/scanner/api/v1/metadata", get(harbor_scanner::metadata))
         .route("/scanner/api/v1/scan", post(harbor_scanner::scan))
         .route("/scanner/api/v1/scan/{id}/report", get(harbor_scanner::report))
-        .route("/api/v1/sbom", get(sbom::show).post(sbom::attach))
-        .route("/api/v1/blobs/damaged", get(blobs::damaged))
-        .route("/api/v1/blobs/holders", get(holders::blob_holders))
-        .route("/api/v1/pulls", get(holders::image_sources))
-        .route("/api/v1/prefetches", get(prefetches::list).post(prefetches::set).delete(prefetches::remove))
-        .route("/api/v1/prefetches/progress", get(prefetches::progress))
-        .route("/api/v1/audit", get(audit::list))
-        .route("/api/v1/secrets", get(secrets::list).post(secrets::rotate))
-        .route("/api/v1/link", get(bandwidth::show))
-        .route("/api/v1/scrub", get(scrub::show).post(scrub::start))
-        .route("/api/v1/outbox", get(outbox::list))
-        .route("/api/v1/outbox/{id}", post(outbox::retry).delete(outbox::remove))
+        .route("/api/v1/sbom", get(call(sbom::show, Query)).post(call(sbom::attach, Body)))
+        .route("/api/v1/blobs/damaged", get(call(damaged::list, ())))
+        .route("/api/v1/blobs/holders", get(call(holders::blob_holders, Query)))
+        .route("/api/v1/pulls", get(call(holders::image_sources, Query)))
+        .route(
+            "/api/v1/prefetches",
+            get(call(prefetch_rules::list, ()))
+                .post(call(prefetch_rules::set, Body))
+                .delete(call(prefetch_rules::remove, Query)),
+        )
+        .route("/api/v1/prefetches/progress", get(call(prefetch_rules::progress, Query)))
+        .route("/api/v1/audit", get(call(audit::list, Query)))
+        .route("/api/v1/secrets", get(call(secrets::list, ())).post(call(secrets::rotate, ())))
+        .route("/api/v1/link", get(call(link::show, ())))
+        .route("/api/v1/scrub", get(call(scrub_status::show, ())).post(call(scrub_status::start, ())))
+        .route("/api/v1/outbox", get(call(queued_pushes::list, ())))
+        .route(
+            "/api/v1/outbox/{id}",
+            post(call(queued_pushes::retry, (Path, Body))).delete(call(queued_pushes::remove, Path)),
+        )
         .layer(axum::extract::DefaultBodyLimit::max(MAX_DOCUMENT_SIZE))
         // The body is read before the client is authenticated, so its transfer must have a time limit.
         .layer(axum::middleware::map_request(async |request: Request| {
-            request.map(|body| Body::from_stream(refuse_array(with_min_speed(body))))
+            request.map(|body| axum::body::Body::from_stream(refuse_array(with_min_speed(body))))
         }))
         .route(
             "/api/v1/advisories",
-            get(advisories::show).put(advisories::import).post(advisories::roll_back),
+            get(call(scans::advisories::show, ()))
+                .put(advisories::import)
+                .post(call(scans::advisories::roll_back, ())),
         )
         .layer(middleware::from_fn(log))
         .with_state(admin)
 }
 
+/// Returns the routes of one kind of integration.
+fn integration_routes<T: IntegrationSettings>(path: &str) -> Router<Arc<AdminState>> {
+    let settings = get(call(integrations::list::<T>, Query))
+        .post(call(integrations::set::<T>, Body))
+        .delete(call(integrations::remove::<T>, Query));
+    Router::new()
+        .route(path, settings)
+        .route(&format!("{path}/test"), post(call(integrations::test::<T>, Body)))
+        .route(&format!("{path}/dead"), get(call(integrations::dead_letters::<T>, Query)))
+}
+
 fn node_routes() -> Router<Arc<AdminState>> {
     Router::new()
         .route("/api/v1/leader", post(leadership::transfer))
-        .route("/api/v1/nodes", get(nodes::list))
-        .route("/api/v1/nodes/{id}", get(nodes::show).delete(nodes::remove))
-        .route("/api/v1/nodes/{id}/drain", post(nodes::drain))
-        .route("/api/v1/nodes/{id}/undrain", post(nodes::undrain))
-        .route("/api/v1/nodes/{id}/labels", post(nodes::label))
-        .route("/api/v1/nodes/{id}/pin", post(nodes::pin).delete(nodes::unpin))
+        .route("/api/v1/nodes", get(call(nodes::list, ())))
+        .route("/api/v1/nodes/{id}", get(call(nodes::show, Path)).delete(call(nodes::remove, (Path, Query))))
+        .route("/api/v1/nodes/{id}/drain", post(call(nodes::drain, Path)))
+        .route("/api/v1/nodes/{id}/undrain", post(call(nodes::undrain, Path)))
+        .route("/api/v1/nodes/{id}/labels", post(call(nodes::label, (Path, Body))))
+        .route(
+            "/api/v1/nodes/{id}/pin",
+            post(call(nodes::pin, (Path, Body))).delete(call(nodes::unpin, Path)),
+        )
 }
 
 fn backup_routes() -> Router<Arc<AdminState>> {
@@ -112,7 +146,9 @@ fn backup_routes() -> Router<Arc<AdminState>> {
         .route("/api/v1/backup/blobs/{digest}", get(backup::blob))
         .route(
             "/api/v1/backup/schedule",
-            get(backup_schedule::show).post(backup_schedule::set).delete(backup_schedule::remove),
+            get(call(schedule_changes::show, ()))
+                .post(call(schedule_changes::set, Body))
+                .delete(call(schedule_changes::remove, ())),
         )
 }
 
@@ -158,27 +194,44 @@ fn image_routes() -> Router<Arc<AdminState>> {
     Router::new()
         .route(
             "/api/v1/repositories",
-            get(repositories::list).post(repositories::create).delete(repositories::delete),
+            get(call(repositories::list, Query))
+                .post(call(repositories::create, Body))
+                .delete(call(repositories::delete, Query)),
         )
-        .route("/api/v1/repositories/two-regions", post(regions::set_two_regions))
-        .route("/api/v1/scans/on-push", get(scan_on_push::list).post(scan_on_push::set))
-        .route("/api/v1/images", get(images::list::list).delete(images::deletion::delete))
-        .route("/api/v1/images/show", get(images::details::show))
-        .route("/api/v1/images/history", get(images::history::show))
-        .route("/api/v1/images/undo", post(images::history::undo))
-        .route("/api/v1/copies", post(images::copy))
-        .route("/api/v1/protection", post(images::protect))
-        .route("/api/v1/caches", get(caches::list).post(caches::create).delete(caches::remove))
-        .route("/api/v1/caches/test", post(caches::test))
-        .route("/api/v1/caches/refresh", post(caches::refresh))
-        .route("/api/v1/lifecycle", post(lifecycle::plan))
+        .route("/api/v1/repositories/two-regions", post(call(regions::set_two_regions, Body)))
+        .route("/api/v1/scans/on-push", get(call(on_push::list, Query)).post(call(on_push::set, Body)))
+        .route(
+            "/api/v1/images",
+            get(call(images::list::list, Query)).delete(call(images::deletion::delete, Query)),
+        )
+        .route("/api/v1/images/show", get(call(images::details::show, Query)))
+        .route("/api/v1/images/history", get(call(images::history::show, Query)))
+        .route("/api/v1/images/undo", post(call(images::history::undo, Body)))
+        .route("/api/v1/copies", post(call(images::copy, Body)))
+        .route("/api/v1/protection", post(call(images::protect, Body)))
+        .route(
+            "/api/v1/caches",
+            get(call(caches::list, Query))
+                .post(call(caches::create, Body))
+                .delete(call(caches::remove, Query)),
+        )
+        .route("/api/v1/caches/test", post(call(caches::test, Body)))
+        .route("/api/v1/caches/refresh", post(call(caches::refresh, Body)))
+        .route("/api/v1/lifecycle", post(call(lifecycle::plan, Body)))
         .route(
             "/api/v1/lifecycle/policy",
-            get(lifecycle_policies::show).post(lifecycle_policies::set).delete(lifecycle_policies::remove),
+            get(call(policies::show, Query))
+                .post(call(policies::set, Body))
+                .delete(call(policies::remove, Query)),
         )
         .route(
             "/api/v1/lifecycle/patterns",
-            get(lifecycle_patterns::list).post(lifecycle_patterns::set).delete(lifecycle_patterns::remove),
+            get(call(patterns::list, Query))
+                .post(call(patterns::set, Body))
+                .delete(call(patterns::remove, Query)),
         )
-        .route("/api/v1/trash", get(lifecycle::trash).post(lifecycle::restore))
+        .route(
+            "/api/v1/trash",
+            get(call(images::trash::list, Query)).post(call(images::trash::restore, Body)),
+        )
 }

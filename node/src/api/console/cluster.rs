@@ -5,16 +5,18 @@ use ::console::pages::ClusterPage;
 use ::console::render;
 use axum::http::StatusCode;
 use axum::response::Response;
+use cluster_core::access::Action;
+use control::Result;
+use control::jobs;
 use node_core::telemetry::log::now_ms;
 
+use super::reply;
 use super::request::PageRequest;
-use super::{operation, reply};
-use crate::api::admin::{AdminError, AdminResult, jobs};
 
-pub(super) async fn show(request: &PageRequest) -> AdminResult<Response> {
-    let status = request.cluster_status().await?.ok_or(AdminError::Denied)?;
-    let jobs = if request.may_run(operation::ACTION, request.cluster())? {
-        Some(jobs::summary(request.get("/api/v1/jobs/summary", &[])?).await?.0)
+pub(super) async fn show(request: &PageRequest) -> Result<Response> {
+    let status = request.cluster_status().await?;
+    let jobs = if request.actor.may_on_cluster(Action::ManageCluster)? {
+        Some(jobs::summary(request.control(), &request.actor).await?)
     } else {
         None
     };

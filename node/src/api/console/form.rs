@@ -8,6 +8,11 @@ use proto::digest::{Algorithm, Digest};
 pub(super) struct Parameters(Vec<(String, String)>);
 
 impl Parameters {
+    /// Returns a parameter without the spaces around it. `None`: it is missing or empty.
+    pub(super) fn text(&self, name: &str) -> Option<String> {
+        Some(self.get(name).trim()).filter(|text| !text.is_empty()).map(str::to_owned)
+    }
+
     pub(super) fn parse(encoded: &[u8]) -> Self {
         Self(form_urlencoded::parse(encoded).into_owned().collect())
     }

@@ -3,17 +3,17 @@
 use ::console::frame::Section;
 use ::console::pages::{ChangeKind, ChangePage};
 use ::console::render;
-use axum::Json;
-use axum::http::{Method, StatusCode};
+use axum::http::StatusCode;
 use axum::response::Response;
-use cluster_core::key::RepositoryId;
-use cluster_core::state;
+use control::{Error, Result};
+use control::{images, scans};
 use node_core::telemetry::log::now_ms;
 use proto::admin::image::ProtectionRequest;
-use proto::admin::images::{ImageDeletion, UndoRequest};
+use proto::admin::images::{ImageDeletion, ImageDeletionQuery, UndoRequest};
 use proto::admin::lifecycle::Restored;
 use proto::admin::scan::ScanRequest;
 use proto::digest::Digest;
+use proto::ecr::OperationName as Ecr;
 use proto::name::Reference;
 
 use super::form::Parameters;
@@ -21,40 +21,35 @@ use super::image_name::ImageName;
 use super::images::details;
 use super::reply;
 use super::request::PageRequest;
-use crate::api::admin::{AdminError, AdminResult, images, scans};
 
 /// Returns the ECR action that a change needs.
-pub(super) fn needed_action(kind: ChangeKind) -> &'static str {
+fn needed_action(kind: ChangeKind) -> Ecr {
     match kind {
-        ChangeKind::Scan => "ecr:StartImageScan",
-        ChangeKind::Protect | ChangeKind::Unprotect | ChangeKind::Delete => "ecr:BatchDeleteImage",
-        ChangeKind::PutBack | ChangeKind::Restore => "ecr:PutImage",
+        ChangeKind::Scan => Ecr::StartImageScan,
+        ChangeKind::Protect | ChangeKind::Unprotect | ChangeKind::Delete => Ecr::BatchDeleteImage,
+        ChangeKind::PutBack | ChangeKind::Restore => Ecr::PutImage,
     }
 }
 
 /// Shows what a change will do, and asks for confirmation.
-pub(super) async fn confirm(
-    request: &PageRequest,
-    image: &ImageName,
-    kind: ChangeKind,
-) -> AdminResult<Response> {
-    if !request.may_run(needed_action(kind), request.repository(&image.repository))? {
-        return Err(AdminError::Denied);
-    }
+pub(super) async fn confirm(request: &PageRequest, image: &ImageName, kind: ChangeKind) -> Result<Response> {
+    let tag = match &image.reference {
+        Reference::Tag(tag) => Some(tag),
+        Reference::Digest(_) => None,
+    };
+    request.actor.require_in_advance(needed_action(kind), &request.repository(&image.repository), tag)?;
     let (frame, name) = (request.frame(Section::Repositories), image.to_string());
     let page = match kind {
         ChangeKind::Delete => {
             let planned = delete(request, &name, request.query.get("current"), true).await?;
-            let may_read = request.may_run("ecr:BatchGetImage", request.repository(&image.repository))?;
+            let may_read = request.actor.may(Ecr::BatchGetImage, &request.repository(&image.repository))?;
             let details = if may_read { Some(details(request, &name).await?) } else { None };
             let last_pulled_ms = details.and_then(|details| details.image.last_pulled_ms);
             ChangePage::confirm_deletion(frame, &name, &planned, last_pulled_ms, now_ms())
         }
         ChangeKind::PutBack => {
             let to: Digest = request.query.get("to").parse().map_err(|_| {
-                AdminError::Invalid(
-                    "the address names no image to put back: open the history again".to_owned(),
-                )
+                Error::Invalid("the address names no image to put back: open the history again".to_owned())
             })?;
             let current = current_digest(request, image).await?;
             ChangePage::confirm_move(frame, &name, &to.to_string(), &current)
@@ -65,13 +60,13 @@ pub(super) async fn confirm(
 }
 
 /// Returns the digest that a tag names now. Empty: the tag does not exist.
-async fn current_digest(request: &PageRequest, image: &ImageName) -> AdminResult<String> {
+async fn current_digest(request: &PageRequest, image: &ImageName) -> Result<String> {
     let Reference::Tag(tag) = &image.reference else {
-        return Err(AdminError::Invalid("only a tag can be put back: use repository:tag".to_owned()));
+        return Err(Error::Invalid("only a tag can be put back: use repository:tag".to_owned()));
     };
-    let repository = RepositoryId { registry: request.registry.clone(), name: image.repository.clone() };
-    let record = state::tag::tag(&request.state.admin.metadata.read().await?, &repository, tag)?;
-    Ok(record.map(|record| record.digest.to_string()).unwrap_or_default())
+    let repository = request.repository(&image.repository);
+    let current = images::history::current_image(request.control(), &request.actor, &repository, tag).await?;
+    Ok(current.map(|digest| digest.to_string()).unwrap_or_default())
 }
 
 /// Makes a change that the user has confirmed.
@@ -80,14 +75,12 @@ pub(super) async fn change(
     image: &ImageName,
     kind: ChangeKind,
     form: &Parameters,
-) -> AdminResult<Response> {
+) -> Result<Response> {
     let (frame, name) = (request.frame(Section::Repositories), image.to_string());
-    let (registry, path) = (Some(request.registry.to_string()), format!("/repositories/{name}"));
+    let (registry, path) = (request.registry_name(), format!("/repositories/{name}"));
     let page = match kind {
         ChangeKind::Scan => {
-            let body = Json(ScanRequest { registry, image: name });
-            let Json(_) =
-                scans::start(request.admin_request(Method::POST, "/api/v1/scans")?, Ok(body)).await?;
+            scans::start(request.control(), &request.actor, ScanRequest { registry, image: name }).await?;
             return Ok(reply::redirect(&frame.link(&path, &[("view", "findings")])));
         }
         ChangeKind::Protect | ChangeKind::Unprotect => {
@@ -97,9 +90,8 @@ pub(super) async fn change(
                 "" => name,
                 digest => format!("{}@{digest}", image.repository),
             };
-            let body = Json(ProtectionRequest { registry, target, days });
-            let Json(_) =
-                images::protect(request.admin_request(Method::POST, "/api/v1/protection")?, Ok(body)).await?;
+            images::protect(request.control(), &request.actor, ProtectionRequest { registry, target, days })
+                .await?;
             return Ok(reply::redirect(&frame.link(&path, &[])));
         }
         ChangeKind::Delete => {
@@ -107,7 +99,7 @@ pub(super) async fn change(
             let planned = delete(request, &name, current, true).await?;
             if ChangePage::is_final(&planned) && form.get("typed").trim() != name {
                 let text = format!("nothing was deleted: type {name} to confirm");
-                return Err(AdminError::Invalid(text));
+                return Err(Error::Invalid(text));
             }
             let deletion = delete(request, &name, current, false).await?;
             ChangePage::deleted(frame, &name, &deletion, now_ms())
@@ -126,29 +118,20 @@ pub(super) async fn change(
 }
 
 /// Deletes an image. If `current` is not empty, the image must have this digest.
-async fn delete(
-    request: &PageRequest,
-    image: &str,
-    current: &str,
-    dry_run: bool,
-) -> AdminResult<ImageDeletion> {
-    let registry = request.registry.to_string();
-    let dry_run = if dry_run { "true" } else { "" };
-    let parameters =
-        [("registry", registry.as_str()), ("image", image), ("current", current), ("dry_run", dry_run)];
-    let path = ::console::link::link("/api/v1/images", &parameters);
-    Ok(images::deletion::delete(request.admin_request(Method::DELETE, &path)?).await?.0)
+async fn delete(request: &PageRequest, image: &str, current: &str, dry_run: bool) -> Result<ImageDeletion> {
+    let query = ImageDeletionQuery {
+        registry: request.registry_name(),
+        image: image.to_owned(),
+        current: (!current.is_empty()).then(|| current.to_owned()),
+        permanent: false,
+        dry_run,
+    };
+    images::deletion::delete(request.control(), &request.actor, query).await
 }
 
 /// Restores a deleted image, or moves a tag. `digests` are the tag's new digest and its expected current one.
-async fn undo(
-    request: &PageRequest,
-    image: &str,
-    digests: Option<(String, String)>,
-) -> AdminResult<Restored> {
+async fn undo(request: &PageRequest, image: &str, digests: Option<(String, String)>) -> Result<Restored> {
     let (to, current) = digests.unzip();
-    let body =
-        UndoRequest { registry: Some(request.registry.to_string()), image: image.to_owned(), to, current };
-    let admin = request.admin_request(Method::POST, "/api/v1/images/undo")?;
-    Ok(images::history::undo(admin, Ok(Json(body))).await?.0)
+    let body = UndoRequest { registry: request.registry_name(), image: image.to_owned(), to, current };
+    images::history::undo(request.control(), &request.actor, body).await
 }

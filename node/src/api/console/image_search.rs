@@ -5,14 +5,16 @@ use ::console::pages::{ImageSearchPage, PAGE_SIZE};
 use ::console::render;
 use axum::http::StatusCode;
 use axum::response::Response;
+use cluster_core::access::Action;
+use control::Result;
+use control::scans::search;
 use proto::admin::scan::PackageSearch;
 
 use super::reply;
 use super::request::PageRequest;
-use crate::api::admin::{AdminError, AdminResult, search};
 
-pub(super) async fn show(request: &PageRequest) -> AdminResult<Response> {
-    let text = |name| Some(request.query.get(name).trim().to_owned()).filter(|text| !text.is_empty());
+pub(super) async fn show(request: &PageRequest) -> Result<Response> {
+    let text = |name| request.query.text(name);
     let search = PackageSearch {
         package: text("package"),
         below: text("below"),
@@ -21,16 +23,10 @@ pub(super) async fn show(request: &PageRequest) -> AdminResult<Response> {
         limit: Some(PAGE_SIZE),
     };
     let hits = if search.package.is_none() && search.vulnerability.is_none() {
-        if !request.may_run("shoal:ReadAudit", request.cluster())? {
-            return Err(AdminError::Denied);
-        }
+        request.actor.require_on_cluster(Action::ReadAudit)?;
         None
     } else {
-        let limit = PAGE_SIZE.to_string();
-        let names = ["package", "below", "vulnerability", "after"];
-        let mut parameters = names.map(|name| (name, request.query.get(name).trim())).to_vec();
-        parameters.push(("limit", limit.as_str()));
-        Some(search::find(request.get("/api/v1/scans/search", &parameters)?).await?.0)
+        Some(search::find(request.control(), &request.actor, search.clone()).await?)
     };
     let subject = search.vulnerability.as_deref().or(search.package.as_deref()).unwrap_or_default();
     let frame = Frame { search: subject.to_owned(), ..request.frame(Section::Overview) };

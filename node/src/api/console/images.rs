@@ -6,16 +6,20 @@ use ::console::pages::{FindingsPage, ImageFacts, ImagePage, ImageRights, ListedP
 use ::console::render;
 use axum::http::StatusCode;
 use axum::response::Response;
+use control::scans::{self, sbom};
+use control::{Error, Result};
+use control::{gates, images};
 use node_core::telemetry::log::now_ms;
-use proto::admin::images::{ImageDetails, PlatformImage};
+use proto::admin::images::{ImageDetails, ImageQuery, PlatformImage};
+use proto::admin::scan::{SbomFormat, SbomRequest, ScanRequest};
+use proto::ecr::OperationName as Ecr;
 use serde_json::Value;
 
 use super::image_name::ImageName;
 use super::reply;
 use super::request::PageRequest;
-use crate::api::admin::{AdminError, AdminRequest, AdminResult, gates, images, sbom, scans};
 
-pub(super) async fn show(request: &PageRequest, image: &ImageName) -> AdminResult<Response> {
+pub(super) async fn show(request: &PageRequest, image: &ImageName) -> Result<Response> {
     let details = details(request, &image.to_string()).await?;
     let platform = match chosen_platform(&details, request.query.get("platform")) {
         Some(platform) => {
@@ -28,17 +32,17 @@ pub(super) async fn show(request: &PageRequest, image: &ImageName) -> AdminResul
     if rights.may_read_findings {
         // The page is useful without the gate's decision and the findings, for example while the image was never
         // scanned.
-        gate = gates::check(get(request, "/api/v1/gates/check", image)?).await.ok();
+        gate = gates::check(request.control(), &request.actor, scan_request(request, image)).await.ok();
         let shown = format!("{}@{}", image.repository, platform.as_ref().unwrap_or(&details).image.digest);
-        scan = scans::findings(get(request, "/api/v1/findings", &shown)?).await.ok();
+        scan = scans::findings(request.control(), &request.actor, scan_request(request, &shown)).await.ok();
     }
     let name = image.to_string();
     let facts = ImageFacts {
         name: &name,
         details: &details,
         platform: platform.as_ref(),
-        gate: gate.as_deref(),
-        scan: scan.as_deref(),
+        gate: gate.as_ref(),
+        scan: scan.as_ref(),
         rights,
         address: &request.address,
         now_ms: now_ms(),
@@ -47,10 +51,11 @@ pub(super) async fn show(request: &PageRequest, image: &ImageName) -> AdminResul
     Ok(reply::html(StatusCode::OK, render(&page)))
 }
 
-pub(super) async fn findings(request: &PageRequest, image: &ImageName) -> AdminResult<Response> {
-    let result = match scans::findings(get(request, "/api/v1/findings", image)?).await {
-        Ok(result) => Some(result.0),
-        Err(AdminError::NotFound(scans::NOT_SCANNED)) => None,
+pub(super) async fn findings(request: &PageRequest, image: &ImageName) -> Result<Response> {
+    let result = match scans::findings(request.control(), &request.actor, scan_request(request, image)).await
+    {
+        Ok(result) => Some(result),
+        Err(Error::NotFound(scans::NOT_SCANNED)) => None,
         Err(error) => return Err(error),
     };
     let start = request.query.get("after").parse().unwrap_or_default();
@@ -60,10 +65,11 @@ pub(super) async fn findings(request: &PageRequest, image: &ImageName) -> AdminR
     Ok(reply::html(StatusCode::OK, render(&page)))
 }
 
-pub(super) async fn packages(request: &PageRequest, image: &ImageName) -> AdminResult<Response> {
-    let (registry, name) = (request.registry.to_string(), image.to_string());
-    let parameters = [("registry", registry.as_str()), ("image", &name), ("format", "cyclonedx")];
-    let document = sbom::show(request.get("/api/v1/sbom", &parameters)?).await?.0;
+pub(super) async fn packages(request: &PageRequest, image: &ImageName) -> Result<Response> {
+    let name = image.to_string();
+    let query =
+        SbomRequest { registry: request.registry_name(), image: name.clone(), format: SbomFormat::CycloneDx };
+    let document = sbom::show(request.control(), &request.actor, query).await?;
     let packages = document["components"].as_array().into_iter().flatten().map(listed_package).collect();
     let start = request.query.get("after").parse().unwrap_or_default();
     let page = PackagesPage::new(request.frame(Section::Repositories), &name, packages, start);
@@ -82,26 +88,25 @@ fn listed_package(component: &Value) -> ListedPackage {
     }
 }
 
-fn rights(request: &PageRequest, image: &ImageName) -> AdminResult<ImageRights> {
-    let repository = || request.repository(&image.repository);
+fn rights(request: &PageRequest, image: &ImageName) -> Result<ImageRights> {
+    let repository = &request.repository(&image.repository);
     Ok(ImageRights {
-        may_scan: request.may_change("ecr:StartImageScan", repository())?,
-        may_delete: request.may_change("ecr:BatchDeleteImage", repository())?,
-        may_read_findings: request.may_run("ecr:DescribeImageScanFindings", repository())?,
-        may_read_layers: request.may_run("ecr:BatchGetImage", repository())?
-            && request.may_run("ecr:GetDownloadUrlForLayer", repository())?,
+        may_scan: request.may_change(Ecr::StartImageScan, repository)?,
+        may_delete: request.may_change(Ecr::BatchDeleteImage, repository)?,
+        may_read_findings: request.actor.may(Ecr::DescribeImageScanFindings, repository)?,
+        may_read_layers: request.actor.may(Ecr::BatchGetImage, repository)?
+            && request.actor.may(Ecr::GetDownloadUrlForLayer, repository)?,
     })
 }
 
 /// Reads an image, such as `team/app:v1`.
-pub(super) async fn details(request: &PageRequest, image: &str) -> AdminResult<ImageDetails> {
-    let registry = request.registry.to_string();
-    let parameters = [("registry", registry.as_str()), ("image", image)];
-    Ok(images::details::show(request.get("/api/v1/images/show", &parameters)?).await?.0)
+pub(super) async fn details(request: &PageRequest, image: &str) -> Result<ImageDetails> {
+    let query = ImageQuery { registry: request.registry_name(), image: image.to_owned() };
+    images::details::show(request.control(), &request.actor, query).await
 }
 
-fn get(request: &PageRequest, path: &str, image: &impl ToString) -> AdminResult<AdminRequest> {
-    request.get(path, &[("registry", &request.registry.to_string()), ("image", &image.to_string())])
+fn scan_request(request: &PageRequest, image: &impl ToString) -> ScanRequest {
+    ScanRequest { registry: request.registry_name(), image: image.to_string() }
 }
 
 /// Returns the image of an index for the wanted platform, or else the first one. `wanted` can also be a digest.

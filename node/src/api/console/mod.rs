@@ -1,5 +1,5 @@
-//! The web console: pages for browsers at `/`. Each page calls handlers of the admin API for the signed-in user, and
-//! the crate `console` turns their documents into HTML.
+//! The web console: pages for browsers at `/`. Each page calls operations of the crate `control` for the signed-in
+//! user, and the crate `console` turns their results into HTML.
 //!
 //! A new page needs a path in [`router`], a variant in `route`, a module here that is named after what it shows, and a
 //! struct and a template in the crate `console`. A new form that changes something needs a variant in `route`, and a
@@ -19,11 +19,9 @@ mod new_repository;
 mod nodes;
 mod operation;
 mod overview;
-mod permission;
 mod reply;
 mod repositories;
 mod request;
-mod rights;
 mod route;
 mod session;
 mod sign_in;
@@ -31,6 +29,7 @@ mod submission;
 mod usage;
 mod usage_cache;
 
+use control::Result;
 use std::sync::Arc;
 
 use ::console::frame::{Frame, Section};
@@ -41,7 +40,6 @@ use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 
-use super::admin::AdminResult;
 use node_core::api::observe::log_request;
 use request::{PageRequest, Visitor};
 use route::Route;
@@ -95,10 +93,10 @@ async fn show(State(state): State<Arc<ConsoleState>>, request: Request) -> Respo
     };
     // Boxed, so that the size of this future is not added to every future that awaits it.
     let result = Box::pin(page(&request, &route)).await;
-    request.respond(&route, result)
+    request.respond(result)
 }
 
-async fn page(request: &PageRequest, route: &Route) -> AdminResult<Response> {
+async fn page(request: &PageRequest, route: &Route) -> Result<Response> {
     match route {
         Route::Overview => overview::show(request).await,
         Route::Repositories => repositories::list(request).await,

@@ -5,13 +5,11 @@ use ::console::pages::{ChangePage, Operation};
 use ::console::render;
 use axum::http::StatusCode;
 use axum::response::Response;
+use cluster_core::access::Action;
+use control::Result;
 
 use super::reply;
 use super::request::PageRequest;
-use crate::api::admin::{AdminError, AdminResult};
-
-/// Policy action of all operations.
-pub(super) const ACTION: &str = "shoal:ManageCluster";
 
 /// Asks for confirmation of an operation on `subject`, whose own page is at `path`.
 pub(super) fn confirm(
@@ -19,10 +17,8 @@ pub(super) fn confirm(
     path: &str,
     subject: &str,
     operation: Operation,
-) -> AdminResult<Response> {
-    if !request.may_run(ACTION, request.cluster())? {
-        return Err(AdminError::Denied);
-    }
+) -> Result<Response> {
+    request.actor.require_in_advance(Action::ManageCluster, request.cluster(), None)?;
     let page = ChangePage::confirm_operation(request.frame(Section::Cluster), path, subject, operation);
     Ok(reply::html(StatusCode::OK, render(&page)))
 }

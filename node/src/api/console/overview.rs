@@ -5,27 +5,30 @@ use ::console::pages::{OverviewFacts, OverviewPage};
 use ::console::render;
 use axum::http::StatusCode;
 use axum::response::Response;
+use cluster_core::access::Action;
+use control::Result;
+use control::events;
+use control::nodes::status::obstacles;
 use node_core::telemetry::log::now_ms;
 
 use super::reply;
 use super::request::PageRequest;
-use crate::api::admin::{AdminResult, events, health};
 
 /// Number of changes on the page.
 const CHANGES: usize = 8;
 
-pub(super) async fn show(request: &PageRequest) -> AdminResult<Response> {
-    let status = request.cluster_status().await?;
-    let events = if request.may_run("shoal:ReadAudit", request.cluster())? {
-        let admin = request.get("/api/v1/events", &[])?;
-        Some(events::newest(&admin, &request.registry, CHANGES).await?)
+pub(super) async fn show(request: &PageRequest) -> Result<Response> {
+    let may_see_status = request.actor.may_on_cluster(Action::ReadMetrics)?;
+    let status = if may_see_status { Some(request.cluster_status().await?) } else { None };
+    let events = if request.actor.may_on_cluster(Action::ReadAudit)? {
+        Some(events::newest(request.control(), &request.actor, &request.registry, None, CHANGES)?.events)
     } else {
         None
     };
     // Observing the obstacles to readiness again could take seconds while there is no quorum.
     let obstacles = match status.as_deref().and_then(|status| status.not_ready.clone()) {
         Some(obstacles) => obstacles,
-        None => health::obstacles(&request.state.admin).await,
+        None => obstacles(request.control()).await,
     };
     let facts = OverviewFacts {
         obstacles: &obstacles,

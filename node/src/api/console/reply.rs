@@ -1,5 +1,10 @@
 //! Responses for browsers: pages, errors, redirects and files, with the headers that keep other sites out.
 
+use crate::api::status_code::status_code;
+use ::console::commands::quote;
+use control::Error;
+use node_core::auth::DenialCause;
+use node_core::auth::actor::MissingPermission;
 use std::fmt;
 
 use ::console::frame::Frame;
@@ -10,9 +15,6 @@ use axum::http::{HeaderName, HeaderValue, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use cluster_core::access::Caller;
 use node_core::api::observe::Refusal;
-
-use super::permission::NeededPermission;
-use crate::api::admin::AdminError;
 
 /// Headers of all responses. Pages load only the console's own files, and no other site can show them in a frame.
 const SECURITY_HEADERS: [(HeaderName, &str); 3] = [
@@ -55,9 +57,12 @@ pub(super) fn to_sign_in(page: &Uri) -> Response {
     redirect(&link("/sign-in", &[("to", if page == "/" { "" } else { page })]))
 }
 
-/// Returns the page about an error of the admin API, except [`AdminError::Denied`].
-pub(super) fn error(frame: Frame, error: AdminError) -> Response {
-    let (status, text) = error.into_message();
+/// Returns the page about an error of an operation.
+pub(super) fn error(frame: Frame, error: Error) -> Response {
+    if let Error::Denied(missing) = &error {
+        return denied(frame, missing);
+    }
+    let (status, text) = (status_code(&error), error.to_string());
     let title = match status {
         StatusCode::NOT_FOUND => "Not found",
         StatusCode::SERVICE_UNAVAILABLE => "Not available now",
@@ -72,14 +77,23 @@ pub(super) fn not_found(frame: Frame) -> Response {
 }
 
 /// Returns the page for a user without a right. It is the same whether the resource exists or not.
-pub(super) fn denied(frame: Frame, needed: &NeededPermission, caller: &Caller) -> Response {
-    let text = format!(
-        "You need the right {} on {}. This command shows an administrator why you do not have it:",
-        needed.action, needed.resource
-    );
-    let command = Some(needed.policy_test(caller));
-    let page = MessagePage { frame, title: "Not allowed".to_owned(), text, command };
+fn denied(frame: Frame, missing: &MissingPermission) -> Response {
+    let MissingPermission { caller, resource, denial, .. } = missing;
+    let (hint, command) = match &denial.cause {
+        DenialCause::MissingGrant(command) => ("An administrator gives it to you with", command.clone()),
+        _ => (
+            "This command shows an administrator why you do not have it",
+            policy_test(caller, &denial.action, resource),
+        ),
+    };
+    let text = format!("You need the right {} on {resource}. {hint}:", denial.action);
+    let page = MessagePage { frame, title: "Not allowed".to_owned(), text, command: Some(command) };
     message(StatusCode::FORBIDDEN, page, Some(Refusal::GRANT))
+}
+
+/// Returns the command with which an administrator finds out whether and why `caller` has a right.
+pub(super) fn policy_test(caller: &Caller, action: &str, resource: &str) -> String {
+    format!("shoal policy test --principal {caller} --action {action} --resource {}", quote(resource))
 }
 
 /// Returns a page, and attaches its text to the response for the request log.

@@ -8,18 +8,21 @@ use ::console::pages::{
 use ::console::render;
 use axum::http::StatusCode;
 use axum::response::Response;
-use cluster_core::access::Resource;
+use cluster_core::access::Action;
+use control::{Error, Result};
+use control::{images, repositories};
 use node_core::api::observe::Refusal;
+use node_core::auth::actor::MissingPermission;
 use node_core::telemetry::log::now_ms;
-use proto::admin::images::ImageOrder;
+use proto::admin::images::{ImageListQuery, ImageOrder};
+use proto::admin::repositories::RepositoryListQuery;
+use proto::ecr::OperationName as Ecr;
 use proto::name::RepositoryName;
 
 use super::reply;
 use super::request::PageRequest;
-use super::route::Route;
-use crate::api::admin::{AdminError, AdminResult, images, repositories};
 
-pub(super) async fn list(request: &PageRequest) -> AdminResult<Response> {
+pub(super) async fn list(request: &PageRequest) -> Result<Response> {
     let query = &request.query;
     if !query.get("name").is_empty() {
         return open_by_name(request);
@@ -29,22 +32,17 @@ pub(super) async fn list(request: &PageRequest) -> AdminResult<Response> {
         is_anywhere: query.get("match") == "anywhere",
         after: query.get("after").to_owned(),
     };
-    let (registry, limit) = (request.registry.to_string(), PAGE_SIZE.to_string());
-    let parameters = [
-        ("registry", registry.as_str()),
-        (if filter.is_anywhere { "contains" } else { "prefix" }, filter.text.as_str()),
-        ("after", filter.after.as_str()),
-        ("limit", limit.as_str()),
-    ];
-    let list = match repositories::list(request.get("/api/v1/repositories", &parameters)?).await {
-        Ok(list) => list.0,
-        Err(AdminError::Denied) => return Ok(ask_for_name(request)),
-        Err(error) => return Err(error),
+    let text = (!filter.text.is_empty()).then(|| filter.text.clone());
+    let (prefix, contains) = if filter.is_anywhere { (None, text) } else { (text, None) };
+    let (registry, after, limit) = (request.registry_name(), query.text("after"), Some(PAGE_SIZE));
+    let query = RepositoryListQuery { registry, prefix, contains, after, limit };
+    let list = match repositories::list(request.control(), &request.actor, query).await {
+        Err(Error::Denied(missing)) => return Ok(ask_for_name(request, &missing)),
+        list => list?,
     };
     let rights = RepositoryListRights {
-        can_create: request
-            .may_change("ecr:CreateRepository", Resource::Registry(request.registry.clone()))?,
-        can_see_usage: request.may_run("shoal:ReadMetrics", request.cluster())?,
+        can_create: request.may_change(Ecr::CreateRepository, &request.registry)?,
+        can_see_usage: request.actor.may_on_cluster(Action::ReadMetrics)?,
     };
     let frame = request.frame(Section::Repositories);
     let page = RepositoriesPage::new(frame, &list, filter, rights, &request.address, now_ms());
@@ -52,29 +50,28 @@ pub(super) async fn list(request: &PageRequest) -> AdminResult<Response> {
 }
 
 /// Opens the repository in the parameter `name`.
-fn open_by_name(request: &PageRequest) -> AdminResult<Response> {
-    let name: RepositoryName = request.query.get("name").trim().parse().map_err(AdminError::invalid)?;
+fn open_by_name(request: &PageRequest) -> Result<Response> {
+    let name: RepositoryName = request.query.get("name").trim().parse().map_err(Error::invalid)?;
     let frame = request.frame(Section::Repositories);
     Ok(reply::redirect(&frame.link(&format!("/repositories/{name}"), &[])))
 }
 
 /// Lets a user who may not list repositories open one by its name.
-fn ask_for_name(request: &PageRequest) -> Response {
-    let caller = &request.session.identity().caller;
-    let needed = Route::Repositories.needed_permission(&request.registry, caller);
+fn ask_for_name(request: &PageRequest, missing: &MissingPermission) -> Response {
+    let action = &missing.denial.action;
     let page = RepositoryByNamePage {
         frame: request.frame(Section::Repositories),
         name: request.query.get("q").to_owned(),
-        needed: needed.action.to_owned(),
-        command: needed.policy_test(caller),
+        needed: action.clone(),
+        command: reply::policy_test(&missing.caller, action, &missing.resource),
     };
     let mut response = reply::html(StatusCode::FORBIDDEN, render(&page));
-    let reason = format!("listing repositories needs the right {}", needed.action).into();
+    let reason = format!("listing repositories needs the right {action}").into();
     response.extensions_mut().insert(Refusal { code: "Forbidden", reason, remedy: Some(Refusal::GRANT) });
     response
 }
 
-pub(super) async fn show(request: &PageRequest, name: &RepositoryName) -> AdminResult<Response> {
+pub(super) async fn show(request: &PageRequest, name: &RepositoryName) -> Result<Response> {
     let query = &request.query;
     let filter = ImageFilter {
         tag_prefix: query.get("q").to_owned(),
@@ -82,19 +79,18 @@ pub(super) async fn show(request: &PageRequest, name: &RepositoryName) -> AdminR
         shows_untagged: query.get("show") == "all",
         after: query.get("after").to_owned(),
     };
-    let (registry, limit) = (request.registry.to_string(), PAGE_SIZE.to_string());
-    let parameters = [
-        ("registry", registry.as_str()),
-        ("repository", name.as_str()),
-        ("tag_prefix", filter.tag_prefix.as_str()),
-        ("tagged", if filter.shows_untagged { "" } else { "true" }),
-        ("order", if filter.order == ImageOrder::Name { "name" } else { "newest" }),
-        ("after", filter.after.as_str()),
-        ("limit", limit.as_str()),
-    ];
-    // The images are listed first, because that handler checks the user's rights.
-    let images = images::list::list(request.get("/api/v1/images", &parameters)?).await?.0;
-    let repository = repositories::describe(&request.state.admin, &request.registry, name)?;
+    let query = ImageListQuery {
+        registry: request.registry_name(),
+        repository: name.to_string(),
+        tag_prefix: (!filter.tag_prefix.is_empty()).then(|| filter.tag_prefix.clone()),
+        tagged: (!filter.shows_untagged).then_some(true),
+        parts: false,
+        order: filter.order,
+        after: query.text("after"),
+        limit: Some(PAGE_SIZE),
+    };
+    let images = images::list::list(request.control(), &request.actor, query).await?;
+    let repository = repositories::describe(request.control(), &request.actor, &request.repository(name))?;
     let frame = request.frame(Section::Repositories);
     let page = RepositoryPage::new(frame, &repository, &images, &filter, &request.address, now_ms());
     Ok(reply::html(StatusCode::OK, render(&page)))

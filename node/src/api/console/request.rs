@@ -1,17 +1,26 @@
-//! A request of a browser: which registry it means, who sends it, and how its page calls the admin API.
+//! A request of a browser: which registry it means, who sends it, and what that user may do.
 
+use super::reply;
+use axum::response::Response;
+use cluster_core::key::RepositoryId;
+use control::access::sessions;
+use control::nodes::status;
+use control::recent::RecentResult;
+use control::{Control, Freshness};
+use control::{Error, Result};
+use node_core::auth::actor::{Actor, PolicyAction};
+use proto::name::RepositoryName;
 use std::ops::Deref;
 use std::sync::Arc;
 
 use ::console::commands::RegistryAddress;
 use ::console::frame::{Frame, Section};
-use ::console::link::link;
 use ::console::text::DisplayTime;
+use axum::http::HeaderMap;
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, Method};
-use cluster_core::access::Caller;
+use cluster_core::access::{Action, Caller, Resource};
 use node_core::api::observe::record_user;
-use node_core::auth::{AuthError, ROOT_USER};
+use node_core::auth::ROOT_USER;
 use node_core::http::forwarded::is_https;
 use node_core::http::registry_host::{Hosts, RequestOrigin, request_host};
 use node_core::http::server::RequestContext;
@@ -22,21 +31,19 @@ use proto::identity::{AccountId, RegistryId};
 use super::form::{Parameters, is_same_origin};
 use super::session::{Cookie, Session};
 use super::usage_cache::UsageCache;
-use crate::api::admin::recent::RecentResult;
-use crate::api::admin::status;
-use crate::api::admin::{AdminError, AdminRequest, AdminResult, AdminState};
 
 /// State that all pages share.
 pub(crate) struct ConsoleState {
-    pub(super) admin: Arc<AdminState>,
+    pub(super) control: Control,
     hosts: Hosts,
     status: RecentResult<Arc<Status>>,
     pub(super) usage: UsageCache,
 }
 
 impl ConsoleState {
-    pub(crate) fn new(admin: Arc<AdminState>, hosts: Hosts) -> Self {
-        Self { admin, hosts, status: RecentResult::default(), usage: UsageCache::default() }
+    pub(crate) fn new(control: Control, hosts: Hosts) -> Self {
+        let control = control.with_freshness(Freshness::BestAvailable);
+        Self { control, hosts, status: RecentResult::default(), usage: UsageCache::default() }
     }
 }
 
@@ -52,6 +59,8 @@ pub(super) struct Visitor {
     pub(super) cookie: Cookie,
     /// Host in the address of the page.
     host: String,
+    /// Method and path, for the audit log.
+    target: String,
 }
 
 impl Visitor {
@@ -60,35 +69,36 @@ impl Visitor {
         let connection = parts.extensions.get::<RequestContext>()?.clone();
         let host = request_host(parts)?.to_owned();
         let query = Parameters::parse(parts.uri.query().unwrap_or_default().as_bytes());
-        let default = &state.admin.access_settings.default_registry;
+        let default = state.control.default_registry();
         let named = query.get("registry").parse().ok().or_else(|| state.hosts.registry(&host));
         let registry = named.unwrap_or_else(|| default.clone());
         let is_https = is_https(connection.tls, &parts.headers);
         let origin = RequestOrigin { host: &host, tls: is_https };
         let address = RegistryAddress::new(&state.hosts.url_of(&registry, default, origin));
-        let cookie = Cookie::new(state.admin.cluster_id, is_https);
-        Some(Self { state, connection, query, registry, address, cookie, host })
+        let cookie = Cookie::new(state.control.node().cluster_id, is_https);
+        let target = format!("{} {}", parts.method, parts.uri.path());
+        Some(Self { state, connection, query, registry, address, cookie, host, target })
+    }
+
+    pub(super) fn control(&self) -> &Control {
+        &self.state.control
     }
 
     /// Returns the request of the signed-in user. `None`: there is no valid session.
-    pub(super) async fn sign_in_with_cookie(self, headers: &HeaderMap) -> AdminResult<Option<PageRequest>> {
+    pub(super) async fn sign_in_with_cookie(self, headers: &HeaderMap) -> Result<Option<PageRequest>> {
         let Some(token) = self.cookie.read(headers).map(str::to_owned) else { return Ok(None) };
-        let admin = &self.state.admin;
-        let verified =
-            admin.authenticator.tokens.verify_console_session(&admin.metadata.read_local()?, &token);
-        let details = match verified {
-            Ok(details) => details,
-            Err(AuthError::Unavailable(error)) => return Err(error.into()),
-            Err(_) => return Ok(None),
-        };
+        let control = self.control();
+        let Some(details) = sessions::find(control, &token)? else { return Ok(None) };
         record_user(&details.identity.caller);
-        let notice = if admin.is_cut_off().await { Some(self.age_notice()?) } else { None };
-        Ok(Some(PageRequest { visitor: self, session: Session { token, details }, notice }))
+        let actor = control.actor(details.identity.clone(), (&self.connection).into());
+        let actor = actor.with_target(Some(self.target.clone()));
+        let notice = if control.is_cut_off().await { Some(self.age_notice()?) } else { None };
+        Ok(Some(PageRequest { visitor: self, session: Session { token, details }, actor, notice }))
     }
 
     /// Says how old the data of this node is.
-    fn age_notice(&self) -> AdminResult<String> {
-        let age = DisplayTime::new(self.state.admin.metadata.applied_log_time()?, now_ms()).age;
+    fn age_notice(&self) -> Result<String> {
+        let age = DisplayTime::new(self.control().last_change_ms()?, now_ms()).age;
         Ok(format!("This node has no contact to a majority of the voters. It shows what it knew {age}."))
     }
 
@@ -104,6 +114,7 @@ impl Visitor {
 pub(super) struct PageRequest {
     visitor: Visitor,
     pub(super) session: Session,
+    pub(super) actor: Actor,
     /// Warning that the data may be old.
     notice: Option<String>,
 }
@@ -117,31 +128,54 @@ impl Deref for PageRequest {
 }
 
 impl PageRequest {
-    /// Returns the request with which the page calls a handler of the admin API for its user. `path` is that of the
-    /// handler's route. Empty parameters are left out.
-    pub(super) fn get(&self, path: &str, parameters: &[(&str, &str)]) -> AdminResult<AdminRequest> {
-        self.admin_request(Method::GET, &link(path, parameters))
+    /// Returns the registry of the page, as the inputs of operations name it.
+    pub(super) fn registry_name(&self) -> Option<String> {
+        Some(self.registry.to_string())
     }
 
-    pub(super) fn admin_request(&self, method: Method, path: &str) -> AdminResult<AdminRequest> {
-        let (admin, user) = (self.state.admin.clone(), self.session.identity().clone());
-        AdminRequest::of_console(admin, self.connection.clone(), user, (method, path))
+    pub(super) fn repository(&self, name: &RepositoryName) -> RepositoryId {
+        RepositoryId { registry: self.registry.clone(), name: name.clone() }
     }
 
-    /// Returns the status of the cluster. `None`: the user may not see it.
-    pub(super) async fn cluster_status(&self) -> AdminResult<Option<Arc<Status>>> {
-        if !self.may_run("shoal:ReadMetrics", self.cluster())? {
-            return Ok(None);
-        }
-        let fresh = async { Ok(Arc::new(status::show(self.get("/api/v1/status", &[])?).await?.0)) };
-        self.state.status.get(fresh).await.map(Some)
+    /// Returns the resource of actions on the whole cluster.
+    pub(super) fn cluster(&self) -> &RegistryId {
+        self.control().default_registry()
+    }
+
+    /// Whether a page shows the button of a change. An edge changes nothing.
+    pub(super) fn may_change(
+        &self,
+        action: impl Into<PolicyAction>,
+        resource: impl Into<Resource>,
+    ) -> Result<bool> {
+        Ok(!self.control().is_edge() && self.actor.may(action, resource)?)
+    }
+
+    /// Returns the sections that the user may not open.
+    fn closed_sections(&self) -> Vec<Section> {
+        let sections = [(Section::Events, Action::ReadAudit), (Section::Cluster, Action::ReadMetrics)];
+        // If the rights cannot be read, the page behind the link says why.
+        let is_closed = |action| matches!(self.actor.may_on_cluster(action), Ok(false));
+        sections.into_iter().filter(|(_, action)| is_closed(*action)).map(|(section, _)| section).collect()
+    }
+
+    /// Returns the status of the cluster, which all pages share for a moment.
+    pub(super) async fn cluster_status(&self) -> Result<Arc<Status>> {
+        self.actor.require_on_cluster(Action::ReadMetrics)?;
+        let fresh = async { status::show(self.control(), &self.actor).await.map(Arc::new) };
+        self.state.status.get(fresh).await
+    }
+
+    /// Returns the response of a page or change, or the page about its error.
+    pub(super) fn respond(&self, result: Result<Response>) -> Response {
+        result.unwrap_or_else(|error| reply::error(self.frame(Section::Overview), error))
     }
 
     pub(super) fn frame(&self, section: Section) -> Frame {
-        let default = &self.state.admin.access_settings.default_registry;
+        let default = self.control().default_registry();
         let is_default = self.registry == *default && self.query.get("registry").is_empty();
         Frame {
-            user: Some(login_name(&self.session.identity().caller, &self.registry.account)),
+            user: Some(login_name(self.actor.caller(), &self.registry.account)),
             form_token: self.session.form_token(),
             section,
             closed_sections: self.closed_sections(),
@@ -150,12 +184,12 @@ impl PageRequest {
             // registry.
             registry: if is_default { String::new() } else { self.registry.to_string() },
             notice: self.notice.clone(),
-            is_edge: self.is_at_edge(),
+            is_edge: self.control().is_edge(),
         }
     }
 
     /// Returns the frame of a page that shows `status`. This status can be the first sign of a lost quorum.
-    pub(super) fn frame_with_status(&self, section: Section, status: Option<&Status>) -> AdminResult<Frame> {
+    pub(super) fn frame_with_status(&self, section: Section, status: Option<&Status>) -> Result<Frame> {
         let mut frame = self.frame(section);
         if frame.notice.is_none() && status.is_some_and(|status| !status.quorum) {
             frame.notice = Some(self.age_notice()?);
@@ -164,11 +198,11 @@ impl PageRequest {
     }
 
     /// Fails unless a page of this session sent the form.
-    pub(super) fn check_form(&self, headers: &HeaderMap, form: &Parameters) -> AdminResult<()> {
+    pub(super) fn check_form(&self, headers: &HeaderMap, form: &Parameters) -> Result<()> {
         if self.sent_own_form(headers) && form.get("token") == self.session.form_token() {
             return Ok(());
         }
-        Err(AdminError::Invalid("the form is not from this session: open the page again".to_owned()))
+        Err(Error::Invalid("the form is not from this session: open the page again".to_owned()))
     }
 }
 

@@ -1,19 +1,15 @@
-//! Finds the page for a path, and the right that it needs. Paths are not split by the router, because names of
-//! repositories contain `/`.
+//! Finds the page for a path. Paths are not split by the router, because names of repositories
+//! contain `/`.
 
 use ::console::frame::Frame;
 use ::console::pages::{ChangeKind, NEW_TOKEN, Operation, REVOKE_TOKEN};
-use cluster_core::access::Caller;
 use cluster_core::record::Job;
 use percent_encoding::percent_decode_str;
-use proto::identity::{NodeId, RegistryId};
+use proto::identity::NodeId;
 use proto::name::RepositoryName;
 
 use super::form::Parameters;
-use super::image_changes::needed_action;
 use super::image_name::ImageName;
-use super::operation;
-use super::permission::{NeededPermission, repository_arn};
 
 /// Beginnings of the names of vulnerabilities.
 const VULNERABILITY_PREFIXES: [&str; 2] = ["CVE-", "GHSA-"];
@@ -93,37 +89,6 @@ impl Route {
             _ => None,
         };
         selected.unwrap_or(self)
-    }
-
-    pub(super) fn needed_permission(&self, registry: &RegistryId, caller: &Caller) -> NeededPermission {
-        let (action, resource) = match self {
-            Self::Overview | Self::Search | Self::SignOut | Self::Usage | Self::Cluster | Self::Node(_) => {
-                ("shoal:ReadMetrics", "*".to_owned())
-            }
-            Self::Jobs | Self::Job(_) | Self::NodeChange(..) | Self::JobChange(..) => {
-                (operation::ACTION, "*".to_owned())
-            }
-            Self::Events | Self::ImageSearch => ("shoal:ReadAudit", "*".to_owned()),
-            Self::Access => ("shoal:ListRobotTokens", caller.to_string()),
-            Self::NewToken => ("shoal:CreateRobotToken", caller.to_string()),
-            Self::RevokeToken => ("shoal:RevokeRobotToken", caller.to_string()),
-            Self::NewRepository => ("ecr:CreateRepository", "*".to_owned()),
-            Self::Repositories => ("ecr:DescribeRepositories", "*".to_owned()),
-            Self::Repository(name) | Self::History(name) => {
-                ("ecr:DescribeImages", repository_arn(registry, name))
-            }
-            Self::Image(image) => ("ecr:BatchGetImage", repository_arn(registry, &image.repository)),
-            Self::Findings(image) => {
-                ("ecr:DescribeImageScanFindings", repository_arn(registry, &image.repository))
-            }
-            Self::Packages(image) => {
-                ("ecr:GetDownloadUrlForLayer", repository_arn(registry, &image.repository))
-            }
-            Self::ImageChange(image, kind) => {
-                (needed_action(*kind), repository_arn(registry, &image.repository))
-            }
-        };
-        NeededPermission { action, resource }
     }
 }
 

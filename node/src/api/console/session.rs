@@ -1,7 +1,6 @@
 //! The cookie with a user's session token. Only routes of the console read it.
 
 use axum::http::{HeaderMap, header};
-use node_core::auth::Identity;
 use node_core::auth::console_session::ConsoleSession;
 
 use super::form::form_token;
@@ -13,10 +12,6 @@ pub(super) struct Session {
 }
 
 impl Session {
-    pub(super) fn identity(&self) -> &Identity {
-        &self.details.identity
-    }
-
     /// Value of the hidden field in this session's forms.
     pub(super) fn form_token(&self) -> String {
         form_token(&self.token)

@@ -1,6 +1,7 @@
 //! Receives forms that change something. A form is sent to the page about what it changes, such as an image, and its
 //! field `do` names the change.
 
+use control::{Error, Result};
 use std::sync::Arc;
 
 use ::console::frame::{Frame, Section};
@@ -14,7 +15,6 @@ use super::request::{ConsoleState, PageRequest, Visitor};
 use super::route::Route;
 use super::sign_in::{self, MAX_FORM};
 use super::{access, image_changes, jobs, new_repository, nodes, reply};
-use crate::api::admin::{AdminError, AdminResult};
 
 /// Makes the change for a signed-in user, if a page of the same session sent the form.
 pub(super) async fn submit(State(state): State<Arc<ConsoleState>>, request: Request) -> Response {
@@ -38,10 +38,10 @@ pub(super) async fn submit(State(state): State<Arc<ConsoleState>>, request: Requ
     };
     // Boxed, because this future is large, and every future that awaits it would contain it.
     let result = Box::pin(change(&request, &route, &form)).await;
-    request.respond(&route, result)
+    request.respond(result)
 }
 
-async fn change(request: &PageRequest, route: &Route, form: &Parameters) -> AdminResult<Response> {
+async fn change(request: &PageRequest, route: &Route, form: &Parameters) -> Result<Response> {
     match route {
         Route::NewRepository => new_repository::create(request, form).await,
         Route::ImageChange(image, kind) => image_changes::change(request, image, *kind, form).await,
@@ -50,6 +50,6 @@ async fn change(request: &PageRequest, route: &Route, form: &Parameters) -> Admi
         Route::NewToken => access::create_token(request, form).await,
         Route::RevokeToken => access::revoke_token(request, form).await,
         Route::SignOut => sign_in::sign_out(request).await,
-        _ => Err(AdminError::NotFound("there is no such change")),
+        _ => Err(Error::NotFound("there is no such change")),
     }
 }

@@ -1,14 +1,16 @@
 //! Keeps the last usage report for a short time, because computing a report reads the usage of all repositories of a
 //! registry.
 
+use control::Control;
+use control::Result;
+use control::repositories::usage::{self, UsageQuery};
+use node_core::auth::actor::Actor;
 use std::sync::Arc;
 use std::time::Duration;
 
 use proto::admin::usage::Usage;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
-
-use crate::api::admin::{AdminRequest, AdminResult, usage};
 
 /// A report that is computed in less time is not cached.
 const MIN_COMPUTE_TIME: Duration = Duration::from_millis(20);
@@ -19,15 +21,19 @@ const MAX_AGE: Duration = Duration::from_secs(60);
 pub(super) struct UsageCache(Mutex<Option<KeptReport>>);
 
 struct KeptReport {
-    /// First day, last day and registry, as in the request.
-    query: [String; 3],
+    query: UsageQuery,
     computed: Instant,
     usage: Arc<Usage>,
 }
 
 impl UsageCache {
-    /// Returns the report for `query`, which `request` contains. The caller must be allowed to see it.
-    pub(super) async fn get(&self, query: [&str; 3], request: AdminRequest) -> AdminResult<Arc<Usage>> {
+    /// Returns the report for `query`. The caller must be allowed to see it.
+    pub(super) async fn get(
+        &self,
+        control: &Control,
+        actor: &Actor,
+        query: UsageQuery,
+    ) -> Result<Arc<Usage>> {
         // Other requests wait here, so that a node computes one report at a time.
         let mut last = self.0.lock().await;
         if let Some(kept) = &*last
@@ -37,9 +43,8 @@ impl UsageCache {
             return Ok(kept.usage.clone());
         }
         let started = Instant::now();
-        let usage = Arc::new(usage::show(request).await?.0);
+        let usage = Arc::new(usage::show(control, actor, query.clone()).await?);
         if started.elapsed() >= MIN_COMPUTE_TIME {
-            let query = query.map(str::to_owned);
             *last = Some(KeptReport { query, computed: Instant::now(), usage: usage.clone() });
         }
         Ok(usage)

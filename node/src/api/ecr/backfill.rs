@@ -22,7 +22,7 @@ use super::failure::{EcrResult, server_failure};
 use super::image_id;
 use super::replication::destination_output;
 use super::request::EcrRequest;
-use crate::jobs::backfill;
+use control::replication::backfill;
 use node_core::registry::replication::rules;
 use node_core::telemetry::log::now_ms;
 use node_core::telemetry::request_id::RequestId;

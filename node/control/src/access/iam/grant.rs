@@ -1,0 +1,182 @@
+//! Grants and revokes rights on repositories. A grant is a statement in an ordinary policy, so one access decision
+//! covers grants and policies (`proto::grant`).
+
+use cluster_core::access::Resource;
+use cluster_core::command::repository::{PutRegistryDocument, RepositoryCommand, RepositoryRefusal};
+use cluster_core::command::{Command, PrincipalCommand, PrincipalRefusal, Response};
+use cluster_core::format_level::{CONDITIONAL_POLICIES, CONDITIONAL_POLICY_DELETION};
+use cluster_core::record::{Entity, RegistryDocument};
+use cluster_core::state;
+use cluster_core::state::principal::{account, policy};
+use proto::admin::iam::{GrantRequest, GrantTarget, IamEntityRef};
+use proto::credential::PolicyName;
+use proto::grant::Grant;
+use proto::identity::{AccountId, RegistryId};
+use proto::settings::DocumentId;
+
+use super::{Error, IamRequest, IamResponse, action_name, kind_of, respond_done};
+use crate::Result;
+use crate::documents::if_unchanged;
+use crate::error::UNEXPECTED_RESPONSE;
+
+/// Name of the policy of a user, group or role that holds its grants.
+const GRANTS_POLICY: &str = "grants";
+/// Maximum attempts to change a policy that other requests change too. In each round, one of the requests succeeds.
+const MAX_ATTEMPTS: usize = 20;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Change {
+    Grant,
+    Revoke,
+}
+
+pub(super) async fn change(iam: &IamRequest<'_>, request: GrantRequest, change: Change) -> IamResponse {
+    let GrantRequest { to, right, repositories, owner } = request;
+    let grant = Grant { right, repositories, owner: owner.unwrap_or_else(|| iam.account.clone()) };
+    match to {
+        GrantTarget::Entity(principal) => change_entity_policy(iam, &principal, &grant, change).await,
+        GrantTarget::Account(_) if grant.owner != iam.account => {
+            Err(Error::invalid("an account can grant rights only on its own repositories"))
+        }
+        GrantTarget::Account(account) => change_registry_policy(iam, &account, &grant, change).await,
+    }
+}
+
+/// Returns the policy after the change. An empty text means that the policy has to be deleted. `None`: nothing has to
+/// change.
+fn changed_policy(
+    previous: Option<&str>,
+    grant: &Grant,
+    grantee: Option<&AccountId>,
+    change: Change,
+) -> Result<Option<String>> {
+    let has_grant = previous.is_some_and(|text| Grant::all_in(text, grantee).contains(grant));
+    match (change, previous) {
+        (Change::Grant, _) if has_grant => Ok(None),
+        (Change::Grant, _) => grant.add_to(previous, grantee).map(Some).map_err(Error::invalid),
+        (Change::Revoke, Some(text)) if has_grant => grant.remove_from(text, grantee).map_err(Error::invalid),
+        (Change::Revoke, _) => Ok(None),
+    }
+}
+
+/// Returns the response for a policy that needs no change. Revoking a missing grant is an error, except after the first
+/// attempt: then another request has revoked it meanwhile.
+fn unchanged(
+    attempt: usize,
+    change: Change,
+    policy: Option<&str>,
+    grantee: Option<&AccountId>,
+) -> IamResponse {
+    if attempt == 0 && change == Change::Revoke { Err(not_granted(policy, grantee)) } else { respond_done() }
+}
+
+/// Builds the error of a missing grant, with the grants that could be revoked instead.
+fn not_granted(policy: Option<&str>, grantee: Option<&AccountId>) -> Error {
+    let grants: Vec<String> = policy
+        .into_iter()
+        .flat_map(|text| Grant::all_in(text, grantee))
+        .map(|grant| grant.to_string())
+        .collect();
+    let grants = if grants.is_empty() { "nothing".to_owned() } else { grants.join(", ") };
+    Error::Conflict(format!(
+        "there is no such grant; the existing ones are: {grants}. `shoal who-can` shows why a user has a right"
+    ))
+}
+
+async fn change_entity_policy(
+    iam: &IamRequest<'_>,
+    principal: &IamEntityRef,
+    grant: &Grant,
+    change: Change,
+) -> IamResponse {
+    let verb = if change == Change::Grant { "Put" } else { "Delete" };
+    let action = format!("iam:{verb}{}Policy", action_name(principal.kind));
+    let entity = iam.authorize_entity(&action, kind_of(principal.kind), &principal.name)?;
+    let name: PolicyName = GRANTS_POLICY.parse().map_err(Error::invalid)?;
+    for attempt in 0..MAX_ATTEMPTS {
+        let (before, can_compare) = read(iam, &entity, &name).await?;
+        let Some(text) = changed_policy(before.as_deref(), grant, None, change)? else {
+            return unchanged(attempt, change, before.as_deref(), None);
+        };
+        let (entity, name, text) = (entity.clone(), name.clone(), (!text.is_empty()).then_some(text));
+        let command = match text {
+            text if can_compare => PrincipalCommand::ReplacePolicy { entity, name, before, text },
+            Some(text) => PrincipalCommand::PutPolicy { entity, name, text },
+            None => PrincipalCommand::DeletePolicy { entity, name },
+        };
+        match iam.control.propose(Command::Principal(Box::new(command))).await? {
+            Response::PrincipalChanged => return respond_done(),
+            // The policy was changed since it was read.
+            Response::PrincipalRefused(PrincipalRefusal::Changed) => {}
+            Response::PrincipalRefused(refusal) => return Err(refusal.into()),
+            _ => return Err(UNEXPECTED_RESPONSE),
+        }
+    }
+    Err(Error::conflict("other requests change the same rights: try again"))
+}
+
+/// Returns a policy, and whether all nodes support [`PrincipalCommand::ReplacePolicy`].
+async fn read(iam: &IamRequest<'_>, entity: &Entity, name: &PolicyName) -> Result<(Option<String>, bool)> {
+    let reader = iam.control.metadata.read().await?;
+    iam.exists(&reader, entity)?;
+    let can_compare = state::node::level(&reader)? >= CONDITIONAL_POLICIES;
+    Ok((policy::policy(&reader, entity, name)?, can_compare))
+}
+
+/// Changes a grant to another account, which is a statement in the registry's policy.
+async fn change_registry_policy(
+    iam: &IamRequest<'_>,
+    account: &AccountId,
+    grant: &Grant,
+    change: Change,
+) -> IamResponse {
+    let region = iam.control.default_registry().region.clone();
+    let registry = RegistryId { account: iam.account.clone(), region };
+    let action = if change == Change::Grant { "ecr:PutRegistryPolicy" } else { "ecr:DeleteRegistryPolicy" };
+    iam.check_permission(action, Resource::Registry(registry.clone()))?;
+    let (kind, id) = (RegistryDocument::Policy, DocumentId::singleton());
+    for attempt in 0..MAX_ATTEMPTS {
+        let (previous, level) = {
+            let reader = iam.control.metadata.read().await?;
+            if account::account(&reader, account)?.is_none() {
+                return Err(Error::NotFound("there is no such account"));
+            }
+            (state::document::document(&reader, &registry, kind, &id)?, state::node::level(&reader)?)
+        };
+        let text = previous.as_ref().map(|record| record.text.clone());
+        let Some(text) = changed_policy(text.as_deref(), grant, Some(account), change)? else {
+            return unchanged(attempt, change, text.as_deref(), Some(account));
+        };
+        let (registry, id) = (registry.clone(), id.clone());
+        // Storing an empty text deletes the policy if it is unchanged. Earlier levels can only delete in any case.
+        let command = if text.is_empty() && level < CONDITIONAL_POLICY_DELETION {
+            RepositoryCommand::DeleteRegistryDocument { registry, kind, id }
+        } else {
+            let (condition, jobs) = (if_unchanged(previous.as_ref()), Vec::new());
+            let document = PutRegistryDocument { registry, kind, id, text, condition, jobs };
+            RepositoryCommand::PutRegistryDocument(document)
+        };
+        match iam.control.propose(Command::Repository(Box::new(command))).await? {
+            Response::DocumentStored { .. } | Response::Deleted => return respond_done(),
+            Response::RepositoryRefused(RepositoryRefusal::DocumentTooLong) => {
+                return Err(Error::conflict("the registry's policy has reached its maximum size"));
+            }
+            // The policy was changed since it was read.
+            Response::RepositoryRefused(_) => {}
+            _ => return Err(UNEXPECTED_RESPONSE),
+        }
+    }
+    Err(Error::conflict("other requests change the same rights: try again"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_revoke_succeeds_if_another_request_has_revoked_the_same_right_meanwhile() {
+        assert!(unchanged(0, Change::Revoke, None, None).is_err(), "it was never granted");
+        assert!(unchanged(1, Change::Revoke, None, None).is_ok());
+        assert!(unchanged(0, Change::Grant, None, None).is_ok());
+    }
+}

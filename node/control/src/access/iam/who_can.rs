@@ -1,0 +1,106 @@
+//! Lists the users, roles and accounts that have a right on a repository. Uses the same decision as their requests
+//! would get.
+
+use cluster::StateReader;
+use cluster_core::access::{Action, Caller, Permission, Resource};
+use cluster_core::key::RepositoryId;
+use cluster_core::state::principal::{account, role, user};
+use proto::admin::iam::{AllowedPrincipal, AllowedPrincipals, WhoCanRequest};
+use proto::grant::Right;
+use proto::identity::RegistryId;
+
+use super::{Error, IamRequest, IamResponse, Result, respond};
+use crate::replication::time_conditions;
+
+/// Users in one page. Each user costs up to four access decisions.
+const PAGE_SIZE: usize = 200;
+/// Maximum number of roles, and of accounts. All are on the first page.
+const MAX_ROLES_AND_ACCOUNTS: usize = 1000;
+
+pub(super) async fn list(iam: &IamRequest<'_>, request: WhoCanRequest) -> IamResponse {
+    iam.check_permission("iam:SimulatePrincipalPolicy", Resource::Account(iam.account.clone()))?;
+    let WhoCanRequest { right, repository: name, after } = request;
+    let region = iam.control.default_registry().region.clone();
+    let registry = RegistryId { account: iam.account.clone(), region };
+    let resource = Resource::Repository(RepositoryId { registry, name });
+    let permissions = needed_actions(right)
+        .into_iter()
+        .map(|action| Permission::for_action(action, resource.clone()))
+        .collect();
+    let reader = iam.control.metadata.read().await?;
+    let check = RightsCheck { iam, reader: &reader, permissions };
+    let mut allowed = Vec::new();
+    if after.is_none() {
+        check.check_other_principals(&mut allowed)?;
+    }
+    let users = user::users(&reader, &iam.account, after.as_deref(), PAGE_SIZE)?;
+    let next = users.items.last().filter(|_| users.more).map(|user| user.head.name.name().to_owned());
+    for user in users.items {
+        let name = user.head.name;
+        check.check_caller(
+            Caller::User(iam.account.clone(), name.clone()),
+            format!("user/{name}"),
+            &mut allowed,
+        )?;
+    }
+    respond(&AllowedPrincipals { allowed, next })
+}
+
+/// Returns the actions that clients need to use the right.
+fn needed_actions(right: Right) -> Vec<Action> {
+    match right {
+        Right::Pull => vec![Action::ReadManifest, Action::ReadBlob],
+        Right::Push => {
+            vec![Action::StartUpload, Action::WriteUpload, Action::FinishUpload, Action::PutManifest]
+        }
+        Right::Admin => vec![Action::PutManifest, Action::DeleteManifest],
+    }
+}
+
+struct RightsCheck<'a> {
+    iam: &'a IamRequest<'a>,
+    reader: &'a StateReader,
+    permissions: Vec<Permission>,
+}
+
+impl RightsCheck<'_> {
+    /// Adds the caller to `allowed` if it has all `permissions`.
+    fn check_caller(&self, caller: Caller, name: String, allowed: &mut Vec<AllowedPrincipal>) -> Result<()> {
+        let mut reason = String::new();
+        for permission in &self.permissions {
+            let explanation = self.iam.control.node.authorizer.explain(
+                self.reader,
+                caller.clone(),
+                permission,
+                time_conditions(),
+            )?;
+            match explanation {
+                Some((true, explanation)) => reason = explanation,
+                _ => return Ok(()),
+            }
+        }
+        let reason = reason.split_once(": ").map_or(reason.as_str(), |(_, reason)| reason).to_owned();
+        allowed.push(AllowedPrincipal { name, reason });
+        Ok(())
+    }
+
+    /// Checks anonymous callers, root, roles and other accounts.
+    fn check_other_principals(&self, allowed: &mut Vec<AllowedPrincipal>) -> Result<()> {
+        let account = &self.iam.account;
+        self.check_caller(Caller::Anonymous, "everybody".to_owned(), allowed)?;
+        self.check_caller(Caller::Root(account.clone()), "root".to_owned(), allowed)?;
+        for role in role::roles(self.reader, account, None, MAX_ROLES_AND_ACCOUNTS)?.items {
+            let role = role.head.name;
+            let (role_name, session) = (format!("role/{role}"), "who-can".parse());
+            let name = session.map_err(Error::invalid)?;
+            self.check_caller(Caller::Session { account: account.clone(), role, name }, role_name, allowed)?;
+        }
+        for (other, _) in account::accounts(self.reader, None, MAX_ROLES_AND_ACCOUNTS)?.items {
+            if other != *account {
+                let name = format!("account/{other}");
+                self.check_caller(Caller::Root(other), name, allowed)?;
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,7 @@
+//! Who may do what: accounts, users, keys, grants, and the audit log.
+
+pub mod accounts;
+pub mod audit;
+pub mod iam;
+pub mod secrets;
+pub mod sessions;

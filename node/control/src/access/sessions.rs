@@ -1,0 +1,54 @@
+//! Sessions of people in a browser.
+
+use std::net::IpAddr;
+
+use cluster_core::command::PrincipalCommand;
+use node_core::auth::console_session::ConsoleSession;
+use node_core::auth::login::login;
+use node_core::auth::{AuthError, AuthMethod, Identity, Secret};
+use node_core::telemetry::log::error_chain;
+use proto::identity::RegistryId;
+
+use crate::{Control, Result};
+
+/// Returns the user and the token of a new session. Only a user's own password starts one.
+pub async fn start(
+    control: &Control,
+    registry: &RegistryId,
+    address: IpAddr,
+    user: &str,
+    password: &Secret,
+) -> Result<(Identity, String), AuthError> {
+    let authenticator = &control.node.authenticator;
+    // The index is read first, so that a change of the password during the check also ends this session.
+    let index = control.metadata.applied_index();
+    let identity = authenticator.log_in(user, password, address, registry).await?;
+    if identity.auth_method != AuthMethod::Password {
+        return Err(AuthError::Invalid);
+    }
+    let login = login(&control.metadata.read_local()?, identity.caller.clone())?.ok_or(AuthError::Invalid)?;
+    let token = authenticator.tokens.issue_console_session(&login, index).map_err(|error| {
+        // This fails only if the operating system provides no random numbers.
+        tracing::error!(reason = %error_chain(&error), "cannot issue a session token");
+        AuthError::Invalid
+    })?;
+    Ok((identity, token))
+}
+
+/// Returns the session of a token. `None`: it is invalid, has expired or was ended.
+pub fn find(control: &Control, token: &str) -> Result<Option<ConsoleSession>> {
+    match control.node.authenticator.tokens.verify_console_session(&control.metadata.read_local()?, token) {
+        Ok(session) => Ok(Some(session)),
+        Err(AuthError::Unavailable(error)) => Err(error.into()),
+        Err(_) => Ok(None),
+    }
+}
+
+/// Ends a session at all nodes. An edge cannot store that in the cluster, but no other node accepts its tokens.
+pub async fn end(control: &Control, session: &ConsoleSession) -> Result<()> {
+    if control.is_edge() {
+        return Ok(());
+    }
+    let revoke = PrincipalCommand::RevokeAuthorization { id: session.id, until_ms: session.ends_ms };
+    control.change_principal(revoke).await
+}

@@ -1,0 +1,216 @@
+//! Scheduled backups. A run saves the metadata as of one moment, copies the blobs that the target lacks, and only then
+//! gives the backup its name. The result is stored with the schedule, from which the leader knows when the next run
+//! starts.
+
+mod directory;
+pub mod download;
+mod remote;
+mod retention;
+mod schedule;
+pub mod schedule_changes;
+mod state_export;
+mod target;
+
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use blobs::{BlobCopy, BlobError, Reader};
+use bytes::Bytes;
+use cluster::{StateReader, StorageError};
+use cluster_core::command::repository::{DocumentCondition, PutRegistryDocument, RepositoryCommand};
+use cluster_core::command::{Command, Response};
+use cluster_core::record::{Job, RegistryDocument};
+use cluster_core::state::{self, StateError};
+use futures::StreamExt as _;
+use proto::admin::backup::{LastBackup, StoredBackupSchedule};
+use proto::bundle::SizedDigest;
+use proto::settings::DocumentId;
+
+use crate::job_run::error::JobError;
+pub(crate) use crate::job_run::error::RESTORED_SCHEDULE;
+use crate::job_run::progress::{JobProgress, JobResult};
+use node_core::adapters::copies::CopyError;
+use node_core::registry::{Registry, RegistryError};
+use node_core::telemetry::log::error_chain;
+pub use schedule::{CurrentSchedule, assignee, due_request};
+pub use state_export::StateExport;
+use target::Target;
+
+/// Blobs that are copied at the same time.
+const MAX_CONCURRENT_BLOBS: usize = 8;
+/// Blobs whose copies are planned at once.
+const PAGE_SIZE: usize = 1024;
+/// Time limit for fetching a blob from another node, in addition to the time for its size.
+const FETCH_TIMEOUT: Duration = Duration::from_secs(60);
+/// Slowest rate at which a fetch can succeed, in bytes per second.
+const MIN_FETCH_RATE: u64 = 256 << 10;
+/// Attempts to store the result while an operator changes the schedule.
+const MAX_ATTEMPTS: usize = 5;
+/// Maximum number of restarts of a run because a blob was deleted meanwhile. Blobs that it has copied stay in the
+/// target.
+const MAX_RESTARTS: usize = 3;
+
+/// Reaction to a blob that the saved metadata lists, but that was deleted before it was copied.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum OnDeletion {
+    Restart,
+    CountAsMissing,
+}
+
+/// Result of copying one blob to the target.
+enum BlobResult {
+    Kept,
+    Copied,
+    /// The blob was deleted since the run began.
+    Deleted,
+    /// No node could read the blob.
+    Missing,
+}
+
+/// Makes one backup. If garbage collection drops a blob before it is copied, begins again with the newer metadata.
+pub(crate) async fn run(registry: &Registry, progress: &JobProgress) -> Result<JobResult, JobError> {
+    let mut copied_bytes = 0;
+    for _ in 0..MAX_RESTARTS {
+        if let Some(result) = attempt(registry, progress, OnDeletion::Restart, &mut copied_bytes).await? {
+            return Ok(result);
+        }
+    }
+    attempt(registry, progress, OnDeletion::CountAsMissing, &mut copied_bytes)
+        .await?
+        .ok_or(RegistryError::Unexpected.into())
+}
+
+/// Returns `None` if the backup has to begin again. `copied_bytes` is the sum of all attempts.
+async fn attempt(
+    registry: &Registry,
+    progress: &JobProgress,
+    on_deletion: OnDeletion,
+    copied_bytes: &mut u64,
+) -> Result<Option<JobResult>, JobError> {
+    let reader = registry.metadata.read().await?;
+    let Some(current) = CurrentSchedule::read(&reader)? else {
+        return Ok(Some(JobResult::complete("there is no schedule")));
+    };
+    if !current.is_own {
+        return Err(JobError::RestoredSchedule);
+    }
+    let begin = move || {
+        let blobs = needed_blobs(&reader)?;
+        StateExport::new(reader).map(|(header, export)| (blobs, header, export))
+    };
+    let (blobs, header, export) =
+        tokio::task::spawn_blocking(begin).await.map_err(|_| RegistryError::Unexpected)??;
+    progress.done.store(0, Relaxed);
+    progress.total.store(blobs.len() as u64, Relaxed);
+    let target = Target::start(registry, &current, export).await?;
+    let mut last = LastBackup {
+        name: retention::backup_name(header.time_ms),
+        time_ms: header.time_ms,
+        blobs: blobs.len() as u64,
+        blob_bytes: blobs.iter().map(|copy| copy.size).sum(),
+        copied_bytes: 0,
+        missing_blobs: 0,
+    };
+    let mut saved = Vec::with_capacity(blobs.len());
+    for page in blobs.chunks(PAGE_SIZE) {
+        let copies: Vec<_> = page.iter().map(|copy| copy_blob(registry, &target, *copy)).collect();
+        let mut copies = futures::stream::iter(copies).buffer_unordered(MAX_CONCURRENT_BLOBS);
+        while let Some(copied) = copies.next().await {
+            let (BlobCopy { digest, size, .. }, result) = copied?;
+            progress.done.fetch_add(1, Relaxed);
+            match result {
+                BlobResult::Kept => {}
+                BlobResult::Copied => *copied_bytes += size,
+                BlobResult::Deleted if on_deletion == OnDeletion::Restart => return Ok(None),
+                BlobResult::Deleted | BlobResult::Missing => {
+                    last.missing_blobs += 1;
+                    continue;
+                }
+            }
+            saved.push(SizedDigest { digest, size });
+        }
+    }
+    last.copied_bytes = *copied_bytes;
+    target.finish(&last.name, current.stored.schedule.keep, &saved).await?;
+    let summary = cli::describe_backup(&last);
+    store_result(registry, &current.stored.schedule.target, last).await?;
+    Ok(Some(JobResult::complete(summary)))
+}
+
+fn needed_blobs(reader: &StateReader) -> Result<Vec<BlobCopy>, StateError<StorageError>> {
+    let (mut blobs, mut after) = (Vec::new(), None);
+    loop {
+        let page = state::blob::blobs(reader, after.as_ref(), PAGE_SIZE)?;
+        after = page.items.last().map(|(digest, _)| *digest);
+        blobs.extend(page.items.into_iter().map(|(digest, record)| BlobCopy {
+            digest,
+            size: record.size,
+            generation: record.generation,
+            pieces_root: record.pieces_root,
+        }));
+        if !page.more {
+            return Ok(blobs);
+        }
+    }
+}
+
+async fn copy_blob(
+    registry: &Registry,
+    target: &Target,
+    copy: BlobCopy,
+) -> Result<(BlobCopy, BlobResult), JobError> {
+    if target.has_blob(&copy).await? {
+        return Ok((copy, BlobResult::Kept));
+    }
+    if let Some(blob) = open_blob(registry, &copy).await? {
+        target.put_blob(blob).await?;
+        return Ok((copy, BlobResult::Copied));
+    }
+    let record = state::blob::blob(&registry.metadata.read_local()?, &copy.digest)?;
+    let is_deleted = record.is_none_or(|record| record.generation != copy.generation);
+    Ok((copy, if is_deleted { BlobResult::Deleted } else { BlobResult::Missing }))
+}
+
+/// Opens a blob, after fetching it to this node's disk if necessary. `None`: no node can send it now.
+async fn open_blob(registry: &Registry, copy: &BlobCopy) -> Result<Option<Reader>, JobError> {
+    let timeout = FETCH_TIMEOUT + Duration::from_secs(copy.size / MIN_FETCH_RATE);
+    let fetched = tokio::time::timeout(timeout, registry.copies.fetch(copy, Bytes::new())).await;
+    let reason = match fetched {
+        Ok(Ok(())) => return Ok(registry.blobs.open_cached(copy).await.map_err(RegistryError::from)?),
+        Ok(Err(error @ (CopyError::Fetch(_) | CopyError::Blob(BlobError::Missing | BlobError::Damaged)))) => {
+            error_chain(&error)
+        }
+        // This node's disk is full, for example. The run fails, and may succeed on another node.
+        Ok(Err(CopyError::Blob(error))) => return Err(RegistryError::from(error).into()),
+        Err(_) => "the nodes with a copy did not send it in time".to_owned(),
+    };
+    tracing::warn!(digest = %copy.digest, reason, "the backup lacks a blob that no node can send");
+    Ok(None)
+}
+
+/// Stores the result with the schedule, unless the schedule has another target now.
+async fn store_result(registry: &Registry, target: &str, last: LastBackup) -> Result<(), JobError> {
+    for _ in 0..MAX_ATTEMPTS {
+        let reader = registry.metadata.read().await?;
+        let current = CurrentSchedule::read(&reader)?;
+        drop(reader);
+        let Some(current) = current.filter(|current| current.stored.schedule.target == target) else {
+            return Ok(());
+        };
+        let stored = StoredBackupSchedule { last: Some(last.clone()), ..current.stored };
+        let put = RepositoryCommand::PutRegistryDocument(PutRegistryDocument {
+            registry: current.registry,
+            kind: RegistryDocument::Backup,
+            id: DocumentId::singleton(),
+            text: serde_json::to_string(&stored).map_err(|_| RegistryError::Unexpected)?,
+            condition: DocumentCondition::Replace(current.changed_index),
+            jobs: vec![Job::Backup],
+        });
+        if let Response::DocumentStored { .. } =
+            registry.metadata.propose(Command::Repository(Box::new(put))).await?
+        {
+            return Ok(());
+        }
+    }
+    Err(RegistryError::Unexpected.into())
+}

@@ -1,0 +1,275 @@
+//! Pull-through caches of upstream registries. A cache is a pull-through cache rule of the ECR API.
+//! This API can create the credential for the upstream registry in the same request.
+
+pub mod upstream_images;
+
+use cluster_core::command::repository::{DocumentCondition, PutRegistryDocument};
+use cluster_core::key::RepositoryId;
+use cluster_core::record::{DocumentRecord, RegistryDocument};
+use cluster_core::state;
+use proto::admin::caches::{CacheInfo, CacheRefresh, CacheTarget, CacheTest, Caches, NewCache};
+use proto::admin::credential::NewCredential;
+use proto::digest::Digest;
+use proto::identity::RegistryId;
+use proto::name::{Reference, Tag};
+use proto::settings::DocumentId;
+use proto::upstream::{MAX_TAG_TTL, TAG_TTL_MEMBER, cache_prefix, default_cache_prefix, upstream_url};
+use serde::Deserialize;
+use serde_json::{Map, Value};
+
+use crate::credentials;
+use crate::names::parse_image_name;
+use crate::{Control, Error, Result};
+use node_core::auth::actor::{Actor, PolicyAction};
+use node_core::registry::credential;
+use node_core::registry::upstream::{CacheRuleError, advice};
+use node_core::telemetry::log::error_chain;
+use proto::ecr::OperationName as Ecr;
+
+const KIND: RegistryDocument = RegistryDocument::PullThroughCacheRule;
+const NOT_FOUND: Error = Error::NotFound("there is no such cache: `shoal cache list` shows all");
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct CacheQuery {
+    pub registry: Option<String>,
+    pub prefix: Option<String>,
+}
+
+pub async fn list(control: &Control, actor: &Actor, query: CacheQuery) -> Result<Caches> {
+    let registry =
+        control.authorize_registry(actor, query.registry.as_deref(), Ecr::DescribePullThroughCacheRules)?;
+    let caches = control.documents(&registry, KIND).await?.into_iter();
+    Ok(Caches { caches: caches.map(|(prefix, rule)| cache_info(&prefix, &rule)).collect() })
+}
+
+/// Creates a cache, and the credential that it needs.
+pub async fn create(control: &Control, actor: &Actor, request: NewCache) -> Result<CacheInfo> {
+    let registry =
+        control.authorize_registry(actor, request.registry.as_deref(), Ecr::CreatePullThroughCacheRule)?;
+    control.refuse_on_edge()?;
+    let prefix = request.prefix.unwrap_or_else(|| default_cache_prefix(&request.upstream));
+    let prefix = cache_prefix(&prefix).map_err(Error::invalid)?;
+    if find(control, &registry, prefix.clone()).await?.is_some() {
+        return Err(rule_error(&prefix, CacheRuleError::Exists));
+    }
+    let mut members = Map::from_iter([("upstreamRegistryUrl".to_owned(), request.upstream.clone().into())]);
+    if let Some(seconds) = request.tag_ttl_seconds {
+        if seconds > MAX_TAG_TTL.as_secs() {
+            return Err(Error::invalid("a tag can be served without a check for 365 days at most"));
+        }
+        members.insert(TAG_TTL_MEMBER.to_owned(), seconds.into());
+    }
+    let mut new_credential = None;
+    match (request.user, request.password) {
+        (Some(user), Some(password)) => {
+            let id = cache_credential_id(&prefix)?;
+            let previous = control.document(&registry, RegistryDocument::Credential, &id).await?;
+            let credential = NewCredential {
+                registry: request.registry,
+                name: id.to_string(),
+                server: request.upstream,
+                user,
+                password,
+                realm: None,
+            };
+            credentials::store(control, &registry, credential).await?;
+            members.insert("credentialArn".to_owned(), credential::arn(&registry, &id).into());
+            new_credential = Some((id, previous));
+        }
+        (None, None) => {}
+        _ => return Err(Error::invalid("a login needs both a user and a password")),
+    }
+    if let Err(error) = control.registry.create_cache_rule(&registry, &prefix, &mut members).await {
+        // After an error of the cluster, the rule may still be stored and need its credential.
+        if let Some((id, previous)) = new_credential
+            && !matches!(error, CacheRuleError::Registry(_))
+        {
+            restore_credential(control, &registry, id, previous).await?;
+        }
+        return Err(rule_error(&prefix, error));
+    }
+    control.document(&registry, KIND, &prefix).await?.map(|rule| cache_info(&prefix, &rule)).ok_or(NOT_FOUND)
+}
+
+/// Removes a cache, and keeps the images that it has fetched.
+pub async fn remove(control: &Control, actor: &Actor, query: CacheQuery) -> Result<CacheInfo> {
+    let registry =
+        control.authorize_registry(actor, query.registry.as_deref(), Ecr::DeletePullThroughCacheRule)?;
+    let prefix = cache_prefix(query.prefix.as_deref().unwrap_or_default()).map_err(Error::invalid)?;
+    let credential_id = cache_credential_id(&prefix)?;
+    let (prefix, removed) = find(control, &registry, prefix).await?.ok_or(NOT_FOUND)?;
+    let removed = cache_info(&prefix, &removed);
+    if !control.delete_document(&registry, KIND, prefix).await? {
+        return Err(NOT_FOUND);
+    }
+    if removed.credential.as_deref() == Some(credential_id.as_str()) {
+        delete_unused_credential(control, &registry, credential_id).await?;
+    }
+    Ok(removed)
+}
+
+/// Undoes the change of a credential whose cache was refused.
+async fn restore_credential(
+    control: &Control,
+    registry: &RegistryId,
+    id: DocumentId,
+    previous: Option<DocumentRecord>,
+) -> Result<()> {
+    let Some(previous) = previous else { return delete_unused_credential(control, registry, id).await };
+    let document = PutRegistryDocument {
+        registry: registry.clone(),
+        kind: RegistryDocument::Credential,
+        id,
+        text: previous.text,
+        condition: DocumentCondition::Any,
+        jobs: Vec::new(),
+    };
+    control.put_document(document, "credential").await
+}
+
+/// Deletes a credential unless a cache uses it.
+async fn delete_unused_credential(control: &Control, registry: &RegistryId, id: DocumentId) -> Result<()> {
+    let caches = control.documents(registry, KIND).await?;
+    let is_used = caches
+        .iter()
+        .any(|(prefix, rule)| cache_info(prefix, rule).credential.as_deref() == Some(id.as_str()));
+    if !is_used {
+        control.delete_document(registry, RegistryDocument::Credential, id).await?;
+    }
+    Ok(())
+}
+
+/// Sends one small request to the upstream registry.
+pub async fn test(control: &Control, actor: &Actor, request: CacheTarget) -> Result<CacheTest> {
+    let CacheTarget { registry, target } = request;
+    let registry =
+        control.authorize_registry(actor, registry.as_deref(), Ecr::ValidatePullThroughCacheRule)?;
+    control.refuse_on_edge()?;
+    let cache = match cache_prefix(&target) {
+        Ok(prefix) => {
+            find(control, &registry, prefix).await?.map(|(prefix, rule)| cache_info(&prefix, &rule))
+        }
+        Err(_) => None,
+    };
+    let (url, credential, image) = match cache {
+        Some(cache) => {
+            let id = cache.credential.map(|name| name.parse()).transpose().map_err(Error::invalid)?;
+            (upstream_url(&cache.upstream), id.map(|id| credential::arn(&registry, &id)), None)
+        }
+        None => {
+            let (repository, reference) = image(&registry, &target)?;
+            let upstream = control.registry.upstream_of(&repository)?.ok_or(NOT_FOUND)?;
+            (upstream.url, upstream.credential, Some((upstream.repository, reference)))
+        }
+    };
+    let upstream = (url.as_str(), credential.as_deref());
+    let image = image.as_ref().map(|(name, reference)| (name, reference));
+    let result = control.registry.upstreams.test(&control.registry, &registry, upstream, image).await;
+    let host = url.split_once("://").map_or(url.as_str(), |(_, host)| host).to_owned();
+    Ok(match result {
+        Ok(digest) => {
+            CacheTest { upstream: host, problem: None, digest: digest.map(|digest| digest.to_string()) }
+        }
+        Err(error) => {
+            let problem = Some(advice(&error, credential.is_some()));
+            CacheTest { upstream: host, problem, digest: None }
+        }
+    })
+}
+
+/// Fetches the newest image of a tag at once, even if the tag was checked recently.
+pub async fn refresh(control: &Control, actor: &Actor, request: CacheTarget) -> Result<CacheRefresh> {
+    let CacheTarget { registry, target } = request;
+    let (repository, reference) = image(&control.registry_id(registry.as_deref())?, &target)?;
+    actor.require(PolicyAction::ImportUpstreamImage, &repository)?;
+    control.refuse_on_edge()?;
+    let Reference::Tag(tag) = &reference else {
+        return Err(Error::invalid("the image of a digest never changes: name a tag"));
+    };
+    let (registry, upstreams) = (&control.registry, &control.registry.upstreams);
+    let upstream = registry.upstream_of(&repository)?.ok_or(NOT_FOUND)?;
+    let has_login = upstream.credential.is_some();
+    let previous = digest_of(control, &repository, tag).await?;
+    upstreams.forget_missing(&repository, &reference);
+    let refreshed = upstreams.refresh(registry, &repository, &upstream, &reference).await;
+    refreshed.map_err(|error| Error::Conflict(advice(&error, has_login)))?;
+    let digest = digest_of(control, &repository, tag).await?;
+    let server = (upstream.url.as_str(), upstream.credential.as_deref());
+    let image = Some((&upstream.repository, &reference));
+    let newest = upstreams.test(registry, &repository.registry, server, image).await;
+    let newest = newest.map_err(|error| Error::Conflict(advice(&error, has_login)))?;
+    let Some(digest) = digest.filter(|digest| newest.is_none_or(|newest| newest == *digest)) else {
+        return Err(Error::conflict(
+            "the tag was not changed: it was pushed here, or the repository's tags are immutable",
+        ));
+    };
+    upstreams.fetch_missing_layers(registry, &repository, &upstream, digest);
+    let signatures = upstreams.refresh_referrers(registry, &repository, &upstream, digest).await;
+    signatures.map_err(|error| Error::Conflict(advice(&error, has_login)))?;
+    Ok(CacheRefresh {
+        image: format!("{}:{tag}", repository.name),
+        digest: digest.to_string(),
+        previous_digest: previous.map(|digest| digest.to_string()),
+    })
+}
+
+/// Returns a cache with its prefix as it is stored: ECR's API keeps a slash at the end.
+async fn find(
+    control: &Control,
+    registry: &RegistryId,
+    prefix: DocumentId,
+) -> Result<Option<(DocumentId, DocumentRecord)>> {
+    let with_slash: DocumentId = format!("{prefix}/").parse().map_err(Error::invalid)?;
+    for id in [prefix, with_slash] {
+        if let Some(rule) = control.document(registry, KIND, &id).await? {
+            return Ok(Some((id, rule)));
+        }
+    }
+    Ok(None)
+}
+
+/// Returns the name of the credential that is created together with a cache.
+fn cache_credential_id(prefix: &DocumentId) -> Result<DocumentId> {
+    format!("ecr-pullthroughcache/{prefix}").parse().map_err(Error::invalid)
+}
+
+fn rule_error(prefix: &DocumentId, error: CacheRuleError) -> Error {
+    match error {
+        CacheRuleError::Exists => Error::Conflict(format!(
+            "the cache {prefix} exists already: remove it first, or choose another name with --prefix"
+        )),
+        CacheRuleError::Limit => Error::conflict(error),
+        CacheRuleError::Registry(error) => error.into(),
+        other => Error::Invalid(error_chain(&other)),
+    }
+}
+
+fn cache_info(prefix: &DocumentId, rule: &DocumentRecord) -> CacheInfo {
+    let members: Map<String, Value> = serde_json::from_str(&rule.text).unwrap_or_default();
+    let text = |name: &str| members.get(name).and_then(Value::as_str).filter(|text| !text.is_empty());
+    CacheInfo {
+        prefix: prefix.to_string(),
+        upstream: text("upstreamRegistryUrl").unwrap_or_default().to_owned(),
+        upstream_prefix: text("upstreamRepositoryPrefix").map(str::to_owned),
+        credential: text("credentialArn").and_then(credential::id_from_arn).map(|id| id.to_string()),
+        tag_ttl_seconds: members.get(TAG_TTL_MEMBER).and_then(Value::as_u64),
+        created_ms: rule.created_ms,
+    }
+}
+
+/// Parses the name of an image. The default tag is `latest`.
+fn image(registry: &RegistryId, text: &str) -> Result<(RepositoryId, Reference)> {
+    let (name, reference) = parse_image_name(text)?;
+    let repository = RepositoryId { registry: registry.clone(), name: name.parse().map_err(Error::invalid)? };
+    let reference = match reference {
+        Some(reference) => reference,
+        None => Reference::Tag("latest".parse().map_err(Error::invalid)?),
+    };
+    Ok((repository, reference))
+}
+
+async fn digest_of(control: &Control, repository: &RepositoryId, tag: &Tag) -> Result<Option<Digest>> {
+    let reader = control.metadata.read().await?;
+    Ok(state::tag::tag(&reader, repository, tag)?.map(|record| record.digest))
+}

@@ -1,0 +1,95 @@
+//! User names and passwords for other registries. Only for callers that may create pull-through
+//! cache rules. No request returns a password.
+
+use cluster_core::command::repository::{DocumentCondition, PutRegistryDocument};
+use cluster_core::record::RegistryDocument;
+use cluster_core::state;
+use outgoing::{Login, Url};
+use proto::admin::credential::{CredentialInfo, Credentials, NewCredential};
+use proto::identity::RegistryId;
+use proto::settings::DocumentId;
+use proto::upstream::upstream_url;
+use serde::Deserialize;
+
+use crate::{Control, Error, Result};
+use node_core::auth::actor::Actor;
+use node_core::registry::credential;
+use proto::ecr::OperationName as Ecr;
+
+const WRITE_ACTION: Ecr = Ecr::CreatePullThroughCacheRule;
+const READ_ACTION: Ecr = Ecr::DescribePullThroughCacheRules;
+/// Maximum length of a name, password or realm in bytes.
+const MAX_LENGTH: usize = 8 << 10;
+const KIND: RegistryDocument = RegistryDocument::Credential;
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct CredentialQuery {
+    pub registry: Option<String>,
+    pub name: Option<String>,
+}
+
+pub async fn list(control: &Control, actor: &Actor, query: CredentialQuery) -> Result<Credentials> {
+    let registry = control.authorize_registry(actor, query.registry.as_deref(), READ_ACTION)?;
+    list_credentials(control, &registry).await
+}
+
+/// Creates or replaces a credential.
+pub async fn set(control: &Control, actor: &Actor, request: NewCredential) -> Result<Credentials> {
+    let registry = control.authorize_registry(actor, request.registry.as_deref(), WRITE_ACTION)?;
+    store(control, &registry, request).await?;
+    list_credentials(control, &registry).await
+}
+
+/// Encrypts the password of a credential and stores it. Replaces a credential with the same name.
+pub(crate) async fn store(control: &Control, registry: &RegistryId, new: NewCredential) -> Result<()> {
+    let id: DocumentId = new.name.parse().map_err(Error::invalid)?;
+    let is_too_long = [&new.server, &new.user, &new.password]
+        .into_iter()
+        .chain(&new.realm)
+        .any(|text| text.len() > MAX_LENGTH);
+    if id.as_str().is_empty() || new.user.contains(':') || is_too_long {
+        return Err(Error::invalid(
+            "a credential needs a name, and a user without a colon; each value may have up to 8 KiB",
+        ));
+    }
+    let server = upstream_url(&new.server);
+    if !server.parse::<Url>().is_ok_and(|url| matches!(url.path(), "" | "/") && url.has_host()) {
+        return Err(Error::invalid(
+            "a credential is for one server, such as docker.io or https://registry.example:5000",
+        ));
+    }
+    let login = Login { user: new.user, password: new.password, realm: new.realm };
+    let stored =
+        credential::seal(&control.registry.outbound.secrets, (registry, &id), Some(server), &login).await?;
+    let text = serde_json::to_string(&stored).map_err(Error::invalid)?;
+    let (condition, jobs) = (DocumentCondition::Any, Vec::new());
+    let document = PutRegistryDocument { registry: registry.clone(), kind: KIND, id, text, condition, jobs };
+    control.put_document(document, "credential").await
+}
+
+pub async fn remove(control: &Control, actor: &Actor, query: CredentialQuery) -> Result<Credentials> {
+    let registry = control.authorize_registry(actor, query.registry.as_deref(), WRITE_ACTION)?;
+    let id = query.name.as_deref().unwrap_or_default().parse().map_err(Error::invalid)?;
+    if !control.delete_document(&registry, KIND, id).await? {
+        return Err(Error::NotFound("there is no such credential"));
+    }
+    list_credentials(control, &registry).await
+}
+
+async fn list_credentials(control: &Control, registry: &RegistryId) -> Result<Credentials> {
+    let reader = control.metadata.read().await?;
+    let mut credentials = Vec::new();
+    for (id, document) in state::document::documents(&reader, registry, KIND, None, usize::MAX)?.items {
+        let login = credential::find(&reader, registry, &id).ok().flatten();
+        credentials.extend(login.map(|login| CredentialInfo {
+            arn: credential::arn(registry, &id),
+            name: id.to_string(),
+            server: login.server.unwrap_or_default(),
+            user: login.user,
+            realm: login.realm,
+            changed_ms: document.changed_ms,
+        }));
+    }
+    Ok(Credentials { credentials })
+}

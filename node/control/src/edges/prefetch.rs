@@ -1,0 +1,226 @@
+//! Fetches the images that prefetch rules assign to this node, before a client pulls them.
+//!
+//! Each node finds its rules in its own state, so no other node has to instruct it, and an edge continues after an
+//! interruption. Clients have priority: while a client waits for bytes, the next fetches are delayed by up to
+//! `MAX_CLIENT_WAIT`. A prefetched copy belongs to the blob cache, and the job `eviction` does not delete it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use blobs::BlobCopy;
+use bytes::Bytes;
+use cluster_core::plan::prefetch::applies_to;
+use cluster_core::state;
+use futures::future::join_all;
+use proto::digest::Digest;
+use proto::identity::NodeId;
+
+use node_core::adapters::holdings::held_bytes_here;
+use node_core::registry::prefetch::{PinnedBlobs, PinnedBlobsCache, PrefetchRule, blobs_of, rules};
+use node_core::registry::{Registry, RegistryError};
+use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
+use node_core::telemetry::log::{error_chain, now_ms};
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Longest time between scans of all images, even without a known change.
+const MAX_SCAN_INTERVAL: Duration = Duration::from_secs(600);
+/// Shortest time from one scan's start to the next, as a multiple of the scan's duration.
+const IDLE_FACTOR: u32 = 10;
+/// Delay before failed fetches are repeated.
+const RETRY_DELAY: Duration = Duration::from_secs(10);
+/// Longest time to fetch in one pass, so that changed rules take effect.
+const MAX_FETCH_TIME: Duration = Duration::from_secs(30);
+/// Blobs fetched in parallel.
+const MAX_CONCURRENT_FETCHES: usize = 4;
+/// Time between checks whether clients still wait.
+const CLIENT_POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// Longest time to wait for clients, so that permanent load does not stop the prefetching.
+const MAX_CLIENT_WAIT: Duration = Duration::from_secs(10);
+
+pub struct Prefetch {
+    node: NodeId,
+    registry: Registry,
+    pins: PinnedBlobsCache,
+    last: Option<LastPass>,
+}
+
+/// Input of a scan. As long as it stays the same, so does the result.
+#[derive(Default, PartialEq)]
+struct PrefetchInput {
+    /// Number of the newest event.
+    event: u64,
+    /// Active rules for this node, each with whether it allows fetches now.
+    rules: Vec<(PrefetchRule, bool)>,
+}
+
+/// Result of the last scan of all images.
+struct LastPass {
+    /// Input of the scan.
+    input: PrefetchInput,
+    started: Instant,
+    duration: Duration,
+    /// Time at which failed fetches are repeated.
+    retry_at: Option<Instant>,
+}
+
+/// Blobs that this node should have.
+struct PendingCopies {
+    blobs: BTreeMap<Digest, BlobCopy>,
+    /// Blobs that may be fetched now.
+    allowed_now: Vec<BlobCopy>,
+}
+
+impl PeriodicTask for Prefetch {
+    const NAME: &'static str = "prefetch";
+    const RUNS_ON: RunsOn = RunsOn::EveryNode;
+    const STARTS_AT_ONCE: bool = true;
+
+    fn interval(&self) -> Duration {
+        POLL_INTERVAL
+    }
+
+    fn retry_delay(&self) -> Duration {
+        RETRY_DELAY
+    }
+
+    /// Cancel-safe: the received part of a blob stays.
+    async fn run_once(&mut self) -> TaskResult {
+        let input = self.input()?;
+        let is_due = self.last.as_ref().is_none_or(|last| {
+            let since = last.started.elapsed();
+            let is_retry = last.retry_at.is_some_and(|retry_at| retry_at <= Instant::now());
+            (last.input != input || is_retry || since >= MAX_SCAN_INTERVAL)
+                && since >= last.duration * IDLE_FACTOR
+        });
+        if !is_due {
+            return Ok(());
+        }
+        let started = Instant::now();
+        let pending = self.pending_copies(input.rules.clone()).await?;
+        let missing = self.missing_copies(&pending).await?;
+        let duration = started.elapsed();
+        let is_complete = self.fetch(pending, missing, started).await?;
+        let retry_at = (!is_complete).then(|| Instant::now() + RETRY_DELAY);
+        self.last = Some(LastPass { input, started, duration, retry_at });
+        Ok(())
+    }
+}
+
+impl Prefetch {
+    pub fn new(node: NodeId, registry: Registry, pins: PinnedBlobsCache) -> Self {
+        Self { node, registry, pins, last: None }
+    }
+
+    fn input(&self) -> Result<PrefetchInput, RegistryError> {
+        let reader = self.registry.metadata.read_local()?;
+        let Some(record) = state::node::node(&reader, self.node)? else {
+            return Ok(PrefetchInput::default());
+        };
+        let now_ms = now_ms();
+        let is_own = |rule: &PrefetchRule| {
+            rule.prefetch.is_active(now_ms) && applies_to(&rule.images, &rule.prefetch, self.node, &record)
+        };
+        let rules = rules(&reader)?.into_iter().filter(is_own).map(|rule| {
+            let may_fetch = rule.prefetch.may_fetch(now_ms);
+            (rule, may_fetch)
+        });
+        Ok(PrefetchInput { event: state::event::newest_number(&reader)?, rules: rules.collect() })
+    }
+
+    async fn pending_copies(&self, rules: Vec<(PrefetchRule, bool)>) -> Result<PendingCopies, RegistryError> {
+        let reader = self.registry.metadata.read_local()?;
+        let list = move || {
+            let (mut blobs, mut allowed_now) = (BTreeMap::new(), BTreeMap::new());
+            for (rule, may_fetch) in &rules {
+                let needed = blobs_of(&reader, &rule.images)?;
+                if *may_fetch {
+                    allowed_now.extend(needed.clone());
+                }
+                blobs.extend(needed);
+            }
+            Ok::<_, RegistryError>(PendingCopies { blobs, allowed_now: allowed_now.into_values().collect() })
+        };
+        tokio::task::spawn_blocking(list).await.map_err(|_| RegistryError::Unexpected)?
+    }
+
+    /// Returns the blobs that have no file on this node, with their sizes.
+    async fn missing_copies(&self, pending: &PendingCopies) -> Result<BTreeMap<Digest, u64>, RegistryError> {
+        let wanted: Vec<_> = pending.blobs.values().map(|copy| (copy.digest, copy.generation)).collect();
+        let existing = self.registry.blobs.existing_copies(&wanted).await?;
+        let absent =
+            pending.blobs.values().filter(|copy| !existing.contains(&(copy.digest, copy.generation)));
+        Ok(absent.map(|copy| (copy.digest, copy.size)).collect())
+    }
+
+    /// Fetches missing blobs. Returns false if some of them have to be tried again.
+    async fn fetch(
+        &self,
+        pending: PendingCopies,
+        mut missing: BTreeMap<Digest, u64>,
+        started: Instant,
+    ) -> Result<bool, RegistryError> {
+        let sum = |sizes: &mut dyn Iterator<Item = u64>| sizes.fold(0, u64::saturating_add);
+        let digests = Arc::new(pending.blobs.keys().copied().collect());
+        let bytes = sum(&mut pending.blobs.values().map(|copy| copy.size));
+        let mut pinned = PinnedBlobs { digests, bytes, missing_bytes: sum(&mut missing.values().copied()) };
+        self.pins.set(pinned.clone());
+        let mut remaining: Vec<&BlobCopy> =
+            pending.allowed_now.iter().filter(|copy| missing.contains_key(&copy.digest)).collect();
+        // Begins with another blob each time, because fetches that fail slowly could use up the whole time.
+        let first = usize::try_from(now_ms()).unwrap_or_default().checked_rem(remaining.len());
+        remaining.rotate_left(first.unwrap_or_default());
+        while !remaining.is_empty() && started.elapsed() < MAX_FETCH_TIME {
+            self.wait_for_clients().await;
+            let batch = self.take_fitting(&mut remaining).await?;
+            if batch.is_empty() {
+                tracing::warn!(blobs = remaining.len(), "not enough disk space to prefetch more blobs");
+                break;
+            }
+            let fetches = batch.iter().map(|copy| self.registry.copies.fetch(copy, Bytes::new()));
+            for (copy, result) in batch.iter().zip(join_all(fetches).await) {
+                match result {
+                    Ok(()) => {
+                        missing.remove(&copy.digest);
+                    }
+                    Err(error) => {
+                        tracing::warn!(digest = %copy.digest, reason = %error_chain(&error), "cannot prefetch a blob");
+                    }
+                }
+            }
+            pinned.missing_bytes = sum(&mut missing.values().copied());
+            self.pins.set(pinned.clone());
+        }
+        Ok(!pending.allowed_now.iter().any(|copy| missing.contains_key(&copy.digest)))
+    }
+
+    /// Takes the next few blobs that fit on the disk together and leave the headroom for pushes.
+    async fn take_fitting<'a>(
+        &self,
+        remaining: &mut Vec<&'a BlobCopy>,
+    ) -> Result<Vec<&'a BlobCopy>, RegistryError> {
+        let space = self.registry.blobs.volume_space().await?;
+        let (mut free, mut batch) = (space.free.saturating_sub(space.headroom()), Vec::new());
+        let mut index = 0;
+        while index < remaining.len() && batch.len() < MAX_CONCURRENT_FETCHES {
+            let copy = remaining[index];
+            // The part that was received before already has its space.
+            let missing_bytes = copy.size - held_bytes_here(&self.registry.blobs, copy).await;
+            if missing_bytes <= free {
+                free -= missing_bytes;
+                batch.push(remaining.remove(index));
+            } else {
+                index += 1;
+            }
+        }
+        Ok(batch)
+    }
+
+    /// Waits while clients of this node wait for bytes, up to a limit.
+    async fn wait_for_clients(&self) {
+        let started = Instant::now();
+        while self.registry.copies.fetches.has_readers() && started.elapsed() < MAX_CLIENT_WAIT {
+            tokio::time::sleep(CLIENT_POLL_INTERVAL).await;
+        }
+    }
+}

@@ -1,0 +1,136 @@
+//! Rules that make nodes fetch images before they are pulled, and the progress of the nodes. Only
+//! callers that may manage the cluster can change rules, because rules use its disks and connections.
+
+use std::collections::BTreeMap;
+
+use cluster_core::access::Action;
+use cluster_core::command::repository::{DocumentCondition, PutRegistryDocument};
+use cluster_core::plan::prefetch::applies_to;
+use cluster_core::record::{NodeRecord, RegistryDocument};
+use cluster_core::state;
+use proto::admin::prefetch::{NewPrefetch, NodeProgress, PrefetchInfo, PrefetchProgress, Prefetches};
+use proto::identity::NodeId;
+use proto::prefetch::{ImageSelector, MAX_RULES, Prefetch};
+use proto::settings::DocumentId;
+use serde::Deserialize;
+
+use crate::names::find_node;
+use crate::nodes::cluster_view::kind_document;
+use crate::{Control, Error, Result};
+use node_core::auth::actor::Actor;
+use node_core::registry::prefetch::{PrefetchRule, blobs_of, rules};
+use node_core::telemetry::log::now_ms;
+
+const KIND: RegistryDocument = RegistryDocument::Prefetch;
+const NOT_FOUND: Error = Error::NotFound("there is no rule for exactly these images");
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct PrefetchQuery {
+    pub registry: Option<String>,
+    pub images: String,
+}
+
+pub async fn list(control: &Control, actor: &Actor) -> Result<Prefetches> {
+    actor.require_on_cluster(Action::ReadMetrics)?;
+    let rules = rules(&control.metadata.read().await?)?;
+    let info = |rule: PrefetchRule| PrefetchInfo {
+        registry: rule.images.registry().to_string(),
+        images: rule.images.name(),
+        rule: rule.prefetch,
+        changed_ms: rule.changed_ms,
+    };
+    Ok(Prefetches { rules: rules.into_iter().map(info).collect() })
+}
+
+/// Creates or replaces a rule. With `is_trial`, only returns what the rule would fetch.
+pub async fn set(control: &Control, actor: &Actor, request: NewPrefetch) -> Result<PrefetchProgress> {
+    let mut request = request;
+    actor.require_on_cluster(Action::ManageCluster)?;
+    for node in &mut request.nodes.nodes {
+        *node = find_node(&control.metadata.read_local()?, node)?.to_string();
+    }
+    let images = parse_images(control, request.registry.as_deref(), &request.images)?;
+    let after = |seconds: u64| now_ms().saturating_add(seconds.saturating_mul(1000));
+    let prefetch = Prefetch {
+        nodes: request.nodes,
+        hours: request.hours,
+        deadline_ms: request.deadline_seconds.map(after),
+        until_ms: request.keep_seconds.map(after),
+    };
+    prefetch.check().map_err(Error::invalid)?;
+    if !request.is_trial {
+        store(control, &images, &prefetch).await?;
+    }
+    rule_progress(control, &images, &prefetch).await
+}
+
+/// The fetched copies become normal entries of the blob cache.
+pub async fn remove(control: &Control, actor: &Actor, query: PrefetchQuery) -> Result<Prefetches> {
+    actor.require_on_cluster(Action::ManageCluster)?;
+    let id = rule_id(&parse_images(control, query.registry.as_deref(), &query.images)?)?;
+    if !control.delete_document(control.default_registry(), KIND, id).await? {
+        return Err(NOT_FOUND);
+    }
+    list(control, actor).await
+}
+
+/// Asks all nodes to which the rule applies.
+pub async fn progress(control: &Control, actor: &Actor, query: PrefetchQuery) -> Result<PrefetchProgress> {
+    actor.require_on_cluster(Action::ReadMetrics)?;
+    let images = parse_images(control, query.registry.as_deref(), &query.images)?;
+    let rules = rules(&control.metadata.read().await?)?;
+    let rule = rules.into_iter().find(|rule| rule.images == images).ok_or(NOT_FOUND)?;
+    rule_progress(control, &images, &rule.prefetch).await
+}
+
+fn parse_images(control: &Control, registry: Option<&str>, text: &str) -> Result<ImageSelector> {
+    ImageSelector::new(control.registry_id(registry)?, text).map_err(Error::invalid)
+}
+
+fn rule_id(images: &ImageSelector) -> Result<DocumentId> {
+    images.to_string().parse().map_err(|_| Error::invalid("the names of the images are too long"))
+}
+
+async fn store(control: &Control, images: &ImageSelector, prefetch: &Prefetch) -> Result<()> {
+    let registry = control.default_registry().clone();
+    let rules = rules(&control.metadata.read().await?)?;
+    let previous = rules.iter().find(|rule| rule.images == *images);
+    if previous.is_none() && rules.len() >= MAX_RULES {
+        return Err(Error::Conflict(format!("there are {MAX_RULES} rules already, which is the maximum")));
+    }
+    let condition =
+        previous.map_or(DocumentCondition::Create, |rule| DocumentCondition::Replace(rule.changed_index));
+    let (text, jobs) = (serde_json::to_string(prefetch).map_err(Error::invalid)?, Vec::new());
+    let document = PutRegistryDocument { registry, kind: KIND, id: rule_id(images)?, text, condition, jobs };
+    control.put_document(document, "rule").await
+}
+
+async fn rule_progress(
+    control: &Control,
+    images: &ImageSelector,
+    prefetch: &Prefetch,
+) -> Result<PrefetchProgress> {
+    let (reader, selector) = (control.metadata.read().await?, images.clone());
+    let nodes: BTreeMap<NodeId, NodeRecord> = state::node::nodes(&reader)?
+        .into_iter()
+        .filter(|(node, record)| applies_to(images, prefetch, *node, record))
+        .collect();
+    let blobs = tokio::task::spawn_blocking(move || blobs_of(&reader, &selector)).await;
+    let blobs = blobs.map_err(|_| Error::Unavailable("the images could not be listed"))??;
+    let copies: Vec<_> = blobs.into_values().collect();
+    let held_bytes =
+        control.node.holdings.held_bytes(&nodes.keys().copied().collect::<Vec<_>>(), &copies).await;
+    let progress = |(node, record): (NodeId, NodeRecord)| NodeProgress {
+        id: node.to_string(),
+        kind: kind_document(record.kind),
+        region: record.region.to_string(),
+        zone: record.zone.to_string(),
+        held_bytes: held_bytes.get(&node).map(|held_bytes| held_bytes.iter().sum()),
+    };
+    Ok(PrefetchProgress {
+        blobs: copies.len() as u64,
+        bytes: copies.iter().map(|copy| copy.size).sum(),
+        nodes: nodes.into_iter().map(progress).collect(),
+    })
+}

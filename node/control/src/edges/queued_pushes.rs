@@ -1,0 +1,71 @@
+//! Lists the pushes that this edge accepted without contact to the cluster, and retries or drops
+//! them.
+
+use cluster_core::access::Action;
+use proto::admin::outbox::{Outbox, OutboxPush, RetryRequest};
+use proto::name::Reference;
+
+use crate::{Control, Error, Result};
+use node_core::auth::actor::Actor;
+use node_core::registry::outbox::{self, OutboxError};
+use node_core::telemetry::log::error_chain;
+
+const NO_PUSH: Error = Error::NotFound("there is no such push in the outbox");
+
+/// Lists all pushes, the oldest first.
+pub async fn list(control: &Control, actor: &Actor) -> Result<Outbox> {
+    actor.require_on_cluster(Action::ReadAudit)?;
+    let outbox = require_outbox(control)?;
+    Ok(Outbox {
+        limit_bytes: outbox.limit(),
+        bytes: outbox.stats().bytes,
+        problem: outbox.problem(),
+        pushes: outbox.pushes().iter().map(push_document).collect(),
+    })
+}
+
+/// Delivers a refused push again.
+pub async fn retry(control: &Control, actor: &Actor, id: u64, request: RetryRequest) -> Result<OutboxPush> {
+    actor.require_on_cluster(Action::ManageCluster)?;
+    let RetryRequest { force } = request;
+    let push = require_outbox(control)?.set_refused(id, None, force).await?.ok_or(NO_PUSH)?;
+    tracing::info!(%push, is_forced = force, "refused push of the outbox will be delivered again");
+    Ok(push_document(&push))
+}
+
+/// Drops a push, even if it was not delivered.
+pub async fn remove(control: &Control, actor: &Actor, id: u64) -> Result<OutboxPush> {
+    actor.require_on_cluster(Action::ManageCluster)?;
+    let push = require_outbox(control)?.remove(id).await?.ok_or(NO_PUSH)?;
+    tracing::info!(%push, "push of the outbox dropped");
+    Ok(push_document(&push))
+}
+
+fn require_outbox(control: &Control) -> Result<&outbox::Outbox> {
+    let none =
+        || Error::conflict("this node has no outbox: send the request to an edge that runs with --outbox");
+    control.registry.outbox.as_ref().ok_or_else(none)
+}
+
+fn push_document(push: &outbox::QueuedPush) -> OutboxPush {
+    OutboxPush {
+        id: push.number,
+        repository: push.repository.to_string(),
+        tag: match &push.reference {
+            Reference::Tag(tag) => Some(tag.to_string()),
+            Reference::Digest(_) => None,
+        },
+        digest: push.digest.to_string(),
+        base: push.base.map(|base| base.to_string()),
+        pushed_by: push.by.clone(),
+        pushed_ms: push.pushed_ms,
+        refused: push.refused.as_ref().map(|refused| refused.reason.clone()),
+    }
+}
+
+impl From<OutboxError> for Error {
+    fn from(error: OutboxError) -> Self {
+        tracing::warn!(reason = %error_chain(&error), "cannot change the outbox");
+        Self::Unavailable("the outbox cannot be changed now: see the log of the node")
+    }
+}

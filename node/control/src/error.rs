@@ -1,0 +1,192 @@
+//! Reasons why an operation fails. Each API has one table that turns them into its responses.
+
+use std::fmt::Display;
+
+use cluster::{ProposeError, ReadError, StorageError};
+use cluster_core::command::{Limit, PrincipalRefusal, ResourceKind};
+use cluster_core::state::StateError;
+use node_core::adapters::secrets::SecretsError;
+use node_core::auth::actor::{AccessError, MissingPermission};
+use node_core::auth::keyring::KeyringError;
+use node_core::registry::RegistryError;
+use node_core::registry::credential::CredentialError;
+use node_core::telemetry::log::error_chain;
+
+pub type Result<T, E = Error> = std::result::Result<T, E>;
+
+/// The message of each says what was wrong and what to do.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error("user or password is wrong or missing")]
+    LoginNeeded,
+    /// The login is right, but not accepted here.
+    #[error("{0}")]
+    LoginRefused(String),
+    #[error(transparent)]
+    Denied(Box<MissingPermission>),
+    #[error("too many wrong passwords: wait")]
+    Throttled,
+    #[error("{0}")]
+    NotFound(&'static str),
+    /// The input is wrong, whatever the state is.
+    #[error("{0}")]
+    Invalid(String),
+    /// The state does not allow the operation now.
+    #[error("{0}")]
+    Conflict(String),
+    /// The same operation may succeed later.
+    #[error("{0}")]
+    Unavailable(&'static str),
+}
+
+/// Error for a response of the state machine that does not fit the proposed command.
+pub(crate) const UNEXPECTED_RESPONSE: Error = Error::Unavailable("unexpected response of the state machine");
+
+impl Error {
+    pub fn invalid(error: impl Display) -> Self {
+        Self::Invalid(error.to_string())
+    }
+
+    pub fn conflict(obstacle: impl Display) -> Self {
+        Self::Conflict(obstacle.to_string())
+    }
+
+    pub(crate) fn at_edge() -> Self {
+        Self::conflict("this node is an edge: send the request to a full node")
+    }
+}
+
+impl From<AccessError> for Error {
+    fn from(error: AccessError) -> Self {
+        match error {
+            AccessError::LoginNeeded => Self::LoginNeeded,
+            AccessError::Denied(missing) => Self::Denied(missing),
+            AccessError::Read(error) => error.into(),
+            AccessError::UnknownAction(error) => Self::invalid(error),
+        }
+    }
+}
+
+impl From<RegistryError> for Error {
+    fn from(error: RegistryError) -> Self {
+        match error {
+            RegistryError::NotCreated | RegistryError::OverQuota(_) => Self::Conflict(error.to_string()),
+            RegistryError::Read(error) => error.into(),
+            error => {
+                tracing::warn!(reason = %error_chain(&error), "admin request failed");
+                Self::Unavailable("the change may not have been committed: is a majority of the voters up?")
+            }
+        }
+    }
+}
+
+impl From<PrincipalRefusal> for Error {
+    fn from(refusal: PrincipalRefusal) -> Self {
+        match refusal {
+            PrincipalRefusal::NotFound(kind) => Self::NotFound(not_found_message(kind)),
+            PrincipalRefusal::Exists(kind) => {
+                let kind = kind_name(kind);
+                Self::Conflict(format!(
+                    "this {kind} exists already: choose another name, or change that {kind}"
+                ))
+            }
+            PrincipalRefusal::InUse(ResourceKind::User) => {
+                Self::conflict("the group still has users: remove them first with `shoal user leave`")
+            }
+            PrincipalRefusal::InUse(kind) => Self::Conflict(format!(
+                "there is still this: {}. Remove it first, or use --force to delete everything",
+                kind_name(kind)
+            )),
+            PrincipalRefusal::LimitExceeded(limit) => Self::Conflict(limit_message(limit)),
+            PrincipalRefusal::Changed => {
+                Self::conflict("another request has changed it meanwhile: try again")
+            }
+        }
+    }
+}
+
+fn kind_name(kind: ResourceKind) -> &'static str {
+    match kind {
+        ResourceKind::Account => "account",
+        ResourceKind::User => "user",
+        ResourceKind::Group => "group",
+        ResourceKind::Role => "role",
+        ResourceKind::Policy => "policy",
+        ResourceKind::AccessKey => "access key",
+        ResourceKind::RobotToken => "robot token",
+        ResourceKind::Password => "password",
+    }
+}
+
+fn not_found_message(kind: ResourceKind) -> &'static str {
+    match kind {
+        ResourceKind::Account => "there is no such account",
+        ResourceKind::User => "there is no such user",
+        ResourceKind::Group => "there is no such group",
+        ResourceKind::Role => "there is no such role",
+        ResourceKind::Policy => "there is no such policy",
+        ResourceKind::AccessKey => "there is no such access key",
+        ResourceKind::RobotToken => "there is no such robot token",
+        ResourceKind::Password => "there is no password",
+    }
+}
+
+fn limit_message(limit: Limit) -> String {
+    let what = match limit {
+        Limit::Text => "bytes of one text",
+        Limit::Users => "users of an account",
+        Limit::Groups => "groups of an account",
+        Limit::Roles => "roles of an account",
+        Limit::GroupsOfUser => "groups of a user",
+        Limit::Policies => "policies of one principal",
+        Limit::PolicyBytes => "bytes of the policies of one principal",
+        Limit::TrustPolicyBytes => "bytes of a trust policy",
+        Limit::SessionSeconds => "seconds of a session (at least 900)",
+        Limit::AccessKeys => "access keys of one principal (delete one first)",
+        Limit::RobotTokens => "robot tokens of an account",
+        Limit::RobotTokensOfOwner => "robot tokens of one principal",
+        Limit::TokenPolicyBytes => "bytes of a robot token's policy",
+        Limit::RevokedTokens => "revoked authorization tokens",
+    };
+    format!("{what}: at most {}", limit.max_value())
+}
+
+impl From<CredentialError> for Error {
+    fn from(error: CredentialError) -> Self {
+        tracing::warn!(reason = %error_chain(&error), "secret not encrypted");
+        Self::Unavailable("the secret cannot be encrypted now: is a majority of the voters up?")
+    }
+}
+
+impl From<ReadError> for Error {
+    fn from(error: ReadError) -> Self {
+        tracing::warn!(reason = %error_chain(&error), "admin request failed");
+        Self::Unavailable("the metadata cannot be read just now: is a majority of the voters up?")
+    }
+}
+
+impl From<ProposeError> for Error {
+    fn from(error: ProposeError) -> Self {
+        tracing::warn!(reason = %error_chain(&error), "admin request failed");
+        Self::Unavailable("the change may not have been committed: is a majority of the voters up?")
+    }
+}
+
+impl From<SecretsError> for Error {
+    fn from(error: SecretsError) -> Self {
+        tracing::warn!(reason = %error_chain(&error), "admin request failed");
+        match error {
+            SecretsError::Edge => Self::at_edge(),
+            SecretsError::Keyring(KeyringError::TooManyKeys) => {
+                Self::conflict("the node has reached its maximum number of encryption keys")
+            }
+            _ => Self::Unavailable("secrets cannot be encrypted just now: is a majority of the voters up?"),
+        }
+    }
+}
+
+impl From<StateError<StorageError>> for Error {
+    fn from(error: StateError<StorageError>) -> Self {
+        ReadError::from(error).into()
+    }
+}

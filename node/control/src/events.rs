@@ -1,0 +1,184 @@
+//! Changes in order: as pages, by long polling, or as a stream.
+
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use cluster_core::access::Action;
+use cluster_core::key::RepositoryId;
+use cluster_core::record::{Change, EventRecord};
+use cluster_core::state::{Page, event};
+use futures::{Stream, stream};
+use proto::admin::event::Events;
+use proto::identity::RegistryId;
+use proto::name::Tag;
+use serde::Deserialize;
+use tokio::time::Instant;
+
+use crate::names::page_size;
+use crate::{Control, Error, Result};
+use node_core::auth::actor::Actor;
+use node_core::registry::event_payload::{EventDetail, to_event_info};
+use proto::ecr::OperationName as Ecr;
+
+const PAGE_SIZE: usize = 1000;
+/// Longest time that a request waits for the next event.
+const MAX_WAIT: Duration = Duration::from_secs(20);
+/// Maximum duration of a stream. The client reconnects and continues where it ended.
+const MAX_STREAM_DURATION: Duration = Duration::from_secs(300);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct EventsQuery {
+    /// Returns events after this number. 0: all that are kept.
+    #[serde(default)]
+    pub after: u64,
+    /// Seconds to wait if there is no event.
+    #[serde(default)]
+    pub wait: u64,
+    /// Registry as `account/region`. By default, the default registry.
+    pub registry: Option<String>,
+    pub repository: Option<String>,
+    pub tag: Option<String>,
+    /// Returns this many of the newest events instead, the newest first.
+    pub last: Option<usize>,
+    /// Only with `last`: returns events before this number.
+    pub before: Option<u64>,
+}
+
+struct EventFilter {
+    repository: Option<RepositoryId>,
+    tag: Option<Tag>,
+    detail: EventDetail,
+}
+
+impl EventFilter {
+    fn matches(&self, event: &EventRecord) -> bool {
+        let is_of_tag =
+            |expected: &Tag| matches!(&event.change, Change::TagMoved { tag, .. } if tag == expected);
+        self.repository.as_ref().is_none_or(|expected| *expected == event.repository)
+            && self.tag.as_ref().is_none_or(is_of_tag)
+    }
+}
+
+impl EventFilter {
+    /// All events are for callers that may read the audit log. Events of one repository are for callers that may
+    /// describe its images.
+    fn authorized(control: &Control, actor: &Actor, query: &EventsQuery) -> Result<Self> {
+        let name = query.repository.as_deref();
+        let repository = name.map(|name| control.repository(query.registry.as_deref(), name)).transpose()?;
+        let detail = match &repository {
+            Some(repository) => {
+                actor.require(Ecr::DescribeImages, repository)?;
+                visible_detail(actor, repository)?
+            }
+            None => {
+                actor.require_on_cluster(Action::ReadAudit)?;
+                EventDetail::Source
+            }
+        };
+        let tag = query.tag.as_deref().map(str::parse).transpose().map_err(Error::invalid)?;
+        Ok(Self { repository, tag, detail })
+    }
+}
+
+/// Returns a page of events.
+pub async fn list(control: &Control, actor: &Actor, query: EventsQuery) -> Result<Events> {
+    let filter = EventFilter::authorized(control, actor, &query)?;
+    if query.last.is_some() {
+        if filter.repository.is_some() {
+            return Err(Error::invalid("last: use /api/v1/images/history for the changes of a repository"));
+        }
+        return newest_events(control, query.before, page_size(query.last)?);
+    }
+    let until = Instant::now() + Duration::from_secs(query.wait).min(MAX_WAIT);
+    next_events(control, &filter, query.after, until).await
+}
+
+/// Returns what a caller that may describe the repository's images may see of its events. Callers from other accounts
+/// must not see who made a change.
+pub(crate) fn visible_detail(actor: &Actor, repository: &RepositoryId) -> Result<EventDetail> {
+    if !actor.is_of_account(repository) {
+        return Ok(EventDetail::Change);
+    }
+    Ok(if actor.may_on_cluster(Action::ReadAudit)? { EventDetail::Source } else { EventDetail::Actor })
+}
+
+/// Returns the last changes in a registry before number `before`, the newest first.
+pub fn newest(
+    control: &Control,
+    actor: &Actor,
+    registry: &RegistryId,
+    before: Option<u64>,
+    limit: usize,
+) -> Result<Events> {
+    actor.require_on_cluster(Action::ReadAudit)?;
+    let page = event::newest_events_of_registry(&control.metadata.read_local()?, registry, before, limit)?;
+    Ok(newest_first(page))
+}
+
+/// Returns the last events before number `before`.
+fn newest_events(control: &Control, before: Option<u64>, limit: usize) -> Result<Events> {
+    let reader = control.metadata.read_local()?;
+    Ok(newest_first(tokio::task::block_in_place(|| event::newest_events(&reader, before, limit))?))
+}
+
+fn newest_first(page: Page<(u64, EventRecord)>) -> Events {
+    let next = page.items.last().map(|(number, _)| *number).filter(|_| page.more);
+    let events =
+        page.items.into_iter().map(|(number, event)| to_event_info(number, event, EventDetail::Source));
+    Events { events: events.collect(), next: next.unwrap_or(0), missed: false }
+}
+
+/// Returns the next events as soon as there are any, or none at the time `until`.
+async fn next_events(control: &Control, filter: &EventFilter, after: u64, until: Instant) -> Result<Events> {
+    let mut position = after;
+    loop {
+        // All nodes have all events in the same order. Events that this node still lacks follow later.
+        let reader = control.metadata.read_local()?;
+        let last = event::newest_number(&reader)?;
+        // The client has missed events if the cluster was restored from a backup, or if its next event was deleted.
+        let missed = after > last || after > 0 && event::oldest_number(&reader)? > after + 1;
+        if after > last {
+            return Ok(Events { events: Vec::new(), next: last, missed });
+        }
+        if last > position {
+            let read_page = || event::events(&reader, position, PAGE_SIZE, |event| filter.matches(event));
+            let page = tokio::task::block_in_place(read_page)?;
+            let next = match page.items.last() {
+                Some((number, _)) if page.more => *number,
+                _ => last,
+            };
+            if !page.items.is_empty() {
+                let events = page
+                    .items
+                    .into_iter()
+                    .map(|(id, event)| to_event_info(id, event, filter.detail))
+                    .collect();
+                return Ok(Events { events, next, missed });
+            }
+            position = next;
+        }
+        drop(reader);
+        if Instant::now() >= until || control.node.stopping.load(Relaxed) {
+            return Ok(Events { events: Vec::new(), next: position, missed });
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Returns pages of events as they happen. Ends when the node shuts down, or the caller's permission has to be checked
+/// again.
+pub fn follow(
+    control: &Control,
+    actor: &Actor,
+    query: &EventsQuery,
+) -> Result<impl Stream<Item = Events> + Send + use<>> {
+    let filter = EventFilter::authorized(control, actor, query)?;
+    let until = Instant::now() + MAX_STREAM_DURATION;
+    Ok(stream::unfold((control.clone(), filter, query.after), move |(control, filter, after)| async move {
+        let page = next_events(&control, &filter, after, Instant::now() + MAX_WAIT).await.ok()?;
+        let (is_over, next) = (control.node.stopping.load(Relaxed) || Instant::now() >= until, page.next);
+        (!is_over).then_some((page, (control, filter, next)))
+    }))
+}

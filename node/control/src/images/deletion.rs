@@ -1,0 +1,151 @@
+//! Deletes a tag or an image. Reports the space that this frees, and when.
+
+use cluster::StateReader;
+use cluster_core::access::Action;
+use cluster_core::command::Author;
+use cluster_core::key::RepositoryId;
+use cluster_core::{format_level, state};
+use proto::admin::images::{ImageDeletion as Report, ImageDeletionQuery};
+use proto::admin::repositories::FreedSpace as FreedSpaceReport;
+use proto::digest::Digest;
+use proto::name::Reference;
+use proto::settings::Quota;
+
+use crate::names::{NO_IMAGE, parse_image_reference, tag_names};
+use crate::{Control, Error, Result};
+use node_core::auth::actor::Actor;
+use node_core::registry::freed_space::{FreedSpace, Scope};
+use node_core::registry::image_deletion::{DeletionRefusal, ImageDeletion};
+use proto::ecr::OperationName as Ecr;
+
+const HOUR_MS: u64 = 60 * 60 * 1000;
+/// Maximum attempts. A deletion starts again if the image is pushed, pulled or tagged meanwhile.
+const MAX_ATTEMPTS: usize = 5;
+
+pub async fn delete(control: &Control, actor: &Actor, query: ImageDeletionQuery) -> Result<Report> {
+    let (name, reference) = parse_image_reference(&query.image)?;
+    let repository = control.repository(query.registry.as_deref(), name)?;
+    let current = query.current.as_deref().map(str::parse::<Digest>).transpose().map_err(Error::invalid)?;
+    let action = Ecr::BatchDeleteImage;
+    actor.require(action, &repository)?;
+    let scope = if actor.may_on_cluster(Action::ReadMetrics)? { Scope::Cluster } else { Scope::Repository };
+    let author = actor.author();
+    for _ in 0..MAX_ATTEMPTS {
+        let reader = control.metadata.read().await?;
+        if query.permanent && state::node::level(&reader)? < format_level::EARLY_COLLECTION {
+            return Err(Error::conflict(
+                "images can be deleted without the trash once all nodes run this release",
+            ));
+        }
+        let planned = tokio::task::block_in_place(|| ImageDeletion::plan(&reader, &repository, &reference))?;
+        let planned = match (planned, &reference) {
+            (Err(DeletionRefusal::NotFound), Reference::Digest(digest)) if query.permanent => {
+                drop(reader);
+                let tags = control.registry.tags_in_trash(&repository, digest).await?;
+                actor.require_each_tag(action, &repository, &tags)?;
+                return empty_trash(control, &repository, *digest, scope, &query).await;
+            }
+            (planned, _) => planned.map_err(deletion_error)?,
+        };
+        actor.require_each_tag(action, &repository, &planned.all_tags())?;
+        if current.is_some_and(|current| current != planned.digest) {
+            let now = planned.digest;
+            return Err(Error::Conflict(format!("the tag names {now} now: nothing was deleted")));
+        }
+        // Computed before the deletion, because the manifests list the needed blobs.
+        let freed = FreedSpace::of_images(&reader, &repository, planned.manifests(), scope)?;
+        if query.dry_run {
+            return Ok(report(&reader, &repository, &planned, freed, query.permanent)?);
+        }
+        drop(reader);
+        control.refuse_on_edge()?;
+        let deleted = delete_planned(control, &repository, planned, query.permanent, &author).await?;
+        if let Some(deleted) = deleted {
+            let reader = control.metadata.read().await?;
+            return Ok(report(&reader, &repository, &deleted, freed, query.permanent)?);
+        }
+    }
+    Err(Error::conflict("the image was changed or pulled too often meanwhile: try again"))
+}
+
+/// Executes a plan to its end, even if the client has gone: half of a deletion would leave images without tags.
+pub(super) async fn delete_planned(
+    control: &Control,
+    repository: &RepositoryId,
+    planned: ImageDeletion,
+    is_permanent: bool,
+    by: &Author,
+) -> Result<Option<ImageDeletion>> {
+    let (registry, repository, by) = (control.registry.clone(), repository.clone(), by.clone());
+    let deletion = async move { registry.delete_planned(&repository, planned, is_permanent, &by).await };
+    let deleted = control.node.tasks.spawn(deletion).await;
+    Ok(deleted.map_err(|_| Error::Unavailable("the deletion was interrupted: try again"))??)
+}
+
+fn report(
+    reader: &StateReader,
+    repository: &RepositoryId,
+    deletion: &ImageDeletion,
+    freed: FreedSpace,
+    is_permanent: bool,
+) -> Result<Report> {
+    let now_ms = state::log_time(reader)?;
+    let hours = state::quota::limit(reader, &repository.registry, Quota::TrashHours)?;
+    let in_trash = deletion.remaining_tags.is_empty() && !is_permanent && hours > 0;
+    let restorable_until_ms = in_trash.then(|| now_ms.saturating_add(hours.saturating_mul(HOUR_MS)));
+    let unused_from_ms = restorable_until_ms.unwrap_or(now_ms);
+    Ok(Report {
+        repository: repository.name.to_string(),
+        digest: deletion.digest.to_string(),
+        removed_tags: tag_names(&deletion.removed_tags),
+        remaining_tags: tag_names(&deletion.remaining_tags),
+        deleted: deletion.manifests().map(|digest| digest.to_string()).collect(),
+        restorable_until_ms,
+        freed: FreedSpaceReport { bytes: freed.bytes, by_ms: freed.freed_by_ms(reader, unused_from_ms)? },
+    })
+}
+
+/// Permanently deletes an image that is already in the trash.
+async fn empty_trash(
+    control: &Control,
+    repository: &RepositoryId,
+    digest: Digest,
+    scope: Scope,
+    query: &ImageDeletionQuery,
+) -> Result<Report> {
+    let (deleted, freed) =
+        control.registry.plan_emptying_trash(repository, &digest, scope).await?.map_err(deletion_error)?;
+    if !query.dry_run {
+        control.refuse_on_edge()?;
+        for image in &deleted {
+            control.registry.drop_trashed(repository, image).await?;
+        }
+    }
+    let reader = control.metadata.read().await?;
+    let by_ms = freed.freed_by_ms(&reader, state::log_time(&reader)?)?;
+    Ok(Report {
+        repository: repository.name.to_string(),
+        digest: digest.to_string(),
+        removed_tags: Vec::new(),
+        remaining_tags: Vec::new(),
+        deleted: deleted.iter().map(ToString::to_string).collect(),
+        restorable_until_ms: None,
+        freed: FreedSpaceReport { bytes: freed.bytes, by_ms },
+    })
+}
+
+fn deletion_error(refusal: DeletionRefusal) -> Error {
+    match refusal {
+        DeletionRefusal::NotFound => NO_IMAGE,
+        DeletionRefusal::Protected => {
+            Error::conflict("the image is protected from deletion: end the protection first")
+        }
+        DeletionRefusal::NeededByIndex { index, tags } => {
+            let name = match &tags[..] {
+                [] => index.to_string(),
+                tags => format!("{index} ({})", tag_names(tags).join(", ")),
+            };
+            Error::Conflict(format!("the image is part of the index {name}: delete the index instead"))
+        }
+    }
+}

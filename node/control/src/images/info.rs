@@ -1,0 +1,143 @@
+//! Data about one image, for lists and details.
+
+use std::collections::BTreeMap;
+
+use cluster::StateReader;
+use cluster_core::key::RepositoryId;
+use cluster_core::record::{EndedScan, ScanState, StorageClass};
+use cluster_core::state::image::Image;
+use cluster_core::state::{self, StateResult};
+use proto::admin::images::ImageInfo;
+use proto::digest::Digest;
+use proto::finding::Severity;
+use proto::name::Tag;
+use proto::platform::Platform;
+
+use crate::names::tag_names;
+use node_core::registry::configuration::CONFIGURATION_TYPES;
+use node_core::registry::scan::{PlatformImage, counts_by_severity, named_images};
+
+/// Maximum number of platforms that are shown for an index.
+const MAX_PLATFORMS: usize = 100;
+/// Maximum size of an index whose platforms are read for a list. Indexes of usual builders have some KiB.
+const MAX_INDEX_BYTES: u64 = 256 << 10;
+
+/// Reads the images of one repository for one caller.
+pub(super) struct ImageReader<'a> {
+    pub(super) reader: &'a StateReader,
+    pub(super) repository: &'a RepositoryId,
+    /// Whether to show who pushed an image. Callers from other accounts do not see this.
+    pub(super) shows_authors: bool,
+}
+
+impl ImageReader<'_> {
+    pub(super) fn info(
+        &self,
+        digest: &Digest,
+        image: &Image,
+        tags: &[Tag],
+    ) -> StateResult<ImageInfo, StateReader> {
+        let (manifest, state) = (&image.manifest, &image.state);
+        let origin = manifest.origin.as_ref();
+        let mut platforms = Vec::new();
+        let mut scans = Vec::new();
+        if manifest.children.is_empty() {
+            platforms.extend(origin.and_then(|origin| origin.platform.as_ref()).map(ToString::to_string));
+            scans.push(self.scan(digest)?);
+        } else {
+            for PlatformImage { platform, digest } in self.images_of_index(digest, manifest.size)? {
+                if !platform.is_empty() && !platforms.contains(&platform) {
+                    platforms.push(platform);
+                }
+                scans.extend(self.scan_of_child(&digest)?);
+            }
+            if manifest.size > MAX_INDEX_BYTES {
+                for child in manifest.children.iter().take(MAX_PLATFORMS) {
+                    scans.extend(self.scan_of_child(child)?);
+                }
+            }
+        }
+        Ok(ImageInfo {
+            digest: digest.to_string(),
+            tags: tag_names(tags),
+            media_type: manifest.media_type.clone(),
+            artifact_type: manifest
+                .artifact_type
+                .clone()
+                .filter(|kind| !CONFIGURATION_TYPES.contains(&kind.as_str())),
+            platforms,
+            size_bytes: state::image::size(self.reader, self.repository, manifest)?,
+            pushed_ms: manifest.pushed_ms,
+            pushed_by: origin.filter(|_| self.shows_authors).map(|origin| origin.pushed_by.clone()),
+            last_pulled_ms: state.last_pull_ms,
+            findings: worst_findings(&scans),
+            partly_scanned: is_partly_scanned(&scans),
+            archived: state.class == StorageClass::Archived,
+            protected_until_ms: state.protected_until_ms,
+        })
+    }
+
+    /// Returns the images of an index with their platforms. A platform that cannot be parsed is replaced by an empty
+    /// text.
+    pub(super) fn images_of_index(
+        &self,
+        digest: &Digest,
+        size: u64,
+    ) -> StateResult<Vec<PlatformImage>, StateReader> {
+        if size > MAX_INDEX_BYTES {
+            return Ok(Vec::new());
+        }
+        let content = state::manifest::manifest_content(self.reader, self.repository, digest)?;
+        let mut images =
+            content.and_then(|content| named_images(&content, MAX_PLATFORMS)).unwrap_or_default();
+        for image in &mut images {
+            if image.platform.parse::<Platform>().is_err() {
+                image.platform.clear();
+            }
+        }
+        Ok(images)
+    }
+
+    /// Like [`Self::scan`], for an entry of an index. `None`: scans leave it out, because it is an index too, or is not
+    /// stored, like the platforms of a cached image that nobody has pulled.
+    fn scan_of_child(&self, digest: &Digest) -> StateResult<Option<Option<EndedScan>>, StateReader> {
+        let record = state::manifest::manifest(self.reader, self.repository, digest)?;
+        record.filter(|record| record.children.is_empty()).map(|_| self.scan(digest)).transpose()
+    }
+
+    /// Returns the last scan of an image. `None` also if the scan ran without advisory data, so its findings are
+    /// unknown.
+    fn scan(&self, digest: &Digest) -> StateResult<Option<EndedScan>, StateReader> {
+        let scan = state::image::scan(self.reader, self.repository, digest)?;
+        Ok(scan.and_then(|scan| scan.ended).filter(|ended| ended.advisories_digest.is_some()))
+    }
+}
+
+/// Returns the findings of the most vulnerable image. `None`: no image was scanned.
+fn worst_findings(scans: &[Option<EndedScan>]) -> Option<BTreeMap<Severity, u32>> {
+    let by_severity = |scan: &&EndedScan| scan.counts.iter().rev().copied().collect::<Vec<_>>();
+    let worst = scans.iter().flatten().max_by_key(by_severity)?;
+    Some(counts_by_severity(&worst.counts).collect())
+}
+
+/// Whether something was scanned, but not everything.
+fn is_partly_scanned(scans: &[Option<EndedScan>]) -> bool {
+    // A complete scan has a reason only if it has gaps.
+    let is_whole = |scan: &EndedScan| scan.state == ScanState::Complete && scan.reason.is_empty();
+    scans.iter().any(Option::is_some) && !scans.iter().all(|scan| scan.as_ref().is_some_and(is_whole))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_image_is_partly_scanned_if_a_scan_has_gaps_or_a_platform_has_none() {
+        let scan = |state, reason: &str| Some(EndedScan::without_findings(state, reason.to_owned()));
+        let whole = || scan(ScanState::Complete, "");
+        assert!(!is_partly_scanned(&[None]) && !is_partly_scanned(&[whole(), whole()]));
+        for other in [None, scan(ScanState::Complete, "1 file was not read"), scan(ScanState::Limited, "")] {
+            assert!(is_partly_scanned(&[whole(), other]));
+        }
+    }
+}

@@ -1,0 +1,248 @@
+//! Copies images between repositories, and protects images and repositories
+//! from deletion. Copying needs the permissions to pull and to push, protection needs the permission to delete.
+
+pub mod deletion;
+pub mod details;
+pub mod history;
+mod info;
+pub mod list;
+pub mod trash;
+
+use cluster_core::command::image::{ImageCommand, ImageIdentifier};
+use cluster_core::command::{Command, ImageRefusal, Response};
+use cluster_core::key::RepositoryId;
+use cluster_core::state;
+use proto::admin::image::{ImageCopied, ImageCopyRequest, Protection, ProtectionRequest};
+use proto::digest::Digest;
+use proto::name::{Reference, Tag};
+use proto::settings::Scenario;
+
+use crate::error::UNEXPECTED_RESPONSE;
+use crate::names::{NO_IMAGE, NO_REPOSITORY, parse_image_name, parse_image_reference};
+use crate::{Control, Error, Result};
+use node_core::auth::actor::{AccessError, Actor, PolicyAction};
+use node_core::registry::copy::{ImageCopy, ImageCopyError, ImmutableTags};
+use node_core::registry::image_deletion::{DeletionRefusal, ImageDeletion};
+use node_core::registry::upstream::advice;
+use node_core::telemetry::log::error_chain;
+use proto::ecr::OperationName as Ecr;
+
+const DAY_MS: u64 = 24 * 60 * 60 * 1000;
+/// Maximum number of days for which an image can be protected. Without a number, the protection has no end.
+const MAX_DAYS: u32 = 36_500;
+/// Maximum attempts to delete the source of a move. An attempt fails if the image is pushed, pulled or tagged
+/// meanwhile.
+const MAX_ATTEMPTS: usize = 5;
+
+pub async fn copy(control: &Control, actor: &Actor, request: ImageCopyRequest) -> Result<ImageCopied> {
+    let (name, reference) = parse_image_reference(&request.from)?;
+    let from = control.repository(request.registry.as_deref(), name)?;
+    let (name, requested) = parse_image_name(&request.to)?;
+    let to = control.repository(request.to_registry.as_deref(), name)?;
+    let tag = target_tag(requested, &reference)?;
+    let source_tags = match &reference {
+        Reference::Tag(tag) => std::slice::from_ref(tag),
+        Reference::Digest(_) => &[],
+    };
+    let removes = request.removes.then_some(Ecr::BatchDeleteImage);
+    for action in [Ecr::BatchGetImage, Ecr::GetDownloadUrlForLayer].into_iter().chain(removes) {
+        actor.require(action, &from)?;
+        actor.require_each_tag(action, &from, source_tags)?;
+    }
+    actor.require(Ecr::PutImage, &to)?;
+    let tags: Vec<Tag> = tag.into_iter().collect();
+    control.refuse_on_edge()?;
+    let Some(found) = control.registry.find_manifest(&from, &reference).await? else {
+        if !request.removes {
+            return Err(NO_IMAGE);
+        }
+        let moved = moved_image(control, (&from, &reference), (&to, tags.first())).await?;
+        return moved.map(|digest| copied(&to, tags.first(), digest)).ok_or(NO_IMAGE);
+    };
+    // Within a repository, a copy only adds a tag.
+    if from != to {
+        fetch_from_upstream(control, actor, &from, found.digest).await?;
+    }
+    // A copy reads the image like a pull, so the gate applies.
+    let decision = control.registry.check_image(&from, &found.digest).await?;
+    if let Some(denial) = decision.filter(|decision| !decision.is_allowed()) {
+        return Err(Error::conflict(denial));
+    }
+    let manifests = control.registry.image_manifests(&from, &found.digest).await?;
+    let mut manifests = manifests.map_err(Error::invalid)?;
+    manifests.last_mut().ok_or(NO_IMAGE)?.tags = tags.clone();
+    if from != to {
+        refuse_incomplete(&control.registry.missing_entries(&from, &manifests)?)?;
+    }
+    let all_tags: Vec<Tag> = manifests.iter().flat_map(|manifest| manifest.tags.clone()).collect();
+    actor.require_each_tag(Ecr::PutImage, &to, &all_tags)?;
+    let copy = ImageCopy {
+        from: &from,
+        manifests,
+        to: &to,
+        scenario: Scenario::CreateOnPush,
+        immutable_tags: ImmutableTags::RefuseImage,
+        by: actor.author(),
+    };
+    match control.registry.copy_image(copy).await? {
+        Ok(()) => {}
+        Err(ImageCopyError::NotFound) => return Err(NO_IMAGE),
+        Err(refusal) => return Err(Error::Conflict(error_chain(&refusal))),
+    }
+    // Within a repository, the source stays if it is a digest or the target's tag: deleting it would delete the copy.
+    let is_same_image = match &reference {
+        Reference::Tag(tag) => tags.first() == Some(tag),
+        Reference::Digest(_) => true,
+    };
+    if request.removes && !(from == to && is_same_image) {
+        remove_source(control, actor, (&from, &reference), found.digest).await?;
+    }
+    Ok(copied(&to, tags.first(), found.digest))
+}
+
+/// Fetches the parts of a cached image that no client has pulled yet. If upstream is unreachable, or the caller may not
+/// fetch from it, the copy goes on with the cached parts.
+async fn fetch_from_upstream(
+    control: &Control,
+    actor: &Actor,
+    repository: &RepositoryId,
+    image: Digest,
+) -> Result<()> {
+    let registry = &control.registry;
+    let Some(upstream) = registry.upstream_of(repository)? else { return Ok(()) };
+    if registry.is_pushed_here(repository, &image)? {
+        return Ok(());
+    }
+    match actor.require(PolicyAction::ImportUpstreamImage, repository) {
+        Err(AccessError::Denied(_)) => return Ok(()),
+        authorized => authorized?,
+    };
+    let fetched = registry.upstreams.fetch_whole_image(registry, repository, &upstream, image).await;
+    fetched.map_err(|error| Error::Conflict(advice(&error, upstream.credential.is_some())))
+}
+
+fn refuse_incomplete(missing: &[Digest]) -> Result<()> {
+    let Some(first) = missing.first() else { return Ok(()) };
+    Err(Error::Conflict(format!(
+        "the source lacks {} of the entries of the index, such as {first}: push or pull them there first, or copy one \
+         platform by its digest",
+        missing.len()
+    )))
+}
+
+fn copied(to: &RepositoryId, tag: Option<&Tag>, digest: Digest) -> ImageCopied {
+    let tag = tag.map(|tag| format!(":{tag}")).unwrap_or_default();
+    ImageCopied { image: format!("{}{tag}", to.name), digest: digest.to_string() }
+}
+
+/// Returns the moved image if its source was deleted by an earlier request: `shoal` repeats a request that takes too
+/// long. `None`: the target is another image.
+async fn moved_image(
+    control: &Control,
+    (from, source): (&RepositoryId, &Reference),
+    (to, tag): (&RepositoryId, Option<&Tag>),
+) -> Result<Option<Digest>> {
+    let target = tag.map_or_else(|| source.clone(), |tag| Reference::Tag(tag.clone()));
+    let Some(there) = control.registry.find_manifest(to, &target).await? else { return Ok(None) };
+    let moved = match source {
+        Reference::Digest(digest) => Some(*digest),
+        Reference::Tag(tag) => control.registry.previous_image(from, tag).await?,
+    };
+    Ok(moved.filter(|moved| *moved == there.digest))
+}
+
+/// Deletes the source of a move with everything that belongs to it. If the image has other tags, deletes only the tag.
+/// `copied` is the digest that was copied.
+async fn remove_source(
+    control: &Control,
+    actor: &Actor,
+    (repository, image): (&RepositoryId, &Reference),
+    copied: Digest,
+) -> Result<()> {
+    let kept = |reason: &str| {
+        Error::conflict(format!("the image was copied, but the original could not be deleted: {reason}"))
+    };
+    let author = actor.author();
+    for _ in 0..MAX_ATTEMPTS {
+        let reader = control.metadata.read().await?;
+        let planned = tokio::task::block_in_place(|| ImageDeletion::plan(&reader, repository, image))?;
+        drop(reader);
+        let planned = match planned {
+            Ok(planned) if planned.digest == copied => planned,
+            Ok(_) => return Err(kept("the tag was moved meanwhile")),
+            Err(DeletionRefusal::NotFound) => return Ok(()),
+            Err(DeletionRefusal::Protected) => return Err(kept("it is protected")),
+            Err(DeletionRefusal::NeededByIndex { index, .. }) => {
+                return Err(kept(&format!("it is part of the index {index}")));
+            }
+        };
+        match actor.require_each_tag(Ecr::BatchDeleteImage, repository, &planned.all_tags()) {
+            Err(AccessError::Denied(_)) => return Err(kept("you may not delete all of its tags")),
+            result => result?,
+        }
+        let is_deleted = match image {
+            Reference::Tag(tag) if !planned.remaining_tags.is_empty() => {
+                let tagged = ImageIdentifier::DigestAndTag(copied, tag.clone());
+                control.registry.delete_image(repository, tagged, &author).await?.is_ok()
+            }
+            _ => deletion::delete_planned(control, repository, planned, false, &author).await?.is_some(),
+        };
+        if is_deleted {
+            return Ok(());
+        }
+    }
+    Err(kept("it was changed or pulled too often meanwhile"))
+}
+
+/// Returns the tag of a copy: the requested one, otherwise that of the source.
+fn target_tag(requested: Option<Reference>, source: &Reference) -> Result<Option<Tag>> {
+    match (requested, source) {
+        (Some(Reference::Tag(tag)), _) => Ok(Some(tag)),
+        (Some(Reference::Digest(_)), _) => {
+            Err(Error::invalid("a copy keeps the digest of its source: give a tag"))
+        }
+        (None, Reference::Tag(tag)) => Ok(Some(tag.clone())),
+        (None, Reference::Digest(_)) => Ok(None),
+    }
+}
+
+pub async fn protect(control: &Control, actor: &Actor, request: ProtectionRequest) -> Result<Protection> {
+    let (name, reference) = parse_image_name(&request.target)?;
+    let repository = control.repository(request.registry.as_deref(), name)?;
+    let action = if reference.is_some() { Ecr::BatchDeleteImage } else { Ecr::DeleteRepository };
+    actor.require(action, &repository)?;
+    let digest = match reference {
+        // Archived images can be protected, too.
+        Some(Reference::Tag(tag)) => {
+            let found = state::tag::tag(&control.metadata.read().await?, &repository, &tag)?;
+            Some(found.ok_or(NO_IMAGE)?.digest)
+        }
+        Some(Reference::Digest(digest)) => Some(digest),
+        None => None,
+    };
+    if let Some(digest) = &digest {
+        let tags = state::tag::tags_of_manifest(&control.metadata.read().await?, &repository, digest)?;
+        actor.require_each_tag(action, &repository, &tags)?;
+    }
+    let until_ms = match request.days {
+        None => Some(u64::MAX),
+        Some(0) => None,
+        Some(days) if days > MAX_DAYS => {
+            return Err(Error::Invalid(format!(
+                "at most {MAX_DAYS} days are allowed; without days, the protection has no end"
+            )));
+        }
+        Some(days) => Some(state::log_time(&control.metadata.read_local()?)? + u64::from(days) * DAY_MS),
+    };
+    let target = digest.map_or_else(|| name.to_owned(), |digest| format!("{name}@{digest}"));
+    let command = ImageCommand::Protect { repository, digest, until_ms };
+    let command = Command::Image(Box::new(command)).with_author(actor.author());
+    match control.propose(command).await? {
+        Response::ImageChanged => {
+            Ok(Protection { target, until_ms: until_ms.filter(|until_ms| *until_ms < u64::MAX) })
+        }
+        Response::ImageRefused(ImageRefusal::NotFound) => Err(NO_IMAGE),
+        Response::ImageRefused(ImageRefusal::NoRepository) => Err(NO_REPOSITORY),
+        _ => Err(UNEXPECTED_RESPONSE),
+    }
+}

@@ -1,0 +1,102 @@
+//! Lists deleted images, and restores them. The repository's policies decide who may do this.
+
+use cluster_core::command::Condition;
+use cluster_core::state;
+use node_core::auth::actor::Actor;
+use node_core::registry::ManifestRefusal;
+use node_core::registry::trash::RestoreError;
+use node_core::telemetry::log::error_chain;
+use proto::admin::lifecycle::{RestoreRequest, Restored, Trash, TrashedImage};
+use proto::digest::Digest;
+use proto::ecr::OperationName as Ecr;
+use proto::name::Tag;
+use serde::Deserialize;
+
+use crate::names::tag_names;
+use crate::{Control, Error, Result};
+
+/// Images in one page of the trash.
+const PAGE_SIZE: usize = 1000;
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct TrashQuery {
+    pub registry: Option<String>,
+    pub repository: String,
+    pub after: Option<String>,
+}
+
+pub async fn list(control: &Control, actor: &Actor, query: TrashQuery) -> Result<Trash> {
+    let repository = control.repository(query.registry.as_deref(), &query.repository)?;
+    actor.require(Ecr::DescribeImages, &repository)?;
+    let after: Option<Digest> = query.after.map(|text| text.parse()).transpose().map_err(Error::invalid)?;
+    let reader = control.metadata.read().await?;
+    let page = state::image::trash(&reader, &repository, after.as_ref(), PAGE_SIZE)?;
+    let images = page.items.into_iter().map(|(digest, record)| TrashedImage {
+        digest: digest.to_string(),
+        tags: tag_names(&record.tags),
+        deleted_ms: record.deleted_ms,
+        until_ms: record.until_ms,
+    });
+    Ok(Trash { images: images.collect(), more: page.more })
+}
+
+/// Restores an image, or the previous image of a tag.
+pub async fn restore(control: &Control, actor: &Actor, request: RestoreRequest) -> Result<Restored> {
+    restore_image(control, actor, request, None).await
+}
+
+/// Restores an image from the trash, or moves a tag back. If the tag does not meet the condition, nothing changes.
+pub(crate) async fn restore_image(
+    control: &Control,
+    actor: &Actor,
+    request: RestoreRequest,
+    condition: Option<Condition>,
+) -> Result<Restored> {
+    let repository = control.repository(request.registry.as_deref(), &request.repository)?;
+    actor.require(Ecr::PutImage, &repository)?;
+    control.refuse_on_edge()?;
+    let author = &actor.author();
+    let digest: Option<Digest> =
+        request.digest.map(|text| text.parse()).transpose().map_err(Error::invalid)?;
+    let restored = match (digest, &request.tag) {
+        (Some(digest), None) => {
+            let digest = control.registry.whole_image_in_trash(&repository, digest).await?;
+            let tags = control.registry.tags_in_trash(&repository, &digest).await?;
+            actor.require_each_tag(Ecr::PutImage, &repository, &tags)?;
+            let tags = control.registry.restore(&repository, &digest, None, author).await;
+            tags.map(|tags| tags.map(|tags| (digest, tag_names(&tags))))
+        }
+        (to, Some(tag)) => {
+            let tag: Tag = tag.parse().map_err(Error::invalid)?;
+            actor.require_each_tag(Ecr::PutImage, &repository, std::slice::from_ref(&tag))?;
+            let may_set = |tags: &[Tag]| actor.require_each_tag(Ecr::PutImage, &repository, tags).is_ok();
+            let digest =
+                control.registry.restore_tag(&repository, &tag, to, condition, may_set, author).await;
+            digest.map(|digest| digest.map(|digest| (digest, vec![tag.to_string()])))
+        }
+        (None, None) => return Err(Error::invalid("expected a digest or a tag")),
+    };
+    match restored {
+        Ok(Ok((digest, tags))) => {
+            let missing = control.registry.missing_platforms(&repository, &digest).await?;
+            let missing_platforms = missing.iter().map(ToString::to_string).collect();
+            Ok(Restored { digest: digest.to_string(), tags, missing_platforms })
+        }
+        Ok(Err(RestoreError::NotFound)) => Err(Error::NotFound(match request.tag {
+            Some(_) => "the tag never pointed to another image before, or that image is deleted",
+            None => "no such image in the trash",
+        })),
+        Ok(Err(RestoreError::TooMany(refusal))) => Err(Error::invalid(refusal)),
+        Ok(Err(RestoreError::Refused(ManifestRefusal::ConditionFailed(Some(now))))) => {
+            Err(Error::Conflict(format!("the tag names {now} now: nothing was changed")))
+        }
+        Ok(Err(RestoreError::Refused(refusal))) => {
+            Err(Error::Conflict(format!("the image cannot be restored: {refusal}")))
+        }
+        Err(error) => {
+            tracing::warn!(reason = %error_chain(&error), "cannot restore an image");
+            Err(Error::Unavailable("the image may not have been restored: is a majority of the voters up?"))
+        }
+    }
+}

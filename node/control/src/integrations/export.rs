@@ -1,0 +1,274 @@
+//! Exports a registry's images, as they are pushed, to a registry outside the cluster. If a person starts the run, it
+//! sends all images.
+//!
+//! The images of a repository arrive in the order of their pushes, because the target's own retention goes by it. An
+//! image that fails becomes a dead letter, and the next ones go on.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::atomic::Ordering::Relaxed;
+
+use cluster::StateReader;
+use cluster_core::command::{JobChange, JobCommand};
+use cluster_core::key::RepositoryId;
+use cluster_core::plan::replication::{Step, TagSelection, steps};
+use cluster_core::record::{Change, EventRecord, Job};
+use cluster_core::state;
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
+use proto::admin::event::EventInfo;
+use proto::admin::integration::DeadLetter;
+use proto::identity::RegistryId;
+use proto::integration::ImageFilter;
+use proto::settings::DocumentId;
+use tokio_util::sync::CancellationToken;
+
+use crate::job_run::error::JobError;
+use crate::job_run::progress::{JobProgress, JobResult};
+use crate::replication::PendingEvents;
+use node_core::registry::dead_letter;
+use node_core::registry::event_payload::{EventDetail, from_event_info, to_event_info};
+use node_core::registry::export::Exporter;
+use node_core::registry::tagged_images::{TaggedImage, images};
+use node_core::registry::{Registry, RegistryError};
+use node_core::telemetry::log::{error_chain, now_ms};
+
+const MAX_CONCURRENT_IMAGES: usize = 4;
+/// Limits of the time until a failed image is tried again. Between them it equals the age of the change, so it doubles.
+const MIN_RETRY_DELAY_MS: u64 = 10 * 1000;
+const MAX_RETRY_DELAY_MS: u64 = 10 * 60 * 1000;
+/// Age up to which a refused deletion is tried again, and at least once. Registries refuse to delete a platform before
+/// its index, and the images of a deleted repository go in any order.
+const DELETION_RETRY_MS: u64 = 60 * 1000;
+/// Failures after which a retry leaves the rest of a repository for later, because new images wait meanwhile.
+const MAX_RETRY_FAILURES: u32 = 5;
+
+struct Task {
+    step: Step,
+    /// Names the step in a dead letter.
+    event: EventInfo,
+    /// Dead letter of an earlier attempt.
+    letter: Option<DocumentId>,
+}
+
+impl Task {
+    fn of_letter((id, letter): (DocumentId, DeadLetter)) -> Option<Self> {
+        let mut step = steps(from_event_info(&letter.event).iter()).pop()?;
+        if let Step::Copy { tags, .. } = &mut step {
+            *tags = TagSelection::All;
+        }
+        Some(Self { step, event: letter.event, letter: Some(id) })
+    }
+}
+
+/// Exports the images that the registry's next events name. Ends when there are no more events for a while.
+pub(crate) async fn run(
+    registry: &Registry,
+    (registry_id, name): (&RegistryId, &DocumentId),
+    is_requested: bool,
+    progress: &JobProgress,
+) -> Result<JobResult, JobError> {
+    let job = Job::Export(registry_id.clone(), name.clone());
+    let Some(exporter) = Exporter::find(registry, registry_id, name).await? else {
+        return Ok(JobResult::complete("there is no such export"));
+    };
+    let mut run = ExportRun { registry, job, exporter };
+    if is_requested {
+        return run.export_all(registry_id, progress).await;
+    }
+    run.retry_failed().await?;
+    let mut events = PendingEvents::new(&registry.metadata, run.job.clone())?;
+    while let Some(batch) = events.next(progress).await? {
+        let Some(exporter) = Exporter::find(registry, registry_id, name).await? else { break };
+        run.exporter = exporter;
+        let task = |step: Step| {
+            let (number, event) = batch.iter().find(|(_, event)| belongs_to(&step, event))?;
+            Some(Task {
+                step,
+                event: to_event_info(*number, event.clone(), EventDetail::Actor),
+                letter: None,
+            })
+        };
+        let tasks = steps(batch.iter().map(|(_, event)| event)).into_iter().filter_map(task).collect();
+        run.execute_in_order(tasks, |_| ()).await?;
+    }
+    Ok(events.finished())
+}
+
+/// Returns whether the event leads to this step. Other events may add tags to it.
+fn belongs_to(step: &Step, event: &EventRecord) -> bool {
+    steps([event]).iter().any(|own| match (own, step) {
+        (Step::Copy { repository: own, digest: own_digest, .. }, Step::Copy { repository, digest, .. }) => {
+            (own, own_digest) == (repository, digest)
+        }
+        (own, step) => own == step,
+    })
+}
+
+struct ExportRun<'a> {
+    registry: &'a Registry,
+    job: Job,
+    exporter: Exporter<'a>,
+}
+
+impl ExportRun<'_> {
+    /// Sends all images that the export selects, and tries all dead letters again. An image that the destination
+    /// already has costs only some requests.
+    async fn export_all(
+        &self,
+        registry_id: &RegistryId,
+        progress: &JobProgress,
+    ) -> Result<JobResult, JobError> {
+        let images = selected_images(self.registry, registry_id, &self.exporter.export.selection).await?;
+        let mut failed: Vec<Task> = self.letters()?.into_iter().filter_map(Task::of_letter).collect();
+        // Dead letters are stored by the number of their event. These images have no event, so their numbers begin at
+        // the time in milliseconds, far above all event numbers.
+        let first_id = failed.iter().map(|task| task.event.id + 1).fold(now_ms(), u64::max);
+        let mut tasks = Vec::new();
+        for (id, TaggedImage { repository, digest, .. }) in (first_id..).zip(images) {
+            let step = Step::Copy { repository: repository.clone(), digest, tags: TagSelection::All };
+            if let Some(place) = failed.iter().position(|task| task.step == step) {
+                tasks.push(failed.remove(place));
+                continue;
+            }
+            let (time_ms, change, actor) = (now_ms(), Change::ImagePushed(digest), String::new());
+            let event =
+                EventRecord { time_ms, repository, change, actor, address: None, replicated_from: None };
+            tasks.push(Task { step, event: to_event_info(id, event, EventDetail::Actor), letter: None });
+        }
+        tasks.append(&mut failed);
+        progress.total.store(tasks.len() as u64, Relaxed);
+        let (mut refused, mut last_refusal) = (0, String::new());
+        let count = |failure: Option<String>| match failure {
+            None => _ = progress.done.fetch_add(1, Relaxed),
+            Some(reason) => {
+                (refused, last_refusal) = (refused + 1, format!(", the last one because {reason}"))
+            }
+        };
+        self.execute_in_order(tasks, count).await?;
+        let done = progress.done.load(Relaxed);
+        Ok(JobResult::complete(format!(
+            "{done} images exported, {refused} refused or incomplete{last_refusal}"
+        )))
+    }
+
+    /// Tries those dead letters again whose failure may have passed, if it is time.
+    async fn retry_failed(&self) -> Result<(), JobError> {
+        let mut letters = self.letters()?;
+        let now_ms = now_ms().max(self.registry.metadata.applied_log_time()?);
+        if !is_retry_due(letters.iter().map(|(_, letter)| letter), now_ms) {
+            return Ok(());
+        }
+        letters.retain(|(_, letter)| letter.retry_ms.is_some());
+        letters.sort_by_key(|(_, letter)| letter.event.time_ms);
+        let mut failures: BTreeMap<RepositoryId, u32> = BTreeMap::new();
+        for task in letters.into_iter().filter_map(Task::of_letter) {
+            let failures = failures.entry(task.step.repository().clone()).or_default();
+            if *failures < MAX_RETRY_FAILURES && self.execute(task, None).await?.is_some() {
+                *failures += 1;
+            }
+        }
+        Ok(())
+    }
+
+    /// Executes several tasks at once, but those of a repository take effect in their order. Calls `on_end` with each
+    /// result of [`Self::execute`].
+    async fn execute_in_order(
+        &self,
+        tasks: Vec<Task>,
+        mut on_end: impl FnMut(Option<String>),
+    ) -> Result<(), JobError> {
+        let (mut running, mut last_of_repository) = (FuturesUnordered::new(), HashMap::new());
+        for task in tasks {
+            let ended = CancellationToken::new();
+            let previous = last_of_repository.insert(task.step.repository().clone(), ended.clone());
+            running.push(async move {
+                let failure = self.execute(task, previous.as_ref()).await?;
+                // A task that fails or has nothing to do has not waited yet.
+                wait_for(previous.as_ref()).await;
+                ended.cancel();
+                Ok::<_, JobError>(failure)
+            });
+            if running.len() == MAX_CONCURRENT_IMAGES
+                && let Some(result) = running.next().await
+            {
+                on_end(result?);
+            }
+        }
+        while let Some(result) = running.next().await {
+            on_end(result?);
+        }
+        Ok(())
+    }
+
+    /// Executes a task after the `previous` one. If it fails, stores it as a dead letter and returns the reason.
+    async fn execute(
+        &self,
+        task: Task,
+        previous: Option<&CancellationToken>,
+    ) -> Result<Option<String>, JobError> {
+        let (Task { step, event, letter }, metadata, job) = (task, &self.registry.metadata, &self.job);
+        let Err(error) = self.exporter.execute(&step, wait_for(previous)).await else {
+            if let Some(id) = letter {
+                dead_letter::remove(metadata, job, &id).await?;
+            }
+            return Ok(None);
+        };
+        // Without room for the letter the export waits. It would otherwise forget an image, and later seem complete.
+        let needs_room = !error.is_final() && letter.is_none();
+        if error.concerns_all_images()
+            || (needs_room && self.letters()?.len() + MAX_CONCURRENT_IMAGES > dead_letter::MAX_LETTERS)
+        {
+            return Err(error.into());
+        }
+        let (reason, at_ms) = (error_chain(&error), now_ms().max(metadata.applied_log_time()?));
+        tracing::warn!(%job, ?step, reason, "image not exported completely");
+        let age_ms = at_ms.saturating_sub(event.time_ms);
+        let may_wait_for_index =
+            matches!(step, Step::Delete { .. }) && (letter.is_none() || age_ms < DELETION_RETRY_MS);
+        let delay_ms = age_ms.clamp(MIN_RETRY_DELAY_MS, MAX_RETRY_DELAY_MS);
+        let retry_ms = (!error.is_final() || may_wait_for_index).then_some(at_ms + delay_ms);
+        let letter = DeadLetter { event, reason, at_ms, retry_ms };
+        dead_letter::store(metadata, job, &letter).await?;
+        Ok(Some(letter.reason))
+    }
+
+    fn letters(&self) -> Result<Vec<(DocumentId, DeadLetter)>, JobError> {
+        Ok(dead_letter::list(&self.registry.metadata.read_local()?, &self.job)?)
+    }
+}
+
+async fn wait_for(task: Option<&CancellationToken>) {
+    if let Some(ended) = task {
+        ended.cancelled().await;
+    }
+}
+
+/// All letters of an export are tried together, so that younger ones do not arrive before older ones.
+fn is_retry_due<'a>(letters: impl Iterator<Item = &'a DeadLetter>, now_ms: u64) -> bool {
+    letters.filter_map(|letter| letter.retry_ms).max().is_some_and(|retry_ms| retry_ms <= now_ms)
+}
+
+/// Returns the commands that wake idle exports whose failed images are due.
+pub(crate) fn due_retries(reader: &StateReader, now_ms: u64) -> Result<Vec<JobCommand>, RegistryError> {
+    let mut commands = Vec::new();
+    for (job, letters) in dead_letter::of_exports(reader)? {
+        let is_idle = state::job::job(reader, &job)?
+            .is_some_and(|record| record.run.is_none() && record.due_ms.is_none());
+        if is_idle && is_retry_due(letters.iter(), now_ms) {
+            commands.push(JobCommand { job, change: JobChange::Wake });
+        }
+    }
+    Ok(commands)
+}
+
+/// Returns the images in the repositories that the filter of an integration selects.
+pub(crate) async fn selected_images(
+    registry: &Registry,
+    registry_id: &RegistryId,
+    filter: &ImageFilter,
+) -> Result<Vec<TaggedImage>, JobError> {
+    let (reader, registry_id, filter) =
+        (registry.metadata.read().await?, registry_id.clone(), filter.clone());
+    let list = move || images(&reader, &registry_id, |name| filter.matches_repository(name));
+    Ok(tokio::task::spawn_blocking(list).await.map_err(|_| RegistryError::Unexpected)??)
+}

@@ -1,0 +1,174 @@
+//! Integrations that receive the events of a registry,
+//! copies of its images, or images to scan. Only for callers that may configure the registry's replication.
+
+pub(crate) mod export;
+pub(crate) mod external_scan;
+mod settings;
+pub(crate) mod signing;
+pub(crate) mod webhook;
+pub mod webhook_urls;
+
+use cluster::StateReader;
+use cluster_core::command::repository::PutRegistryDocument;
+use cluster_core::record::{Job, Outcome};
+use cluster_core::state;
+use proto::admin::integration::{
+    CreateIntegration, DeadLetter, DeadLetters, Integration, IntegrationCreated, IntegrationList,
+    IntegrationRef, IntegrationTest,
+};
+use proto::identity::RegistryId;
+use proto::settings::DocumentId;
+
+use crate::documents::if_unchanged;
+use crate::{Control, Error, Result};
+use node_core::auth::actor::Actor;
+use node_core::registry::dead_letter;
+use node_core::registry::export::records;
+use node_core::telemetry::log::error_chain;
+use proto::ecr::OperationName as Ecr;
+pub use settings::IntegrationSettings;
+pub(crate) use settings::check_credential;
+
+const CONFIGURE_ACTION: Ecr = Ecr::PutReplicationConfiguration;
+const MAX_NAME_LENGTH: usize = 64;
+/// Maximum number of integrations of one kind in a registry.
+const MAX_INTEGRATIONS: usize = 50;
+
+pub async fn list<T: IntegrationSettings>(
+    control: &Control,
+    actor: &Actor,
+    query: RegistryQuery,
+) -> Result<IntegrationList<T>> {
+    let registry = control.authorize_registry(actor, query.registry.as_deref(), CONFIGURE_ACTION)?;
+    let reader = control.metadata.read().await?;
+    let mut integrations = Vec::new();
+    for (name, document) in state::document::documents(&reader, &registry, T::KIND, None, usize::MAX)?.items {
+        let Some(settings) = T::read(control, (&registry, &name), &document.text).await else { continue };
+        integrations.extend(describe_integration(&reader, &registry, name, settings)?);
+    }
+    Ok(IntegrationList { integrations })
+}
+
+#[derive(Debug, serde::Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct RegistryQuery {
+    pub registry: Option<String>,
+}
+
+fn describe_integration<T: IntegrationSettings>(
+    reader: &StateReader,
+    registry: &RegistryId,
+    name: DocumentId,
+    settings: T,
+) -> Result<Option<Integration<T>>> {
+    let job = T::JOB(registry.clone(), name.clone());
+    let Some(record) = state::job::job(reader, &job)? else {
+        return Ok(None);
+    };
+    let waits = state::event::events_of_registry(reader, registry, record.last_event, 1)?;
+    let failed = record.ended.last().filter(|ended| record.failures > 0 && ended.outcome == Outcome::Failed);
+    Ok(Some(Integration {
+        name: name.to_string(),
+        settings,
+        job: job.to_string(),
+        waits_since_ms: waits.items.first().map(|(_, event)| event.time_ms),
+        failure: failed.map(|ended| ended.summary.clone()),
+        missed: record.missed_events,
+    }))
+}
+
+pub async fn set<T: IntegrationSettings>(
+    control: &Control,
+    actor: &Actor,
+    request: CreateIntegration<T>,
+) -> Result<IntegrationCreated> {
+    let registry = control.authorize_registry(actor, request.registry.as_deref(), CONFIGURE_ACTION)?;
+    let id = parse_name(&request.name)?;
+    request.settings.check(&control.metadata.read().await?, &registry)?;
+    let integrations = control.documents(&registry, T::KIND).await?;
+    let previous = integrations.iter().find(|(name, _)| *name == id).map(|(_, document)| document);
+    if previous.is_none() && integrations.len() >= MAX_INTEGRATIONS {
+        return Err(Error::Conflict(format!(
+            "a registry has at most {MAX_INTEGRATIONS} integrations of this kind"
+        )));
+    }
+    let previous_text = previous.map(|document| document.text.as_str());
+    let (text, secret) = request.settings.store(control, (&registry, &id), previous_text).await?;
+    let job = T::JOB(registry.clone(), id.clone());
+    let (condition, jobs) = (if_unchanged(previous), vec![job.clone()]);
+    let document = PutRegistryDocument { registry, kind: T::KIND, id, text, condition, jobs };
+    control.put_document(document, "integration").await?;
+    Ok(IntegrationCreated { job: job.to_string(), secret })
+}
+
+fn parse_name(text: &str) -> Result<DocumentId> {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
+    if !(1..=MAX_NAME_LENGTH).contains(&text.len()) || !text.bytes().all(is_plain) {
+        return Err(Error::invalid("a name is 1 to 64 letters, digits, hyphens, underscores and dots"));
+    }
+    text.parse().map_err(Error::invalid)
+}
+
+/// Returns the registry and the name in the request. Fails unless the caller may configure the integration.
+fn authorize(
+    control: &Control,
+    actor: &Actor,
+    integration: IntegrationRef,
+) -> Result<(RegistryId, DocumentId)> {
+    let registry = control.authorize_registry(actor, integration.registry.as_deref(), CONFIGURE_ACTION)?;
+    Ok((registry, parse_name(&integration.name)?))
+}
+
+const NOT_FOUND: Error = Error::NotFound("there is no integration with this name");
+
+pub async fn remove<T: IntegrationSettings>(
+    control: &Control,
+    actor: &Actor,
+    integration: IntegrationRef,
+) -> Result<IntegrationCreated> {
+    let (registry, id) = authorize(control, actor, integration)?;
+    let job = T::JOB(registry.clone(), id.clone());
+    if !control.delete_document(&registry, T::KIND, id).await? {
+        return Err(NOT_FOUND);
+    }
+    // Deletes the dead letters too. Otherwise a new integration with this name would show them.
+    for (id, _) in read_dead_letters(control, &job)? {
+        let _ = dead_letter::remove(&control.metadata, &job, &id).await;
+    }
+    if let Job::Export(registry, name) = &job {
+        records::remove_all(&control.metadata, registry, name).await?;
+    }
+    Ok(IntegrationCreated { job: job.to_string(), secret: None })
+}
+
+pub async fn test<T: IntegrationSettings>(
+    control: &Control,
+    actor: &Actor,
+    request: IntegrationRef,
+) -> Result<IntegrationTest> {
+    let (registry, id) = authorize(control, actor, request)?;
+    let failure = match T::test(control, (&registry, &id)).await {
+        Ok(None) => return Err(NOT_FOUND),
+        Ok(Some(())) => None,
+        Err(error) => Some(error_chain(&*error)),
+    };
+    Ok(IntegrationTest { failure })
+}
+
+pub async fn dead_letters<T: IntegrationSettings>(
+    control: &Control,
+    actor: &Actor,
+    integration: IntegrationRef,
+) -> Result<DeadLetters> {
+    let (registry, id) = authorize(control, actor, integration)?;
+    control.metadata.wait_until_current().await?;
+    let letters = read_dead_letters(control, &T::JOB(registry, id))?;
+    Ok(DeadLetters { letters: letters.into_iter().map(|(_, letter)| letter).collect() })
+}
+
+fn read_dead_letters(control: &Control, job: &Job) -> Result<Vec<(DocumentId, DeadLetter)>> {
+    dead_letter::list(&control.metadata.read_local()?, job).map_err(|error| {
+        tracing::warn!(%job, reason = %error_chain(&error), "cannot read dead letters");
+        Error::Unavailable("the refused events cannot be read now")
+    })
+}

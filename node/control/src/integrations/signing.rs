@@ -1,0 +1,37 @@
+//! Signs the images that are pushed to a registry, as its signing configuration requires. The job processes the events
+//! of the registry. It skips signed images, so a repeated event does no harm.
+
+use cluster_core::record::{Change, Job};
+use proto::identity::RegistryId;
+
+use crate::job_run::error::JobError;
+use crate::job_run::progress::{JobProgress, JobResult};
+use crate::replication::PendingEvents;
+use node_core::registry::Registry;
+use node_core::registry::signing::SigningError;
+
+/// Processes the events of a registry until there are no more for a while.
+pub(crate) async fn sign(
+    registry: &Registry,
+    registry_id: &RegistryId,
+    progress: &JobProgress,
+) -> Result<JobResult, JobError> {
+    let mut events = PendingEvents::new(&registry.metadata, Job::Signing(registry_id.clone()))?;
+    while let Some(batch) = events.next(progress).await? {
+        for (number, event) in batch {
+            let Change::ImagePushed(digest) = event.change else { continue };
+            match registry.sign_pushed(&event.repository, &digest).await {
+                // A retry would be refused too, so this image must not hold up the others.
+                Err(SigningError::Refused(reason)) => {
+                    tracing::warn!(repository = %event.repository, %digest, %reason, "image not signed");
+                }
+                Err(error) => {
+                    events.mark_processed(number - 1).await?;
+                    return Err(error.into());
+                }
+                Ok(()) => {}
+            }
+        }
+    }
+    Ok(events.finished())
+}

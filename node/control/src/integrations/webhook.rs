@@ -1,0 +1,138 @@
+//! Sends the events of a registry to a webhook, in order within each repository. An event waits until the receiver has
+//! accepted or finally refused the one before it. If a person starts the run, it first sends the refused events again.
+
+use std::collections::HashMap;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
+
+use cluster_core::key::RepositoryId;
+use cluster_core::record::{Change, EventRecord, Job};
+use cluster_core::state;
+use futures::StreamExt as _;
+use proto::admin::event::EventInfo;
+use proto::admin::integration::DeadLetter;
+use proto::digest::Digest;
+use proto::identity::RegistryId;
+use proto::integration::EventFormat;
+use proto::settings::DocumentId;
+
+use crate::job_run::error::JobError;
+use crate::job_run::progress::{JobProgress, JobResult};
+use crate::replication::PendingEvents;
+use node_core::registry::Registry;
+use node_core::registry::dead_letter;
+use node_core::registry::event_payload::{EventDetail, to_event_info};
+use node_core::registry::webhook::{WebhookError, WebhookReceiver, is_covered_by};
+use node_core::telemetry::log::now_ms;
+
+/// Number of runs in which an event may fail before it is set aside as a dead letter, about half an hour in total.
+/// Later events wait for it until then.
+const MAX_FAILED_RUNS: u32 = 8;
+const MAX_CONCURRENT_REPOSITORIES: usize = 8;
+
+/// Processes the events of a registry until there are no more for a while.
+pub(crate) async fn run(
+    registry: &Registry,
+    (registry_id, name): (&RegistryId, &DocumentId),
+    is_requested: bool,
+    progress: &JobProgress,
+) -> Result<JobResult, JobError> {
+    let job = Job::Webhook(registry_id.clone(), name.clone());
+    if let Some(receiver) = WebhookReceiver::find(registry, registry_id, name).await?.filter(|_| is_requested)
+    {
+        for (id, letter) in dead_letter::list(&registry.metadata.read_local()?, &job)? {
+            match receiver.send(registry, &letter.event, now_ms()).await {
+                // A repeated failure must hold up neither the other refused events nor new ones.
+                Err(WebhookError::EventRefused(_) | WebhookError::ReceiverFailed(_)) => {}
+                Err(error) => return Err(error.into()),
+                Ok(()) => dead_letter::remove(&registry.metadata, &job, &id).await?,
+            }
+        }
+    }
+    let failures = state::job::job(&registry.metadata.read_local()?, &job)?.map_or(0, |job| job.failures);
+    let gives_up = AtomicBool::new(failures >= MAX_FAILED_RUNS);
+    let mut events = PendingEvents::new(&registry.metadata, job.clone())?;
+    while let Some(batch) = events.next(progress).await? {
+        let Some(receiver) = WebhookReceiver::find(registry, registry_id, name).await? else { break };
+        let sender = EventSender { registry, receiver, job: &job, gives_up: &gives_up };
+        let mut repositories: HashMap<RepositoryId, Vec<(u64, EventRecord)>> = HashMap::new();
+        for (number, event) in batch {
+            repositories.entry(event.repository.clone()).or_default().push((number, event));
+        }
+        let sends: Vec<_> = repositories.into_values().map(|events| sender.send_events(events)).collect();
+        let sends = futures::stream::iter(sends).buffer_unordered(MAX_CONCURRENT_REPOSITORIES);
+        let results: Vec<_> = sends.collect().await;
+        let failures = results.into_iter().filter_map(Result::err);
+        if let Some((number, error)) = failures.min_by_key(|(number, _)| *number) {
+            // The next run starts with this event, so later ones may be sent twice.
+            events.mark_processed(number - 1).await?;
+            return Err(error);
+        }
+    }
+    Ok(events.finished())
+}
+
+struct EventSender<'a> {
+    registry: &'a Registry,
+    receiver: WebhookReceiver,
+    job: &'a Job,
+    /// Whether the next failing event is set aside.
+    gives_up: &'a AtomicBool,
+}
+
+impl EventSender<'_> {
+    /// Sends the events of one repository. Stops at the first one that has to be sent again, and returns its number
+    /// with the error.
+    async fn send_events(&self, events: Vec<(u64, EventRecord)>) -> Result<(), (u64, JobError)> {
+        for (number, event) in events {
+            let mut info = to_event_info(number, event.clone(), EventDetail::Source);
+            let with_number = |error: JobError| (number, error);
+            if let Change::ImageScanned(digest, _) = &event.change {
+                info.tags = self.tags(&event.repository, digest).map_err(with_number)?;
+            }
+            if self.receiver.selects(&event, &info.kind)
+                && !self.is_repeated(number, &event).map_err(with_number)?
+            {
+                self.send_event(info).await.map_err(with_number)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn tags(&self, repository: &RepositoryId, digest: &Digest) -> Result<Vec<String>, JobError> {
+        let reader = self.registry.metadata.read_local()?;
+        let tags = state::tag::tags_of_manifest(&reader, repository, digest)?;
+        Ok(tags.iter().map(ToString::to_string).collect())
+    }
+
+    /// Returns whether the event before or after this one reports the same change for a tag, and is sent too. Only the
+    /// EventBridge format leaves out such events.
+    fn is_repeated(&self, number: u64, event: &EventRecord) -> Result<bool, JobError> {
+        if self.receiver.webhook.format == EventFormat::CloudEvents {
+            return Ok(false);
+        }
+        let reader = self.registry.metadata.read_local()?;
+        let neighbours = state::event::events(&reader, number.saturating_sub(2), 3, |_| true)?.items;
+        Ok(neighbours.into_iter().any(|(number, other)| {
+            is_covered_by(event, &other)
+                && self
+                    .receiver
+                    .selects(&other, &to_event_info(number, other.clone(), EventDetail::Source).kind)
+        }))
+    }
+
+    async fn send_event(&self, event: EventInfo) -> Result<(), JobError> {
+        let result = self.receiver.send(self.registry, &event, now_ms()).await;
+        // Only one event is set aside in each run. The next one gets its own retries.
+        let is_out_of_retries = || self.gives_up.swap(false, Relaxed);
+        if let Err(error) = &result
+            && (matches!(error, WebhookError::EventRefused(_))
+                || matches!(error, WebhookError::ReceiverFailed(_)) && is_out_of_retries())
+        {
+            tracing::warn!(job = %self.job, event = event.id, reason = %error, "event not delivered to the webhook");
+            let letter = DeadLetter { event, reason: error.to_string(), at_ms: now_ms(), retry_ms: None };
+            return Ok(dead_letter::store(&self.registry.metadata, self.job, &letter).await?);
+        }
+        Ok(result?)
+    }
+}

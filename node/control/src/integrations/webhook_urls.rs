@@ -1,0 +1,73 @@
+//! The leader encrypts the URLs of webhooks that were stored before [`ENCRYPTED_WEBHOOK_URLS`].
+
+use std::time::Duration;
+
+use cluster_core::command::repository::{DocumentCondition, PutRegistryDocument};
+use cluster_core::command::{Command, RepositoryCommand, Response};
+use cluster_core::format_level::ENCRYPTED_WEBHOOK_URLS;
+use cluster_core::record::{Job, JobDocument};
+use cluster_core::state;
+
+use node_core::registry::Registry;
+use node_core::registry::webhook::StoredWebhook;
+use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
+
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+const RETRY_DELAY: Duration = Duration::from_secs(60);
+
+pub struct WebhookUrlEncryption {
+    pub registry: Registry,
+}
+
+impl PeriodicTask for WebhookUrlEncryption {
+    const NAME: &'static str = "webhook_url_encryption";
+    const RUNS_ON: RunsOn = RunsOn::Leader;
+
+    fn interval(&self) -> Duration {
+        POLL_INTERVAL
+    }
+
+    fn retry_delay(&self) -> Duration {
+        RETRY_DELAY
+    }
+
+    async fn run_once(&mut self) -> TaskResult {
+        Ok(encrypt_all(&self.registry).await?)
+    }
+}
+
+/// Continues after a webhook that fails, and returns the first error.
+async fn encrypt_all(registry: &Registry) -> anyhow::Result<()> {
+    if state::node::level(&registry.metadata.read_local()?)? < ENCRYPTED_WEBHOOK_URLS {
+        return Ok(());
+    }
+    let jobs = state::job::jobs_with_prefix(&registry.metadata.read_local()?, "webhook/", None, usize::MAX)?;
+    let mut result = Ok(());
+    for job in jobs.items {
+        result = result.and(encrypt(registry, &job).await.map_err(|error| error.context(job)));
+    }
+    result
+}
+
+async fn encrypt(registry: &Registry, job: &Job) -> anyhow::Result<()> {
+    let Some(JobDocument { registry: registry_id, kind, id }) = job.document() else { return Ok(()) };
+    let document = state::document::document(&registry.metadata.read_local()?, registry_id, kind, &id)?;
+    let Some(document) = document else { return Ok(()) };
+    let mut stored: StoredWebhook = serde_json::from_str(&document.text)?;
+    if stored.encrypted_url.is_some() {
+        return Ok(());
+    }
+    stored.encrypt_url(&registry.outbound.secrets, registry_id, &id).await?;
+    let put = RepositoryCommand::PutRegistryDocument(PutRegistryDocument {
+        registry: registry_id.clone(),
+        kind,
+        id,
+        text: serde_json::to_string(&stored)?,
+        condition: DocumentCondition::Replace(document.changed_index),
+        jobs: vec![job.clone()],
+    });
+    let response = registry.metadata.propose(Command::Repository(Box::new(put))).await?;
+    anyhow::ensure!(matches!(response, Response::DocumentStored { .. }), "refused: {response:?}");
+    tracing::info!(%job, "encrypted the URL of a webhook");
+    Ok(())
+}

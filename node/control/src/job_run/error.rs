@@ -1,0 +1,81 @@
+//! Errors of jobs.
+
+use std::path::PathBuf;
+
+use cluster::{ProposeError, ReadError, StorageError};
+use cluster_core::state::StateError;
+use node_core::auth::token::TokenError;
+use node_core::registry::RegistryError;
+use node_core::registry::export::ExportError;
+use node_core::registry::outbound::OutboundError;
+use node_core::registry::scan::{AdapterError, ScanError};
+use node_core::registry::signing::SigningError;
+use node_core::registry::webhook::WebhookError;
+use outgoing::RemoteError;
+use proto::lifecycle::LifecyclePolicyError;
+
+/// Reason why a restored cluster makes no backups.
+pub(crate) const RESTORED_SCHEDULE: &str = "this cluster was restored or recovered, and the schedule is that of the \
+    old cluster: run `shoal backup schedule` again, with another target if the old cluster still exists";
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum JobError {
+    #[error("the metadata cannot be read")]
+    Read(#[from] ReadError),
+    #[error("the cluster did not commit a change")]
+    Propose(#[from] ProposeError),
+    /// Invalid policy, which an older release accepted.
+    #[error("the lifecycle policy cannot be used")]
+    Policy(#[from] LifecyclePolicyError),
+    #[error(transparent)]
+    Registry(#[from] RegistryError),
+    #[error(transparent)]
+    Outbound(#[from] OutboundError),
+    #[error(transparent)]
+    Webhook(#[from] WebhookError),
+    #[error(transparent)]
+    Export(#[from] ExportError),
+    #[error(transparent)]
+    Scan(ScanError),
+    #[error(transparent)]
+    Signing(#[from] SigningError),
+    #[error(transparent)]
+    Adapter(#[from] AdapterError),
+    #[error("the token for the scanner cannot be issued")]
+    Token(#[from] TokenError),
+    /// Wrong clock of this node or of the leader. Expiry depends on both.
+    #[error(
+        "this node's clock and the cluster's time differ by more than an hour: set the clocks, or start the job by hand"
+    )]
+    ClockMismatch,
+    /// The old cluster may still write to the same place.
+    #[error("{}", RESTORED_SCHEDULE)]
+    RestoredSchedule,
+    #[error(
+        "{} does not exist on this node: create it, mount it, or name the node that has it with `shoal backup \
+         schedule --node`",
+        .0.display()
+    )]
+    NoBackupDirectory(PathBuf),
+    /// The directory lacks the last backup, so it is probably on the wrong volume.
+    #[error(
+        "{} is missing on this node: is the right volume mounted there? To begin anew, run `shoal backup unschedule`, \
+         then `shoal backup schedule`",
+        .0.display()
+    )]
+    LastBackupMissing(PathBuf),
+    #[error("the backup cannot be written to {}", .path.display())]
+    BackupFile {
+        path: PathBuf,
+        #[source]
+        source: std::io::Error,
+    },
+    #[error("the other registry did not take the backup")]
+    Remote(#[from] RemoteError),
+}
+
+impl From<StateError<StorageError>> for JobError {
+    fn from(error: StateError<StorageError>) -> Self {
+        Self::Read(error.into())
+    }
+}

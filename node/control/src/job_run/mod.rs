@@ -1,0 +1,5 @@
+//! What the runs of all jobs share: their progress, their errors, and a check of the clock.
+
+pub mod clock;
+pub(crate) mod error;
+pub(crate) mod progress;

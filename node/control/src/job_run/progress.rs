@@ -1,0 +1,28 @@
+//! Progress and result of one run, which a job reports to the module that runs it.
+
+use std::sync::atomic::AtomicU64;
+
+/// Progress of a run, in images or blobs.
+#[derive(Debug, Default)]
+pub(crate) struct JobProgress {
+    /// Processed items.
+    pub(crate) done: AtomicU64,
+    /// Total number of items. 0: not known yet.
+    pub(crate) total: AtomicU64,
+    /// Freed disk space. Each blob counts once, however many copies it had.
+    pub(crate) freed_bytes: AtomicU64,
+}
+
+pub(crate) struct JobResult {
+    /// Whether the job is complete. If not, it runs again.
+    pub(crate) is_complete: bool,
+    /// Summary for operators.
+    pub(crate) summary: String,
+}
+
+impl JobResult {
+    /// Returns the result of a run after which the job is complete.
+    pub(crate) fn complete(summary: impl Into<String>) -> Self {
+        Self { is_complete: true, summary: summary.into() }
+    }
+}

@@ -1,0 +1,139 @@
+//! Work for the whole cluster is a job in the state. The leader assigns it to a node (`schedule`), which runs it
+//! (`work`). What a job does stands in the module of its topic. This module lists jobs, and starts and pauses them.
+
+pub mod schedule;
+pub mod work;
+
+use crate::error::UNEXPECTED_RESPONSE;
+use crate::{Control, Error, Result};
+use cluster_core::access::Action;
+use cluster_core::command::{Command, JobChange, JobCommand, JobRefusal, Response};
+use cluster_core::record::{EndedRun, Job, JobRecord, JobRun, Outcome};
+use cluster_core::state;
+use node_core::auth::actor::Actor;
+use proto::admin::job::{EndedJobRun, JobAction, JobInfo, JobRequest, JobRunInfo, JobSummary, Jobs};
+use serde::Deserialize;
+
+/// Default and maximum number of jobs in a page.
+const PAGE_SIZE: usize = 1000;
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct PageQuery {
+    /// Returns jobs whose names begin with this text.
+    pub prefix: Option<String>,
+    /// Returns jobs whose names sort after this text.
+    pub after: Option<String>,
+    pub limit: Option<usize>,
+}
+
+pub async fn list(control: &Control, actor: &Actor, query: PageQuery) -> Result<Jobs> {
+    actor.require_on_cluster(Action::ManageCluster)?;
+    let reader = control.read().await?;
+    let limit = query.limit.unwrap_or(PAGE_SIZE).clamp(1, PAGE_SIZE);
+    let prefix = query.prefix.as_deref().unwrap_or_default();
+    let page = state::job::jobs_with_prefix(&reader, prefix, query.after.as_deref(), limit)?;
+    let mut jobs = Vec::with_capacity(page.items.len());
+    for job in page.items {
+        jobs.extend(state::job::job(&reader, &job)?.map(|record| short_document(&job, record)));
+    }
+    Ok(Jobs { jobs, more: page.more })
+}
+
+/// Running and failed jobs, and the number of jobs of each kind. Also works without a
+/// quorum.
+pub async fn summary(control: &Control, actor: &Actor) -> Result<JobSummary> {
+    actor.require_on_cluster(Action::ManageCluster)?;
+    let totals = control.totals()?;
+    let reader = control.metadata.read_local()?;
+    let (mut running, mut failed) = (Vec::new(), Vec::new());
+    for (_, job) in state::job::current_runs(&reader)? {
+        running.extend(state::job::job(&reader, &job)?.map(|record| short_document(&job, record)));
+    }
+    for job in totals.failed_jobs.iter().filter_map(|name| name.parse::<Job>().ok()) {
+        let record = state::job::job(&reader, &job)?.filter(|record| record.run.is_none());
+        failed.extend(record.map(|record| short_document(&job, record)));
+    }
+    let kinds = totals.jobs.into_iter().map(|(kind, count)| (kind.to_owned(), count)).collect();
+    Ok(JobSummary { running, failed, kinds })
+}
+
+/// Describes a job with its last run only.
+fn short_document(job: &Job, mut record: JobRecord) -> JobInfo {
+    record.ended.drain(..record.ended.len().saturating_sub(1));
+    job_document(job, record)
+}
+
+pub async fn show(control: &Control, actor: &Actor, job: String) -> Result<JobInfo> {
+    actor.require_on_cluster(Action::ManageCluster)?;
+    let (job, record) = find(control, &job).await?;
+    Ok(job_document(&job, record))
+}
+
+/// Runs a [`JobAction`].
+pub async fn change(control: &Control, actor: &Actor, job: String, request: JobRequest) -> Result<JobInfo> {
+    actor.require_on_cluster(Action::ManageCluster)?;
+    let (job, record) = find(control, &job).await?;
+    let change = match request.action {
+        JobAction::Run => JobChange::Request,
+        JobAction::RunNow if job == Job::Collection => JobChange::RequestUrgent,
+        JobAction::RunNow => {
+            return Err(Error::Invalid(format!("run-now is only for the job collection: use run for {job}")));
+        }
+        JobAction::Pause => JobChange::Pause(true),
+        JobAction::Resume => JobChange::Pause(false),
+        JobAction::Cancel => {
+            let run = record.run.ok_or_else(|| Error::conflict("the job is not running"))?;
+            let summary = "cancelled by an operator".to_owned();
+            JobChange::End { number: run.number, outcome: Outcome::Cancelled, done: run.done, summary }
+        }
+    };
+    let command = JobCommand { job: job.clone(), change };
+    match control.propose(Command::Job(Box::new(command))).await? {
+        Response::JobChanged => {}
+        Response::JobRefused(JobRefusal::NotFound) => return Err(NOT_FOUND),
+        Response::JobRefused(JobRefusal::Paused) => {
+            return Err(Error::conflict("the job is paused: resume it first"));
+        }
+        Response::NotSupportedYet { .. } => {
+            return Err(Error::conflict("run-now works once all nodes run this release: use run"));
+        }
+        Response::JobRefused(_) => return Err(Error::conflict("the run has just ended")),
+        _ => return Err(UNEXPECTED_RESPONSE),
+    }
+    let (job, record) = find(control, &job.to_string()).await?;
+    Ok(job_document(&job, record))
+}
+
+const NOT_FOUND: Error =
+    Error::NotFound("there is no such job: a repository has one only while it has a lifecycle policy");
+
+async fn find(control: &Control, text: &str) -> Result<(Job, JobRecord)> {
+    let job: Job = text.parse().map_err(Error::invalid)?;
+    let record = state::job::job(&control.read().await?, &job)?;
+    record.map(|record| (job, record)).ok_or(NOT_FOUND)
+}
+
+fn job_document(job: &Job, record: JobRecord) -> JobInfo {
+    let ended = |ended: EndedRun| EndedJobRun {
+        run: run_document(&ended.run),
+        ended_ms: ended.ended_ms,
+        outcome: ended.outcome.as_str().to_owned(),
+        summary: ended.summary,
+    };
+    JobInfo {
+        job: job.to_string(),
+        paused: record.is_paused,
+        due_ms: record.due_ms,
+        failures: record.failures,
+        run: record.run.as_ref().map(run_document),
+        ended: record.ended.into_iter().map(ended).collect(),
+    }
+}
+
+fn run_document(run: &JobRun) -> JobRunInfo {
+    let JobRun { number, node, started_ms, lease_until_ms, done, total, freed_bytes, .. } = *run;
+    // Each progress report renews the lease, so the lease's end shows the time of the last report.
+    let elapsed_ms = lease_until_ms.saturating_sub(state::job::LEASE_MS).saturating_sub(started_ms);
+    JobRunInfo { number, node: node.to_string(), started_ms, done, total, elapsed_ms, freed_bytes }
+}

@@ -1,0 +1,244 @@
+//! Runs the jobs that the leader assigned to this node, and reports their progress to the cluster.
+//!
+//! If the state no longer shows a run, it was cancelled or assigned to another node, so it stops here too. After a
+//! crash, the leader notices that the run no longer reports. Its finished work stays, and the next run does the rest.
+
+use std::collections::HashMap;
+use std::collections::hash_map::Entry;
+use std::pin::pin;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use cluster_core::command::job::MAX_SUMMARY_BYTES;
+use cluster_core::command::{Command, JobChange, JobCommand, Response};
+use cluster_core::record::{Job, JobRun, Outcome};
+use cluster_core::state;
+use proto::identity::NodeId;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use crate::backup;
+use crate::integrations::export;
+use crate::integrations::external_scan;
+use crate::integrations::signing;
+use crate::integrations::webhook;
+use crate::job_run::clock::SteadyClock;
+use crate::job_run::error::JobError;
+use crate::job_run::progress::{JobProgress, JobResult};
+use crate::lifecycle::job as lifecycle;
+use crate::replication::backfill;
+use crate::replication::{self, JobContext};
+use crate::scans::job as scan;
+use crate::scans::matching;
+use crate::storage::collection::GarbageCollection;
+use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
+use node_core::telemetry::log::{error_chain, now_ms};
+use node_core::telemetry::metrics::{JobLabels, JobMetrics};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// Time between progress reports of a run.
+const REPORT_INTERVAL: Duration = Duration::from_secs(10);
+/// A person waits for an urgent run, so it reports its progress more often.
+const URGENT_REPORT_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Maximum difference between this node's clock and the log time, in milliseconds. A larger one means that a clock is
+/// wrong.
+const MAX_CLOCK_DIFFERENCE_MS: u64 = 60 * 60 * 1000;
+
+pub struct Worker {
+    node: NodeId,
+    context: JobContext,
+    metrics: JobMetrics,
+    clock: SteadyClock,
+    /// Runs that were started here and are still assigned to this node.
+    runs: HashMap<(Job, u64), CancellationToken>,
+    tasks: TaskTracker,
+    /// Tells the runs that the node stops.
+    stop: CancellationToken,
+}
+
+impl Worker {
+    pub fn new(node: NodeId, context: JobContext, metrics: JobMetrics) -> Self {
+        // Creates all metrics at the start, so that a first failure shows as an increase.
+        for kind in Job::KINDS {
+            for outcome in Outcome::ALL.map(Outcome::as_str) {
+                let labels = JobLabels { kind, outcome };
+                drop((metrics.runs.get_or_create(&labels), metrics.items.get_or_create(&labels)));
+            }
+        }
+        let (clock, tasks) = (SteadyClock::new(), TaskTracker::new());
+        Self { node, context, metrics, clock, runs: HashMap::new(), tasks, stop: CancellationToken::new() }
+    }
+
+    fn assigned_runs(&self) -> Result<Vec<(Job, JobRun)>, JobError> {
+        let reader = self.context.registry.metadata.read_local()?;
+        let runs = state::job::current_runs(&reader)?.into_iter().filter(|(node, _)| *node == self.node);
+        let mut assigned = Vec::new();
+        for (_, job) in runs {
+            let run = state::job::job(&reader, &job)?.and_then(|record| record.run);
+            assigned.extend(run.map(|run| (job, run)));
+        }
+        Ok(assigned)
+    }
+
+    /// Cancels the runs that are no longer assigned to this node, and starts new ones.
+    fn update_runs(&mut self, assigned: Vec<(Job, JobRun)>) {
+        self.runs.retain(|(job, number), cancelled| {
+            let is_assigned = assigned.iter().any(|(other, run)| other == job && run.number == *number);
+            if !is_assigned {
+                cancelled.cancel();
+            }
+            is_assigned
+        });
+        for (job, record) in assigned {
+            let Entry::Vacant(entry) = self.runs.entry((job.clone(), record.number)) else { continue };
+            let cancelled = entry.insert(CancellationToken::new()).clone();
+            let (context, metrics) = (self.context.clone(), self.metrics.clone());
+            let run =
+                Run { job, record, context, metrics, clock: self.clock, progress: JobProgress::default() };
+            let stop = self.stop.clone();
+            self.tasks.spawn(async move {
+                // The last command of a cancelled run may still take effect.
+                let _ = cancelled.run_until_cancelled(run.execute(stop)).await;
+            });
+        }
+    }
+}
+
+impl PeriodicTask for Worker {
+    const NAME: &'static str = "job_worker";
+    const RUNS_ON: RunsOn = RunsOn::FullNodes;
+
+    fn interval(&self) -> Duration {
+        POLL_INTERVAL
+    }
+
+    async fn run_once(&mut self) -> TaskResult {
+        self.update_runs(self.assigned_runs()?);
+        Ok(())
+    }
+
+    /// Returns unfinished jobs to the cluster.
+    async fn on_stop(&mut self) {
+        self.stop.cancel();
+        self.tasks.close();
+        self.tasks.wait().await;
+    }
+}
+
+struct Run {
+    job: Job,
+    /// Run as the leader started it.
+    record: JobRun,
+    context: JobContext,
+    metrics: JobMetrics,
+    clock: SteadyClock,
+    progress: JobProgress,
+}
+
+impl Run {
+    async fn execute(self, stop: CancellationToken) {
+        let report_interval = if self.record.is_urgent { URGENT_REPORT_INTERVAL } else { REPORT_INTERVAL };
+        let (outcome, summary) = {
+            let mut result = pin!(self.run_job());
+            loop {
+                tokio::select! {
+                    result = &mut result => break outcome_of(result),
+                    () = tokio::time::sleep(report_interval) => self.report().await,
+                    () = stop.cancelled() => break (Outcome::Unfinished, "the node stopped".to_owned()),
+                }
+            }
+        };
+        let done = self.progress.done.load(Relaxed);
+        let (job, number) = (&self.job, self.record.number);
+        if outcome == Outcome::Failed {
+            tracing::warn!(%job, number, done, summary, "job failed");
+        } else {
+            tracing::info!(%job, number, done, outcome = outcome.as_str(), summary, "job ended");
+        }
+        let labels = JobLabels { kind: job.kind(), outcome: outcome.as_str() };
+        self.metrics.runs.get_or_create(&labels).inc();
+        self.metrics.items.get_or_create(&labels).inc_by(done);
+        self.metrics.freed_bytes.inc_by(self.progress.freed_bytes.load(Relaxed));
+        self.report_freed_bytes().await;
+        // If this report is lost, the leader ends the run as lost and starts another one.
+        self.propose(JobChange::End { number, outcome, done, summary }).await;
+    }
+
+    async fn run_job(&self) -> Result<JobResult, JobError> {
+        let (is_requested, progress) = (self.record.is_requested, &self.progress);
+        // Lifecycle jobs need no check of the clocks: they use the earlier of this node's time and the log time.
+        if !is_requested && self.job == Job::Collection && !self.clocks_agree()? {
+            return Err(JobError::ClockMismatch);
+        }
+        let JobContext { registry, holdings, .. } = &self.context;
+        match &self.job {
+            Job::Collection => {
+                // A person who starts the run vouches for the clocks.
+                let clock = (!is_requested).then_some(self.clock);
+                let collection = GarbageCollection { registry, holdings, clock, progress };
+                collection.run(self.record.is_urgent).await
+            }
+            Job::Lifecycle(repository) => {
+                lifecycle::apply_policy(registry, repository, self.clock, progress).await
+            }
+            Job::Replication(from, to) => replication::run(&self.context, (from, to), progress).await,
+            Job::Backfill(from, id) => backfill::run(&self.context, from, id, progress).await,
+            Job::Export(from, name) => export::run(registry, (from, name), is_requested, progress).await,
+            Job::Matching => matching::match_all(registry, progress).await,
+            Job::Backup => backup::run(registry, progress).await,
+            Job::Scan(repository, digest) => scan::scan(registry, repository, digest).await,
+            Job::Scanner(from, name) => {
+                external_scan::run(&self.context, (from, name), is_requested, progress).await
+            }
+            Job::Signing(from) => signing::sign(registry, from, progress).await,
+            Job::Webhook(from, name) => webhook::run(registry, (from, name), is_requested, progress).await,
+        }
+    }
+
+    /// Returns whether this node's clock agrees with the log time, which comes from the leaders' clocks.
+    fn clocks_agree(&self) -> Result<bool, JobError> {
+        Ok(self.context.registry.metadata.applied_log_time()?.abs_diff(now_ms()) <= MAX_CLOCK_DIFFERENCE_MS)
+    }
+
+    async fn report(&self) {
+        let [done, total] = [&self.progress.done, &self.progress.total].map(|count| count.load(Relaxed));
+        self.propose(JobChange::Report { number: self.record.number, done, total }).await;
+        self.report_freed_bytes().await;
+    }
+
+    async fn report_freed_bytes(&self) {
+        let bytes = self.progress.freed_bytes.load(Relaxed);
+        if bytes > 0 {
+            self.propose(JobChange::ReportFreedBytes { number: self.record.number, bytes }).await;
+        }
+    }
+
+    async fn propose(&self, change: JobChange) {
+        let command = JobCommand { job: self.job.clone(), change };
+        match self.context.registry.metadata.propose(Command::Job(Box::new(command))).await {
+            Ok(Response::JobRefused(refusal)) => {
+                tracing::debug!(
+                    job = %self.job, number = self.record.number, ?refusal,
+                    "the run no longer belongs to this node"
+                );
+            }
+            Ok(_) => {}
+            Err(error) => {
+                tracing::debug!(job = %self.job, reason = %error_chain(&error), "cannot report the progress of a job")
+            }
+        }
+    }
+}
+
+fn outcome_of(result: Result<JobResult, JobError>) -> (Outcome, String) {
+    match result {
+        Ok(JobResult { is_complete: true, summary }) => (Outcome::Done, summary),
+        Ok(JobResult { is_complete: false, summary }) => (Outcome::Unfinished, summary),
+        Err(error) => {
+            let mut summary = error_chain(&error);
+            summary.truncate(summary.floor_char_boundary(MAX_SUMMARY_BYTES));
+            (Outcome::Failed, summary)
+        }
+    }
+}

@@ -1,0 +1,220 @@
+//! The control plane: everything that operators and users do besides pulls and pushes, and the jobs that follow from it.
+//!
+//! Each topic is a module with its operations and its jobs. An operation is a function that takes [`Control`], an
+//! [`Actor`] and a typed input. It authorizes, validates, proposes, and returns a typed result or an [`Error`]. The APIs
+//! only parse, call and render: nothing here knows a route or a status code.
+
+pub mod access;
+pub mod backup;
+pub mod caches;
+pub mod credentials;
+mod documents;
+pub mod edges;
+mod error;
+pub mod events;
+pub mod gates;
+pub mod images;
+pub mod integrations;
+pub mod job_run;
+pub mod jobs;
+pub mod lifecycle;
+mod names;
+pub mod nodes;
+mod random;
+pub mod recent;
+pub mod replication;
+pub mod repositories;
+pub mod scans;
+pub mod storage;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::time::Duration;
+
+use cluster::{Metadata, PeerStatus, StateReader};
+use cluster_core::access::AccessSettings;
+use cluster_core::command::{Command, PrincipalCommand, Response};
+use cluster_core::key::RepositoryId;
+use cluster_core::readiness::MetadataState;
+use cluster_core::state::totals::Totals;
+use node_core::adapters::holdings::HoldingsService;
+use node_core::auth::actor::Actor;
+use node_core::auth::authorizer::Authorizer;
+use node_core::auth::client_info::ClientInfo;
+use node_core::auth::{Authenticator, Identity};
+use node_core::registry::Registry;
+use node_core::telemetry::audit::AuditLog;
+use node_core::telemetry::metrics::Metrics;
+use peer::PeerAddress;
+use proto::ecr::OperationName;
+use proto::identity::{NodeId, RegistryId};
+use tokio_util::task::TaskTracker;
+
+use error::UNEXPECTED_RESPONSE;
+pub use error::{Error, Result};
+use nodes::problems::ProblemMonitor;
+use nodes::readiness::ReadinessMonitor;
+use recent::RecentResult;
+use scans::external_scans::ExternalScans;
+use storage::bandwidth::BandwidthUsage;
+use storage::scrub::ScrubState;
+
+/// Services and settings of the node that operations use.
+pub struct NodeServices {
+    pub authenticator: Arc<Authenticator>,
+    pub authorizer: Arc<Authorizer>,
+    /// Settings that affect authorization, besides policies.
+    pub access_settings: AccessSettings,
+    pub metrics: Arc<Metrics>,
+    /// Value of each setting of this node as text, without secrets.
+    pub settings: BTreeMap<String, String>,
+    /// Whether the node is shutting down.
+    pub stopping: Arc<AtomicBool>,
+    pub readiness: Arc<ReadinessMonitor>,
+    pub problems: Arc<ProblemMonitor>,
+    pub cluster_id: [u8; 16],
+    /// Address at which other nodes reach this one, for join tokens.
+    pub own_address: PeerAddress,
+    pub audit: Arc<AuditLog>,
+    pub scrub: Arc<ScrubState>,
+    /// Used and allowed traffic to other nodes.
+    pub bandwidth: Arc<BandwidthUsage>,
+    /// Finds out which nodes have how much of a blob.
+    pub holdings: HoldingsService,
+    /// Background tasks that the node awaits when it stops.
+    pub tasks: TaskTracker,
+}
+
+/// How current the answers of operations have to be.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Freshness {
+    /// Lists have every change that was acknowledged before, or the operation fails.
+    Current,
+    /// For pages that people look at. A node that is cut off shows what it knows, and the statuses of other nodes may
+    /// be a few seconds old.
+    BestAvailable,
+}
+
+/// What all operations share. The metadata is private, so that APIs reach it only through operations. Clones share
+/// everything but the freshness.
+#[derive(Clone)]
+pub struct Control {
+    metadata: Metadata,
+    registry: Registry,
+    node: Arc<NodeServices>,
+    freshness: Freshness,
+    /// Statuses of the nodes that respond, for [`Freshness::BestAvailable`].
+    recent_statuses: Arc<RecentResult<BTreeMap<NodeId, PeerStatus>>>,
+    external_scans: ExternalScans,
+}
+
+impl Control {
+    pub fn new(registry: Registry, node: NodeServices) -> Self {
+        Self {
+            metadata: registry.metadata.clone(),
+            registry,
+            node: Arc::new(node),
+            freshness: Freshness::Current,
+            recent_statuses: Arc::default(),
+            external_scans: ExternalScans::default(),
+        }
+    }
+
+    pub fn with_freshness(self, freshness: Freshness) -> Self {
+        Self { freshness, ..self }
+    }
+
+    pub fn node(&self) -> &NodeServices {
+        &self.node
+    }
+
+    /// Returns the actor of a request that an API has authenticated.
+    pub fn actor(&self, identity: Identity, client: ClientInfo) -> Actor {
+        Actor::new(identity, client, self.node.authorizer.clone(), self.metadata.clone())
+    }
+
+    pub fn this_node(&self) -> NodeId {
+        self.node.holdings.holders.address_book.this_node()
+    }
+
+    /// Returns the registry of requests that name none.
+    pub fn default_registry(&self) -> &RegistryId {
+        &self.node.access_settings.default_registry
+    }
+
+    pub fn is_edge(&self) -> bool {
+        self.registry.edge.is_some()
+    }
+
+    /// Whether this node has no contact to a majority of the voters, so that its metadata may be old.
+    pub async fn is_cut_off(&self) -> bool {
+        const MAX_EDGE_AGE: Duration = Duration::from_secs(10);
+        // A leader that has lost the others stays leader. Only a failed read shows it.
+        let can_read = self.node.readiness.latest().metadata != MetadataState::NoQuorum;
+        match &self.registry.edge {
+            Some(edge) => edge.age() > MAX_EDGE_AGE,
+            None => !(can_read && self.metadata.has_leader().await),
+        }
+    }
+
+    /// Returns the time of the newest change that this node knows, in milliseconds since 1970.
+    pub fn last_change_ms(&self) -> Result<u64> {
+        Ok(self.metadata.applied_log_time()?)
+    }
+
+    /// Returns the state for operations that change nothing, as current as [`Freshness`] demands.
+    async fn read(&self) -> Result<StateReader> {
+        let accepts_old = self.freshness == Freshness::BestAvailable && self.is_cut_off().await;
+        Ok(if accepts_old { self.metadata.read_local()? } else { self.metadata.read().await? })
+    }
+
+    /// Returns the totals of this node's state. The first call after the start counts them.
+    fn totals(&self) -> Result<Totals> {
+        Ok(tokio::task::block_in_place(|| self.metadata.totals())?)
+    }
+
+    /// Proposes a command. Fails on an edge, because other nodes would refuse the command with a less clear message.
+    async fn propose(&self, command: Command) -> Result<Response> {
+        self.refuse_on_edge()?;
+        Ok(self.metadata.propose(command).await?)
+    }
+
+    /// Proposes a change of an account, user, group, role or credential.
+    async fn change_principal(&self, command: PrincipalCommand) -> Result<()> {
+        match self.propose(Command::Principal(Box::new(command))).await? {
+            Response::PrincipalChanged => Ok(()),
+            Response::PrincipalRefused(refusal) => Err(refusal.into()),
+            _ => Err(UNEXPECTED_RESPONSE),
+        }
+    }
+
+    fn refuse_on_edge(&self) -> Result<()> {
+        if self.is_edge() { Err(Error::at_edge()) } else { Ok(()) }
+    }
+
+    /// Returns the named registry, written as `account/region`, or the default one.
+    fn registry_id(&self, name: Option<&str>) -> Result<RegistryId> {
+        let registry = name.map(|text| text.parse().map_err(Error::invalid)).transpose()?;
+        Ok(registry.unwrap_or_else(|| self.default_registry().clone()))
+    }
+
+    /// Like [`Self::registry_id`]. Fails unless `actor` may run `action` on the registry.
+    fn authorize_registry(
+        &self,
+        actor: &Actor,
+        name: Option<&str>,
+        action: OperationName,
+    ) -> Result<RegistryId> {
+        let registry = self.registry_id(name)?;
+        actor.require(action, &registry)?;
+        Ok(registry)
+    }
+
+    /// Returns the id of a repository in the named registry, or in the default one.
+    fn repository(&self, registry: Option<&str>, name: &str) -> Result<RepositoryId> {
+        names::refuse_host(name)?;
+        let name = name.parse().map_err(Error::invalid)?;
+        Ok(RepositoryId { registry: self.registry_id(registry)?, name })
+    }
+}

@@ -1,0 +1,53 @@
+//! Applies the lifecycle policy of a repository.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use cluster_core::key::RepositoryId;
+use cluster_core::record::RepositoryDocument;
+use cluster_core::state;
+use proto::lifecycle::LifecyclePolicy;
+use proto::policy::Extensions;
+
+use crate::job_run::clock::SteadyClock;
+use crate::job_run::error::JobError;
+use crate::job_run::progress::{JobProgress, JobResult};
+use node_core::registry::Registry;
+use node_core::registry::lifecycle::{LifecycleCounts, RepositoryPlan, execute_steps};
+
+/// Maximum number of images in one run. The next run continues.
+const MAX_IMAGES: usize = 10_000;
+
+/// Applies the policy to the images of `repository`, the oldest first.
+pub(crate) async fn apply_policy(
+    registry: &Registry,
+    repository: &RepositoryId,
+    clock: SteadyClock,
+    progress: &JobProgress,
+) -> Result<JobResult, JobError> {
+    registry.report_pulls_for_plan().await;
+    let metadata = &registry.metadata;
+    let reader = metadata.read().await?;
+    let kind = RepositoryDocument::LifecyclePolicy;
+    let Some(document) = state::repository::document(&reader, repository, kind)? else {
+        return Ok(JobResult::complete("there is no policy"));
+    };
+    let policy = LifecyclePolicy::parse(&document.text, Extensions::Allowed)?;
+    // Uses the earlier of this node's clock and the log time, which comes from the leaders. A clock that is ahead would
+    // expire images too early.
+    let now_ms = clock.now_ms().min(state::log_time(&reader)?);
+    drop(reader);
+    let plan = RepositoryPlan::new(metadata, repository, policy, now_ms).await?;
+    let steps: Vec<_> = plan.steps(repository).take(MAX_IMAGES).collect();
+    let is_complete = steps.len() < MAX_IMAGES;
+    drop(plan);
+    progress.total.store(steps.len() as u64, Relaxed);
+    let add_progress = |count: usize| {
+        progress.done.fetch_add(count as u64, Relaxed);
+    };
+    let LifecycleCounts { expired, archived, untagged, kept } =
+        execute_steps(metadata, &steps, &"lifecycle".into(), add_progress).await?;
+    let summary = format!(
+        "{expired} images expired, {archived} archived, {kept} kept because they changed meanwhile, {untagged} lost tags"
+    );
+    Ok(JobResult { is_complete, summary })
+}

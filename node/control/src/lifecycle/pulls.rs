@@ -1,0 +1,166 @@
+//! Reports to the cluster which images this node served, and how many bytes.
+//!
+//! Pulls that wait for a report are also kept in a file, because an edge may be switched off while it is cut off.
+
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster_core::command::image::Pull;
+use cluster_core::record::Traffic;
+use peer::exchange::PeerLocality;
+use tokio::time::Instant;
+
+use node_core::adapters::exchange::BlobServer;
+use node_core::registry::Registry;
+use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
+use node_core::telemetry::log::error_chain;
+
+const REPORT_INTERVAL: Duration = Duration::from_secs(60);
+/// A power cut loses the pulls of this time.
+const SAVE_INTERVAL: Duration = Duration::from_secs(5);
+
+pub struct PullReporter {
+    registry: Registry,
+    /// Exists only while pulls wait for a report.
+    file: PathBuf,
+    /// Present text of the file.
+    saved: String,
+    /// Time of the next report.
+    due: Instant,
+}
+
+impl PeriodicTask for PullReporter {
+    const NAME: &'static str = "pull_report";
+    const RUNS_ON: RunsOn = RunsOn::EveryNode;
+
+    fn interval(&self) -> Duration {
+        SAVE_INTERVAL
+    }
+
+    async fn run_once(&mut self) -> TaskResult {
+        self.save();
+        if Instant::now() >= self.due {
+            match self.registry.pulls.report(&self.registry.metadata).await {
+                // Usual at an edge that is cut off. The file keeps the pulls.
+                Err(error) => tracing::debug!(reason = %error_chain(&error), "cannot report pulls"),
+                Ok(_) => self.due = Instant::now() + REPORT_INTERVAL,
+            }
+        }
+        Ok(())
+    }
+
+    async fn on_stop(&mut self) {
+        // The process may end before the last report does.
+        self.save();
+        if self.registry.pulls.report(&self.registry.metadata).await.is_ok() {
+            self.save();
+        }
+    }
+}
+
+impl PullReporter {
+    /// Takes over the pulls that an earlier process left in `file`. Blocks.
+    pub fn new(registry: Registry, file: PathBuf) -> Self {
+        let saved = std::fs::read_to_string(&file).unwrap_or_default();
+        saved.lines().filter_map(parse_pull).for_each(|pull| registry.pulls.add(pull));
+        let due = Instant::now() + if saved.is_empty() { REPORT_INTERVAL } else { Duration::ZERO };
+        Self { registry, file, saved, due }
+    }
+
+    /// Writes the unreported pulls to the file, unless it has them already.
+    fn save(&mut self) {
+        tokio::task::block_in_place(|| {
+            let Ok(pulls) = self.registry.pulls.unreported(&self.registry.metadata) else { return };
+            let line = |Pull { repository, digest, at_ms }| format!("{repository} {digest} {at_ms}\n");
+            let text: String = pulls.into_iter().map(line).collect();
+            if text != self.saved {
+                match replace_file(&self.file, &text) {
+                    Ok(()) => self.saved = text,
+                    Err(error) => {
+                        tracing::warn!(%error, "cannot save the times of pulls: a restart may lose them")
+                    }
+                }
+            }
+        });
+    }
+}
+
+pub struct TrafficReporter {
+    registry: Registry,
+    /// Server of blobs for other nodes, which counts the bytes that it sends.
+    server: Arc<BlobServer>,
+    /// Bytes of `server` that the meter has already.
+    counted: Traffic,
+}
+
+impl PeriodicTask for TrafficReporter {
+    const NAME: &'static str = "traffic_report";
+    const RUNS_ON: RunsOn = RunsOn::EveryNode;
+    /// A dropped report loses its traffic.
+    const IS_CANCEL_SAFE: bool = false;
+
+    fn interval(&self) -> Duration {
+        REPORT_INTERVAL
+    }
+
+    async fn run_once(&mut self) -> TaskResult {
+        self.report().await;
+        Ok(())
+    }
+
+    async fn on_stop(&mut self) {
+        self.report().await;
+    }
+}
+
+impl TrafficReporter {
+    pub fn new(registry: Registry, server: Arc<BlobServer>) -> Self {
+        Self { registry, server, counted: Traffic::default() }
+    }
+
+    async fn report(&mut self) {
+        let sent = self.sent_to_nodes();
+        let new_traffic = Traffic {
+            near_bytes: sent.near_bytes - self.counted.near_bytes,
+            far_bytes: sent.far_bytes - self.counted.far_bytes,
+            ..sent
+        };
+        self.counted = sent;
+        self.registry.meter.record(None, new_traffic);
+        // Usual at an edge that is cut off.
+        if let Err(error) = self.registry.meter.report(&self.registry.metadata).await {
+            tracing::debug!(reason = %error_chain(&error), "cannot report traffic");
+        }
+    }
+
+    /// Returns the bytes that this node has sent to other nodes since its start.
+    fn sent_to_nodes(&self) -> Traffic {
+        let sent = |locality| self.server.sent_bytes(locality);
+        let near_bytes = sent(PeerLocality::Zone) + sent(PeerLocality::Region);
+        Traffic { near_bytes, far_bytes: sent(PeerLocality::OtherRegion), ..Traffic::default() }
+    }
+}
+
+fn parse_pull(line: &str) -> Option<Pull> {
+    let mut words = line.split(' ');
+    Some(Pull {
+        repository: words.next()?.parse().ok()?,
+        digest: words.next()?.parse().ok()?,
+        at_ms: words.next()?.parse().ok()?,
+    })
+}
+
+/// Replaces the file durably, or deletes it if the text is empty.
+fn replace_file(path: &Path, text: &str) -> io::Result<()> {
+    if text.is_empty() {
+        return if path.exists() { std::fs::remove_file(path) } else { Ok(()) };
+    }
+    let new = path.with_extension("new");
+    let mut file = std::fs::File::create(&new)?;
+    file.write_all(text.as_bytes())?;
+    file.sync_all()?;
+    std::fs::rename(new, path)?;
+    std::fs::File::open(path.with_file_name("."))?.sync_all()
+}

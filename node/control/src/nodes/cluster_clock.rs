@@ -1,0 +1,69 @@
+//! Keeps the cluster's time, and warns if this node's clock differs from it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster::{Metadata, ReadError};
+use node_core::auth::cluster_clock::ClusterClock;
+use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// A larger difference between the clocks is logged as a warning. Nodes of older releases refuse tokens if the
+/// difference reaches a minute.
+const MAX_DIFFERENCE_SECONDS: u64 = 20;
+
+pub struct ClusterClockUpdater {
+    metadata: Metadata,
+    clock: Arc<ClusterClock>,
+    /// Log time at the last update.
+    last_ms: u64,
+    is_wrong: bool,
+}
+
+impl PeriodicTask for ClusterClockUpdater {
+    const NAME: &'static str = "cluster_clock";
+    const RUNS_ON: RunsOn = RunsOn::EveryNode;
+
+    fn interval(&self) -> Duration {
+        self.metadata.poll_interval(POLL_INTERVAL)
+    }
+
+    async fn run_once(&mut self) -> TaskResult {
+        let updated = self.update().await;
+        let seconds_ahead = self.clock.seconds_ahead();
+        let is_wrong = seconds_ahead.unsigned_abs() > MAX_DIFFERENCE_SECONDS;
+        match (std::mem::replace(&mut self.is_wrong, is_wrong), is_wrong) {
+            (false, true) => tracing::warn!(
+                seconds_ahead,
+                "the clocks of this node and of the leader differ: set the clocks of all nodes by NTP"
+            ),
+            (true, false) => tracing::info!("the clock of this node agrees with the cluster's time again"),
+            _ => {}
+        }
+        match updated {
+            // The readiness check reports a missing leader.
+            Ok(()) | Err(ReadError::Unavailable(_)) => Ok(()),
+            Err(error) => Err(error.into()),
+        }
+    }
+}
+
+impl ClusterClockUpdater {
+    pub fn new(metadata: Metadata, clock: Arc<ClusterClock>) -> Self {
+        // The log time at the start can be old. It shows the current time only once it has advanced.
+        let last_ms = metadata.applied_log_time().unwrap_or_default();
+        Self { metadata, clock, last_ms, is_wrong: false }
+    }
+
+    /// Sets the clock if the log time has advanced.
+    async fn update(&mut self) -> Result<(), ReadError> {
+        if self.metadata.applied_log_time()? == self.last_ms {
+            return Ok(());
+        }
+        // A node that was cut off first applies old entries.
+        self.metadata.wait_until_current().await?;
+        self.last_ms = self.metadata.applied_log_time()?;
+        self.clock.set(self.last_ms);
+        Ok(())
+    }
+}

@@ -1,0 +1,211 @@
+//! Lists, changes and removes the nodes of the cluster.
+
+pub mod cluster_clock;
+pub(crate) mod cluster_view;
+pub mod join_tokens;
+pub mod layout;
+pub mod leadership;
+pub mod membership;
+pub mod network;
+pub mod node_name;
+pub mod node_report;
+pub mod problems;
+pub mod readiness;
+pub mod registration;
+pub(crate) mod state_counts;
+pub mod status;
+pub mod support;
+pub mod warnings;
+
+use crate::names::{NO_NODE, find_node};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use cluster::StateReader;
+use cluster_core::access::Action;
+use cluster_core::command::node::Removal;
+use cluster_core::command::{Command, NodeCommand, Response};
+use cluster_core::format_level;
+use cluster_core::record::{MAX_LABELS, NodeKind, NodeState, VoterPin};
+use cluster_core::state;
+use proto::admin::{Node, NodeLabelChange, Nodes, VotePin, VotePinRequest};
+use proto::identity::NodeId;
+use serde::Deserialize;
+
+use crate::error::UNEXPECTED_RESPONSE;
+use crate::{Control, Error, Result};
+use cluster_view::ClusterView;
+use node_core::auth::actor::Actor;
+
+/// Time limit for the leader to remove the vote of a removed node.
+const REMOVAL_TIMEOUT: Duration = Duration::from_secs(10);
+
+pub async fn list(control: &Control, actor: &Actor) -> Result<Nodes> {
+    actor.require_on_cluster(Action::ReadMetrics)?;
+    let view = ClusterView::read(control).await?;
+    let totals = control.totals()?;
+    let nodes = state::node::nodes(&view.reader)?.into_iter();
+    let nodes = nodes.map(|(node, record)| view.describe(node, record, &totals));
+    Ok(Nodes { nodes: nodes.collect::<Result<_, _>>()? })
+}
+
+pub async fn show(control: &Control, actor: &Actor, id: String) -> Result<Node> {
+    actor.require_on_cluster(Action::ReadMetrics)?;
+    let node = find_node(&control.metadata.read_local()?, &id)?;
+    let view = ClusterView::new(control, ClusterView::request_statuses(control).await)?;
+    let record = state::node::node(&view.reader, node)?.ok_or(NO_NODE)?;
+    view.describe(node, record, &control.totals()?)
+}
+
+/// Moves the node's copies to other nodes.
+pub async fn drain(control: &Control, actor: &Actor, id: String) -> Result<Node> {
+    set_state(control, actor, &id, NodeState::Draining).await
+}
+
+/// Lets the node store copies again.
+pub async fn undrain(control: &Control, actor: &Actor, id: String) -> Result<Node> {
+    set_state(control, actor, &id, NodeState::Active).await
+}
+
+/// Makes the node vote always or never.
+pub async fn pin(control: &Control, actor: &Actor, id: String, request: VotePinRequest) -> Result<Node> {
+    actor.require_on_cluster(Action::ManageCluster)?;
+    let node = find_node(&control.metadata.read_local()?, &id)?;
+    let VotePinRequest { vote } = request;
+    let record = state::node::node(&control.metadata.read().await?, node)?.ok_or(NO_NODE)?;
+    let pin = match vote {
+        VotePin::Always if record.kind == NodeKind::Edge => {
+            return Err(Error::conflict("an edge never votes"));
+        }
+        VotePin::Never if is_last_voter(control, node) => {
+            return Err(Error::conflict("the node is the only voter: add another node first"));
+        }
+        VotePin::Always => VoterPin::Always,
+        VotePin::Never => VoterPin::Never,
+    };
+    change_node(control, node, NodeCommand::PinVoter { node, pin: Some(pin) }).await
+}
+
+/// Lets the cluster decide on the node's vote again.
+pub async fn unpin(control: &Control, actor: &Actor, id: String) -> Result<Node> {
+    actor.require_on_cluster(Action::ManageCluster)?;
+    let node = find_node(&control.metadata.read_local()?, &id)?;
+    change_node(control, node, NodeCommand::PinVoter { node, pin: None }).await
+}
+
+/// Changes a node and describes it.
+async fn change_node(control: &Control, node: NodeId, change: NodeCommand) -> Result<Node> {
+    match control.propose(Command::Node(Box::new(change))).await? {
+        Response::NodeUpdated => {
+            control.metadata.wait_until_current().await?;
+            describe_node(control, node).await
+        }
+        Response::NotFound => Err(NO_NODE),
+        Response::NotSupportedYet { .. } => {
+            Err(Error::conflict("some nodes run a release that does not support this: upgrade them first"))
+        }
+        _ => Err(UNEXPECTED_RESPONSE),
+    }
+}
+
+/// Adds and removes labels.
+pub async fn label(control: &Control, actor: &Actor, id: String, request: NodeLabelChange) -> Result<Node> {
+    actor.require_on_cluster(Action::ManageCluster)?;
+    let node = find_node(&control.metadata.read_local()?, &id)?;
+    let NodeLabelChange { add, remove } = request;
+    let record = state::node::node(&control.metadata.read().await?, node)?.ok_or(NO_NODE)?;
+    let kept = record.labels.iter().filter(|label| !remove.contains(label));
+    if kept.chain(&add).collect::<BTreeSet<_>>().len() > MAX_LABELS {
+        return Err(Error::Invalid(format!("a node has at most {MAX_LABELS} labels")));
+    }
+    change_node(control, node, NodeCommand::Label { node, added: add, removed: remove }).await
+}
+
+fn is_last_voter(control: &Control, node: NodeId) -> bool {
+    control.metadata.status().voters == [node.get()]
+}
+
+async fn set_state(control: &Control, actor: &Actor, id: &str, state: NodeState) -> Result<Node> {
+    actor.require_on_cluster(Action::ManageCluster)?;
+    let node = find_node(&control.metadata.read_local()?, id)?;
+    if state == NodeState::Draining {
+        check_drain(&control.metadata.read().await?, node)?;
+    }
+    change_node(control, node, NodeCommand::SetState { node, state }).await
+}
+
+/// Fails if no other node could store the copies of `node`. Succeeds if the node is draining already.
+fn check_drain(reader: &StateReader, node: NodeId) -> Result<()> {
+    let record = state::node::node(reader, node)?.ok_or(NO_NODE)?;
+    if record.kind == NodeKind::Edge {
+        return Err(Error::conflict("an edge has no copies to move: remove it without draining"));
+    }
+    match state::node::home_candidates(reader)?.iter().any(|(home, _)| *home != node) {
+        true => Ok(()),
+        false => Err(Error::conflict("no other node could store the blobs: add one first")),
+    }
+}
+
+#[derive(Debug, Deserialize)]
+pub struct RemovalQuery {
+    #[serde(default)]
+    pub force: bool,
+}
+
+/// Removes the node from the cluster.
+pub async fn remove(control: &Control, actor: &Actor, id: String, query: RemovalQuery) -> Result<Node> {
+    actor.require_on_cluster(Action::ManageCluster)?;
+    // The state must be current, because copies may have been lost or made a moment ago.
+    let node = find_node(&control.metadata.read().await?, &id)?;
+    let removed = describe_node(control, node).await?;
+    if is_last_voter(control, node) {
+        return Err(Error::conflict("the node is the only voter: without it, no writes are possible"));
+    }
+    if !query.force
+        && let Some(count @ 1..) = removed.copies_needed
+    {
+        return Err(still_needed(node, &format!("other nodes still have to copy {count} of its blobs")));
+    }
+    // Below this format level, only a forced removal works while any blob record lists the node.
+    let is_kept_needlessly = removed.copies_needed == Some(0)
+        && state::node::level(&control.metadata.read_local()?)? < format_level::UNNEEDED_COPIES;
+    let removal = if query.force || is_kept_needlessly { Removal::Forced } else { Removal::Drained };
+    match control.propose(Command::Node(Box::new(NodeCommand::Remove { node, removal }))).await? {
+        Response::NodeRemoved => {
+            wait_until_removed(control, node).await?;
+            Ok(removed)
+        }
+        Response::NotFound => Err(NO_NODE),
+        Response::StillNeeded { example: Some(blob) } => {
+            Err(still_needed(node, &format!("blobs may need its copies, for example {blob}")))
+        }
+        Response::StillNeeded { example: None } => {
+            Err(Error::conflict("no other node could store the blobs: add one first"))
+        }
+        _ => Err(UNEXPECTED_RESPONSE),
+    }
+}
+
+fn still_needed(node: NodeId, reason: &str) -> Error {
+    Error::Conflict(format!(
+        "{reason}: run `shoal node remove --drain {node}`, which waits for the copies; if the disk of the node is \
+         lost, --force gives up the blobs that only it had"
+    ))
+}
+
+/// Waits until a removed node has lost its vote. The operator may switch it off right after the response. With two
+/// voters, that would end the quorum.
+async fn wait_until_removed(control: &Control, node: NodeId) -> Result<()> {
+    let mut members = control.metadata.members();
+    let removed = members.wait_for(|membership| !membership.members.contains_key(&node));
+    match tokio::time::timeout(REMOVAL_TIMEOUT, removed).await {
+        Ok(Ok(_)) => Ok(()),
+        _ => Err(Error::Unavailable("the node is removed but may still vote: do not stop it yet")),
+    }
+}
+
+pub(crate) async fn describe_node(control: &Control, node: NodeId) -> Result<Node> {
+    let view = ClusterView::read(control).await?;
+    let record = state::node::node(&view.reader, node)?;
+    view.describe(node, record.ok_or(NO_NODE)?, &control.totals()?)
+}

@@ -1,0 +1,87 @@
+//! Reports what only this node can observe: its disk, certificate, clock, network, open files and running fetches.
+//! Other nodes get the report when they request its status.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use cluster_core::node_report::{DiskHistory, DiskReport, MAX_FETCHES, NodeReport, RunningFetch};
+use cluster_core::readiness::VolumeState;
+use node_core::auth::cluster_clock::ClusterClock;
+use node_core::http::tls::Certificate;
+use node_core::registry::Registry;
+use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
+use node_core::telemetry::open_files;
+use tokio::time::timeout;
+
+use crate::nodes::network;
+use crate::nodes::readiness::ReadinessMonitor;
+
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+
+pub struct NodeReporter {
+    registry: Registry,
+    readiness: Arc<ReadinessMonitor>,
+    clock: Arc<ClusterClock>,
+    certificate: Option<Arc<Certificate>>,
+    started: Instant,
+    disk_history: DiskHistory,
+}
+
+impl PeriodicTask for NodeReporter {
+    const NAME: &'static str = "node_report";
+    const RUNS_ON: RunsOn = RunsOn::EveryNode;
+    const STARTS_AT_ONCE: bool = true;
+
+    fn interval(&self) -> Duration {
+        POLL_INTERVAL
+    }
+
+    async fn run_once(&mut self) -> TaskResult {
+        // A disk that does not respond must not hold up the rest of the report.
+        let usage = match self.readiness.latest().volume {
+            VolumeState::Unresponsive => None,
+            _ => timeout(POLL_INTERVAL, self.registry.blobs.disk_usage()).await.ok().and_then(Result::ok),
+        };
+        let _ = timeout(POLL_INTERVAL, tokio::task::spawn_blocking(open_files::measure)).await;
+        let disk = self.readiness.latest().free_bytes.map(|free_bytes| {
+            let uptime_ms = u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX);
+            let remaining_ms = self.disk_history.time_until_full_ms(uptime_ms, free_bytes);
+            let full_ms = remaining_ms.map(|remaining| self.clock.now_ms().saturating_add(remaining));
+            DiskReport { free_bytes, full_ms, usage }
+        });
+        self.registry.metadata.set_report(NodeReport {
+            disk,
+            certificate: self.certificate.as_deref().and_then(Certificate::report),
+            clock_seconds_ahead: Some(self.clock.seconds_ahead()),
+            fetches: self.running_fetches(),
+            network: network::report(&self.registry),
+            exhausted_file_limit: open_files::exhausted_limit(),
+            differs_from_leader: self.registry.metadata.differs_from_leader(),
+        });
+        Ok(())
+    }
+}
+
+impl NodeReporter {
+    pub fn new(
+        registry: Registry,
+        readiness: Arc<ReadinessMonitor>,
+        clock: Arc<ClusterClock>,
+        certificate: Option<Arc<Certificate>>,
+    ) -> Self {
+        let (started, disk_history) = (Instant::now(), DiskHistory::default());
+        Self { registry, readiness, clock, certificate, started, disk_history }
+    }
+
+    fn running_fetches(&self) -> Vec<RunningFetch> {
+        let fetches = &self.registry.copies.fetches;
+        let running = fetches.progress(MAX_FETCHES).into_iter();
+        let report = running.map(|progress| RunningFetch {
+            digest: progress.blob.digest,
+            size_bytes: progress.blob.size,
+            received_bytes: progress.stored_bytes,
+            from: fetches.origins(&progress.blob.digest).iter().map(|origin| origin.holder).collect(),
+        });
+        report.collect()
+    }
+}

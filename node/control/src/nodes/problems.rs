@@ -1,0 +1,212 @@
+//! Detects problems of the cluster: regularly for the log and the metrics, and at each request for its status.
+//! `cluster_core::plan::problems` decides what a problem is.
+//!
+//! Every full node checks regularly, but only the leader writes log lines about problems.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster::{PeerStatus, Role, StateReader};
+use cluster_core::plan::problems::{
+    ClusterFacts, ObservedNode, Problem, ProblemChanges, ProblemHistory, ProblemKind, ScheduledBackups,
+    find_problems,
+};
+use cluster_core::readiness::MetadataState;
+use cluster_core::record::NodeRecord;
+use cluster_core::state;
+use node_core::auth::cluster_clock::ClusterClock;
+use node_core::registry::{Registry, RegistryError};
+use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
+use node_core::telemetry::metrics::ProblemMetrics;
+use parking_lot::Mutex;
+use proto::identity::NodeId;
+
+use crate::backup::CurrentSchedule;
+use crate::nodes::readiness::ReadinessMonitor;
+use crate::nodes::state_counts::StateCounts;
+
+/// Time between two checks. Longer in large clusters, because each check asks all full nodes.
+const POLL_INTERVAL: Duration = Duration::from_secs(3);
+/// Time limit for the status of a node.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
+
+pub struct ProblemMonitor {
+    registry: Registry,
+    readiness: Arc<ReadinessMonitor>,
+    clock: Arc<ClusterClock>,
+    metrics: ProblemMetrics,
+    /// Time of each node's last response, milliseconds since 1970. For silent nodes that have never responded to this
+    /// process, the time of the first request.
+    last_responses: Mutex<BTreeMap<NodeId, u64>>,
+    history: Mutex<ProblemHistory>,
+}
+
+impl ProblemMonitor {
+    pub fn new(
+        registry: Registry,
+        readiness: Arc<ReadinessMonitor>,
+        clock: Arc<ClusterClock>,
+        metrics: ProblemMetrics,
+    ) -> Self {
+        let monitor = Self {
+            registry,
+            readiness,
+            clock,
+            metrics,
+            last_responses: Mutex::default(),
+            history: Mutex::default(),
+        };
+        // An edge does not check regularly, so it has no metrics.
+        if monitor.registry.edge.is_none() {
+            monitor.update_metrics();
+        }
+        monitor
+    }
+
+    async fn check(&self) -> Result<(), RegistryError> {
+        let statuses = self.registry.metadata.member_statuses(STATUS_TIMEOUT).await;
+        let node = self.readiness.latest();
+        // A removed node no longer learns what happens in the cluster.
+        if node.is_removed || node.is_stopping {
+            return Ok(());
+        }
+        let has_quorum = matches!(node.metadata, MetadataState::Current | MetadataState::Differs);
+        let facts = self.facts(&statuses, has_quorum, &self.counts().await?)?;
+        let changes = self.history.lock().update(find_problems(&facts), facts.now_ms);
+        self.update_metrics();
+        if self.registry.metadata.status().role == Role::Leader {
+            log_changes(changes);
+        }
+        Ok(())
+    }
+
+    fn update_metrics(&self) {
+        let history = self.history.lock();
+        for kind in ProblemKind::ALL {
+            self.metrics.set(kind.as_str(), history.count(kind));
+        }
+    }
+
+    /// Reads the counts from the state of this node. Cancel-safe.
+    pub(crate) async fn counts(&self) -> Result<StateCounts, RegistryError> {
+        let (metadata, now_ms) = (self.registry.metadata.clone(), self.clock.now_ms());
+        let counts = tokio::task::spawn_blocking(move || StateCounts::read(&metadata, now_ms));
+        counts.await.map_err(|_| RegistryError::Unexpected)?
+    }
+
+    /// Returns the present problems, the most urgent first. `statuses` has the nodes that respond.
+    pub(crate) fn find(
+        &self,
+        statuses: &BTreeMap<NodeId, PeerStatus>,
+        has_quorum: bool,
+        counts: &StateCounts,
+    ) -> Result<Vec<Problem>, RegistryError> {
+        let mut problems = find_problems(&self.facts(statuses, has_quorum, counts)?);
+        self.history.lock().fill_since_ms(&mut problems);
+        Ok(problems)
+    }
+
+    fn facts(
+        &self,
+        statuses: &BTreeMap<NodeId, PeerStatus>,
+        has_quorum: bool,
+        counts: &StateCounts,
+    ) -> Result<ClusterFacts, RegistryError> {
+        let (metadata, now_ms) = (&self.registry.metadata, self.clock.now_ms());
+        let reader = metadata.read_local()?;
+        let nodes = state::node::nodes(&reader)?;
+        let voters = metadata.members().borrow().voters.clone();
+        let last_responses = self.record_responses(&nodes, statuses, now_ms);
+        let observe = |(node, record): (NodeId, NodeRecord)| {
+            let status = statuses.get(&node);
+            ObservedNode {
+                node,
+                kind: record.kind,
+                state: record.state,
+                is_voter: voters.contains(&node),
+                addresses: record.addresses,
+                release: record.release,
+                newest_level: record.levels.newest,
+                capacity_bytes: record.capacity_bytes,
+                silent_since_ms: last_responses.get(&node).copied().filter(|_| status.is_none()),
+                report: status.map(|status| status.report.clone()).unwrap_or_default(),
+            }
+        };
+        Ok(ClusterFacts {
+            now_ms,
+            has_quorum,
+            quorum: voters.len() / 2 + 1,
+            nodes: nodes.into_iter().map(observe).collect(),
+            wanted_copies: state::node::layout(&reader)?.unwrap_or_default().wanted_copies(),
+            blobs: counts.blobs,
+            failed_jobs: counts.failed_jobs.clone(),
+            incomplete_exports: counts.incomplete_exports.clone(),
+            advisories_ms: self.registry.advisories_time_ms()?,
+            backups: scheduled_backups(&reader)?,
+        })
+    }
+
+    /// Records that the nodes in `statuses` have responded now. Returns the time of each node's last response.
+    fn record_responses(
+        &self,
+        nodes: &[(NodeId, NodeRecord)],
+        statuses: &BTreeMap<NodeId, PeerStatus>,
+        now_ms: u64,
+    ) -> BTreeMap<NodeId, u64> {
+        let mut last_responses = self.last_responses.lock();
+        let last_response = |node: &NodeId| {
+            let earlier = last_responses.get(node).filter(|_| !statuses.contains_key(node));
+            (*node, earlier.copied().unwrap_or(now_ms))
+        };
+        let updated: BTreeMap<NodeId, u64> = nodes.iter().map(|(node, _)| last_response(node)).collect();
+        *last_responses = updated.clone();
+        updated
+    }
+}
+
+/// Keeps the history and the metrics of a monitor current.
+pub struct ProblemCheck(pub Arc<ProblemMonitor>);
+
+impl PeriodicTask for ProblemCheck {
+    const NAME: &'static str = "problems";
+    const RUNS_ON: RunsOn = RunsOn::FullNodes;
+
+    fn interval(&self) -> Duration {
+        self.0.registry.metadata.poll_interval(POLL_INTERVAL)
+    }
+
+    async fn run_once(&mut self) -> TaskResult {
+        Ok(self.0.check().await?)
+    }
+}
+
+/// Returns the time of the last scheduled backup, and the interval. `None`: no backups are scheduled.
+fn scheduled_backups(reader: &StateReader) -> Result<Option<ScheduledBackups>, RegistryError> {
+    let Some(CurrentSchedule { stored, created_ms, .. }) = CurrentSchedule::read(reader)? else {
+        return Ok(None);
+    };
+    let interval_ms = stored.schedule.interval_seconds.saturating_mul(1000);
+    // Until the first backup, the age is that of the schedule.
+    let last_ms = stored.last.map_or(created_ms, |last| last.time_ms);
+    Ok(Some(ScheduledBackups { last_ms, interval_ms }))
+}
+
+fn log_changes(changes: ProblemChanges) {
+    for Problem { kind, summary, effect, remedy, command, .. } in changes.begun {
+        if !has_other_log_line(kind) {
+            tracing::warn!(problem = kind.as_str(), "{summary}. {effect} {remedy} `{command}`");
+        }
+    }
+    for Problem { kind, summary, .. } in changes.ended {
+        if !has_other_log_line(kind) {
+            tracing::info!(problem = kind.as_str(), "no longer a problem: {summary}");
+        }
+    }
+}
+
+/// Whether the code that handles this kind of problem already logs it.
+fn has_other_log_line(kind: ProblemKind) -> bool {
+    use ProblemKind::{CertificateExpires, ClocksApart, DamagedBlobs, NoQuorum};
+    matches!(kind, NoQuorum | DamagedBlobs | CertificateExpires | ClocksApart)
+}

@@ -1,0 +1,98 @@
+//! Reads the blob counts, failed jobs and incomplete exports that the cluster's status shows. The first read after a
+//! start or a snapshot counts the totals, so only its duration grows with the size of the state.
+
+use cluster::Metadata;
+use cluster_core::plan::problems::{FailedJob, IncompleteExport};
+use cluster_core::record::{Job, JobRecord, Outcome};
+use cluster_core::state;
+use cluster_core::state::incomplete_blobs::{self, IncompleteBlobs};
+use node_core::registry::{RegistryError, dead_letter};
+use proto::admin::integration::DeadLetter;
+
+#[derive(Clone, Debug)]
+pub(crate) struct StateCounts {
+    pub(crate) blobs: IncompleteBlobs,
+    /// Blobs that must survive the loss of a region, but have no copies in a second one.
+    pub(crate) blobs_in_one_region: u64,
+    pub(crate) failed_jobs: Vec<FailedJob>,
+    pub(crate) incomplete_exports: Vec<IncompleteExport>,
+}
+
+impl StateCounts {
+    /// Reads the counts from the state of this node. Blocks.
+    pub(crate) fn read(metadata: &Metadata, now_ms: u64) -> Result<Self, RegistryError> {
+        let (totals, reader) = (metadata.totals()?, metadata.read_local()?);
+        let mut failed_jobs = Vec::new();
+        for job in totals.failed_jobs.iter().filter_map(|name| name.parse::<Job>().ok()) {
+            failed_jobs.extend(state::job::job(&reader, &job)?.and_then(|record| failed_job(&job, &record)));
+        }
+        let blobs = incomplete_blobs::count(&reader, &totals, now_ms)?;
+        let exports = dead_letter::of_exports(&reader)?;
+        let incomplete_exports =
+            exports.iter().filter_map(|(job, letters)| incomplete_export(job, letters)).collect();
+        Ok(Self { blobs, blobs_in_one_region: totals.blobs_in_one_region, failed_jobs, incomplete_exports })
+    }
+}
+
+fn incomplete_export(job: &Job, letters: &[DeadLetter]) -> Option<IncompleteExport> {
+    let last = letters.iter().max_by_key(|letter| letter.at_ms)?;
+    Some(IncompleteExport {
+        name: job.document()?.id.to_string(),
+        job: job.to_string(),
+        changes: letters.len(),
+        since_ms: letters.iter().map(|letter| letter.event.time_ms).min()?,
+        reason: format!("{}: {}", last.event.repository, last.reason),
+    })
+}
+
+/// Describes a job whose last run failed.
+fn failed_job(job: &Job, record: &JobRecord) -> Option<FailedJob> {
+    let has_failed = |outcome| matches!(outcome, Outcome::Failed | Outcome::Lost);
+    let failed = record.ended.iter().rev().take_while(|ended| has_failed(ended.outcome));
+    let first = failed.last().filter(|_| record.failures > 0)?;
+    Some(FailedJob {
+        name: job.to_string(),
+        failures: record.failures,
+        since_ms: first.ended_ms,
+        reason: record.ended.last()?.summary.clone(),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use cluster_core::record::{EndedRun, JobRun};
+    use proto::identity::NodeId;
+
+    use super::*;
+
+    #[test]
+    fn a_job_fails_since_the_first_failure_after_a_success() {
+        let run = JobRun {
+            number: 1,
+            node: NodeId::new(1).expect("an id"),
+            started_ms: 0,
+            lease_until_ms: 0,
+            done: 0,
+            total: 0,
+            is_requested: false,
+            is_urgent: false,
+            freed_bytes: 0,
+        };
+        let ended = |(ended_ms, outcome): (u64, Outcome)| EndedRun {
+            run,
+            ended_ms,
+            outcome,
+            summary: format!("run {ended_ms}"),
+        };
+        let record = |failures, outcomes: &[Outcome]| JobRecord {
+            failures,
+            ended: (1..).zip(outcomes.iter().copied()).map(ended).collect(),
+            ..JobRecord::default()
+        };
+        let failed = [Outcome::Failed, Outcome::Done, Outcome::Lost, Outcome::Failed];
+        let found = failed_job(&Job::Matching, &record(2, &failed)).expect("the job has failed");
+        assert_eq!((found.since_ms, found.reason.as_str()), (3, "run 4"));
+        assert_eq!(failed_job(&Job::Matching, &record(0, &[Outcome::Failed, Outcome::Done])), None);
+        assert_eq!(failed_job(&Job::Matching, &JobRecord::default()), None);
+    }
+}

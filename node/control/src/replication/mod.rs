@@ -1,0 +1,177 @@
+//! Replicates the changes of one registry to another one. Each destination has a job of its own, so that an unreachable
+//! destination does not delay the others.
+//!
+//! The job reads the events of the registry, and saves its position only after it has replicated them. So events may be
+//! replicated again after a crash, which changes nothing.
+
+pub mod backfill;
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use cluster::Metadata;
+use cluster_core::access::{Caller, Context, Permission, Resource};
+use cluster_core::command::{Command, JobChange, JobCommand};
+use cluster_core::key::RepositoryId;
+use cluster_core::plan::replication::steps;
+use cluster_core::record::{EventRecord, Job};
+use cluster_core::state;
+use futures::StreamExt as _;
+use proto::identity::RegistryId;
+use proto::policy::key::ConditionKey;
+use tokio::time::Instant;
+
+use crate::job_run::error::JobError;
+use crate::job_run::progress::{JobProgress, JobResult};
+use node_core::adapters::holdings::HoldingsService;
+use node_core::auth::Authenticator;
+use node_core::auth::authorizer::Authorizer;
+use node_core::registry::replication::{Admission, Replication, rules};
+use node_core::registry::{Registry, RegistryError};
+
+/// Events processed together.
+const BATCH_SIZE: usize = 50;
+const MAX_CONCURRENT_IMAGES: usize = 8;
+/// Time after which a run ends once the current events are processed, so that other jobs get their turn.
+const MAX_RUN_TIME: Duration = Duration::from_secs(30);
+/// Time for which a run waits for further events. So pushes that follow each other need not wait for the scheduler.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Services that replication needs, and shares with other jobs.
+#[derive(Clone)]
+pub struct JobContext {
+    pub registry: Registry,
+    pub authorizer: Arc<Authorizer>,
+    /// Issues tokens to external scanners.
+    pub authenticator: Arc<Authenticator>,
+    /// Finds out which files and uploads the nodes have.
+    pub holdings: HoldingsService,
+}
+
+impl Admission for JobContext {
+    /// Registries of the same account trust each other. Otherwise the policy of the destination registry decides.
+    fn admits(&self, from: &RegistryId, to: &RepositoryId) -> Result<bool, RegistryError> {
+        if from.account == to.registry.account {
+            return Ok(true);
+        }
+        let reader = self.registry.metadata.read_local()?;
+        let exists = state::repository::repository(&reader, to)?.is_some();
+        let actions = if exists {
+            &["ecr:ReplicateImage"][..]
+        } else {
+            &["ecr:ReplicateImage", "ecr:CreateRepository"]
+        };
+        for action in actions {
+            let action = action.parse().map_err(|_| RegistryError::Unexpected)?;
+            let permission = Permission::for_operation(action, Resource::Repository(to.clone()));
+            let caller = Caller::Root(from.account.clone());
+            let decision = self.authorizer.explain(&reader, caller, &permission, time_conditions())?;
+            if !decision.is_some_and(|(is_allowed, _)| is_allowed) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+}
+
+/// Returns the current time as the condition keys `aws:CurrentTime` and `aws:EpochTime`, which policies may test.
+pub fn time_conditions() -> Context {
+    let (mut context, now) = (Context::default(), SystemTime::now());
+    let seconds = now.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
+    context.insert(ConditionKey::CurrentTime, humantime::format_rfc3339_seconds(now).to_string());
+    context.insert(ConditionKey::EpochTime, seconds.to_string());
+    context
+}
+
+/// Processes the events of the registry `from` until there are no more for a while.
+pub(crate) async fn run(
+    context: &JobContext,
+    (from, to): (&RegistryId, &RegistryId),
+    progress: &JobProgress,
+) -> Result<JobResult, JobError> {
+    let job = Job::Replication(from.clone(), to.clone());
+    let mut events = PendingEvents::new(&context.registry.metadata, job)?;
+    while let Some(batch) = events.next(progress).await? {
+        let replication = Replication {
+            registry: &context.registry,
+            admission: context,
+            source: from,
+            target: to,
+            rules: rules(&context.registry.metadata.read_local()?, from)?,
+            backfill: None,
+        };
+        let steps = futures::stream::iter(steps(batch.iter().map(|(_, event)| event)));
+        let mut steps = steps.map(|step| replication.execute(step)).buffer_unordered(MAX_CONCURRENT_IMAGES);
+        while let Some(result) = steps.next().await {
+            result?;
+        }
+    }
+    Ok(events.finished())
+}
+
+/// Events that a job processes, in batches.
+pub(crate) struct PendingEvents<'a> {
+    metadata: &'a Metadata,
+    job: Job,
+    /// Number of the last returned event.
+    position: u64,
+    processed: u64,
+    started: Instant,
+    is_complete: bool,
+}
+
+impl<'a> PendingEvents<'a> {
+    /// Starts at the saved position of the job.
+    pub(crate) fn new(metadata: &'a Metadata, job: Job) -> Result<Self, JobError> {
+        let record = state::job::job(&metadata.read_local()?, &job)?;
+        let position = record.map_or(0, |record| record.last_event);
+        Ok(Self { metadata, job, position, processed: 0, started: Instant::now(), is_complete: true })
+    }
+
+    /// Returns the next events with their numbers. Reports the events of the last call as processed. `None`: there are
+    /// no more for now, or the run has reached its time limit.
+    pub(crate) async fn next(
+        &mut self,
+        progress: &JobProgress,
+    ) -> Result<Option<Vec<(u64, EventRecord)>>, JobError> {
+        self.mark_processed(self.position).await?;
+        progress.done.store(self.processed, Relaxed);
+        let Some(registry) = self.job.event_registry() else { return Ok(None) };
+        if self.started.elapsed() > MAX_RUN_TIME {
+            self.is_complete = false;
+            return Ok(None);
+        }
+        let until = Instant::now() + IDLE_TIMEOUT;
+        loop {
+            let page = {
+                let reader = self.metadata.read_local()?;
+                state::event::events_of_registry(&reader, registry, self.position, BATCH_SIZE)?
+            };
+            if let Some((last, _)) = page.items.last() {
+                self.position = *last;
+                self.processed += page.items.len() as u64;
+                return Ok(Some(page.items));
+            }
+            if Instant::now() >= until {
+                return Ok(None);
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Saves the job's position: all events up to and including the number `event` are processed.
+    pub(crate) async fn mark_processed(&self, event: u64) -> Result<(), JobError> {
+        let record = state::job::job(&self.metadata.read_local()?, &self.job)?;
+        if record.is_some_and(|record| record.last_event < event) {
+            let command = JobCommand { job: self.job.clone(), change: JobChange::AdvanceTo { event } };
+            self.metadata.propose(Command::Job(Box::new(command))).await?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn finished(self) -> JobResult {
+        JobResult { is_complete: self.is_complete, summary: format!("{} events processed", self.processed) }
+    }
+}

@@ -1,0 +1,71 @@
+//! Scans an image: reads the layers that no scan has read before, and counts the known vulnerabilities.
+
+use cluster_core::command::image::{ImageCommand, RecordScan};
+use cluster_core::key::RepositoryId;
+use cluster_core::record::{EndedScan, Job, ScanState};
+use cluster_core::state;
+use proto::digest::Digest;
+
+use crate::job_run::error::JobError;
+use crate::job_run::progress::JobResult;
+use node_core::registry::Registry;
+use node_core::registry::scan::{ScanError, summarize};
+use node_core::telemetry::log::error_chain;
+
+/// Number of failed runs after which the scan is recorded as failed, because the image itself may cause the failures.
+const MAX_ATTEMPTS: u32 = 5;
+
+/// Scans the image and stores the result. After an error, the job tries again.
+pub(crate) async fn scan(
+    registry: &Registry,
+    repository: &RepositoryId,
+    digest: &Digest,
+) -> Result<JobResult, JobError> {
+    let job = Job::Scan(repository.clone(), *digest);
+    let failures = state::job::job(&registry.metadata.read_local()?, &job)?.map_or(0, |job| job.failures);
+    let scan = if failures >= MAX_ATTEMPTS {
+        EndedScan::without_findings(
+            ScanState::Failed,
+            "the scan was interrupted too often, possibly because of this image".to_owned(),
+        )
+    } else {
+        // The semaphore is never closed, so an error is impossible.
+        let _permit = registry.scans.image_permits.acquire().await;
+        match scan_result(registry, repository, digest).await {
+            Ok(scan) => scan,
+            Err(error) if failures + 1 < MAX_ATTEMPTS => return Err(error),
+            Err(error) => EndedScan::without_findings(ScanState::Failed, error_chain(&error)),
+        }
+    };
+    let summary = match scan.reason.as_str() {
+        "" => format!("{} findings", scan.counts.iter().sum::<u32>()),
+        reason => reason.to_owned(),
+    };
+    let advisories = scan.advisories_digest;
+    let command = RecordScan { repository: repository.clone(), digest: *digest, scan };
+    registry.metadata.propose(ImageCommand::RecordScan(command).into()).await?;
+    // A concurrent import of advisories may have skipped this image, because it had no result yet. So the job runs
+    // again if the advisories have changed.
+    registry.metadata.wait_until_current().await?;
+    let current = registry.advisories().await?.map(|data| data.digest());
+    let is_complete = failures >= MAX_ATTEMPTS || advisories.is_none() || advisories == current;
+    Ok(JobResult { is_complete, summary })
+}
+
+/// Returns the scan result with the current advisories.
+pub(crate) async fn scan_result(
+    registry: &Registry,
+    repository: &RepositoryId,
+    digest: &Digest,
+) -> Result<EndedScan, JobError> {
+    match registry.findings(repository, digest).await? {
+        Ok(Some(report)) => Ok(summarize(&report)),
+        Ok(None) => Ok(EndedScan::without_findings(ScanState::Complete, String::new())),
+        // The layer may become readable again.
+        Err(error @ ScanError::LayerLost(_)) => Err(JobError::Scan(error)),
+        Err(error @ ScanError::TooLarge) => {
+            Ok(EndedScan::without_findings(ScanState::Limited, error.to_string()))
+        }
+        Err(error) => Ok(EndedScan::without_findings(ScanState::Unsupported, error.to_string())),
+    }
+}

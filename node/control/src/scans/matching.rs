@@ -1,0 +1,94 @@
+//! Matches scanned images with newer advisories, without reading their layers again.
+
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
+
+use cluster_core::command::image::{ImageCommand, RecordScan};
+use cluster_core::key::RepositoryId;
+use cluster_core::record::{EndedScan, ScanState};
+use cluster_core::state;
+use futures::StreamExt as _;
+use proto::digest::Digest;
+
+use crate::job_run::error::JobError;
+use crate::job_run::progress::{JobProgress, JobResult};
+use crate::scans::job::scan_result;
+use node_core::registry::scan::AdvisoryChanges;
+use node_core::registry::{Registry, RegistryError};
+
+/// Scans read from the state at once.
+const PAGE_SIZE: usize = 500;
+/// Images whose packages are in memory at the same time.
+const MAX_CONCURRENT_IMAGES: usize = 4;
+/// Results that wait for their commit at the same time. They share log entries and the waits for the disks.
+const MAX_CONCURRENT_COMMITS: usize = 128;
+/// Longest run, so that other jobs get their turn. The next run skips images that are done.
+const MAX_RUN_TIME: Duration = Duration::from_secs(30);
+
+/// Matches all scanned images with the current advisories.
+pub(crate) async fn match_all(registry: &Registry, progress: &JobProgress) -> Result<JobResult, JobError> {
+    let Some(data) = registry.advisories().await? else {
+        return Ok(JobResult::complete("there are no advisories"));
+    };
+    let changes = registry.advisory_changes().await?;
+    let (data, started, mut after, mut failed) = (data.digest(), Instant::now(), None, None);
+    loop {
+        let (reader, from) = (registry.metadata.read_local()?, after);
+        let list = move || state::image::scans(&reader, from.as_ref(), PAGE_SIZE);
+        let page = tokio::task::spawn_blocking(list).await.map_err(|_| RegistryError::Unexpected)??;
+        after = page.items.last().map(|(repository, digest, _)| (repository.clone(), *digest));
+        let is_outdated = |scan: &EndedScan| {
+            // A failed scan, or one of an unsupported image, has no packages to match.
+            let has_packages = scan.state == ScanState::Complete || scan.advisories_digest.is_some();
+            has_packages && scan.advisories_digest != Some(data)
+        };
+        let matches = page.items.into_iter().filter_map(|(repository, digest, scan)| {
+            let ended = scan.ended.filter(|ended| !scan.is_pending && is_outdated(ended))?;
+            Some(match_image(registry, changes.as_ref(), repository, digest, ended))
+        });
+        let mut matches = futures::stream::iter(matches.collect::<Vec<_>>())
+            .buffer_unordered(MAX_CONCURRENT_IMAGES)
+            .map(|matched| commit(registry, matched))
+            .buffer_unordered(MAX_CONCURRENT_COMMITS);
+        while let Some(result) = matches.next().await {
+            match result {
+                Ok(()) => {
+                    progress.done.fetch_add(1, Relaxed);
+                }
+                // One image that cannot be read must not hold up the others.
+                Err(error) => failed = failed.or(Some(error)),
+            }
+        }
+        let is_complete = !page.more;
+        if is_complete || started.elapsed() > MAX_RUN_TIME {
+            let summary = format!("{} images compared with {data}", progress.done.load(Relaxed));
+            return match failed {
+                Some(error) if is_complete => Err(error),
+                _ => Ok(JobResult { is_complete, summary }),
+            };
+        }
+    }
+}
+
+async fn match_image(
+    registry: &Registry,
+    changes: Option<&AdvisoryChanges>,
+    repository: RepositoryId,
+    digest: Digest,
+    scan: EndedScan,
+) -> Result<RecordScan, JobError> {
+    let updated = match changes {
+        Some(changes) => registry.update_unaffected_scan((&repository, &digest), &scan, changes).await?,
+        None => None,
+    };
+    let scan = match updated {
+        Some(scan) => scan,
+        None => scan_result(registry, &repository, &digest).await?,
+    };
+    Ok(RecordScan { repository, digest, scan })
+}
+
+async fn commit(registry: &Registry, matched: Result<RecordScan, JobError>) -> Result<(), JobError> {
+    registry.metadata.propose(ImageCommand::RecordScan(matched?).into()).await?;
+    Ok(())
+}

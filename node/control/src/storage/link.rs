@@ -1,0 +1,26 @@
+//! Rates and budget for the traffic of the responding node to other nodes, and the used bytes.
+
+use crate::{Control, Result};
+use cluster_core::access::Action;
+use node_core::auth::actor::Actor;
+use peer::exchange::CrossRegionPolicy;
+use proto::admin::bandwidth::{AllowedTransfers, BandwidthBudget, BandwidthStatus};
+
+pub async fn show(control: &Control, actor: &Actor) -> Result<BandwidthStatus> {
+    actor.require_on_cluster(Action::ReadMetrics)?;
+    let (used, allowed) = control.node.bandwidth.current();
+    let policy = &control.node.bandwidth.policy;
+    let [zone_rate, region_rate, wide_area_rate] = allowed.rates.map(|rate| rate.map(u64::from));
+    let budget = policy.budget.map(|budget| BandwidthBudget {
+        bytes: budget.bytes,
+        used_bytes: used.bytes,
+        open: match allowed.wide_area {
+            CrossRegionPolicy::Open => AllowedTransfers::ForAll,
+            CrossRegionPolicy::Awaited => AllowedTransfers::ForClients,
+            CrossRegionPolicy::Closed => AllowedTransfers::ForNobody,
+        },
+        since_ms: used.since_ms,
+        until_ms: policy.month(budget, used.since_ms).end,
+    });
+    Ok(BandwidthStatus { zone_rate, region_rate, wide_area_rate, budget })
+}

@@ -1,0 +1,14 @@
+//! Blobs on the disks of the nodes: where they are, their collection, repair, scrub and eviction, and their traffic.
+
+pub mod bandwidth;
+pub(crate) mod collection;
+pub mod damaged;
+pub mod dropped_files;
+pub mod eviction;
+pub mod holders;
+pub mod janitor;
+pub mod link;
+pub mod repair;
+pub mod scrub;
+pub mod scrub_status;
+pub mod uploads;

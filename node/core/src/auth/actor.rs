@@ -1,0 +1,276 @@
+//! The caller of an operation, whichever API it used.
+//!
+//! An API authenticates its request and builds an [`Actor`]. Operations ask it for permissions and for the author of
+//! their changes, so they see no headers and every API gets the same decision.
+
+use std::sync::Arc;
+
+use cluster::{Metadata, ReadError};
+use cluster_core::access::{Action, Caller, Context, Permission, Resource};
+use cluster_core::command::Author;
+use cluster_core::key::RepositoryId;
+use proto::ecr::{OperationName, Service};
+use proto::name::Tag;
+use proto::policy::action::{ActionError, ActionName};
+
+use super::authorizer::{AccessResult, Authorizer};
+use super::client_info::ClientInfo;
+use super::denial::Denial;
+use super::identity::Identity;
+
+/// What a caller wants to do, as policies name it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum PolicyAction {
+    /// An action of docker clients, or one on the whole cluster.
+    Request(Action),
+    /// An operation of ECR's API. The other APIs need the same permission for the same work.
+    Ecr(OperationName),
+    /// Fetch an image that a pull-through cache does not have yet.
+    ImportUpstreamImage,
+    /// An action of another service, such as `iam:GetUser`.
+    Named(ActionName),
+}
+
+impl From<Action> for PolicyAction {
+    fn from(action: Action) -> Self {
+        Self::Request(action)
+    }
+}
+
+impl From<OperationName> for PolicyAction {
+    fn from(operation: OperationName) -> Self {
+        Self::Ecr(operation)
+    }
+}
+
+impl From<ActionName> for PolicyAction {
+    fn from(action: ActionName) -> Self {
+        Self::Named(action)
+    }
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum AccessError {
+    /// The caller is anonymous, or was deleted since it logged in.
+    #[error("a login is needed")]
+    LoginNeeded,
+    #[error(transparent)]
+    Denied(Box<MissingPermission>),
+    #[error(transparent)]
+    Read(#[from] ReadError),
+    /// The operation does not exist in the caller's service.
+    #[error(transparent)]
+    UnknownAction(#[from] ActionError),
+}
+
+/// The permission for lack of which an operation was denied.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{name} lacks a permission on {resource}: {denial}")]
+pub struct MissingPermission {
+    pub caller: Caller,
+    /// The caller without its account, such as `user/alice`.
+    pub name: String,
+    /// An ARN, or `*`.
+    pub resource: String,
+    pub denial: Denial,
+}
+
+/// An authenticated caller with its connection.
+#[derive(Clone)]
+pub struct Actor {
+    identity: Identity,
+    client: ClientInfo,
+    /// What the request is about, for the audit log.
+    target: Option<String>,
+    /// Service whose operations [`PolicyAction::Ecr`] names.
+    service: Service,
+    /// Condition keys from the input of the request, such as its resource tags.
+    context: Context,
+    authorizer: Arc<Authorizer>,
+    metadata: Metadata,
+}
+
+impl Actor {
+    pub fn new(
+        identity: Identity,
+        client: ClientInfo,
+        authorizer: Arc<Authorizer>,
+        metadata: Metadata,
+    ) -> Self {
+        let (target, service, context) = (None, Service::Ecr, Context::default());
+        Self { identity, client, target, service, context, authorizer, metadata }
+    }
+
+    /// Sets the detail of this actor's entries in the audit log, such as the method and path of its request.
+    pub fn with_target(self, target: Option<String>) -> Self {
+        Self { target, ..self }
+    }
+
+    /// Adds the service and the condition keys of a request to ECR's API.
+    pub fn with_ecr_request(self, service: Service, context: Context) -> Self {
+        Self { service, context, ..self }
+    }
+
+    pub fn identity(&self) -> &Identity {
+        &self.identity
+    }
+
+    pub fn caller(&self) -> &Caller {
+        &self.identity.caller
+    }
+
+    pub fn client(&self) -> ClientInfo {
+        self.client
+    }
+
+    /// Returns the author of this actor's changes, for events and histories.
+    pub fn author(&self) -> Author {
+        Author { address: Some(self.client.address), ..self.identity.name().into() }
+    }
+
+    /// Whether the caller belongs to the account of `repository`. Others do not see who made a change.
+    pub fn is_of_account(&self, repository: &RepositoryId) -> bool {
+        self.caller().account() == Some(&repository.registry.account)
+    }
+
+    /// Fails unless the caller may do this. Denials and allowed changes are written to the audit log.
+    pub fn require(
+        &self,
+        action: impl Into<PolicyAction>,
+        resource: impl Into<Resource>,
+    ) -> Result<(), AccessError> {
+        self.authorize(&self.permission(action.into(), resource.into())?)
+    }
+
+    /// Like [`Self::require`], for the cluster as a whole.
+    pub fn require_on_cluster(&self, action: Action) -> Result<(), AccessError> {
+        self.require(action, self.authorizer.default_registry())
+    }
+
+    /// Like [`Self::require`], for an image with these tags. Policies may have conditions on tags, so each tag gets its
+    /// own decision. An image without tags needs the permission on the repository.
+    pub fn require_on_image(
+        &self,
+        action: impl Into<PolicyAction>,
+        repository: &RepositoryId,
+        tags: &[Tag],
+    ) -> Result<(), AccessError> {
+        if tags.is_empty() {
+            return self.require(action, repository);
+        }
+        self.require_each_tag(action, repository, tags)
+    }
+
+    /// Like [`Self::require_on_image`], but without tags there is nothing to decide. For tags that an operation finds
+    /// after its first check.
+    pub fn require_each_tag(
+        &self,
+        action: impl Into<PolicyAction>,
+        repository: &RepositoryId,
+        tags: &[Tag],
+    ) -> Result<(), AccessError> {
+        let permission = self.permission(action.into(), repository.into())?;
+        tags.iter().try_for_each(|tag| self.authorize(&permission.clone().with_tag(tag.clone())))
+    }
+
+    /// Fails as [`Self::require`] would, for a step that only prepares a change. If the change is allowed, that is not
+    /// written to the audit log yet.
+    pub fn require_in_advance(
+        &self,
+        action: impl Into<PolicyAction>,
+        resource: impl Into<Resource>,
+        tag: Option<&Tag>,
+    ) -> Result<(), AccessError> {
+        let permission = self.permission(action.into(), resource.into())?;
+        let permission = tag.cloned().into_iter().fold(permission, Permission::with_tag);
+        if self.check(&permission)? { Ok(()) } else { self.authorize(&permission) }
+    }
+
+    /// Whether the caller may do this. Writes no audit entry.
+    pub fn may(
+        &self,
+        action: impl Into<PolicyAction>,
+        resource: impl Into<Resource>,
+    ) -> Result<bool, AccessError> {
+        self.check(&self.permission(action.into(), resource.into())?)
+    }
+
+    /// Like [`Self::may`], for the cluster as a whole.
+    pub fn may_on_cluster(&self, action: Action) -> Result<bool, AccessError> {
+        self.may(action, self.authorizer.default_registry())
+    }
+
+    /// Like [`Self::may`], for the image with this tag.
+    pub fn may_on_tag(
+        &self,
+        action: impl Into<PolicyAction>,
+        repository: &RepositoryId,
+        tag: &Tag,
+    ) -> Result<bool, AccessError> {
+        self.check(&self.permission(action.into(), repository.into())?.with_tag(tag.clone()))
+    }
+
+    /// Whether the caller could still do this if the repository had the policy `text`.
+    pub fn may_with_policy(
+        &self,
+        action: impl Into<PolicyAction>,
+        repository: &RepositoryId,
+        text: &str,
+    ) -> Result<bool, AccessError> {
+        let (permission, reader) =
+            (self.permission(action.into(), repository.into())?, self.metadata.read_local()?);
+        let is_allowed =
+            self.authorizer.would_allow_with_policy(&reader, &self.identity, self.client, &permission, text);
+        Ok(is_allowed.map_err(ReadError::from)?)
+    }
+
+    fn permission(&self, action: PolicyAction, resource: Resource) -> Result<Permission, ActionError> {
+        let name = match action {
+            PolicyAction::Request(action) => {
+                return Ok(self.describe(Permission::for_action(action, resource)));
+            }
+            // This operation is no action of its own.
+            PolicyAction::Ecr(OperationName::ListImageReferrers) => "ecr:BatchGetImage".parse()?,
+            PolicyAction::Ecr(operation) => {
+                format!("{}:{}", self.service.as_str(), operation.as_str()).parse()?
+            }
+            PolicyAction::ImportUpstreamImage => "ecr:BatchImportUpstreamImage".parse()?,
+            PolicyAction::Named(name) => name,
+        };
+        Ok(self.describe(Permission::for_operation(name, resource)))
+    }
+
+    fn describe(&self, permission: Permission) -> Permission {
+        let permission = permission.with_context(self.context.clone());
+        match &self.target {
+            Some(target) => permission.with_detail(target.clone()),
+            None => permission,
+        }
+    }
+
+    fn check(&self, permission: &Permission) -> Result<bool, AccessError> {
+        let reader = self.metadata.read_local()?;
+        let result = self.authorizer.check(&reader, &self.identity, self.client, permission);
+        Ok(result.map_err(ReadError::from)? == AccessResult::Allowed)
+    }
+
+    fn authorize(&self, permission: &Permission) -> Result<(), AccessError> {
+        let Self { identity, client, authorizer, .. } = self;
+        let reader = self.metadata.read_local()?;
+        match authorizer.authorize(&reader, identity, *client, permission).map_err(ReadError::from)? {
+            AccessResult::Allowed => Ok(()),
+            AccessResult::LoginNeeded => Err(AccessError::LoginNeeded),
+            AccessResult::InsufficientScope | AccessResult::Denied => {
+                let name = |action| permission.resource().to_policy_resource(action).as_str().to_owned();
+                Err(AccessError::Denied(Box::new(MissingPermission {
+                    caller: identity.caller.clone(),
+                    name: identity.short_name(),
+                    resource: permission.policy_action().map(name).unwrap_or_default(),
+                    denial: authorizer
+                        .denial(&reader, identity, *client, permission)
+                        .map_err(ReadError::from)?,
+                })))
+            }
+        }
+    }
+}

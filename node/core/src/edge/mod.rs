@@ -1,0 +1,3 @@
+//! Work of an edge that speaks the OCI API to other nodes.
+
+pub mod outbox;

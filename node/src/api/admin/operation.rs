@@ -1,0 +1,148 @@
+//! Turns an operation of the crate `control` into a handler: authenticates the caller, reads the inputs from the request,
+//! and sends the result as JSON.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::{FromRequest as _, FromRequestParts as _, Request};
+use axum::handler::Handler;
+use axum::response::{IntoResponse as _, Response};
+use control::{Control, Error, Result};
+use futures::future::BoxFuture;
+use node_core::auth::actor::Actor;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::problem::{AdminResult, Problem};
+use super::request::{AdminRequest, AdminState, Logins, document};
+
+/// An operation with up to two inputs, which `I` has as a tuple.
+pub(super) trait Operation<'a, I, O>: Copy + Send + Sync + 'static {
+    fn run(self, control: &'a Control, actor: &'a Actor, inputs: I) -> BoxFuture<'a, Result<O>>;
+}
+
+macro_rules! operation_with_inputs {
+    ($($input:ident: $kind:ident),*) => {
+        impl<'a, F, R, O, $($kind),*> Operation<'a, ($($kind,)*), O> for F
+        where
+            F: Fn(&'a Control, &'a Actor, $($kind),*) -> R + Copy + Send + Sync + 'static,
+            R: Future<Output = Result<O>> + Send + 'a,
+        {
+            fn run(self, control: &'a Control, actor: &'a Actor, ($($input,)*): ($($kind,)*)) -> BoxFuture<'a, Result<O>> {
+                Box::pin(self(control, actor, $($input),*))
+            }
+        }
+    };
+}
+
+operation_with_inputs!();
+operation_with_inputs!(first: A);
+operation_with_inputs!(first: A, second: B);
+
+/// The parts of a request that have the inputs `I`: none, one of [`Path`], [`Query`] and [`Body`], or a pair of them.
+pub(super) trait Source<I>: Copy + Send + Sync + 'static {
+    fn read<'a>(admin: &'a AdminRequest, request: &'a mut Request) -> BoxFuture<'a, Result<I>>;
+}
+
+/// The one parameter in the path.
+#[derive(Clone, Copy)]
+pub(super) struct Path;
+
+#[derive(Clone, Copy)]
+pub(super) struct Query;
+
+/// A JSON document.
+#[derive(Clone, Copy)]
+pub(super) struct Body;
+
+impl Source<()> for () {
+    fn read<'a>(_: &'a AdminRequest, _: &'a mut Request) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async { Ok(()) })
+    }
+}
+
+impl<T: DeserializeOwned + Send + 'static> Source<(T,)> for Path {
+    fn read<'a>(_: &'a AdminRequest, request: &'a mut Request) -> BoxFuture<'a, Result<(T,)>> {
+        Box::pin(async {
+            let (mut parts, body) = std::mem::take(request).into_parts();
+            let path = axum::extract::Path::from_request_parts(&mut parts, &()).await;
+            *request = Request::from_parts(parts, body);
+            Ok((path.map_err(|error| Error::Invalid(error.body_text()))?.0,))
+        })
+    }
+}
+
+impl<T: DeserializeOwned + Send + 'static> Source<(T,)> for Query {
+    fn read<'a>(admin: &'a AdminRequest, _: &'a mut Request) -> BoxFuture<'a, Result<(T,)>> {
+        Box::pin(async { Ok((admin.query()?,)) })
+    }
+}
+
+/// Consumes the request, so it is the second of a pair.
+impl<T: DeserializeOwned + Send + 'static> Source<(T,)> for Body {
+    fn read<'a>(_: &'a AdminRequest, request: &'a mut Request) -> BoxFuture<'a, Result<(T,)>> {
+        Box::pin(async { Ok((document(Json::from_request(std::mem::take(request), &()).await)?,)) })
+    }
+}
+
+impl<A: Send + 'static, B: 'static, First: Source<(A,)>, Second: Source<(B,)>> Source<(A, B)>
+    for (First, Second)
+{
+    fn read<'a>(admin: &'a AdminRequest, request: &'a mut Request) -> BoxFuture<'a, Result<(A, B)>> {
+        Box::pin(async {
+            let (first,) = First::read(admin, request).await?;
+            Ok((first, Second::read(admin, request).await?.0))
+        })
+    }
+}
+
+/// Runs an operation for an authenticated request.
+type Run =
+    dyn for<'a> Fn(&'a AdminRequest, &'a Actor, Request) -> BoxFuture<'a, Result<Response>> + Send + Sync;
+
+/// The handler of an operation. Not generic, so that axum's code is compiled once for all operations.
+#[derive(Clone)]
+pub(super) struct Endpoint {
+    run: Arc<Run>,
+    logins: Logins,
+}
+
+/// Returns the handler that calls `operation` with the inputs from `source`.
+pub(super) fn call<I, O, S, F>(operation: F, _source: S) -> Endpoint
+where
+    I: Send + 'static,
+    O: Serialize + 'static,
+    S: Source<I>,
+    F: for<'a> Operation<'a, I, O>,
+{
+    let run: Arc<Run> = Arc::new(move |admin, actor, mut request| {
+        Box::pin(async move {
+            let inputs = S::read(admin, &mut request).await?;
+            let running = operation.run(&admin.control, actor, inputs);
+            Ok(Json(running.await?).into_response())
+        })
+    });
+    Endpoint { run, logins: Logins::People }
+}
+
+impl Endpoint {
+    /// Also accepts robot tokens. Their rights decide, as for pulls.
+    pub(super) fn for_robots(self) -> Self {
+        Self { logins: Logins::PeopleAndRobots, ..self }
+    }
+
+    async fn respond(self, request: Request, state: Arc<AdminState>) -> AdminResult<Response> {
+        let (mut parts, body) = request.into_parts();
+        let admin = AdminRequest::from_request_parts(&mut parts, &state).await?;
+        let actor = admin.actor_of(self.logins).await?;
+        Ok((self.run)(&admin, &actor, Request::from_parts(parts, body)).await?)
+    }
+}
+
+impl Handler<(), Arc<AdminState>> for Endpoint {
+    type Future = BoxFuture<'static, Response>;
+
+    fn call(self, request: Request, state: Arc<AdminState>) -> Self::Future {
+        Box::pin(async { self.respond(request, state).await.unwrap_or_else(Problem::into_response) })
+    }
+}
