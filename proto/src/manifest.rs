@@ -243,7 +243,8 @@ impl RawDescriptor {
         let size = u64::try_from(self.size).map_err(|_| ManifestError::Size { place, size: self.size })?;
         let media_type = self.media_type.unwrap_or_default();
         // Build tools and artifact clients also write no type at all.
-        if !media_type.is_empty() && !is_media_type(&media_type) {
+        let is_valid = if place == "layers" { is_layer_type } else { is_media_type };
+        if !media_type.is_empty() && !is_valid(&media_type) {
             return Err(ManifestError::BadType { place, media_type: shorten(&media_type) });
         }
         let foreign = media_type.contains(".nondistributable.")
@@ -319,15 +320,26 @@ fn image_warnings(config: &Descriptor, layers: &[Descriptor], has_type: bool) ->
 /// Returns whether the text is `type/subtype`, both of them restricted names as in RFC 6838. Parameters may follow,
 /// such as `; charset=utf-8`, in printable ASCII.
 fn is_media_type(text: &str) -> bool {
-    let (name, parameters) = text.split_once(';').unwrap_or((text, ""));
-    let part = |part: &str| {
-        !part.is_empty()
-            && part.starts_with(|first: char| first.is_ascii_alphanumeric())
-            && part.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"!#$&-^_.+".contains(&byte))
+    count_type_names(text) == Some(2)
+}
+
+/// Like [`is_media_type`], but one name is enough: ko has written `spdx+json` for SBOMs, and distribution stores that.
+fn is_layer_type(text: &str) -> bool {
+    matches!(count_type_names(text), Some(1 | 2))
+}
+
+/// Returns how many names the slashes of a media type separate. `None`: a name or a parameter is not valid.
+fn count_type_names(text: &str) -> Option<usize> {
+    let (names, parameters) = text.split_once(';').unwrap_or((text, ""));
+    let names = names.trim_end_matches(' ').split('/');
+    let is_name = |name: &str| {
+        name.starts_with(|first: char| first.is_ascii_alphanumeric())
+            && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"!#$&-^_.+".contains(&byte))
     };
-    text.len() <= MAX_MEDIA_TYPE
-        && name.trim_end_matches(' ').split_once('/').is_some_and(|(kind, sub)| part(kind) && part(sub))
-        && parameters.bytes().all(|byte| byte == b' ' || byte.is_ascii_graphic())
+    let is_valid = text.len() <= MAX_MEDIA_TYPE
+        && names.clone().all(is_name)
+        && parameters.bytes().all(|byte| byte == b' ' || byte.is_ascii_graphic());
+    is_valid.then(|| names.count())
 }
 
 #[cfg(test)]

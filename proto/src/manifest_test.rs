@@ -133,14 +133,37 @@ fn layers_may_have_any_media_type_or_none() {
         let layers = format!(r#""layers":[{{{members}"digest":"{}","size":1}}]"#, digest());
         parse(&image("").replace(r#""layers":[]"#, &layers))
     };
-    for kind in ["text/plain; charset=utf-8", "text/plain;charset=utf-8", "application/spdx+json", ""] {
+    for kind in
+        ["text/plain; charset=utf-8", "text/plain;charset=utf-8", "application/spdx+json", "spdx+json", ""]
+    {
         let manifest = layer(&format!(r#""mediaType":"{kind}","#)).expect(kind);
         assert_eq!(manifest.blobs[1].media_type, kind);
     }
     assert_eq!(layer("").expect("no type").blobs[1].media_type, "");
-    for wrong in ["text", "text/", "text/plain\\n", "text /plain", "a/b; \\u0007"] {
+    for wrong in [
+        "text plain",
+        "<text>",
+        "text\\r\\n",
+        "a/b/c",
+        "text/",
+        "text/plain\\n",
+        "text /plain",
+        "a/b; \\u0007",
+    ] {
         let error = layer(&format!(r#""mediaType":"{wrong}","#)).expect_err(wrong).to_string();
         assert!(error.contains("text") || error.contains("a/b"), "the error names the type: {error}");
+    }
+}
+
+#[test]
+fn types_that_referrers_listings_repeat_need_a_slash() {
+    let config = format!(
+        r#"{{"schemaVersion":2,"config":{{"mediaType":"spdx+json","digest":"{}","size":2}}}}"#,
+        digest()
+    );
+    for text in [config, image(r#","artifactType":"spdx+json""#)] {
+        let parsed = Manifest::parse(Some(OCI_IMAGE), text.as_bytes());
+        assert!(matches!(parsed, Err(ManifestError::BadType { .. })), "{text}");
     }
 }
 

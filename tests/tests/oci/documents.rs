@@ -120,6 +120,7 @@ fn images_and_artifacts_of_every_client_are_taken() {
         ("data", json!({"artifactType": "application/x", "config": with_data, "layers": [with_data]})),
         ("foreign", json!({"config": config, "layers": [foreign]})),
         ("helm", json!({"config": helm_config, "layers": [helm_chart]})),
+        ("ko-sbom", json!({"config": config, "layers": [content::descriptor("spdx+json", &layer)]})),
         ("same-twice", json!({"config": config, "layers": [config, config]})),
         ("custom", json!({"org.x": {"a": [1, null]}, "config": config, "layers": []})),
     ] {
