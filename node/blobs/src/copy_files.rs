@@ -6,6 +6,7 @@ use std::fs;
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use proto::blob::BlobCopy;
@@ -14,9 +15,10 @@ use proto::upload::UploadId;
 
 use crate::disk::Disk;
 use crate::error::BlobError;
-use crate::file::{metadata_if_exists, remove_if_exists, unix_millis};
+use crate::file::{metadata_if_exists, open_regular, read_list, remove_if_exists, unix_millis};
 use crate::path::{self, Shard};
-use crate::pieces;
+use crate::pieces::{self, PieceList};
+use crate::verification_cache::{FileState, VERIFY_BLOCK_SIZE, VerifiedCopy};
 
 /// A file found in a shard, whether a record names it or not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,15 +52,37 @@ impl Disk {
         Ok(())
     }
 
+    /// Caches the checksums of a copy that has just got its final name, so that its first reader need not hash it. If
+    /// this fails, the reader does.
+    pub(crate) fn remember_checksums(&self, copy: &BlobCopy, file: &fs::File, checksums: &[u64]) {
+        // Small blobs gain little, and many of them would push the large ones out of the cache.
+        if copy.size <= VERIFY_BLOCK_SIZE {
+            return;
+        }
+        let list = read_list(&self.layout.pieces(&copy.digest, copy.generation), copy.size).ok();
+        let list = list.and_then(|list| PieceList::prove(copy.size, copy.pieces_root, &list));
+        if let (Some(list), Ok(state)) = (list, FileState::of(file)) {
+            let verified = Arc::new(VerifiedCopy::of_new_copy(list, state, checksums));
+            self.verification_cache.insert((copy.digest, copy.generation), &verified);
+        }
+    }
+
     /// Renames a staged copy to the `generation` of the blob's record. Replaces an existing file of that generation.
     pub(crate) fn adopt(&self, staged: &BlobCopy, generation: UploadId) -> Result<BlobCopy, BlobError> {
         self.volume.ensure_healthy()?;
-        let digest = staged.digest;
-        if generation != staged.generation {
-            self.rename(staged, generation)?;
+        if generation == staged.generation {
+            return Ok(*staged);
         }
-        self.verification_cache.forget(&(digest, staged.generation));
+        let digest = staged.digest;
+        let state = |generation| FileState::of(&open_regular(&self.layout.copy(&digest, generation))?);
+        let before = state(staged.generation);
+        self.rename(staged, generation)?;
         self.verification_cache.forget(&(digest, generation));
+        let verified = self.verification_cache.take(&(digest, staged.generation));
+        if let (Some(verified), Ok(before), Ok(after)) = (verified, before, state(generation)) {
+            verified.record_rename(before, after);
+            self.verification_cache.insert((digest, generation), &verified);
+        }
         Ok(BlobCopy { generation, ..*staged })
     }
 

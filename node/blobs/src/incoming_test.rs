@@ -57,6 +57,21 @@ fn partial(test: &TestStore, copy: &BlobCopy) -> Vec<u8> {
 }
 
 #[tokio::test]
+async fn the_first_read_of_a_received_copy_compares_fast_checksums() {
+    let (test, blob) = (TestStore::new().await, RemoteBlob::new(1500 * KIB));
+    // Two leaves come ahead, the others after the piece list.
+    let ahead = test.store.speculative_copy(blob.copy.generation).await.expect("it begins");
+    ahead.write(0, Bytes::copy_from_slice(&blob.content[..600 * KIB])).await.expect("written");
+    let incoming = test.store.receive(blob.copy).await.expect("it begins");
+    blob.put_all(&incoming).await;
+    let copy = incoming.finish().await.expect("all leaves are there");
+    assert!(test.read(&copy).await.expect("the copy is intact") == blob.content);
+    let metrics = test.store.metrics();
+    assert!(metrics.speculative_bytes.get() > 0 && metrics.verified_bytes.get() >= copy.size);
+    assert_eq!(metrics.hashed_bytes.get(), 0);
+}
+
+#[tokio::test]
 async fn leaves_in_any_order_become_a_copy_of_that_generation() {
     let test = TestStore::new().await;
     for size in [0, 1, 256 * KIB, 256 * KIB + 1, 1000 * KIB] {

@@ -10,6 +10,7 @@
 //! Terms: a *copy* is one file of a digest. Its *generation* is the id of the upload that the file came from. A copy is
 //! *staged* until the blob's record in the cluster metadata names it.
 
+mod checksums;
 mod clock;
 mod copy_files;
 mod damage;

@@ -19,6 +19,8 @@ pub struct Metrics {
     pub read_bytes: Counter,
     /// Bytes checked against piece lists.
     pub verified_bytes: Counter,
+    /// Part of `verified_bytes` that had no fast checksum, and so was hashed.
+    pub hashed_bytes: Counter,
     /// Bytes checked by [`crate::Scrub`].
     pub scrubbed_bytes: Counter,
     /// Copies removed by [`crate::BlobStore::evict`].

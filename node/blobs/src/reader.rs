@@ -10,8 +10,8 @@ use bytes::Bytes;
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use proto::blob::BlobCopy;
 use rustix::io::Errno;
-use twox_hash::XxHash3_64;
 
+use crate::checksums::checksum;
 use crate::disk::Disk;
 use crate::error::BlobError;
 use crate::file::{open_regular, read_cached, read_list, read_whole};
@@ -166,10 +166,13 @@ impl Reader {
         for (position, offset) in range.clone().step_by(LEAF_SIZE as usize).enumerate() {
             let leaf = &mut buffer[..to_usize(LEAF_SIZE.min(range.end - offset))];
             self.file.read_exact_at(leaf, offset).map_err(failed)?;
-            checksums[position] = XxHash3_64::oneshot(leaf);
+            checksums[position] = checksum(leaf);
             let is_unchanged = known.is_some_and(|known| known[position] == checksums[position]);
-            if !is_unchanged && !self.verified.list.matches(offset / LEAF_SIZE, leaf) {
-                return Err(self.disk.quarantine(&self.copy, Some(self.inode), WRONG_CONTENT));
+            if !is_unchanged {
+                self.disk.volume.metrics.hashed_bytes.add(leaf.len() as u64);
+                if !self.verified.list.matches(offset / LEAF_SIZE, leaf) {
+                    return Err(self.disk.quarantine(&self.copy, Some(self.inode), WRONG_CONTENT));
+                }
             }
             receive(offset, leaf);
         }

@@ -6,8 +6,9 @@ use std::os::unix::fs::FileExt as _;
 use std::time::Duration;
 
 use futures::StreamExt as _;
+use proto::upload::UploadId;
 
-use crate::testing::{TestStore, content};
+use crate::testing::{TestStore, body, content, sha256};
 use crate::verification_cache::FileState;
 use crate::{BlobCopy, BlobError, BlobStore, Reader, VERIFY_BLOCK_SIZE};
 
@@ -48,6 +49,49 @@ async fn reads_stop_at_window_borders_and_at_the_end() {
         let part = reader.read(offset, max).await.expect("checked bytes");
         let start = (offset as usize).min(content.len());
         assert_eq!(part, content[start..start + len], "{offset} {max}");
+    }
+}
+
+#[tokio::test]
+async fn the_first_read_after_an_upload_checks_every_byte_by_its_fast_checksum() {
+    let content = content(VERIFY_BLOCK_SIZE as usize + 300_000);
+    for has_older_record in [false, true] {
+        let test = TestStore::new().await;
+        let upload = test.start().await;
+        for part in content.chunks(700_001) {
+            upload.append(None, None, body(part, 100_000)).await.expect("appended");
+        }
+        let staged = upload.finish(sha256(&content)).await.expect("the digest matches");
+        let older = UploadId::new(staged.generation.node(), 1);
+        let generation = if has_older_record { older } else { staged.generation };
+        let copy = test.store.adopt(&staged, generation).await.expect("adopted");
+        assert!(!test.store.open_copy(&copy).await.expect("it opens").is_fresh(0..1));
+        assert!(test.read(&copy).await.expect("the copy is intact") == content);
+        assert!(verified(&test) >= copy.size);
+        assert_eq!(test.store.metrics().hashed_bytes.get(), 0, "{has_older_record}");
+
+        let test = test.reopen().await;
+        test.read(&copy).await.expect("the copy is intact");
+        assert!(test.store.metrics().hashed_bytes.get() >= copy.size, "a new process has no checksums");
+    }
+}
+
+#[tokio::test]
+async fn the_first_read_after_an_upload_finds_a_flip_that_no_time_stamp_shows() {
+    let test = TestStore::new().await;
+    let content = content(VERIFY_BLOCK_SIZE as usize + 300_000);
+    for at in [0, 600_000, content.len() - 1] {
+        let upload = test.start().await;
+        upload.append(None, None, body(&content, 100_000)).await.expect("appended");
+        // Before the end of the upload, so the checksums belong to the time stamps of the damaged file.
+        let path = test.store.disk().layout.session(upload.id()).data;
+        let file = fs::File::options().write(true).open(path).expect("it opens");
+        file.write_at(&[content[at] ^ 1], at as u64).expect("a byte is overwritten");
+        let copy = upload.finish(sha256(&content)).await.expect("the received bytes were right");
+        let before = test.store.metrics().hashed_bytes.get();
+        assert!(matches!(test.read(&copy).await, Err(BlobError::Damaged)), "{at}");
+        let hashed = test.store.metrics().hashed_bytes.get() - before;
+        assert!((1..=crate::LEAF_SIZE).contains(&hashed), "only the damaged leaf is hashed: {hashed}");
     }
 }
 

@@ -1,8 +1,8 @@
-//! Cache for recently read copies: the verified piece list of each, when each of its blocks was checked, and the
-//! checksums of its leaves. In memory, with a limit on entries and bytes. Accesses files only with `fstat`.
+//! Cache for recently read or written copies: the verified piece list of each, when each of its blocks was checked, and
+//! the checksums of its leaves. In memory, with a limit on entries and bytes. Accesses files only with `fstat`.
 //!
-//! The first check of a leaf uses its BLAKE3 hash. While the file's time stamps stay the same, later checks only have
-//! to find damage by faulty hardware. So they compare a checksum that is several times faster, XXH3 with 64 bits.
+//! A leaf is hashed with BLAKE3 when it arrives, or at its first check. While the file's time stamps stay the same,
+//! later checks only have to find damage by faulty hardware. So they compare a checksum that is several times faster.
 
 use std::fs::File;
 use std::hash::{BuildHasher as _, RandomState};
@@ -98,6 +98,26 @@ impl VerifiedCopy {
         Self { list, checked: Mutex::new(BlockChecks { state, blocks: vec![None; blocks] }) }
     }
 
+    /// Creates the entry of a copy that was just written. `checksums` has those of all leaves, as they arrived. No block
+    /// is fresh, because nothing was read from the file yet.
+    pub(crate) fn of_new_copy(list: PieceList, state: FileState, checksums: &[u64]) -> Self {
+        let block = |leaves: &[u64]| {
+            let checksums = std::array::from_fn(|leaf| leaves.get(leaf).copied().unwrap_or(0));
+            Some(BlockCheck { valid_until: Duration::ZERO, checksums })
+        };
+        let blocks = checksums.chunks(LEAVES_PER_BLOCK).map(block).collect();
+        Self { list, checked: Mutex::new(BlockChecks { state, blocks }) }
+    }
+
+    /// Keeps the checksums across a rename, which changes a time stamp. Every block has to be checked again.
+    pub(crate) fn record_rename(&self, before: FileState, after: FileState) {
+        let mut checked = self.checked.lock();
+        if checked.state == before && before == (FileState { changed: before.changed, ..after }) {
+            checked.state = after;
+            checked.blocks.iter_mut().flatten().for_each(|check| check.valid_until = Duration::ZERO);
+        }
+    }
+
     /// Whether the checks of all these blocks are still valid for this state of the file.
     pub(crate) fn is_fresh(&self, state: FileState, blocks: Range<usize>, now: Duration) -> bool {
         let checked = self.checked.lock();
@@ -141,7 +161,7 @@ impl VerifiedCopy {
 
 pub(crate) type Key = (Digest, UploadId);
 
-/// Cache of the copies that were read last.
+/// Cache of the copies that were read or written last.
 pub(crate) struct VerificationCache(Mutex<CacheEntries>);
 
 struct CacheEntries {
@@ -191,10 +211,15 @@ impl VerificationCache {
     }
 
     pub(crate) fn forget(&self, key: &Key) {
+        self.take(key);
+    }
+
+    /// Removes the cached data of a copy, and returns it.
+    pub(crate) fn take(&self, key: &Key) -> Option<Arc<VerifiedCopy>> {
         let mut entries = self.0.lock();
-        if let Some(old) = entries.copies.pop(key) {
-            entries.bytes -= old.bytes();
-        }
+        let old = entries.copies.pop(key)?;
+        entries.bytes -= old.bytes();
+        Some(old)
     }
 }
 

@@ -212,6 +212,11 @@ fn blob_metrics(blobs: &BlobStore) -> Vec<ObservableMetric> {
     vec![
         counter("blob_written_bytes", "Upload bytes written to files", disk.written_bytes.get()),
         counter("blob_verified_bytes", "Bytes verified before they were sent", disk.verified_bytes.get()),
+        counter(
+            "blob_hashed_bytes",
+            "Verified bytes that had no fast checksum, and were hashed",
+            disk.hashed_bytes.get(),
+        ),
         counter("blob_fsyncs", "Calls of fsync for blobs", disk.fsyncs.get()),
         counter("blob_damaged_copies", "Copies found missing or damaged", disk.damaged_copies.get()),
         gauge(

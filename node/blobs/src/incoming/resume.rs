@@ -57,7 +57,7 @@ impl Transfer {
                 _ => {}
             }
             match file.read_exact_at(&mut content[..len], index * LEAF_SIZE) {
-                Ok(()) if list.matches(index, &content[..len]) => _ = self.mark(index),
+                Ok(()) if list.matches(index, &content[..len]) => _ = self.mark(index, &content[..len]),
                 Ok(()) => {}
                 Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {}
                 Err(error) => return Err(error),

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use proto::blob::BlobCopy;
 
+use crate::checksums::checksum;
 use crate::disk::Disk;
 use crate::error::BlobError;
 use crate::file::SYNC_EVERY;
@@ -30,6 +31,8 @@ pub(super) struct State {
     pub(super) list: Option<Arc<PieceList>>,
     pub(super) leaf_bitmap: Vec<u64>,
     missing: u64,
+    /// Checksums of the leaves that are present, by index.
+    checksums: Vec<u64>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -45,7 +48,8 @@ impl Transfer {
         let missing = pieces::leaf_count(copy.size);
         let list = if pieces::has_list(copy.size) { None } else { prove_list(&copy, &[]) };
         let words = usize::try_from(missing.div_ceil(64)).unwrap_or(usize::MAX);
-        let state = State { phase: Phase::Open, list, leaf_bitmap: vec![0; words], missing };
+        let state =
+            State { phase: Phase::Open, list, leaf_bitmap: vec![0; words], missing, checksums: Vec::new() };
         Self {
             copy,
             paths,
@@ -98,7 +102,7 @@ impl Transfer {
         disk.volume.claim_space(more)?;
         let path = &self.paths.data;
         file.write_all_at(content, index * LEAF_SIZE).map_err(BlobError::io("write", path))?;
-        let present = self.mark(index)?;
+        let present = self.mark(index, content)?;
         disk.volume.metrics.received_bytes.add(more);
         if present.is_multiple_of(SYNC_EVERY / LEAF_SIZE) {
             self.sync_in_background(disk);
@@ -156,7 +160,12 @@ impl Transfer {
         }
         self.sync(disk, file)?;
         disk.replace(&self.paths.data, list, &self.copy)?;
-        self.state.lock().phase = Phase::Finished;
+        let checksums = {
+            let mut state = self.state.lock();
+            state.phase = Phase::Finished;
+            std::mem::take(&mut state.checksums)
+        };
+        disk.remember_checksums(&self.copy, file, &checksums);
         disk.volume.metrics.copies_received.add(1);
         disk.volume.received_copies.add(self.copy);
         Ok(self.copy)
@@ -187,13 +196,20 @@ impl Transfer {
         bitmap_position(&state, index).is_some_and(|(word, bit)| state.leaf_bitmap[word] & bit != 0)
     }
 
-    /// Marks a leaf as present. Returns how many leaves are present, or an error if the transfer was superseded.
-    pub(super) fn mark(&self, index: u64) -> Result<u64, BlobError> {
+    /// Marks a leaf with checked `content` as present. Returns how many leaves are present, or an error if the transfer
+    /// was superseded.
+    pub(super) fn mark(&self, index: u64, content: &[u8]) -> Result<u64, BlobError> {
+        let checksum = checksum(content);
         let mut state = self.state.lock();
         let position = bitmap_position(&state, index).filter(|_| state.phase != Phase::Superseded);
         let (word, bit) = position.ok_or(BlobError::Missing)?;
         state.missing -= u64::from(state.leaf_bitmap[word] & bit == 0);
         state.leaf_bitmap[word] |= bit;
+        let index = usize::try_from(index).map_err(|_| BlobError::Missing)?;
+        if state.checksums.len() <= index {
+            state.checksums.resize(index + 1, 0);
+        }
+        state.checksums[index] = checksum;
         Ok(pieces::leaf_count(self.copy.size) - state.missing)
     }
 

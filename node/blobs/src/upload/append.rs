@@ -183,14 +183,14 @@ async fn write_body(
     let written = run_worker(&disk, to_write, writing, UploadWriter::write);
     let (hashed, written) = tokio::join!(hashed, written);
     let content = hashed?;
-    let (len, pieces) = written?.finish();
+    let (len, pieces, checksums) = written?.finish();
     let progress = if reverted.try_recv().is_ok() {
         let (file, session, len) = (Arc::clone(&file), Arc::clone(&claim.session), start.len);
         disk.blocking(move || file.set_len(len).map_err(BlobError::io("cut", &session.paths.data))).await?;
         start
     } else {
         let last_body = if at.is_none() && len > start.len { start.len } else { start.last_body };
-        Progress { len, content, pieces, last_body }
+        Progress { len, content, pieces, checksums, last_body }
     };
     if claim.session.is_cancelled() {
         return Err(BlobError::UploadUnknown);

@@ -62,6 +62,7 @@ impl Claim {
         let mut hash = |part: &[u8]| {
             progress.content.update(part);
             progress.pieces.update(part, &mut list);
+            progress.checksums.update(part);
             progress.len += part.len() as u64;
         };
         read_whole(file, &mut hash).map_err(BlobError::io("read", data))?;

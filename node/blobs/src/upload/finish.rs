@@ -22,7 +22,7 @@ pub(super) fn finish_claimed(mut claim: Claim, digest: Digest) -> Result<BlobCop
     }
     let uploads = Arc::clone(&claim.uploads);
     let session = Arc::clone(&claim.session);
-    let Progress { len, content, pieces, last_body } = progress;
+    let Progress { len, content, pieces, checksums, last_body } = progress;
     let computed = if content.algorithm() == digest.algorithm() {
         content.finish()
     } else {
@@ -43,6 +43,7 @@ pub(super) fn finish_claimed(mut claim: Claim, digest: Digest) -> Result<BlobCop
     let copy = BlobCopy { digest, size: len, generation: session.id, pieces_root: pieces.finish(&mut list) };
     write_leaves(&session, &list, entries)?;
     stage_copy(&uploads.disk, &session, &file, &copy)?;
+    uploads.disk.remember_checksums(&copy, &file, &checksums.finish());
     uploads.finish(&session, copy);
     claim.end();
     uploads.disk.volume.metrics.uploads_finished.add(1);

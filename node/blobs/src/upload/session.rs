@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
+use crate::checksums::ChecksumHasher;
 use crate::disk::Disk;
 use crate::error::BlobError;
 use crate::file::remove_all;
@@ -121,13 +122,20 @@ pub(super) struct Progress {
     pub(super) len: u64,
     pub(super) content: Hasher,
     pub(super) pieces: PieceHasher,
+    pub(super) checksums: ChecksumHasher,
     /// Start offset of the newest body that was sent without an offset; 0 if there is none.
     pub(super) last_body: u64,
 }
 
 impl Progress {
     pub(super) fn new(algorithm: Algorithm) -> Self {
-        Self { len: 0, content: Hasher::new(algorithm), pieces: PieceHasher::new(), last_body: 0 }
+        Self {
+            len: 0,
+            content: Hasher::new(algorithm),
+            pieces: PieceHasher::new(),
+            checksums: ChecksumHasher::default(),
+            last_body: 0,
+        }
     }
 }
 

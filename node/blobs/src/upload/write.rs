@@ -9,6 +9,7 @@ use tokio::task::JoinHandle;
 use super::claim::Claim;
 use super::session::{Progress, Session};
 use super::table::Uploads;
+use crate::checksums::ChecksumHasher;
 use crate::disk::Disk;
 use crate::error::BlobError;
 use crate::file::SYNC_EVERY;
@@ -22,6 +23,7 @@ pub(super) struct UploadWriter {
     file: Arc<File>,
     len: u64,
     pieces: PieceHasher,
+    checksums: ChecksumHasher,
     unsynced: u64,
     syncing: Option<JoinHandle<()>>,
 }
@@ -35,14 +37,15 @@ impl UploadWriter {
             file: Arc::clone(file),
             len: start.len,
             pieces: start.pieces.clone(),
+            checksums: start.checksums.clone(),
             unsynced: 0,
             syncing: None,
         }
     }
 
-    /// Returns the length of the upload and the hasher of its piece list.
-    pub(super) fn finish(self) -> (u64, PieceHasher) {
-        (self.len, self.pieces)
+    /// Returns the length of the upload and the hashers of its leaves.
+    pub(super) fn finish(self) -> (u64, PieceHasher, ChecksumHasher) {
+        (self.len, self.pieces, self.checksums)
     }
 
     /// Appends `bytes` and the piece list entries of completed leaves. After a failure the file has its previous
@@ -57,6 +60,7 @@ impl UploadWriter {
         let entries = self.pieces.entries();
         let mut list = Vec::new();
         self.pieces.update(bytes, &mut list);
+        self.checksums.update(bytes);
         let path = &self.session.paths.data;
         let written = self.file.write_all_at(bytes, self.len).map_err(BlobError::io("write", path));
         if let Err(error) = written.and_then(|()| write_leaves(&self.session, &list, entries)) {
