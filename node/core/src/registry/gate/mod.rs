@@ -21,7 +21,7 @@ use std::time::{Duration, Instant};
 use cluster_core::command::image::ImageCommand;
 use cluster_core::key::RepositoryId;
 use cluster_core::record::{DocumentRecord, ManifestRecord, RegistryDocument};
-use cluster_core::state;
+use cluster_core::state::{self, Page};
 use lru::LruCache;
 use parking_lot::Mutex;
 use proto::day::Day;
@@ -36,7 +36,7 @@ use crate::telemetry::log::{error_chain, now_ms};
 use decision::decide;
 pub use decision::{GateDecision, Reason};
 use gate_input::CollectedInput;
-use images_with_blob::images_with_blob;
+use images_with_blob::{BlobIndexes, contains_blob, search_all};
 pub use key::PublicKey;
 use outbox_decision::check_queued_image;
 use subject::Subject;
@@ -74,6 +74,7 @@ struct PassedBlob {
 pub struct Gates {
     decisions: Arc<Mutex<LruCache<GateCacheKey, Arc<GateDecision>>>>,
     passed: Arc<Mutex<LruCache<PassedBlob, Instant>>>,
+    blob_indexes: Arc<tokio::sync::Mutex<BlobIndexes>>,
     /// Locks that let only one request at a time decide on an image. The digest's last byte selects the lock.
     locks: Arc<[tokio::sync::Mutex<()>; MAX_CONCURRENT_DECISIONS]>,
     /// Numbers of requests for images that do not pass: `[refused, served anyway]`.
@@ -85,6 +86,7 @@ impl Default for Gates {
         Self {
             decisions: Arc::new(Mutex::new(LruCache::sparse(CACHE_CAPACITY))),
             passed: Arc::new(Mutex::new(LruCache::sparse(CACHE_CAPACITY))),
+            blob_indexes: Arc::default(),
             locks: Arc::default(),
             counts: Arc::default(),
         }
@@ -212,7 +214,7 @@ impl Registry {
     }
 
     /// Remembers the blobs of an image that passed. The client requests them next. Without this, each request would
-    /// search all images for one that contains the blob.
+    /// search for an image that contains the blob and passes.
     pub fn remember_passed_blobs(
         &self,
         repository: &RepositoryId,
@@ -251,23 +253,59 @@ impl Registry {
         if self.is_blob_local_only(repository, digest)? {
             return check_queued_image(pattern, &gate);
         }
-        // Clients mostly pull recent images, so a search of the first page often finds one that passes.
-        let mut refused = None;
-        for max_pages in [1, usize::MAX] {
-            let (reader, id, blob) = (self.metadata.read_local()?, repository.clone(), *digest);
-            let find = move || images_with_blob(&reader, &id, &blob, max_pages);
-            let images = tokio::task::spawn_blocking(find).await.map_err(|_| RegistryError::Unexpected)??;
-            for image in &images.items {
-                match self.check_image(repository, image).await? {
-                    Some(decision) if !decision.is_allowed() => refused = refused.or(Some(decision)),
-                    _ => {
-                        self.gates.remember_passed([passed]);
-                        return Ok(None);
-                    }
-                }
+        let candidates = self.images_that_may_contain(repository, digest).await?;
+        let mut decision = self.best_decision(repository, digest, &candidates.items).await?;
+        let is_incomplete = match &decision {
+            Some(decision) => candidates.more && !decision.is_allowed(),
+            // The index must never let a blob pass that some manifest needs. Usually that manifest is in the trash.
+            None => {
+                let link = state::blob::link(&self.metadata.read_local()?, repository, digest)?;
+                candidates.more || link.is_some_and(|link| link.references > 0)
             }
-            if !images.more {
-                break;
+        };
+        if is_incomplete {
+            let (reader, id, blob) = (self.metadata.read_local()?, repository.clone(), *digest);
+            let images = tokio::task::spawn_blocking(move || search_all(&reader, &id, &blob)).await;
+            let images = images.map_err(|_| RegistryError::Unexpected)??;
+            decision = self.best_decision(repository, digest, &images).await?;
+        }
+        if decision.as_ref().is_some_and(|decision| decision.is_allowed()) {
+            self.gates.remember_passed([passed]);
+            return Ok(None);
+        }
+        Ok(decision)
+    }
+
+    async fn images_that_may_contain(
+        &self,
+        repository: &RepositoryId,
+        blob: &Digest,
+    ) -> Result<Page<Digest>> {
+        let mut indexes = self.gates.blob_indexes.clone().lock_owned().await;
+        // Read with the lock held, so that an index never gets an older state than before.
+        let (reader, repository, blob) = (self.metadata.read_local()?, repository.clone(), *blob);
+        let found =
+            tokio::task::spawn_blocking(move || indexes.candidates(&reader, &repository, &blob)).await;
+        Ok(found.map_err(|_| RegistryError::Unexpected)??)
+    }
+
+    /// Returns the decision about an image that contains the blob: one that passes, if there is one. `None`: none of
+    /// `images` contains it.
+    async fn best_decision(
+        &self,
+        repository: &RepositoryId,
+        blob: &Digest,
+        images: &[Digest],
+    ) -> Result<Option<Arc<GateDecision>>> {
+        let mut refused = None;
+        for image in images {
+            tokio::task::consume_budget().await;
+            if !contains_blob(&self.metadata.read_local()?, repository, image, blob)? {
+                continue;
+            }
+            match self.check_image(repository, image).await? {
+                Some(decision) if decision.is_allowed() => return Ok(Some(decision)),
+                decision => refused = refused.or(decision),
             }
         }
         Ok(refused)
