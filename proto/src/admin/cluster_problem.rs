@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 pub struct ClusterProblem {
     /// Kind for programs, such as `node-away`. New releases add kinds.
     pub kind: String,
-    /// Id of the node or name of the job that has the problem. Absent: the cluster.
+    /// Id of the node or robot token, or name of the job, that has the problem. Absent: the cluster.
     pub subject: Option<String>,
     /// Start of the problem. Absent: just now, or unknown.
     pub since_ms: Option<u64>,

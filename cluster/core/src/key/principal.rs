@@ -88,8 +88,11 @@ pub(crate) fn access_key_of_owner(owner: &Owner, id: &AccessKeyId) -> Vec<u8> {
     [&access_keys_of_owner(owner), id.as_str().as_bytes()].concat()
 }
 
+/// Prefix of every [`robot_token`] key.
+pub(crate) const ROBOT_TOKENS: &[u8] = b"S";
+
 pub(crate) fn robot_token(id: &[u8; 16]) -> Vec<u8> {
-    [b"S", id.as_slice()].concat()
+    [ROBOT_TOKENS, id.as_slice()].concat()
 }
 
 /// Prefix of every [`robot_token_of_owner`] key of an account.

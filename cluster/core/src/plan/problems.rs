@@ -9,16 +9,19 @@ mod history;
 mod network;
 mod node;
 mod problem;
+mod robot;
 
 pub use facts::{ClusterFacts, FailedJob, IncompleteExport, ObservedNode, ScheduledBackups};
 pub use history::{ProblemChanges, ProblemHistory};
 pub use problem::{Problem, ProblemKind};
+pub use robot::ExpiringRobot;
 
 /// Returns all problems, the most urgent first.
 pub fn find_problems(facts: &ClusterFacts) -> Vec<Problem> {
     let of_nodes = facts.nodes.iter().flat_map(|node| node::node_problems(node, facts));
     let mut problems: Vec<Problem> = cluster::cluster_problems(facts).into_iter().chain(of_nodes).collect();
     problems.extend(network::network_problems(facts));
+    problems.extend(robot::robot_problems(facts));
     problems.sort_by_key(|problem| problem.kind);
     problems
 }

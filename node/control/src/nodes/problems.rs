@@ -142,6 +142,7 @@ impl ProblemMonitor {
             blobs: counts.blobs,
             failed_jobs: counts.failed_jobs.clone(),
             incomplete_exports: counts.incomplete_exports.clone(),
+            expiring_robots: counts.expiring_robots.clone(),
             advisories_ms: self.registry.advisories_time_ms()?,
             backups: scheduled_backups(&reader)?,
         })

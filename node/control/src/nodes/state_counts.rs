@@ -1,8 +1,8 @@
-//! Reads the blob counts, failed jobs and incomplete exports that the cluster's status shows. The first read after a
-//! start or a snapshot counts the totals, so only its duration grows with the size of the state.
+//! Reads the blob counts, failed jobs, incomplete exports and expiring robot tokens that the cluster's status shows. The
+//! first read after a start or a snapshot counts the totals, so only its duration grows with the number of images.
 
 use cluster::Metadata;
-use cluster_core::plan::problems::{FailedJob, IncompleteExport};
+use cluster_core::plan::problems::{ExpiringRobot, FailedJob, IncompleteExport};
 use cluster_core::record::{Job, JobRecord, Outcome};
 use cluster_core::state;
 use cluster_core::state::incomplete_blobs::{self, IncompleteBlobs};
@@ -16,6 +16,7 @@ pub(crate) struct StateCounts {
     pub(crate) blobs_in_one_region: u64,
     pub(crate) failed_jobs: Vec<FailedJob>,
     pub(crate) incomplete_exports: Vec<IncompleteExport>,
+    pub(crate) expiring_robots: Vec<ExpiringRobot>,
 }
 
 impl StateCounts {
@@ -30,7 +31,15 @@ impl StateCounts {
         let exports = dead_letter::of_exports(&reader)?;
         let incomplete_exports =
             exports.iter().filter_map(|(job, letters)| incomplete_export(job, letters)).collect();
-        Ok(Self { blobs, blobs_in_one_region: totals.blobs_in_one_region, failed_jobs, incomplete_exports })
+        let expiring = |id, token| ExpiringRobot::of(id, token, now_ms);
+        let expiring_robots = state::principal::robot_token::filter_robot_tokens(&reader, expiring)?;
+        Ok(Self {
+            expiring_robots,
+            blobs,
+            blobs_in_one_region: totals.blobs_in_one_region,
+            failed_jobs,
+            incomplete_exports,
+        })
     }
 }
 

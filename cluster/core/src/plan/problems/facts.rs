@@ -2,6 +2,7 @@
 
 use proto::identity::{HostPort, NodeId};
 
+use super::robot::ExpiringRobot;
 use crate::node_report::NodeReport;
 use crate::record::{NodeKind, NodeState};
 use crate::state::incomplete_blobs::IncompleteBlobs;
@@ -24,6 +25,7 @@ pub struct ClusterFacts {
     pub blobs: IncompleteBlobs,
     pub failed_jobs: Vec<FailedJob>,
     pub incomplete_exports: Vec<IncompleteExport>,
+    pub expiring_robots: Vec<ExpiringRobot>,
     /// Time of the newest advisory. `None`: no advisories were imported.
     pub advisories_ms: Option<u64>,
     /// `None`: no backups are scheduled.

@@ -22,12 +22,13 @@ pub enum ProblemKind {
     OldBackup,
     FailedJob,
     IncompleteExport,
+    RobotExpires,
     OldAdvisories,
     DifferentReleases,
 }
 
 impl ProblemKind {
-    pub const ALL: [Self; 17] = [
+    pub const ALL: [Self; 18] = [
         Self::NoQuorum,
         Self::DifferentMetadata,
         Self::DamagedBlobs,
@@ -43,6 +44,7 @@ impl ProblemKind {
         Self::OldBackup,
         Self::FailedJob,
         Self::IncompleteExport,
+        Self::RobotExpires,
         Self::OldAdvisories,
         Self::DifferentReleases,
     ];
@@ -65,6 +67,7 @@ impl ProblemKind {
             Self::OldBackup => "old-backup",
             Self::FailedJob => "failed-job",
             Self::IncompleteExport => "incomplete-export",
+            Self::RobotExpires => "robot-expires",
             Self::OldAdvisories => "old-advisories",
             Self::DifferentReleases => "different-releases",
         }
@@ -75,8 +78,8 @@ impl ProblemKind {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
     pub kind: ProblemKind,
-    /// Id of the node or name of the job that has the problem; for a pair of nodes, both ids with a comma between them.
-    /// `None`: the cluster.
+    /// Id of the node or robot token, or name of the job, that has the problem; for a pair of nodes, both ids with a
+    /// comma between them. `None`: the cluster.
     pub subject: Option<String>,
     /// Start of the problem, milliseconds since 1970. `None`: the facts do not contain it.
     pub since_ms: Option<u64>,

@@ -4,7 +4,7 @@ use proto::reachability::{Reachability, TransportState};
 
 use super::*;
 use crate::node_report::{CertificateReport, DiskReport};
-use crate::record::{NodeKind, NodeState};
+use crate::record::{NodeKind, NodeState, Owner, Redacted, RobotTokenRecord};
 use crate::state::incomplete_blobs::IncompleteBlobs;
 
 const HOUR_MS: u64 = 60 * 60 * 1000;
@@ -304,4 +304,30 @@ fn the_history_knows_since_when_a_problem_exists_and_when_it_ended() {
     assert_eq!(history.count(ProblemKind::NoSpareVoter), 1);
     assert_eq!(history.update(Vec::new(), 7).ended, begun);
     assert_eq!(history.count(ProblemKind::NoSpareVoter), 0);
+}
+
+#[test]
+fn a_lasting_robot_token_is_a_problem_for_a_week_before_and_after_its_end() {
+    let robot = |created_ms, expires_ms| {
+        let token = RobotTokenRecord {
+            owner: Owner::User("000000000001".parse().unwrap(), "alice".parse().unwrap()),
+            name: "ci".to_owned(),
+            secret_hash: Redacted([0; 32]),
+            policy: None,
+            expires_ms,
+            created_ms,
+        };
+        find(|facts| facts.expiring_robots.extend(ExpiringRobot::of([0xab; 16], token, NOW_MS)))
+    };
+    for expires_ms in [None, Some(NOW_MS + 8 * DAY_MS), Some(NOW_MS - 8 * DAY_MS)] {
+        assert_eq!(robot(0, expires_ms), [], "{expires_ms:?}");
+    }
+    assert_eq!(robot(NOW_MS, Some(NOW_MS + HOUR_MS)), [], "a token for one task");
+    let ends = robot(0, Some(NOW_MS + 7 * DAY_MS));
+    assert_eq!(
+        ends[0].summary,
+        "the robot token ci of 000000000001/alice expires on 2026-01-08 at 00:00 UTC"
+    );
+    assert_eq!(ends[0].command, format!("shoal robot revoke {} --of alice", "ab".repeat(16)));
+    assert!(robot(0, Some(NOW_MS - 1))[0].summary.contains("expired on 2025-12-31"));
 }

@@ -118,6 +118,15 @@ pub fn robot_tokens_of_owner<V: View>(
     with_records(view, page(view, &key::robot_tokens_of_owner(owner), after, limit, token_id)?)
 }
 
+/// Reads the tokens of all accounts, and returns the values that `keep` gives for them.
+pub fn filter_robot_tokens<T, V: View>(
+    view: &V,
+    keep: impl Fn(TokenId, RobotTokenRecord) -> Option<T>,
+) -> StateResult<Vec<T>, V> {
+    let kept = all_rows(view, key::ROBOT_TOKENS, |row| Ok(keep(token_id(row)?, row.record()?)))?;
+    Ok(kept.into_iter().flatten().collect())
+}
+
 fn with_records<V: View>(view: &V, ids: Page<TokenId>) -> StateResult<Page<(TokenId, RobotTokenRecord)>, V> {
     ids.try_map(|id| {
         let record = robot_token(view, &id)?;
