@@ -92,14 +92,6 @@ pub struct Policy {
     pub statements: Vec<Statement>,
 }
 
-impl Policy {
-    /// Returns whether a condition tests the key.
-    pub fn has_condition(&self, key: &ConditionKey) -> bool {
-        let mut conditions = self.statements.iter().flat_map(|statement| &statement.conditions);
-        conditions.any(|condition| condition.key == *key)
-    }
-}
-
 /// Effect of a statement on the requests that it matches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
@@ -123,6 +115,26 @@ pub struct Statement {
     pub resources: Element<ArnPattern>,
     /// `Condition`. All conditions must be met.
     pub conditions: Vec<Condition>,
+}
+
+impl Statement {
+    /// Returns whether a condition tests the key, or a condition or resource has it as a variable.
+    pub fn uses(&self, key: &ConditionKey) -> bool {
+        let (Element::Only(resources) | Element::AllBut(resources)) = &self.resources;
+        self.conditions.iter().any(|condition| condition.uses(key))
+            || resources.iter().any(|resource| resource.has_variable(key))
+    }
+
+    /// Returns whether only AWS services can match the statement, by its principals or by a condition.
+    pub fn is_for_services(&self) -> bool {
+        let is_service = |name: &PrincipalName| matches!(name, PrincipalName::Service(_));
+        let needs_service = |condition: &Condition| {
+            condition.key == ConditionKey::PrincipalIsAwsService
+                && condition.comparison.matches("false", &|_| None) == condition.operator.negated
+        };
+        matches!(&self.principals, Element::Only(names) if names.iter().all(is_service))
+            || self.conditions.iter().any(needs_service)
+    }
 }
 
 /// Element of a statement, in its plain or negated form.

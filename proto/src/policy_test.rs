@@ -313,6 +313,29 @@ fn what_is_hardly_meant_is_warned_of() {
     }
 }
 
+#[test]
+fn a_condition_on_tags_that_keeps_out_layers_is_warned_of() {
+    for (effect, action, condition, is_warned) in [
+        ("Allow", "ecr:GetDownloadUrlForLayer", r#""StringLike":{"shoal:ImageTag":"v*"}"#, true),
+        ("Allow", "ecr:*", r#""StringLikeIfExists":{"shoal:ImageTag":"v*"}"#, false),
+        ("Allow", "ecr:BatchDeleteImage", r#""StringLike":{"shoal:ImageTag":"v*"}"#, false),
+        ("Deny", "ecr:*", r#""StringLike":{"shoal:ImageTag":"v*"}"#, false),
+        ("Deny", "ecr:*", r#""StringNotLike":{"shoal:ImageTag":"v*"}"#, true),
+        (
+            "Deny",
+            "ecr:*",
+            r#""StringNotLike":{"shoal:ImageTag":"v*"},"Null":{"shoal:ImageTag":false}"#,
+            false,
+        ),
+    ] {
+        let text = format!(
+            r#"{{"Statement":{{"Effect":"{effect}","Action":"{action}","Resource":"*","Condition":{{{condition}}}}}}}"#
+        );
+        let policy = Policy::parse(text.as_bytes(), PolicyKind::Identity, Extensions::Allowed).unwrap();
+        assert_eq!(policy.warnings() == [(0, Warning::BlocksRequestsWithoutTag)], is_warned, "{text}");
+    }
+}
+
 proptest! {
     #[test]
     fn any_bytes_are_read_without_panic(bytes: Vec<u8>, text in r#"(\{"Statement":)?[\[\]{}",:a\\0-9*]{0,40}"#) {

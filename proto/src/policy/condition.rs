@@ -1,7 +1,7 @@
 //! Conditions of policy statements: an operator, a key, and the values to compare with.
 //!
 //! Parses the operators (IAM user guide, "Condition operators"), and compares one value of a request.
-//! `cluster_core::access::policy` handles absent keys and keys with several values.
+//! `cluster_core::access::policy` handles keys with several values.
 
 use std::cmp::Ordering;
 
@@ -129,6 +129,27 @@ impl Condition {
             return Err(unknown());
         }
         Ok(Self { key, operator: Operator { quantifier, negated, if_exists }, comparison })
+    }
+
+    /// Returns whether a request that has no value for the key meets the condition.
+    pub fn is_met_without_value(&self) -> bool {
+        match (&self.comparison, self.operator.quantifier) {
+            (Comparison::Absent(expected), _) => expected.contains(&true),
+            (_, Quantifier::All) => true,
+            // `ForAnyValue` needs a value that matches, with or without `IfExists`.
+            (_, Quantifier::Any) => false,
+            (_, Quantifier::Single) => self.operator.negated || self.operator.if_exists,
+        }
+    }
+
+    /// Returns whether the condition tests the key, or has it as a variable.
+    pub(super) fn uses(&self, key: &ConditionKey) -> bool {
+        self.key == *key
+            || match &self.comparison {
+                Comparison::Text(_, patterns) => patterns.iter().any(|pattern| pattern.has_variable(key)),
+                Comparison::Arn(patterns) => patterns.iter().any(|pattern| pattern.has_variable(key)),
+                _ => false,
+            }
     }
 }
 

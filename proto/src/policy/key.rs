@@ -53,7 +53,7 @@ pub enum ConditionKey {
     SourceOrgId,
     /// `aws:TagKeys`: keys of the tags in the request. The only condition key that can have several values.
     TagKeys,
-    /// `aws:userid`: the account's id if the caller is root; absent for all other principals.
+    /// `aws:userid`: the `UserId` that STS's `GetCallerIdentity` returns, or `anonymous`.
     UserId,
     /// `aws:username`: name of a user without its path; absent for all other principals.
     UserName,

@@ -75,6 +75,11 @@ impl Pattern {
         matches!(&self.0, PatternForm::Fixed(bytes) if **bytes == [ANY_CHARS])
     }
 
+    pub(super) fn has_variable(&self, wanted: &ConditionKey) -> bool {
+        let PatternForm::WithVariables(pieces) = &self.0 else { return false };
+        pieces.iter().any(|piece| matches!(piece, Piece::Variable { key, .. } if key == wanted))
+    }
+
     /// Returns whether `text` matches. If a variable has neither a value nor a default, nothing matches. Time: at worst
     /// the product of both lengths, usually their sum. Allocates memory only for variables.
     pub fn matches(&self, text: &str, case: Case, lookup: &Lookup<'_>) -> bool {
@@ -172,6 +177,10 @@ impl ArnPattern {
             }
             _ => Ok(pattern),
         }
+    }
+
+    pub(super) fn has_variable(&self, key: &ConditionKey) -> bool {
+        matches!(self, Self::Parts(parts) if parts.iter().any(|part| part.has_variable(key)))
     }
 
     /// Returns whether an ARN matches. `None` stands for a resource without an ARN, such as a whole registry.

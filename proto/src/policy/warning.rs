@@ -2,7 +2,8 @@
 
 use derive_more::Display;
 
-use crate::policy::condition::{Comparison, Quantifier};
+use crate::policy::condition::{Comparison, Condition, Quantifier};
+use crate::policy::key::ConditionKey;
 use crate::policy::principal::PrincipalName;
 use crate::policy::{Effect, Element, Policy, Statement};
 
@@ -35,7 +36,17 @@ pub enum Warning {
     /// A condition on a key with several values lacks `ForAnyValue` or `ForAllValues`.
     #[display("a key with many values needs ForAnyValue or ForAllValues")]
     NoQuantifier,
+    /// A condition on `shoal:ImageTag` also keeps out the requests of a pull or push that have no tag.
+    #[display(
+        "layers and requests by digest have no shoal:ImageTag, so this condition makes pulls or pushes fail: in an \
+         Allow use an operator such as StringLikeIfExists, in a Deny add \"Null\": {{\"shoal:ImageTag\": false}}"
+    )]
+    BlocksRequestsWithoutTag,
 }
+
+/// Actions that clients need without a tag. Even a pull by tag reads manifests by digest.
+const ACTIONS_WITHOUT_TAG: [&str; 3] =
+    ["ecr:BatchGetImage", "ecr:GetDownloadUrlForLayer", "ecr:InitiateLayerUpload"];
 
 impl Policy {
     /// Returns the index of each risky statement, from 0, with the warning.
@@ -73,8 +84,22 @@ fn statement_warnings(statement: &Statement) -> Vec<Warning> {
         (allows && everyone && conditions.is_empty(), Warning::AllowEveryone),
         (allows && has_all, Warning::AllowForAllValues),
         (lacks_quantifier, Warning::NoQuantifier),
+        (blocks_requests_without_tag(statement), Warning::BlocksRequestsWithoutTag),
     ]
     .into_iter()
     .filter_map(|(applies, warning)| applies.then_some(warning))
     .collect()
+}
+
+fn blocks_requests_without_tag(statement: &Statement) -> bool {
+    let on_tag = || statement.conditions.iter().filter(|condition| condition.key == ConditionKey::ImageTag);
+    // An author who tests for `Null` has thought of these requests.
+    if on_tag().next().is_none()
+        || on_tag().any(|condition| matches!(condition.comparison, Comparison::Absent(_)))
+    {
+        return false;
+    }
+    let mut actions = ACTIONS_WITHOUT_TAG.iter().filter_map(|action| action.parse().ok());
+    on_tag().all(Condition::is_met_without_value) == (statement.effect == Effect::Deny)
+        && actions.any(|action| statement.actions.matches(|pattern| pattern.matches(&action)))
 }

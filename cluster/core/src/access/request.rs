@@ -12,6 +12,7 @@ use super::action::{Action, Verb};
 use super::policy::{self, AllowReason, Caller, Context, Decision, DenyReason, Policies, evaluate};
 use super::resource::Resource;
 use crate::format_level;
+use crate::record::Owner;
 
 /// Region of services without regions, such as IAM and public registries (IAM user guide, `aws:RequestedRegion`).
 const GLOBAL_REGION: &str = "us-east-1";
@@ -25,6 +26,7 @@ pub struct Permission {
     tag: Option<Tag>,
     context: Context,
     detail: Option<String>,
+    has_proved_password: bool,
 }
 
 impl Permission {
@@ -47,12 +49,35 @@ impl Permission {
     }
 
     fn new(action: Option<Action>, actions: Vec<ActionName>, resource: Resource) -> Self {
-        Self { action, actions, resource, tag: None, context: Context::default(), detail: None }
+        Self {
+            action,
+            actions,
+            resource,
+            tag: None,
+            context: Context::default(),
+            detail: None,
+            has_proved_password: false,
+        }
     }
 
     /// Adds the tag of the image. A request for several tags needs one permission for each.
     pub fn with_tag(self, tag: Tag) -> Self {
         Self { tag: Some(tag), ..self }
+    }
+
+    /// Asks whether the action could be allowed for some tag, if its requests can have one. The answer errs towards yes,
+    /// so it must not decide on a request: it is for the scopes of tokens, and for lists of who has a right.
+    pub fn with_any_tag(mut self) -> Self {
+        if matches!(self.action, Some(Action::ReadManifest | Action::PutManifest | Action::DeleteManifest)) {
+            self.context.unknown = Some(ConditionKey::ImageTag);
+        }
+        self
+    }
+
+    /// Marks the request of a caller that has proved its password and sets a new one. If the resource is the caller's
+    /// own user, the request needs no Allow.
+    pub fn with_proved_password(self) -> Self {
+        Self { has_proved_password: true, ..self }
     }
 
     /// Adds condition keys from the request, such as its resource tags.
@@ -138,6 +163,11 @@ pub enum ConditionRefusal {
     /// The policy would look like a protection, and deny either nothing or everything.
     #[error("shoal:ScanStatus and shoal:ImageSigned never have a value: use `shoal gate set` instead")]
     NoImageFacts,
+    /// The statement would match either no request of a client, or all of them.
+    #[error(
+        "aws:SourceAccount, aws:SourceArn and aws:SourceOrgID have no value in requests of clients: use aws:PrincipalAccount, aws:PrincipalArn or aws:PrincipalOrgID, or let the statement name only services as its Principal"
+    )]
+    NoSource,
     /// Nodes of older releases would deny requests whether or not they meet the condition.
     #[error("aws:ResourceAccount and aws:ResourceOrgID can be used once all nodes run this release")]
     NotSupportedYet,
@@ -151,7 +181,16 @@ impl AccessSettings {
 
     /// Checks the conditions of a new policy, in a cluster of this level.
     pub fn check_policy(&self, policy: &Policy, cluster_level: u32) -> Result<(), ConditionRefusal> {
-        let has_any = |keys: [ConditionKey; 2]| keys.iter().any(|key| policy.has_condition(key));
+        let statements = || policy.statements.iter();
+        let has_any = |keys: [ConditionKey; 2]| {
+            keys.iter().any(|key| statements().any(|statement| statement.uses(key)))
+        };
+        // Policies from AWS often have statements for services such as Lambda. Those never match here, and do no harm.
+        let mut for_clients = statements().filter(|statement| !statement.is_for_services());
+        let of_services = [ConditionKey::SourceAccount, ConditionKey::SourceArn, ConditionKey::SourceOrgId];
+        if for_clients.any(|statement| of_services.iter().any(|key| statement.uses(key))) {
+            return Err(ConditionRefusal::NoSource);
+        }
         if has_any([ConditionKey::ScanStatus, ConditionKey::ImageSigned]) {
             return Err(ConditionRefusal::NoImageFacts);
         }
@@ -168,9 +207,13 @@ impl AccessSettings {
         Ok(())
     }
 
-    /// Returns the condition values of a request, with those that follow from the settings and the resource.
+    /// Returns the condition values of a request, with those that follow from the settings and the permission.
     fn context(&self, request: &Request<'_>) -> Context {
         let (mut context, resource) = ((request.build_context)(), &request.permission.resource);
+        context.unknown.clone_from(&request.permission.context.unknown);
+        if let Some(tag) = &request.permission.tag {
+            context.insert(ConditionKey::ImageTag, tag.to_string());
+        }
         context.insert(ConditionKey::ResourceAccount, resource.account().to_string());
         if let Some(organization) = &self.organization_id {
             context.insert(ConditionKey::ResourceOrgId, organization.to_string());
@@ -206,11 +249,20 @@ pub fn decide<'p>(request: &Request<'_>, settings: &AccessSettings, policies: &P
     };
     match decision {
         Decision::Deny(DenyReason::Explicit(_)) => decision,
+        Decision::Deny(DenyReason::NoAllow) if is_own_password(request) => {
+            Decision::Allow(AllowReason::OwnPassword)
+        }
         Decision::Deny(_) if settings.allows_anonymous(request.permission) => {
             Decision::Allow(AllowReason::AnonymousPull)
         }
         _ => decision,
     }
+}
+
+fn is_own_password(request: &Request<'_>) -> bool {
+    let Caller::User(account, name) = request.caller else { return false };
+    request.permission.has_proved_password
+        && request.permission.resource == Owner::User(account.clone(), name.clone()).into()
 }
 
 fn decide_connect<'p>(caller: &Caller) -> Decision<'p> {

@@ -317,3 +317,67 @@ fn a_policy_may_test_the_account_of_the_resource_once_all_nodes_can() {
     assert_eq!(check("aws:ResourceAccount", level), Ok(()));
     assert_eq!(check("aws:PrincipalAccount", level - 1), Ok(()));
 }
+
+#[test]
+fn keys_without_a_value_are_refused_as_conditions_and_as_variables() {
+    let check = |members: &str| {
+        let text = format!(
+            r#"{{"Version":"2012-10-17","Statement":{{"Effect":"Deny","Action":"ecr:*",{members}}}}}"#
+        );
+        let policy = Policy::parse(text.as_bytes(), PolicyKind::Repository, Extensions::Allowed).unwrap();
+        assert_eq!(
+            Policy::parse_stored(text.as_bytes(), PolicyKind::Repository),
+            policy,
+            "a stored one still loads"
+        );
+        settings(false).check_policy(&policy, format_level::NEWEST)
+    };
+    for (key, refusal) in [
+        ("aws:SourceAccount", ConditionRefusal::NoSource),
+        ("aws:SourceArn", ConditionRefusal::NoSource),
+        ("aws:SourceOrgID", ConditionRefusal::NoSource),
+        ("aws:PrincipalOrgID", ConditionRefusal::NoOrganization),
+        ("shoal:ScanStatus", ConditionRefusal::NoImageFacts),
+    ] {
+        for members in [
+            format!(r#""Condition":{{"StringEquals":{{"{key}":"x"}}}}"#),
+            format!(r#""Condition":{{"StringEquals":{{"aws:username":"${{{key}}}"}}}}"#),
+            format!(r#""Resource":"arn:aws:ecr:*:*:repository/${{{key}}}""#),
+        ] {
+            assert_eq!(check(&format!(r#""Principal":"*",{members}"#)), Err(refusal), "{members}");
+        }
+    }
+    let source = r#""StringNotEquals":{"aws:SourceAccount":"111122223333"}"#;
+    assert_eq!(
+        check(&format!(r#""Principal":{{"Service":"lambda.amazonaws.com"}},"Condition":{{{source}}}"#)),
+        Ok(())
+    );
+    let if_service = |is: bool| {
+        check(&format!(
+            r#""Principal":"*","Condition":{{{source},"Bool":{{"aws:PrincipalIsAWSService":{is}}}}}"#
+        ))
+    };
+    assert_eq!((if_service(true), if_service(false)), (Ok(()), Err(ConditionRefusal::NoSource)));
+}
+
+#[test]
+fn a_proved_password_lets_a_user_change_only_its_own_unless_that_is_denied() {
+    let account = default_registry().account;
+    let of = |name: &str| {
+        let owner = Owner::User(account.clone(), name.parse().unwrap());
+        Permission::for_operation("iam:UpdateLoginProfile".parse().unwrap(), owner.into())
+    };
+    let may = |permission: Permission, policies: Policies<'_>| {
+        decide_with(&user(&account), &permission, false, &policies).is_allowed()
+    };
+    let own = || of("alice").with_proved_password();
+    assert!(may(own(), Policies::default()));
+    assert!(!may(of("alice"), Policies::default()));
+    assert!(!may(of("bob").with_proved_password(), Policies::default()));
+    let (deny, pull) = (identity_policy("Deny", "iam:*"), identity_policy("Allow", "ecr:*"));
+    assert!(!may(
+        own(),
+        Policies { identity: &[AttachedPolicy { name: "own", policy: &deny }], ..Policies::default() }
+    ));
+    assert!(!may(own(), Policies { session: Some(&pull), ..Policies::default() }));
+}

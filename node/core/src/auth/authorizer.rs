@@ -50,8 +50,9 @@ pub struct Authorizer {
     audit: Arc<AuditLog>,
 }
 
-/// All policies that apply to a request, and the tags of the repository, which their conditions can test.
+/// All policies that apply to a request, and the values from the state that their conditions can test.
 struct CollectedPolicies {
+    caller_created_ms: u64,
     resource_tags: BTreeMap<ResourceTagKey, ResourceTagValue>,
     caller: Vec<Arc<ParsedPolicies>>,
     session: Option<Arc<ParsedPolicies>>,
@@ -199,7 +200,7 @@ impl Authorizer {
         let kind = permission.resource().registry().map_or(PolicyKind::Repository, PolicyKind::of_repository);
         policies.repository =
             Some(Arc::new(ParsedPolicies::parse(vec![(String::new(), policy.to_owned())], kind)));
-        let context = || client.context(&identity.caller, permission);
+        let context = || client.context(permission);
         Ok(self.decide_with(identity, &policies, context, permission, |decision| decision.is_allowed()))
     }
 
@@ -215,7 +216,7 @@ impl Authorizer {
         let Some(policies) = self.collect_policies(view, identity, permission.resource())? else {
             return Ok(AccessResult::LoginNeeded);
         };
-        let context = || client.context(&identity.caller, permission);
+        let context = || client.context(permission);
         let is_allowed = self.decide_with(identity, &policies, context, permission, |decision| {
             on_decision(decision);
             decision.is_allowed()
@@ -244,6 +245,7 @@ impl Authorizer {
     ) -> T {
         let build_context = || {
             let mut context = client_context();
+            context.insert(ConditionKey::UserId, identity.caller.user_id(policies.caller_created_ms));
             for (key, value) in &policies.resource_tags {
                 context.insert(ConditionKey::ResourceTag(key.to_string()), value.to_string());
             }
@@ -297,7 +299,16 @@ impl Authorizer {
             Resource::Entity(role) if role.kind == EntityKind::Role => self.policies.of_role(view, role)?,
             _ => None,
         };
-        Ok(Some(CollectedPolicies { resource_tags, caller, session, repository, registry, trust }))
+        let caller_created_ms = principal.created_ms;
+        Ok(Some(CollectedPolicies {
+            caller_created_ms,
+            resource_tags,
+            caller,
+            session,
+            repository,
+            registry,
+            trust,
+        }))
     }
 }
 

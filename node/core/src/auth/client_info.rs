@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use cluster_core::access::{Caller, Context, Permission};
+use cluster_core::access::{Context, Permission};
 use proto::policy::key::ConditionKey;
 
 use crate::telemetry::request_id::RequestId;
@@ -19,7 +19,7 @@ pub struct ClientInfo {
 
 impl ClientInfo {
     /// Returns the values that conditions of policies can test, except those that follow from the principal.
-    pub(super) fn context(self, caller: &Caller, permission: &Permission) -> Context {
+    pub(super) fn context(self, permission: &Permission) -> Context {
         let (mut context, now) = (permission.context().clone(), SystemTime::now());
         let seconds = now.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
         context.insert(ConditionKey::CurrentTime, humantime::format_rfc3339_seconds(now).to_string());
@@ -27,12 +27,6 @@ impl ClientInfo {
         context.insert(ConditionKey::SecureTransport, self.tls.to_string());
         // Policies contain IPv4 addresses in their own form, so an IPv4 address mapped to IPv6 is converted back.
         context.insert(ConditionKey::SourceIp, self.address.to_canonical().to_string());
-        if let Caller::Root(account) = caller {
-            context.insert(ConditionKey::UserId, account.to_string());
-        }
-        if let Some(tag) = permission.tag() {
-            context.insert(ConditionKey::ImageTag, tag.to_string());
-        }
         context
     }
 }

@@ -11,8 +11,9 @@ use axum::http::request::Parts;
 use axum::response::Response;
 use bytes::Bytes;
 use cluster_core::access::{Caller, Permission, Resource};
-use cluster_core::record::{Entity, EntityKind, RoleRecord};
-use cluster_core::state::principal::{role, user};
+use cluster_core::record::{Entity, EntityKind};
+use cluster_core::state::principal::principal_info::principal_info;
+use cluster_core::state::principal::role;
 use proto::arn::{PrincipalArn, SessionName};
 use proto::digest::{Algorithm, Digest};
 use proto::sigv4::{self, SigV4Error};
@@ -85,40 +86,10 @@ async fn handle(ecr: &EcrState, parts: &Parts, body: Body) -> Result<(&'static s
 fn caller_identity(ecr: &EcrState, caller: &Caller) -> Result<String, StsError> {
     let reader = ecr.api.registry.metadata.read_local().map_err(StsError::unavailable)?;
     let account = caller.account().ok_or_else(StsError::server)?;
-    let id = match caller {
-        Caller::User(account, name) => {
-            let record = user::user(&reader, account, name).map_err(StsError::unavailable)?;
-            unique_id("AIDA", caller, record.map_or(0, |record| record.head.created_ms))
-        }
-        Caller::Session { role, name, .. } => {
-            let entity = Entity { account: account.clone(), kind: EntityKind::Role, name: role.clone() };
-            format!("{}:{}", role_id(&entity, &role_record(ecr, &entity)?), plain_session_name(name))
-        }
-        _ => account.to_string(),
-    };
+    let principal = principal_info(&reader, caller).map_err(StsError::unavailable)?;
+    let id = caller.user_id(principal.ok_or_else(StsError::server)?.created_ms);
     Ok([element("Arn", &caller.to_string()), element("UserId", &id), element("Account", account.as_str())]
         .concat())
-}
-
-/// Returns a unique id, which differs from those of earlier principals with the same name (IAM user guide, "Unique
-/// identifiers").
-fn unique_id(prefix: &str, name: impl std::fmt::Display, created_ms: u64) -> String {
-    let hash = Digest::of(Algorithm::Sha256, format!("{name} {created_ms}").as_bytes());
-    format!("{prefix}{}", hash.hex()[..16].to_ascii_uppercase())
-}
-
-fn role_id(role: &Entity, record: &RoleRecord) -> String {
-    unique_id("AROA", role.arn(), record.head.created_ms)
-}
-
-fn plain_session_name(name: &SessionName) -> &str {
-    name.as_str().split_once('/').map_or("", |(_, session)| session)
-}
-
-fn role_record(ecr: &EcrState, entity: &Entity) -> Result<RoleRecord, StsError> {
-    let reader = ecr.api.registry.metadata.read_local().map_err(StsError::unavailable)?;
-    let record = role::role(&reader, &entity.account, &entity.name).map_err(StsError::unavailable)?;
-    record.ok_or_else(StsError::server)
 }
 
 async fn assume_role(
@@ -161,9 +132,9 @@ async fn assume_role(
         max_seconds = max_seconds.min(MAX_CHAINED_ROLE_SECONDS);
     }
     let seconds = form.seconds(DEFAULT_ROLE_SECONDS, max_seconds)?;
-    let id = format!("{}:{session}", role_id(&entity, &record));
     let Entity { account, name: role, .. } = entity;
     let role_session = Caller::Session { account, role, name: session_name };
+    let id = role_session.user_id(record.head.created_ms);
     let credentials = session::issue(&ecr.services.secrets, &role_session, None, seconds, index)
         .await
         .map_err(StsError::unavailable)?;

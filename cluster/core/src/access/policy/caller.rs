@@ -4,6 +4,7 @@
 
 use derive_more::Display;
 use proto::arn::{EntityName, PrincipalArn, SessionName};
+use proto::digest::{Algorithm, Digest};
 use proto::identity::AccountId;
 use proto::policy::key::ConditionKey;
 use proto::policy::principal::{PrincipalName, ServiceName};
@@ -61,6 +62,25 @@ impl Caller {
             Self::Root(account) => Some(PrincipalArn::Root(account.clone())),
             Self::User(account, name) => Some(PrincipalArn::User(account.clone(), name.clone())),
             Self::Session { account, role, .. } => Some(PrincipalArn::Role(account.clone(), role.clone())),
+        }
+    }
+
+    /// Returns the value of `aws:userid` (IAM user guide, "Unique identifiers"). `created_ms` is the creation time of
+    /// the user or role, so the id differs from those of earlier ones with the same name.
+    pub fn user_id(&self, created_ms: u64) -> String {
+        let unique_id = |prefix: &str| {
+            let arn = self.principal().map(|arn| arn.to_string()).unwrap_or_default();
+            let hash = Digest::of(Algorithm::Sha256, format!("{arn} {created_ms}").as_bytes());
+            format!("{prefix}{}", hash.hex()[..16].to_ascii_uppercase())
+        };
+        match self {
+            Self::Anonymous | Self::Service(_) => self.to_string(),
+            Self::Root(account) => account.to_string(),
+            Self::User(..) => unique_id("AIDA"),
+            Self::Session { name, .. } => {
+                let session = name.as_str().split_once('/').map_or("", |(_, session)| session);
+                format!("{}:{session}", unique_id("AROA"))
+            }
         }
     }
 

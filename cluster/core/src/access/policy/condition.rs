@@ -3,24 +3,16 @@
 //! Absent keys and keys with several values follow IAM's rules (IAM user guide, "Condition operators" and "Conditions
 //! with multiple context keys or values").
 
-use proto::policy::condition::{Comparison, Condition, Quantifier};
+use proto::policy::condition::{Condition, Quantifier};
 
 use super::Context;
 
 pub(super) fn is_met(condition: &Condition, context: &Context) -> bool {
     let values = context.get(&condition.key);
-    if let Comparison::Absent(expected) = &condition.comparison {
-        return expected.contains(&values.is_empty());
+    if values.is_empty() {
+        return condition.is_met_without_value();
     }
     let operator = condition.operator;
-    if values.is_empty() {
-        return match operator.quantifier {
-            Quantifier::All => true,
-            // `ForAnyValue` needs a value that matches, with or without `IfExists`.
-            Quantifier::Any => false,
-            Quantifier::Single => operator.negated || operator.if_exists,
-        };
-    }
     let lookup = |key: &_| context.variable(key);
     let holds = |value: &String| condition.comparison.matches(value, &lookup) != operator.negated;
     match operator.quantifier {

@@ -8,6 +8,8 @@ use proto::policy::key::ConditionKey;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Context {
     values: BTreeMap<ConditionKey, Vec<String>>,
+    /// Key whose value is not known yet. Conditions on it count as met in an Allow, and as not met in a Deny.
+    pub(in crate::access) unknown: Option<ConditionKey>,
 }
 
 impl Context {

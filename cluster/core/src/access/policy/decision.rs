@@ -26,6 +26,8 @@ pub enum AllowReason<'p> {
     /// Every authenticated caller may do this.
     #[display("authenticated")]
     Authenticated,
+    #[display("users may change their own password")]
+    OwnPassword,
     #[display("the registry is open for anonymous reading")]
     AnonymousPull,
     /// No policy can restrict pulls from a public registry.

@@ -1,6 +1,7 @@
 //! Finds the policy statements that match a request.
 
 use proto::arn::Arn;
+use proto::policy::condition::Condition;
 use proto::policy::{Effect, Element, Policy, Statement};
 
 use super::caller::PrincipalMatch;
@@ -74,8 +75,12 @@ fn matching_grantee(request: &Request<'_>, statement: &Statement) -> Option<Gran
     }
     let grantee = match_principals(request.caller, statement)?;
     let arn = request.resource.arn.as_ref().map(Arn::parts);
+    let is_met = |condition: &Condition| match request.context() {
+        context if context.unknown.as_ref() == Some(&condition.key) => statement.effect == Effect::Allow,
+        context => condition::is_met(condition, context),
+    };
     let is_match = statement.resources.matches(|resource| resource.matches(arn, &lookup))
-        && statement.conditions.iter().all(|condition| condition::is_met(condition, request.context()));
+        && statement.conditions.iter().all(is_met);
     is_match.then_some(grantee)
 }
 

@@ -21,6 +21,8 @@ pub struct PrincipalInfo {
     /// Tokens are invalid if the state that issued them was older than this log index. For a session, this applies to
     /// all sessions of its role.
     pub tokens_valid_from_index: u64,
+    /// Creation time of the user or role; 0 for other callers.
+    pub created_ms: u64,
 }
 
 /// User, group or role that has policies.
@@ -44,6 +46,7 @@ impl PrincipalInfo {
 
 /// Returns the policies and token validity of a caller; `None` if the principal does not exist any more.
 pub fn principal_info<V: View>(view: &V, caller: &Caller) -> StateResult<Option<PrincipalInfo>, V> {
+    let mut created_ms = 0;
     let (sources, tokens_valid_from_index) = match caller {
         Caller::Anonymous | Caller::Service(_) => (Vec::new(), 0),
         Caller::Root(id) => {
@@ -52,6 +55,7 @@ pub fn principal_info<V: View>(view: &V, caller: &Caller) -> StateResult<Option<
         }
         Caller::User(id, name) => {
             let Some(record) = entity::find::<UserRecord, V>(view, id, name)? else { return Ok(None) };
+            created_ms = record.head.created_ms;
             let mut sources = vec![PolicySource::new(id, EntityKind::User, record.head)];
             for group in &record.groups {
                 let missing = || inconsistent(key::member(id, group, name), "the group has no record");
@@ -62,10 +66,11 @@ pub fn principal_info<V: View>(view: &V, caller: &Caller) -> StateResult<Option<
         }
         Caller::Session { account: id, role, .. } => {
             let Some(record) = entity::find::<RoleRecord, V>(view, id, role)? else { return Ok(None) };
+            created_ms = record.head.created_ms;
             (vec![PolicySource::new(id, EntityKind::Role, record.head)], record.tokens_valid_from_index)
         }
     };
-    Ok(Some(PrincipalInfo { sources, tokens_valid_from_index }))
+    Ok(Some(PrincipalInfo { sources, tokens_valid_from_index, created_ms }))
 }
 
 impl PolicySource {
