@@ -243,3 +243,16 @@ fn deep_and_large_claims_do_no_harm() {
     }
     assert_alive();
 }
+
+#[test]
+fn a_token_that_needs_an_unknown_extension_is_refused() {
+    let forge = TokenForger::new();
+    let mut header = forge.header.clone();
+    header["later"] = json!(true);
+    let status = |header: &Value| forge.status(&forge.repository, &forge.sign(header, &forge.claims));
+    assert_eq!(status(&header), 200, "other unknown members are ignored");
+    for crit in [json!(["later"]), json!([]), Value::Null] {
+        header["crit"] = crit;
+        assert_eq!(status(&header), 401, "{header}");
+    }
+}

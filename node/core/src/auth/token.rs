@@ -6,6 +6,8 @@
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use cluster::StateReader;
 use cluster_core::access::Caller;
 use cluster_core::record::{NodeKeyRecord, NodeKind};
@@ -240,8 +242,7 @@ impl Tokens {
         token: &str,
         audience: &str,
     ) -> Result<(NodeId, Claims), AuthError> {
-        let header = jsonwebtoken::decode_header(token).map_err(|_| AuthError::ForeignToken)?;
-        let signer = header.kid.and_then(|kid| kid.parse().ok()).ok_or(AuthError::ForeignToken)?;
+        let signer = signer(token).ok_or(AuthError::ForeignToken)?;
         let record = node_key(reader, signer)?;
         // An edge may run where its owner is not trusted with the cluster, so only the edge itself accepts its tokens.
         let is_edge = state::node::node(reader, signer)?.is_some_and(|node| node.kind == NodeKind::Edge);
@@ -263,6 +264,17 @@ impl Tokens {
     fn now_s(&self) -> u64 {
         self.clock.now_ms() / 1000
     }
+}
+
+/// Returns the node that the token's header names. `None` also if the header has `crit`, which lists extensions that
+/// must be understood (RFC 7515 §4.1.11): this release knows none, and `jsonwebtoken` ignores the member.
+fn signer(token: &str) -> Option<NodeId> {
+    let header = URL_SAFE_NO_PAD.decode(token.split('.').next()?).ok()?;
+    let header: serde_json::Map<String, serde_json::Value> = serde_json::from_slice(&header).ok()?;
+    if header.contains_key("crit") {
+        return None;
+    }
+    header.get("kid")?.as_str()?.parse().ok()
 }
 
 /// Checks whether a token is valid now. Its signature must have been verified: these errors reveal more than a forged
