@@ -3,6 +3,7 @@
 //! Most tests are Python scripts in this directory, because boto3 is a Python library. A script prints what failed and
 //! exits with 1.
 
+mod conditions;
 mod decisions;
 mod deletion;
 mod hosts;

@@ -1,15 +1,21 @@
 //! Tests `_catalog`.
 
-use crate::{anonymous, root};
+use crate::{anonymous, root, server};
 use serde_json::json;
 use tests::content::{descriptor, json_bytes, media_type, unique_bytes};
+use tests::http::Client;
+use tests::principal::{DEFAULT_ACCOUNT, command_output, create_user};
 use tests::registry::unique_repository;
 
 fn list_all(size: usize) -> Vec<String> {
+    list_as(&root(), size)
+}
+
+fn list_as(client: &Client, size: usize) -> Vec<String> {
     let mut found = Vec::new();
     let mut target = Some(format!("/v2/_catalog?n={size}"));
     while let Some(page) = target {
-        let answer = root().get(page).send();
+        let answer = client.get(page).send();
         answer.assert_status(200);
         assert_eq!(answer.header("content-type"), Some("application/json"));
         let names = answer.strings("repositories");
@@ -72,4 +78,30 @@ fn anonymous_callers_are_asked_for_the_catalog_scope() {
     answer.assert_error(401, "UNAUTHORIZED");
     let challenge = answer.header("www-authenticate").expect("a challenge");
     assert!(challenge.contains("scope=\"registry:catalog:*\""), "{challenge}");
+}
+
+#[test]
+fn users_and_robots_see_the_repositories_that_they_may_pull() {
+    let prefix = unique_repository("visible");
+    let [a, hidden, b, last] =
+        ["a-mine", "b-other", "c-mine", "d-other"].map(|name| format!("{prefix}/{name}"));
+    for name in [&a, &hidden, &b, &last] {
+        root().push_image(name, "v1");
+    }
+    let shoal = |arguments: &[&str]| command_output(server(), DEFAULT_ACCOUNT, arguments);
+    let user = create_user(server(), DEFAULT_ACCOUNT, "lister");
+    assert!(list_as(&user, 10).is_empty());
+    let mine = format!("{prefix}/*-mine");
+    shoal(&["grant", "lister", "pull", &mine]);
+    let robot = shoal(&["robot", "create", "lister", "--pull", &mine, "--output", "json"]);
+    let robot: serde_json::Value = serde_json::from_str(&robot).expect("a document");
+    let [name, password] = ["user", "password"].map(|member| robot[member].as_str().expect("a text"));
+    let robot = Client::basic(server().host(), name, password);
+    let bearer = |scope: &str| Client::bearer(server().host(), &robot.token(&[scope]));
+    for client in [&user, &robot, &bearer("registry:catalog:*")] {
+        assert_eq!(list_as(client, 1), [a.as_str(), b.as_str()]);
+        let full = client.get("/v2/_catalog?n=2").send();
+        assert_eq!((full.strings("repositories").len(), full.next_page()), (2, None));
+    }
+    bearer(&format!("repository:{a}:pull")).get("/v2/_catalog").send().assert_error(401, "UNAUTHORIZED");
 }

@@ -397,3 +397,50 @@ fn denials_and_changes_are_noted_once_with_their_reason_and_questions_and_reads_
     assert!(!denied.is_allowed && changed.is_allowed && changed.tag.is_none());
     assert_eq!(changed.reason, "allowed: root of the account that owns the resource");
 }
+
+#[test]
+fn a_page_of_visible_repositories_is_short_only_at_the_end_or_after_the_deadline() {
+    let (mut state, authorizer) = (TestState::new(), authorizer(false));
+    for name in
+        (0..450).map(|number| format!("other/{number}")).chain(["a".to_owned(), "team/app".to_owned()])
+    {
+        state.create_repository(&name);
+    }
+    state.create_user(DEFAULT_ACCOUNT, "alice", None);
+    let text = r#"{"Statement":{"Effect":"Allow","Action":"ecr:*","NotResource":"arn:aws:ecr:*:*:repository/other/*"}}"#;
+    state.put_policy(DEFAULT_ACCOUNT, EntityKind::User, "alice", text);
+    let (alice, registry) = (with_password(user(DEFAULT_ACCOUNT, "alice")), registry(DEFAULT_ACCOUNT));
+    let page = |after, limit, seconds| {
+        let deadline = std::time::Instant::now() + std::time::Duration::from_secs(seconds);
+        let page =
+            authorizer.visible_repositories(&state.view, (&alice, CLIENT), &registry, after, limit, deadline);
+        let names = |names: Vec<proto::name::RepositoryName>| {
+            names.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")
+        };
+        page.expect("a readable state").map(|page| (names(page.items), page.more))
+    };
+    assert_eq!(page(None, 2, 3600), Some(("a team/app".to_owned(), false)));
+    assert_eq!(page(None, 1, 3600), Some(("a".to_owned(), true)));
+    assert_eq!(page(None, 2, 0), Some(("a".to_owned(), true)));
+    assert_eq!(page(Some("a"), 2, 0), None, "an empty page would end the list too early");
+}
+
+#[test]
+fn a_condition_tests_the_id_of_a_user_but_not_of_its_successor() {
+    let (mut state, authorizer) = (TestState::new(), authorizer(false));
+    let alice = with_password(user(DEFAULT_ACCOUNT, "alice"));
+    let id = alice.caller.user_id(1000);
+    let text = format!(
+        r#"{{"Statement":{{"Effect":"Allow","Action":"*","Resource":"*","Condition":{{"StringEquals":{{"aws:userid":"{id}"}}}}}}}}"#
+    );
+    for expected in [AccessResult::Allowed, AccessResult::Denied] {
+        state.create_user(DEFAULT_ACCOUNT, "alice", None);
+        state.put_policy(DEFAULT_ACCOUNT, EntityKind::User, "alice", &text);
+        assert_eq!(check(&authorizer, &state, &alice, &pull("a")), expected);
+        let explained = authorizer.explain(&state.view, alice.caller.clone(), &pull("a"), Context::default());
+        let (is_allowed, _) = explained.expect("a readable state").expect("a user");
+        assert_eq!(is_allowed, expected == AccessResult::Allowed);
+        state.delete(DEFAULT_ACCOUNT, EntityKind::User, "alice");
+        state.advance_time(1);
+    }
+}

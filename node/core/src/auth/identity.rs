@@ -81,7 +81,7 @@ impl Identity {
     }
 
     /// Whether the scopes of the token, if there is one, include `permission`.
-    pub(super) fn covers(&self, permission: &Permission) -> bool {
+    pub(crate) fn covers(&self, permission: &Permission) -> bool {
         let Some(grants) = &self.grants else { return true };
         // A token with any scope may use the base endpoint.
         permission.action().is_some_and(|action| {

@@ -28,6 +28,7 @@ mod secret;
 mod test_state;
 pub mod throttle;
 pub mod token;
+mod visible;
 
 use std::net::IpAddr;
 use std::path::PathBuf;

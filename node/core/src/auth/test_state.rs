@@ -5,6 +5,7 @@ use cluster_core::command::node::{AddNode, Admission, NodeCommand, NodeInfo};
 use cluster_core::command::principal::{
     CreateAccount, CreateRobotToken, CreateUser, Deletion, Membership, PrincipalCommand, SetMembership,
 };
+use cluster_core::command::repository::{CreateRepository, RepositoryCommand};
 use cluster_core::command::{Batch, Command, InitCluster, Response};
 use cluster_core::format_level::SupportedLevels;
 use cluster_core::key::RepositoryId;
@@ -92,6 +93,14 @@ impl TestState {
     pub(super) fn run(&mut self, command: PrincipalCommand) {
         let done = self.apply(Command::Principal(Box::new(command.clone())));
         assert_eq!(done, Response::PrincipalChanged, "{command:?}");
+    }
+
+    pub(super) fn create_repository(&mut self, name: &str) {
+        let repository =
+            RepositoryId { registry: registry(DEFAULT_ACCOUNT), name: name.parse().expect("a name") };
+        let create = CreateRepository { repository, settings: Default::default(), documents: [].into() };
+        let done = self.apply(Command::Repository(Box::new(RepositoryCommand::Create(create))));
+        assert!(matches!(done, Response::RepositoryChanged { .. }), "{done:?}");
     }
 
     /// Advances log time.

@@ -143,7 +143,7 @@ impl Registry {
 
     /// Returns the state for reads of tags and listings. These reads are linearizable, except on an edge. An edge reads
     /// its local state, which [`edge::Edge::check_consistency`] has already brought up to date or accepted as stale.
-    async fn state_for_names(&self) -> Result<StateReader, ReadError> {
+    pub(crate) async fn state_for_names(&self) -> Result<StateReader, ReadError> {
         match self.edge {
             Some(_) => self.metadata.read_local(),
             None => self.metadata.read().await,

@@ -51,8 +51,12 @@ fn check_access(request: &OciRequest<'_>, operation: &Operation, identity: &Iden
         return Ok(());
     }
     let insufficient = |message: String| challenge(request, operation, Some(("insufficient_scope", message)));
+    let is_foreign_catalog = *operation == Operation::Catalog
+        && identity.caller.account().is_some_and(|account| *account != registry_id.account);
     let (result, permission) = authorize_each_tag(request, operation, identity)?;
     match result {
+        // Everybody with a login gets a catalog, so a stranger could otherwise use up the registry's request quota.
+        AccessResult::Allowed if is_foreign_catalog => Ok(()),
         // Requests that another node forwarded were counted there.
         AccessResult::Allowed if api.forwarder.is_some() => {
             Ok(api.registry.count_request(registry_id, &identity.caller)?)
@@ -95,6 +99,17 @@ fn authorize_each_tag(
     let authorize = |permission: &Permission| {
         api.authorizer.authorize(&reader, identity, (*connection).into(), permission)
     };
+    // The list is filtered for a caller that may not see all of it. That is no denial, so the audit log has none.
+    if *operation == Operation::Catalog
+        && api.authorizer.check(&reader, identity, (*connection).into(), &permission)? == AccessResult::Denied
+    {
+        let result = if identity.covers(&permission) {
+            AccessResult::Allowed
+        } else {
+            AccessResult::InsufficientScope
+        };
+        return Ok((result, permission));
+    }
     let tags = tags(request, &reader, operation)?;
     if tags.is_empty() {
         return Ok((authorize(&permission)?, permission));

@@ -8,7 +8,7 @@ use axum::http::request::Parts;
 use axum::http::{Method, StatusCode, header};
 use axum::response::Response;
 use cluster::{ReadError, StateReader};
-use cluster_core::access::{Action, Verb};
+use cluster_core::access::{Action, Caller, Verb};
 use proto::name::RepositoryName;
 use serde_json::json;
 
@@ -161,7 +161,8 @@ fn issue(
 }
 
 /// Returns the requested scopes that are allowed. A verb such as `push` is granted if any of its actions is allowed.
-/// This gives no further rights, because each request is authorized again.
+/// One tag for which it is allowed is enough, and everybody with a login may ask for the catalog. This gives no further
+/// rights, because each request is authorized again.
 fn allowed_grants(
     request: &OciRequest<'_>,
     reader: &StateReader,
@@ -170,7 +171,7 @@ fn allowed_grants(
 ) -> Result<Vec<Grant>, ReadError> {
     let failed = Cell::new(None);
     let may = |action: Action, name: Option<&RepositoryName>| {
-        let permission = request.permission(action, name);
+        let permission = request.permission(action, name).with_any_tag();
         let result = request.state.authorizer.check(reader, identity, request.connection.into(), &permission);
         result.unwrap_or_else(|error| {
             failed.set(Some(error));
@@ -178,7 +179,8 @@ fn allowed_grants(
         })
     };
     let allowed = |verb: Verb, name: Option<&RepositoryName>| {
-        verb.actions().any(|action| may(action, name) == AccessResult::Allowed)
+        verb == Verb::Catalog && identity.caller != Caller::Anonymous
+            || verb.actions().any(|action| may(action, name) == AccessResult::Allowed)
     };
     let grants = Grant::intersect(parameters.all("scope"), allowed);
     failed.into_inner().map_or(Ok(grants), |error| Err(error.into()))

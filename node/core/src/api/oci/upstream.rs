@@ -196,8 +196,7 @@ pub(super) async fn forward_to_fetcher(
 
 /// Returns the error for a caller that may only pull what is cached.
 pub(super) fn missing_permission(request: &OciRequest<'_>) -> OciError {
-    let caller = request.identity.caller.to_string();
-    let caller = caller.rsplit(':').next().unwrap_or_default();
+    let caller = request.identity.short_name();
     let message = format!(
         "the image is not cached yet, and {caller} may not fetch it: the action {IMPORT_ACTION} is not allowed"
     );
