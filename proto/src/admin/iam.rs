@@ -106,7 +106,7 @@ pub enum IamCall {
     },
     /// Lists robot tokens. Response: [`RobotTokens`].
     ListRobotTokens { user: Option<String> },
-    /// Revokes a robot token permanently. Response: [`Done`].
+    /// Revokes a robot token permanently. `id` may also be a name that only one token of the user has. Response: [`Done`].
     RevokeRobotToken { user: Option<String>, id: String },
     /// Grants a right on repositories, as a statement in an ordinary policy. Response: [`Done`].
     Grant(GrantRequest),

@@ -1,7 +1,10 @@
 //! Tests `shoal grant`, `revoke`, `who-can` and `robot`, which manage access without IAM policy documents.
 
+use std::time::Duration;
+
 use serde_json::Value;
 use tests::http::Client;
+use tests::wait::wait_for;
 use tests::{Server, ServerOptions};
 
 use super::TestUser;
@@ -56,12 +59,19 @@ fn everybody_who_has_a_right_is_listed_with_the_reason() {
     root.run_ok(&["grant", "group/dev", "push", "team/*"]);
     root.run_ok(&["grant", "alice", "pull", "team/app"]);
     root.run_ok(&["grant", "111122223333", "pull", "team/*"]);
+    let trust =
+        r#"{"Statement":{"Effect":"Allow","Principal":{"AWS":"000000000000"},"Action":"sts:AssumeRole"}}"#;
+    root.run_ok(&["role", "create", "ci/builder", "--trust", &root.file("trust", trust)]);
+    root.run_ok(&["grant", "role/ci/builder", "pull", "team/*"]);
     let names = |arguments: &[&str]| -> Vec<String> {
         let listed = root.run_ok(&[&["who-can"], arguments, &["-o", "json"]].concat());
         let listed: Vec<Value> = serde_json::from_str(&listed).expect("a list");
         listed.iter().map(|allowed| allowed["name"].as_str().expect("a name").to_owned()).collect()
     };
-    assert_eq!(names(&["pull", "team/app"]), ["root", "account/111122223333", "user/alice", "user/bob"]);
+    assert_eq!(
+        names(&["pull", "team/app"]),
+        ["root", "role/ci/builder", "account/111122223333", "user/alice", "user/bob"]
+    );
     assert_eq!(names(&["push", "team/app"]), ["root", "user/bob"]);
     assert_eq!(names(&["admin", "team/app"]), ["root"]);
     assert!(root.run_ok(&["who-can", "push", "team/app"]).contains("GrantPush"));
@@ -115,7 +125,10 @@ fn a_ci_job_pushes_to_one_repository_until_a_day() {
     assert!(shown.contains(&login), "{shown}");
     let (_, said) = root.refused(&["robot", "create", "ci", "--push", "a", "--until", "2020-01-01"]);
     assert!(said.contains("is in the past"), "{said}");
-    root.run_ok(&["robot", "revoke", token["id"].as_str().expect("an id")]);
+    let id = token["id"].as_str().expect("an id");
+    let (_, said) = root.refused(&["robot", "revoke", "ci"]);
+    assert!(said.contains("several robot tokens") && said.contains(id), "{said}");
+    root.run_ok(&["robot", "revoke", id]);
     assert_eq!(pull_and_push_status(&node, &user, &password, "team/app").0, 401);
 }
 
@@ -139,4 +152,93 @@ fn a_bill_of_materials_needs_the_right_to_read_layers() {
     assert_eq!(status(r#""ecr:BatchGetImage","ecr:PutImage""#), 403);
     // 404: the image was not scanned.
     assert_eq!(status(r#""ecr:BatchGetImage","ecr:PutImage","ecr:GetDownloadUrlForLayer""#), 404);
+}
+
+#[test]
+fn a_robot_has_its_own_name_and_reads_the_results_of_its_repositories() {
+    let node = Server::start(ServerOptions::default());
+    let root = TestUser::root_of(&node);
+    let token =
+        root.run_ok(&["robot", "create", "nightly", "--push", "team/app", "--ttl", "3d", "-o", "json"]);
+    let token: Value = serde_json::from_str(&token).expect("a document");
+    let [id, user, password] = ["id", "user", "password"].map(|name| token[name].as_str().expect("a text"));
+    let robot = Client::basic(node.host(), user, password);
+    Client::bearer(node.host(), &robot.token(&["repository:team/app:pull,push"]))
+        .push_image("team/app", "v1");
+
+    let arn = "arn:aws:iam::000000000000:robot/root/nightly";
+    let audit = wait_for("the audit entry", Duration::from_secs(30), || {
+        let audit = root.run_ok(&["audit", "--principal", arn]);
+        if audit.contains("ecr:PutImage") { Ok(audit) } else { Err(audit) }
+    });
+    assert!(audit.contains(&format!("{arn} (token {id})")), "{audit}");
+    for command in
+        [&["image", "history", "team/app:v1"][..], &["image", "list", "team/app"], &["events", "-o", "json"]]
+    {
+        let shown = root.run_ok(command);
+        assert!(shown.contains("robot/root/nightly"), "{command:?}: {shown}");
+    }
+    let denied = robot.get("/v2/other/app/manifests/v1").send().text();
+    assert!(denied.contains("robot/root/nightly may not pull") && denied.contains("own rights"), "{denied}");
+
+    let status = String::from_utf8_lossy(&root.run(&["status"]).stdout).into_owned();
+    assert!(status.contains("robot token nightly of 000000000000/root expires"), "{status}");
+    assert!(status.contains(&format!("shoal robot revoke {id}")), "{status}");
+
+    let as_robot = |arguments: &[&str]| {
+        let mut command = root.command(arguments);
+        let output = command.env("SHOAL_USER", user).env("SHOAL_PASSWORD", password).output().expect("shoal");
+        (output.status.success(), String::from_utf8_lossy(&output.stderr).into_owned())
+    };
+    root.run_ok(&["scan", "run", "team/app:v1"]);
+    node.root().push_image("other/app", "v1");
+    for command in [["scan", "show"], ["gate", "check"]] {
+        let (is_done, said) = as_robot(&[command[0], command[1], "team/app:v1"]);
+        assert!(is_done, "{command:?}: {said}");
+        let (is_done, said) = as_robot(&[command[0], command[1], "other/app:v1"]);
+        assert!(!is_done && said.contains("robot/root/nightly"), "{command:?}: {said}");
+    }
+
+    root.run_ok(&["robot", "revoke", "nightly"]);
+    robot.get("/v2/").send().assert_status(401);
+    assert!(!root.run_ok(&["status"]).contains("nightly"));
+}
+
+#[test]
+fn users_change_their_own_password_and_no_other() {
+    let node = Server::start(ServerOptions::default());
+    let (root, alice) = (TestUser::root_of(&node), TestUser::new());
+    let [first, second] = ["the first password", "the second password"].map(|text| alice.file(text, text));
+    for name in ["alice", "bob"] {
+        root.run_ok(&["user", "create", name, "--new-password", &first]);
+    }
+    alice.run_ok(&["login", &node.url(), "--user", "alice", "--password-file", &first]);
+    let status = |password| Client::basic(node.host(), "alice", password).get("/v2/").send().status;
+    alice.run_ok(&["user", "password", "--new-password", &second]);
+    assert_eq!((status("the first password"), status("the second password")), (401, 200));
+    // The saved login has the new password.
+    alice.run_ok(&["user", "password", "alice", "--new-password", &first]);
+    let assert_denied = |arguments: &[&str]| {
+        let (_, said) = alice.refused(&[&["user", "password"], arguments].concat());
+        assert!(said.contains("iam:UpdateLoginProfile"), "{said}");
+    };
+    assert_denied(&["bob", "--new-password", &second]);
+    assert_denied(&["--remove"]);
+
+    let robot = root.run_ok(&["robot", "create", "ci", "--of", "alice", "-o", "json"]);
+    let robot: Value = serde_json::from_str(&robot).expect("a document");
+    let [user, password] = ["user", "password"].map(|name| robot[name].as_str().expect("a text"));
+    let token = Client::basic(node.host(), "alice", "the first password").token(&[]);
+    for client in [Client::basic(node.host(), user, password), Client::bearer(node.host(), &token)] {
+        let request = client.post("/api/v1/iam").header("content-type", "application/json");
+        request
+            .body(r#"{"call":"UpdateLoginProfile","password":"a stolen login"}"#)
+            .send()
+            .assert_status(401);
+    }
+
+    let deny = root.file("deny", r#"{"Statement":{"Effect":"Deny","Action":"iam:*","Resource":"*"}}"#);
+    root.run_ok(&["policy", "put", "deny", "--of", "user/alice", "--file", &deny]);
+    assert_denied(&["--new-password", &second]);
+    assert_eq!(status("the first password"), 200);
 }

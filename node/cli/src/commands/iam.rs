@@ -57,6 +57,11 @@ impl AccountArgs {
         Ok(render(self.options.output, &self.call::<T>(call)?, table))
     }
 
+    /// Whether `user` is the one who runs the command. `None` stands for that one.
+    pub(crate) fn is_own_user(&self, user: Option<&str>, connection: &Connection) -> bool {
+        user.is_none_or(|user| self.account.is_none() && user == connection.user)
+    }
+
     /// Returns the server and the user of the requests.
     pub(crate) fn connection(&self) -> Result<Connection, ClientError> {
         Connection::new(&self.options.connection)

@@ -77,7 +77,8 @@ pub(crate) fn login(login: Login) -> Result<String, ClientError> {
     let user = given.user.or_else(|| Some(previous?.user.clone())).unwrap_or_else(|| "root".to_owned());
     if user == "AWS" || user.starts_with("robot$") {
         return Err(ClientError::refused(
-            "robot and AWS tokens only work with docker and similar clients: log in here as a user with a password",
+            "robot and AWS tokens cannot be saved: log in as a user with a password. For `shoal scan show` and \
+             `shoal gate check`, put a robot token into SHOAL_USER and SHOAL_PASSWORD",
         ));
     }
     let ca_file = match given.ca_file {

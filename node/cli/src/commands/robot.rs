@@ -22,7 +22,7 @@ pub enum Command {
     List(OwnerArgs),
     /// Revoke a token. Clients that logged in with it are denied from now on
     Revoke {
-        /// Id of the token, as `shoal robot list` shows it
+        /// Name or id of the token, as `shoal robot list` shows it
         #[arg(value_name = "TOKEN", add = crate::complete::robot_token())]
         id: String,
         #[command(flatten)]

@@ -12,7 +12,9 @@ use super::iam::AccountArgs;
 use super::login::ask_password;
 use super::principal::{self, DeleteArgs, PrincipalArgs};
 use crate::client::ClientError;
-use crate::output::render;
+use crate::connection::Connection;
+use crate::context::{Context, ContextError, Contexts, Password};
+use crate::output::{render, warn};
 use crate::text_file::read_password;
 
 #[derive(Debug, Subcommand)]
@@ -28,7 +30,7 @@ pub enum Command {
     List(AccountArgs),
     /// Show a user's groups and policies, and whether it has a password.
     Show(PrincipalArgs),
-    /// Set or remove a user's password, and end its sessions
+    /// Change your password, or set or remove that of another user. Ends the user's sessions
     Password {
         #[command(flatten)]
         password: PasswordArgs,
@@ -147,7 +149,15 @@ pub(crate) fn run(command: Command) -> Result<String, ClientError> {
             let message = format!("{} has {which} password", whose.label());
             let UserArgs { name: user, account } = whose;
             let text = password.as_ref().map(|password| password.text.clone());
-            set_password(&account, &IamCall::UpdateLoginProfile { user, password: text }, password, &message)
+            let connection = account.connection()?;
+            let own = text.clone().filter(|_| account.is_own_user(user.as_deref(), &connection));
+            let call = IamCall::UpdateLoginProfile { user, password: text };
+            let shown = set_password(&account, &call, password, &message)?;
+            // The password is changed already, and a generated one must still be shown.
+            if let Some(Err(error)) = own.map(|password| update_saved_logins(&connection, &password)) {
+                warn(&format!("warning: the saved login still has the old password: {error}"));
+            }
+            Ok(shown)
         }
         Command::Logout(whose) => {
             let message = format!("sessions of {} were ended", whose.label());
@@ -164,6 +174,24 @@ pub(crate) fn run(command: Command) -> Result<String, ClientError> {
         }
         Command::Delete(args) => principal::delete(IamEntityKind::User, args),
     }
+}
+
+/// Stores the new password in the logins that have the old one of this connection.
+fn update_saved_logins(connection: &Connection, password: &str) -> Result<(), ContextError> {
+    let is_outdated = |saved: &Context| {
+        saved.user == connection.user
+            && saved.password.as_ref() == Some(&connection.password)
+            && saved.urls.iter().any(|url| connection.urls.contains(url))
+    };
+    if Contexts::load()?.contexts.values().any(is_outdated) {
+        Contexts::update(|contexts| {
+            for saved in contexts.contexts.values_mut().filter(|saved| is_outdated(saved)) {
+                saved.password = Some(Password(password.to_owned()));
+            }
+            Ok(())
+        })?;
+    }
+    Ok(())
 }
 
 fn ask_new_password(whose: &str) -> Result<NewPassword, ClientError> {

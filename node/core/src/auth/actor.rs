@@ -16,7 +16,7 @@ use proto::policy::action::{ActionError, ActionName};
 use super::authorizer::{AccessResult, Authorizer};
 use super::client_info::ClientInfo;
 use super::denial::Denial;
-use super::identity::Identity;
+use super::identity::{AuthMethod, Identity};
 
 /// What a caller wants to do, as policies name it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -140,6 +140,17 @@ impl Actor {
         resource: impl Into<Resource>,
     ) -> Result<(), AccessError> {
         self.authorize(&self.permission(action.into(), resource.into())?)
+    }
+
+    /// Like [`Self::require`], but a user who logged in with a password needs no Allow if `resource` is that user.
+    pub fn require_unless_own_login(
+        &self,
+        action: ActionName,
+        resource: Resource,
+    ) -> Result<(), AccessError> {
+        let permission = self.permission(action.into(), resource)?;
+        let has_password = self.identity.auth_method == AuthMethod::Password;
+        self.authorize(&if has_password { permission.with_proved_password() } else { permission })
     }
 
     /// Like [`Self::require`], for the cluster as a whole.

@@ -107,17 +107,21 @@ impl IamRequest<'_> {
         Ok(entity)
     }
 
-    /// Returns the owner of credentials: the named user, or else the caller itself. Fails unless the caller may run
-    /// `action` on it.
-    fn authorize_owner(&self, action: &str, user: Option<&str>) -> Result<Owner> {
-        let owner = match (user, self.actor.caller()) {
+    /// Returns the owner of credentials: the named user, or else the caller itself.
+    fn owner(&self, user: Option<&str>) -> Result<Owner> {
+        Ok(match (user, self.actor.caller()) {
             (Some(name), _) => Owner::User(self.account.clone(), name.parse().map_err(Error::invalid)?),
             (None, Caller::User(account, name)) if *account == self.account => {
                 Owner::User(account.clone(), name.clone())
             }
-            // A caller from another account is refused below.
+            // A caller from another account has no permission on it.
             (None, _) => Owner::Root(self.account.clone()),
-        };
+        })
+    }
+
+    /// Like [`Self::owner`]. Fails unless the caller may run `action` on the owner.
+    fn authorize_owner(&self, action: &str, user: Option<&str>) -> Result<Owner> {
+        let owner = self.owner(user)?;
         self.check_permission(action, owner.clone().into())?;
         Ok(owner)
     }

@@ -79,11 +79,28 @@ pub(super) async fn list(iam: &IamRequest<'_>, user: Option<&str>) -> IamRespons
     respond(&RobotTokens { tokens: tokens.into_iter().map(to_info).collect() })
 }
 
-pub(super) async fn revoke(iam: &IamRequest<'_>, user: Option<&str>, id: &str) -> IamResponse {
+/// Revokes the token with this id, or else the only one with this name.
+pub(super) async fn revoke(iam: &IamRequest<'_>, user: Option<&str>, id_or_name: &str) -> IamResponse {
     let owner = iam.authorize_owner("shoal:RevokeRobotToken", user)?;
-    let not_found = || Error::NotFound("there is no such robot token");
-    let id = robot::parse_id(id).ok_or_else(not_found)?;
-    let record = robot_token::robot_token(&iam.control.metadata.read().await?, &id)?;
-    record.filter(|record| record.owner == owner).ok_or_else(not_found)?;
-    iam.change(PrincipalCommand::RevokeRobotToken { id }).await
+    let tokens = {
+        let reader = iam.control.metadata.read().await?;
+        iam.owner_exists(&reader, &owner)?;
+        robot_token::robot_tokens_of_owner(&reader, &owner, None, PAGE_SIZE)?.items
+    };
+    let by_id = robot::parse_id(id_or_name).filter(|wanted| tokens.iter().any(|(id, _)| id == wanted));
+    let named = || tokens.iter().filter(|(_, token)| token.name == id_or_name).map(|(id, _)| *id).collect();
+    let ids: Vec<TokenId> = by_id.map_or_else(named, |id| vec![id]);
+    match ids[..] {
+        [id] => iam.change(PrincipalCommand::RevokeRobotToken { id }).await,
+        [] => Err(Error::NotFound(
+            "this user has no such robot token: see `shoal robot list`, or name the token's user with --of",
+        )),
+        _ => {
+            let ids: Vec<String> = ids.into_iter().map(robot::format_id).collect();
+            Err(Error::Conflict(format!(
+                "several robot tokens have this name, so none was revoked: give one of the ids {}",
+                ids.join(", ")
+            )))
+        }
+    }
 }

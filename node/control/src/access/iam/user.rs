@@ -19,18 +19,21 @@ pub(super) async fn create(iam: &IamRequest<'_>, name: &str, password: Option<St
     iam.change(PrincipalCommand::CreateUser(command)).await
 }
 
-/// Sets or removes a password. Ends all sessions that were created with the old one.
+/// Sets or removes a password. Ends all sessions that were created with the old one. Users need no Allow to set
+/// their own password, but do to remove it, which would lock them out.
 pub(super) async fn set_password(
     iam: &IamRequest<'_>,
     user: Option<&str>,
     password: Option<String>,
 ) -> IamResponse {
-    let owner = iam.authorize_owner("iam:UpdateLoginProfile", user)?;
-    let change = match password {
-        Some(password) => PasswordChange::Set(accounts::hash_password(iam.control, password).await?),
-        None => PasswordChange::Remove,
+    const ACTION: &str = "iam:UpdateLoginProfile";
+    let Some(password) = password else {
+        return set_login(iam, iam.authorize_owner(ACTION, user)?, PasswordChange::Remove).await;
     };
-    set_login(iam, owner, change).await
+    let (owner, action) = (iam.owner(user)?, ACTION.parse().map_err(Error::invalid)?);
+    iam.actor.require_unless_own_login(action, owner.clone().into())?;
+    let hash = accounts::hash_password(iam.control, password).await?;
+    set_login(iam, owner, PasswordChange::Set(hash)).await
 }
 
 pub(super) async fn revoke_sessions(iam: &IamRequest<'_>, user: Option<&str>) -> IamResponse {

@@ -6,6 +6,7 @@ use cluster_core::access::{Action, Caller, Permission, Resource};
 use cluster_core::key::RepositoryId;
 use cluster_core::state::principal::{account, role, user};
 use proto::admin::iam::{AllowedPrincipal, AllowedPrincipals, WhoCanRequest};
+use proto::arn::SessionName;
 use proto::grant::Right;
 use proto::identity::RegistryId;
 
@@ -25,7 +26,7 @@ pub(super) async fn list(iam: &IamRequest<'_>, request: WhoCanRequest) -> IamRes
     let resource = Resource::Repository(RepositoryId { registry, name });
     let permissions = needed_actions(right)
         .into_iter()
-        .map(|action| Permission::for_action(action, resource.clone()))
+        .map(|action| Permission::for_action(action, resource.clone()).with_any_tag())
         .collect();
     let reader = iam.control.metadata.read().await?;
     let check = RightsCheck { iam, reader: &reader, permissions };
@@ -91,7 +92,7 @@ impl RightsCheck<'_> {
         self.check_caller(Caller::Root(account.clone()), "root".to_owned(), allowed)?;
         for role in role::roles(self.reader, account, None, MAX_ROLES_AND_ACCOUNTS)?.items {
             let role = role.head.name;
-            let (role_name, session) = (format!("role/{role}"), "who-can".parse());
+            let (role_name, session) = (format!("role/{role}"), SessionName::new(&role, "who-can"));
             let name = session.map_err(Error::invalid)?;
             self.check_caller(Caller::Session { account: account.clone(), role, name }, role_name, allowed)?;
         }
