@@ -185,6 +185,9 @@ pub struct Status {
     /// Effects of losing all nodes of a region, for each region. Empty if there is only one.
     #[serde(default)]
     pub region_losses: Vec<RegionLoss>,
+    /// See [`caches::HostNameList`]. Absent: the node runs an older release without this field.
+    #[serde(default)]
+    pub host_names: Option<Vec<String>>,
     /// Blobs that should have copies in two regions, as their repositories require, but do not.
     #[serde(default)]
     pub blobs_in_one_region: u64,

@@ -12,7 +12,7 @@ use crate::daily_window::DailyWindow;
 use crate::digest::Digest;
 use crate::identity::{NodeLabel, RegistryId};
 use crate::json_object::refuse_arrays;
-use crate::name::{RepositoryName, Tag};
+use crate::name::{Reference, RepositoryName, Tag};
 use crate::repository_pattern::RepositoryPattern;
 use crate::settings::matches_wildcards;
 
@@ -83,6 +83,24 @@ impl ImageSelector {
         match &self.reference {
             TagsOrDigest::Tags(pattern) => tags.any(|tag| matches_wildcards(pattern, tag.as_str())),
             TagsOrDigest::Digest(expected) => expected == digest,
+        }
+    }
+
+    /// Returns whether a tag matches, in a repository for which [`Self::matches_repository`] is true.
+    pub fn matches_tag(&self, tag: &Tag) -> bool {
+        matches!(&self.reference, TagsOrDigest::Tags(pattern) if matches_wildcards(pattern, tag.as_str()))
+    }
+
+    /// Returns the repository, unless its name has a wildcard.
+    pub fn repository(&self) -> Option<RepositoryName> {
+        self.repositories.pattern().parse().ok()
+    }
+
+    /// Returns the digest or the tag, unless that has a wildcard.
+    pub fn reference(&self) -> Option<Reference> {
+        match &self.reference {
+            TagsOrDigest::Tags(pattern) => pattern.parse().ok().map(Reference::Tag),
+            TagsOrDigest::Digest(digest) => Some(Reference::Digest(*digest)),
         }
     }
 

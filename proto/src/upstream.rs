@@ -4,11 +4,22 @@ use std::time::Duration;
 
 use serde::Deserialize;
 
+use crate::digest::Digest;
 use crate::name::RepositoryName;
-use crate::settings::{CreationTemplate, DocumentId, ROOT};
+use crate::settings::{CreationTemplate, DocumentId, ROOT, matches_wildcards};
+use crate::text::consists_of;
 
 /// Member of a stored rule with [`Upstream::tag_ttl`] in seconds. ECR's API has no such member.
 pub const TAG_TTL_MEMBER: &str = "tagTtlSeconds";
+/// Members of a stored rule with the patterns of [`Upstream::is_excluded`]. ECR's API has no such members.
+pub const ALLOW_MEMBER: &str = "allowedRepositories";
+pub const DENY_MEMBER: &str = "deniedRepositories";
+/// Maximum number of patterns in each of these members, and the length of one in bytes.
+const MAX_PATTERNS: usize = 100;
+const MAX_PATTERN: usize = 256;
+/// Registries in which each name has an owner and a slash.
+const HOSTS_WITH_OWNERS: [&str; 6] =
+    [DOCKER_HUB_HOST, "quay.io", "ghcr.io", "gcr.io", "public.ecr.aws", "registry.gitlab.com"];
 /// Maximum of [`Upstream::tag_ttl`].
 pub const MAX_TAG_TTL: Duration = Duration::from_secs(365 * 24 * 3600);
 /// Common names of Docker Hub's registry.
@@ -29,6 +40,48 @@ pub struct Upstream {
     pub credential: Option<String>,
     /// Time for which a tag is served without asking whether it has moved. `None`: as the node is configured.
     pub tag_ttl: Option<Duration>,
+    /// Whether the cache must not fetch the repository: its upstream name matches a pattern that the rule denies, or
+    /// none of those that the rule allows.
+    pub is_excluded: bool,
+}
+
+/// What a cache makes of the name that a client of a mirror sends.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct MirrorNames {
+    /// Name in this registry, if the client sent the name in the upstream registry.
+    pub with_prefix: Option<RepositoryName>,
+    /// Whether the name can be that in this registry already. With `override_path`, containerd adds the prefix itself.
+    pub has_prefix: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PatternError {
+    #[error(
+        "{0:?} is no pattern: name repositories as the other registry does, without a tag, such as library/alpine \
+         or library/*"
+    )]
+    Invalid(String),
+    #[error("a cache allows at most {MAX_PATTERNS} patterns, and denies as many: * stands for any text")]
+    TooMany,
+}
+
+/// Checks the patterns that a cache allows, or those that it denies.
+///
+/// # Errors
+/// There are too many, or one could match no repository.
+pub fn check_patterns(patterns: &[String]) -> Result<(), PatternError> {
+    if patterns.len() > MAX_PATTERNS {
+        return Err(PatternError::TooMany);
+    }
+    let is_allowed =
+        |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"._-/*".contains(&byte);
+    let is_valid = |pattern: &str| {
+        consists_of(pattern, MAX_PATTERN, is_allowed) && !pattern.split('/').any(str::is_empty)
+    };
+    match patterns.iter().find(|pattern| !is_valid(pattern)) {
+        Some(wrong) => Err(PatternError::Invalid(wrong.chars().take(MAX_PATTERN).collect())),
+        None => Ok(()),
+    }
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -41,8 +94,12 @@ struct Document {
     upstream_registry_url: String,
     upstream_repository_prefix: Option<String>,
     credential_arn: Option<String>,
-    /// Only Shoal's own API sets it.
+    /// Only Shoal's own API sets this and the following members.
     tag_ttl_seconds: Option<u64>,
+    #[serde(default)]
+    allowed_repositories: Vec<String>,
+    #[serde(default)]
+    denied_repositories: Vec<String>,
 }
 
 impl Document {
@@ -73,8 +130,7 @@ pub fn cache_prefix(text: &str) -> Result<DocumentId, PrefixError> {
 /// Returns the default prefix of a cache: the host name of its upstream registry, as people write it.
 pub fn default_cache_prefix(upstream: &str) -> String {
     let url = upstream_url(upstream);
-    let host = url.split_once("://").map_or(url.as_str(), |(_, host)| host);
-    match host {
+    match host_of(&url) {
         DOCKER_HUB_HOST => DOCKER_HUB[0].to_owned(),
         host => host.rsplit_once(':').map_or(host, |(host, _port)| host).to_lowercase(),
     }
@@ -108,9 +164,48 @@ impl Upstream {
             None if url.ends_with(DOCKER_HUB_HOST) && !rest.contains('/') => format!("library/{rest}"),
             None => rest.to_owned(),
         };
+        let matches = |patterns: &[String]| {
+            patterns.iter().any(|pattern| {
+                // In patterns too, `library/` can be omitted.
+                let official = upstream_name.strip_prefix("library/");
+                let official = official.filter(|_| url.ends_with(DOCKER_HUB_HOST) && !pattern.contains('/'));
+                matches_wildcards(pattern, &upstream_name)
+                    || official.is_some_and(|name| matches_wildcards(pattern, name))
+            })
+        };
+        let is_allowed = rule.allowed_repositories.is_empty() || matches(&rule.allowed_repositories);
+        let is_excluded = !is_allowed || matches(&rule.denied_repositories);
         let credential = rule.credential_arn.filter(|arn| !arn.is_empty());
         let tag_ttl = rule.tag_ttl_seconds.map(Duration::from_secs);
-        Ok(upstream_name.parse().ok().map(|repository| Self { url, repository, credential, tag_ttl }))
+        Ok(upstream_name.parse().ok().map(|repository| Self {
+            url,
+            repository,
+            credential,
+            tag_ttl,
+            is_excluded,
+        }))
+    }
+
+    /// Returns what a client of a mirror can mean by the repository `name` on `host`.
+    ///
+    /// # Errors
+    /// The text is not a pull-through cache rule.
+    pub fn mirror_names(
+        text: &str,
+        prefix: &DocumentId,
+        host: &str,
+        name: &RepositoryName,
+    ) -> Result<MirrorNames, StoredRuleError> {
+        let with_prefix = Self::local_name(text, prefix, host, name)?;
+        let rule: Document = serde_json::from_str(text)?;
+        let url = upstream_url(&rule.upstream_registry_url);
+        let rest = name.as_str().strip_prefix(&format!("{}/", prefix.as_str().trim_end_matches('/')));
+        // containerd appends the whole upstream name, so a rule for a part of a registry cannot be used this way.
+        let is_whole_name = |rest: &str| rest.contains('/') || !HOSTS_WITH_OWNERS.contains(&host_of(&url));
+        let has_prefix = host_of(&url) == host_of(&upstream_url(host))
+            && rule.upstream_prefix().is_none()
+            && rest.is_some_and(is_whole_name);
+        Ok(MirrorNames { with_prefix, has_prefix })
     }
 
     /// Returns the name that the repository `upstream_name` on `host` has in this registry: the reverse of
@@ -118,7 +213,7 @@ impl Upstream {
     ///
     /// # Errors
     /// The text is not a pull-through cache rule.
-    pub fn local_name(
+    fn local_name(
         text: &str,
         prefix: &DocumentId,
         host: &str,
@@ -136,14 +231,41 @@ impl Upstream {
             prefix => format!("{}/{rest}", prefix.trim_end_matches('/')),
         });
         let Some(name) = name.and_then(|name| name.parse().ok()) else { return Ok(None) };
-        let without_scheme = |url: &str| url.split_once("://").map(|(_, rest)| rest.to_owned());
         let found = Self::read(text, prefix, &name)?;
         let is_same = |found: &Self| {
-            found.repository == *upstream_name
-                && without_scheme(&found.url) == without_scheme(&upstream_url(host))
+            found.repository == *upstream_name && host_of(&found.url) == host_of(&upstream_url(host))
         };
         Ok(found.filter(is_same).map(|_| name))
     }
+}
+
+/// Returns the host and port of a URL without a path.
+fn host_of(url: &str) -> &str {
+    url.split_once("://").map_or(url, |(_, host)| host)
+}
+
+/// Entry of an index.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct IndexEntry {
+    pub digest: Digest,
+    /// `os/architecture/variant`, as the index states it.
+    pub platform: Option<String>,
+}
+
+/// Returns the entries of an index, or none for another manifest. Leaves out the attestations that BuildKit lists as
+/// the platform `unknown/unknown`, unless the index has nothing else.
+pub fn index_entries(manifest: &[u8]) -> Vec<IndexEntry> {
+    let document: serde_json::Value = serde_json::from_slice(manifest).unwrap_or_default();
+    let entry = |entry: &serde_json::Value| {
+        let part = |name: &str| entry["platform"][name].as_str();
+        let variant = part("variant").unwrap_or_default();
+        let platform = part("os").zip(part("architecture")).map(|(os, cpu)| format!("{os}/{cpu}/{variant}"));
+        Some(IndexEntry { digest: entry["digest"].as_str()?.parse().ok()?, platform })
+    };
+    let entries = document["manifests"].as_array().into_iter().flatten().filter_map(entry);
+    let (attestations, images): (Vec<_>, Vec<_>) =
+        entries.partition(|entry| entry.platform.as_deref() == Some("unknown/unknown/"));
+    if images.is_empty() { attestations } else { images }
 }
 
 /// Returns the URL of an upstream registry. A rule can name it as a host or as a URL.
@@ -177,6 +299,45 @@ mod tests {
         assert_eq!(cache_prefix("ROOT").expect("a prefix").as_str(), "ROOT");
         for wrong in ["", "a", "Hub", "a//b", "[::1]", "registry-with-a-long-name.example.com"] {
             assert!(cache_prefix(wrong).is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn a_denied_pattern_wins_and_both_names_of_an_official_image_match() {
+        let rule = format!(
+            r#"{{"upstreamRegistryUrl": "docker.io", "{ALLOW_MEMBER}": ["library/*", "team/app"],
+                "{DENY_MEMBER}": ["library/python", "ngin*"]}}"#
+        );
+        let is_excluded = |name: &str| {
+            let upstream = Upstream::read(&rule, &"hub".parse().unwrap(), &name.parse().unwrap());
+            upstream.unwrap().unwrap().is_excluded
+        };
+        for name in ["hub/alpine", "hub/library/alpine", "hub/team/app"] {
+            assert!(!is_excluded(name), "{name}");
+        }
+        for name in ["hub/python", "hub/library/python", "hub/nginx", "hub/library/nginx", "hub/team/other"] {
+            assert!(is_excluded(name), "{name}");
+        }
+        for wrong in ["", "Team/*", "team/", "app:v1"] {
+            assert!(check_patterns(&[wrong.to_owned()]).is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn a_client_of_a_mirror_may_have_added_the_prefix() {
+        for (upstream, prefix, host, name, has_prefix) in [
+            ("docker.io", "hub", "docker.io", "hub/library/alpine", true),
+            ("docker.io", "hub/", "docker.io", "hub/library/alpine", true),
+            ("registry.k8s.io", "k8s", "registry.k8s.io", "k8s/pause", true),
+            ("docker.io", "hub", "docker.io", "library/alpine", false),
+            ("docker.io", "hub", "docker.io", "hubble/team/app", false),
+            ("docker.io", "hub", "quay.io", "hub/library/alpine", false),
+            // An image of the owner `quay`.
+            ("quay.io", "quay", "quay.io", "quay/busybox", false),
+        ] {
+            let rule = format!(r#"{{"upstreamRegistryUrl": "{upstream}"}}"#);
+            let names = Upstream::mirror_names(&rule, &prefix.parse().unwrap(), host, &name.parse().unwrap());
+            assert_eq!(names.unwrap().has_prefix, has_prefix, "{name} on {host}");
         }
     }
 

@@ -18,7 +18,7 @@ const GROUPS: [(&str, &str); 6] = [
     ("Start", "serve login logout context status completions"),
     ("Images", "repo image lifecycle gc cache scan vulndb gate usage quota events"),
     ("Access", "grant revoke who-can robot user group role policy access-key account audit"),
-    ("Other registries and sites", "credential export bundle prefetch edge webhook scanner"),
+    ("Other registries and sites", "credential export bundle prefetch edge host-name webhook scanner"),
     (
         "Cluster",
         "cluster node join-token layout job blob upload scrub bandwidth encryption-key support-bundle",

@@ -86,16 +86,30 @@ impl RegistryClient {
 
     /// Returns all tags of a repository, or an error: never a part of them.
     pub async fn all_tags(&self, name: &RepositoryName) -> Result<Vec<Tag>, RemoteError> {
+        self.list_tags(name, RegistryAction::Push).await
+    }
+
+    /// Like [`Self::all_tags`], with the right to pull. A repository without tags counts as missing.
+    pub async fn tags_to_pull(&self, name: &RepositoryName) -> Result<Vec<Tag>, RemoteError> {
+        let tags = self.list_tags(name, RegistryAction::Pull).await?;
+        if tags.is_empty() { Err(RemoteError::NotFound) } else { Ok(tags) }
+    }
+
+    async fn list_tags(
+        &self,
+        name: &RepositoryName,
+        action: RegistryAction,
+    ) -> Result<Vec<Tag>, RemoteError> {
         let incomplete =
             || RemoteError::InvalidResponse("its list of tags is invalid, incomplete or too long");
         let (mut tags, mut url) = (Vec::new(), self.url(&format!("{name}/tags/list"))?);
         for page in 0..MAX_TAG_PAGES {
-            let response =
-                self.request(Method::GET, &url, HeaderMap::new(), name, RegistryAction::Push).await?;
+            let response = self.request(Method::GET, &url, HeaderMap::new(), name, action).await?;
             if response.status() == StatusCode::NOT_FOUND {
                 // CNCF Distribution does not know a repository that never had a tag.
                 let body = response.read(MAX_MANIFEST_BYTES, RESPONSE_TIMEOUT).await?;
-                let has_none = page == 0 && String::from_utf8_lossy(&body).contains("NAME_UNKNOWN");
+                let is_unknown = String::from_utf8_lossy(&body).contains("NAME_UNKNOWN");
+                let has_none = page == 0 && (is_unknown || action == RegistryAction::Pull);
                 return if has_none { Ok(tags) } else { Err(incomplete()) };
             }
             let response = check_status(response)?;

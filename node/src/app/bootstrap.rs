@@ -7,6 +7,7 @@ use cluster_core::command::{Command, InitCluster};
 use super::process::print;
 use crate::config::Config;
 use node_core::auth::{ROOT_USER, Secret, password};
+use node_core::registry::host_names::HostNames;
 
 /// Length of a generated password. 24 characters from an alphabet of 57 have 140 bits of entropy.
 const PASSWORD_LENGTH: usize = 24;
@@ -34,6 +35,16 @@ pub(super) async fn create_cluster(config: &Config, metadata: &Metadata, is_inco
     let command = InitCluster { cluster_id, registry, root_password_hash, is_incomplete };
     metadata.propose(Command::InitCluster(command)).await?;
     Ok(())
+}
+
+/// Gives a new cluster the host of its public URL as its name, with the hosts of its other registries. An older cluster
+/// gets no names by itself, because clients may know it under others.
+pub(super) async fn set_host_names(config: &Config, metadata: &Metadata) -> Result<()> {
+    let Some(url) = config.hosts.public_url.as_ref().filter(|_| config.hosts.template.is_none()) else {
+        return Ok(());
+    };
+    let names = [url.host().to_owned(), format!("*.dkr*ecr*.{}", url.host())];
+    Ok(HostNames::parse(&names)?.store(metadata).await?)
 }
 
 pub(super) fn generate_password() -> Result<Secret> {

@@ -25,6 +25,7 @@ use node_core::registry::edge::Edge;
 use node_core::registry::gate::Gates;
 use node_core::registry::outbox::Outbox;
 use node_core::registry::prefetch::PinnedBlobsCache;
+use node_core::registry::upstream::PullThroughCache;
 use node_core::telemetry::audit::AuditLog;
 use node_core::telemetry::log::now_ms;
 use node_core::telemetry::metrics::ObservableMetric;
@@ -74,6 +75,7 @@ pub(super) fn metrics_reader(
     let (fetches, audit, outbox) =
         (registry.copies.fetches.clone(), parts.audit.clone(), parts.outbox.clone());
     let (edge, gates, server) = (registry.edge.clone(), registry.gates.clone(), holders.server.clone());
+    let upstreams = registry.upstreams.clone();
     move || {
         let facts = jobs.readiness.latest();
         let metrics = [
@@ -95,6 +97,7 @@ pub(super) fn metrics_reader(
             audit_metrics(&audit),
             gate_metrics(&gates),
             prefetch_metrics(&jobs.pins),
+            upstream_metrics(&upstreams),
             heap_metrics(),
             open_file_metrics(),
             vec![counter(
@@ -171,6 +174,21 @@ fn prefetch_metrics(pins: &PinnedBlobsCache) -> Vec<ObservableMetric> {
             "prefetch_missing_bytes",
             "Bytes that prefetch rules request and this node still lacks",
             pinned.missing_bytes,
+        ),
+    ]
+}
+
+fn upstream_metrics(cache: &PullThroughCache) -> Vec<ObservableMetric> {
+    vec![
+        gauge(
+            "upstream_pending_tags",
+            "Tags of caches whose images have not arrived yet",
+            cache.pending_tag_count(),
+        ),
+        counter(
+            "upstream_evicted_images",
+            "Images of caches deleted for a quota or a full disk",
+            cache.evicted_total(),
         ),
     ]
 }

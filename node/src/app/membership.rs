@@ -148,6 +148,7 @@ impl MembershipSetup<'_> {
         self.refuse_lost_metadata()?;
         bootstrap::create_cluster(self.config, self.metadata, self.is_forming).await?;
         self.register_founder().await?;
+        bootstrap::set_host_names(self.config, self.metadata).await?;
         state::cluster::cluster(&self.metadata.read().await?)?.context("the cluster has no record")
     }
 

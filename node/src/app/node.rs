@@ -31,6 +31,8 @@ use crate::api::admin::{self, AdminState};
 use crate::api::console::{self, ConsoleState};
 use crate::api::ecr::{self, EcrServices};
 use crate::config::{Config, TlsFiles};
+use control::caches::pending_tags::PendingTags;
+use control::caches::prefetch::UpstreamPrefetch;
 use control::caches::upstream_images::UpstreamImageEviction;
 use control::edges::password_cleanup::PasswordCleanup;
 use control::edges::prefetch::Prefetch;
@@ -202,6 +204,8 @@ impl Node {
             pins.clone(),
         ));
         runner.start(Prefetch::new(node, registry.clone(), pins));
+        runner.start(UpstreamPrefetch::new(registry.clone()));
+        runner.start(PendingTags::new(registry.clone()));
         runner.start(UpstreamImageEviction::new(registry));
         runner.start(BandwidthLimiter::new(bandwidth, holders, config.data_dir.clone()));
         runner.start(PasswordCleanup::new(metadata.clone(), node));

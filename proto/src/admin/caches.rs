@@ -24,6 +24,12 @@ pub struct CacheInfo {
     pub credential: Option<String>,
     /// Seconds for which a tag is served without asking whether it has moved; absent: as the nodes are configured.
     pub tag_ttl_seconds: Option<u64>,
+    /// Patterns of names in the upstream registry. If there are any, only these repositories are fetched.
+    #[serde(default)]
+    pub allow: Vec<String>,
+    /// Patterns of repositories that are never fetched.
+    #[serde(default)]
+    pub deny: Vec<String>,
     pub created_ms: u64,
 }
 
@@ -42,12 +48,25 @@ pub struct NewCache {
     /// See [`CacheInfo::tag_ttl_seconds`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tag_ttl_seconds: Option<u64>,
+    /// See [`CacheInfo::allow`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub allow: Vec<String>,
+    /// See [`CacheInfo::deny`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub deny: Vec<String>,
 }
 
 impl fmt::Debug for NewCache {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("NewCache").field("upstream", &self.upstream).finish_non_exhaustive()
     }
+}
+
+/// Host names under which clients know the cluster. Empty: as a mirror, it takes every registry without a cache for
+/// itself.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HostNameList {
+    pub names: Vec<String>,
 }
 
 /// Request about a cache, or about an image in it.
@@ -80,4 +99,7 @@ pub struct CacheRefresh {
     pub digest: String,
     /// Digest of the tag before; absent: the image was not in the cache.
     pub previous_digest: Option<String>,
+    /// The tag is not stored yet: layers are still arriving, or no platform of the index was pulled yet.
+    #[serde(default)]
+    pub is_pending: bool,
 }

@@ -53,6 +53,11 @@ pub struct PrefetchProgress {
     pub bytes: u64,
     /// Nodes that the rule selects.
     pub nodes: Vec<NodeProgress>,
+    /// Number of images that the cluster has yet to fetch from the upstream registry of a cache. `bytes` lacks them.
+    #[serde(default)]
+    pub upstream_images: u64,
+    /// Why the cluster cannot fetch them, with the remedy.
+    pub upstream_problem: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

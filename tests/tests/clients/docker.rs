@@ -27,20 +27,27 @@ const WITH_CERTIFICATES: &str = "mkdir -p /etc/docker/certs.d && mount --bind \"
 
 impl Docker {
     pub(crate) fn start(sandbox: &Sandbox) -> Self {
-        Self::run(sandbox, sandbox.command("dockerd"))
+        Self::run(sandbox, sandbox.command("dockerd"), "{}")
+    }
+
+    /// Starts the daemon with the text of its `daemon.json`. It reaches other machines only through `proxy`.
+    pub(crate) fn start_with(sandbox: &Sandbox, configuration: &str, proxy: &str) -> Self {
+        let mut command = sandbox.command("dockerd");
+        command.envs(["HTTP_PROXY", "HTTPS_PROXY"].map(|name| (name, format!("http://{proxy}"))));
+        Self::run(sandbox, command, configuration)
     }
 
     /// Starts the daemon with `folder` mounted over `/etc/docker/certs.d`.
     pub(crate) fn start_with_certificates(sandbox: &Sandbox, folder: &Path) -> Self {
         let mut command = sandbox.command("unshare");
         command.args(["--mount", "sh", "-c", WITH_CERTIFICATES]).arg(folder);
-        Self::run(sandbox, command)
+        Self::run(sandbox, command, "{}")
     }
 
     /// Starts the daemon with its options added to `command`, which must end with `dockerd`.
-    fn run(sandbox: &Sandbox, mut command: Command) -> Self {
+    fn run(sandbox: &Sandbox, mut command: Command, configuration: &str) -> Self {
         // Without this option, the daemon reads the configuration of the machine.
-        std::fs::write(sandbox.path("daemon.json"), "{}").expect("a file");
+        std::fs::write(sandbox.path("daemon.json"), configuration).expect("a file");
         for (option, place) in [
             ("--config-file", "daemon.json"),
             ("--data-root", "docker-data"),

@@ -14,6 +14,7 @@ mod crane;
 mod ctr;
 mod docker;
 mod helm;
+mod mirrors;
 mod mixed;
 mod nodes;
 mod oras;

@@ -79,6 +79,9 @@ fn a_user_who_may_only_pull_what_is_cached_gets_the_reason() {
     assert!(refused.text().contains("ecr:BatchImportUpstreamImage"), "{}", refused.text());
     assert!(node.log().contains("user/puller may not fetch it"));
     pull(&node.root()).assert_status(200);
+    for blob in [&image.config, &image.layer] {
+        node.root().get(format!("/v2/hub/app/blobs/{}", sha256(blob))).send().assert_status(200);
+    }
     assert_eq!(pull(&user).assert_status(200).body, image.manifest);
     assert!(user.referrers("hub/app", &image.digest).is_empty());
 }
@@ -216,14 +219,63 @@ fn a_copy_of_a_cached_image_has_the_platforms_and_signatures_that_nobody_pulled(
     let signature = there.push_image("app", &signature_tag);
     run(&node, &["cache", "add", &upstream.url(), "--prefix", "hub"]);
     let get = |path: &str| node.root().get(format!("/v2/{path}")).send();
-    get("hub/app/manifests/v1").assert_status(200);
-
     run(&node, &["image", "copy", "hub/app:v1", "prod/app"]);
     assert_eq!(get(&format!("prod/app/manifests/{signature_tag}")).body, signature.manifest);
     for image in platforms.iter().chain([&signature]) {
         assert_eq!(get(&format!("prod/app/manifests/{}", image.digest)).body, image.manifest);
         assert_eq!(get(&format!("prod/app/blobs/{}", sha256(&image.layer))).body, image.layer);
     }
+}
+
+#[test]
+fn a_cache_fetches_only_what_its_patterns_allow() {
+    let (upstream, node) = (upstream(true), node());
+    let url = upstream.url();
+    let said = refused(&node, &["cache", "add", &url, "--prefix", "hub", "--deny", "team/app:v1"]);
+    assert!(said.contains("without a tag"), "{said}");
+    run(&node, &["cache", "add", &url, "--prefix", "hub", "--allow", "team/*", "--deny", "team/secret*"]);
+    assert_eq!(json(&node, &["cache", "list"])["caches"][0]["deny"], serde_json::json!(["team/secret*"]));
+    for (name, status) in [("team/app", 200), ("team/secrets", 404), ("other/app", 404)] {
+        let image = upstream.root().push_image(name, "v1");
+        node.root().push_image(name, "v1");
+        let get = |path: String| node.root().get(format!("/v2/{path}")).send();
+        for path in
+            ["manifests/v1".to_owned(), "tags/list".to_owned(), format!("blobs/{}", sha256(&image.layer))]
+        {
+            get(format!("hub/{name}/{path}")).assert_status(status);
+            get(format!("{name}/{path}?ns={}", upstream.host())).assert_status(status);
+        }
+    }
+    assert!(node.root().get("/v2/hub/other/app/manifests/v1").send().text().contains("excludes"));
+    assert!(refused(&node, &["cache", "refresh", "hub/other/app:v1"]).contains("excludes"));
+}
+
+#[test]
+fn a_mirror_serves_own_images_only_under_its_own_names() {
+    let node = node();
+    let status = |node: &Server, host: &str| {
+        node.root().push_image("team/app", "v1");
+        node.root().get(format!("/v2/team/app/manifests/v1?ns={host}")).send().status
+    };
+    assert_eq!(status(&node, "vendor.example"), 200);
+    assert!(run(&node, &["status"]).contains("shoal host-name set"));
+    assert!(refused(&node, &["host-name", "set", "https://registry.example"]).contains("no host name"));
+    run(&node, &["host-name", "set", "registry.example", "*.sites.example"]);
+    let hosts = ["registry.example", "a.sites.example", "vendor.example"];
+    assert_eq!(hosts.map(|host| status(&node, host)), [200, 200, 404]);
+    assert!(run(&node, &["status"]).contains("*.sites.example, registry.example"));
+    run(&node, &["host-name", "clear"]);
+    assert_eq!(status(&node, "vendor.example"), 200);
+
+    // Only a new cluster takes the name from its public URL.
+    let public = ["--public-url", "http://registry.example"].map(str::to_owned);
+    let mut older = node;
+    older.options_mut().arguments.extend(public.clone());
+    older.restart();
+    assert_eq!(older.root().get("/v2/team/app/manifests/v1?ns=vendor.example").send().status, 200);
+    let new = Server::start(ServerOptions { arguments: public.into(), ..ServerOptions::default() });
+    let hosts = ["registry.example", "000000000000.dkr.ecr.local.registry.example", "vendor.example"];
+    assert_eq!(hosts.map(|host| status(&new, host)), [200, 200, 404]);
 }
 
 #[test]

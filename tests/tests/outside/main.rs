@@ -6,6 +6,7 @@ mod answers;
 mod backups;
 mod exports;
 mod liars;
+mod ordinary;
 mod retention;
 mod through;
 mod unusual;

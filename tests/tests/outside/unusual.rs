@@ -21,17 +21,17 @@ use crate::Fixture;
 
 /// Manifests and blobs of an upstream registry by the end of their path, such as `manifests/v1`. Clones share them.
 #[derive(Clone, Default)]
-struct Contents(Arc<Mutex<BTreeMap<String, Vec<u8>>>>);
+pub(crate) struct Contents(Arc<Mutex<BTreeMap<String, Vec<u8>>>>);
 
 impl Contents {
-    fn add(&self, path: String, body: &[u8]) {
+    pub(crate) fn add(&self, path: String, body: &[u8]) {
         if let Ok(mut contents) = self.0.lock() {
             contents.insert(path, body.to_vec());
         }
     }
 
     /// Adds an image under a tag and its digest.
-    fn add_image(&self, tag: &str, image: &Image) {
+    pub(crate) fn add_image(&self, tag: &str, image: &Image) {
         for name in [tag, &image.digest] {
             self.add(format!("manifests/{name}"), &image.manifest);
         }
@@ -41,7 +41,7 @@ impl Contents {
     }
 
     /// Responds without `Docker-Content-Digest`, which registries need not send.
-    fn respond(&self, asked: &ReceivedRequest, stream: &mut TcpStream) -> std::io::Result<()> {
+    pub(crate) fn respond(&self, asked: &ReceivedRequest, stream: &mut TcpStream) -> std::io::Result<()> {
         let begin = asked.target.find("manifests/").or_else(|| asked.target.find("blobs/"));
         let contents = self.0.lock().map(|contents| contents.clone()).unwrap_or_default();
         let Some(body) = begin.and_then(|begin| contents.get(&asked.target[begin..])) else {

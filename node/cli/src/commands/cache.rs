@@ -18,7 +18,7 @@ pub enum Command {
         /// Host of the other registry, or its URL if it has no TLS, such as docker.io or http://10.0.0.7:5000
         #[arg(value_name = "REGISTRY")]
         upstream: String,
-        /// First part of the repository names here [default: the host of the other registry]
+        /// First part of the repository names here; ROOT: none, the names are those of the other registry [default: the host of the other registry]
         #[arg(long, value_name = "NAME")]
         prefix: Option<String>,
         /// User name in the other registry; for Amazon ECR, the id of an access key
@@ -32,6 +32,12 @@ pub enum Command {
         /// --upstream-ttl of the nodes, or 24h]
         #[arg(long, value_parser = humantime::parse_duration, value_name = "TIME")]
         tag_ttl: Option<Duration>,
+        /// Fetch only these repositories of the other registry, such as 'library/*'; may be repeated
+        #[arg(long, value_name = "PATTERN")]
+        allow: Vec<String>,
+        /// Never fetch these repositories, even if --allow names them; may be repeated
+        #[arg(long, value_name = "PATTERN")]
+        deny: Vec<String>,
         #[command(flatten)]
         args: RegistryArgs,
     },
@@ -65,10 +71,19 @@ pub enum Command {
 
 pub(crate) fn run(command: Command) -> Result<String, ClientError> {
     match command {
-        Command::Add { upstream, prefix, upstream_user: user, upstream_password_file, tag_ttl, args } => {
+        Command::Add {
+            upstream,
+            prefix,
+            upstream_user: user,
+            upstream_password_file,
+            tag_ttl,
+            allow,
+            deny,
+            args,
+        } => {
             let password = upstream_password_file.map(|path| read_password(&path)).transpose()?;
             let (registry, tag_ttl_seconds) = (args.registry(), tag_ttl.map(|ttl| ttl.as_secs()));
-            add(&args, &NewCache { registry, upstream, prefix, user, password, tag_ttl_seconds })
+            add(&args, &NewCache { registry, upstream, prefix, user, password, tag_ttl_seconds, allow, deny })
         }
         Command::List(args) => args.options.get(&args.path("caches", &[]), table),
         Command::Test { target, args } => {
@@ -125,12 +140,15 @@ fn test(client: &Client, args: &RegistryArgs, target: String) -> Result<CacheTes
 }
 
 fn describe_refresh(refreshed: &CacheRefresh) -> String {
-    let CacheRefresh { image, digest, previous_digest } = refreshed;
-    match previous_digest {
+    let CacheRefresh { image, digest, previous_digest, is_pending } = refreshed;
+    let result = match previous_digest {
         Some(previous) if previous == digest => format!("{image} was the newest already: {digest}\n"),
         Some(previous) => format!("{image} is now {digest}\nbefore it was {previous}\n"),
         None => format!("{image} was fetched: {digest}\n"),
-    }
+    };
+    let pending =
+        "The tag is stored when the layers have arrived; of an index, those of the platforms in use.\n";
+    if *is_pending { result + pending } else { result }
 }
 
 fn table(caches: &Caches) -> String {
@@ -141,7 +159,20 @@ fn table(caches: &Caches) -> String {
         };
         let ttl = cache.tag_ttl_seconds.map(Duration::from_secs).map(humantime::format_duration);
         let credential = or_dash(cache.credential.as_ref());
-        vec![cache.prefix.clone(), upstream, credential, or_dash(ttl), format_time(cache.created_ms)]
+        let [allow, deny] =
+            [&cache.allow, &cache.deny].map(|list| or_dash((!list.is_empty()).then(|| list.join(","))));
+        vec![
+            cache.prefix.clone(),
+            upstream,
+            credential,
+            or_dash(ttl),
+            format_time(cache.created_ms),
+            allow,
+            deny,
+        ]
     };
-    columns(&["CACHE", "REGISTRY", "CREDENTIAL", "TAG TTL", "ADDED"], caches.caches.iter().map(row))
+    columns(
+        &["CACHE", "REGISTRY", "CREDENTIAL", "TAG TTL", "ADDED", "ALLOW", "DENY"],
+        caches.caches.iter().map(row),
+    )
 }

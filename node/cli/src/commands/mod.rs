@@ -18,6 +18,7 @@ pub(crate) mod gate;
 pub(crate) mod gc;
 pub(crate) mod grant;
 pub(crate) mod group;
+pub(crate) mod host_name;
 pub(crate) mod iam;
 pub(crate) mod image;
 pub(crate) mod integration;
@@ -150,6 +151,9 @@ pub enum Command {
     /// Cache the images of other registries, such as Docker Hub
     #[command(subcommand)]
     Cache(cache::Command),
+    /// Tell the cluster its own host names, for its work as a mirror
+    #[command(subcommand)]
+    HostName(host_name::Command),
     /// Delete old images by rules
     #[command(subcommand)]
     Lifecycle(lifecycle::Command),
@@ -228,6 +232,7 @@ pub(crate) fn run(command: Command) -> Result<String, ClientError> {
         Command::Job(command) => job::run(command),
         Command::Repo(command) => repo::run(command),
         Command::Cache(command) => cache::run(command),
+        Command::HostName(command) => host_name::run(command),
         Command::Gc(command) => gc::run(command),
         Command::Lifecycle(command) => lifecycle::run(command),
         Command::Image(command) => image::run(command),

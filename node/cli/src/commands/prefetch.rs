@@ -135,5 +135,10 @@ fn show(progress: &PrefetchProgress) -> String {
         );
         vec![node.id.clone(), api_name(node.kind), node.region.clone(), node.zone.clone(), held]
     };
-    columns(&["NODE", "KIND", "REGION", "ZONE", "HAS"], progress.nodes.iter().map(row))
+    let upstream = match (&progress.upstream_problem, progress.upstream_images) {
+        (Some(problem), _) => format!("The cache cannot fetch the images yet: {problem}\n"),
+        (None, 0) => String::new(),
+        (None, images) => format!("Images that the cache has yet to fetch, not counted above: {images}\n"),
+    };
+    columns(&["NODE", "KIND", "REGION", "ZONE", "HAS"], progress.nodes.iter().map(row)) + &upstream
 }

@@ -94,7 +94,10 @@ fn table(status: &Status, time_left: &str) -> String {
         ("level", level(status)),
     ];
     let nodes = columns(&TITLES, status.nodes.iter().map(row));
-    let rows = pairs(rows.into_iter().chain(in_one_region(status)).chain(contact).chain(clock));
+    let names = status.host_names.as_ref().map(|names| {
+        ("host names", if names.is_empty() { super::host_name::NOT_SET.to_owned() } else { names.join(", ") })
+    });
+    let rows = pairs(rows.into_iter().chain(names).chain(in_one_region(status)).chain(contact).chain(clock));
     let problems: String = status.problems.iter().map(describe).collect();
     format!("{rows}\n{problems}{nodes}{}", region_losses(&status.region_losses))
 }

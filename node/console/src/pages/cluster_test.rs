@@ -54,6 +54,7 @@ fn status(nodes: Vec<NodeHealth>) -> Status {
         voters_responding: 3,
         zone_spare: true,
         region_losses: Vec::new(),
+        host_names: None,
         blobs_in_one_region: 0,
         contact_age_seconds: None,
         clock_seconds_ahead: 0,

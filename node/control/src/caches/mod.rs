@@ -1,19 +1,25 @@
 //! Pull-through caches of upstream registries. A cache is a pull-through cache rule of the ECR API.
 //! This API can create the credential for the upstream registry in the same request.
 
+pub mod host_names;
+pub mod pending_tags;
+pub mod prefetch;
 pub mod upstream_images;
+
+use std::time::Duration;
 
 use cluster_core::command::repository::{DocumentCondition, PutRegistryDocument};
 use cluster_core::key::RepositoryId;
 use cluster_core::record::{DocumentRecord, RegistryDocument};
-use cluster_core::state;
 use proto::admin::caches::{CacheInfo, CacheRefresh, CacheTarget, CacheTest, Caches, NewCache};
 use proto::admin::credential::NewCredential;
-use proto::digest::Digest;
 use proto::identity::RegistryId;
-use proto::name::{Reference, Tag};
+use proto::name::Reference;
 use proto::settings::DocumentId;
-use proto::upstream::{MAX_TAG_TTL, TAG_TTL_MEMBER, cache_prefix, default_cache_prefix, upstream_url};
+use proto::upstream::{
+    ALLOW_MEMBER, DENY_MEMBER, MAX_TAG_TTL, TAG_TTL_MEMBER, Upstream, cache_prefix, check_patterns,
+    default_cache_prefix, upstream_url,
+};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
@@ -27,6 +33,8 @@ use node_core::telemetry::log::error_chain;
 use proto::ecr::OperationName as Ecr;
 
 const KIND: RegistryDocument = RegistryDocument::PullThroughCacheRule;
+/// Maximum time for which `refresh` waits for layers.
+const COMPLETION_TIMEOUT: Duration = Duration::from_secs(10);
 const NOT_FOUND: Error = Error::NotFound("there is no such cache: `shoal cache list` shows all");
 
 #[derive(Debug, Deserialize)]
@@ -59,6 +67,10 @@ pub async fn create(control: &Control, actor: &Actor, request: NewCache) -> Resu
             return Err(Error::invalid("a tag can be served without a check for 365 days at most"));
         }
         members.insert(TAG_TTL_MEMBER.to_owned(), seconds.into());
+    }
+    for (member, patterns) in [(ALLOW_MEMBER, request.allow), (DENY_MEMBER, request.deny)] {
+        check_patterns(&patterns).map_err(Error::invalid)?;
+        members.extend((!patterns.is_empty()).then(|| (member.to_owned(), patterns.into())));
     }
     let mut new_credential = None;
     match (request.user, request.password) {
@@ -159,7 +171,7 @@ pub async fn test(control: &Control, actor: &Actor, request: CacheTarget) -> Res
         }
         None => {
             let (repository, reference) = image(&registry, &target)?;
-            let upstream = control.registry.upstream_of(&repository)?.ok_or(NOT_FOUND)?;
+            let upstream = upstream_of(control, &repository)?;
             (upstream.url, upstream.credential, Some((upstream.repository, reference)))
         }
     };
@@ -188,13 +200,19 @@ pub async fn refresh(control: &Control, actor: &Actor, request: CacheTarget) -> 
         return Err(Error::invalid("the image of a digest never changes: name a tag"));
     };
     let (registry, upstreams) = (&control.registry, &control.registry.upstreams);
-    let upstream = registry.upstream_of(&repository)?.ok_or(NOT_FOUND)?;
+    let upstream = upstream_of(control, &repository)?;
     let has_login = upstream.credential.is_some();
-    let previous = digest_of(control, &repository, tag).await?;
+    let newest_here = || upstreams.newest_image(registry, &repository, tag);
+    let previous = newest_here().await?.map(|(digest, _)| digest);
     upstreams.forget_missing(&repository, &reference);
     let refreshed = upstreams.refresh(registry, &repository, &upstream, &reference).await;
     refreshed.map_err(|error| Error::Conflict(advice(&error, has_login)))?;
-    let digest = digest_of(control, &repository, tag).await?;
+    // Other nodes see the tag once its image is complete. The fetch goes on after this time.
+    let completion = upstreams.complete_tag(registry, &repository, &upstream, tag);
+    if let Ok(Err(error)) = tokio::time::timeout(COMPLETION_TIMEOUT, completion).await {
+        return Err(Error::Conflict(advice(&error, has_login)));
+    }
+    let (digest, is_pending) = newest_here().await?.unzip();
     let server = (upstream.url.as_str(), upstream.credential.as_deref());
     let image = Some((&upstream.repository, &reference));
     let newest = upstreams.test(registry, &repository.registry, server, image).await;
@@ -211,7 +229,17 @@ pub async fn refresh(control: &Control, actor: &Actor, request: CacheTarget) -> 
         image: format!("{}:{tag}", repository.name),
         digest: digest.to_string(),
         previous_digest: previous.map(|digest| digest.to_string()),
+        is_pending: is_pending.unwrap_or_default(),
     })
+}
+
+fn upstream_of(control: &Control, repository: &RepositoryId) -> Result<Upstream> {
+    if control.registry.is_excluded_from_cache(repository)? {
+        return Err(Error::conflict(
+            "the cache excludes this repository: `shoal cache list` shows its patterns",
+        ));
+    }
+    control.registry.upstream_of(repository)?.ok_or(NOT_FOUND)
 }
 
 /// Returns a cache with its prefix as it is stored: ECR's API keeps a slash at the end.
@@ -248,12 +276,16 @@ fn rule_error(prefix: &DocumentId, error: CacheRuleError) -> Error {
 fn cache_info(prefix: &DocumentId, rule: &DocumentRecord) -> CacheInfo {
     let members: Map<String, Value> = serde_json::from_str(&rule.text).unwrap_or_default();
     let text = |name: &str| members.get(name).and_then(Value::as_str).filter(|text| !text.is_empty());
+    let patterns =
+        |name: &str| members.get(name).and_then(|list| Vec::deserialize(list).ok()).unwrap_or_default();
     CacheInfo {
         prefix: prefix.to_string(),
         upstream: text("upstreamRegistryUrl").unwrap_or_default().to_owned(),
         upstream_prefix: text("upstreamRepositoryPrefix").map(str::to_owned),
         credential: text("credentialArn").and_then(credential::id_from_arn).map(|id| id.to_string()),
         tag_ttl_seconds: members.get(TAG_TTL_MEMBER).and_then(Value::as_u64),
+        allow: patterns(ALLOW_MEMBER),
+        deny: patterns(DENY_MEMBER),
         created_ms: rule.created_ms,
     }
 }
@@ -267,9 +299,4 @@ fn image(registry: &RegistryId, text: &str) -> Result<(RepositoryId, Reference)>
         None => Reference::Tag("latest".parse().map_err(Error::invalid)?),
     };
     Ok((repository, reference))
-}
-
-async fn digest_of(control: &Control, repository: &RepositoryId, tag: &Tag) -> Result<Option<Digest>> {
-    let reader = control.metadata.read().await?;
-    Ok(state::tag::tag(&reader, repository, tag)?.map(|record| record.digest))
 }

@@ -10,14 +10,12 @@ use blobs::VolumeSpace;
 use cluster_core::command::{Command, JobChange, JobCommand};
 use cluster_core::format_level;
 use cluster_core::record::Job;
+use cluster_core::state;
 use cluster_core::state::image::UpstreamImage;
-use cluster_core::state::{self, StateResult};
-use cluster_core::view::View;
-use proto::digest::Digest;
-use proto::name::Reference;
 
 use node_core::registry::freed_space::{FreedSpace, Scope};
-use node_core::registry::image_deletion::ImageDeletion;
+use node_core::registry::prefetch::rules;
+use node_core::registry::upstream::{longest_unused_first, plan_eviction};
 use node_core::registry::{Registry, RegistryError};
 use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
 
@@ -28,8 +26,6 @@ const POLL_INTERVAL: Duration = Duration::from_secs(60);
 const DELETION_INTERVAL: Duration = Duration::from_secs(2 * 3600);
 /// If the disk is nearly full, images are deleted until the volume's size divided by this would be free.
 const FREED_DIVISOR: u64 = 10;
-/// Images that are read from the state at once.
-const PAGE_SIZE: usize = 1000;
 
 pub struct UpstreamImageEviction {
     registry: Registry,
@@ -109,38 +105,12 @@ impl UpstreamImageEviction {
             if !state::image::has_blob_on(&reader, repository, digest, node)? {
                 return Ok(None);
             }
-            let Ok(plan) = ImageDeletion::plan(&reader, repository, &Reference::Digest(*digest))? else {
-                return Ok(None);
-            };
-            let is_from_upstream = |digest: Digest| {
-                let image = state::image::image(&reader, repository, &digest)?;
-                Ok::<_, RegistryError>(image.is_some_and(|image| image.state.is_from_upstream))
-            };
-            for manifest in plan.manifests() {
-                // For example a signature that a client has pushed.
-                if !is_from_upstream(manifest)? {
-                    return Ok(None);
-                }
-            }
+            let Some(plan) = plan_eviction(&reader, image, &rules(&reader)?)? else { return Ok(None) };
             let freed = FreedSpace::of_images(&reader, repository, plan.manifests(), Scope::Node(node))?;
             (plan, freed.bytes)
         };
-        let deleted =
-            self.registry.delete_planned(repository, plan, true, &"pull-through cache".into()).await?;
-        Ok(deleted.map(|_| bytes))
-    }
-}
-
-/// Returns all images of upstream registries, the least recently used first.
-fn longest_unused_first<V: View>(reader: &V) -> StateResult<Vec<UpstreamImage>, V> {
-    let mut images: Vec<UpstreamImage> = Vec::new();
-    loop {
-        let page = state::image::upstream_images(reader, images.last(), PAGE_SIZE)?;
-        images.extend(page.items);
-        if !page.more {
-            images.sort_by_key(|image| image.last_use_ms);
-            return Ok(images);
-        }
+        let is_deleted = self.registry.upstreams.evict(&self.registry, repository, plan).await?;
+        Ok(is_deleted.then_some(bytes))
     }
 }
 
@@ -156,7 +126,7 @@ mod tests {
     use cluster_core::key::RepositoryId;
     use cluster_core::record::RepositorySettings;
     use cluster_core::view::MemoryView;
-    use proto::digest::Algorithm;
+    use proto::digest::{Algorithm, Digest};
     use proto::identity::{NodeId, PeerKey, RegistryId};
 
     use super::*;

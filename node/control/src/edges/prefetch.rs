@@ -17,7 +17,9 @@ use proto::digest::Digest;
 use proto::identity::NodeId;
 
 use node_core::adapters::holdings::held_bytes_here;
-use node_core::registry::prefetch::{PinnedBlobs, PinnedBlobsCache, PrefetchRule, blobs_of, rules};
+use node_core::registry::prefetch::{
+    PinnedBlobs, PinnedBlobsCache, PrefetchRule, awaits_layers, blobs_of, rules,
+};
 use node_core::registry::{Registry, RegistryError};
 use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
 use node_core::telemetry::log::{error_chain, now_ms};
@@ -29,6 +31,8 @@ const MAX_SCAN_INTERVAL: Duration = Duration::from_secs(600);
 const IDLE_FACTOR: u32 = 10;
 /// Delay before failed fetches are repeated.
 const RETRY_DELAY: Duration = Duration::from_secs(10);
+/// Age up to which a cached image that lacks layers causes a scan after [`RETRY_DELAY`].
+const MAX_LAYER_WAIT_MS: u64 = 60 * 60 * 1000;
 /// Longest time to fetch in one pass, so that changed rules take effect.
 const MAX_FETCH_TIME: Duration = Duration::from_secs(30);
 /// Blobs fetched in parallel.
@@ -69,6 +73,8 @@ struct PendingCopies {
     blobs: BTreeMap<Digest, BlobCopy>,
     /// Blobs that may be fetched now.
     allowed_now: Vec<BlobCopy>,
+    /// Whether a cache is still fetching further blobs.
+    awaits_layers: bool,
 }
 
 impl PeriodicTask for Prefetch {
@@ -100,7 +106,8 @@ impl PeriodicTask for Prefetch {
         let pending = self.pending_copies(input.rules.clone()).await?;
         let missing = self.missing_copies(&pending).await?;
         let duration = started.elapsed();
-        let is_complete = self.fetch(pending, missing, started).await?;
+        let awaits_layers = pending.awaits_layers;
+        let is_complete = self.fetch(pending, missing, started).await? && !awaits_layers;
         let retry_at = (!is_complete).then(|| Instant::now() + RETRY_DELAY);
         self.last = Some(LastPass { input, started, duration, retry_at });
         Ok(())
@@ -132,14 +139,17 @@ impl Prefetch {
         let reader = self.registry.metadata.read_local()?;
         let list = move || {
             let (mut blobs, mut allowed_now) = (BTreeMap::new(), BTreeMap::new());
+            let (since_ms, mut is_waiting) = (now_ms().saturating_sub(MAX_LAYER_WAIT_MS), false);
             for (rule, may_fetch) in &rules {
+                is_waiting = is_waiting || awaits_layers(&reader, &rule.images, since_ms)?;
                 let needed = blobs_of(&reader, &rule.images)?;
                 if *may_fetch {
                     allowed_now.extend(needed.clone());
                 }
                 blobs.extend(needed);
             }
-            Ok::<_, RegistryError>(PendingCopies { blobs, allowed_now: allowed_now.into_values().collect() })
+            let allowed_now = allowed_now.into_values().collect();
+            Ok::<_, RegistryError>(PendingCopies { blobs, allowed_now, awaits_layers: is_waiting })
         };
         tokio::task::spawn_blocking(list).await.map_err(|_| RegistryError::Unexpected)?
     }

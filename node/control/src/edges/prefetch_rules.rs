@@ -19,6 +19,7 @@ use crate::nodes::cluster_view::kind_document;
 use crate::{Control, Error, Result};
 use node_core::auth::actor::Actor;
 use node_core::registry::prefetch::{PrefetchRule, blobs_of, rules};
+use node_core::registry::upstream::UpstreamSelection;
 use node_core::telemetry::log::now_ms;
 
 const KIND: RegistryDocument = RegistryDocument::Prefetch;
@@ -111,6 +112,13 @@ async fn rule_progress(
     images: &ImageSelector,
     prefetch: &Prefetch,
 ) -> Result<PrefetchProgress> {
+    // An edge has no passwords for upstream registries.
+    let selection =
+        UpstreamSelection::of(&control.registry, images)?.filter(|_| control.registry.edge.is_none());
+    let missing = match selection {
+        Some(selection) => selection.missing_images().await,
+        None => Ok(0),
+    };
     let (reader, selector) = (control.metadata.read().await?, images.clone());
     let nodes: BTreeMap<NodeId, NodeRecord> = state::node::nodes(&reader)?
         .into_iter()
@@ -129,6 +137,8 @@ async fn rule_progress(
         held_bytes: held_bytes.get(&node).map(|held_bytes| held_bytes.iter().sum()),
     };
     Ok(PrefetchProgress {
+        upstream_images: *missing.as_ref().unwrap_or(&0),
+        upstream_problem: missing.err(),
         blobs: copies.len() as u64,
         bytes: copies.iter().map(|copy| copy.size).sum(),
         nodes: nodes.into_iter().map(progress).collect(),

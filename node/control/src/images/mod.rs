@@ -52,7 +52,8 @@ pub async fn copy(control: &Control, actor: &Actor, request: ImageCopyRequest) -
     actor.require(Ecr::PutImage, &to)?;
     let tags: Vec<Tag> = tag.into_iter().collect();
     control.refuse_on_edge()?;
-    let Some(found) = control.registry.find_manifest(&from, &reference).await? else {
+    let resolved = resolve_upstream(control, actor, &from, &reference, request.removes).await?;
+    let Some(found) = control.registry.find_manifest(&from, &resolved).await? else {
         if !request.removes {
             return Err(NO_IMAGE);
         }
@@ -98,6 +99,28 @@ pub async fn copy(control: &Control, actor: &Actor, request: ImageCopyRequest) -
         remove_source(control, actor, (&from, &reference), found.digest).await?;
     }
     Ok(copied(&to, tags.first(), found.digest))
+}
+
+/// Returns the manifest to copy. Like a pull, a copy from a cache asks upstream, if the caller may. A move does not:
+/// repeated after its end, it would fetch the image again.
+async fn resolve_upstream(
+    control: &Control,
+    actor: &Actor,
+    repository: &RepositoryId,
+    reference: &Reference,
+    is_move: bool,
+) -> Result<Reference> {
+    let registry = &control.registry;
+    let Some(upstream) = registry.upstream_of(repository)?.filter(|_| !is_move) else {
+        return Ok(reference.clone());
+    };
+    if !actor.may(PolicyAction::ImportUpstreamImage, repository)? {
+        return Ok(reference.clone());
+    }
+    match registry.upstreams.read_through(registry, repository, &upstream, reference).await {
+        Err(error) if error.is_missing() => Ok(reference.clone()),
+        resolved => resolved.map_err(|error| Error::Conflict(advice(&error, upstream.credential.is_some()))),
+    }
 }
 
 /// Fetches the parts of a cached image that no client has pulled yet. If upstream is unreachable, or the caller may not

@@ -62,6 +62,7 @@ pub async fn show(control: &Control, actor: &Actor) -> Result<Status> {
         copies_wanted: u64::from(layout.wanted_copies()),
         blobs_with_too_few_copies: counts.blobs.all,
         region_losses: regions::losses(reader, &nodes, stops_writes)?,
+        host_names: Some(node_core::registry::host_names::HostNames::read(reader)?.into_vec()),
         blobs_in_one_region: counts.blobs_in_one_region,
         is_recounting: state::copies::is_recounting(reader)?,
         voters_responding: healthy_zones.len() as u64,

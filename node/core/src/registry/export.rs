@@ -147,7 +147,11 @@ impl<'a> Exporter<'a> {
     ) -> Result<(), ExportError> {
         let there = &self.remote_name(&repository.name)?;
         let select = || selected_manifests(self.registry, &self.export.selection, repository, digest, tags);
-        let manifests = tokio::task::block_in_place(select)??;
+        let mut manifests = tokio::task::block_in_place(select)??;
+        if !manifests.is_empty() && self.registry.upstream_of(repository)?.is_some() {
+            self.registry.complete_cached_image(repository, *digest).await.map_err(ExportError::Upstream)?;
+            manifests = tokio::task::block_in_place(select)??;
+        }
         self.blobs.remove_unused();
         // Held until the whole image is sent, so that other images do not send these blobs again meanwhile.
         let mut sent_blobs: BTreeMap<Digest, Arc<OnceCell<()>>> = BTreeMap::new();

@@ -17,6 +17,7 @@ pub mod export;
 mod fetch;
 pub mod freed_space;
 pub mod gate;
+pub mod host_names;
 pub mod image_deletion;
 mod layer;
 pub mod lifecycle;

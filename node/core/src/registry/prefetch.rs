@@ -7,7 +7,7 @@ use std::sync::Arc;
 use blobs::BlobCopy;
 use cluster::StateReader;
 use cluster_core::key::RepositoryId;
-use cluster_core::record::RegistryDocument;
+use cluster_core::record::{ManifestRecord, RegistryDocument};
 use cluster_core::state::{self, StateResult};
 use parking_lot::Mutex;
 use proto::digest::Digest;
@@ -61,6 +61,36 @@ pub fn blobs_of(
         }
     }
     Ok(found)
+}
+
+/// Whether an image that `selector` matches has come from an upstream registry after `since_ms`, and still lacks layers.
+/// No event tells when they arrive.
+pub fn awaits_layers(
+    reader: &StateReader,
+    selector: &ImageSelector,
+    since_ms: u64,
+) -> StateResult<bool, StateReader> {
+    let kind = RegistryDocument::PullThroughCacheRule;
+    if state::document::documents(reader, selector.registry(), kind, None, 1)?.items.is_empty() {
+        return Ok(false);
+    }
+    for TaggedImage { repository, digest, tags } in
+        images(reader, selector.registry(), |name| selector.matches_repository(name))?
+    {
+        if !selector.matches(&digest, tags.iter()) {
+            continue;
+        }
+        for part in state::image::manifests(reader, &repository, &digest)?.unwrap_or_default() {
+            let record = state::manifest::manifest_with_late_layers(reader, &repository, &part.digest)?;
+            let lacks_layers = |record: &ManifestRecord| {
+                record.foreign_layers.iter().any(|layer| !record.blobs.contains(layer))
+            };
+            if record.is_some_and(|record| record.pushed_ms > since_ms && lacks_layers(&record)) {
+                return Ok(true);
+            }
+        }
+    }
+    Ok(false)
 }
 
 /// Adds the blobs of everything that belongs to an image to `found`.

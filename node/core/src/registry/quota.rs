@@ -24,6 +24,11 @@ pub struct ExceededQuota {
 }
 
 impl ExceededQuota {
+    /// Whether the quota limits the total size of layers.
+    pub(super) fn limits_bytes(&self) -> bool {
+        matches!(self.quota, Quota::Bytes | Quota::RepositoryBytes)
+    }
+
     /// Reads the limit of the repository, or of the whole registry.
     pub(super) fn new(
         reader: &StateReader,

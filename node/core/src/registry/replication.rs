@@ -107,7 +107,14 @@ impl<A: Admission> Replication<'_, A> {
         tags: &TagSelection,
         target_repository: &RepositoryId,
     ) -> Result<Option<String>> {
-        let failure = if self.admission.admits(self.source, target_repository)? {
+        let failure = if !self.admission.admits(self.source, target_repository)? {
+            Some((
+                "AccessDenied",
+                "the policy of the target registry does not allow the replication".to_owned(),
+            ))
+        } else if let Err(error) = self.registry.complete_cached_image(repository, digest).await {
+            Some(("UpstreamUnavailable", error_chain(&error)))
+        } else {
             match self.copy_admitted(repository, digest, tags, target_repository).await {
                 Ok(Ok(())) => None,
                 // The deletion of the image is replicated by its own event.
@@ -116,11 +123,6 @@ impl<A: Admission> Replication<'_, A> {
                 Err(RegistryError::OverQuota(quota)) => Some(("LimitExceeded", quota.to_string())),
                 Err(error) => return Err(error),
             }
-        } else {
-            Some((
-                "AccessDenied",
-                "the policy of the target registry does not allow the replication".to_owned(),
-            ))
         };
         if let Some((failure, reason)) = &failure {
             tracing::warn!(%repository, %digest, to = %self.target, failure, reason, "image not replicated completely");

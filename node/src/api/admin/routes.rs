@@ -16,6 +16,7 @@ use super::request::AdminState;
 use super::{advisories, backup, events, harbor_scanner, health, leadership, support, uploads};
 use control::access::{accounts, audit, iam, secrets};
 use control::backup::schedule_changes;
+use control::caches::host_names;
 use control::edges::{prefetch_rules, queued_pushes};
 use control::integrations::{self, IntegrationSettings};
 use control::lifecycle::{self, patterns, policies};
@@ -215,6 +216,7 @@ fn image_routes() -> Router<Arc<AdminState>> {
                 .post(call(caches::create, Body))
                 .delete(call(caches::remove, Query)),
         )
+        .route("/api/v1/host-names", get(call(host_names::list, ())).post(call(host_names::set, Body)))
         .route("/api/v1/caches/test", post(call(caches::test, Body)))
         .route("/api/v1/caches/refresh", post(call(caches::refresh, Body)))
         .route("/api/v1/lifecycle", post(call(lifecycle::plan, Body)))

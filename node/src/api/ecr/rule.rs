@@ -4,7 +4,7 @@ use cluster_core::command::repository::RepositoryRefusal;
 use cluster_core::record::RegistryDocument;
 use proto::ecr::{Exception, Failure, Output};
 use proto::settings::Quota;
-use proto::upstream::{TAG_TTL_MEMBER, upstream_url};
+use proto::upstream::{ALLOW_MEMBER, DENY_MEMBER, TAG_TTL_MEMBER, upstream_url};
 use serde_json::{Map, Value};
 
 use super::document::{self, StoredDocument};
@@ -64,7 +64,8 @@ fn rule_not_found(call: &EcrRequest<'_>, prefix: &str) -> Failure {
 
 /// Builds the description of a rule, except the members in `without`.
 fn rule_output(call: &EcrRequest<'_>, prefix: &str, stored: &StoredDocument, without: &[&str]) -> Output {
-    let is_shown = |name: &str| name != TAG_TTL_MEMBER && !without.contains(&name);
+    let is_shown =
+        |name: &str| ![TAG_TTL_MEMBER, ALLOW_MEMBER, DENY_MEMBER].contains(&name) && !without.contains(&name);
     let kept = stored.members.iter().filter(|(name, _)| is_shown(name));
     let output = kept.fold(call.registry_output(), |output, (name, value)| output.with(name, value.clone()));
     output.with(PREFIX, prefix)

@@ -26,11 +26,7 @@ pub fn reached_quota<V: View>(view: &V, id: &RepositoryId) -> StateResult<Option
 }
 
 /// Returns the storage quota that `added` more bytes would exceed, if any.
-pub(super) fn exceeded_quota<V: View>(
-    view: &V,
-    id: &RepositoryId,
-    added: u64,
-) -> StateResult<Option<Quota>, V> {
+pub fn exceeded_quota<V: View>(view: &V, id: &RepositoryId, added: u64) -> StateResult<Option<Quota>, V> {
     let is_over = |stored: u64, limit: u64| added > 0 && stored.saturating_add(added) > limit;
     let limit = quota::repository_limit(view, id, Quota::RepositoryBytes)?;
     if limit < Quota::UNLIMITED && is_over(repository_bytes(view, id)?, limit) {

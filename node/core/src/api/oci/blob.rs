@@ -78,13 +78,7 @@ async fn respond(request: &OciRequest<'_>, copy: BlobCopy, record: &BlobRecord, 
         reply::set_blob_headers(&mut response, &digest);
         return Ok(response);
     }
-    let selection = match request.header(header::RANGE)? {
-        // Only `GET` has ranges (RFC 9110 §14.2).
-        Some(range) if !head && conditions::range_applies(&request.parts.headers, &digest) => {
-            RangeSelection::parse(range, copy.size)
-        }
-        _ => RangeSelection::Whole,
-    };
+    let selection = blob_body::selected_ranges(request, &digest, copy.size)?;
     let mut response = match send(request, &copy, record, selection, head).await {
         Err(error) if error.is_out_of_space() => {
             return forward_to_holder(request, record).await.ok_or(error);

@@ -5,12 +5,17 @@
 use std::ops::Range;
 
 use axum::body::Body;
+use axum::http::header;
 use blobs::{BlobCopy, BlobError, Reader};
 use bytes::Bytes;
 use cluster_core::record::BlobRecord;
 use futures::stream::{self, BoxStream, Stream, StreamExt as _, TryStreamExt as _};
-use proto::range::ByteRange;
+use proto::digest::Digest;
+use proto::range::{ByteRange, RangeSelection};
 
+use super::conditions;
+use super::error::OciResult;
+use super::request::OciRequest;
 use crate::http::file_frames::FileFrames;
 use crate::registry::{OpenBlob, Registry, RegistryError};
 
@@ -33,6 +38,21 @@ impl Segment {
             Self::Blob(range) => range.len(),
         }
     }
+}
+
+/// Returns the bytes of a blob that the request asks for.
+pub(super) fn selected_ranges(
+    request: &OciRequest<'_>,
+    digest: &Digest,
+    size: u64,
+) -> OciResult<RangeSelection> {
+    Ok(match request.header(header::RANGE)? {
+        // Only `GET` has ranges (RFC 9110 §14.2).
+        Some(range) if !request.is_head() && conditions::range_applies(&request.parts.headers, digest) => {
+            RangeSelection::parse(range, size)
+        }
+        _ => RangeSelection::Whole,
+    })
 }
 
 /// A blob that is being sent.

@@ -40,10 +40,12 @@ pub(super) async fn read(
         Some(upstream) => Box::pin(upstream::check_upstream(request, name, reference, upstream)).await?,
         None => UpstreamCheck::Current,
     };
-    if let UpstreamCheck::Forwarded(response) = upstream_check {
-        return Ok(response);
-    }
-    let (manifest, content) = find(request, &repository, reference).await?;
+    let resolved = match upstream_check {
+        UpstreamCheck::Forwarded(response) => return Ok(response),
+        UpstreamCheck::Incomplete(ref resolved) | UpstreamCheck::Stale(_, Some(ref resolved)) => resolved,
+        _ => reference,
+    };
+    let (manifest, content) = find(request, &repository, resolved).await?;
     if let Some(upstream) = &upstream
         && let UpstreamCheck::Forwarded(response) =
             Box::pin(upstream_referrers::check_signatures(request, name, upstream, &manifest.digest)).await?
@@ -51,7 +53,7 @@ pub(super) async fn read(
         return Ok(response);
     }
     let warning = gate::manifest(request, name, &manifest.digest).await;
-    if let (Err(_), UpstreamCheck::Incomplete, Some(upstream)) = (&warning, &upstream_check, &upstream) {
+    if let (Err(_), UpstreamCheck::Incomplete(_), Some(upstream)) = (&warning, &upstream_check, &upstream) {
         // An image that is refused because it has no scan is scanned once its layers are here.
         registry.upstreams.fetch_missing_layers(registry, &repository, upstream, manifest.digest);
     }
@@ -68,7 +70,7 @@ pub(super) async fn read(
         return Ok(with_content_headers(StatusCode::NOT_MODIFIED.into_response(), &manifest, cache));
     }
     if content.is_some() {
-        if let (UpstreamCheck::Incomplete, Some(upstream)) = (&upstream_check, &upstream) {
+        if let (UpstreamCheck::Incomplete(_), Some(upstream)) = (&upstream_check, &upstream) {
             registry.upstreams.fetch_missing_layers(registry, &repository, upstream, manifest.digest);
         }
         let operation = OperationLabels { operation: "ReadManifest" };
@@ -78,7 +80,7 @@ pub(super) async fn read(
     response.headers_mut().reserve(USUAL_HEADERS);
     response.headers_mut().insert(header::CONTENT_LENGTH, manifest.size.into());
     reply::append_header(&mut response, header::CONTENT_TYPE, &manifest.media_type);
-    if let UpstreamCheck::Stale(age) = upstream_check {
+    if let UpstreamCheck::Stale(age, _) = upstream_check {
         reply::mark_stale(&mut response, age);
     }
     Ok(warning.add_to(with_content_headers(response, &manifest, cache)))
@@ -98,8 +100,14 @@ async fn find(
 ) -> OciResult<(FoundManifest, Option<Vec<u8>>)> {
     let registry = &request.state.registry;
     if !request.is_head() {
-        let (manifest, content) =
-            registry.read_manifest(repository, reference).await?.ok_or_else(OciError::no_such_manifest)?;
+        let Some((manifest, content)) = registry.read_manifest(repository, reference).await? else {
+            if registry.is_excluded_from_cache(repository)? {
+                let message =
+                    "no such manifest here, and the cache excludes this repository: see `shoal cache list`";
+                return Err(OciError::new(Code::ManifestUnknown, message));
+            }
+            return Err(OciError::no_such_manifest());
+        };
         return Ok((manifest, Some(content)));
     }
     let manifest = registry.find_manifest(repository, reference);

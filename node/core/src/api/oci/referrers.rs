@@ -53,7 +53,7 @@ pub(super) async fn list(request: &OciRequest<'_>, name: &RepositoryName, subjec
         let parameters: Vec<_> = filter.chain([("last", last.as_str())]).collect();
         reply::link_next_page(&mut response, &format!("/v2/{name}/referrers/{subject}"), &parameters);
     }
-    if let UpstreamCheck::Stale(age) = checked {
+    if let UpstreamCheck::Stale(age, _) = checked {
         reply::mark_stale(&mut response, age);
     }
     Ok(response)

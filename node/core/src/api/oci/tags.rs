@@ -7,17 +7,47 @@ use serde_json::json;
 use super::error::{Code, OciError, OciResult};
 use super::reply;
 use super::request::OciRequest;
+use super::upstream::{FORWARD_MARGIN, client_error, forward_to_fetcher, may_import, wants_newest};
+use crate::registry::upstream::{Freshness, LIST_TIMEOUT};
 
 pub(super) async fn list(request: &OciRequest<'_>, name: &RepositoryName) -> OciResult {
     let query = request.query();
     let limit = query.page_size()?;
-    let found = request.state.registry.tags(&request.repository(name), query.get("last"), limit).await?;
-    let page = found.ok_or_else(|| OciError::new(Code::NameUnknown, "no such repository"))?;
+    let (registry, repository, after) =
+        (&request.state.registry, request.repository(name), query.get("last"));
+    let own = |freshness| {
+        let listed = registry.tags(&repository, after, limit);
+        async move { Ok::<_, OciError>(listed.await?.map(|page| (page, freshness))) }
+    };
+    let found = match registry.upstream_of(&repository)? {
+        // A caller that may only pull what is cached gets the cached tags.
+        Some(upstream) if may_import(request, name)? => {
+            let forwarded = forward_to_fetcher(request, name, request.parts);
+            match tokio::time::timeout(LIST_TIMEOUT + FORWARD_MARGIN, forwarded).await {
+                Ok(Ok(Some(response))) => return Ok(response),
+                Ok(Ok(None)) => {
+                    let (page, newest) = ((after, limit), wants_newest(request));
+                    let listed =
+                        registry.upstreams.tags(registry, &repository, &upstream, page, newest).await;
+                    listed.map_err(|error| client_error(&error))?
+                }
+                Ok(Err(_)) | Err(_) => {
+                    let unreachable = || OciError::unavailable("the upstream registry cannot be reached");
+                    Some(own(Freshness::Stale(None)).await?.ok_or_else(unreachable)?)
+                }
+            }
+        }
+        _ => own(Freshness::Current).await?,
+    };
+    let (page, freshness) = found.ok_or_else(|| OciError::new(Code::NameUnknown, "no such repository"))?;
     let tags: Vec<&str> = page.items.iter().map(Tag::as_str).collect();
     let mut response = reply::json(StatusCode::OK, json!({"name": name.as_str(), "tags": tags}).to_string());
     if let (true, Some(last)) = (page.more, tags.last()) {
         let path = format!("/v2/{name}/tags/list");
         reply::link_next_page(&mut response, &path, &[("n", &limit.to_string()), ("last", last)]);
+    }
+    if let Freshness::Stale(age) = freshness {
+        reply::mark_stale(&mut response, age);
     }
     Ok(response)
 }

@@ -5,52 +5,52 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
+use axum::http::request::Parts;
 use axum::http::{StatusCode, header};
 use axum::response::Response;
 use cluster::ReadError;
 use cluster_core::access::{Permission, Resource};
-use cluster_core::key::RepositoryId;
 use outgoing::{OutgoingError, RemoteError};
-use peer::LogThrottle;
 use proto::name::{Reference, RepositoryName};
 use proto::upstream::Upstream;
 
 use super::error::{Code, OciError, OciResult};
+use super::reply::CONTENT_DIGEST;
 use super::request::OciRequest;
 use crate::api::observe::Refusal;
 use crate::auth::authorizer::AccessResult;
-use crate::registry::upstream::{Pause, PauseReason, RATE_LIMIT_PAUSE, UpstreamError, is_complete};
+use crate::registry::upstream::{
+    CachedContent, Freshness, Pause, PauseReason, REFRESH_TIMEOUT, ReadOptions, Resolved, UpstreamError,
+    UpstreamResult,
+};
 use crate::registry::{ManifestRefusal, RegistryError};
 
 /// Action that lets a caller fetch images from upstream.
 const IMPORT_ACTION: &str = "ecr:BatchImportUpstreamImage";
 
-/// Maximum time for upstream to respond if the image is already here.
-const REFRESH_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// Limits the log lines about cached images that cannot be compared with upstream, for example because a password has
-/// expired.
-static STALE_LOG: LogThrottle = LogThrottle::new();
+/// Time for another node to answer, beyond that for which it waits for upstream.
+pub(super) const FORWARD_MARGIN: Duration = Duration::from_secs(3);
 
 /// Result of the comparison with upstream.
 pub(super) enum UpstreamCheck {
-    /// The image here can be served.
+    /// The content here can be served.
     Current,
-    /// The manifest here can be served, but layers may be missing: the caller starts to fetch them.
-    Incomplete,
-    /// The image here can be served, but upstream does not respond. Contains the time since the last comparison, if it
-    /// is known.
-    Stale(Option<Duration>),
+    /// The manifest with this reference can be served, but layers may be missing: the caller starts to fetch them.
+    Incomplete(Reference),
+    /// The content here can be served, but upstream does not respond. Contains the time since the last comparison, if it
+    /// is known, and the reference to read if it is not the requested one.
+    Stale(Option<Duration>, Option<Reference>),
     /// Response of the node that fetches for this repository.
     Forwarded(Response),
 }
 
-/// The copy of the requested content that this node has before it asks upstream.
-pub(super) struct CachedContent {
-    pub(super) exists: bool,
-    pub(super) is_fresh: bool,
-    /// Time since the last comparison with upstream, if it is known.
-    pub(super) age: Option<Duration>,
+impl From<Freshness> for UpstreamCheck {
+    fn from(freshness: Freshness) -> Self {
+        match freshness {
+            Freshness::Current => Self::Current,
+            Freshness::Stale(age) => Self::Stale(age, None),
+        }
+    }
 }
 
 /// Fetches a manifest from upstream, or compares it, if necessary.
@@ -61,93 +61,78 @@ pub(super) async fn check_upstream(
     upstream: &Upstream,
 ) -> OciResult<UpstreamCheck> {
     let (registry, repository) = (&request.state.registry, request.repository(name));
-    let found = registry.find_manifest(&repository, reference).await?;
-    let (age, is_fresh) = match reference {
-        Reference::Digest(_) => (None, Some(true)),
-        Reference::Tag(_) => registry.upstreams.age(&repository, reference).unzip(),
-    };
-    let wants_newest = wants_newest(request);
-    if wants_newest {
-        registry.upstreams.forget_missing(&repository, reference);
-    }
-    // The content of a digest never changes, so it needs no comparison even if the client wants the newest content.
-    let may_use_cached = matches!(reference, Reference::Digest(_)) || !wants_newest;
-    let is_fresh = found.is_some() && is_fresh.unwrap_or_default() && may_use_cached;
-    // `HEAD` requests need no layers.
-    let is_done =
-        |digest| Ok::<_, OciError>(request.is_head() || is_complete(registry, &repository, digest)?);
-    if is_fresh && found.as_ref().map_or(Ok(false), |found| is_done(&found.digest))? {
+    let options = ReadOptions { wants_newest: wants_newest(request), needs_layers: !request.is_head() };
+    let Some(cached) = registry.upstreams.cached_manifest(registry, &repository, reference, options).await?
+    else {
         return Ok(UpstreamCheck::Current);
+    };
+    // A client that pushes its own image below the prefix first checks whether the manifest exists.
+    let cached = CachedContent { may_precede_push: request.is_head() && request.may_push(name)?, ..cached };
+    if let Some(check) = answer_without_fetch(request, name, cached).await? {
+        if let (Reference::Tag(tag), Some(response)) = (reference, confirmed(&check))
+            && let Some(digest) = response.headers().get(CONTENT_DIGEST)
+            && let Some(digest) = digest.to_str().ok().and_then(|text| text.parse().ok())
+        {
+            registry.upstreams.record_forwarded_tag(registry, (&repository, tag), upstream, digest)?;
+        }
+        return Ok(check);
     }
-    let cached = CachedContent { exists: found.is_some(), is_fresh, age };
-    let refresh = registry.upstreams.refresh(registry, &repository, upstream, reference);
-    let check = refresh_content(request, name, cached, refresh).await?;
-    if matches!(reference, Reference::Tag(_)) {
-        record_forwarded(request, &repository, upstream, reference, &check);
-    }
-    Ok(check)
+    let resolved = registry.upstreams.resolve(registry, &repository, upstream, reference, cached).await;
+    Ok(match resolved.map_err(|error| client_error(&error))? {
+        Resolved { reference, freshness: Freshness::Current } => UpstreamCheck::Incomplete(reference),
+        Resolved { reference, freshness: Freshness::Stale(age) } => {
+            UpstreamCheck::Stale(age, Some(reference))
+        }
+    })
 }
 
-/// Runs `refresh`, or forwards the request if another node fetches for this repository. If that fails, the cached
-/// content can be served.
-pub(super) async fn refresh_content(
+/// Runs `refresh` for the referrers of `subject`, or forwards the request if another node fetches for this repository.
+/// If that fails, the cached ones can be served.
+pub(super) async fn refresh_referrers(
+    request: &OciRequest<'_>,
+    (name, subject): (&RepositoryName, &Reference),
+    upstream: &Upstream,
+    cached: CachedContent,
+    refresh: impl Future<Output = UpstreamResult<()>> + Send,
+) -> OciResult<UpstreamCheck> {
+    let (cache, repository) = (&request.state.registry.upstreams, request.repository(name));
+    if let Some(check) = answer_without_fetch(request, name, cached).await? {
+        if confirmed(&check).is_some() {
+            cache.record_forwarded(&repository, upstream, subject);
+        }
+        return Ok(check);
+    }
+    let freshness = cache.revalidate(&repository, upstream, cached, refresh).await;
+    Ok(freshness.map_err(|error| client_error(&error))?.into())
+}
+
+/// Decides on a request if the caller may not fetch from upstream, or if another node does. `None`: this node fetches.
+async fn answer_without_fetch(
     request: &OciRequest<'_>,
     name: &RepositoryName,
     cached: CachedContent,
-    refresh: impl Future<Output = Result<(), Arc<UpstreamError>>> + Send,
-) -> OciResult<UpstreamCheck> {
-    let CachedContent { exists, is_fresh, age } = cached;
+) -> OciResult<Option<UpstreamCheck>> {
     if !may_import(request, name)? {
-        // A client that pushes its own image below the prefix first checks whether the manifest exists.
-        let is_served = exists || request.is_head() && request.may_push(name)?;
-        return if is_served { Ok(UpstreamCheck::Current) } else { Err(missing_permission(request)) };
+        let is_served = cached.exists || cached.may_precede_push;
+        return if is_served { Ok(Some(UpstreamCheck::Current)) } else { Err(missing_permission(request)) };
     }
-    let serve_cached = || if is_fresh { UpstreamCheck::Current } else { UpstreamCheck::Stale(age) };
-    match forward_to_fetcher(request, name).await {
-        Ok(None) if is_fresh => return Ok(UpstreamCheck::Incomplete),
-        Ok(None) => {}
-        Ok(Some(response)) if exists && response.status().is_server_error() => return Ok(serve_cached()),
-        Ok(Some(response)) => return Ok(UpstreamCheck::Forwarded(response)),
-        Err(_) if exists => return Ok(serve_cached()),
-        Err(error) => return Err(error),
+    let forwarded = forward_to_fetcher(request, name, request.parts);
+    if !cached.exists {
+        return Ok(forwarded.await?.map(UpstreamCheck::Forwarded));
     }
-    if !exists {
-        return match refresh.await {
-            Ok(()) => Ok(UpstreamCheck::Incomplete),
-            Err(_) if request.is_head() && request.may_push(name)? => Err(OciError::no_such_manifest()),
-            Err(error) => Err(client_error(&error)),
-        };
-    }
-    match tokio::time::timeout(REFRESH_TIMEOUT, refresh).await {
-        Ok(Ok(())) => return Ok(UpstreamCheck::Incomplete),
-        Ok(Err(error)) => log_refresh_error(&request.repository(name), &error),
-        Err(_) => {}
-    }
-    Ok(serve_cached())
+    Ok(match tokio::time::timeout(REFRESH_TIMEOUT + FORWARD_MARGIN, forwarded).await {
+        Ok(Ok(None)) => None,
+        Ok(Ok(Some(response))) if !response.status().is_server_error() => {
+            Some(UpstreamCheck::Forwarded(response))
+        }
+        _ => Some(cached.freshness().into()),
+    })
 }
 
-/// Logs a failed refresh. Outages and missing images are logged elsewhere, with one line for many pulls.
-fn log_refresh_error(repository: &RepositoryId, error: &Arc<UpstreamError>) {
-    if !error.is_outage() && !error.is_missing() && STALE_LOG.count(tokio::time::Instant::now()).is_some() {
-        let reason = crate::telemetry::log::error_chain(error);
-        tracing::warn!(%repository, reason, "cannot refresh from upstream: served the cached content");
-    }
-}
-
-/// Records that another node has compared a tag, or the referrers of a digest, with upstream for this request.
-pub(super) fn record_forwarded(
-    request: &OciRequest<'_>,
-    repository: &RepositoryId,
-    upstream: &Upstream,
-    reference: &Reference,
-    check: &UpstreamCheck,
-) {
-    if let UpstreamCheck::Forwarded(response) = check
-        && response.status().is_success()
-        && !response.headers().contains_key(header::WARNING)
-    {
-        request.state.registry.upstreams.record_forwarded(repository, upstream, reference);
-    }
+/// Returns the response of another node, if that node has compared the content with upstream.
+fn confirmed(check: &UpstreamCheck) -> Option<&Response> {
+    let UpstreamCheck::Forwarded(response) = check else { return None };
+    (response.status().is_success() && !response.headers().contains_key(header::WARNING)).then_some(response)
 }
 
 /// Whether the client wants only content that upstream confirms now (RFC 9111 §5.2.1.1, §5.2.1.4).
@@ -176,6 +161,7 @@ pub(super) fn may_import(request: &OciRequest<'_>, name: &RepositoryName) -> Oci
 pub(super) async fn forward_to_fetcher(
     request: &OciRequest<'_>,
     name: &RepositoryName,
+    parts: &Parts,
 ) -> OciResult<Option<Response>> {
     let registry = &request.state.registry;
     let Some(forwarder) = &request.state.forwarder else { return Ok(None) };
@@ -183,7 +169,7 @@ pub(super) async fn forward_to_fetcher(
     let Some(node) = registry.fetching_node(&request.repository(name))? else {
         return if registry.edge.is_some() { Err(cut_off()) } else { Ok(None) };
     };
-    match forwarder.forward(node, request.parts, request.connection, Body::empty()).await {
+    match forwarder.forward(node, parts, request.connection, Body::empty()).await {
         Ok(response) => Ok(Some(response)),
         Err(_) if registry.edge.is_some() => Err(cut_off()),
         Err(error) => {
@@ -224,14 +210,11 @@ pub(super) fn client_error(error: &Arc<UpstreamError>) -> OciError {
 fn convert_error(error: &UpstreamError) -> OciError {
     let gateway =
         |message: &'static str| OciError::new(Code::Unavailable, message).status(StatusCode::BAD_GATEWAY);
+    if let Some(left) = error.retry_after() {
+        return rate_limited(left);
+    }
     match error {
         error if error.is_missing() => OciError::no_such_manifest(),
-        UpstreamError::Remote { source: RemoteError::RateLimited(after), .. } => {
-            rate_limited(after.unwrap_or(RATE_LIMIT_PAUSE))
-        }
-        UpstreamError::Paused { pause: Pause { left, reason: PauseReason::RateLimit }, .. } => {
-            rate_limited(*left)
-        }
         UpstreamError::Remote { source: RemoteError::Denied(_), .. }
         | UpstreamError::Paused { pause: Pause { reason: PauseReason::WrongLogin, .. }, .. }
         | UpstreamError::Outbound(_) => gateway(
@@ -254,7 +237,7 @@ fn convert_error(error: &UpstreamError) -> OciError {
         UpstreamError::Remote { .. } | UpstreamError::Paused { .. } => {
             gateway("the upstream registry does not respond")
         }
-        UpstreamError::Registry(_) | UpstreamError::Stopping => {
+        UpstreamError::Registry(_) | UpstreamError::TooManyTags(_) | UpstreamError::Stopping => {
             OciError::unavailable("the image could not be stored: try again")
         }
     }

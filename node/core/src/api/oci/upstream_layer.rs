@@ -1,17 +1,22 @@
 //! Layers of cached images that are missing here: clients get them while they are fetched from upstream.
 
+use std::sync::Arc;
+
 use axum::body::Body;
-use axum::http::header;
+use axum::http::{StatusCode, header};
 use axum::response::Response;
+use futures::{StreamExt as _, TryStreamExt as _};
 use proto::digest::Digest;
 use proto::name::RepositoryName;
+use proto::range::{ByteRange, RangeSelection};
 use proto::upstream::Upstream;
 
+use super::blob_body::selected_ranges;
 use super::error::OciResult;
 use super::reply;
 use super::request::OciRequest;
 use super::upstream::{client_error, forward_to_fetcher, may_import, missing_permission};
-use crate::registry::upstream::HELD_BACK_SIZE;
+use crate::registry::upstream::{HELD_BACK_SIZE, LayerImport};
 
 /// Returns a layer that is missing here while it is being fetched. `None`: upstream does not have it, or it is complete
 /// now.
@@ -26,7 +31,13 @@ pub(super) async fn layer(
     if !may_import(request, name)? {
         return Err(missing_permission(request));
     }
-    if let Some(response) = forward_to_fetcher(request, name).await? {
+    if registry.edge.is_some()
+        && !head
+        && let Some(response) = keep_at_edge(request, name, digest).await?
+    {
+        return Ok(Some(response));
+    }
+    if let Some(response) = forward_to_fetcher(request, name, request.parts).await? {
         return Ok(Some(response));
     }
     let import = match registry.upstreams.import(registry, &repository, &upstream, digest).await {
@@ -38,18 +49,73 @@ pub(super) async fn layer(
         }
         Err(error) => return Err(client_error(&error)),
     };
-    match import.size {
-        // Smaller layers are checked completely before any byte is sent. Only `GET` has ranges (RFC 9110 §14.2).
-        Some(size) if size > HELD_BACK_SIZE && (head || request.header(header::RANGE)?.is_none()) => {
-            let body = if head { Body::empty() } else { Body::from_stream(import.bytes(size)) };
-            Ok(Some(response(&digest, Some(size), body)))
+    // Smaller layers are checked completely before any byte is sent.
+    if let Some(size) = import.size.filter(|size| *size > HELD_BACK_SIZE) {
+        match selected_ranges(request, &digest, size)? {
+            RangeSelection::Whole if head => return Ok(Some(response(&digest, Some(size), Body::empty()))),
+            RangeSelection::Whole => return Ok(Some(stream(import, &digest, size, None))),
+            RangeSelection::Parts(parts) if parts.len() == 1 => {
+                return Ok(Some(stream(import, &digest, size, Some(parts[0]))));
+            }
+            _ => {}
         }
-        _ => match import.done().await {
-            Ok(()) => Ok(None),
-            Err(error) if error.is_storage_failure() => pass_on(request, name, &upstream, digest, head).await,
-            Err(error) => Err(client_error(&error)),
-        },
     }
+    match import.done().await {
+        Ok(()) => Ok(None),
+        Err(error) if error.is_storage_failure() => pass_on(request, name, &upstream, digest, head).await,
+        Err(error) => Err(client_error(&error)),
+    }
+}
+
+/// Requests the whole layer from the node that fetches it, and keeps it. All clients of this edge share that request.
+/// `None`: this edge has no room for it.
+async fn keep_at_edge(
+    request: &OciRequest<'_>,
+    name: &RepositoryName,
+    digest: Digest,
+) -> OciResult<Option<Response>> {
+    let (registry, repository) = (&request.state.registry, request.repository(name));
+    let mut import = registry.upstreams.running_import(&repository, digest);
+    if import.is_none() {
+        let mut parts = request.parts.clone();
+        parts.headers.remove(header::RANGE);
+        let Some(response) = forward_to_fetcher(request, name, &parts).await? else { return Ok(None) };
+        let length = response.headers().get(header::CONTENT_LENGTH);
+        let size = length.and_then(|length| length.to_str().ok()?.parse().ok());
+        let Some(size) = size.filter(|_| response.status() == StatusCode::OK) else {
+            return Ok(Some(response));
+        };
+        let bytes = response.into_body().into_data_stream().map_err(std::io::Error::other).boxed();
+        import = registry
+            .upstreams
+            .receive_layer(registry, &repository, (digest, size), bytes)
+            .await
+            .unwrap_or(None);
+    }
+    let Some((size, import)) = import.and_then(|import| Some((import.size?, import))) else {
+        return Ok(None);
+    };
+    // Other requests for ranges get the whole layer (RFC 9110 §14.2).
+    let range = match selected_ranges(request, &digest, size)? {
+        RangeSelection::Parts(parts) if parts.len() == 1 => Some(parts[0]),
+        _ => None,
+    };
+    Ok(Some(stream(import, &digest, size, range)))
+}
+
+/// Sends a layer, or one range of it, while it arrives.
+fn stream(import: Arc<LayerImport>, digest: &Digest, size: u64, range: Option<ByteRange>) -> Response {
+    let ByteRange { start, end } = range.unwrap_or(ByteRange { start: 0, end: size });
+    let mut response = response(digest, Some(end - start), Body::from_stream(import.bytes(start..end)));
+    if range.is_some() {
+        *response.status_mut() = StatusCode::PARTIAL_CONTENT;
+        reply::append_header(
+            &mut response,
+            header::CONTENT_RANGE,
+            &format!("bytes {start}-{}/{size}", end - 1),
+        );
+    }
+    response
 }
 
 /// Passes a layer from upstream to the client without storing it, for example because the disk is full.

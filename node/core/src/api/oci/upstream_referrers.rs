@@ -9,9 +9,8 @@ use proto::upstream::Upstream;
 
 use super::error::OciResult;
 use super::request::OciRequest;
-use super::upstream::{
-    CachedContent, UpstreamCheck, may_import, record_forwarded, refresh_content, wants_newest,
-};
+use super::upstream::{UpstreamCheck, may_import, refresh_referrers, wants_newest};
+use crate::registry::upstream::CachedContent;
 
 /// Time after which upstream is asked again for missing signatures. An image is often signed shortly after its push.
 const MISSING_SIGNATURES_TTL: Duration = Duration::from_secs(30);
@@ -32,11 +31,10 @@ pub(super) async fn check_referrers(
         return Ok(UpstreamCheck::Current);
     }
     let (known, _) = registry.referrers(&repository, subject, None, None, 1).await?;
-    let cached = CachedContent { exists: age.is_some() || !known.is_empty(), is_fresh, age };
+    let exists = age.is_some() || !known.is_empty();
+    let cached = CachedContent { exists, is_fresh, age, may_precede_push: false };
     let refresh = registry.upstreams.refresh_referrers(registry, &repository, &upstream, *subject);
-    let check = refresh_content(request, name, cached, refresh).await?;
-    record_forwarded(request, &repository, &upstream, &reference, &check);
-    Ok(check)
+    refresh_referrers(request, (name, &reference), &upstream, cached, refresh).await
 }
 
 /// Fetches the signatures of an image if its gate would refuse it without them.
@@ -58,9 +56,7 @@ pub(super) async fn check_signatures(
     {
         return Ok(UpstreamCheck::Current);
     }
-    let cached = CachedContent { exists: true, is_fresh, age };
+    let cached = CachedContent { exists: true, is_fresh, age, may_precede_push: false };
     let refresh = registry.fetch_signatures(&repository, upstream, digest);
-    let check = refresh_content(request, name, cached, refresh).await?;
-    record_forwarded(request, &repository, upstream, &reference, &check);
-    Ok(check)
+    refresh_referrers(request, (name, &reference), upstream, cached, refresh).await
 }

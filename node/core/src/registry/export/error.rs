@@ -1,5 +1,7 @@
 //! Errors of exports, and whether they concern one image or all.
 
+use std::sync::Arc;
+
 use outgoing::{RegistryClient, RemoteError};
 use proto::digest::Digest;
 use proto::image_manifests::TooManyManifests;
@@ -7,6 +9,7 @@ use proto::name::{RepositoryName, Tag};
 
 use crate::registry::error::RegistryError;
 use crate::registry::outbound::OutboundError;
+use crate::registry::upstream::UpstreamError;
 
 #[derive(Debug, thiserror::Error)]
 pub enum ExportError {
@@ -42,6 +45,8 @@ pub enum ExportError {
     TooMany(#[from] TooManyManifests),
     #[error("no node has the layer {0}")]
     LayerLost(Digest),
+    #[error("parts of the cached image cannot be fetched from its upstream registry")]
+    Upstream(#[source] Arc<UpstreamError>),
     /// This node repairs the damaged copy, so a retry can succeed.
     #[error("the layer {digest} cannot be sent")]
     LayerUnreadable {

@@ -29,7 +29,7 @@ impl Registry {
     ) -> Result<(), Arc<UpstreamError>> {
         self.upstreams.refresh_referrers(self, repository, upstream, *image).await?;
         if let Ok(tag) = cosign::signature_tag(image).parse() {
-            match self.upstreams.refresh(self, repository, upstream, &Reference::Tag(tag)).await {
+            match self.upstreams.fetch_tag(self, repository, upstream, &tag).await {
                 Err(error) if error.is_missing() => {}
                 refreshed => refreshed?,
             }

@@ -13,8 +13,10 @@ const MAX_FAILURES: u32 = 3;
 /// Length of the first pause. Each further failure doubles it.
 const FIRST_PAUSE: Duration = Duration::from_secs(10);
 const MAX_PAUSE: Duration = Duration::from_secs(300);
-/// Length of the pause after a rate limit for which the registry states no time.
-pub const RATE_LIMIT_PAUSE: Duration = Duration::from_secs(60);
+/// Length of the first pause after a rate limit for which the registry states no time. Each further one in a row
+/// doubles it.
+pub(super) const FIRST_RATE_LIMIT_PAUSE: Duration = Duration::from_secs(1);
+const MAX_RATE_LIMIT_PAUSE: Duration = Duration::from_secs(60);
 /// Length of the pause after a refused login. Many registries lock a user out after some wrong passwords.
 const WRONG_LOGIN_PAUSE: Duration = Duration::from_secs(30);
 
@@ -40,6 +42,8 @@ impl fmt::Display for PauseReason {
 #[derive(Clone, Copy, Debug, Default)]
 struct FailureState {
     failures: u32,
+    /// Number of pauses in a row for a rate limit without a time.
+    rate_limits: u32,
     paused_until: Option<Instant>,
     reason: PauseReason,
     /// Whether the last request failed or was limited.
@@ -81,8 +85,8 @@ impl CircuitBreaker {
         let mut state = self.0.lock();
         let was_outage = state.is_outage;
         let pause = match outcome {
-            Err(RemoteError::RateLimited(after)) => {
-                Some((after.unwrap_or(RATE_LIMIT_PAUSE).min(12 * MAX_PAUSE), PauseReason::RateLimit))
+            Err(RemoteError::RateLimited(Some(after))) => {
+                Some(((*after).min(12 * MAX_PAUSE), PauseReason::RateLimit))
             }
             Err(error) if error.is_wrong_login() => {
                 *state = FailureState::default();
@@ -90,6 +94,11 @@ impl CircuitBreaker {
             }
             // During a pause, only requests that began before it can still fail. They do not extend the pause.
             Err(error) if is_outage(error) && state.remaining_pause(now).is_some() => None,
+            Err(RemoteError::RateLimited(None)) => {
+                let pause = FIRST_RATE_LIMIT_PAUSE.saturating_mul(1 << state.rate_limits.min(8));
+                state.rate_limits = state.rate_limits.saturating_add(1);
+                Some((pause.min(MAX_RATE_LIMIT_PAUSE), PauseReason::RateLimit))
+            }
             Err(error) if is_outage(error) => {
                 state.failures = state.failures.saturating_add(1);
                 let extra_failures = state.failures.checked_sub(MAX_FAILURES);
@@ -151,6 +160,23 @@ mod tests {
         breaker.record::<()>(&Err(RemoteError::RateLimited(Some(Duration::from_secs(7)))), now);
         let limited = Pause { left: Duration::from_secs(7), reason: PauseReason::RateLimit };
         assert_eq!(breaker.remaining_pause(now), Some(limited));
+    }
+
+    #[test]
+    fn a_rate_limit_without_a_time_pauses_briefly_at_first() {
+        let (breaker, mut now) = (CircuitBreaker::default(), Instant::now());
+        let mut limit = || {
+            // The second request began before the pause.
+            for _ in 0..2 {
+                breaker.record::<()>(&Err(RemoteError::RateLimited(None)), now);
+            }
+            let left = breaker.remaining_pause(now).unwrap().left;
+            now += left;
+            left.as_secs()
+        };
+        assert_eq!([(); 8].map(|()| limit()), [1, 2, 4, 8, 16, 32, 60, 60]);
+        breaker.record(&Ok(()), Instant::now());
+        assert_eq!(limit(), 1);
     }
 
     #[test]

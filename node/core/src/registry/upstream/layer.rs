@@ -5,6 +5,7 @@
 //! stored, for example because the disk is full: each client then gets it from upstream through this node.
 
 use std::collections::HashMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use blobs::{BlobError, Tail, Upload, UploadOwner};
@@ -21,6 +22,7 @@ use proto::settings::Scenario;
 use proto::upstream::Upstream;
 use tokio::sync::watch;
 
+use super::eviction::Addition;
 use super::remote_layer::{RemoteLayer, wrong_digest};
 use super::{PullThroughCache, UpstreamError, UpstreamResult, author};
 use crate::registry::Registry;
@@ -40,7 +42,8 @@ type ClientStream = BoxStream<'static, UpstreamResult<Bytes>>;
 pub struct LayerImport {
     /// Size in bytes, if the upstream registry sent it.
     pub size: Option<u64>,
-    source: RemoteLayer,
+    /// `None`: another node passes the layer on.
+    source: Option<RemoteLayer>,
     tail: Tail,
     outcome: watch::Receiver<Option<UpstreamResult<()>>>,
 }
@@ -53,19 +56,22 @@ impl LayerImport {
         done.ok().flatten().unwrap_or_else(|| Err(Arc::new(UpstreamError::Stopping)))
     }
 
-    /// Returns all `size` bytes in order. The last [`HELD_BACK_SIZE`] bytes follow once the whole layer is checked and
-    /// stored. Dropping the stream does not stop the fetch.
-    pub fn bytes(self: Arc<Self>, size: u64) -> impl Stream<Item = UpstreamResult<Bytes>> + Send {
+    /// Returns the bytes of `range` in order. Its last [`HELD_BACK_SIZE`] bytes follow once the whole layer is checked
+    /// and stored. Dropping the stream does not stop the fetch.
+    pub fn bytes(self: Arc<Self>, range: Range<u64>) -> impl Stream<Item = UpstreamResult<Bytes>> + Send {
         let rest: Option<ClientStream> = None;
-        stream::try_unfold((0, rest), move |(at, mut rest)| {
+        let (Range { start, end }, is_whole) =
+            (range.clone(), Some(range.end) == self.size && range.start == 0);
+        stream::try_unfold((start, rest), move |(at, mut rest)| {
             let this = self.clone();
             async move {
                 if rest.is_none() {
-                    match this.stored_bytes(at, size).await {
-                        Err(error) if error.is_storage_failure() => {
-                            rest = Some(this.remaining_bytes(at).await?)
+                    match (this.stored_bytes(at, end).await, &this.source) {
+                        // The client of a range asks again, and then gets the whole layer from upstream.
+                        (Err(error), Some(source)) if is_whole && error.is_storage_failure() => {
+                            rest = Some(this.remaining_bytes(source, at).await?)
                         }
-                        stored => {
+                        (stored, _) => {
                             return Ok(stored?.map(|bytes| {
                                 let next = at + bytes.len() as u64;
                                 (bytes, (next, None))
@@ -82,13 +88,13 @@ impl LayerImport {
         })
     }
 
-    /// Returns the next bytes from the upload. `None`: the client has all of them.
-    async fn stored_bytes(&self, at: u64, size: u64) -> UpstreamResult<Option<Bytes>> {
-        let held_back_start = size.saturating_sub(HELD_BACK_SIZE);
-        if at >= size {
+    /// Returns the next bytes from the upload. `None`: the client has all of them, up to `end`.
+    async fn stored_bytes(&self, at: u64, end: u64) -> UpstreamResult<Option<Bytes>> {
+        let held_back_start = end.saturating_sub(HELD_BACK_SIZE);
+        if at >= end {
             return Ok(None);
         }
-        let end = if at < held_back_start { held_back_start } else { size };
+        let end = if at < held_back_start { held_back_start } else { end };
         if at >= held_back_start {
             self.done().await?;
         }
@@ -104,8 +110,8 @@ impl LayerImport {
 
     /// Returns the bytes from `offset` on directly from upstream, because the layer could not be stored. First reads
     /// the earlier bytes from disk, because the digest covers them too.
-    async fn remaining_bytes(&self, offset: u64) -> UpstreamResult<ClientStream> {
-        let mut hasher = Hasher::new(self.source.digest.algorithm());
+    async fn remaining_bytes(&self, source: &RemoteLayer, offset: u64) -> UpstreamResult<ClientStream> {
+        let mut hasher = Hasher::new(source.digest.algorithm());
         let mut hashed = 0;
         while hashed < offset {
             let max_length = usize::try_from(offset - hashed).unwrap_or(CHUNK_SIZE).min(CHUNK_SIZE);
@@ -117,7 +123,7 @@ impl LayerImport {
             hasher.update(&bytes);
             hashed += bytes.len() as u64;
         }
-        Ok(self.source.clone().checked_bytes(None, offset, hasher).map_err(Arc::new).boxed())
+        Ok(source.clone().checked_bytes(None, offset, hasher).map_err(Arc::new).boxed())
     }
 }
 
@@ -147,7 +153,7 @@ impl PullThroughCache {
         let (repository, upstream) = (repository.clone(), upstream.clone());
         let work = move || async move {
             // Both checks run inside the shared task, so that no other fetch of this layer can start between them.
-            let running = this.0.imports.lock().get(&(repository.clone(), digest)).cloned();
+            let running = this.running_import(&repository, digest);
             if running.is_some() {
                 return Ok(running);
             }
@@ -159,6 +165,11 @@ impl PullThroughCache {
         };
         let import = self.0.layers.run(&self.0.tasks, key, work).await;
         import.unwrap_or_else(|| Err(Arc::new(UpstreamError::Stopping)))
+    }
+
+    /// Returns a layer that this node is fetching.
+    pub fn running_import(&self, repository: &RepositoryId, digest: Digest) -> Option<Arc<LayerImport>> {
+        self.0.imports.lock().get(&(repository.clone(), digest)).cloned()
     }
 
     /// Returns the size of a layer, if it is known, and its bytes directly from upstream. Stores nothing.
@@ -204,27 +215,49 @@ impl PullThroughCache {
     ) -> Result<Arc<LayerImport>, UpstreamError> {
         let (source, response) = self.open_layer(&registry, &repository, upstream, digest).await?;
         registry.blobs.check_space(source.size.unwrap_or(0)).await.map_err(blob_error)?;
-        registry.check_storage_quota(&repository)?;
+        let addition = Addition { parts: &[digest], bytes: source.size.unwrap_or(1), is_image: false };
+        if let Some(quota) = self.make_room(&registry, &repository, addition).await? {
+            let exceeded = registry.exceeded_quota(&repository, quota, None).map_err(RegistryError::from)?;
+            return Err(RegistryError::OverQuota(exceeded).into());
+        }
         registry.ensure_repository(&repository, Scenario::PullThroughCache, &author()).await?;
+        let (own_registry, own_repository, own_source) =
+            (registry.clone(), repository.clone(), source.clone());
+        let store = move |upload| async move {
+            let fetch =
+                LayerFetch { registry: own_registry, repository: own_repository, source: own_source, upload };
+            fetch.run(response).await.inspect_err(|_| fetch.upload.cancel())
+        };
+        self.start_import(&registry, repository, digest, (source.size, Some(source)), store).await
+    }
+
+    /// Opens an upload that clients can read, and lets `store` write and finish it in a task of its own.
+    pub(super) async fn start_import<F>(
+        &self,
+        registry: &Registry,
+        repository: RepositoryId,
+        digest: Digest,
+        (size, source): (Option<u64>, Option<RemoteLayer>),
+        store: impl FnOnce(Upload) -> F,
+    ) -> Result<Arc<LayerImport>, UpstreamError>
+    where
+        F: Future<Output = Result<(), UpstreamError>> + Send + 'static,
+    {
         // Each registry has its own upload owner, so that it cannot use up another registry's limit on open uploads.
         let principal = format!("pull-through cache of {}", repository.registry);
         let owner = UploadOwner::new(principal, repository.to_string());
         let upload = registry.blobs.start_upload(owner, digest.algorithm()).await.map_err(blob_error)?;
         let tail = upload.tail().await.map_err(blob_error)?;
         let (finished, outcome) = watch::channel(None);
-        let import = Arc::new(LayerImport { size: source.size, source: source.clone(), tail, outcome });
-        let key = (repository.clone(), digest);
+        let import = Arc::new(LayerImport { size, source, tail, outcome });
+        let key = (repository, digest);
         self.0.imports.lock().insert(key.clone(), import.clone());
-        let fetch = LayerFetch { registry, repository, source, upload };
-        let this = self.clone();
+        let (this, store) = (self.clone(), store(upload));
         self.0.tasks.spawn(async move {
-            let outcome = fetch.run(response).await;
-            if let Err(error) = &outcome {
-                fetch.upload.cancel();
-                if !error.is_outage() {
-                    let reason = error_chain(error);
-                    tracing::warn!(repository = %fetch.repository, %digest, reason, "cannot store a layer from upstream");
-                }
+            let outcome = store.await;
+            if let Some(error) = outcome.as_ref().err().filter(|error| !error.is_outage()) {
+                let reason = error_chain(error);
+                tracing::warn!(repository = %key.0, %digest, reason, "cannot store a layer from upstream");
             }
             finished.send_replace(Some(outcome.map_err(Arc::new)));
             this.0.imports.lock().remove(&key);
@@ -251,11 +284,19 @@ impl LayerFetch {
         let (registry, digest, by) = (&self.registry, self.source.digest, author());
         let finished =
             registry.finish_upload(&self.repository, &self.upload, digest, PushRules::Upstream, &by).await;
-        match finished {
-            Err(RegistryError::Blob(BlobError::DigestMismatch { .. })) => {
-                Err(wrong_digest(self.source.server.remote.host()))
+        finished.map_err(|error| match error {
+            RegistryError::Blob(BlobError::DigestMismatch { .. }) => {
+                wrong_digest(self.source.server.remote.host())
             }
-            finished => Ok(finished?),
+            error => error.into(),
+        })?;
+        // Parallel fetches have all counted on the same room.
+        let rest = Addition { parts: &[digest], bytes: 1, is_image: false };
+        if let Err(error) = registry.upstreams.make_room(registry, &self.repository, rest).await {
+            tracing::debug!(reason = %error_chain(&error), "cannot make room for a layer that is stored");
         }
+        // Before clients get the last bytes, so that the tag exists when their pull ends.
+        registry.upstreams.store_tags_above(registry, &self.repository, digest).await;
+        Ok(())
     }
 }

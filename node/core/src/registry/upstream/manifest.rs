@@ -11,9 +11,11 @@ use outgoing::{RemoteError, RemoteManifest};
 use proto::digest::Digest;
 use proto::manifest::Manifest;
 use proto::name::{Reference, Tag};
-use proto::settings::Scenario;
+use proto::settings::{Scenario, TagMutability};
 use proto::upstream::Upstream;
 
+use super::eviction::Addition;
+use super::server::Server;
 use super::{NOT_FOUND_TTL, PullThroughCache, UpstreamError, UpstreamResult, author};
 use crate::registry::Registry;
 use crate::registry::error::{RefusableResult, Result};
@@ -25,8 +27,8 @@ use crate::telemetry::log::error_chain;
 const MAX_CONCURRENT_LAYERS: usize = 3;
 
 impl PullThroughCache {
-    /// Makes sure that the manifest is here, and that a tag points to the same manifest as upstream. Dropping the
-    /// future does not stop the fetch.
+    /// Makes sure that the manifest is here, and that a tag points to the same manifest as upstream, at least as a
+    /// pending tag. Dropping the future does not stop the fetch.
     pub async fn refresh(
         &self,
         registry: &Registry,
@@ -46,6 +48,9 @@ impl PullThroughCache {
         let (repository, reference) = key.clone();
         let work = move || async move {
             let done = this.fetch_manifest(&registry, &repository, &upstream, &reference).await;
+            if !done.as_ref().is_err_and(UpstreamError::is_outage) {
+                this.0.silent.lock().pop(&upstream.url);
+            }
             if done.as_ref().is_err_and(UpstreamError::is_missing) {
                 if let Reference::Tag(tag) = &reference
                     && matches!(local_tag(&registry, &repository, tag), Ok(Some(_)))
@@ -74,39 +79,80 @@ impl PullThroughCache {
         let server = self
             .server(registry, &repository.registry, &upstream.url, upstream.credential.as_deref())
             .await?;
-        let (remote, name) = (&server.remote, &upstream.repository);
-        if let Reference::Tag(tag) = reference {
-            // A tag that a client pushed here is not compared. Comparing does not use up Docker Hub's limit on pulls.
-            if let Some((digest, is_from_upstream)) = local_tag(registry, repository, tag)?
-                && (!is_from_upstream
-                    || server.request(remote.resolve(name, reference)).await? == Some(digest))
-            {
-                self.record_checked(repository, reference, self.ttl(upstream));
-                return Ok(());
-            }
+        let Reference::Tag(tag) = reference else {
+            return self
+                .download_manifest(registry, repository, upstream, &server, reference)
+                .await
+                .map(drop);
+        };
+        let pending = self.pending_tag(registry, repository, tag)?.map(|pending| pending.digest);
+        let stored = local_tag(registry, repository, tag)?;
+        // A tag that a client pushed here keeps its image, and so does an immutable one.
+        if let Some((_, is_from_upstream)) = stored
+            && (!is_from_upstream || is_immutable(registry, repository, tag)?)
+        {
+            self.record_checked(repository, reference, self.ttl(upstream));
+            return Ok(());
         }
+        let former = stored.map(|(digest, _)| digest);
+        // Comparing does not use up Docker Hub's limit on pulls.
+        let named = match pending.or(former) {
+            Some(_) => server.request(server.remote.resolve(&upstream.repository, reference)).await?,
+            None => None,
+        };
+        let digest = match named.filter(|_| named == pending || named == former) {
+            Some(known) => known,
+            None => self.download_manifest(registry, repository, upstream, &server, reference).await?,
+        };
+        // The pending tag may have been stored meanwhile, or a client may have pushed the tag.
+        let (former, is_from_upstream) = local_tag(registry, repository, tag)?.unzip();
+        if former == Some(digest) || is_from_upstream == Some(false) {
+            self.0.pending_tags.lock().pop(&(repository.clone(), tag.clone()));
+        } else {
+            self.move_tag(registry, (repository, tag), upstream, digest, former).await?;
+        }
+        self.record_checked(repository, reference, self.ttl(upstream));
+        Ok(())
+    }
+
+    /// Fetches a manifest and stores it without a tag.
+    async fn download_manifest(
+        &self,
+        registry: &Registry,
+        repository: &RepositoryId,
+        upstream: &Upstream,
+        server: &Server,
+        reference: &Reference,
+    ) -> Result<Digest, UpstreamError> {
+        let host = server.remote.host();
         let RemoteManifest { digest, media_type, content } =
-            server.request(remote.manifest(name, reference)).await?;
-        let manifest =
-            Manifest::parse(media_type.as_deref(), &content).map_err(|_| UpstreamError::Remote {
-                host: remote.host(),
-                source: RemoteError::InvalidResponse("the manifest is invalid or of an unsupported type"),
-            })?;
-        let tags: Vec<Tag> = match reference {
-            Reference::Tag(tag) => vec![tag.clone()],
-            Reference::Digest(_) => Vec::new(),
+            server.request(server.remote.manifest(&upstream.repository, reference)).await?;
+        let Ok(manifest) = Manifest::parse(media_type.as_deref(), &content) else {
+            let source = RemoteError::InvalidResponse("the manifest is invalid or of an unsupported type");
+            return Err(UpstreamError::Remote { host, source });
         };
         registry.ensure_repository(repository, Scenario::PullThroughCache, &author()).await?;
-        tracing::info!(%repository, %reference, %digest, host = remote.host(), "fetched a manifest from upstream");
-        match store_manifest(registry, repository, digest, manifest, content.to_vec(), tags, None).await? {
-            // Repositories with immutable tags keep their earlier image.
-            Ok(()) | Err(ManifestRefusal::TagImmutable(_)) => {}
-            Err(refusal) => return Err(refusal.into()),
-        }
-        if matches!(reference, Reference::Tag(_)) {
-            self.record_checked(repository, reference, self.ttl(upstream));
-        }
-        Ok(())
+        tracing::info!(%repository, %reference, %digest, host, "fetched a manifest from upstream");
+        let (bytes, is_image) = added_by(registry, repository, &digest, &manifest)?;
+        let parts: Vec<Digest> = [digest].into_iter().chain(manifest.subject).collect();
+        // Without room, the state refuses the manifest and names the quota.
+        self.make_room(registry, repository, Addition { parts: &parts, bytes, is_image }).await?;
+        store_manifest(registry, repository, digest, manifest, content.to_vec(), Vec::new(), None).await??;
+        // All its layers may be here already.
+        self.store_tags_above(registry, repository, digest).await;
+        Ok(digest)
+    }
+
+    /// Like [`Self::refresh`], but also waits for the layers of a tag, and so for the tag to be stored.
+    pub async fn fetch_tag(
+        &self,
+        registry: &Registry,
+        repository: &RepositoryId,
+        upstream: &Upstream,
+        tag: &Tag,
+    ) -> UpstreamResult<()> {
+        self.refresh(registry, repository, upstream, &Reference::Tag(tag.clone())).await?;
+        self.complete_tag(registry, repository, upstream, tag).await
     }
 
     /// Calls [`Self::fetch_layers`] in the background.
@@ -159,9 +205,11 @@ impl PullThroughCache {
         let condition = Some(Condition::IfMatchAny);
         let stored = store_manifest(registry, repository, digest, manifest, content, Vec::new(), condition);
         match stored.await.map_err(UpstreamError::from)? {
-            Ok(()) | Err(ManifestRefusal::ConditionFailed(_)) => failure.map_or(Ok(()), Err),
-            Err(refusal) => Err(Arc::new(refusal.into())),
+            Ok(()) | Err(ManifestRefusal::ConditionFailed(_)) => {}
+            Err(refusal) => return Err(Arc::new(refusal.into())),
         }
+        self.store_tags_above(registry, repository, digest).await;
+        failure.map_or(Ok(()), Err)
     }
 }
 
@@ -208,13 +256,41 @@ fn find_missing_layers(
     Ok((!is_whole).then_some(IncompleteImage { manifest, content: stored.content, layers }))
 }
 
+/// Whether the repository lacks a layer that the image needs.
+pub(super) fn lacks_layers(stored: &StoredManifest) -> Result<bool> {
+    Ok(stored.parse()?.blobs.iter().any(|blob| !blob.foreign && !stored.record.blobs.contains(&blob.digest)))
+}
+
 /// Whether all layers of the image are here. True if the image does not exist.
 pub fn is_complete(registry: &Registry, repository: &RepositoryId, digest: &Digest) -> Result<bool> {
     Ok(find_missing_layers(registry, repository, digest)?.is_none())
 }
 
+/// Whether the repository does not let the tag move.
+fn is_immutable(registry: &Registry, repository: &RepositoryId, tag: &Tag) -> Result<bool> {
+    let record = state::repository::repository(&registry.metadata.read_local()?, repository)?;
+    Ok(record.is_some_and(|record| record.settings.mutability.mode_for(tag) == TagMutability::Immutable))
+}
+
+/// Returns what a manifest adds to its repository: the size of its layers that no image needs yet, such as those of an
+/// evicted image, and whether the image is new.
+fn added_by(
+    registry: &Registry,
+    repository: &RepositoryId,
+    digest: &Digest,
+    manifest: &Manifest,
+) -> Result<(u64, bool)> {
+    let (reader, mut bytes) = (registry.metadata.read_local()?, 0_u64);
+    for blob in &manifest.blobs {
+        let linked = state::blob::linked_blob(&reader, repository, &blob.digest)?;
+        let unused = linked.filter(|(link, _)| link.references == 0);
+        bytes = bytes.saturating_add(unused.map_or(0, |(_, record)| record.size));
+    }
+    Ok((bytes, state::manifest::manifest(&reader, repository, digest)?.is_none()))
+}
+
 /// Stores a manifest whose layers may follow later.
-async fn store_manifest(
+pub(super) async fn store_manifest(
     registry: &Registry,
     repository: &RepositoryId,
     digest: Digest,

@@ -2,21 +2,31 @@
 //!
 //! One node fetches everything for a repository, and all nodes agree on that node. So an image that is pulled from
 //! several nodes at the same time is fetched once. The manifest is stored first. Its layers follow, and each is passed
-//! on to clients while it arrives. If the upstream registry does not respond, the cached image is served.
+//! on to clients while it arrives. The tag is stored last. If the upstream registry does not respond, the cached image
+//! is served.
 
 mod advice;
 mod circuit_breaker;
+mod edge_layer;
+mod eviction;
 mod layer;
 mod manifest;
+mod mirror;
+mod parents;
+mod pending_tag;
+mod prefetch;
+mod read;
 mod referrers;
 mod remote_layer;
 mod rule;
 mod server;
 mod single_flight;
+mod tag_list;
 mod whole_image;
 
 use std::num::NonZeroUsize;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::time::{Duration, Instant};
 
 use blobs::BlobError;
@@ -30,7 +40,7 @@ use parking_lot::Mutex;
 use peer::exchange::meeting_points;
 use proto::digest::{Algorithm, Digest};
 use proto::identity::{NodeId, RegistryId};
-use proto::name::{Reference, RepositoryName};
+use proto::name::{Reference, RepositoryName, Tag};
 use proto::settings::DocumentId;
 use proto::upstream::Upstream;
 use tokio_util::task::TaskTracker;
@@ -42,15 +52,26 @@ use super::outbound::OutboundError;
 use super::push::ManifestRefusal;
 pub use advice::advice;
 use circuit_breaker::is_outage;
-pub use circuit_breaker::{Pause, PauseReason, RATE_LIMIT_PAUSE};
+pub use circuit_breaker::{Pause, PauseReason};
+pub use eviction::{longest_unused_first, plan_eviction};
 pub use layer::{HELD_BACK_SIZE, LayerImport};
 pub use manifest::is_complete;
+pub use mirror::MirrorTarget;
+use pending_tag::PendingTag;
+pub use prefetch::UpstreamSelection;
+pub use read::{CachedContent, Freshness, REFRESH_TIMEOUT, ReadOptions, Resolved};
 pub use rule::{CacheRuleError, RuleTimes};
 use server::Server;
 use single_flight::SingleFlight;
+pub use tag_list::LIST_TIMEOUT;
+use tag_list::TagList;
 
 /// Capacity of each cache in [`PullThroughCache`].
 const CACHE_CAPACITY: NonZeroUsize = NonZeroUsize::new(100_000).unwrap();
+/// Maximum number of pending tags. Each new layer is compared with all of them.
+const MAX_PENDING_TAGS: NonZeroUsize = NonZeroUsize::new(10_000).unwrap();
+/// Maximum number of upstream's tag lists in memory. Each can have 100,000 tags.
+const MAX_TAG_LISTS: NonZeroUsize = NonZeroUsize::new(64).unwrap();
 /// Time for which a missing image is not requested again.
 const NOT_FOUND_TTL: Duration = Duration::from_secs(30);
 /// Time for which a tag is not checked again after another node has compared it with upstream for this node.
@@ -76,6 +97,11 @@ pub enum UpstreamError {
     /// This registry failed, not the upstream one.
     #[error(transparent)]
     Registry(#[from] RegistryError),
+    #[error(
+        "{0} tags of the upstream registry match the rule, which may fetch at most {max}: use a narrower pattern",
+        max = prefetch::MAX_TAGS
+    )]
+    TooManyTags(usize),
     #[error("the node is shutting down")]
     Stopping,
 }
@@ -96,6 +122,17 @@ impl UpstreamError {
         }
     }
 
+    /// Returns the time to wait if the upstream registry limits requests.
+    pub fn retry_after(&self) -> Option<Duration> {
+        match self {
+            Self::Remote { source: RemoteError::RateLimited(after), .. } => {
+                Some(after.unwrap_or(circuit_breaker::FIRST_RATE_LIMIT_PAUSE))
+            }
+            Self::Paused { pause: Pause { left, reason: PauseReason::RateLimit }, .. } => Some(*left),
+            _ => None,
+        }
+    }
+
     /// Whether the upstream registry sent content that is invalid or that this cluster refuses.
     fn is_unusable(&self) -> bool {
         use RemoteError::{InvalidResponse, Outgoing};
@@ -108,12 +145,13 @@ impl UpstreamError {
         }
     }
 
-    /// Whether this cluster cannot store a layer at the moment, for example because a disk is full. Upstream can still
-    /// send it.
+    /// Whether this cluster cannot store a layer at the moment, for example because a disk is full or a quota is used
+    /// up. Upstream can still send it.
     pub fn is_storage_failure(&self) -> bool {
         use BlobError::{Full, Io, TooManyUploads, VolumeFailed};
         match self {
             Self::Registry(RegistryError::Propose(_) | RegistryError::TooFewCopies { .. }) => true,
+            Self::Registry(RegistryError::OverQuota(exceeded)) => exceeded.limits_bytes(),
             Self::Registry(RegistryError::Blob(error)) => {
                 matches!(error, Full | Io { .. } | VolumeFailed | TooManyUploads { .. })
             }
@@ -122,7 +160,7 @@ impl UpstreamError {
     }
 }
 
-type UpstreamResult<T> = Result<T, Arc<UpstreamError>>;
+pub type UpstreamResult<T> = Result<T, Arc<UpstreamError>>;
 /// Connections by registry, URL, credential and the credential's version.
 type Servers = LruCache<(RegistryId, String, Option<DocumentId>, Option<u64>), Server>;
 
@@ -140,6 +178,15 @@ struct Inner {
     checked: Mutex<LruCache<(RepositoryId, Reference), (Instant, Instant)>>,
     /// When upstream was last found to lack an image.
     absent: Mutex<LruCache<(RepositoryId, Reference), Instant>>,
+    /// When a registry, by its URL, last let a client wait in vain that was about to push.
+    silent: Mutex<LruCache<String, Instant>>,
+    pending_tags: Mutex<LruCache<(RepositoryId, Tag), PendingTag>>,
+    tag_completions: SingleFlight<((RepositoryId, Tag), Digest), UpstreamResult<()>>,
+    tag_lists: Mutex<LruCache<RepositoryId, TagList>>,
+    listings: SingleFlight<RepositoryId, UpstreamResult<Arc<[Tag]>>>,
+    /// Held while images are deleted for a quota.
+    eviction: tokio::sync::Mutex<()>,
+    evicted_total: AtomicU64,
     manifests: SingleFlight<(RepositoryId, Reference), UpstreamResult<()>>,
     referrers: SingleFlight<(RepositoryId, Digest), UpstreamResult<()>>,
     whole_images: SingleFlight<(RepositoryId, Digest), UpstreamResult<()>>,
@@ -159,6 +206,13 @@ impl PullThroughCache {
             servers: Mutex::new(LruCache::sparse(CACHE_CAPACITY)),
             checked: Mutex::new(LruCache::sparse(CACHE_CAPACITY)),
             absent: Mutex::new(LruCache::sparse(CACHE_CAPACITY)),
+            silent: Mutex::new(LruCache::sparse(CACHE_CAPACITY)),
+            pending_tags: Mutex::new(LruCache::sparse(MAX_PENDING_TAGS)),
+            tag_completions: SingleFlight::default(),
+            tag_lists: Mutex::new(LruCache::sparse(MAX_TAG_LISTS)),
+            listings: SingleFlight::default(),
+            eviction: tokio::sync::Mutex::default(),
+            evicted_total: AtomicU64::default(),
             manifests: SingleFlight::default(),
             referrers: SingleFlight::default(),
             whole_images: SingleFlight::default(),
@@ -176,9 +230,25 @@ impl PullThroughCache {
         Some((at.elapsed(), Instant::now() < *until))
     }
 
-    /// Records that another node has compared this tag, or the referrers of this digest, with upstream.
+    /// Records that another node has compared the referrers of this digest with upstream.
     pub fn record_forwarded(&self, repository: &RepositoryId, upstream: &Upstream, reference: &Reference) {
         self.record_checked(repository, reference, FORWARDED_TTL.min(self.ttl(upstream)));
+    }
+
+    /// Records that another node has answered a read of a tag with the image `digest`. As long as the stored tag names
+    /// another image, that node answers the next reads too.
+    pub fn record_forwarded_tag(
+        &self,
+        registry: &Registry,
+        (repository, tag): (&RepositoryId, &Tag),
+        upstream: &Upstream,
+        digest: Digest,
+    ) -> Result<()> {
+        let stored = state::tag::tag(&registry.metadata.read_local()?, repository, tag)?;
+        let is_stored = stored.is_some_and(|stored| stored.digest == digest);
+        let ttl = if is_stored { FORWARDED_TTL.min(self.ttl(upstream)) } else { Duration::ZERO };
+        self.record_checked(repository, &Reference::Tag(tag.clone()), ttl);
+        Ok(())
     }
 
     /// Lets the next request ask upstream for an image that was missing there a moment ago.
@@ -234,8 +304,17 @@ impl PullThroughCache {
 }
 
 impl Registry {
-    /// Returns the upstream registry of a repository, if a cache rule defines one.
+    /// Returns the upstream registry of a repository, if a cache rule defines one and does not exclude it.
     pub fn upstream_of(&self, repository: &RepositoryId) -> Result<Option<Upstream>> {
+        Ok(self.cache_rule_of(repository)?.filter(|upstream| !upstream.is_excluded))
+    }
+
+    /// Whether the patterns of a cache keep it from fetching the repository.
+    pub fn is_excluded_from_cache(&self, repository: &RepositoryId) -> Result<bool> {
+        Ok(self.cache_rule_of(repository)?.is_some_and(|upstream| upstream.is_excluded))
+    }
+
+    fn cache_rule_of(&self, repository: &RepositoryId) -> Result<Option<Upstream>> {
         let reader = self.metadata.read_local()?;
         for id in Upstream::ids_for(&repository.name) {
             let kind = RegistryDocument::PullThroughCacheRule;

@@ -32,7 +32,11 @@ impl Server {
         }
         let outcome = request.await;
         self.record(&outcome);
-        outcome.map_err(|source| UpstreamError::Remote { host, source })
+        outcome.map_err(|source| match (source, self.breaker.remaining_pause(Instant::now())) {
+            // Clients learn how long this node pauses.
+            (RemoteError::RateLimited(None), Some(pause)) => UpstreamError::Paused { host, pause },
+            (source, _) => UpstreamError::Remote { host, source },
+        })
     }
 
     /// Records the result of a request. Logs when an outage begins and when it ends.

@@ -1,0 +1,65 @@
+//! Fetches images from upstream registries for prefetch rules. Each repository has one node that does so.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use node_core::registry::Registry;
+use node_core::registry::prefetch::rules;
+use node_core::registry::upstream::{UpstreamSelection, advice};
+use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
+use node_core::telemetry::log::now_ms;
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Time between two passes over a rule. A pass asks upstream only for tags whose time to live has ended.
+const PASS_INTERVAL: Duration = Duration::from_secs(30);
+
+pub struct UpstreamPrefetch {
+    registry: Registry,
+    /// By the rule's images and the log index of its last change.
+    passes: BTreeMap<(String, u64), LastPass>,
+}
+
+struct LastPass {
+    ended: Instant,
+    has_failed: bool,
+}
+
+impl UpstreamPrefetch {
+    pub fn new(registry: Registry) -> Self {
+        Self { registry, passes: BTreeMap::new() }
+    }
+}
+
+impl PeriodicTask for UpstreamPrefetch {
+    const NAME: &'static str = "upstream_prefetch";
+    const RUNS_ON: RunsOn = RunsOn::FullNodes;
+
+    fn interval(&self) -> Duration {
+        POLL_INTERVAL
+    }
+
+    async fn run_once(&mut self) -> TaskResult {
+        let rules = rules(&self.registry.metadata.read_local()?)?;
+        let mut earlier = std::mem::take(&mut self.passes);
+        for rule in rules.iter().filter(|rule| rule.prefetch.is_active(now_ms())) {
+            let Some(selection) = UpstreamSelection::of(&self.registry, &rule.images)? else { continue };
+            let key = (rule.images.to_string(), rule.changed_index);
+            let pass = match earlier.remove(&key) {
+                Some(last) if last.ended.elapsed() < PASS_INTERVAL => last,
+                _ if self.registry.fetching_node(&selection.repository)?.is_some() => continue,
+                last => {
+                    let fetched = selection.fetch().await;
+                    if let Err(error) = &fetched
+                        && !last.is_some_and(|last| last.has_failed)
+                    {
+                        let reason = advice(error, selection.upstream.credential.is_some());
+                        tracing::warn!(images = %rule.images, reason, "cannot prefetch from an upstream registry");
+                    }
+                    LastPass { ended: Instant::now(), has_failed: fetched.is_err() }
+                }
+            };
+            self.passes.insert(key, pass);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,159 @@
+//! Deletes cached images to make room, first those that were used longest ago. They can be fetched again.
+//!
+//! Images that a client pushed are never deleted, nor protected ones, nor those that a prefetch rule would fetch
+//! again.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::Ordering::Relaxed;
+
+use cluster::StateReader;
+use cluster_core::key::RepositoryId;
+use cluster_core::state::image::UpstreamImage;
+use cluster_core::state::{self, StateResult};
+use cluster_core::view::View;
+use proto::digest::Digest;
+use proto::name::Reference;
+use proto::settings::Quota;
+
+use super::parents::manifests_above;
+use super::{PullThroughCache, author};
+use crate::registry::Registry;
+use crate::registry::error::{RegistryError, Result};
+use crate::registry::image_deletion::ImageDeletion;
+use crate::registry::prefetch::{self, PrefetchRule};
+use crate::telemetry::log::now_ms;
+
+/// Images that are read from the state at once.
+const PAGE_SIZE: usize = 1000;
+
+/// Content that is about to be stored.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Addition<'a> {
+    /// The layer or manifest, and the image to which it is attached. Images that contain one of them stay.
+    pub(super) parts: &'a [Digest],
+    pub(super) bytes: u64,
+    pub(super) is_image: bool,
+}
+
+impl PullThroughCache {
+    /// Deletes cached images until the quotas allow an addition. Returns the quota that still does not.
+    pub(super) async fn make_room(
+        &self,
+        registry: &Registry,
+        repository: &RepositoryId,
+        addition: Addition<'_>,
+    ) -> Result<Option<Quota>> {
+        let exceeded = || exceeded_quota(&registry.metadata.read_local()?, repository, addition);
+        let Some(quota) = exceeded()? else { return Ok(None) };
+        if is_too_large(&registry.metadata.read_local()?, repository, addition.bytes)? {
+            return Ok(Some(quota));
+        }
+        // Parallel fetches would each delete an image for the same room.
+        let _turn = self.0.eviction.lock().await;
+        let reader = registry.metadata.read().await?;
+        let mut needed = BTreeSet::new();
+        for part in addition.parts {
+            needed.append(&mut manifests_above(&reader, repository, *part)?);
+        }
+        let rules = prefetch::rules(&reader)?;
+        let images = tokio::task::spawn_blocking(move || longest_unused_first(&reader)).await;
+        let mut images = images.map_err(|_| RegistryError::Unexpected)??.into_iter();
+        while let Some(quota) = exceeded()? {
+            let counts = |image: &UpstreamImage| match quota {
+                Quota::Bytes => image.repository.registry == repository.registry,
+                _ => image.repository == *repository,
+            };
+            let Some(image) = images.find(counts) else { return Ok(Some(quota)) };
+            let Some(plan) = plan_eviction(&registry.metadata.read_local()?, &image, &rules)? else {
+                continue;
+            };
+            let is_needed =
+                image.repository == *repository && plan.manifests().any(|one| needed.contains(&one));
+            if !is_needed && self.evict(registry, &image.repository, plan).await? {
+                let UpstreamImage { repository, digest, .. } = image;
+                tracing::info!(%repository, %digest, %quota, "a quota is used up: deleted a cached image");
+            }
+        }
+        Ok(None)
+    }
+
+    /// Executes a plan of [`plan_eviction`]. False: the image has changed, and stays.
+    pub async fn evict(
+        &self,
+        registry: &Registry,
+        repository: &RepositoryId,
+        plan: ImageDeletion,
+    ) -> Result<bool> {
+        let is_deleted = registry.delete_planned(repository, plan, true, &author()).await?.is_some();
+        self.0.evicted_total.fetch_add(u64::from(is_deleted), Relaxed);
+        Ok(is_deleted)
+    }
+
+    /// Returns the number of images that this process has deleted to make room.
+    pub fn evicted_total(&self) -> u64 {
+        self.0.evicted_total.load(Relaxed)
+    }
+}
+
+fn exceeded_quota(
+    reader: &StateReader,
+    repository: &RepositoryId,
+    addition: Addition<'_>,
+) -> Result<Option<Quota>> {
+    if addition.is_image
+        && state::image::image_count(reader, repository)?
+            >= state::quota::repository_limit(reader, repository, Quota::Images)?
+    {
+        return Ok(Some(Quota::Images));
+    }
+    Ok(state::usage::exceeded_quota(reader, repository, addition.bytes)?)
+}
+
+/// Whether so many bytes would not even fit into an empty registry.
+fn is_too_large(reader: &StateReader, repository: &RepositoryId, bytes: u64) -> Result<bool> {
+    Ok(bytes > state::quota::repository_limit(reader, repository, Quota::RepositoryBytes)?
+        || bytes > state::quota::limit(reader, &repository.registry, Quota::Bytes)?)
+}
+
+/// Plans the deletion of a cached image with everything that belongs to it. `None`: it must stay.
+pub fn plan_eviction(
+    reader: &StateReader,
+    image: &UpstreamImage,
+    rules: &[PrefetchRule],
+) -> Result<Option<ImageDeletion>> {
+    let UpstreamImage { repository, digest, .. } = image;
+    let Ok(plan) = ImageDeletion::plan(reader, repository, &Reference::Digest(*digest))? else {
+        return Ok(None);
+    };
+    let tags = plan.all_tags();
+    let keeps = |rule: &PrefetchRule| {
+        rule.prefetch.is_active(now_ms())
+            && rule.images.repository().as_ref() == Some(&repository.name)
+            && *rule.images.registry() == repository.registry
+            && plan.manifests().any(|manifest| rule.images.matches(&manifest, tags.iter()))
+    };
+    if rules.iter().any(keeps) {
+        return Ok(None);
+    }
+    for manifest in plan.manifests() {
+        // For example a signature that a client has pushed.
+        if !state::image::image(reader, repository, &manifest)?.is_some_and(|one| one.state.is_from_upstream)
+        {
+            return Ok(None);
+        }
+    }
+    Ok(Some(plan))
+}
+
+/// Returns all images of upstream registries, the least recently used first.
+pub fn longest_unused_first<V: View>(reader: &V) -> StateResult<Vec<UpstreamImage>, V> {
+    let mut images: Vec<UpstreamImage> = Vec::new();
+    loop {
+        let page = state::image::upstream_images(reader, images.last(), PAGE_SIZE)?;
+        images.extend(page.items);
+        if !page.more {
+            images.sort_by_key(|image| image.last_use_ms);
+            return Ok(images);
+        }
+    }
+}

@@ -1,0 +1,59 @@
+//! Finds the repository that a client of a mirror means. containerd names the image's registry and its name there.
+
+use cluster_core::key::RepositoryId;
+use cluster_core::record::RegistryDocument;
+use cluster_core::state;
+use proto::identity::RegistryId;
+use proto::name::RepositoryName;
+use proto::upstream::{MirrorNames, Upstream};
+
+use crate::registry::Registry;
+use crate::registry::error::Result;
+use crate::registry::host_names::HostNames;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum MirrorTarget {
+    Repository(RepositoryName),
+    /// The host has a cache, whose patterns exclude the repository.
+    Excluded,
+    /// The host has no cache, and is not this cluster.
+    UnknownHost,
+}
+
+impl Registry {
+    /// Returns where the repository `name` of the registry `host` is in this registry.
+    pub fn mirror_target(
+        &self,
+        registry: &RegistryId,
+        host: &str,
+        name: &RepositoryName,
+    ) -> Result<MirrorTarget> {
+        let reader = self.metadata.read_local()?;
+        let id = |name: &RepositoryName| RepositoryId { registry: registry.clone(), name: name.clone() };
+        let exists = |name| state::repository::repository(&reader, &id(name)).map(|found| found.is_some());
+        let kind = RegistryDocument::PullThroughCacheRule;
+        let mut candidates = Vec::new();
+        for (prefix, rule) in state::document::documents(&reader, registry, kind, None, usize::MAX)?.items {
+            candidates.push(Upstream::mirror_names(&rule.text, &prefix, host, name)?);
+        }
+        let prefixed = candidates.iter().filter_map(|names: &MirrorNames| names.with_prefix.as_ref());
+        let mut prefixed: Vec<&RepositoryName> = prefixed.collect();
+        if candidates.iter().any(|names| names.has_prefix) {
+            // A name in the other registry can begin like the prefix by chance. Then it has been served so before.
+            let is_by_chance = !exists(name)? && prefixed.first().map_or(Ok(false), |other| exists(other))?;
+            if !is_by_chance {
+                prefixed = vec![name];
+            }
+        }
+        for name in &prefixed {
+            if self.upstream_of(&id(name))?.is_some() {
+                return Ok(MirrorTarget::Repository((*name).clone()));
+            }
+        }
+        Ok(match prefixed.is_empty() {
+            false => MirrorTarget::Excluded,
+            true if HostNames::read(&reader)?.may_include(host) => MirrorTarget::Repository(name.clone()),
+            true => MirrorTarget::UnknownHost,
+        })
+    }
+}

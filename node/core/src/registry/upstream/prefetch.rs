@@ -1,0 +1,122 @@
+//! Fetches the images that prefetch rules name from upstream. Nodes then prefetch them like pushed ones.
+//!
+//! Only a rule for one repository does this. A pattern such as `*:*` would fetch every tag of every cached repository.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster_core::key::RepositoryId;
+use proto::name::Reference;
+use proto::prefetch::ImageSelector;
+use proto::referrer::is_fallback_tag;
+use proto::upstream::Upstream;
+
+use super::read::{REFRESH_TIMEOUT, ReadOptions};
+use super::whole_image::is_whole;
+use super::{PullThroughCache, UpstreamError, UpstreamResult, advice};
+use crate::registry::Registry;
+use crate::registry::error::Result;
+
+/// Maximum number of upstream's tags that one rule fetches.
+pub(super) const MAX_TAGS: usize = 100;
+/// Minimum time between two requests for upstream's list of tags.
+const MIN_LIST_AGE: Duration = Duration::from_secs(60);
+
+/// Images of a prefetch rule in a repository of a cache.
+pub struct UpstreamSelection<'a> {
+    registry: &'a Registry,
+    selector: &'a ImageSelector,
+    pub repository: RepositoryId,
+    pub upstream: Upstream,
+}
+
+impl<'a> UpstreamSelection<'a> {
+    /// `None`: the rule fetches nothing from upstream.
+    pub fn of(registry: &'a Registry, selector: &'a ImageSelector) -> Result<Option<Self>> {
+        let Some(name) = selector.repository() else { return Ok(None) };
+        let repository = RepositoryId { registry: selector.registry().clone(), name };
+        let upstream = registry.upstream_of(&repository)?;
+        Ok(upstream.map(|upstream| Self { registry, selector, repository, upstream }))
+    }
+
+    /// Fetches the images with all their platforms and signatures, and follows tags that have moved. One image that
+    /// fails does not stop the others. Cancel safe.
+    pub async fn fetch(&self) -> UpstreamResult<()> {
+        let mut result = Ok(());
+        for reference in self.references().await? {
+            result = result.and(self.fetch_image(&reference).await);
+        }
+        result
+    }
+
+    async fn fetch_image(&self, reference: &Reference) -> UpstreamResult<()> {
+        let Self { registry, repository, upstream, .. } = self;
+        let cached =
+            self.cache().cached_manifest(registry, repository, reference, ReadOptions::default()).await;
+        let resolved = match cached.map_err(UpstreamError::from)? {
+            Some(cached) => {
+                self.cache().resolve(registry, repository, upstream, reference, cached).await?.reference
+            }
+            None => reference.clone(),
+        };
+        let found = registry.find_manifest(repository, &resolved).await.map_err(UpstreamError::from)?;
+        match found {
+            Some(found) if !self.is_here(&resolved).await.map_err(UpstreamError::from)? => {
+                registry.complete_cached_image(repository, found.digest).await
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the number of images that have not arrived completely, or what keeps them from arriving.
+    pub async fn missing_images(&self) -> Result<u64, String> {
+        match tokio::time::timeout(2 * REFRESH_TIMEOUT, self.count_missing()).await {
+            Ok(counted) => counted.map_err(|error| advice(&error, self.upstream.credential.is_some())),
+            Err(_) => Err(format!("{} does not answer in time", self.upstream.url)),
+        }
+    }
+
+    async fn count_missing(&self) -> UpstreamResult<u64> {
+        let mut missing = Vec::new();
+        for reference in self.references().await? {
+            if !self.is_here(&reference).await.map_err(UpstreamError::from)? {
+                missing.push(reference);
+            }
+        }
+        if let Some(first) = missing.first() {
+            let Self { registry, repository, upstream, .. } = self;
+            let server = (upstream.url.as_str(), upstream.credential.as_deref());
+            self.cache()
+                .test(registry, &repository.registry, server, Some((&upstream.repository, first)))
+                .await?;
+        }
+        Ok(missing.len() as u64)
+    }
+
+    async fn is_here(&self, reference: &Reference) -> Result<bool> {
+        match self.registry.find_manifest(&self.repository, reference).await? {
+            Some(found) => is_whole(self.registry, &self.repository, &found.digest).await,
+            None => Ok(false),
+        }
+    }
+
+    async fn references(&self) -> UpstreamResult<Vec<Reference>> {
+        let Self { registry, selector, repository, upstream } = self;
+        if let Some(reference) = selector.reference() {
+            return Ok(vec![reference]);
+        }
+        let max_age = self.cache().ttl(upstream).max(MIN_LIST_AGE);
+        let tags = self.cache().upstream_tags(registry, repository, upstream, max_age).await?;
+        // Signatures come with their images.
+        let tags = tags.iter().filter(|tag| selector.matches_tag(tag) && !is_fallback_tag(tag));
+        let references: Vec<_> = tags.cloned().map(Reference::Tag).collect();
+        if references.len() > MAX_TAGS {
+            return Err(Arc::new(UpstreamError::TooManyTags(references.len())));
+        }
+        Ok(references)
+    }
+
+    fn cache(&self) -> &PullThroughCache {
+        &self.registry.upstreams
+    }
+}

@@ -1,0 +1,126 @@
+//! Lists the tags of a cached repository together with those of upstream. Helm, Flux and Renovate choose versions from
+//! this list.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use cluster_core::key::RepositoryId;
+use cluster_core::state::Page;
+use proto::name::Tag;
+use proto::upstream::Upstream;
+
+use super::read::{Freshness, log_refresh_error};
+use super::{PullThroughCache, UpstreamError, UpstreamResult};
+use crate::registry::Registry;
+
+/// Maximum time for which a list is used again. A client reads all its pages within this time.
+const LIST_TTL: Duration = Duration::from_secs(60);
+/// Maximum time to wait for upstream's list if the repository has tags here. A long list has hundreds of pages.
+pub const LIST_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Tags of an upstream repository, sorted, and when they were read.
+pub(super) type TagList = (Arc<[Tag]>, Instant);
+
+impl PullThroughCache {
+    /// Returns the tags after `after`, here and upstream. `None`: neither has the repository. In an outage, returns
+    /// only the tags that are here, because the others cannot be pulled.
+    pub async fn tags(
+        &self,
+        registry: &Registry,
+        repository: &RepositoryId,
+        upstream: &Upstream,
+        (after, limit): (Option<&str>, usize),
+        wants_newest: bool,
+    ) -> UpstreamResult<Option<(Page<Tag>, Freshness)>> {
+        let own = registry.tags(repository, after, limit).await.map_err(UpstreamError::from)?;
+        let max_age = match after {
+            Some(_) => LIST_TTL,
+            None if wants_newest => Duration::ZERO,
+            None => LIST_TTL.min(self.ttl(upstream)),
+        };
+        let listed = self.upstream_tags(registry, repository, upstream, max_age);
+        let Some(own) = own else {
+            return match listed.await {
+                Ok(tags) => {
+                    let own = Page { items: Vec::new(), more: false };
+                    Ok(Some((merge(own, &tags, after, limit), Freshness::Current)))
+                }
+                Err(error) if error.is_missing() => Ok(None),
+                Err(error) => Err(error),
+            };
+        };
+        Ok(Some(match tokio::time::timeout(LIST_TIMEOUT, listed).await {
+            Ok(Ok(tags)) => (merge(own, &tags, after, limit), Freshness::Current),
+            Ok(Err(error)) if error.is_missing() => (own, Freshness::Current),
+            Ok(Err(error)) => {
+                log_refresh_error(repository, &error);
+                (own, Freshness::Stale(None))
+            }
+            Err(_) => (own, Freshness::Stale(None)),
+        }))
+    }
+
+    /// Returns upstream's tags, sorted. Dropping the future does not stop the request.
+    pub(super) async fn upstream_tags(
+        &self,
+        registry: &Registry,
+        repository: &RepositoryId,
+        upstream: &Upstream,
+        max_age: Duration,
+    ) -> UpstreamResult<Arc<[Tag]>> {
+        let known = self.0.tag_lists.lock().get(repository).cloned();
+        if let Some((tags, _)) = known.filter(|(_, at)| at.elapsed() < max_age) {
+            return Ok(tags);
+        }
+        let (this, registry, upstream, key) =
+            (self.clone(), registry.clone(), upstream.clone(), repository.clone());
+        let work = move || async move {
+            let server =
+                this.server(&registry, &key.registry, &upstream.url, upstream.credential.as_deref()).await?;
+            let mut tags = server.request(server.remote.tags_to_pull(&upstream.repository)).await?;
+            tags.sort();
+            tags.dedup();
+            let tags: Arc<[Tag]> = tags.into();
+            this.0.tag_lists.lock().put(key, (tags.clone(), Instant::now()));
+            Ok(tags)
+        };
+        let done = self.0.listings.run(&self.0.tasks, repository.clone(), work).await;
+        done.unwrap_or_else(|| Err(Arc::new(UpstreamError::Stopping)))
+    }
+}
+
+/// Returns the first `limit` tags after `after`, of this registry's page and of upstream's sorted list.
+fn merge(own: Page<Tag>, upstream: &[Tag], after: Option<&str>, limit: usize) -> Page<Tag> {
+    let start = upstream.partition_point(|tag| Some(tag.as_str()) <= after);
+    let mut items = own.items;
+    items.extend(upstream[start..].iter().take(limit.saturating_add(1)).cloned());
+    items.sort();
+    items.dedup();
+    let more = own.more || items.len() > limit;
+    items.truncate(limit);
+    Page { items, more }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pages_have_each_tag_of_both_lists_once() {
+        let tags = |text: &str| -> Vec<Tag> { text.split(' ').map(|tag| tag.parse().unwrap()).collect() };
+        let (own, upstream) = (tags("B a c x y z"), tags("A a b c d"));
+        for limit in 1..=10 {
+            let (mut listed, mut more) = (Vec::<Tag>::new(), true);
+            while more {
+                let after = listed.last().map(Tag::as_str);
+                let rest: Vec<_> = own.iter().filter(|tag| Some(tag.as_str()) > after).cloned().collect();
+                let own = Page { more: rest.len() > limit, items: rest.into_iter().take(limit).collect() };
+                let page = merge(own, &upstream, after, limit);
+                assert!((1..=limit).contains(&page.items.len()));
+                more = page.more;
+                listed.extend(page.items);
+            }
+            assert_eq!(listed, tags("A B a b c d x y z"), "{limit} on a page");
+        }
+    }
+}
