@@ -1,6 +1,6 @@
 //! A client of the ECR API that signs its requests with an access key, like the AWS SDKs.
 
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -25,6 +25,7 @@ pub type Headers = Vec<(String, String)>;
 pub struct SigningClient {
     signer: Signer,
     service: Service,
+    clock_ahead: Duration,
 }
 
 impl SigningClient {
@@ -40,6 +41,7 @@ impl SigningClient {
                 service: Service::Ecr.as_str().parse().expect("a service"),
             },
             service: Service::Ecr,
+            clock_ahead: Duration::ZERO,
         }
     }
 
@@ -48,6 +50,12 @@ impl SigningClient {
     pub fn in_region(mut self, region: &str) -> Self {
         self.signer.region = region.parse().expect("a region");
         self
+    }
+
+    /// Returns this client for nodes whose clocks were [set](crate::clock::set) ahead.
+    #[must_use]
+    pub fn with_clock_ahead(self, clock_ahead: Duration) -> Self {
+        Self { clock_ahead, ..self }
     }
 
     /// Returns this client for the API of public registries.
@@ -92,7 +100,8 @@ impl SigningClient {
         ];
         let request = Request { method: "POST", path: "/", query: "", headers: &headers };
         let digest = Digest::of(Algorithm::Sha256, body);
-        let added = self.signer.sign(&request, &digest, SystemTime::now().into()).expect("signed");
+        let now = SystemTime::now() + self.clock_ahead;
+        let added = self.signer.sign(&request, &digest, now.into()).expect("signed");
         let mut sent: Headers = vec![
             ("content-type".into(), "application/x-amz-json-1.1".into()),
             ("x-amz-target".into(), target),

@@ -1,0 +1,145 @@
+//! Driver of the OCI API.
+
+use std::ops::Range;
+
+use tests::content::sha256;
+use tests::http::{Client, Request};
+use tests::raw::HttpResponse;
+use tests::registry::with_query;
+
+use super::transfer::Transfer;
+use super::{ACCOUNT, HOME_REGION, Session, accepted, elements, region, repository_list, tag_list};
+use crate::content::{Content, Manifest};
+use crate::model::{Answer, Outcome, Refusal};
+use crate::step::{Operation, Repo};
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Authentication {
+    Password,
+    Token,
+}
+
+pub(super) fn call(
+    session: &Session,
+    content: &Content,
+    operation: Operation,
+    how: Authentication,
+) -> Outcome {
+    let open = |repo, actions| {
+        let repository = Oci::new(session, content, repo);
+        if how == Authentication::Token { repository.with_token(actions) } else { Ok(repository) }
+    };
+    match operation {
+        Operation::Pull(repo, ..) => open(repo, "pull")?.transfer(content, operation),
+        Operation::Push(repo, ..) | Operation::Retag(repo, ..) | Operation::Sign(repo, _) => {
+            open(repo, "pull,push")?.transfer(content, operation)
+        }
+        Operation::Delete(repo, reference) => {
+            let oci = open(repo, "delete")?;
+            oci.send(&oci.request("DELETE", "manifests", content.reference(reference))).map(|_| Answer::Done)
+        }
+        Operation::ListTags(repo) => open(repo, "pull")?.tags(),
+        Operation::ListRepositories => {
+            let list = accepted(session.send(|| session.client().get("/v2/_catalog").send()))?.json();
+            Ok(repository_list(content, &Vec::from_iter(elements(&list["repositories"]))))
+        }
+        _ => unreachable!("the OCI API does not offer {operation:?}"),
+    }
+}
+
+pub(crate) struct Oci<'a> {
+    session: &'a Session,
+    client: Client,
+    repository: String,
+    /// Host name that selects another registry than the default one.
+    registry_host: Option<String>,
+}
+
+impl<'a> Oci<'a> {
+    pub(crate) fn new(session: &'a Session, content: &Content, repo: Repo) -> Self {
+        Self::named(session, content.repository(repo)).in_region(region(repo))
+    }
+
+    pub(crate) fn named(session: &'a Session, repository: String) -> Self {
+        Self { session, client: session.client(), repository, registry_host: None }
+    }
+
+    pub(crate) fn in_region(self, region: &str) -> Self {
+        let registry_host =
+            (region != HOME_REGION).then(|| format!("{ACCOUNT}.dkr.ecr.{region}.registry.example"));
+        let client = self.session.client();
+        Self { registry_host, ..self }.with_client(client)
+    }
+
+    fn with_client(mut self, client: Client) -> Self {
+        self.client =
+            self.registry_host.as_ref().map_or(client.clone(), |host| client.with_host_header(host));
+        self
+    }
+
+    fn with_token(self, actions: &str) -> Result<Self, Refusal> {
+        let target = format!("/token?service=shoal&scope=repository:{}:{actions}", self.repository);
+        let issued = self.send(&self.client.get(target))?.json();
+        let client = Client::bearer(self.client.host(), issued["token"].as_str().unwrap_or_default());
+        Ok(self.with_client(client))
+    }
+
+    pub(crate) fn tags(&self) -> Outcome {
+        tag_list(elements(&self.send(&self.request("GET", "tags", "list"))?.json()["tags"]))
+    }
+
+    pub(crate) fn has_referrer(&self, subject: &Manifest, referrer: &Manifest) -> Result<bool, Refusal> {
+        let list = self.send(&self.request("GET", "referrers", &subject.digest))?.json();
+        Ok(elements(&list["manifests"]).any(|entry| entry["digest"] == referrer.digest))
+    }
+
+    fn request(&self, method: &str, noun: &str, name: &str) -> Request<'_> {
+        self.client.request(method, format!("/v2/{}/{noun}/{name}", self.repository))
+    }
+
+    fn send(&self, request: &Request<'_>) -> Result<HttpResponse, Refusal> {
+        accepted(self.session.send(|| request.send()))
+    }
+}
+
+impl Transfer for Oci<'_> {
+    fn digest(&self, reference: &str) -> Result<String, Refusal> {
+        match self.send(&self.request("HEAD", "manifests", reference)) {
+            Ok(response) => Ok(response.header("docker-content-digest").unwrap_or_default().to_owned()),
+            // The response has no text that tells a gate from a missing right.
+            Err(Refusal::Denied) => {
+                self.manifest(reference).and(Err(Refusal::Other("HEAD is denied, but GET is not".to_owned())))
+            }
+            Err(refusal) => Err(refusal),
+        }
+    }
+
+    fn manifest(&self, reference: &str) -> Result<Vec<u8>, Refusal> {
+        Ok(self.send(&self.request("GET", "manifests", reference))?.body)
+    }
+
+    fn blob(&self, digest: &str, range: Option<Range<usize>>) -> Result<Vec<u8>, Refusal> {
+        Ok(self.send(&with_range(self.request("GET", "blobs", digest), range))?.body)
+    }
+
+    fn put_blob(&self, bytes: &[u8]) -> Result<(), Refusal> {
+        let digest = sha256(bytes);
+        if self.send(&self.request("HEAD", "blobs", &digest)).is_ok() {
+            return Ok(());
+        }
+        let upload = self.send(&self.request("POST", "blobs", "uploads/"))?.location();
+        self.send(&self.client.put(with_query(&upload, &format!("digest={digest}"))).body(bytes)).map(drop)
+    }
+
+    fn put_manifest(&self, manifest: &Manifest, tag: Option<&str>) -> Result<(), Refusal> {
+        let request = self.request("PUT", "manifests", tag.unwrap_or(&manifest.digest));
+        self.send(&request.header("content-type", manifest.media_type).body(&*manifest.bytes)).map(drop)
+    }
+}
+
+pub(super) fn with_range(request: Request<'_>, range: Option<Range<usize>>) -> Request<'_> {
+    match range {
+        Some(range) => request.header("range", format!("bytes={}-{}", range.start, range.end - 1)),
+        None => request,
+    }
+}

@@ -1,0 +1,279 @@
+//! Runs the steps of one case in the world and in the model, and checks the invariants after each.
+
+use std::env;
+use std::time::{Duration, Instant, UNIX_EPOCH};
+
+use anyhow::{Context as _, ensure};
+use serde_json::{Value, json};
+use tests::content::unique_number;
+use tests::signing_client::SigningClient;
+use tests::wait::try_wait_for;
+
+use crate::api::Login;
+use crate::api::admin::Admin;
+use crate::api::oci::Oci;
+use crate::api::transfer::Transfer as _;
+use crate::content::{CACHE_QUOTA_BYTES, Content, public_key};
+use crate::invariants::{Decision, Invariants};
+use crate::known_faults::KnownFaults;
+use crate::model::{Model, Refusal, SIGNED_UPSTREAM, UPSTREAM_TAGS};
+use crate::step::{Call, Image, Operation, Reference, Repo, Right, Step, Tag, User};
+use crate::world::{Link, World};
+
+/// Longest time for which a cache sends no requests after an outage. After a short one it is ten seconds.
+const LONGEST_UPSTREAM_PAUSE: Duration = Duration::from_secs(300);
+
+pub(crate) struct Case<'a> {
+    world: &'a mut World,
+    model: Model,
+    content: Content,
+    alice: Login,
+    upstream: Link,
+    /// Decisions that are not yet checked against the audit logs, which the nodes write with a delay.
+    decisions: Vec<Decision>,
+    started_ms: u128,
+    /// Whether the model has lost track: a change was repeated, and its first attempt may have had an effect.
+    is_in_doubt: bool,
+    /// The steps so far, each with a line about it and its outcome.
+    pub(crate) trace: Vec<(Step, String)>,
+}
+
+impl<'a> Case<'a> {
+    /// Creates the user, the repositories and the cache of a new case.
+    pub(crate) fn start(world: &'a mut World) -> anyhow::Result<Self> {
+        let (content, root, upstream) = (Content::new(), world.root(), world.new_link());
+        let (admin, name, password) = (Admin(&root), content.user(), "the password of Alice".to_owned());
+        admin.set("iam", &json!({"call": "CreateUser", "name": name, "password": password}))?;
+        let key = admin.post("iam", &json!({"call": "CreateAccessKey", "user": name}))?;
+        let cache = json!({"upstream": upstream.url, "prefix": content.cache_prefix(), "tag_ttl_seconds": 0});
+        admin.set("caches", &cache)?;
+        let case = Self {
+            started_ms: world.now().duration_since(UNIX_EPOCH)?.as_millis(),
+            world,
+            model: Model::new(),
+            content,
+            alice: Login { name, password, key: SigningClient::new(&key) },
+            upstream,
+            decisions: Vec::new(),
+            is_in_doubt: false,
+            trace: Vec::new(),
+        };
+        case.change_right("Grant", case.model.right)?;
+        [Repo::Team, Repo::Prod].into_iter().try_for_each(|repo| case.create_repository(repo))?;
+        UPSTREAM_TAGS.into_iter().try_for_each(|(tag, image)| case.publish(tag, image))?;
+        case.world.settle()?;
+        Ok(case)
+    }
+
+    pub(crate) fn run(&mut self, steps: &[Step], faults: &KnownFaults) -> anyhow::Result<()> {
+        for &step in steps {
+            let is_possible = step != Step::AdvanceClock || self.world.has_movable_clock();
+            if is_possible && self.model.admits(step) && !faults.are_met_by(&self.model, step) {
+                let started = Instant::now();
+                self.step(step)?;
+                if let (Some((_, line)), Some(_)) = (self.trace.last(), env::var_os("SHOAL_MODEL_TRACE")) {
+                    eprintln!("{:>8.2?} {line}", started.elapsed());
+                }
+            }
+            if self.is_in_doubt {
+                eprintln!("the case ends early: a change was repeated while the cluster was unavailable");
+                return Ok(());
+            }
+        }
+        self.check_audit_logs()
+    }
+
+    fn step(&mut self, step: Step) -> anyhow::Result<()> {
+        if let Step::Call(call) = step {
+            return self.call(call);
+        }
+        self.trace.push((step, format!("{step:?}")));
+        self.perform(step)?;
+        self.model.apply(step);
+        self.world.settle()?;
+        match step {
+            Step::CutUpstream => self.invariants().cache_serves_what_it_served(),
+            Step::Replicate(repo) => self.invariants().replica_is_complete(repo),
+            Step::Export(repo) => self.invariants().export_is_complete(repo),
+            Step::CollectGarbage | Step::AdvanceClock | Step::Restart(_) => {
+                self.invariants().nothing_is_lost()
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn call(&mut self, call: Call) -> anyhow::Result<()> {
+        let Call { operation, user, api, node } = call;
+        self.trace.push((Step::Call(call), format!("{operation:?} by {user:?} through {api:?} at {node:?}")));
+        if operation.source() == Some(Repo::Replica) {
+            self.invariants().replica_is_complete(Repo::Team)?;
+            self.world.settle()?;
+        }
+        let allowed = self.model.outcomes(call);
+        let login = if user == User::Root { self.world.root_login() } else { &self.alice };
+        let mut session = self.world.session(node, login);
+        if allowed.contains(&Err(Refusal::Unavailable)) {
+            session = session.impatient();
+        }
+        let last_event = operation.target().map(|_| self.invariants().last_event()).transpose()?;
+        let outcome = session.call(&self.content, api, operation);
+        self.trace.last_mut().expect("this call").1.push_str(&format!(": {outcome:?}"));
+        let is_unavailable = outcome == Err(Refusal::Unavailable);
+        if !allowed.contains(&outcome) && session.has_repeated() && last_event.is_some() && !is_unavailable {
+            self.is_in_doubt = true;
+            return Ok(());
+        }
+        ensure!(allowed.contains(&outcome), "the model allows only {allowed:?}");
+
+        let (before, actor) = (self.model.clone(), login.arn());
+        self.decisions.extend(Decision::of(&self.content, call, &outcome, &actor, session.request_ids()));
+        self.model.apply_call(call, &outcome);
+        let Some((repo, last_event)) = operation.target().zip(last_event) else { return Ok(()) };
+        self.world.settle()?;
+        if matches!(operation, Operation::DeleteRepository(_)) && outcome.is_ok() {
+            self.create_repository(repo)?;
+        } else {
+            self.invariants().events_tell_the_change(repo, &before, &actor, last_event)?;
+        }
+        // After a refusal, the events have shown that nothing changed.
+        if outcome.is_ok() { self.invariants().repository_is_as_modelled(repo, node) } else { Ok(()) }
+    }
+
+    /// Does to the world what a step says.
+    fn perform(&mut self, step: Step) -> anyhow::Result<()> {
+        match step {
+            Step::Grant(right) => {
+                self.change_right("RevokeGrant", self.model.right)?;
+                self.change_right("Grant", right)
+            }
+            Step::DenyRelease(is_on) => self.deny_release(is_on),
+            Step::Gate(repo, is_on) => self.set_gate(repo, is_on),
+            Step::Quota(repo, is_on) => {
+                let limit = is_on.then_some(if repo == Repo::Cache { CACHE_QUOTA_BYTES } else { 1 });
+                let path = format!("quotas?repository={}", self.content.repository(repo));
+                self.set(&path, &json!({"name": "bytes-per-repository", "limit": limit}))
+            }
+            Step::Publish(tag, image) => self.publish(tag, image),
+            Step::CutUpstream => {
+                self.invariants().cache_has_stored_its_tags()?;
+                self.upstream.cut();
+                Ok(())
+            }
+            Step::ReconnectUpstream => self.reconnect_upstream(),
+            Step::Prefetch(repo, tag) => self.prefetch(repo, tag),
+            Step::CutOffEdge => {
+                self.invariants().cache_has_stored_its_tags()?;
+                self.invariants().edge_has_stored_what_it_served()?;
+                self.world.settle()?;
+                self.world.cut_off_edge();
+                let served = self.invariants().edge_serves_what_it_served();
+                self.world.reconnect_edge().and(served)
+            }
+            Step::CollectGarbage => self.world.run_job("collection"),
+            Step::AdvanceClock => {
+                self.world.advance_clock()?;
+                self.world.run_job("collection")
+            }
+            Step::Restart(node) => {
+                // A crash may lose the newest entries.
+                self.check_audit_logs()?;
+                self.world.restart(node)
+            }
+            Step::Call(_) | Step::Replicate(_) | Step::Export(_) => Ok(()),
+        }
+    }
+
+    fn create_repository(&self, repo: Repo) -> anyhow::Result<()> {
+        self.set("repositories", &json!({"name": self.content.repository(repo)}))
+    }
+
+    fn change_right(&self, call: &str, right: Option<Right>) -> anyhow::Result<()> {
+        let Some(right) = right else { return Ok(()) };
+        let (right, pattern) =
+            (format!("{right:?}").to_lowercase(), format!("*/{}", self.content.upstream_repository()));
+        self.set(
+            "iam",
+            &json!({"call": call, "to": self.alice.name, "right": right, "repositories": pattern}),
+        )
+    }
+
+    fn deny_release(&self, is_on: bool) -> anyhow::Result<()> {
+        let entity = json!({"kind": "user", "name": self.alice.name});
+        let mut request = json!({"call": "DeletePolicy", "entity": entity, "policy": "releases"});
+        if is_on {
+            let condition = json!({"StringEquals": {"shoal:ImageTag": Tag::Release.name()}});
+            let statement =
+                json!({"Effect": "Deny", "Action": "ecr:*", "Resource": "*", "Condition": condition});
+            request["call"] = json!("PutPolicy");
+            request["document"] = json!(json!({"Version": "2012-10-17", "Statement": statement}).to_string());
+        }
+        self.set("iam", &request)
+    }
+
+    fn set_gate(&self, repo: Repo, is_on: bool) -> anyhow::Result<()> {
+        let signatures = json!({"needed": 1, "keys": [{"name": "model", "pem": public_key()}]});
+        let gate = json!({"mode": if is_on { "enforce" } else { "off" }, "signatures": signatures});
+        self.set("gates", &json!({"pattern": self.content.repository(repo), "gate": gate}))
+    }
+
+    fn publish(&self, tag: Tag, image: Image) -> anyhow::Result<()> {
+        let root = self.world.root_outside();
+        let upstream = Oci::named(&root, self.content.upstream_repository());
+        if SIGNED_UPSTREAM.contains(&image) {
+            upstream.push(self.content.signature(image), None)?;
+        }
+        Ok(upstream.push(self.content.image(image), Some(tag.name()))?)
+    }
+
+    /// Ends the outage, and waits for the end of the pause that the cache makes after failures.
+    fn reconnect_upstream(&self) -> anyhow::Result<()> {
+        self.upstream.reconnect();
+        try_wait_for(
+            "the cache to ask its upstream again",
+            LONGEST_UPSTREAM_PAUSE + self.world.patience,
+            || {
+                let root = self.world.root();
+                let asked =
+                    Oci::new(&root, &self.content, Repo::Cache).manifest(&format!("no{}", unique_number()));
+                ensure!(asked == Err(Refusal::NotFound), "{asked:?}");
+                Ok(())
+            },
+        )
+    }
+
+    fn prefetch(&self, repo: Repo, tag: Tag) -> anyhow::Result<()> {
+        let (root, images) = (self.world.root(), self.content.image_name(repo, Reference::Tag(tag)));
+        self.set("prefetches", &json!({"images": images, "places": {"edges": true}}))?;
+        let image = self.model.image(repo, tag).context("no image")?;
+        let stored = self.invariants().edge_has_prefetched(repo, tag, image);
+        match Admin(&root).delete(&format!("prefetches?images={images}")) {
+            Ok(_) | Err(Refusal::NotFound) => stored,
+            Err(refusal) => Err(refusal.into()),
+        }
+    }
+
+    fn check_audit_logs(&mut self) -> anyhow::Result<()> {
+        let decisions = std::mem::take(&mut self.decisions);
+        self.invariants().audit_logs_have(&decisions, self.started_ms)
+    }
+
+    fn set(&self, path: &str, document: &Value) -> anyhow::Result<()> {
+        Admin(&self.world.root()).set(path, document)
+    }
+
+    fn invariants(&self) -> Invariants<'_> {
+        Invariants { world: self.world, model: &self.model, content: &self.content }
+    }
+}
+
+impl Drop for Case<'_> {
+    /// Removes what is limited in a registry, or would keep its jobs busy.
+    fn drop(&mut self) {
+        self.upstream.reconnect();
+        if !std::thread::panicking() {
+            // If the cluster is broken, the case has failed with a better message.
+            let _ =
+                Admin(&self.world.root()).delete(&format!("caches?prefix={}", self.content.cache_prefix()));
+        }
+    }
+}

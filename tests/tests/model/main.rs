@@ -1,0 +1,139 @@
+//! Tests that the features of the registry work together: random steps run against real nodes and against a small
+//! model, and both must agree.
+//!
+//! To add a feature, give it a variant and a weight in `step`, its rules in `model`, and its requests in the drivers in
+//! `api`, or in `case` if only root sets it. What must hold afterwards goes into `invariants`.
+//!
+//! A seed decides the steps of a case, but not the timing of the nodes. A failed case is shrunk, and printed with the
+//! command that repeats it. Environment variables:
+//!
+//! - `SHOAL_MODEL_SEED=123`: first seed. Alone, it runs only this seed.
+//! - `SHOAL_MODEL_SEEDS=100`: number of seeds.
+//! - `SHOAL_MODEL_MINUTES=30`: run one seed after the other for this long.
+//! - `SHOAL_MODEL_SHRINK_SECONDS=600`: time for shrinking, by default 60.
+//! - `SHOAL_MODEL_WAIT_SECONDS=10`: longest wait for what must happen in the end, by default 60.
+//! - `SHOAL_MODEL_TRACE=1`: print each step with its outcome and its duration.
+//! - `SHOAL_MODEL_FAULTS=all`: also run the steps that meet `known_faults`, or those with these names.
+#![expect(clippy::expect_used, reason = "a test that cannot go on fails")]
+#![allow(clippy::print_stderr, reason = "the progress is for the person who runs many seeds")]
+
+mod api;
+mod case;
+mod content;
+mod invariants;
+mod known_faults;
+mod model;
+mod step;
+mod world;
+
+use std::env;
+use std::time::{Duration, Instant};
+
+use proptest::strategy::{Strategy as _, ValueTree as _};
+use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
+
+use crate::case::Case;
+use crate::known_faults::KnownFaults;
+use crate::step::{Step, Theme};
+use crate::world::{Clock, World};
+
+/// Number of cases after which the world starts anew, so that its jobs and lists stay short.
+const CASES_PER_WORLD: u64 = 60;
+/// Longest wait while a case is shrunk. Many attempts fail by a timeout, and the result is checked with the usual one.
+const SHRINKING_PATIENCE: Duration = Duration::from_secs(5);
+
+// One seed of each theme. Between them, the seeds of both tests should have every kind of step.
+#[test]
+fn the_registry_behaves_as_its_model() {
+    run_seeds(Clock::Real, 25..28);
+}
+
+#[test]
+#[ignore = "needs faketime: tests/run"]
+fn the_registry_behaves_as_its_model_while_days_pass() {
+    run_seeds(Clock::Movable, 21..22);
+}
+
+fn run_seeds(clock: Clock, usual: std::ops::Range<u64>) {
+    let (first, minutes) = (number("SHOAL_MODEL_SEED"), number("SHOAL_MODEL_MINUTES"));
+    let count = number("SHOAL_MODEL_SEEDS").or(minutes.map(|_| u64::MAX)).or(first.map(|_| 1));
+    let (first, count) = (first.unwrap_or(usual.start), count.unwrap_or(usual.end - usual.start));
+    let deadline = minutes.map(|minutes| Instant::now() + Duration::from_secs(60 * minutes));
+    let wanted_faults = env::var("SHOAL_MODEL_FAULTS").unwrap_or_default();
+    let faults = KnownFaults::except(&wanted_faults);
+    let patience = Duration::from_secs(number("SHOAL_MODEL_WAIT_SECONDS").unwrap_or(60));
+    let mut world = World::start(clock, patience);
+    for done in (0..count).take_while(|_| deadline.is_none_or(|deadline| Instant::now() < deadline)) {
+        if done > 0 && done % CASES_PER_WORLD == 0 {
+            world = World::start(clock, patience);
+        }
+        let (seed, started) = (first + done, Instant::now());
+        match run_case(&mut world, &generate(seed), &faults) {
+            Ok(count) => eprintln!("seed {seed}: {count} steps in {:.1?}", started.elapsed()),
+            Err(failure) => {
+                eprintln!("seed {seed} fails, and is shrunk now:\n{}", failure.report);
+                let report =
+                    shrink(&mut world, failure.steps, &faults).map_or(failure.report, |shrunk| shrunk.report);
+                let ignored = if clock == Clock::Movable { " -- --ignored" } else { "" };
+                panic!(
+                    "seed {seed} fails:\n{report}\nTo repeat it: SHOAL_MODEL_SEED={seed} \
+                     SHOAL_MODEL_FAULTS={wanted_faults} cargo test --test binary --test model{ignored}"
+                );
+            }
+        }
+    }
+}
+
+fn generate(seed: u64) -> Vec<Step> {
+    let random = TestRng::from_seed(RngAlgorithm::ChaCha, &seed.to_le_bytes().repeat(4));
+    let mut runner = TestRunner::new_with_rng(Config::default(), random);
+    step::steps(Theme::of_seed(seed)).new_tree(&mut runner).expect("steps").current()
+}
+
+struct Failure {
+    /// The steps that ran.
+    steps: Vec<Step>,
+    /// Their outcomes, and what went wrong.
+    report: String,
+}
+
+/// Returns the number of steps that were not skipped.
+fn run_case(world: &mut World, steps: &[Step], faults: &KnownFaults) -> Result<usize, Failure> {
+    let mut case = Case::start(world).expect("a new case");
+    let result = case.run(steps, faults);
+    let (steps, lines): (Vec<_>, Vec<_>) = case.trace.drain(..).unzip();
+    match result {
+        Ok(()) => Ok(steps.len()),
+        Err(error) => Err(Failure { steps, report: format!("    {}\n{error:#}", lines.join("\n    ")) }),
+    }
+}
+
+/// Leaves out ever smaller runs of steps while the case still fails. `None`: there is no time for it, or the result
+/// does not fail again.
+///
+/// Proptest's own shrinking tries one step at a time, and also those after the failure. With real nodes that takes ten
+/// times as long.
+fn shrink(world: &mut World, mut steps: Vec<Step>, faults: &KnownFaults) -> Option<Failure> {
+    let seconds = Some(number("SHOAL_MODEL_SHRINK_SECONDS").unwrap_or(60)).filter(|seconds| *seconds > 0)?;
+    let deadline = Instant::now() + Duration::from_secs(seconds);
+    let patience = std::mem::replace(&mut world.patience, SHRINKING_PATIENCE);
+    let mut length = steps.len();
+    while length > 1 {
+        length = length.div_ceil(2);
+        let mut start = 0;
+        while start < steps.len() && Instant::now() < deadline {
+            let rest = [&steps[..start], steps.get(start + length..).unwrap_or_default()].concat();
+            match run_case(world, &rest, faults) {
+                Err(failure) => steps = failure.steps,
+                Ok(_) => start += length,
+            }
+        }
+    }
+    world.patience = patience;
+    run_case(world, &steps, faults).err()
+}
+
+fn number(variable: &str) -> Option<u64> {
+    let text = env::var(variable).ok()?;
+    Some(text.parse().unwrap_or_else(|_| panic!("{variable} must be a number, not {text:?}")))
+}

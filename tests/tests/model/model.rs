@@ -1,0 +1,586 @@
+//! The reference model: what the docs promise, without IO. Where they leave a choice, it allows each outcome.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use crate::step::{Api, Call, Extent, Image, Node, Operation, Reference, Repo, Right, Step, Tag, User};
+
+pub(crate) type Outcome = Result<Answer, Refusal>;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Answer {
+    Done,
+    /// The image that was pulled or copied.
+    Image(Image),
+    Tags(BTreeSet<Tag>),
+    /// Whether the list has the repositories of this case, and one of nobody's that only root may see.
+    Repositories {
+        has_own: bool,
+        has_foreign: bool,
+    },
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Refusal {
+    Denied,
+    NotFound,
+    Gate,
+    Protected,
+    Quota,
+    Unavailable,
+    /// A response that the model never allows.
+    Other(String),
+}
+
+impl fmt::Display for Refusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "refused: {self:?}")
+    }
+}
+
+impl std::error::Error for Refusal {}
+
+/// Tags of the upstream registry at the start.
+pub(crate) const UPSTREAM_TAGS: [(Tag, Image); 2] = [(Tag::Dev, Image::A), (Tag::Release, Image::Multi)];
+/// Images that have a signature in the upstream registry.
+pub(crate) const SIGNED_UPSTREAM: [Image; 2] = [Image::B, Image::Multi];
+
+#[derive(Clone, Debug)]
+pub(crate) struct Model {
+    team: Repository,
+    prod: Repository,
+    pub(crate) cache: Cache,
+    /// Right of Alice.
+    pub(crate) right: Option<Right>,
+    pub(crate) is_release_denied: bool,
+    /// How much the edge has served or prefetched of each image.
+    at_edge: BTreeMap<(Repo, Image), Extent>,
+}
+
+/// A repository that takes pushes.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Repository {
+    pub(crate) tags: BTreeMap<Tag, Image>,
+    /// In the order of their first push, or of their restore.
+    pub(crate) images: Vec<Image>,
+    pub(crate) signed: BTreeSet<Image>,
+    protected: BTreeMap<Image, Protection>,
+    trash: BTreeMap<Image, Trashed>,
+    /// Images whose signature may have outlived their deletion.
+    once_signed: BTreeSet<Image>,
+    /// Images of which the repository may have layers, which a quota does not count again.
+    once_sent: BTreeSet<Image>,
+    has_gate: bool,
+    has_quota: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Protection {
+    ForADay,
+    Endless,
+}
+
+#[derive(Clone, Debug)]
+struct Trashed {
+    tags: Vec<Tag>,
+    was_signed: bool,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Cache {
+    pub(crate) upstream: BTreeMap<Tag, Image>,
+    pub(crate) is_cut_off: bool,
+    /// What each tag last served with its layers.
+    pub(crate) served: BTreeMap<Tag, Held>,
+    /// Images that a tag has named upstream since it last served one. The cache may have any of them.
+    candidates: BTreeMap<Tag, BTreeSet<Image>>,
+    /// Whether there has been a quota, under which the cache may drop any image.
+    may_evict: bool,
+}
+
+/// An image that some place must be able to serve, and how much of it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Held {
+    pub(crate) image: Image,
+    pub(crate) extent: Extent,
+}
+
+/// The reasons for which a call can be refused. If there are several, an API may name any.
+#[derive(Default)]
+struct Obstacles {
+    refusals: Vec<Refusal>,
+    is_certain: bool,
+}
+
+impl Obstacles {
+    fn must(&mut self, refusal: Refusal, applies: bool) {
+        self.is_certain |= applies;
+        self.may(refusal, applies);
+    }
+
+    fn may(&mut self, refusal: Refusal, applies: bool) {
+        if applies && !self.refusals.contains(&refusal) {
+            self.refusals.push(refusal);
+        }
+    }
+}
+
+impl Model {
+    pub(crate) fn new() -> Self {
+        let cache = Cache {
+            upstream: UPSTREAM_TAGS.into(),
+            is_cut_off: false,
+            served: BTreeMap::new(),
+            candidates: UPSTREAM_TAGS.map(|(tag, image)| (tag, [image].into())).into(),
+            may_evict: false,
+        };
+        let (team, prod, at_edge) = Default::default();
+        Self { team, prod, cache, right: Some(Right::Admin), is_release_denied: false, at_edge }
+    }
+
+    /// Whether the step has a defined and new effect now. Other steps are skipped.
+    pub(crate) fn admits(&self, step: Step) -> bool {
+        match step {
+            Step::Call(call) => match call.operation {
+                // A replica may keep a tag that its source has lost.
+                Operation::Pull(Repo::Replica, tag, _) | Operation::Copy(Repo::Replica, tag) => {
+                    self.team.tags.contains_key(&tag)
+                }
+                Operation::Copy(from, _) => from != Repo::Prod,
+                Operation::Sign(repo, image) => self.repository(repo).images.contains(&image),
+                // One repository is enough to ask for what is missing.
+                operation if operation.target() == Some(Repo::Team) => {
+                    self.outcomes(call) != [Err(Refusal::NotFound)]
+                }
+                _ => true,
+            },
+            Step::Grant(right) => right != self.right,
+            Step::DenyRelease(is_on) => is_on != self.is_release_denied,
+            Step::Gate(repo, is_on) => is_on != self.repository(repo).has_gate,
+            Step::CutUpstream => !self.cache.is_cut_off && !self.cache.served.is_empty(),
+            Step::ReconnectUpstream => self.cache.is_cut_off,
+            Step::Prefetch(Repo::Cache, _) => !self.cache.is_cut_off && !self.cache.may_evict,
+            Step::Prefetch(repo, tag) => self.image(repo, tag).is_some(),
+            // An index whose platforms are not all cached cannot be copied whole in an outage.
+            Step::Replicate(Repo::Cache) | Step::Export(Repo::Cache) if self.cache.is_cut_off => false,
+            Step::Replicate(repo) | Step::Export(repo) => !self.held(repo).is_empty(),
+            Step::CutOffEdge => !self.held_at_edge().is_empty(),
+            _ => true,
+        }
+    }
+
+    /// Returns all outcomes that a call may have.
+    pub(crate) fn outcomes(&self, call: Call) -> Vec<Outcome> {
+        let Obstacles { refusals, is_certain } = self.obstacles(call);
+        let answers = if is_certain { Vec::new() } else { self.answers(call) };
+        answers.into_iter().map(Ok).chain(refusals.into_iter().map(Err)).collect()
+    }
+
+    fn answers(&self, call: Call) -> Vec<Answer> {
+        match call.operation {
+            Operation::Pull(Repo::Cache, tag, _) | Operation::Copy(Repo::Cache, tag)
+                if self.cache.is_cut_off =>
+            {
+                self.cache.candidates[&tag].iter().copied().map(Answer::Image).collect()
+            }
+            Operation::Pull(repo, tag, _) | Operation::Copy(repo, tag) => {
+                self.image(repo, tag).map(Answer::Image).into_iter().collect()
+            }
+            Operation::ListTags(Repo::Cache) if self.cache.is_cut_off => {
+                let lists = [&[][..], &[Tag::Dev], &[Tag::Release], &Tag::ALL];
+                let lists =
+                    lists.into_iter().filter(|tags| self.cache.served.keys().all(|tag| tags.contains(tag)));
+                lists.map(|tags| Answer::Tags(tags.iter().copied().collect())).collect()
+            }
+            Operation::ListTags(repo) => vec![Answer::Tags(self.tags(repo).keys().copied().collect())],
+            Operation::ListRepositories => {
+                let has_own = self.has_right(call.user, Right::Pull);
+                vec![Answer::Repositories { has_own, has_foreign: call.user == User::Root }]
+            }
+            _ => vec![Answer::Done],
+        }
+    }
+
+    fn obstacles(&self, call: Call) -> Obstacles {
+        let mut obstacles = Obstacles::default();
+        if !self.has_right(call.user, needed_right(call.operation)) {
+            // Nothing else may show, not even whether the image exists.
+            obstacles.is_certain = call.operation != Operation::ListRepositories;
+            obstacles.may(Refusal::Denied, true);
+            return obstacles;
+        }
+        if call.user == User::Alice && self.is_release_denied {
+            obstacles.must(Refusal::Denied, self.touched_tags(call.operation).contains(&Tag::Release));
+        }
+        match call.operation {
+            Operation::Pull(repo, tag, extent) => {
+                self.read_obstacles(call, repo, tag, extent, &mut obstacles)
+            }
+            Operation::Retag(repo, tag, _) => {
+                self.read_obstacles(call, repo, tag, Extent::Head, &mut obstacles);
+                obstacles.may(Refusal::Quota, self.repository(repo).has_quota);
+            }
+            Operation::Copy(repo, tag) => {
+                self.read_obstacles(call, repo, tag, Extent::Whole, &mut obstacles);
+                let is_new = |answer: &Answer| matches!(answer, Answer::Image(image) if !self.prod.once_sent.contains(image));
+                obstacles.may(Refusal::Quota, self.prod.has_quota);
+                obstacles.must(Refusal::Quota, self.prod.has_quota && self.answers(call).iter().all(is_new));
+            }
+            Operation::ListTags(Repo::Cache) => {
+                let may_fail = self.cache.is_cut_off && self.cache.served.is_empty();
+                obstacles.may(Refusal::Unavailable, may_fail);
+                obstacles.may(Refusal::NotFound, may_fail);
+            }
+            operation => {
+                if let Some(repo) = operation.target() {
+                    self.repository(repo).change_obstacles(call, &mut obstacles);
+                }
+            }
+        }
+        obstacles
+    }
+
+    fn read_obstacles(&self, call: Call, repo: Repo, tag: Tag, extent: Extent, obstacles: &mut Obstacles) {
+        let Some(image) = self.image(repo, tag) else { return obstacles.must(Refusal::NotFound, true) };
+        match repo {
+            Repo::Cache => {
+                let is_held = self.cache.served.get(&tag).is_some_and(|held| held.extent >= extent);
+                let may_fail = self.cache.is_cut_off && !is_held;
+                obstacles.may(Refusal::Unavailable, may_fail);
+                // A client that may push asks before its own push, which an outage must not stop.
+                obstacles.may(Refusal::NotFound, may_fail && self.has_right(call.user, Right::Push));
+            }
+            Repo::Replica => {}
+            Repo::Team | Repo::Prod => {
+                let repository = self.repository(repo);
+                // Who may push reads the manifest, to sign it, and layers are served for a minute after they passed.
+                let is_exempt =
+                    self.has_right(call.user, Right::Push) && !matches!(call.operation, Operation::Copy(..));
+                let may_pass = is_exempt || repository.once_signed.contains(&image);
+                obstacles.may(Refusal::Gate, repository.is_gated(image));
+                obstacles.must(Refusal::Gate, repository.is_gated(image) && !may_pass);
+            }
+        }
+    }
+
+    fn has_right(&self, user: User, right: Right) -> bool {
+        user == User::Root || self.right >= Some(right)
+    }
+
+    /// Returns the tags that an operation reads, moves or removes, or whose images it changes.
+    pub(crate) fn touched_tags(&self, operation: Operation) -> Vec<Tag> {
+        match operation {
+            Operation::Push(_, tag, _)
+            | Operation::Pull(_, tag, _)
+            | Operation::Copy(_, tag)
+            | Operation::Delete(_, Reference::Tag(tag)) => vec![tag],
+            Operation::Retag(_, from, to) => vec![from, to],
+            Operation::Delete(repo, Reference::Digest(image)) => self.repository(repo).tags_of(image),
+            Operation::Protect(repo, tag)
+            | Operation::Unprotect(repo, tag)
+            | Operation::Archive(repo, tag) => {
+                self.image(repo, tag).map_or(vec![tag], |image| self.repository(repo).tags_of(image))
+            }
+            Operation::Restore(repo, image) => self
+                .repository(repo)
+                .trash
+                .get(&image)
+                .map(|trashed| trashed.tags.clone())
+                .unwrap_or_default(),
+            Operation::Expire(repo) => {
+                let repository = self.repository(repo);
+                repository.expiring().into_iter().flat_map(|image| repository.tags_of(image)).collect()
+            }
+            Operation::DeleteRepository(repo) => self.tags(repo).keys().copied().collect(),
+            Operation::Sign(..) | Operation::ListTags(_) | Operation::ListRepositories => Vec::new(),
+        }
+    }
+
+    /// Applies a call that had one of its allowed outcomes.
+    pub(crate) fn apply_call(&mut self, call: Call, outcome: &Outcome) {
+        match (call.operation, outcome) {
+            (Operation::Pull(repo, tag, extent), &Ok(Answer::Image(image))) if extent >= Extent::Platform => {
+                // Edges pass ECR's requests on.
+                let is_at_edge = call.node == Node::Edge && call.api != Api::Ecr;
+                self.record_pull(repo, tag, Held { image, extent }, is_at_edge);
+            }
+            (Operation::Copy(from, tag), &Ok(Answer::Image(image))) => {
+                let (is_signed, may_be_signed) =
+                    (self.is_signed(from, image), self.may_be_signed(from, image));
+                self.prod.put(tag, image);
+                self.prod.signed.extend(is_signed.then_some(image));
+                self.prod.once_signed.extend(may_be_signed.then_some(image));
+                self.record_pull(from, tag, Held { image, extent: Extent::Whole }, false);
+            }
+            (Operation::Push(repo, _, image), Err(_)) => {
+                self.repository_mut(repo).once_sent.insert(image);
+            }
+            (operation, Ok(_)) => {
+                let Some(repo) = operation.target() else { return };
+                self.repository_mut(repo).apply(call);
+                let images = self.repository(repo).images.clone();
+                self.at_edge.retain(|(other, image), _| *other != repo || images.contains(image));
+            }
+            (_, Err(_)) => {}
+        }
+    }
+
+    /// Applies any other step.
+    pub(crate) fn apply(&mut self, step: Step) {
+        match step {
+            Step::Grant(right) => self.right = right,
+            Step::DenyRelease(is_on) => self.is_release_denied = is_on,
+            Step::Gate(repo, is_on) => self.repository_mut(repo).has_gate = is_on,
+            Step::Quota(Repo::Cache, true) => {
+                self.cache.may_evict = true;
+                self.cache.served.clear();
+            }
+            Step::Quota(Repo::Cache, false) => {}
+            Step::Quota(repo, is_on) => self.repository_mut(repo).has_quota = is_on,
+            Step::Publish(tag, image) => {
+                self.cache.upstream.insert(tag, image);
+                self.cache.candidates.entry(tag).or_default().insert(image);
+            }
+            Step::CutUpstream => self.cache.is_cut_off = true,
+            Step::ReconnectUpstream => self.cache.is_cut_off = false,
+            Step::Prefetch(repo, tag) => {
+                let image = self.tags(repo)[&tag];
+                self.record_pull(repo, tag, Held { image, extent: Extent::Whole }, true);
+            }
+            Step::AdvanceClock => {
+                for repository in [&mut self.team, &mut self.prod] {
+                    repository.protected.retain(|_, protection| *protection == Protection::Endless);
+                    repository.trash.clear();
+                }
+            }
+            Step::Call(_)
+            | Step::Replicate(_)
+            | Step::Export(_)
+            | Step::CutOffEdge
+            | Step::CollectGarbage
+            | Step::Restart(_) => {}
+        }
+    }
+
+    fn record_pull(&mut self, repo: Repo, tag: Tag, mut held: Held, is_at_edge: bool) {
+        if held.image != Image::Multi {
+            held.extent = Extent::Whole;
+        }
+        if is_at_edge {
+            let extent = self.at_edge.entry((repo, held.image)).or_insert(held.extent);
+            *extent = held.extent.max(*extent);
+        }
+        if repo == Repo::Cache && !self.cache.may_evict && !self.cache.is_cut_off {
+            let before = self.cache.served.get(&tag).filter(|before| before.image == held.image);
+            held.extent = before.map_or(held.extent, |before| before.extent.max(held.extent));
+            self.cache.served.insert(tag, held);
+            self.cache.candidates.insert(tag, [held.image].into());
+        }
+    }
+
+    /// Returns the tags of which it is certain which image the repository has. Its copies must have them too.
+    pub(crate) fn held(&self, repo: Repo) -> BTreeMap<Tag, Held> {
+        if repo == Repo::Cache {
+            let is_certain = |tag: &Tag| self.cache.candidates[tag].len() == 1;
+            return self.cache.served.clone().into_iter().filter(|(tag, _)| is_certain(tag)).collect();
+        }
+        self.tags(repo).iter().map(|(&tag, &image)| (tag, Held { image, extent: Extent::Whole })).collect()
+    }
+
+    /// Returns what the edge must serve without its link.
+    pub(crate) fn held_at_edge(&self) -> Vec<(Repo, Tag, Held)> {
+        let of_repo = |repo: Repo| {
+            self.held(repo).into_iter().filter_map(move |(tag, Held { image, .. })| {
+                let extent = *self.at_edge.get(&(repo, image))?;
+                (!self.is_gated(repo, image)).then_some((repo, tag, Held { image, extent }))
+            })
+        };
+        [Repo::Team, Repo::Prod, Repo::Cache].into_iter().flat_map(of_repo).collect()
+    }
+
+    /// Whether a gate may refuse the image.
+    pub(crate) fn is_gated(&self, repo: Repo, image: Image) -> bool {
+        matches!(repo, Repo::Team | Repo::Prod) && self.repository(repo).is_gated(image)
+    }
+
+    /// Whether a copy of the image must have its signature.
+    pub(crate) fn is_signed(&self, repo: Repo, image: Image) -> bool {
+        match repo {
+            Repo::Cache => SIGNED_UPSTREAM.contains(&image) && !self.cache.is_cut_off,
+            _ => self.repository(repo).signed.contains(&image),
+        }
+    }
+
+    fn may_be_signed(&self, repo: Repo, image: Image) -> bool {
+        match repo {
+            Repo::Cache => SIGNED_UPSTREAM.contains(&image),
+            _ => self.repository(repo).once_signed.contains(&image),
+        }
+    }
+
+    pub(crate) fn image(&self, repo: Repo, tag: Tag) -> Option<Image> {
+        self.tags(repo).get(&tag).copied()
+    }
+
+    fn tags(&self, repo: Repo) -> &BTreeMap<Tag, Image> {
+        if repo == Repo::Cache { &self.cache.upstream } else { &self.repository(repo).tags }
+    }
+
+    pub(crate) fn repository(&self, repo: Repo) -> &Repository {
+        match repo {
+            Repo::Team | Repo::Replica => &self.team,
+            Repo::Prod => &self.prod,
+            Repo::Cache => unreachable!("no step pushes to the cache"),
+        }
+    }
+
+    fn repository_mut(&mut self, repo: Repo) -> &mut Repository {
+        match repo {
+            Repo::Team => &mut self.team,
+            Repo::Prod => &mut self.prod,
+            Repo::Cache | Repo::Replica => unreachable!("no step pushes to {repo:?}"),
+        }
+    }
+}
+
+fn needed_right(operation: Operation) -> Right {
+    match operation {
+        Operation::Pull(..) | Operation::ListTags(_) | Operation::ListRepositories => Right::Pull,
+        Operation::Push(..)
+        | Operation::Retag(..)
+        | Operation::Sign(..)
+        | Operation::Copy(..)
+        | Operation::Restore(..) => Right::Push,
+        Operation::Delete(..)
+        | Operation::Protect(..)
+        | Operation::Unprotect(..)
+        | Operation::Archive(..)
+        | Operation::Expire(_)
+        | Operation::DeleteRepository(_) => Right::Admin,
+    }
+}
+
+impl Repository {
+    fn change_obstacles(&self, call: Call, obstacles: &mut Obstacles) {
+        match call.operation {
+            Operation::Push(_, _, image) => {
+                obstacles.may(Refusal::Quota, self.has_quota);
+                obstacles.must(Refusal::Quota, self.has_quota && !self.once_sent.contains(&image));
+            }
+            Operation::Sign(..) => obstacles.may(Refusal::Quota, self.has_quota),
+            Operation::Delete(_, reference) => {
+                obstacles.must(Refusal::NotFound, self.resolve(reference).is_none());
+                let deleted = self.deleted_image(reference, call.api);
+                obstacles.must(
+                    Refusal::Protected,
+                    deleted.is_some_and(|image| self.protected.contains_key(&image)),
+                );
+            }
+            Operation::Restore(_, image) => {
+                obstacles.must(Refusal::NotFound, !self.trash.contains_key(&image));
+                obstacles.may(Refusal::Quota, self.has_quota);
+            }
+            Operation::Protect(_, tag) | Operation::Unprotect(_, tag) => {
+                obstacles.must(Refusal::NotFound, !self.tags.contains_key(&tag));
+            }
+            Operation::Archive(_, tag) => {
+                let image = self.tags.get(&tag);
+                obstacles.must(Refusal::NotFound, image.is_none());
+                obstacles
+                    .must(Refusal::Protected, image.is_some_and(|image| self.protected.contains_key(image)));
+            }
+            Operation::DeleteRepository(_) => obstacles.must(Refusal::Protected, !self.protected.is_empty()),
+            _ => {}
+        }
+    }
+
+    fn apply(&mut self, call: Call) {
+        match call.operation {
+            Operation::Push(_, tag, image) => self.put(tag, image),
+            Operation::Retag(_, from, to) => self.put(to, self.tags[&from]),
+            Operation::Sign(_, image) => {
+                self.signed.insert(image);
+                self.once_signed.insert(image);
+            }
+            Operation::Delete(_, reference) => match (self.deleted_image(reference, call.api), reference) {
+                (Some(image), _) if matches!(call.api, Api::Admin | Api::Console) => {
+                    self.move_to_trash(image)
+                }
+                (Some(image), _) => self.remove(image),
+                (None, reference) => self.tags.retain(|tag, _| Reference::Tag(*tag) != reference),
+            },
+            Operation::Restore(_, image) => {
+                let trashed = self.trash.remove(&image).expect("an image in the trash");
+                self.images.push(image);
+                self.signed.extend(trashed.was_signed.then_some(image));
+                for tag in trashed.tags {
+                    self.tags.entry(tag).or_insert(image);
+                }
+            }
+            Operation::Protect(_, tag) => {
+                let protection =
+                    if call.api == Api::Console { Protection::Endless } else { Protection::ForADay };
+                self.protected.insert(self.tags[&tag], protection);
+            }
+            Operation::Unprotect(_, tag) => {
+                self.protected.remove(&self.tags[&tag]);
+            }
+            Operation::Expire(_) => self.expiring().into_iter().for_each(|image| self.move_to_trash(image)),
+            Operation::DeleteRepository(_) => {
+                self.images.clone().into_iter().for_each(|image| self.remove(image));
+                self.trash.clear();
+            }
+            _ => {}
+        }
+    }
+
+    fn put(&mut self, tag: Tag, image: Image) {
+        if !self.images.contains(&image) {
+            self.images.push(image);
+        }
+        self.tags.insert(tag, image);
+        self.trash.remove(&image);
+        self.once_sent.insert(image);
+    }
+
+    fn remove(&mut self, image: Image) {
+        self.images.retain(|other| *other != image);
+        self.tags.retain(|_, other| *other != image);
+        self.signed.remove(&image);
+    }
+
+    fn move_to_trash(&mut self, image: Image) {
+        self.trash
+            .insert(image, Trashed { tags: self.tags_of(image), was_signed: self.signed.contains(&image) });
+        self.remove(image);
+    }
+
+    /// Returns the image that a deletion removes. The OCI API deletes only a tag; the others delete an image with its
+    /// last tag.
+    fn deleted_image(&self, reference: Reference, api: Api) -> Option<Image> {
+        let image = self.resolve(reference)?;
+        let keeps_image = matches!(api, Api::Oci | Api::OciToken) || self.tags_of(image).len() > 1;
+        (reference == Reference::Digest(image) || !keeps_image).then_some(image)
+    }
+
+    /// Returns the images that [`Operation::Expire`] deletes.
+    fn expiring(&self) -> Vec<Image> {
+        let tagged = self.images.iter().rev().filter(|image| !self.tags_of(**image).is_empty());
+        tagged.skip(1).filter(|image| !self.protected.contains_key(image)).copied().collect()
+    }
+
+    fn is_gated(&self, image: Image) -> bool {
+        self.has_gate && !self.signed.contains(&image)
+    }
+
+    fn resolve(&self, reference: Reference) -> Option<Image> {
+        match reference {
+            Reference::Tag(tag) => self.tags.get(&tag).copied(),
+            Reference::Digest(image) => self.images.contains(&image).then_some(image),
+        }
+    }
+
+    pub(crate) fn tags_of(&self, image: Image) -> Vec<Tag> {
+        self.tags.iter().filter(|(_, other)| **other == image).map(|(tag, _)| *tag).collect()
+    }
+}

@@ -1,0 +1,343 @@
+//! The steps of a case, and their generator.
+//!
+//! A case has only four repositories, two tags and three images, so that random steps often meet. A step does not
+//! depend on earlier ones: every part of a case is a case too, which is what shrinking needs.
+
+use proptest::collection::vec;
+use proptest::prelude::*;
+use proptest::sample::{Index, select};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Repo {
+    /// Takes pushes, and is replicated.
+    Team,
+    /// Takes pushes and copies, and is exported.
+    Prod,
+    /// Pull-through cache that asks its upstream at each pull. Is replicated and exported.
+    Cache,
+    /// The replica of `Team` in another region.
+    Replica,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Tag {
+    Dev,
+    Release,
+}
+
+impl Tag {
+    pub(crate) const ALL: [Self; 2] = [Self::Dev, Self::Release];
+
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Dev => "dev",
+            Self::Release => "release",
+        }
+    }
+}
+
+/// All images share their base layer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Image {
+    A,
+    B,
+    /// An index of two platforms.
+    Multi,
+}
+
+impl Image {
+    pub(crate) const ALL: [Self; 3] = [Self::A, Self::B, Self::Multi];
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Reference {
+    Tag(Tag),
+    Digest(Image),
+}
+
+/// How much of an image a pull reads, the least first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Extent {
+    Head,
+    /// The manifests of the first platform, and a range of its last layer.
+    Range,
+    /// The first platform, as docker pulls it.
+    Platform,
+    Whole,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum User {
+    Root,
+    /// Has the rights that the steps give her.
+    Alice,
+}
+
+/// A right of `shoal grant`, the weakest first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Right {
+    Pull,
+    Push,
+    Admin,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Api {
+    /// The OCI API with a password.
+    Oci,
+    /// The OCI API with a bearer token.
+    OciToken,
+    Ecr,
+    /// The API of the command `shoal`.
+    Admin,
+    Console,
+}
+
+pub(crate) const FULL_NODES: usize = 3;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Node {
+    Full(usize),
+    Edge,
+}
+
+/// What a user asks of the registry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Operation {
+    Push(Repo, Tag, Image),
+    Pull(Repo, Tag, Extent),
+    /// Gives the image of the first tag the second one too.
+    Retag(Repo, Tag, Tag),
+    Sign(Repo, Image),
+    /// Copies to the same tag of [`Repo::Prod`].
+    Copy(Repo, Tag),
+    Delete(Repo, Reference),
+    Restore(Repo, Image),
+    /// Protects the image for a day; in the console, without an end.
+    Protect(Repo, Tag),
+    Unprotect(Repo, Tag),
+    /// Archives the image, and makes it active again.
+    Archive(Repo, Tag),
+    /// Applies the lifecycle rule "keep the last tagged image".
+    Expire(Repo),
+    /// Deletes the repository with its images. Root then creates it anew.
+    DeleteRepository(Repo),
+    ListTags(Repo),
+    ListRepositories,
+}
+
+impl Operation {
+    /// Returns the APIs that offer the operation.
+    fn apis(self) -> &'static [Api] {
+        use Api::{Admin, Console, Ecr, Oci, OciToken};
+        match self {
+            Self::Push(..) | Self::Pull(..) | Self::Sign(..) => &[Oci, OciToken, Ecr],
+            Self::ListTags(Repo::Cache) => &[Oci, OciToken],
+            Self::Retag(..) | Self::ListTags(_) => &[Oci, OciToken, Ecr, Admin],
+            Self::Delete(..) => &[Oci, OciToken, Ecr, Admin, Console],
+            Self::Restore(..) | Self::Protect(..) | Self::Unprotect(..) => &[Admin, Console],
+            Self::Copy(..) | Self::Expire(_) => &[Admin],
+            Self::Archive(..) => &[Ecr],
+            Self::DeleteRepository(_) => &[Ecr, Admin],
+            Self::ListRepositories => &[Oci, Admin],
+        }
+    }
+
+    /// Returns the repository whose images the operation reads.
+    pub(crate) fn source(self) -> Option<Repo> {
+        match self {
+            Self::Pull(repo, ..) | Self::Retag(repo, ..) | Self::Copy(repo, _) => Some(repo),
+            _ => None,
+        }
+    }
+
+    /// Returns the repository that the operation changes.
+    pub(crate) fn target(self) -> Option<Repo> {
+        match self {
+            Self::Pull(..) | Self::ListTags(_) | Self::ListRepositories => None,
+            Self::Copy(..) => Some(Repo::Prod),
+            Self::Push(repo, ..)
+            | Self::Retag(repo, ..)
+            | Self::Sign(repo, _)
+            | Self::Delete(repo, _)
+            | Self::Restore(repo, _)
+            | Self::Protect(repo, _)
+            | Self::Unprotect(repo, _)
+            | Self::Archive(repo, _)
+            | Self::Expire(repo)
+            | Self::DeleteRepository(repo) => Some(repo),
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Call {
+    pub(crate) operation: Operation,
+    pub(crate) user: User,
+    pub(crate) api: Api,
+    pub(crate) node: Node,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Step {
+    Call(Call),
+    /// Replaces the right of Alice on all repositories of the case.
+    Grant(Option<Right>),
+    /// Denies Alice every action on the tag `release`, or ends that.
+    DenyRelease(bool),
+    /// Sets or removes a gate that demands a signature.
+    Gate(Repo, bool),
+    /// Sets or removes a quota of bytes. It leaves a cache room for its largest image, and other repositories none.
+    Quota(Repo, bool),
+    /// Moves a tag in the upstream registry.
+    Publish(Tag, Image),
+    CutUpstream,
+    ReconnectUpstream,
+    /// Makes the edge fetch an image.
+    Prefetch(Repo, Tag),
+    /// Waits for the replication, and checks the replica.
+    Replicate(Repo),
+    /// Waits for the export, and checks its target.
+    Export(Repo),
+    /// Cuts the edge off, checks what it serves, and connects it again.
+    CutOffEdge,
+    CollectGarbage,
+    /// Lets more than a day pass, which ends protections and the time in the trash, and collects the garbage.
+    AdvanceClock,
+    /// Kills a node and starts it again.
+    Restart(Node),
+}
+
+/// What most steps of a case are about. Steps of all kinds in equal shares would rarely build on each other.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Theme {
+    Images,
+    Caches,
+    Access,
+}
+
+impl Theme {
+    pub(crate) fn of_seed(seed: u64) -> Self {
+        [Self::Images, Self::Caches, Self::Access][(seed % 3) as usize]
+    }
+
+    /// Returns the weight of this theme among those for `Images`, `Caches` and `Access`.
+    fn weight(self, weights: [u32; 3]) -> u32 {
+        weights[self as usize]
+    }
+}
+
+/// Generates the steps of one case.
+pub(crate) fn steps(theme: Theme) -> impl Strategy<Value = Vec<Step>> {
+    let push =
+        (pushed_repo(), tag(), image()).prop_map(|(repo, tag, image)| Operation::Push(repo, tag, image));
+    let first = vec(call(push, Just(User::Root)), 3);
+    (first, vec(step(theme), 50), through_the_trash(theme), cut_after_pull(theme))
+        .prop_map(|parts| <[Vec<Step>; 4]>::from(parts).concat())
+}
+
+/// Deletes an image and restores it, with any step between. Single steps rarely line up like this.
+fn through_the_trash(theme: Theme) -> impl Strategy<Value = Vec<Step>> {
+    let api = || select(&[Api::Admin, Api::Console]);
+    (pushed_repo(), tag(), image(), api(), step(theme), api()).prop_map(
+        |(repo, tag, image, deleting, between, restoring)| {
+            vec![
+                by_root(Operation::Push(repo, tag, image), Api::Oci, Node::Full(0)),
+                by_root(Operation::Delete(repo, Reference::Digest(image)), deleting, Node::Full(1)),
+                between,
+                by_root(Operation::Restore(repo, image), restoring, Node::Full(2)),
+            ]
+        },
+    )
+}
+
+/// Pulls an image at the edge and cuts the edge off, with any step between.
+fn cut_after_pull(theme: Theme) -> impl Strategy<Value = Vec<Step>> {
+    let extent = select(&[Extent::Platform, Extent::Whole]);
+    (stored_repo(theme), tag(), extent, step(theme)).prop_map(|(repo, tag, extent, between)| {
+        vec![by_root(Operation::Pull(repo, tag, extent), Api::Oci, Node::Edge), between, Step::CutOffEdge]
+    })
+}
+
+fn by_root(operation: Operation, api: Api, node: Node) -> Step {
+    Step::Call(Call { operation, user: User::Root, api, node })
+}
+
+fn step(theme: Theme) -> impl Strategy<Value = Step> {
+    let user = prop_oneof![3 => Just(User::Root), theme.weight([1, 1, 15]) => Just(User::Alice)];
+    let right = select(&[Some(Right::Admin), Some(Right::Admin), Some(Right::Push), Some(Right::Pull), None]);
+    let mostly = || prop::bool::weighted(0.7);
+    prop_oneof![
+        theme.weight([160, 100, 160]) => call(operation(theme), user),
+        theme.weight([2, 2, 14]) => right.prop_map(Step::Grant),
+        theme.weight([1, 1, 14]) => mostly().prop_map(Step::DenyRelease),
+        theme.weight([6, 2, 4]) => (pushed_repo(), mostly()).prop_map(|(repo, is_on)| Step::Gate(repo, is_on)),
+        theme.weight([5, 3, 1]) => (stored_repo(theme), any::<bool>()).prop_map(|(repo, is_on)| Step::Quota(repo, is_on)),
+        theme.weight([1, 16, 1]) => (tag(), image()).prop_map(|(tag, image)| Step::Publish(tag, image)),
+        theme.weight([1, 8, 1]) => Just(Step::CutUpstream),
+        theme.weight([1, 3, 1]) => Just(Step::ReconnectUpstream),
+        theme.weight([5, 4, 1]) => (stored_repo(theme), tag()).prop_map(|(repo, tag)| Step::Prefetch(repo, tag)),
+        theme.weight([4, 6, 1]) => select(&[Repo::Team, Repo::Cache]).prop_map(Step::Replicate),
+        theme.weight([4, 6, 1]) => select(&[Repo::Prod, Repo::Cache]).prop_map(Step::Export),
+        theme.weight([5, 6, 1]) => Just(Step::CutOffEdge),
+        theme.weight([2, 1, 1]) => Just(Step::CollectGarbage),
+        theme.weight([12, 5, 3]) => Just(Step::AdvanceClock),
+        1 => node().prop_map(Step::Restart),
+    ]
+}
+
+fn operation(theme: Theme) -> impl Strategy<Value = Operation> {
+    let source = || prop_oneof![4 => pushed_repo(), theme.weight([1, 30, 1]) => Just(Repo::Cache), 1 => Just(Repo::Replica)];
+    let extent = select(&[Extent::Whole, Extent::Platform, Extent::Range, Extent::Head]);
+    let reference =
+        prop_oneof![2 => tag().prop_map(Reference::Tag), 1 => image().prop_map(Reference::Digest)];
+    let (tagged, stored) = (|| (pushed_repo(), tag()), || (pushed_repo(), image()));
+    prop_oneof![
+        theme.weight([14, 60, 10]) => (source(), tag(), extent).prop_map(|(repo, tag, extent)| Operation::Pull(repo, tag, extent)),
+        theme.weight([20, 3, 20]) => (tagged(), image()).prop_map(|((repo, tag), image)| Operation::Push(repo, tag, image)),
+        theme.weight([4, 1, 4]) => (tagged(), tag()).prop_map(|((repo, from), to)| Operation::Retag(repo, from, to)),
+        theme.weight([6, 1, 3]) => stored().prop_map(|(repo, image)| Operation::Sign(repo, image)),
+        theme.weight([6, 8, 4]) => (source(), tag()).prop_map(|(repo, tag)| Operation::Copy(repo, tag)),
+        theme.weight([12, 2, 8]) => (pushed_repo(), reference).prop_map(|(repo, image)| Operation::Delete(repo, image)),
+        theme.weight([24, 1, 12]) => stored().prop_map(|(repo, image)| Operation::Restore(repo, image)),
+        theme.weight([4, 1, 2]) => tagged().prop_map(|(repo, tag)| Operation::Protect(repo, tag)),
+        1 => tagged().prop_map(|(repo, tag)| Operation::Unprotect(repo, tag)),
+        theme.weight([2, 1, 4]) => tagged().prop_map(|(repo, tag)| Operation::Archive(repo, tag)),
+        theme.weight([4, 1, 4]) => pushed_repo().prop_map(Operation::Expire),
+        theme.weight([1, 1, 3]) => pushed_repo().prop_map(Operation::DeleteRepository),
+        3 => select(&[Repo::Team, Repo::Prod, Repo::Cache]).prop_map(Operation::ListTags),
+        theme.weight([1, 1, 3]) => Just(Operation::ListRepositories),
+    ]
+}
+
+fn call(
+    operation: impl Strategy<Value = Operation>,
+    user: impl Strategy<Value = User>,
+) -> impl Strategy<Value = Step> {
+    (operation, user, any::<Index>(), node()).prop_map(|(operation, user, api, node)| {
+        let api = *api.get(operation.apis());
+        // Edges refuse the changes of operators.
+        let is_refused = node == Node::Edge && matches!(api, Api::Admin | Api::Console);
+        Step::Call(Call { operation, user, api, node: if is_refused { Node::Full(0) } else { node } })
+    })
+}
+
+fn pushed_repo() -> impl Strategy<Value = Repo> {
+    select(&[Repo::Team, Repo::Team, Repo::Prod])
+}
+
+fn stored_repo(theme: Theme) -> impl Strategy<Value = Repo> {
+    prop_oneof![2 => pushed_repo(), theme.weight([1, 8, 1]) => Just(Repo::Cache)]
+}
+
+fn tag() -> impl Strategy<Value = Tag> {
+    select(&Tag::ALL)
+}
+
+fn image() -> impl Strategy<Value = Image> {
+    select(&Image::ALL)
+}
+
+fn node() -> impl Strategy<Value = Node> {
+    prop_oneof![2 => (0..FULL_NODES).prop_map(Node::Full), 1 => Just(Node::Edge)]
+}
