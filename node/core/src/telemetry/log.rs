@@ -19,7 +19,8 @@ pub use recent_lines::recent_lines;
 use text_format::TextFormat;
 
 /// Filter that applies without `RUST_LOG`.
-const DEFAULT_FILTER: &str = "warn,openraft=off,shoal=info,node_core=info,blobs=info,cluster=info,peer=info";
+const DEFAULT_FILTER: &str =
+    "warn,openraft=off,shoal=info,node_core=info,control=info,blobs=info,cluster=info,peer=info";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogFormat {
@@ -43,7 +44,7 @@ impl FromStr for LogFormat {
 /// Starts logging. Call it once.
 pub fn start(format: LogFormat) {
     let given = std::env::var(EnvFilter::DEFAULT_ENV).ok();
-    let filter = given.and_then(|filter| EnvFilter::try_new(add_node_core_directives(&filter)).ok());
+    let filter = given.and_then(|filter| EnvFilter::try_new(add_inner_crates(&filter)).ok());
     let filter = filter.unwrap_or_else(|| EnvFilter::new(DEFAULT_FILTER));
     let writer = std::io::stderr.and(RecentLinesWriter::default);
     let builder = tracing_subscriber::fmt().with_env_filter(filter).with_writer(writer);
@@ -54,10 +55,11 @@ pub fn start(format: LogFormat) {
     };
 }
 
-/// Copies each filter directive for the crate `shoal` to `node_core`, because users see both as one program.
-fn add_node_core_directives(filter: &str) -> String {
+/// Copies each filter directive for the crate `shoal` to `node_core` and `control`, because users see them as one
+/// program.
+fn add_inner_crates(filter: &str) -> String {
     let ours = filter.split(',').filter_map(|directive| directive.trim().strip_prefix("shoal"));
-    ours.map(|rest| format!("node_core{rest},")).collect::<String>() + filter
+    ours.map(|rest| format!("node_core{rest},control{rest},")).collect::<String>() + filter
 }
 
 /// Current time in milliseconds since 1970.
