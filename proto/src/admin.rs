@@ -34,6 +34,7 @@ mod token;
 pub mod upload;
 pub mod usage;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::identity::{NodeLabel, NodeName};
@@ -46,14 +47,14 @@ pub use node_role::{NodeKind, NodeState, RaftRole};
 pub use token::{IssuedJoinToken, JoinTokenInfo, JoinTokenRequest, JoinTokenRevoked, JoinTokens};
 
 /// Body of an error response.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ErrorBody {
     /// Cause and remedy, for people.
     pub message: String,
 }
 
 /// Operator override of a node's vote.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum VotePin {
     /// The node votes whenever it is able to.
@@ -63,21 +64,28 @@ pub enum VotePin {
 }
 
 /// Parameters of a request that lets another node lead.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct LeadershipTransferQuery {
     /// Id of the next leader, or the beginning of the id. Absent: the voter that has the most log entries.
     pub node: Option<String>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct VotePinRequest {
     pub vote: VotePin,
 }
 
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct NodeReplacement {
+    /// Id or name of the node that takes over.
+    pub by: String,
+}
+
 /// A node, as seen by the node that sends the response.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Node {
     /// Node id in hexadecimal.
     pub id: String,
@@ -125,7 +133,7 @@ pub struct Node {
     pub report: NodeReport,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct NodeLabelChange {
     pub add: Vec<NodeLabel>,
@@ -133,13 +141,13 @@ pub struct NodeLabelChange {
 }
 
 /// All nodes, sorted by id.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Nodes {
     pub nodes: Vec<Node>,
 }
 
 /// Health of the cluster, as seen by the node that sends the response.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Status {
     /// Cluster id in hexadecimal.
     pub cluster_id: String,
@@ -161,6 +169,9 @@ pub struct Status {
     pub voters: u64,
     /// Number of voters that can fail before writes stop.
     pub voters_spare: u64,
+    /// Voters that the cluster will have with the active full nodes that respond.
+    #[serde(default)]
+    pub voters_wanted: u64,
     /// Number of zones with an active full node.
     pub zones: u64,
     /// Copies, synced to disk in different zones, that a push waits for.
@@ -215,7 +226,7 @@ pub struct Status {
 }
 
 /// Effects of losing all nodes of a region.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RegionLoss {
     pub region: String,
     /// Blobs that would be lost, because all their copies are in the region. Estimated if the cluster has more than
@@ -228,7 +239,7 @@ pub struct RegionLoss {
 }
 
 /// Blobs that no node can read, sorted by digest.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DamagedBlobs {
     pub blobs: Vec<DamagedBlob>,
     /// Whether there are more damaged blobs than listed.
@@ -236,7 +247,7 @@ pub struct DamagedBlobs {
 }
 
 /// Blob whose copies are all missing or damaged. Pushing it again repairs it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DamagedBlob {
     pub digest: String,
     pub size_bytes: u64,
@@ -245,7 +256,7 @@ pub struct DamagedBlob {
 }
 
 /// Progress of the scrub on the responding node. The scrub reads stored copies again to find damage.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Scrub {
     pub running: bool,
     /// Whether the pass reads at full disk speed, without a rate limit.

@@ -1,9 +1,10 @@
 //! How full a file system is, in the figures of `df`.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// The two figures need not add up to the size of the file system: blocks that are reserved for root are in neither.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DiskUsage {
     pub used_bytes: u64,
     pub available_bytes: u64,

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use derive_more::Display;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::digest::Digest;
@@ -11,7 +12,19 @@ use crate::package::{OsRelease, PackageKind, SkippedFile};
 
 /// Severity in the terms of Amazon ECR, the least severe first.
 #[derive(
-    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Display,
+    Clone,
+    Copy,
+    Debug,
+    Default,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    Serialize,
+    Deserialize,
+    Display,
+    JsonSchema,
 )]
 #[serde(rename_all = "UPPERCASE")]
 pub enum Severity {
@@ -37,7 +50,7 @@ pub enum Severity {
 }
 
 /// Status of a fix, as published for the package's ecosystem.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum FixState {
     /// A newer version of the package fixes the vulnerability.
@@ -56,7 +69,7 @@ pub enum FixState {
 }
 
 /// Whether a finding is as relevant as its severity says.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Relevance {
     #[default]
@@ -68,7 +81,7 @@ pub enum Relevance {
     KernelHeaders,
 }
 
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Cvss {
     /// Such as `CVSS:3.1/AV:N/…`.
     pub vector: String,
@@ -79,7 +92,7 @@ pub struct Cvss {
 }
 
 /// One vulnerability in one package of an image.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Finding {
     /// CVE id, else GHSA id, else the id of the advisory.
     pub name: String,
@@ -139,7 +152,7 @@ impl Finding {
 }
 
 /// Parts of an image that could be compared with advisories.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Coverage {
     pub release: Option<OsRelease>,
     /// File from which the operating system was detected, such as `etc/os-release`.
@@ -243,7 +256,7 @@ impl Coverage {
 }
 
 /// Result of comparing an image with the advisories. The same image and advisories always give the same report.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Report {
     /// Sorted by severity, the highest first, then by name, package and path.
     pub findings: Vec<Finding>,

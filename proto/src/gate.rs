@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use derive_more::Display;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::day::Day;
@@ -77,7 +78,7 @@ impl GatePattern {
 }
 
 /// Effect of a gate on images that do not meet its conditions.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum GateMode {
     /// Images can be pulled; the gate is not evaluated.
@@ -91,7 +92,7 @@ pub enum GateMode {
 
 /// Effect of a gate on images without a scan, and on those of which a part could not be compared with advisories. With
 /// [`FailMode::Open`], the gate still refuses images for findings in the parts that were compared.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum FailMode {
     /// Such images do not meet the condition.
@@ -102,8 +103,9 @@ pub enum FailMode {
 }
 
 /// Conditions for pulling an image. All of them must be met.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(remote = "Self", deny_unknown_fields)]
+#[schemars(!remote)]
 pub struct Gate {
     #[serde(default)]
     pub mode: GateMode,
@@ -118,8 +120,9 @@ pub struct Gate {
 }
 
 /// Condition on an image's scan. If no field is set, the image only has to be scanned.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(remote = "Self", deny_unknown_fields)]
+#[schemars(!remote)]
 pub struct ScanCondition {
     /// Maximum age of the newest advisory.
     pub max_age_days: Option<u32>,
@@ -133,8 +136,9 @@ pub struct ScanCondition {
     pub only_exploited: bool,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(remote = "Self", deny_unknown_fields)]
+#[schemars(!remote)]
 pub struct SignatureCondition {
     /// Number of keys that must have signed the image.
     pub needed: u32,
@@ -143,8 +147,9 @@ pub struct SignatureCondition {
 }
 
 /// Public key whose signatures a gate accepts.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(remote = "Self", deny_unknown_fields)]
+#[schemars(!remote)]
 pub struct TrustedKey {
     pub name: String,
     /// The key in PEM, beginning with `-----BEGIN PUBLIC KEY-----`.
@@ -163,8 +168,9 @@ impl TrustedKey {
 }
 
 /// Finding or image that a gate ignores for a limited time.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(remote = "Self", deny_unknown_fields)]
+#[schemars(!remote)]
 pub struct Exception {
     #[serde(rename = "of")]
     pub target: ExceptionTarget,
@@ -177,7 +183,7 @@ pub struct Exception {
 
 refuse_arrays!(Gate, ScanCondition, SignatureCondition, TrustedKey, Exception);
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Display)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Display, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum ExceptionTarget {
     /// Any id of a vulnerability, such as a CVE or GHSA id.

@@ -6,6 +6,7 @@
 use std::str::FromStr;
 
 use derive_more::Display;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
@@ -14,7 +15,7 @@ use crate::policy::action::ActionName;
 use crate::text::{consists_of, text_type};
 
 /// Right on repositories. Each right includes the weaker ones.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, Display)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, Display, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Right {
     /// Read images, their metadata and their scan results.
@@ -121,7 +122,7 @@ impl FromStr for GrantPattern {
 }
 
 /// Right on some repositories of an account, in all its regions, such as `pull team/*`.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, Display)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, Display, JsonSchema)]
 #[display("{right} {repositories}")]
 pub struct Grant {
     pub right: Right,

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::json_object::refuse_arrays;
@@ -17,8 +18,9 @@ pub const EXPORT_USER_AGENT: &str = "shoal-export";
 
 /// Repositories and tags that an integration covers. `*` in a pattern matches any run of characters. An empty list of
 /// patterns matches everything; an exception overrides a match.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(remote = "Self", default, deny_unknown_fields)]
+#[schemars(!remote)]
 pub struct ImageFilter {
     pub repositories: Vec<String>,
     pub except_repositories: Vec<String>,
@@ -67,8 +69,9 @@ fn matches_patterns(patterns: &[String], except: &[String], text: &str) -> bool 
 }
 
 /// Registry outside the cluster that receives copies of images.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(remote = "Self", deny_unknown_fields)]
+#[schemars(!remote)]
 pub struct Export {
     /// Such as `https://registry.example`, without a path.
     pub url: String,
@@ -88,8 +91,9 @@ pub struct Export {
 }
 
 /// Third-party vulnerability scanner with the API of Harbor's scanner adapters.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(remote = "Self", deny_unknown_fields)]
+#[schemars(!remote)]
 pub struct Scanner {
     /// URL of the scanner's API, such as `http://trivy-adapter.example:8080`.
     pub url: String,
@@ -102,8 +106,9 @@ pub struct Scanner {
 }
 
 /// HTTP endpoint that receives events.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(remote = "Self", deny_unknown_fields)]
+#[schemars(!remote)]
 pub struct Webhook {
     /// Events are sent to this URL by POST.
     pub url: String,
@@ -119,7 +124,7 @@ pub struct Webhook {
 
 refuse_arrays!(ImageFilter, Export, Scanner, Webhook);
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum EventFormat {
     /// CloudEvents 1.0 in structured JSON mode.

@@ -2,12 +2,13 @@
 
 use std::fmt;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::digest::Digest;
 
 /// Package ecosystem, which defines the form of names and versions. The variants are types of package URLs (purl).
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum PackageKind {
     /// Debian and Ubuntu (dpkg).
@@ -49,7 +50,7 @@ impl PackageKind {
 }
 
 /// Evidence that an image contains a package.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Evidence {
     #[default]
@@ -63,7 +64,7 @@ pub enum Evidence {
 }
 
 /// Source package from which a package was built. Advisories of distributions name the source package.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 pub struct SourcePackage {
     pub name: String,
     /// Same as that of the package, if the source package has no version of its own.
@@ -71,7 +72,7 @@ pub struct SourcePackage {
 }
 
 /// Package as listed by one file of a layer. The text comes from the image and is not trusted.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 pub struct Package {
     pub kind: PackageKind,
     /// Name in the normalized form of its ecosystem.
@@ -123,7 +124,7 @@ impl Package {
 }
 
 /// Operating system of an image, from `os-release`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct OsRelease {
     /// `ID`, such as `debian`.
     pub id: String,
@@ -136,7 +137,7 @@ pub struct OsRelease {
 }
 
 /// Package with its origin in the image.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 pub struct ImagePackage {
     #[serde(flatten)]
     pub package: Package,
@@ -149,7 +150,7 @@ pub struct ImagePackage {
 }
 
 /// File or part of a layer that a scan could not read.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 pub struct SkippedFile {
     /// Empty: the rest of a layer.
     pub path: String,
@@ -158,7 +159,7 @@ pub struct SkippedFile {
 }
 
 /// Result of reading the layers of an image.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Inventory {
     /// `None`: the image has no operating system, or one without a name.
     pub release: Option<OsRelease>,

@@ -6,6 +6,7 @@
 use std::str::FromStr;
 
 use derive_more::Display;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::daily_window::DailyWindow;
@@ -124,8 +125,9 @@ impl FromStr for ImageSelector {
 }
 
 /// Selects the nodes that meet all conditions. An empty list is no condition.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(remote = "Self", default, deny_unknown_fields)]
+#[schemars(!remote)]
 pub struct NodeSelector {
     pub regions: Vec<String>,
     pub zones: Vec<String>,
@@ -151,7 +153,7 @@ impl Default for NodeSelector {
 }
 
 /// Prefetch rule for some images. Times are milliseconds since 1970.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Prefetch {
     /// Nodes that fetch and keep the images.

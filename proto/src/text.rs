@@ -41,12 +41,26 @@ macro_rules! text_type {
 }
 pub(crate) use text_type;
 
-/// Implements `Serialize` with `Display`, and `Deserialize` with `FromStr`.
+/// Implements `Serialize` with `Display`, and `Deserialize` with `FromStr`. Its JSON schema is that of a string.
 macro_rules! serialize_as_text {
     ($name:ident) => {
         impl serde::Serialize for $name {
             fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
                 serializer.collect_str(self)
+            }
+        }
+
+        impl schemars::JsonSchema for $name {
+            fn inline_schema() -> bool {
+                true
+            }
+
+            fn schema_name() -> std::borrow::Cow<'static, str> {
+                stringify!($name).into()
+            }
+
+            fn json_schema(generator: &mut schemars::SchemaGenerator) -> schemars::Schema {
+                <String as schemars::JsonSchema>::json_schema(generator)
             }
         }
 

@@ -10,7 +10,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// Module of `node` or `node/core`, and the other modules of these crates that it may use.
-const ALLOWED_USES: [(&str, &[&str]); 12] = [
+const ALLOWED_USES: [(&str, &[&str]); 13] = [
     ("telemetry", &[]),
     ("allocator", &["telemetry"]),
     ("tasks", &["telemetry"]),
@@ -21,7 +21,8 @@ const ALLOWED_USES: [(&str, &[&str]); 12] = [
     ("adapters", &["auth", "http"]),
     ("registry", &["adapters", "telemetry"]),
     ("edge", &["adapters", "auth", "http", "registry", "tasks", "telemetry"]),
-    ("api", &["adapters", "auth", "http", "registry", "telemetry"]),
+    ("images", &["auth", "registry"]),
+    ("api", &["adapters", "auth", "http", "images", "registry", "telemetry"]),
     (
         "app",
         &[
@@ -85,6 +86,25 @@ fn wrong_uses(root: &Path) -> Vec<String> {
         }
     }
     wrong
+}
+
+#[test]
+fn handlers_reach_the_state_only_through_operations() {
+    let mut files = Vec::new();
+    sources(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../node/src/api"), &mut files);
+    assert!(files.len() > 20, "the handlers are not where they are expected");
+    let mut wrong = Vec::new();
+    for file in files {
+        let text = fs::read_to_string(&file).expect("a readable file");
+        let is_console = file.components().any(|part| part.as_os_str() == "console");
+        let banned = ["cluster_core::state", "Command::", ".propose("]
+            .into_iter()
+            .chain(is_console.then_some("api::admin"));
+        wrong.extend(
+            banned.filter(|name| text.contains(name)).map(|name| format!("{}: {name}", file.display())),
+        );
+    }
+    assert!(wrong.is_empty(), "{wrong:#?}");
 }
 
 #[test]

@@ -1,28 +1,34 @@
 //! User names and passwords for other registries. Only for callers that may create pull-through
 //! cache rules. No request returns a password.
 
-use cluster_core::command::repository::{DocumentCondition, PutRegistryDocument};
+use crate::documents::{Document, Stored, stored_as_json};
 use cluster_core::record::RegistryDocument;
-use cluster_core::state;
 use outgoing::{Login, Url};
 use proto::admin::credential::{CredentialInfo, Credentials, NewCredential};
 use proto::identity::RegistryId;
 use proto::settings::DocumentId;
 use proto::upstream::upstream_url;
+use schemars::JsonSchema;
 use serde::Deserialize;
 
 use crate::{Control, Error, Result};
 use node_core::auth::actor::Actor;
-use node_core::registry::credential;
+use node_core::registry::credential::{self, StoredCredential};
 use proto::ecr::OperationName as Ecr;
 
 const WRITE_ACTION: Ecr = Ecr::CreatePullThroughCacheRule;
 const READ_ACTION: Ecr = Ecr::DescribePullThroughCacheRules;
 /// Maximum length of a name, password or realm in bytes.
 const MAX_LENGTH: usize = 8 << 10;
-const KIND: RegistryDocument = RegistryDocument::Credential;
 
-#[derive(Debug, Deserialize)]
+impl Document for StoredCredential {
+    const KIND: RegistryDocument = RegistryDocument::Credential;
+    const NOUN: &'static str = "credential";
+
+    stored_as_json!();
+}
+
+#[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CredentialQuery {
     pub registry: Option<String>,
@@ -31,18 +37,23 @@ pub struct CredentialQuery {
 
 pub async fn list(control: &Control, actor: &Actor, query: CredentialQuery) -> Result<Credentials> {
     let registry = control.authorize_registry(actor, query.registry.as_deref(), READ_ACTION)?;
-    list_credentials(control, &registry).await
+    list_credentials(control, actor, &registry).await
 }
 
 /// Creates or replaces a credential.
 pub async fn set(control: &Control, actor: &Actor, request: NewCredential) -> Result<Credentials> {
     let registry = control.authorize_registry(actor, request.registry.as_deref(), WRITE_ACTION)?;
-    store(control, &registry, request).await?;
-    list_credentials(control, &registry).await
+    let (id, sealed) = seal(control, &registry, request).await?;
+    control.documents(actor, &registry).put(&id, sealed).await?;
+    list_credentials(control, actor, &registry).await
 }
 
-/// Encrypts the password of a credential and stores it. Replaces a credential with the same name.
-pub(crate) async fn store(control: &Control, registry: &RegistryId, new: NewCredential) -> Result<()> {
+/// Checks a credential and encrypts its password. Also returns its name.
+pub(crate) async fn seal(
+    control: &Control,
+    registry: &RegistryId,
+    new: NewCredential,
+) -> Result<(DocumentId, StoredCredential)> {
     let id: DocumentId = new.name.parse().map_err(Error::invalid)?;
     let is_too_long = [&new.server, &new.user, &new.password]
         .into_iter()
@@ -62,34 +73,27 @@ pub(crate) async fn store(control: &Control, registry: &RegistryId, new: NewCred
     let login = Login { user: new.user, password: new.password, realm: new.realm };
     let stored =
         credential::seal(&control.registry.outbound.secrets, (registry, &id), Some(server), &login).await?;
-    let text = serde_json::to_string(&stored).map_err(Error::invalid)?;
-    let (condition, jobs) = (DocumentCondition::Any, Vec::new());
-    let document = PutRegistryDocument { registry: registry.clone(), kind: KIND, id, text, condition, jobs };
-    control.put_document(document, "credential").await
+    Ok((id, stored))
 }
 
 pub async fn remove(control: &Control, actor: &Actor, query: CredentialQuery) -> Result<Credentials> {
     let registry = control.authorize_registry(actor, query.registry.as_deref(), WRITE_ACTION)?;
     let id = query.name.as_deref().unwrap_or_default().parse().map_err(Error::invalid)?;
-    if !control.delete_document(&registry, KIND, id).await? {
+    if !control.documents(actor, &registry).delete::<StoredCredential>(&id).await? {
         return Err(Error::NotFound("there is no such credential"));
     }
-    list_credentials(control, &registry).await
+    list_credentials(control, actor, &registry).await
 }
 
-async fn list_credentials(control: &Control, registry: &RegistryId) -> Result<Credentials> {
-    let reader = control.metadata.read().await?;
-    let mut credentials = Vec::new();
-    for (id, document) in state::document::documents(&reader, registry, KIND, None, usize::MAX)?.items {
-        let login = credential::find(&reader, registry, &id).ok().flatten();
-        credentials.extend(login.map(|login| CredentialInfo {
-            arn: credential::arn(registry, &id),
-            name: id.to_string(),
-            server: login.server.unwrap_or_default(),
-            user: login.user,
-            realm: login.realm,
-            changed_ms: document.changed_ms,
-        }));
-    }
-    Ok(Credentials { credentials })
+async fn list_credentials(control: &Control, actor: &Actor, registry: &RegistryId) -> Result<Credentials> {
+    let info = |Stored { id, value: login, changed_ms, .. }: Stored<StoredCredential>| CredentialInfo {
+        arn: credential::arn(registry, &id),
+        name: id.to_string(),
+        server: login.server.unwrap_or_default(),
+        user: login.user,
+        realm: login.realm,
+        changed_ms,
+    };
+    let stored = control.documents(actor, registry).list().await?;
+    Ok(Credentials { credentials: stored.into_iter().map(info).collect() })
 }

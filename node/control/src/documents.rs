@@ -1,67 +1,324 @@
-//! Reads and changes the documents of registries, in which gates, credentials and other settings are stored.
+//! Typed documents of registries, in which gates, caches, credentials and other settings are stored.
+//!
+//! A type says how its kind is read, checked and written. This module stores it, and knows no kind itself. It does not
+//! authorize: the operation of the topic has done that.
 
-use crate::error::UNEXPECTED_RESPONSE;
-use crate::{Control, Error, Result};
 use cluster_core::command::repository::{
     DocumentCondition, PutRegistryDocument, RepositoryCommand, RepositoryRefusal,
 };
 use cluster_core::command::{Command, Response};
-use cluster_core::record::{DocumentRecord, RegistryDocument};
+use cluster_core::record::{DocumentRecord, Job, RegistryDocument};
 use cluster_core::state::document;
+use node_core::auth::actor::Actor;
 use proto::identity::RegistryId;
 use proto::settings::DocumentId;
+use serde_json::{Map, Value};
 
-impl Control {
-    pub(crate) async fn documents(
-        &self,
-        registry: &RegistryId,
-        kind: RegistryDocument,
-    ) -> Result<Vec<(DocumentId, DocumentRecord)>> {
-        let reader = self.metadata.read().await?;
-        Ok(document::documents(&reader, registry, kind, None, usize::MAX)?.items)
+use crate::error::UNEXPECTED_RESPONSE;
+use crate::{Control, DocumentRefusal, Error, Result};
+
+/// Maximum attempts to change a document that other requests change too. In each round, one of them succeeds.
+const MAX_ATTEMPTS: usize = 20;
+
+/// The members of a JSON object.
+pub type Members = Map<String, Value>;
+
+/// One kind of document.
+pub trait Document: Sized + Send + Sync {
+    const KIND: RegistryDocument;
+    /// Name of the kind in messages, such as `gate`.
+    const NOUN: &'static str;
+    /// Most documents of this kind in a registry. Kinds with a quota are limited by that instead.
+    const MAX_COUNT: usize = usize::MAX;
+
+    /// `None`: only a newer release can read it. Lists leave such a document out; it can be replaced or deleted, but
+    /// not changed.
+    fn read(text: &str) -> Option<Self>;
+
+    fn to_text(&self) -> Result<String>;
+
+    /// Fails if the document could never work.
+    fn check(&self) -> Result<()> {
+        Ok(())
     }
 
-    pub(crate) async fn document(
-        &self,
-        registry: &RegistryId,
-        kind: RegistryDocument,
-        id: &DocumentId,
-    ) -> Result<Option<DocumentRecord>> {
-        Ok(document::document(&self.metadata.read().await?, registry, kind, id)?)
+    /// Returns the jobs that exist as long as the document does.
+    fn jobs(&self, _registry: &RegistryId, _id: &DocumentId) -> Vec<Job> {
+        Vec::new()
     }
+}
 
-    /// Stores a document. `name` is its noun in error messages, such as `gate`.
-    pub(crate) async fn put_document(&self, document: PutRegistryDocument, name: &str) -> Result<()> {
-        let command = RepositoryCommand::PutRegistryDocument(document);
-        match self.propose(Command::Repository(Box::new(command))).await? {
-            Response::DocumentStored { .. } => Ok(()),
-            Response::RepositoryRefused(RepositoryRefusal::DocumentTooLong) => {
-                Err(Error::Invalid(format!("the {name} is too long: remove what it no longer needs")))
-            }
-            Response::RepositoryRefused(_) => {
-                Err(Error::Conflict(format!("another request has changed the {name} meanwhile: try again")))
-            }
-            _ => Err(UNEXPECTED_RESPONSE),
+/// Implements reading and writing of [`Document`] for a type that is stored as JSON.
+macro_rules! stored_as_json {
+    () => {
+        fn read(text: &str) -> Option<Self> {
+            serde_json::from_str(text).ok()
         }
-    }
 
-    /// Deletes a document. Returns whether it existed.
-    pub(crate) async fn delete_document(
-        &self,
-        registry: &RegistryId,
-        kind: RegistryDocument,
-        id: DocumentId,
-    ) -> Result<bool> {
-        let command = RepositoryCommand::DeleteRegistryDocument { registry: registry.clone(), kind, id };
-        match self.propose(Command::Repository(Box::new(command))).await? {
-            Response::Deleted => Ok(true),
-            Response::RepositoryRefused(RepositoryRefusal::DocumentNotFound) => Ok(false),
-            _ => Err(UNEXPECTED_RESPONSE),
+        fn to_text(&self) -> $crate::Result<String> {
+            serde_json::to_string(self).map_err($crate::Error::invalid)
         }
-    }
+    };
+}
+
+/// Implements reading and writing of [`Document`] for a wrapper of a text that must stay exactly as it was sent.
+macro_rules! stored_as_text {
+    () => {
+        fn read(text: &str) -> Option<Self> {
+            Some(Self(text.to_owned()))
+        }
+
+        fn to_text(&self) -> $crate::Result<String> {
+            Ok(self.0.clone())
+        }
+    };
+}
+
+pub(crate) use {stored_as_json, stored_as_text};
+
+/// A document with its name and times.
+#[derive(Clone, Debug)]
+pub struct Stored<T> {
+    pub id: DocumentId,
+    pub value: T,
+    pub created_ms: u64,
+    pub changed_ms: u64,
+}
+
+/// A page of documents, sorted by name.
+pub struct DocumentPage<T> {
+    pub items: Vec<Stored<T>>,
+    /// The name after which the next page begins.
+    pub next: Option<DocumentId>,
+}
+
+/// The documents that a list shows.
+pub enum Selection {
+    /// Those with these prefixes, each under the spelling that was asked for. Missing ones are left out.
+    Prefixes(Vec<DocumentId>),
+    Page {
+        after: Option<DocumentId>,
+        limit: usize,
+    },
+}
+
+fn parse<T: Document>(id: DocumentId, record: &DocumentRecord) -> Result<Stored<T>> {
+    let Some(value) = T::read(&record.text) else {
+        return Err(refused::<T>(&id, DocumentRefusal::Unreadable));
+    };
+    Ok(Stored { id, value, created_ms: record.created_ms, changed_ms: record.changed_ms })
+}
+
+pub(crate) fn refused<T: Document>(id: &DocumentId, refusal: DocumentRefusal) -> Error {
+    Error::Document { kind: T::KIND, noun: T::NOUN, id: id.clone(), refusal }
 }
 
 /// Condition that the document was not changed since `previous` was read.
 pub(crate) fn if_unchanged(previous: Option<&DocumentRecord>) -> DocumentCondition {
     previous.map_or(DocumentCondition::Create, |previous| DocumentCondition::Replace(previous.changed_index))
+}
+
+/// Returns `text` with the members of `previous` that this release does not know. `known` is `previous` as this release
+/// writes it.
+fn with_unknown_members(text: String, previous: &str, known: &str) -> String {
+    let [new, previous, known] = [&*text, previous, known].map(serde_json::from_str::<Members>);
+    let (Ok(mut new), Ok(mut unknown), Ok(known)) = (new, previous, known) else { return text };
+    unknown.retain(|name, _| !known.contains_key(name) && !new.contains_key(name));
+    if unknown.is_empty() {
+        return text;
+    }
+    new.append(&mut unknown);
+    Value::Object(new).to_string()
+}
+
+/// The documents of one registry.
+pub(crate) struct Documents<'a> {
+    control: &'a Control,
+    actor: &'a Actor,
+    registry: &'a RegistryId,
+}
+
+impl Control {
+    /// Returns the documents of `registry`. `actor` is the author of their changes.
+    pub(crate) fn documents<'a>(&'a self, actor: &'a Actor, registry: &'a RegistryId) -> Documents<'a> {
+        Documents { control: self, actor, registry }
+    }
+}
+
+impl Documents<'_> {
+    async fn record<T: Document>(&self, id: &DocumentId) -> Result<Option<DocumentRecord>> {
+        Ok(document::document(&self.control.metadata.read().await?, self.registry, T::KIND, id)?)
+    }
+
+    pub(crate) async fn find<T: Document>(&self, id: &DocumentId) -> Result<Option<Stored<T>>> {
+        self.record::<T>(id).await?.map(|record| parse(id.clone(), &record)).transpose()
+    }
+
+    /// Like [`Self::find`], but the document must exist.
+    pub(crate) async fn get<T: Document>(&self, id: &DocumentId) -> Result<Stored<T>> {
+        self.find(id).await?.ok_or_else(|| refused::<T>(id, DocumentRefusal::NotFound))
+    }
+
+    pub(crate) async fn list<T: Document>(&self) -> Result<Vec<Stored<T>>> {
+        Ok(self.page(None, usize::MAX).await?.items)
+    }
+
+    pub(crate) async fn page<T: Document>(
+        &self,
+        after: Option<&DocumentId>,
+        limit: usize,
+    ) -> Result<DocumentPage<T>> {
+        let reader = self.control.metadata.read().await?;
+        let page = document::documents(&reader, self.registry, T::KIND, after, limit)?;
+        let next = page.items.last().filter(|_| page.more).map(|(id, _)| id.clone());
+        let items = page.items.into_iter().filter_map(|(id, record)| parse(id, &record).ok());
+        Ok(DocumentPage { items: items.collect(), next })
+    }
+
+    pub(crate) async fn select<T: Document>(&self, selection: Selection) -> Result<DocumentPage<T>> {
+        let prefixes = match selection {
+            Selection::Page { after, limit } => return self.page(after.as_ref(), limit).await,
+            Selection::Prefixes(prefixes) => prefixes,
+        };
+        let mut items = Vec::new();
+        for id in prefixes {
+            let stored = self.find(&self.stored_prefix::<T>(&id).await?).await?;
+            items.extend(stored.map(|stored| Stored { id, ..stored }));
+        }
+        Ok(DocumentPage { items, next: None })
+    }
+
+    /// Returns `prefix` as it is stored. A prefix means the same with and without a slash at its end.
+    pub(crate) async fn stored_prefix<T: Document>(&self, prefix: &DocumentId) -> Result<DocumentId> {
+        let other = prefix.as_str().strip_suffix('/').map_or_else(|| format!("{prefix}/"), str::to_owned);
+        let other: DocumentId = other.parse().map_err(Error::invalid)?;
+        let is_other = self.record::<T>(prefix).await?.is_none() && self.record::<T>(&other).await?.is_some();
+        Ok(if is_other { other } else { prefix.clone() })
+    }
+
+    /// Stores a document that does not exist yet.
+    pub(crate) async fn create<T: Document>(&self, id: &DocumentId, value: T) -> Result<Stored<T>> {
+        let text = value.to_text()?;
+        self.store(id, value, text, DocumentCondition::Create).await
+    }
+
+    /// Stores a document in place of whatever has this name.
+    pub(crate) async fn put<T: Document>(&self, id: &DocumentId, value: T) -> Result<Stored<T>> {
+        let text = value.to_text()?;
+        self.store(id, value, text, DocumentCondition::Any).await
+    }
+
+    /// Stores what `change` makes of the present document, or of `None`. Calls it again if another request has changed
+    /// the document meanwhile. Members that only a newer release knows are kept.
+    pub(crate) async fn update<T: Document>(
+        &self,
+        id: &DocumentId,
+        change: impl Fn(Option<T>) -> Result<T>,
+    ) -> Result<Stored<T>> {
+        use DocumentRefusal::{Changed, Exists, NotFound};
+        for _ in 0..MAX_ATTEMPTS {
+            let record = self.record::<T>(id).await?;
+            let previous = record.as_ref().map(|record| parse::<T>(id.clone(), record)).transpose()?;
+            let known = previous.as_ref().map(|previous| previous.value.to_text()).transpose()?;
+            let value = change(previous.map(|previous| previous.value))?;
+            let text = match record.as_ref().zip(known) {
+                Some((record, known)) => with_unknown_members(value.to_text()?, &record.text, &known),
+                None => value.to_text()?,
+            };
+            match self.store(id, value, text, if_unchanged(record.as_ref())).await {
+                Err(Error::Document { refusal: Changed | Exists | NotFound, .. }) => {}
+                result => return result,
+            }
+        }
+        Err(refused::<T>(id, Changed))
+    }
+
+    /// Deletes a document. Returns whether it existed.
+    pub(crate) async fn delete<T: Document>(&self, id: &DocumentId) -> Result<bool> {
+        let (registry, kind) = (self.registry.clone(), T::KIND);
+        match self
+            .propose(RepositoryCommand::DeleteRegistryDocument { registry, kind, id: id.clone() })
+            .await?
+        {
+            Response::Deleted => {
+                self.log::<T>(id, "setting deleted");
+                Ok(true)
+            }
+            Response::RepositoryRefused(RepositoryRefusal::DocumentNotFound) => Ok(false),
+            _ => Err(UNEXPECTED_RESPONSE),
+        }
+    }
+
+    /// Deletes a document that must exist, and returns it.
+    pub(crate) async fn take<T: Document>(&self, id: &DocumentId) -> Result<Stored<T>> {
+        let stored = self.get(id).await?;
+        if self.delete::<T>(id).await? {
+            Ok(stored)
+        } else {
+            Err(refused::<T>(id, DocumentRefusal::NotFound))
+        }
+    }
+
+    async fn store<T: Document>(
+        &self,
+        id: &DocumentId,
+        value: T,
+        text: String,
+        condition: DocumentCondition,
+    ) -> Result<Stored<T>> {
+        value.check()?;
+        self.check_count::<T>(id).await?;
+        let (registry, jobs) = (self.registry.clone(), value.jobs(self.registry, id));
+        let put = PutRegistryDocument { registry, kind: T::KIND, id: id.clone(), text, condition, jobs };
+        let refusal = match self.propose(RepositoryCommand::PutRegistryDocument(put)).await? {
+            Response::DocumentStored { created_ms, changed_ms } => {
+                self.log::<T>(id, "setting stored");
+                return Ok(Stored { id: id.clone(), value, created_ms, changed_ms });
+            }
+            Response::RepositoryRefused(RepositoryRefusal::DocumentExists) => DocumentRefusal::Exists,
+            Response::RepositoryRefused(RepositoryRefusal::DocumentNotFound) => DocumentRefusal::NotFound,
+            Response::RepositoryRefused(RepositoryRefusal::DocumentTooLong) => DocumentRefusal::TooLong,
+            Response::RepositoryRefused(RepositoryRefusal::LimitReached) => DocumentRefusal::LimitReached,
+            Response::RepositoryRefused(_) => DocumentRefusal::Changed,
+            _ => return Err(UNEXPECTED_RESPONSE),
+        };
+        Err(refused::<T>(id, refusal))
+    }
+
+    /// Fails if there is no room for a document with this name. Requests at the same moment may exceed the limit.
+    async fn check_count<T: Document>(&self, id: &DocumentId) -> Result<()> {
+        if T::MAX_COUNT == usize::MAX {
+            return Ok(());
+        }
+        let reader = self.control.metadata.read().await?;
+        let all = document::documents(&reader, self.registry, T::KIND, None, usize::MAX)?.items;
+        if all.len() >= T::MAX_COUNT && all.iter().all(|(other, _)| other != id) {
+            let (count, noun) = (T::MAX_COUNT, T::NOUN);
+            return Err(Error::Conflict(format!("a registry has at most {count} {noun}s: remove one first")));
+        }
+        Ok(())
+    }
+
+    async fn propose(&self, command: RepositoryCommand) -> Result<Response> {
+        self.control.propose(Command::Repository(Box::new(command)).with_author(self.actor.author())).await
+    }
+
+    fn log<T: Document>(&self, id: &DocumentId, message: &str) {
+        let (registry, by) = (self.registry, self.actor.author().name);
+        tracing::info!(%registry, kind = T::NOUN, name = %id, by, "{message}");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_change_keeps_unknown_members_but_not_those_that_it_removes() {
+        let merged = |new: &str, previous, known| with_unknown_members(new.to_owned(), previous, known);
+        let (previous, known) = (r#"{"a":1,"b":2,"later":[3]}"#, r#"{"a":1,"b":2}"#);
+        assert_eq!(merged(r#"{"a":9}"#, previous, known), r#"{"a":9,"later":[3]}"#);
+        assert_eq!(merged(r#"{ "b": 1, "a": 9 }"#, known, known), r#"{ "b": 1, "a": 9 }"#, "the exact text");
+        assert_eq!(merged("7", "5", "5"), "7");
+    }
 }

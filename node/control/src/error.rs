@@ -1,9 +1,15 @@
 //! Reasons why an operation fails. Each API has one table that turns them into its responses.
 
+use cluster_core::record::RegistryDocument;
+use node_core::images::ImageError;
+use node_core::registry::upstream::advice;
+use proto::lifecycle::LifecyclePolicyError;
+use proto::name::RepositoryName;
+use proto::settings::DocumentId;
 use std::fmt::Display;
 
 use cluster::{ProposeError, ReadError, StorageError};
-use cluster_core::command::{Limit, PrincipalRefusal, ResourceKind};
+use cluster_core::command::{Limit, PrincipalRefusal, RepositoryRefusal, ResourceKind};
 use cluster_core::state::StateError;
 use node_core::adapters::secrets::SecretsError;
 use node_core::auth::actor::{AccessError, MissingPermission};
@@ -28,6 +34,22 @@ pub enum Error {
     Throttled,
     #[error("{0}")]
     NotFound(&'static str),
+    #[error("there is no such repository: `shoal repo list` shows all")]
+    NoRepository,
+    #[error("there is no such image, or it cannot be pulled")]
+    NoImage,
+    #[error("the repository {name} {}", repository_obstacle(*.refusal))]
+    Repository { name: RepositoryName, refusal: RepositoryRefusal },
+    #[error("{}", .refusal.message(.noun))]
+    Document { kind: RegistryDocument, noun: &'static str, id: DocumentId, refusal: DocumentRefusal },
+    #[error("the lifecycle policy is not valid: {0}")]
+    LifecyclePolicy(#[from] LifecyclePolicyError),
+    /// The message names the quota and how to raise it.
+    #[error("{0}")]
+    OverQuota(String),
+    /// A member of a document in ECR's format is wrong.
+    #[error("{member}: {reason}")]
+    InvalidMember { member: &'static str, reason: String },
     /// The input is wrong, whatever the state is.
     #[error("{0}")]
     Invalid(String),
@@ -37,6 +59,47 @@ pub enum Error {
     /// The same operation may succeed later.
     #[error("{0}")]
     Unavailable(&'static str),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DocumentRefusal {
+    Exists,
+    NotFound,
+    TooLong,
+    /// The registry has as many of this kind as its quota allows.
+    LimitReached,
+    /// Other requests have changed it too often meanwhile.
+    Changed,
+    /// A newer release has written it.
+    Unreadable,
+}
+
+impl DocumentRefusal {
+    fn message(self, noun: &str) -> String {
+        match self {
+            Self::Exists => format!("this {noun} exists already: remove it first, or choose another name"),
+            Self::NotFound => format!("there is no such {noun}"),
+            Self::TooLong => format!("the {noun} is too long: remove what it no longer needs"),
+            Self::LimitReached => format!("the quota allows no further {noun}: see `shoal quota list`"),
+            Self::Changed => format!("another request has changed the {noun} meanwhile: try again"),
+            Self::Unreadable => format!("a newer release has written this {noun}: remove it first"),
+        }
+    }
+}
+
+fn repository_obstacle(refusal: RepositoryRefusal) -> &'static str {
+    match refusal {
+        RepositoryRefusal::Exists => "exists already",
+        RepositoryRefusal::NotEmpty => {
+            "has images: delete them first, or use force=true to delete everything"
+        }
+        RepositoryRefusal::Protected => {
+            "or an image in it is protected from deletion: end the protection first"
+        }
+        RepositoryRefusal::TooManyTags => "has too many resource tags: remove some first",
+        RepositoryRefusal::DocumentNotFound => "has no such policy",
+        _ => "cannot be changed now: try again",
+    }
 }
 
 /// Error for a response of the state machine that does not fit the proposed command.
@@ -51,8 +114,24 @@ impl Error {
         Self::Conflict(obstacle.to_string())
     }
 
+    pub(crate) fn invalid_member(member: &'static str, reason: impl Display) -> Self {
+        Self::InvalidMember { member, reason: reason.to_string() }
+    }
+
     pub(crate) fn at_edge() -> Self {
         Self::conflict("this node is an edge: send the request to a full node")
+    }
+}
+
+impl From<ImageError> for Error {
+    fn from(error: ImageError) -> Self {
+        match error {
+            ImageError::Access(error) => error.into(),
+            ImageError::NotFound => Self::NoImage,
+            ImageError::Upstream { source, has_login } => Self::Conflict(advice(&source, has_login)),
+            ImageError::Gate(decision) => Self::conflict(decision),
+            ImageError::Registry(error) => error.into(),
+        }
     }
 }
 
@@ -70,10 +149,11 @@ impl From<AccessError> for Error {
 impl From<RegistryError> for Error {
     fn from(error: RegistryError) -> Self {
         match error {
-            RegistryError::NotCreated | RegistryError::OverQuota(_) => Self::Conflict(error.to_string()),
+            RegistryError::NotCreated => Self::conflict(error),
+            RegistryError::OverQuota(_) => Self::OverQuota(error.to_string()),
             RegistryError::Read(error) => error.into(),
             error => {
-                tracing::warn!(reason = %error_chain(&error), "admin request failed");
+                tracing::warn!(reason = %error_chain(&error), "request failed");
                 Self::Unavailable("the change may not have been committed: is a majority of the voters up?")
             }
         }
@@ -160,21 +240,21 @@ impl From<CredentialError> for Error {
 
 impl From<ReadError> for Error {
     fn from(error: ReadError) -> Self {
-        tracing::warn!(reason = %error_chain(&error), "admin request failed");
+        tracing::warn!(reason = %error_chain(&error), "request failed");
         Self::Unavailable("the metadata cannot be read just now: is a majority of the voters up?")
     }
 }
 
 impl From<ProposeError> for Error {
     fn from(error: ProposeError) -> Self {
-        tracing::warn!(reason = %error_chain(&error), "admin request failed");
+        tracing::warn!(reason = %error_chain(&error), "request failed");
         Self::Unavailable("the change may not have been committed: is a majority of the voters up?")
     }
 }
 
 impl From<SecretsError> for Error {
     fn from(error: SecretsError) -> Self {
-        tracing::warn!(reason = %error_chain(&error), "admin request failed");
+        tracing::warn!(reason = %error_chain(&error), "request failed");
         match error {
             SecretsError::Edge => Self::at_edge(),
             SecretsError::Keyring(KeyringError::TooManyKeys) => {

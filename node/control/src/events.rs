@@ -11,13 +11,14 @@ use futures::{Stream, stream};
 use proto::admin::event::Events;
 use proto::identity::RegistryId;
 use proto::name::Tag;
+use schemars::JsonSchema;
 use serde::Deserialize;
 use tokio::time::Instant;
 
+use crate::event_payload::{EventDetail, to_event_info};
 use crate::names::page_size;
 use crate::{Control, Error, Result};
 use node_core::auth::actor::Actor;
-use node_core::registry::event_payload::{EventDetail, to_event_info};
 use proto::ecr::OperationName as Ecr;
 
 const PAGE_SIZE: usize = 1000;
@@ -27,7 +28,7 @@ const MAX_WAIT: Duration = Duration::from_secs(20);
 const MAX_STREAM_DURATION: Duration = Duration::from_secs(300);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct EventsQuery {
     /// Returns events after this number. 0: all that are kept.

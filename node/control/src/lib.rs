@@ -8,10 +8,13 @@ pub mod access;
 pub mod backup;
 pub mod caches;
 pub mod credentials;
-mod documents;
+mod dead_letter;
+pub mod documents;
 pub mod edges;
 mod error;
+mod event_payload;
 pub mod events;
+mod freed_space;
 pub mod gates;
 pub mod images;
 pub mod integrations;
@@ -25,6 +28,7 @@ pub mod recent;
 pub mod replication;
 pub mod repositories;
 pub mod scans;
+pub mod settings;
 pub mod storage;
 
 use std::collections::BTreeMap;
@@ -34,7 +38,8 @@ use std::time::Duration;
 
 use cluster::{Metadata, PeerStatus, StateReader};
 use cluster_core::access::AccessSettings;
-use cluster_core::command::{Command, PrincipalCommand, Response};
+use cluster_core::command::image::{ImageCommand, ImageRefusal};
+use cluster_core::command::{Command, PrincipalCommand, RepositoryCommand, RepositoryRefusal, Response};
 use cluster_core::key::RepositoryId;
 use cluster_core::readiness::MetadataState;
 use cluster_core::state::totals::Totals;
@@ -49,10 +54,12 @@ use node_core::telemetry::metrics::Metrics;
 use peer::PeerAddress;
 use proto::ecr::OperationName;
 use proto::identity::{NodeId, RegistryId};
+use proto::settings::Quota;
 use tokio_util::task::TaskTracker;
 
 use error::UNEXPECTED_RESPONSE;
-pub use error::{Error, Result};
+pub use error::{DocumentRefusal, Error, Result};
+use lifecycle::preview::PreviewCache;
 use nodes::problems::ProblemMonitor;
 use nodes::readiness::ReadinessMonitor;
 use recent::RecentResult;
@@ -107,6 +114,7 @@ pub struct Control {
     /// Statuses of the nodes that respond, for [`Freshness::BestAvailable`].
     recent_statuses: Arc<RecentResult<BTreeMap<NodeId, PeerStatus>>>,
     external_scans: ExternalScans,
+    previews: Arc<PreviewCache>,
 }
 
 impl Control {
@@ -118,6 +126,7 @@ impl Control {
             freshness: Freshness::Current,
             recent_statuses: Arc::default(),
             external_scans: ExternalScans::default(),
+            previews: Arc::new(PreviewCache::new()),
         }
     }
 
@@ -185,6 +194,41 @@ impl Control {
         match self.propose(Command::Principal(Box::new(command))).await? {
             Response::PrincipalChanged => Ok(()),
             Response::PrincipalRefused(refusal) => Err(refusal.into()),
+            _ => Err(UNEXPECTED_RESPONSE),
+        }
+    }
+
+    /// Proposes a change of a repository by `actor`.
+    async fn change_repository(
+        &self,
+        actor: &Actor,
+        repository: &RepositoryId,
+        command: RepositoryCommand,
+    ) -> Result<Response> {
+        match self.propose(Command::Repository(Box::new(command)).with_author(actor.author())).await? {
+            Response::RepositoryRefused(refusal) => Err(self.repository_error(repository, refusal)),
+            response => Ok(response),
+        }
+    }
+
+    fn repository_error(&self, repository: &RepositoryId, refusal: RepositoryRefusal) -> Error {
+        match refusal {
+            RepositoryRefusal::NotFound => Error::NoRepository,
+            RepositoryRefusal::LimitReached => self
+                .registry
+                .exceeded_quota(repository, Quota::Repositories, None)
+                .map_or_else(Error::from, |exceeded| Error::OverQuota(exceeded.to_string())),
+            refusal => Error::Repository { name: repository.name.clone(), refusal },
+        }
+    }
+
+    /// Proposes a change of an image by `actor`. Returns the refusals that not every change can get.
+    async fn change_image(&self, actor: &Actor, command: ImageCommand) -> Result<Result<(), ImageRefusal>> {
+        match self.propose(Command::from(command).with_author(actor.author())).await? {
+            Response::ImageChanged => Ok(Ok(())),
+            Response::ImageRefused(ImageRefusal::NotFound) => Err(Error::NoImage),
+            Response::ImageRefused(ImageRefusal::NoRepository) => Err(Error::NoRepository),
+            Response::ImageRefused(refusal) => Ok(Err(refusal)),
             _ => Err(UNEXPECTED_RESPONSE),
         }
     }

@@ -2,28 +2,26 @@
 
 use crate::{Control, Error, Result};
 use cluster::StateReader;
+use cluster_core::command::image::{ImageIdentifier, ImageRefusal};
 use cluster_core::key::RepositoryId;
+use cluster_core::record::RepositoryRecord;
 use cluster_core::state;
 use node_core::auth::actor::Actor;
 use proto::digest::Digest;
 use proto::ecr::OperationName as Ecr;
 use proto::identity::{NodeId, NodeName};
 use proto::name::{Reference, Tag};
+use schemars::JsonSchema;
 use serde::Deserialize;
 
 const DEFAULT_PAGE_SIZE: usize = 100;
 const MAX_PAGE_SIZE: usize = 1000;
 
-pub(crate) const NO_IMAGE: Error = Error::NotFound("there is no such image, or it cannot be pulled");
-
 pub(crate) const NO_NODE: Error = Error::NotFound("there is no such node");
 /// Minimum length of an abbreviated node id, so that a typing error does not name another node.
 const MIN_PREFIX: usize = 4;
 
-pub(crate) const NO_REPOSITORY: Error =
-    Error::NotFound("there is no such repository: `shoal repo list` shows all");
-
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PageQuery {
     /// Last item of the page before.
@@ -82,7 +80,7 @@ pub(crate) async fn find_image(
         Reference::Digest(digest) => digest,
         Reference::Tag(tag) => {
             let record = state::tag::tag(&control.read().await?, &repository, &tag)?;
-            record.ok_or(NO_IMAGE)?.digest
+            record.ok_or(Error::NoImage)?.digest
         }
     };
     Ok(AuthorizedImage { repository, digest })
@@ -127,6 +125,59 @@ fn find_among(nodes: impl Iterator<Item = (NodeId, Option<NodeName>)>, text: &st
         )),
         _ => exact,
     }
+}
+
+/// Returns the current state, and the record of a repository that must exist in it.
+pub(crate) async fn read_repository(
+    control: &Control,
+    repository: &RepositoryId,
+) -> Result<(StateReader, RepositoryRecord)> {
+    let reader = control.metadata.read().await?;
+    let record = state::repository::repository(&reader, repository)?.ok_or(Error::NoRepository)?;
+    Ok((reader, record))
+}
+
+/// Returns the tag by which `image` is named, if any.
+pub(crate) fn identifying_tag(image: &ImageIdentifier) -> &[Tag] {
+    match image {
+        ImageIdentifier::Tag(tag) | ImageIdentifier::DigestAndTag(_, tag) => std::slice::from_ref(tag),
+        ImageIdentifier::Digest(_) => &[],
+    }
+}
+
+/// Returns the digest of a stored image, also of an archived one.
+pub(crate) fn resolve(
+    reader: &StateReader,
+    repository: &RepositoryId,
+    image: &ImageIdentifier,
+) -> Result<Result<Digest, ImageRefusal>> {
+    let digest = match image {
+        ImageIdentifier::Digest(digest) => *digest,
+        ImageIdentifier::Tag(tag) | ImageIdentifier::DigestAndTag(_, tag) => {
+            let Some(record) = state::tag::tag(reader, repository, tag)? else {
+                return Ok(Err(ImageRefusal::NotFound));
+            };
+            record.digest
+        }
+    };
+    if matches!(image, ImageIdentifier::DigestAndTag(named, _) if *named != digest) {
+        return Ok(Err(ImageRefusal::TagDoesNotMatchDigest));
+    }
+    Ok(state::manifest::manifest(reader, repository, &digest)?.map(|_| digest).ok_or(ImageRefusal::NotFound))
+}
+
+/// Returns the current state, and the digest of an image that must exist in it. Checks the permission first.
+pub(crate) async fn read_image(
+    control: &Control,
+    actor: &Actor,
+    action: Ecr,
+    repository: &RepositoryId,
+    image: &ImageIdentifier,
+) -> Result<(StateReader, Digest)> {
+    actor.require_on_image(action, repository, identifying_tag(image))?;
+    let (reader, _) = read_repository(control, repository).await?;
+    let digest = resolve(&reader, repository, image)?.map_err(|_| Error::NoImage)?;
+    Ok((reader, digest))
 }
 
 #[cfg(test)]

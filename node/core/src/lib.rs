@@ -1,7 +1,6 @@
 //! Serves docker and other OCI clients: connections, logins, access decisions, pulls and pushes.
 //!
-//! This is a separate crate because only this part has to be fast. Release builds do not optimize `node`, which
-//! assembles the process.
+//! This is the data plane. Everything else that users and operators do is in the crate `control`, which uses this one.
 
 pub mod adapters;
 pub mod allocator;
@@ -10,6 +9,7 @@ pub mod auth;
 pub mod data_dir;
 pub mod edge;
 pub mod http;
+pub mod images;
 pub mod registry;
 pub mod tasks;
 pub mod telemetry;

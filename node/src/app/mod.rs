@@ -54,6 +54,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::config::Config;
+use control::Control;
 use control::edges::edge_sync::EdgeSync;
 use control::nodes::registration::StopReason;
 
@@ -71,10 +72,11 @@ pub(crate) fn run(config: Config) -> Result<()> {
         );
     }
     raise_open_files();
-    tokio::runtime::Builder::new_multi_thread().enable_all().build()?.block_on(serve(config))
+    tokio::runtime::Builder::new_multi_thread().enable_all().build()?.block_on(serve(config, |_, _| {}))
 }
 
-async fn serve(config: Config) -> Result<()> {
+/// `on_built` gets the node's operations and the token that stops it, before it serves clients.
+async fn serve(config: Config, on_built: impl FnOnce(&Control, &CancellationToken)) -> Result<()> {
     let dir = config.data_dir.clone();
     let mut data = tokio::task::spawn_blocking(move || DataDir::open(&dir)).await??;
     let listener = listen(&config)?;
@@ -125,11 +127,7 @@ async fn serve(config: Config) -> Result<()> {
         forming.refuse_clients(&listener)?;
     }
     root_password::log_ignored_file(&config, had_root);
-    let record = state::node::node(&metadata.read_local()?, key.node())?;
-    let kind = record.map_or(NodeKind::Full, |record| record.kind);
-    let group = metadata.clone();
-    let runner =
-        TaskRunner::new(tasks.clone(), stop.clone(), kind, move || group.status().role == Role::Leader);
+    let (runner, kind) = task_runner(&metadata, key.node(), &tasks, &stop)?;
     runner.supervise("address_book", |stop| address_writer.run(metadata.clone(), stop));
     if kind == NodeKind::Edge {
         runner.supervise("edge_sync", |stop| edge_sync.clone().run(stop));
@@ -138,6 +136,7 @@ async fn serve(config: Config) -> Result<()> {
     // first start.
     let parts = open_parts(&setup, address_book, stopping, runner).await?;
     let node = Node::build(&config, &parts, gossip, &key, &cluster, &tasks)?;
+    on_built(&node.control, &stop);
     let address = listener.local_addr()?;
     let opened = async {
         forming.wait_until_open(&parts.metadata, &parts.own_address).await?;
@@ -145,6 +144,21 @@ async fn serve(config: Config) -> Result<()> {
     };
     let served = node.run(listener, &config, stop, tasks, opened).await;
     close(parts, &data, served).await
+}
+
+/// Returns the runner of the background tasks, and the kind of node for which it starts them.
+fn task_runner(
+    metadata: &Metadata,
+    node: NodeId,
+    tasks: &TaskTracker,
+    stop: &CancellationToken,
+) -> Result<(TaskRunner, NodeKind)> {
+    let kind = state::node::node(&metadata.read_local()?, node)?.map_or(NodeKind::Full, |record| record.kind);
+    let group = metadata.clone();
+    Ok((
+        TaskRunner::new(tasks.clone(), stop.clone(), kind, move || group.status().role == Role::Leader),
+        kind,
+    ))
 }
 
 fn listen(config: &Config) -> Result<TcpListener> {
@@ -282,3 +296,7 @@ fn print_address(config: &Config, address: SocketAddr) -> Result<()> {
         "listening on {scheme}://{address}\nlog in with: docker login {host} --username {ROOT_USER}\n"
     ))
 }
+
+#[cfg(test)]
+#[path = "operations_test.rs"]
+mod tests;

@@ -59,6 +59,7 @@ use control::storage::scrub::ScrubState;
 
 /// Services of a node, which are ready to run.
 pub(super) struct Node {
+    pub(super) control: Control,
     router: axum::Router,
     metrics: Arc<Metrics>,
     certificate: Option<Arc<Certificate>>,
@@ -148,7 +149,7 @@ impl Node {
             tasks: tasks.clone(),
         };
         let control = Control::new(registry.clone(), services);
-        let signed = EcrServices::new(metadata.clone(), parts.secrets.clone())?;
+        let signed = EcrServices::new(control.clone())?;
         let client_routes = |forwarder| {
             let api = Arc::new(OciState {
                 registry: registry.clone(),
@@ -225,7 +226,7 @@ impl Node {
         if let Some(certificate) = certificate.clone() {
             runner.supervise("certificate_reload", |stop| certificate.reload_on_change(stop));
         }
-        Ok(Self { router, metrics, certificate, stop_signal })
+        Ok(Self { control, router, metrics, certificate, stop_signal })
     }
 
     /// Handles requests once `opened` has succeeded. After SIGTERM or SIGINT, waits for running requests and for the

@@ -1,9 +1,10 @@
 //! JSON documents of the audit log.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// Decision on a request that changes something, or that was denied.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AuditEntry {
     pub time_ms: u64,
     /// ARN of the caller, or `anonymous`. For a robot token: its user, whose policies decide.
@@ -35,7 +36,7 @@ pub struct AuditEntry {
 }
 
 /// Page of audit entries, the oldest first.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AuditPage {
     /// At most 1000. Can be empty although more entries follow.
     pub entries: Vec<AuditEntry>,

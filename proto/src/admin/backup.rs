@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::str::FromStr;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::name::RepositoryName;
@@ -11,7 +12,7 @@ use crate::name::RepositoryName;
 pub const MIN_INTERVAL_SECONDS: u64 = 60;
 
 /// Schedule and target of the cluster's backups.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct BackupSchedule {
     /// Text form of a [`BackupTarget`].
     pub target: String,
@@ -59,7 +60,7 @@ impl FromStr for BackupTarget {
 }
 
 /// The newest complete backup.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LastBackup {
     /// Name of its file or tag.
     pub name: String,
@@ -75,7 +76,7 @@ pub struct LastBackup {
 }
 
 /// Schedule as it is stored, with the result of the last backup.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct StoredBackupSchedule {
     /// Id of the cluster for which the schedule was made. A restored cluster has another one, and must not write to the
     /// backups of the old cluster.
@@ -93,7 +94,7 @@ impl StoredBackupSchedule {
 }
 
 /// Schedule and state of the cluster's backups.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct BackupStatus {
     /// Absent: there are no scheduled backups.
     pub schedule: Option<BackupSchedule>,

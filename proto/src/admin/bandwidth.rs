@@ -1,9 +1,10 @@
 //! JSON documents of a node's bandwidth limits and monthly data budget.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// Current bandwidth limits of the responding node, in bytes per second for each direction. Absent: unlimited.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct BandwidthStatus {
     /// Traffic with nodes of the same zone.
     #[serde(rename = "site_rate")]
@@ -17,7 +18,7 @@ pub struct BandwidthStatus {
 }
 
 /// Monthly data budget for traffic with other regions, both directions together.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct BandwidthBudget {
     /// Allowed bytes in a month.
     pub bytes: u64,
@@ -32,7 +33,7 @@ pub struct BandwidthBudget {
 }
 
 /// Transfers that are allowed between regions.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum AllowedTransfers {
     /// All transfers, background copies included.

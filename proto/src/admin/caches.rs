@@ -2,16 +2,17 @@
 
 use std::fmt;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// All pull-through caches of a registry.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Caches {
     /// Sorted by prefix.
     pub caches: Vec<CacheInfo>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CacheInfo {
     /// Repositories below this name contain images of the upstream registry. `ROOT`: all repositories that no other
     /// cache covers.
@@ -33,7 +34,7 @@ pub struct CacheInfo {
     pub created_ms: u64,
 }
 
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewCache {
     pub registry: Option<String>,
@@ -64,13 +65,13 @@ impl fmt::Debug for NewCache {
 
 /// Host names under which clients know the cluster. Empty: as a mirror, it takes every registry without a cache for
 /// itself.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct HostNameList {
     pub names: Vec<String>,
 }
 
 /// Request about a cache, or about an image in it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CacheTarget {
     pub registry: Option<String>,
@@ -79,7 +80,7 @@ pub struct CacheTarget {
 }
 
 /// Result of one small request to the upstream registry.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CacheTest {
     /// Host and port of the upstream registry.
     pub upstream: String,
@@ -91,7 +92,7 @@ pub struct CacheTest {
 }
 
 /// Image that was compared with the upstream registry.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CacheRefresh {
     /// Repository in this cluster, with the tag.
     pub image: String,

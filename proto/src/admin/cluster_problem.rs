@@ -1,9 +1,10 @@
 //! Problems that `shoal status` shows.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// Fault that an operator should fix.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ClusterProblem {
     /// Kind for programs, such as `node-away`. New releases add kinds.
     pub kind: String,

@@ -1,9 +1,10 @@
 //! JSON documents of credentials for other registries.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// Request to store a login for another registry.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewCredential {
     pub registry: Option<String>,
@@ -25,14 +26,14 @@ impl std::fmt::Debug for NewCredential {
 }
 
 /// All credentials of a registry.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Credentials {
     /// Sorted by name.
     pub credentials: Vec<CredentialInfo>,
 }
 
 /// Credential without its password.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CredentialInfo {
     pub name: String,
     /// Name in ECR's API (`credentialArn`).

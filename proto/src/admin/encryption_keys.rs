@@ -1,15 +1,16 @@
 //! JSON documents of the keys that encrypt stored secrets. They never contain a key itself.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// Encryption keys of a node.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct EncryptionKeys {
     /// The newest first.
     pub keys: Vec<EncryptionKey>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct EncryptionKey {
     /// Number of the key, as 8 hexadecimal digits.
     pub key: String,
@@ -18,7 +19,7 @@ pub struct EncryptionKey {
 }
 
 /// Result of rotating the encryption keys.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct KeyRotation {
     /// Number of the newest key, which now encrypts all secrets.
     pub key: String,

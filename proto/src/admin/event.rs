@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::finding::Severity;
@@ -21,7 +22,7 @@ pub const EVENT_KINDS: [&str; 10] = [
 ];
 
 /// Page of events.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Events {
     /// The oldest first; with the parameter `last`, the newest first.
     pub events: Vec<EventInfo>,
@@ -33,7 +34,7 @@ pub struct Events {
 }
 
 /// A change in a registry.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct EventInfo {
     /// Number of the event; it grows with time.
     pub id: u64,

@@ -1,5 +1,6 @@
 //! JSON documents of gates, which decide whether images may be pulled.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::day::Day;
@@ -7,7 +8,7 @@ use crate::gate::{ExceptionTarget, Gate, GateMode, TrustedKey};
 use crate::json_object::refuse_arrays;
 
 /// Request to create or replace a gate. Its exceptions stay.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewGate {
     pub registry: Option<String>,
@@ -18,7 +19,7 @@ pub struct NewGate {
 }
 
 /// Request to add or remove an exception of a gate.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct GateExceptionRequest {
     pub registry: Option<String>,
@@ -31,8 +32,9 @@ pub struct GateExceptionRequest {
 }
 
 /// Reason and duration of an exception.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(remote = "Self", deny_unknown_fields)]
+#[schemars(!remote)]
 pub struct ExceptionTerms {
     pub reason: String,
     /// Person or team that is responsible for the exception.
@@ -44,13 +46,13 @@ pub struct ExceptionTerms {
 refuse_arrays!(ExceptionTerms);
 
 /// All gates of a registry.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Gates {
     /// Sorted by pattern.
     pub gates: Vec<GateInfo>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct GateInfo {
     /// Repositories that the gate covers, such as `prod/*`.
     pub pattern: String,
@@ -60,14 +62,14 @@ pub struct GateInfo {
 }
 
 /// Public keys for the signatures that the cluster makes in a registry.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SigningKeys {
     /// The name of each key is the ARN of its signing profile.
     pub keys: Vec<TrustedKey>,
 }
 
 /// Decision of a gate on one image.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct GateCheck {
     pub digest: String,
     /// Pattern of the gate that applies; absent: no gate covers the repository.

@@ -1,11 +1,12 @@
 //! JSON documents about the nodes that store a blob, and the nodes from which it was fetched.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::node_role::NodeKind;
 
 /// Network distance between the responding node and another node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum NodeLocality {
     /// The responding node itself.
@@ -20,7 +21,7 @@ pub enum NodeLocality {
 }
 
 /// Copies of a blob on all nodes.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct BlobHolders {
     pub digest: String,
     pub size_bytes: u64,
@@ -29,7 +30,7 @@ pub struct BlobHolders {
 }
 
 /// State of a blob's copy on one node.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct BlobHolder {
     pub id: String,
     pub kind: NodeKind,
@@ -44,7 +45,7 @@ pub struct BlobHolder {
 }
 
 /// Nodes from which the responding node fetched an image, or would fetch it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PullSources {
     /// Id of the responding node.
     pub node: String,
@@ -55,7 +56,7 @@ pub struct PullSources {
 }
 
 /// Sources of one blob.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct BlobSources {
     pub digest: String,
     pub size_bytes: u64,
@@ -69,7 +70,7 @@ pub struct BlobSources {
 }
 
 /// Node that sends a blob.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SourceNode {
     pub id: String,
     #[serde(rename = "link")]

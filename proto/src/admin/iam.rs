@@ -5,6 +5,7 @@ mod entity;
 mod grant;
 mod response;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 pub use response::{
@@ -17,7 +18,7 @@ pub use grant::{AllowedPrincipal, AllowedPrincipals, GrantRequest, GrantTarget, 
 
 /// Request body of `POST /api/v1/iam`. If an optional `user` is absent, the call applies to the caller, which is the
 /// account's root or a user.
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize, JsonSchema)]
 #[serde(tag = "call", deny_unknown_fields)]
 pub enum IamCall {
     /// Creates a user. Response: [`Done`].

@@ -1,9 +1,10 @@
 //! JSON documents for copying images and protecting them from deletion.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// Request to copy or move an image.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ImageCopyRequest {
     pub registry: Option<String>,
@@ -19,7 +20,7 @@ pub struct ImageCopyRequest {
 }
 
 /// Request to protect an image or a repository from deletion, or to end the protection.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ProtectionRequest {
     pub registry: Option<String>,
@@ -31,7 +32,7 @@ pub struct ProtectionRequest {
 }
 
 /// Protection of an image or a repository.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Protection {
     /// `repository@digest`, or the repository.
     pub target: String,
@@ -39,7 +40,7 @@ pub struct Protection {
     pub until_ms: Option<u64>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ImageCopied {
     /// Repository and tag of the copy.
     pub image: String,

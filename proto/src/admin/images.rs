@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::event::EventInfo;
@@ -12,7 +13,7 @@ use super::repositories::FreedSpace;
 use crate::finding::Severity;
 
 /// Parameters of `GET /api/v1/images`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ImageListQuery {
     pub registry: Option<String>,
@@ -32,7 +33,7 @@ pub struct ImageListQuery {
     pub limit: Option<usize>,
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum ImageOrder {
     /// By time of push, the newest first.
@@ -46,14 +47,14 @@ pub enum ImageOrder {
 
 /// Page of images. It can have fewer images than requested, or none, although more follow, because filters read a
 /// limited number of images.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ImageList {
     pub images: Vec<ImageInfo>,
     /// Value of `after` for the next page; absent: this is the last page.
     pub next: Option<String>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ImageInfo {
     pub digest: String,
     /// Sorted by name.
@@ -85,7 +86,7 @@ pub struct ImageInfo {
 }
 
 /// Parameters of `GET /api/v1/images/show`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ImageQuery {
     pub registry: Option<String>,
@@ -93,7 +94,7 @@ pub struct ImageQuery {
 }
 
 /// Response of `GET /api/v1/images/show`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ImageDetails {
     pub registry: String,
     pub repository: String,
@@ -112,7 +113,7 @@ pub struct ImageDetails {
 }
 
 /// Image of an index.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PlatformImage {
     /// Such as `linux/arm64/v8`; empty if the index does not name the platform.
     pub platform: String,
@@ -121,7 +122,7 @@ pub struct PlatformImage {
     pub size_bytes: Option<u64>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LayerInfo {
     pub digest: String,
     pub media_type: String,
@@ -131,7 +132,7 @@ pub struct LayerInfo {
 }
 
 /// Default settings for containers, as recorded by the builder. The text is not checked.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ImageConfiguration {
     pub entrypoint: Vec<String>,
     pub command: Vec<String>,
@@ -148,7 +149,7 @@ pub struct ImageConfiguration {
 }
 
 /// Artifact that refers to an image.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AttachedArtifact {
     pub digest: String,
     /// Such as `application/spdx+json`.
@@ -158,7 +159,7 @@ pub struct AttachedArtifact {
 /// Parameters of `DELETE /api/v1/images`. If `image` names a tag, the tag is deleted, and with its last tag the image.
 /// If it names a digest, the image is deleted with all its tags. Images of an index and attached artifacts are deleted
 /// too, unless they have tags or another image needs them.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ImageDeletionQuery {
     pub registry: Option<String>,
@@ -174,7 +175,7 @@ pub struct ImageDeletionQuery {
 }
 
 /// Response of `DELETE /api/v1/images`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ImageDeletion {
     pub repository: String,
     pub digest: String,
@@ -190,7 +191,7 @@ pub struct ImageDeletion {
 }
 
 /// Parameters of `GET /api/v1/images/history`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ImageHistoryQuery {
     pub registry: Option<String>,
@@ -204,7 +205,7 @@ pub struct ImageHistoryQuery {
 }
 
 /// Page of changes, the newest first. It can have fewer than requested, or none, although more follow.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ImageHistory {
     pub changes: Vec<ImageChange>,
     /// Value of `before` for the next page; absent: no older change is kept.
@@ -212,7 +213,7 @@ pub struct ImageHistory {
 }
 
 /// A tag that moved or was deleted, or an image that was pushed, deleted, archived or restored.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ImageChange {
     #[serde(flatten)]
     pub event: EventInfo,
@@ -221,7 +222,7 @@ pub struct ImageChange {
 }
 
 /// Body of `POST /api/v1/images/undo`. The response is [`super::lifecycle::Restored`].
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct UndoRequest {
     pub registry: Option<String>,

@@ -1,12 +1,13 @@
 //! JSON documents of integrations: webhooks, exports to other registries and third-party scanners. All times are
 //! milliseconds since 1970.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::event::EventInfo;
 
 /// Request to create or replace an integration.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CreateIntegration<T> {
     pub registry: Option<String>,
@@ -17,7 +18,7 @@ pub struct CreateIntegration<T> {
 }
 
 /// Response to [`CreateIntegration`].
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct IntegrationCreated {
     /// Name of the job that runs the integration.
     pub job: String,
@@ -28,7 +29,7 @@ pub struct IntegrationCreated {
 }
 
 /// All integrations of one kind in a registry.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct IntegrationList<T> {
     /// Sorted by name.
     #[serde(rename = "followers")]
@@ -36,7 +37,7 @@ pub struct IntegrationList<T> {
 }
 
 /// Integration and its progress.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Integration<T> {
     pub name: String,
     pub settings: T,
@@ -51,27 +52,27 @@ pub struct Integration<T> {
 }
 
 /// Name of an integration, for requests that test or delete it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct IntegrationRef {
     pub registry: Option<String>,
     pub name: String,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct IntegrationTest {
     /// Error; absent: the test succeeded.
     pub failure: Option<String>,
 }
 
 /// Events whose processing was given up.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DeadLetters {
     /// The oldest first.
     pub letters: Vec<DeadLetter>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DeadLetter {
     pub event: EventInfo,
     /// Response of the receiver, or another error.

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// Page of jobs.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Jobs {
     /// Sorted by name, each with its last run only.
     pub jobs: Vec<JobInfo>,
@@ -14,7 +15,7 @@ pub struct Jobs {
 }
 
 /// Response of `GET /api/v1/jobs/summary`. All jobs have their last run only.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct JobSummary {
     pub running: Vec<JobInfo>,
     /// At most 20 jobs whose last run failed, without those that are running again.
@@ -24,7 +25,7 @@ pub struct JobSummary {
 }
 
 /// State of a job.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct JobInfo {
     /// Name, such as `collection` or `lifecycle/123456789012/eu-west-1/team/app`.
     pub job: String,
@@ -41,7 +42,7 @@ pub struct JobInfo {
 }
 
 /// One execution of a job.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct JobRunInfo {
     /// Unique among the runs of the job.
     pub number: u64,
@@ -60,7 +61,7 @@ pub struct JobRunInfo {
     pub freed_bytes: u64,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct EndedJobRun {
     #[serde(flatten)]
     pub run: JobRunInfo,
@@ -71,7 +72,7 @@ pub struct EndedJobRun {
     pub summary: String,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum JobAction {
     /// Start a run now. If one is running, start another one after it.
@@ -89,7 +90,7 @@ pub enum JobAction {
     Cancel,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct JobRequest {
     pub action: JobAction,

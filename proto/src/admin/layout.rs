@@ -1,13 +1,15 @@
 //! JSON documents of `/api/v1/layout`: plans a change of the nodes, estimates how much data it moves, and applies it.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::node_role::NodeState;
 use crate::json_object::refuse_arrays;
 
 /// Change of one node's role in the placement of copies.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(remote = "Self", deny_unknown_fields)]
+#[schemars(!remote)]
 pub struct LayoutChange {
     /// Node id.
     pub node: String,
@@ -20,7 +22,7 @@ pub struct LayoutChange {
 refuse_arrays!(LayoutChange);
 
 /// Request to estimate how much data some changes would move.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct LayoutPlanRequest {
     /// At most one change for each node.
@@ -30,7 +32,7 @@ pub struct LayoutPlanRequest {
 }
 
 /// Estimate of the data that some changes would move.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LayoutPlan {
     /// Version of the layout for which the plan was made.
     pub version: u64,
@@ -52,7 +54,7 @@ pub struct LayoutPlan {
 }
 
 /// Copies that one node gains and loses.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LayoutTraffic {
     /// Node id.
     pub node: String,
@@ -66,7 +68,7 @@ pub struct LayoutTraffic {
     pub bytes_out: u64,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ApplyLayoutRequest {
     /// [`LayoutPlan::version`]. The request is refused if the layout has changed since.
@@ -76,7 +78,7 @@ pub struct ApplyLayoutRequest {
 }
 
 /// Layout after a change.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Layout {
     /// Grows with every change.
     pub version: u64,

@@ -1,9 +1,10 @@
 //! JSON documents of lifecycle plans and of the trash. All times are milliseconds since 1970.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// Request to plan what a lifecycle policy does to a repository, or to apply such a plan.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct LifecyclePlanRequest {
     pub registry: Option<String>,
@@ -15,7 +16,7 @@ pub struct LifecyclePlanRequest {
 }
 
 /// Plan for the images of a repository.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LifecyclePlan {
     /// Identifies the plan, to apply it later.
     pub id: String,
@@ -39,7 +40,7 @@ pub struct LifecyclePlan {
     pub decisions: Vec<ImageDecision>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ImageDecision {
     pub digest: String,
     pub tags: Vec<String>,
@@ -53,7 +54,7 @@ pub struct ImageDecision {
 }
 
 /// Expired images that can be restored.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Trash {
     /// Sorted by digest.
     pub images: Vec<TrashedImage>,
@@ -61,7 +62,7 @@ pub struct Trash {
     pub more: bool,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TrashedImage {
     pub digest: String,
     /// Tags that the image had.
@@ -72,7 +73,7 @@ pub struct TrashedImage {
 }
 
 /// Request to restore an image from the trash, or to move a tag back to an earlier image.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RestoreRequest {
     pub registry: Option<String>,
@@ -83,7 +84,7 @@ pub struct RestoreRequest {
     pub tag: Option<String>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Restored {
     pub digest: String,
     /// Tags that name the image again. Tags that name another image now are left out.

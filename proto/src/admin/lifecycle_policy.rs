@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewLifecyclePolicy {
     pub registry: Option<String>,
@@ -13,7 +14,7 @@ pub struct NewLifecyclePolicy {
     pub policy: String,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LifecyclePolicyInfo {
     pub repository: String,
     /// Policy document, as it was sent; absent: the repository has none.
@@ -25,7 +26,7 @@ pub struct LifecyclePolicyInfo {
 }
 
 /// Policies that new repositories get.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LifecyclePatterns {
     /// Policy documents by pattern of repository names, such as `team/*`. The most specific pattern applies.
     pub patterns: BTreeMap<String, String>,

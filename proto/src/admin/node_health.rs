@@ -1,12 +1,13 @@
 //! State of a node in the status of the cluster.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::node_role::{NodeKind, NodeState, RaftRole};
 use crate::disk_usage::DiskUsage;
 use crate::identity::NodeName;
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NodeHealth {
     /// Node id in hexadecimal.
     pub id: String,
@@ -41,7 +42,7 @@ pub struct NodeHealth {
 
 /// Facts that only the node itself can observe. A field is absent if the node does not respond, or if its release does
 /// not report it.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct NodeReport {
     /// Bytes that uploads can still use, including the space of cached copies.
@@ -58,7 +59,7 @@ pub struct NodeReport {
     pub fetches: Vec<RunningFetch>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RunningFetch {
     pub digest: String,
     /// First repository of the default registry that has the blob, if any.

@@ -1,9 +1,10 @@
 //! JSON documents of an edge's outbox: pushes that the edge accepted while it could not reach the cluster.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// Pushes that wait for delivery to the cluster.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Outbox {
     /// Maximum size of the outbox.
     pub limit_bytes: u64,
@@ -16,7 +17,7 @@ pub struct Outbox {
 }
 
 /// Manifest that was pushed to the edge.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct OutboxPush {
     /// Number of the push; it grows with time.
     pub id: u64,
@@ -36,7 +37,7 @@ pub struct OutboxPush {
 }
 
 /// Request to deliver a refused push again.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RetryRequest {
     /// Move the tag even if it was changed in the cluster meanwhile.

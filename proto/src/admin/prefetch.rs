@@ -1,5 +1,6 @@
 //! JSON documents of prefetch rules, which copy images to nodes before clients pull them there.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::node_role::NodeKind;
@@ -7,7 +8,7 @@ use crate::daily_window::DailyWindow;
 use crate::prefetch::{NodeSelector, Prefetch};
 
 /// Request to create or replace the rule for some images.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewPrefetch {
     pub registry: Option<String>,
@@ -28,13 +29,13 @@ pub struct NewPrefetch {
 }
 
 /// All prefetch rules.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Prefetches {
     /// Sorted by the pattern of the images.
     pub rules: Vec<PrefetchInfo>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PrefetchInfo {
     pub registry: String,
     /// Pattern, such as `team/app:v*`.
@@ -45,7 +46,7 @@ pub struct PrefetchInfo {
 }
 
 /// Progress of the nodes that a rule selects.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PrefetchProgress {
     /// Number of blobs that the matching images need now.
     pub blobs: u64,
@@ -60,7 +61,7 @@ pub struct PrefetchProgress {
     pub upstream_problem: Option<String>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NodeProgress {
     pub id: String,
     pub kind: NodeKind,

@@ -1,11 +1,12 @@
 //! JSON documents of `/api/v1/repositories`. Times are milliseconds since 1970, sizes are bytes.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::settings::TagMutability;
 
 /// Parameters of `GET /api/v1/repositories`. Repositories are listed by name.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct RepositoryListQuery {
     pub registry: Option<String>,
@@ -21,7 +22,7 @@ pub struct RepositoryListQuery {
 
 /// Page of repositories. With [`RepositoryListQuery::contains`], it can have fewer than requested, or none, although
 /// more follow: a search ends after 200 ms, and the next page continues it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RepositoryList {
     pub repositories: Vec<RepositoryInfo>,
     /// Value of `after` for the next page; absent: this is the last page.
@@ -29,7 +30,7 @@ pub struct RepositoryList {
 }
 
 /// Repository in a list, and the response of `POST /api/v1/repositories`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RepositoryInfo {
     pub registry: String,
     pub name: String,
@@ -52,7 +53,7 @@ pub struct RepositoryInfo {
 }
 
 /// Body of `POST /api/v1/repositories`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewRepository {
     pub registry: Option<String>,
@@ -62,7 +63,7 @@ pub struct NewRepository {
 }
 
 /// Body of `POST /api/v1/repositories/two-regions`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TwoRegionsRequest {
     pub registry: Option<String>,
@@ -75,7 +76,7 @@ pub struct TwoRegionsRequest {
 }
 
 /// Response of `POST /api/v1/repositories/two-regions`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TwoRegions {
     pub name: String,
     pub is_on: bool,
@@ -88,7 +89,7 @@ pub struct TwoRegions {
 }
 
 /// Parameters of `DELETE /api/v1/repositories`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RepositoryDeletionQuery {
     pub registry: Option<String>,
@@ -102,7 +103,7 @@ pub struct RepositoryDeletionQuery {
 }
 
 /// Response of `DELETE /api/v1/repositories`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RepositoryDeletion {
     pub name: String,
     /// Number of images that were deleted with the repository.
@@ -111,7 +112,7 @@ pub struct RepositoryDeletion {
 }
 
 /// Disk space freed by a deletion.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct FreedSpace {
     /// Size of the layers and configurations that no other image needs, counted once, however many copies there are.
     /// Other repositories are considered only for callers with the right `shoal:ReadMetrics`.

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::digest::Digest;
@@ -9,7 +10,7 @@ use crate::finding::{Report, Severity};
 use crate::package::PackageKind;
 
 /// Request to scan an image, or to read its scan.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ScanRequest {
     pub registry: Option<String>,
@@ -18,7 +19,7 @@ pub struct ScanRequest {
 }
 
 /// Whether images are scanned after each push: a request, and its response.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ScanOnPush {
     pub registry: Option<String>,
@@ -29,13 +30,13 @@ pub struct ScanOnPush {
 
 /// Patterns of the repositories whose images are scanned after each push. A repository can also turn this on in its own
 /// settings.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ScanOnPushPatterns {
     pub patterns: Vec<String>,
 }
 
 /// Status of an image's scan.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ScanInfo {
     pub registry: String,
     pub repository: String,
@@ -56,7 +57,7 @@ pub struct ScanInfo {
 }
 
 /// Page of scans.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Scans {
     /// Sorted by repository and digest.
     pub scans: Vec<ScanInfo>,
@@ -65,7 +66,7 @@ pub struct Scans {
 }
 
 /// Scan of an image, with its findings by the current advisories.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ScanResult {
     /// The worst scan of all its images, if the image is an index.
     pub scan: ScanInfo,
@@ -83,7 +84,7 @@ pub struct ScanResult {
 }
 
 /// Update of one package, or of the packages that were built from one source package.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PackageUpdate {
     pub kind: PackageKind,
     /// Names of the installed packages.
@@ -106,7 +107,7 @@ impl PackageUpdate {
 }
 
 /// Scan of one image of an index.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PlatformScan {
     /// Such as `linux/arm64/v8`; empty if the index does not name the platform.
     pub platform: String,
@@ -114,13 +115,13 @@ pub struct PlatformScan {
 }
 
 /// Reports of third-party scanners on an image.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ThirdPartyReports {
     /// One report for each scanner that has scanned the image.
     pub reports: Vec<ThirdPartyReport>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ThirdPartyReport {
     /// Name of the scanner in the registry's settings.
     pub scanner: String,
@@ -129,7 +130,7 @@ pub struct ThirdPartyReport {
 
 /// Report in the format `application/vnd.security.vulnerability.report; version=1.1` of Harbor's pluggable scanner API.
 /// Unknown fields are ignored.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct VulnerabilityReport {
     /// RFC 3339.
     pub generated_at: Option<String>,
@@ -139,7 +140,7 @@ pub struct VulnerabilityReport {
 }
 
 /// Name and version of a scanner, as it reports them.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ScannerProgram {
     /// Such as `Trivy`.
     #[serde(default)]
@@ -151,7 +152,7 @@ pub struct ScannerProgram {
 }
 
 /// Vulnerability of a package in a [`VulnerabilityReport`].
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Vulnerability {
     /// Such as `CVE-2024-6387`.
     pub id: String,
@@ -183,7 +184,7 @@ impl Vulnerability {
 }
 
 /// Advisories stored in the cluster.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Advisories {
     /// Advisories that scans use.
     pub current: Option<DataSetInfo>,
@@ -192,7 +193,7 @@ pub struct Advisories {
 }
 
 /// Version of the advisories.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DataSetInfo {
     pub digest: String,
     /// Time of the newest change in the records, RFC 3339.
@@ -202,7 +203,7 @@ pub struct DataSetInfo {
 }
 
 /// Request for a bill of materials (SBOM).
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SbomRequest {
     pub registry: Option<String>,
@@ -212,7 +213,7 @@ pub struct SbomRequest {
     pub format: SbomFormat,
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum SbomFormat {
     /// SPDX 2.3.
@@ -223,14 +224,14 @@ pub enum SbomFormat {
 }
 
 /// Artifact that was attached to an image.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Attached {
     /// Digest of the artifact's manifest.
     pub digest: String,
 }
 
 /// Search for images that contain a package or a vulnerability.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PackageSearch {
     /// Name of the package or of its source package.
@@ -247,7 +248,7 @@ pub struct PackageSearch {
 }
 
 /// Page of search results.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SearchHits {
     /// One entry for each matching package of an image.
     pub hits: Vec<SearchHit>,
@@ -258,7 +259,7 @@ pub struct SearchHits {
 }
 
 /// Matching package of an image.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SearchHit {
     pub registry: String,
     pub repository: String,

@@ -1,11 +1,12 @@
 //! JSON documents of join tokens, with which new nodes join the cluster.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::node_role::NodeKind;
 use crate::repository_pattern::RepositoryPattern;
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct JoinTokenRequest {
     pub ttl_seconds: u64,
     /// Kind of the node that joins with the token.
@@ -20,7 +21,7 @@ pub struct JoinTokenRequest {
 }
 
 /// New join token. The secret is shown only in this response.
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize, JsonSchema)]
 pub struct IssuedJoinToken {
     /// Id for revoking the token; not secret.
     pub id: String,
@@ -30,7 +31,7 @@ pub struct IssuedJoinToken {
 }
 
 /// Join token without its secret.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct JoinTokenInfo {
     pub id: String,
     /// Kind of the node that joins with the token.
@@ -49,12 +50,12 @@ pub struct JoinTokenInfo {
 }
 
 /// All stored join tokens, sorted by id.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct JoinTokens {
     pub tokens: Vec<JoinTokenInfo>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct JoinTokenRevoked {
     pub id: String,
 }

@@ -1,9 +1,10 @@
 //! JSON documents of unfinished uploads.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// Unfinished uploads of layers on all nodes.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Uploads {
     /// Sorted by idle time, the longest first.
     pub uploads: Vec<OpenUpload>,
@@ -14,7 +15,7 @@ pub struct Uploads {
 }
 
 /// Unfinished upload of a layer.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct OpenUpload {
     pub id: String,
     /// ARN of the user who uploads.

@@ -1,12 +1,13 @@
 //! JSON documents of usage: stored and transferred data. Days are in UTC, such as `2026-01-31`.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// Maximum number of repositories in one response.
 pub const MAX_REPOSITORIES: usize = 100_000;
 
 /// Response of `GET /api/v1/usage`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Usage {
     /// First day of the report.
     pub from: String,
@@ -27,7 +28,7 @@ pub struct Usage {
 }
 
 /// Usage of one repository or of one day.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct UsageRow {
     /// `account/region/name`, or a day.
     #[serde(rename = "of")]
@@ -44,7 +45,7 @@ pub struct UsageRow {
     pub outside_bytes: u64,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RegistryBytes {
     pub registry: String,
     /// Size of all images. A layer is counted once for each repository.

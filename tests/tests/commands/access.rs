@@ -199,6 +199,9 @@ fn a_robot_has_its_own_name_and_reads_the_results_of_its_repositories() {
         assert!(!is_done && said.contains("robot/root/nightly"), "{command:?}: {said}");
     }
 
+    let (is_done, said) = as_robot(&["image", "list", "team/app"]);
+    assert!(!is_done && said.contains("a robot token can only"), "{said}");
+
     root.run_ok(&["robot", "revoke", "nightly"]);
     robot.get("/v2/").send().assert_status(401);
     assert!(!root.run_ok(&["status"]).contains("nightly"));

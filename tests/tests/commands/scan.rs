@@ -2,6 +2,7 @@
 
 use serde_json::json;
 use tests::amazon::access_key;
+use tests::principal::{DEFAULT_ACCOUNT, create_user, put_policy};
 use tests::signing_client::SigningClient;
 use tests::{Server, ServerOptions};
 
@@ -59,4 +60,24 @@ fn a_pattern_of_amazons_api_without_a_star_can_be_removed() {
     assert!(said.contains("removes: team, app"), "{said}");
     root.run_ok(&["scan", "on-push", "team", "--off"]);
     assert_eq!(root.run_ok(&["scan", "on-push"]), "app\n");
+}
+
+#[test]
+fn the_scanner_api_shows_a_report_only_to_the_user_who_started_the_scan() {
+    let node = Server::start(ServerOptions::default());
+    let [alice, bob] = ["alice", "bob"].map(|name| {
+        let client = create_user(&node, DEFAULT_ACCOUNT, name);
+        let policy =
+            json!({ "Statement": { "Effect": "Allow", "Action": "ecr:StartImageScan", "Resource": "*" } });
+        put_policy(&node, DEFAULT_ACCOUNT, &format!("user/{name}"), "scan", &policy.to_string());
+        client
+    });
+    let artifact = json!({ "repository": "app", "digest": node.root().push_image("app", "v1").digest });
+    let request = json!({ "registry": { "url": node.url() }, "artifact": artifact }).to_string();
+    let scan = alice.post("/scanner/api/v1/scan").header("content-type", "application/json");
+    let started = scan.body(request.into_bytes()).send().assert_status(202).json();
+    let report = format!("/scanner/api/v1/scan/{}/report", started["id"].as_str().expect("an id"));
+    bob.get(&report).send().assert_status(404);
+    // The scan runs, or has failed because there are no advisories.
+    assert!(matches!(alice.get(&report).send().status, 302 | 500));
 }

@@ -84,15 +84,13 @@ fn changes_need_the_hidden_field_of_the_session() {
 }
 
 #[test]
-fn users_who_may_not_list_repositories_open_one_by_its_name() {
+fn a_user_without_rights_sees_no_repository_and_no_button_that_fails() {
+    let hidden = unique_repository("hidden");
+    node().root().push_image(&hidden, "v1");
     create_user(node(), DEFAULT_ACCOUNT, "reader");
     let cookie = sign_in("reader", "the password of reader");
-    let list = get("/repositories", &cookie);
-    list.assert_status(403);
-    assert!(list.text().contains("Open a repository") && list.text().contains("ecr:DescribeRepositories"));
-    let opened = get("/repositories?name=team/app", &cookie);
-    assert_eq!((opened.status, opened.header("location")), (303, Some("/repositories/team/app")));
-    get("/repositories?name=//evil", &cookie).assert_status(400);
+    let list = get("/repositories", &cookie).assert_status(200).text();
+    assert!(list.contains("no repositories that you may see") && !list.contains(&hidden), "{list}");
     for path in ["/events", "/usage", "/findings", "/findings?package=a", "/events?repository=team/app"] {
         get(path, &cookie).assert_status(403);
     }

@@ -6,6 +6,7 @@
 mod conditions;
 mod decisions;
 mod deletion;
+mod every_api;
 mod hosts;
 mod lifecycle;
 mod registry;

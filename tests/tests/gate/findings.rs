@@ -334,3 +334,32 @@ fn an_image_that_docker_runs_despite_its_media_types_is_no_artifact() {
         wait_for_refusal(&puller, "prod/app", tag, Some("cannot be scanned"));
     }
 }
+
+#[test]
+fn copies_and_checks_request_the_missing_scan_and_ecr_rescans_after_it_deletes_a_vex_document() {
+    let node = Server::start(ServerOptions::default());
+    let (root, signed) = (node.root(), SigningClient::new(&tests::amazon::access_key(&node)));
+    import(&node);
+    let image = push(&root, "app", "v1", "1.0-1");
+    gate(&node, &["set", "*", "--severity", "low"]).expect("a gate");
+    let wait_for_count = |expected: u64| {
+        wait_for("the number of findings", CLUSTER_TIMEOUT, || {
+            let scan = root.get("/api/v1/scans").send().json()["scans"][0].clone();
+            let count = scan["counts"]["CRITICAL"].as_u64().unwrap_or_default();
+            if scan["status"] == "COMPLETE" && count == expected { Ok(()) } else { Err(scan.to_string()) }
+        });
+    };
+    assert!(
+        command_error(&node, DEFAULT_ACCOUNT, &["image", "copy", "app:v1", "other"])
+            .contains("not scanned yet")
+    );
+    wait_for_count(1);
+    let document = attach(&root, "app", &image, OPEN_VEX, &statement("not_affected", "2026-12-11T00:00:00Z"));
+    wait_for_count(0);
+    let input = json!({ "repositoryName": "app", "imageIds": [{ "imageDigest": document }] });
+    signed.call(node.host(), "BatchDeleteImage", &input).assert_status(200);
+    wait_for_count(1);
+
+    push(&root, "app", "v2", "2.0-1");
+    wait_for("the scan that a check requests", CLUSTER_TIMEOUT, || gate(&node, &["check", "app:v2"]));
+}

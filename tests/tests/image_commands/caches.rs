@@ -75,9 +75,9 @@ fn a_user_who_may_only_pull_what_is_cached_gets_the_reason() {
     let pull = |client: &Client| client.get("/v2/hub/app/manifests/v1").send();
     let refused = pull(&user);
     refused.assert_error(403, "DENIED");
-    assert!(refused.text().contains("user/puller may not fetch it"), "{}", refused.text());
+    assert!(refused.text().contains("user/puller may not fetch the image"), "{}", refused.text());
     assert!(refused.text().contains("ecr:BatchImportUpstreamImage"), "{}", refused.text());
-    assert!(node.log().contains("user/puller may not fetch it"));
+    assert!(node.log().contains("user/puller may not fetch the image"));
     pull(&node.root()).assert_status(200);
     for blob in [&image.config, &image.layer] {
         node.root().get(format!("/v2/hub/app/blobs/{}", sha256(blob))).send().assert_status(200);

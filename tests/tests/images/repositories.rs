@@ -75,10 +75,10 @@ fn each_request_needs_the_right_that_ecr_asks_for() {
     let user = create_user(server, DEFAULT_ACCOUNT, "lister");
     let list = || user.get("/api/v1/repositories").send();
     let images = || user.get(format!("/api/v1/images?repository={name}")).send();
-    list().assert_status(403);
+    assert_eq!(list().json()["repositories"], json!([]));
     images().assert_status(403);
     put_policy(server, DEFAULT_ACCOUNT, "user/lister", "list", &allow("ecr:Describe*", "*"));
-    list().assert_status(200);
+    assert_ne!(list().json()["repositories"], json!([]));
     images().assert_status(200);
     for refused in [
         user.delete(format!("/api/v1/images?image={name}:v1")).send(),

@@ -15,7 +15,6 @@ use crate::api::oci::Oci;
 use crate::api::transfer::Transfer as _;
 use crate::content::{CACHE_QUOTA_BYTES, Content, public_key};
 use crate::invariants::{Decision, Invariants};
-use crate::known_faults::KnownFaults;
 use crate::model::{Model, Refusal, SIGNED_UPSTREAM, UPSTREAM_TAGS};
 use crate::step::{Call, Image, Operation, Reference, Repo, Right, Step, Tag, User};
 use crate::world::{Link, World};
@@ -65,10 +64,10 @@ impl<'a> Case<'a> {
         Ok(case)
     }
 
-    pub(crate) fn run(&mut self, steps: &[Step], faults: &KnownFaults) -> anyhow::Result<()> {
+    pub(crate) fn run(&mut self, steps: &[Step]) -> anyhow::Result<()> {
         for &step in steps {
             let is_possible = step != Step::AdvanceClock || self.world.has_movable_clock();
-            if is_possible && self.model.admits(step) && !faults.are_met_by(&self.model, step) {
+            if is_possible && self.model.admits(step) {
                 let started = Instant::now();
                 self.step(step)?;
                 if let (Some((_, line)), Some(_)) = (self.trace.last(), env::var_os("SHOAL_MODEL_TRACE")) {

@@ -13,7 +13,6 @@
 //! - `SHOAL_MODEL_SHRINK_SECONDS=600`: time for shrinking, by default 60.
 //! - `SHOAL_MODEL_WAIT_SECONDS=10`: longest wait for what must happen in the end, by default 60.
 //! - `SHOAL_MODEL_TRACE=1`: print each step with its outcome and its duration.
-//! - `SHOAL_MODEL_FAULTS=all`: also run the steps that meet `known_faults`, or those with these names.
 #![expect(clippy::expect_used, reason = "a test that cannot go on fails")]
 #![allow(clippy::print_stderr, reason = "the progress is for the person who runs many seeds")]
 
@@ -21,7 +20,6 @@ mod api;
 mod case;
 mod content;
 mod invariants;
-mod known_faults;
 mod model;
 mod step;
 mod world;
@@ -33,7 +31,6 @@ use proptest::strategy::{Strategy as _, ValueTree as _};
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
 
 use crate::case::Case;
-use crate::known_faults::KnownFaults;
 use crate::step::{Step, Theme};
 use crate::world::{Clock, World};
 
@@ -59,8 +56,6 @@ fn run_seeds(clock: Clock, usual: std::ops::Range<u64>) {
     let count = number("SHOAL_MODEL_SEEDS").or(minutes.map(|_| u64::MAX)).or(first.map(|_| 1));
     let (first, count) = (first.unwrap_or(usual.start), count.unwrap_or(usual.end - usual.start));
     let deadline = minutes.map(|minutes| Instant::now() + Duration::from_secs(60 * minutes));
-    let wanted_faults = env::var("SHOAL_MODEL_FAULTS").unwrap_or_default();
-    let faults = KnownFaults::except(&wanted_faults);
     let patience = Duration::from_secs(number("SHOAL_MODEL_WAIT_SECONDS").unwrap_or(60));
     let mut world = World::start(clock, patience);
     for done in (0..count).take_while(|_| deadline.is_none_or(|deadline| Instant::now() < deadline)) {
@@ -68,16 +63,15 @@ fn run_seeds(clock: Clock, usual: std::ops::Range<u64>) {
             world = World::start(clock, patience);
         }
         let (seed, started) = (first + done, Instant::now());
-        match run_case(&mut world, &generate(seed), &faults) {
+        match run_case(&mut world, &generate(seed)) {
             Ok(count) => eprintln!("seed {seed}: {count} steps in {:.1?}", started.elapsed()),
             Err(failure) => {
                 eprintln!("seed {seed} fails, and is shrunk now:\n{}", failure.report);
-                let report =
-                    shrink(&mut world, failure.steps, &faults).map_or(failure.report, |shrunk| shrunk.report);
+                let report = shrink(&mut world, failure.steps).map_or(failure.report, |shrunk| shrunk.report);
                 let ignored = if clock == Clock::Movable { " -- --ignored" } else { "" };
                 panic!(
                     "seed {seed} fails:\n{report}\nTo repeat it: SHOAL_MODEL_SEED={seed} \
-                     SHOAL_MODEL_FAULTS={wanted_faults} cargo test --test binary --test model{ignored}"
+                     cargo test --test binary --test model{ignored}"
                 );
             }
         }
@@ -98,9 +92,9 @@ struct Failure {
 }
 
 /// Returns the number of steps that were not skipped.
-fn run_case(world: &mut World, steps: &[Step], faults: &KnownFaults) -> Result<usize, Failure> {
+fn run_case(world: &mut World, steps: &[Step]) -> Result<usize, Failure> {
     let mut case = Case::start(world).expect("a new case");
-    let result = case.run(steps, faults);
+    let result = case.run(steps);
     let (steps, lines): (Vec<_>, Vec<_>) = case.trace.drain(..).unzip();
     match result {
         Ok(()) => Ok(steps.len()),
@@ -113,7 +107,7 @@ fn run_case(world: &mut World, steps: &[Step], faults: &KnownFaults) -> Result<u
 ///
 /// Proptest's own shrinking tries one step at a time, and also those after the failure. With real nodes that takes ten
 /// times as long.
-fn shrink(world: &mut World, mut steps: Vec<Step>, faults: &KnownFaults) -> Option<Failure> {
+fn shrink(world: &mut World, mut steps: Vec<Step>) -> Option<Failure> {
     let seconds = Some(number("SHOAL_MODEL_SHRINK_SECONDS").unwrap_or(60)).filter(|seconds| *seconds > 0)?;
     let deadline = Instant::now() + Duration::from_secs(seconds);
     let patience = std::mem::replace(&mut world.patience, SHRINKING_PATIENCE);
@@ -123,14 +117,14 @@ fn shrink(world: &mut World, mut steps: Vec<Step>, faults: &KnownFaults) -> Opti
         let mut start = 0;
         while start < steps.len() && Instant::now() < deadline {
             let rest = [&steps[..start], steps.get(start + length..).unwrap_or_default()].concat();
-            match run_case(world, &rest, faults) {
+            match run_case(world, &rest) {
                 Err(failure) => steps = failure.steps,
                 Ok(_) => start += length,
             }
         }
     }
     world.patience = patience;
-    run_case(world, &steps, faults).err()
+    run_case(world, &steps).err()
 }
 
 fn number(variable: &str) -> Option<u64> {

@@ -15,7 +15,7 @@ use crate::command::{Command, ImageCommand, NodeCommand};
 pub use action::{Action, Verb};
 pub use grant::grant_command;
 pub use policy::{AllowReason, Caller, Context, Decision, DenyReason, Policies};
-pub use request::{AccessSettings, ConditionRefusal, Permission, Request, decide};
+pub use request::{AccessSettings, ConditionRefusal, Permission, Request, decide, denies_tags};
 pub use resource::Resource;
 
 /// Checks whether the edge `node` may propose a command. An edge often runs in a place that nobody guards. So it may

@@ -9,7 +9,7 @@ use proto::policy::action::ActionName;
 use proto::policy::key::ConditionKey;
 
 use super::action::{Action, Verb};
-use super::policy::{self, AllowReason, Caller, Context, Decision, DenyReason, Policies, evaluate};
+use super::policy::{self, AllowReason, Caller, Context, Decision, DenyReason, Policies, Tags, evaluate};
 use super::resource::Resource;
 use crate::format_level;
 use crate::record::Owner;
@@ -263,6 +263,24 @@ fn is_own_password(request: &Request<'_>) -> bool {
     let Caller::User(account, name) = request.caller else { return false };
     request.permission.has_proved_password
         && request.permission.resource == Owner::User(account.clone(), name.clone()).into()
+}
+
+/// Whether a policy denies the request for one of `tags` by a condition on the tag ([`policy::denies_tags`]).
+pub fn denies_tags(
+    request: &Request<'_>,
+    settings: &AccessSettings,
+    policies: &Policies<'_>,
+    tags: Tags<'_>,
+) -> bool {
+    let build_context = || settings.context(request);
+    request.permission.policy_action().is_some_and(|action| {
+        let resource = request.permission.resource.to_policy_resource(action);
+        policy::denies_tags(
+            &policy::Request::new(request.caller, action, resource, &build_context),
+            policies,
+            tags,
+        )
+    })
 }
 
 fn decide_connect<'p>(caller: &Caller) -> Decision<'p> {

@@ -21,7 +21,7 @@ pub fn find_problems(facts: &ClusterFacts) -> Vec<Problem> {
     let of_nodes = facts.nodes.iter().flat_map(|node| node::node_problems(node, facts));
     let mut problems: Vec<Problem> = cluster::cluster_problems(facts).into_iter().chain(of_nodes).collect();
     problems.extend(network::network_problems(facts));
-    problems.extend(robot::robot_problems(facts));
+    problems.extend(robot::robot_problems(&facts.expiring_robots, facts.now_ms));
     problems.sort_by_key(|problem| problem.kind);
     problems
 }

@@ -165,6 +165,15 @@ fn demotion_reason(leaving: &NodeStatus, grace_ms: u64) -> Reason {
     }
 }
 
+/// Returns how many of this number of healthy nodes vote.
+pub fn group_size(nodes: usize) -> usize {
+    match nodes {
+        0..=2 => nodes,
+        3 | 4 => 3,
+        _ => 5,
+    }
+}
+
 /// Returns the nodes that should vote after all changes.
 fn target_voters(nodes: &BTreeMap<NodeId, &NodeStatus>, grace_ms: u64) -> BTreeSet<NodeId> {
     // A silent node does not become a voter, and must not make the group look larger.
@@ -173,12 +182,7 @@ fn target_voters(nodes: &BTreeMap<NodeId, &NodeStatus>, grace_ms: u64) -> BTreeS
     };
     let mut candidates: Vec<&NodeStatus> = nodes.values().copied().filter(is_usable).collect();
     let healthy = candidates.iter().filter(|node| node.is_healthy(grace_ms)).count();
-    let size = match candidates.len() {
-        count @ 0..=2 => count,
-        3 | 4 => 3,
-        _ if healthy == 3 => 3,
-        _ => 5,
-    };
+    let size = if healthy == 3 { 3 } else { group_size(candidates.len()) };
     let mut target = BTreeSet::new();
     let mut locations = Vec::new();
     while target.len() < size {

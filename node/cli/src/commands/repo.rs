@@ -137,7 +137,7 @@ fn count_images(count: u64) -> String {
 
 fn table(repositories: &[RepositoryInfo]) -> String {
     if repositories.is_empty() {
-        return "there is no such repository: a push creates one\n".to_owned();
+        return "there is no such repository that you may see: a push creates one\n".to_owned();
     }
     let row = |repository: &RepositoryInfo| {
         let RepositoryInfo { name, images, size_bytes, last_push_ms, .. } = repository;

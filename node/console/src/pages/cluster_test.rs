@@ -45,6 +45,7 @@ fn status(nodes: Vec<NodeHealth>) -> Status {
         applied_index: 9,
         voters: 3,
         voters_spare: 1,
+        voters_wanted: 3,
         zones: 3,
         copies_at_push: 2,
         copies_wanted: 3,

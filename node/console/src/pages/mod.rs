@@ -19,7 +19,6 @@ mod overview;
 mod paging;
 mod repositories;
 mod repository;
-mod repository_by_name;
 mod sign_in;
 mod usage;
 
@@ -42,6 +41,5 @@ pub use overview::{OverviewFacts, OverviewPage};
 pub use paging::PAGE_SIZE;
 pub use repositories::{RepositoriesPage, RepositoryFilter, RepositoryListRights};
 pub use repository::{ImageFilter, RepositoryPage};
-pub use repository_by_name::RepositoryByNamePage;
 pub use sign_in::SignInPage;
 pub use usage::UsagePage;

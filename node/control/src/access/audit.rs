@@ -6,9 +6,10 @@ use crate::{Control, Error, Result};
 use cluster_core::access::Action;
 use node_core::auth::actor::Actor;
 use proto::admin::audit::AuditPage;
+use schemars::JsonSchema;
 use serde::Deserialize;
 
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PageQuery {
     /// Entries before this time are left out.

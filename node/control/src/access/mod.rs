@@ -3,5 +3,9 @@
 pub mod accounts;
 pub mod audit;
 pub mod iam;
+pub mod resource_policies;
 pub mod secrets;
 pub mod sessions;
+pub mod signature;
+pub mod sts;
+mod temporary_credentials;

@@ -2,7 +2,7 @@
 
 use blobs::{BlobCopy, Reader};
 use bytes::Bytes;
-use node_core::registry::export::LocalLayer;
+use node_core::registry::outbound::LocalLayer;
 use outgoing::{BandwidthLimit, RegistryClient, RemoteError};
 use proto::backup_artifact::{
     BLOBS_TYPE, EMPTY_CONFIG, MANIFEST_TYPE, MAX_LAYERS, STATE_TYPE, index, manifest, sized,

@@ -1,8 +1,8 @@
 //! When and where the cluster makes backups, and the result of the last one.
 
+use crate::documents::{Document, stored_as_json};
 use cluster::StateReader;
 use cluster_core::access::Action;
-use cluster_core::command::repository::{DocumentCondition, PutRegistryDocument};
 use cluster_core::command::{Command, JobChange, JobCommand};
 use cluster_core::format_level;
 use cluster_core::record::{Job, JobRecord, NodeKind, NodeState, RegistryDocument, format_cluster_id};
@@ -10,6 +10,7 @@ use cluster_core::state;
 use proto::admin::backup::{
     BackupSchedule, BackupStatus, BackupTarget, MIN_INTERVAL_SECONDS, StoredBackupSchedule,
 };
+use proto::identity::RegistryId;
 use proto::settings::DocumentId;
 
 use crate::backup::{CurrentSchedule, RESTORED_SCHEDULE};
@@ -18,7 +19,6 @@ use crate::names::find_node;
 use crate::{Control, Error, Result};
 use node_core::auth::actor::Actor;
 
-const KIND: RegistryDocument = RegistryDocument::Backup;
 const NO_NODE: &str = "there is no full node with the id in the schedule, or it is drained: choose another one of \
     `shoal node list`, and run `shoal backup schedule` again";
 
@@ -31,29 +31,24 @@ pub async fn show(control: &Control, actor: &Actor) -> Result<BackupStatus> {
 pub async fn set(control: &Control, actor: &Actor, request: BackupSchedule) -> Result<BackupStatus> {
     actor.require_on_cluster(Action::ManageCluster)?;
     let mut schedule = request;
-    let previous = {
+    let is_new = {
         let reader = control.metadata.read().await?;
         if let Some(node) = &mut schedule.node {
             // The operator may give a name or a prefix of the id. The schedule stores the whole id.
             *node = find_node(&reader, node)?.to_string();
         }
         check(control, &reader, &schedule)?;
-        CurrentSchedule::read(&reader)?
+        CurrentSchedule::read(&reader)?.is_none()
     };
-    let condition = previous
-        .as_ref()
-        .map_or(DocumentCondition::Create, |previous| DocumentCondition::Replace(previous.changed_index));
-    let is_new = previous.is_none();
-    let is_same =
-        |previous: &CurrentSchedule| previous.is_own && previous.stored.schedule.target == schedule.target;
-    let last = previous.filter(is_same).and_then(|previous| previous.stored.last);
-    let stored =
-        StoredBackupSchedule { cluster_id: format_cluster_id(control.node.cluster_id), schedule, last };
-    let text = serde_json::to_string(&stored).map_err(Error::invalid)?;
-    let registry = control.default_registry().clone();
-    let (id, jobs) = (DocumentId::singleton(), vec![Job::Backup]);
-    let document = PutRegistryDocument { registry, kind: KIND, id, text, condition, jobs };
-    control.put_document(document, "schedule").await?;
+    let cluster_id = format_cluster_id(control.node.cluster_id);
+    let replace = |previous: Option<StoredBackupSchedule>| {
+        let same = previous.filter(|previous| {
+            previous.cluster_id == cluster_id && previous.schedule.target == schedule.target
+        });
+        let last = same.and_then(|previous| previous.last);
+        Ok(StoredBackupSchedule { cluster_id: cluster_id.clone(), schedule: schedule.clone(), last })
+    };
+    control.documents(actor, control.default_registry()).update(&DocumentId::singleton(), replace).await?;
     // A new job starts by itself. An existing job would wait for its next scheduled time or retry.
     if !is_new {
         let request = JobCommand { job: Job::Backup, change: JobChange::Request };
@@ -66,7 +61,7 @@ pub async fn set(control: &Control, actor: &Actor, request: BackupSchedule) -> R
 pub async fn remove(control: &Control, actor: &Actor) -> Result<BackupStatus> {
     actor.require_on_cluster(Action::ManageCluster)?;
     let registry = control.default_registry();
-    if !control.delete_document(registry, KIND, DocumentId::singleton()).await? {
+    if !control.documents(actor, registry).delete::<StoredBackupSchedule>(&DocumentId::singleton()).await? {
         return Err(Error::NotFound("there are no scheduled backups"));
     }
     status(control).await
@@ -148,4 +143,16 @@ async fn status(control: &Control) -> Result<BackupStatus> {
     }
     (status.schedule, status.last) = (Some(current.stored.schedule), current.stored.last);
     Ok(status)
+}
+
+/// No backups are made by a schedule that cannot be read.
+impl Document for StoredBackupSchedule {
+    const KIND: RegistryDocument = RegistryDocument::Backup;
+    const NOUN: &'static str = "backup schedule";
+
+    stored_as_json!();
+
+    fn jobs(&self, _: &RegistryId, _: &DocumentId) -> Vec<Job> {
+        vec![Job::Backup]
+    }
 }

@@ -4,13 +4,15 @@
 pub mod host_names;
 pub mod pending_tags;
 pub mod prefetch;
+pub mod rules;
 pub mod upstream_images;
 
+use crate::DocumentRefusal;
+use crate::documents::{Documents, Stored};
+use rules::{CacheRule, delete_unused_credential};
 use std::time::Duration;
 
-use cluster_core::command::repository::{DocumentCondition, PutRegistryDocument};
 use cluster_core::key::RepositoryId;
-use cluster_core::record::{DocumentRecord, RegistryDocument};
 use proto::admin::caches::{CacheInfo, CacheRefresh, CacheTarget, CacheTest, Caches, NewCache};
 use proto::admin::credential::NewCredential;
 use proto::identity::RegistryId;
@@ -20,6 +22,7 @@ use proto::upstream::{
     ALLOW_MEMBER, DENY_MEMBER, MAX_TAG_TTL, TAG_TTL_MEMBER, Upstream, cache_prefix, check_patterns,
     default_cache_prefix, upstream_url,
 };
+use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
@@ -27,17 +30,16 @@ use crate::credentials;
 use crate::names::parse_image_name;
 use crate::{Control, Error, Result};
 use node_core::auth::actor::{Actor, PolicyAction};
-use node_core::registry::credential;
+use node_core::registry::credential::{self, StoredCredential};
 use node_core::registry::upstream::{CacheRuleError, advice};
 use node_core::telemetry::log::error_chain;
 use proto::ecr::OperationName as Ecr;
 
-const KIND: RegistryDocument = RegistryDocument::PullThroughCacheRule;
 /// Maximum time for which `refresh` waits for layers.
 const COMPLETION_TIMEOUT: Duration = Duration::from_secs(10);
 const NOT_FOUND: Error = Error::NotFound("there is no such cache: `shoal cache list` shows all");
 
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CacheQuery {
     pub registry: Option<String>,
@@ -47,8 +49,7 @@ pub struct CacheQuery {
 pub async fn list(control: &Control, actor: &Actor, query: CacheQuery) -> Result<Caches> {
     let registry =
         control.authorize_registry(actor, query.registry.as_deref(), Ecr::DescribePullThroughCacheRules)?;
-    let caches = control.documents(&registry, KIND).await?.into_iter();
-    Ok(Caches { caches: caches.map(|(prefix, rule)| cache_info(&prefix, &rule)).collect() })
+    Ok(Caches { caches: control.documents(actor, &registry).list().await?.iter().map(cache_info).collect() })
 }
 
 /// Creates a cache, and the credential that it needs.
@@ -58,7 +59,8 @@ pub async fn create(control: &Control, actor: &Actor, request: NewCache) -> Resu
     control.refuse_on_edge()?;
     let prefix = request.prefix.unwrap_or_else(|| default_cache_prefix(&request.upstream));
     let prefix = cache_prefix(&prefix).map_err(Error::invalid)?;
-    if find(control, &registry, prefix.clone()).await?.is_some() {
+    let documents = control.documents(actor, &registry);
+    if find(&documents, &prefix).await?.is_some() {
         return Err(rule_error(&prefix, CacheRuleError::Exists));
     }
     let mut members = Map::from_iter([("upstreamRegistryUrl".to_owned(), request.upstream.clone().into())]);
@@ -76,7 +78,7 @@ pub async fn create(control: &Control, actor: &Actor, request: NewCache) -> Resu
     match (request.user, request.password) {
         (Some(user), Some(password)) => {
             let id = cache_credential_id(&prefix)?;
-            let previous = control.document(&registry, RegistryDocument::Credential, &id).await?;
+            let previous = documents.find::<StoredCredential>(&id).await?;
             let credential = NewCredential {
                 registry: request.registry,
                 name: id.to_string(),
@@ -85,7 +87,9 @@ pub async fn create(control: &Control, actor: &Actor, request: NewCache) -> Resu
                 password,
                 realm: None,
             };
-            credentials::store(control, &registry, credential).await?;
+            let mut sealed = credentials::seal(control, &registry, credential).await?.1;
+            sealed.is_of_cache = true;
+            documents.put(&id, sealed).await?;
             members.insert("credentialArn".to_owned(), credential::arn(&registry, &id).into());
             new_credential = Some((id, previous));
         }
@@ -97,59 +101,30 @@ pub async fn create(control: &Control, actor: &Actor, request: NewCache) -> Resu
         if let Some((id, previous)) = new_credential
             && !matches!(error, CacheRuleError::Registry(_))
         {
-            restore_credential(control, &registry, id, previous).await?;
+            match previous {
+                Some(previous) => drop(documents.put(&id, previous.value).await?),
+                None => delete_unused_credential(&documents, &id).await?,
+            }
         }
         return Err(rule_error(&prefix, error));
     }
-    control.document(&registry, KIND, &prefix).await?.map(|rule| cache_info(&prefix, &rule)).ok_or(NOT_FOUND)
+    documents.find(&prefix).await?.as_ref().map(cache_info).ok_or(NOT_FOUND)
 }
 
 /// Removes a cache, and keeps the images that it has fetched.
 pub async fn remove(control: &Control, actor: &Actor, query: CacheQuery) -> Result<CacheInfo> {
-    let registry =
-        control.authorize_registry(actor, query.registry.as_deref(), Ecr::DeletePullThroughCacheRule)?;
+    let registry = control.registry_id(query.registry.as_deref())?;
     let prefix = cache_prefix(query.prefix.as_deref().unwrap_or_default()).map_err(Error::invalid)?;
-    let credential_id = cache_credential_id(&prefix)?;
-    let (prefix, removed) = find(control, &registry, prefix).await?.ok_or(NOT_FOUND)?;
-    let removed = cache_info(&prefix, &removed);
-    if !control.delete_document(&registry, KIND, prefix).await? {
-        return Err(NOT_FOUND);
+    let removed = rules::delete(control, actor, &registry, &prefix).await.map_err(|error| match error {
+        Error::Document { refusal: DocumentRefusal::NotFound, .. } => NOT_FOUND,
+        error => error,
+    })?;
+    // Earlier releases did not mark the credentials that they created with a cache. Only the name shows it.
+    let own = cache_credential_id(&prefix)?;
+    if removed.value.credential().as_ref() == Some(&own) {
+        delete_unused_credential(&control.documents(actor, &registry), &own).await?;
     }
-    if removed.credential.as_deref() == Some(credential_id.as_str()) {
-        delete_unused_credential(control, &registry, credential_id).await?;
-    }
-    Ok(removed)
-}
-
-/// Undoes the change of a credential whose cache was refused.
-async fn restore_credential(
-    control: &Control,
-    registry: &RegistryId,
-    id: DocumentId,
-    previous: Option<DocumentRecord>,
-) -> Result<()> {
-    let Some(previous) = previous else { return delete_unused_credential(control, registry, id).await };
-    let document = PutRegistryDocument {
-        registry: registry.clone(),
-        kind: RegistryDocument::Credential,
-        id,
-        text: previous.text,
-        condition: DocumentCondition::Any,
-        jobs: Vec::new(),
-    };
-    control.put_document(document, "credential").await
-}
-
-/// Deletes a credential unless a cache uses it.
-async fn delete_unused_credential(control: &Control, registry: &RegistryId, id: DocumentId) -> Result<()> {
-    let caches = control.documents(registry, KIND).await?;
-    let is_used = caches
-        .iter()
-        .any(|(prefix, rule)| cache_info(prefix, rule).credential.as_deref() == Some(id.as_str()));
-    if !is_used {
-        control.delete_document(registry, RegistryDocument::Credential, id).await?;
-    }
-    Ok(())
+    Ok(cache_info(&removed))
 }
 
 /// Sends one small request to the upstream registry.
@@ -159,9 +134,7 @@ pub async fn test(control: &Control, actor: &Actor, request: CacheTarget) -> Res
         control.authorize_registry(actor, registry.as_deref(), Ecr::ValidatePullThroughCacheRule)?;
     control.refuse_on_edge()?;
     let cache = match cache_prefix(&target) {
-        Ok(prefix) => {
-            find(control, &registry, prefix).await?.map(|(prefix, rule)| cache_info(&prefix, &rule))
-        }
+        Ok(prefix) => find(&control.documents(actor, &registry), &prefix).await?.as_ref().map(cache_info),
         Err(_) => None,
     };
     let (url, credential, image) = match cache {
@@ -243,18 +216,8 @@ fn upstream_of(control: &Control, repository: &RepositoryId) -> Result<Upstream>
 }
 
 /// Returns a cache with its prefix as it is stored: ECR's API keeps a slash at the end.
-async fn find(
-    control: &Control,
-    registry: &RegistryId,
-    prefix: DocumentId,
-) -> Result<Option<(DocumentId, DocumentRecord)>> {
-    let with_slash: DocumentId = format!("{prefix}/").parse().map_err(Error::invalid)?;
-    for id in [prefix, with_slash] {
-        if let Some(rule) = control.document(registry, KIND, &id).await? {
-            return Ok(Some((id, rule)));
-        }
-    }
-    Ok(None)
+async fn find(documents: &Documents<'_>, prefix: &DocumentId) -> Result<Option<Stored<CacheRule>>> {
+    documents.find(&documents.stored_prefix::<CacheRule>(prefix).await?).await
 }
 
 /// Returns the name of the credential that is created together with a cache.
@@ -273,16 +236,16 @@ fn rule_error(prefix: &DocumentId, error: CacheRuleError) -> Error {
     }
 }
 
-fn cache_info(prefix: &DocumentId, rule: &DocumentRecord) -> CacheInfo {
-    let members: Map<String, Value> = serde_json::from_str(&rule.text).unwrap_or_default();
-    let text = |name: &str| members.get(name).and_then(Value::as_str).filter(|text| !text.is_empty());
+fn cache_info(rule: &Stored<CacheRule>) -> CacheInfo {
+    let (prefix, members) = (&rule.id, &rule.value.0);
+    let text = |name: &str| rule.value.text(name);
     let patterns =
         |name: &str| members.get(name).and_then(|list| Vec::deserialize(list).ok()).unwrap_or_default();
     CacheInfo {
         prefix: prefix.to_string(),
         upstream: text("upstreamRegistryUrl").unwrap_or_default().to_owned(),
         upstream_prefix: text("upstreamRepositoryPrefix").map(str::to_owned),
-        credential: text("credentialArn").and_then(credential::id_from_arn).map(|id| id.to_string()),
+        credential: rule.value.credential().map(|id| id.to_string()),
         tag_ttl_seconds: members.get(TAG_TTL_MEMBER).and_then(Value::as_u64),
         allow: patterns(ALLOW_MEMBER),
         deny: patterns(DENY_MEMBER),

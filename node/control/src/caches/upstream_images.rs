@@ -13,7 +13,7 @@ use cluster_core::record::Job;
 use cluster_core::state;
 use cluster_core::state::image::UpstreamImage;
 
-use node_core::registry::freed_space::{FreedSpace, Scope};
+use crate::freed_space::{FreedSpace, Scope};
 use node_core::registry::prefetch::rules;
 use node_core::registry::upstream::{longest_unused_first, plan_eviction};
 use node_core::registry::{Registry, RegistryError};

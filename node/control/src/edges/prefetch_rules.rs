@@ -1,10 +1,10 @@
 //! Rules that make nodes fetch images before they are pulled, and the progress of the nodes. Only
 //! callers that may manage the cluster can change rules, because rules use its disks and connections.
 
+use crate::documents::{Document, stored_as_json};
 use std::collections::BTreeMap;
 
 use cluster_core::access::Action;
-use cluster_core::command::repository::{DocumentCondition, PutRegistryDocument};
 use cluster_core::plan::prefetch::applies_to;
 use cluster_core::record::{NodeRecord, RegistryDocument};
 use cluster_core::state;
@@ -12,6 +12,7 @@ use proto::admin::prefetch::{NewPrefetch, NodeProgress, PrefetchInfo, PrefetchPr
 use proto::identity::NodeId;
 use proto::prefetch::{ImageSelector, MAX_RULES, Prefetch};
 use proto::settings::DocumentId;
+use schemars::JsonSchema;
 use serde::Deserialize;
 
 use crate::names::find_node;
@@ -22,10 +23,9 @@ use node_core::registry::prefetch::{PrefetchRule, blobs_of, rules};
 use node_core::registry::upstream::UpstreamSelection;
 use node_core::telemetry::log::now_ms;
 
-const KIND: RegistryDocument = RegistryDocument::Prefetch;
 const NOT_FOUND: Error = Error::NotFound("there is no rule for exactly these images");
 
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PrefetchQuery {
     pub registry: Option<String>,
@@ -61,7 +61,10 @@ pub async fn set(control: &Control, actor: &Actor, request: NewPrefetch) -> Resu
     };
     prefetch.check().map_err(Error::invalid)?;
     if !request.is_trial {
-        store(control, &images, &prefetch).await?;
+        control
+            .documents(actor, control.default_registry())
+            .put(&rule_id(&images)?, prefetch.clone())
+            .await?;
     }
     rule_progress(control, &images, &prefetch).await
 }
@@ -70,7 +73,7 @@ pub async fn set(control: &Control, actor: &Actor, request: NewPrefetch) -> Resu
 pub async fn remove(control: &Control, actor: &Actor, query: PrefetchQuery) -> Result<Prefetches> {
     actor.require_on_cluster(Action::ManageCluster)?;
     let id = rule_id(&parse_images(control, query.registry.as_deref(), &query.images)?)?;
-    if !control.delete_document(control.default_registry(), KIND, id).await? {
+    if !control.documents(actor, control.default_registry()).delete::<Prefetch>(&id).await? {
         return Err(NOT_FOUND);
     }
     list(control, actor).await
@@ -93,18 +96,13 @@ fn rule_id(images: &ImageSelector) -> Result<DocumentId> {
     images.to_string().parse().map_err(|_| Error::invalid("the names of the images are too long"))
 }
 
-async fn store(control: &Control, images: &ImageSelector, prefetch: &Prefetch) -> Result<()> {
-    let registry = control.default_registry().clone();
-    let rules = rules(&control.metadata.read().await?)?;
-    let previous = rules.iter().find(|rule| rule.images == *images);
-    if previous.is_none() && rules.len() >= MAX_RULES {
-        return Err(Error::Conflict(format!("there are {MAX_RULES} rules already, which is the maximum")));
-    }
-    let condition =
-        previous.map_or(DocumentCondition::Create, |rule| DocumentCondition::Replace(rule.changed_index));
-    let (text, jobs) = (serde_json::to_string(prefetch).map_err(Error::invalid)?, Vec::new());
-    let document = PutRegistryDocument { registry, kind: KIND, id: rule_id(images)?, text, condition, jobs };
-    control.put_document(document, "rule").await
+/// Nodes skip a rule that they cannot read.
+impl Document for Prefetch {
+    const KIND: RegistryDocument = RegistryDocument::Prefetch;
+    const NOUN: &'static str = "prefetch rule";
+    const MAX_COUNT: usize = MAX_RULES;
+
+    stored_as_json!();
 }
 
 async fn rule_progress(

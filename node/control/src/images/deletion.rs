@@ -1,5 +1,6 @@
 //! Deletes a tag or an image. Reports the space that this frees, and when.
 
+use super::trashed;
 use cluster::StateReader;
 use cluster_core::access::Action;
 use cluster_core::command::Author;
@@ -8,13 +9,13 @@ use cluster_core::{format_level, state};
 use proto::admin::images::{ImageDeletion as Report, ImageDeletionQuery};
 use proto::admin::repositories::FreedSpace as FreedSpaceReport;
 use proto::digest::Digest;
-use proto::name::Reference;
+use proto::name::{Reference, Tag};
 use proto::settings::Quota;
 
-use crate::names::{NO_IMAGE, parse_image_reference, tag_names};
+use crate::freed_space::{FreedSpace, Scope};
+use crate::names::{parse_image_reference, tag_names};
 use crate::{Control, Error, Result};
 use node_core::auth::actor::Actor;
-use node_core::registry::freed_space::{FreedSpace, Scope};
 use node_core::registry::image_deletion::{DeletionRefusal, ImageDeletion};
 use proto::ecr::OperationName as Ecr;
 
@@ -27,7 +28,20 @@ pub async fn delete(control: &Control, actor: &Actor, query: ImageDeletionQuery)
     let repository = control.repository(query.registry.as_deref(), name)?;
     let current = query.current.as_deref().map(str::parse::<Digest>).transpose().map_err(Error::invalid)?;
     let action = Ecr::BatchDeleteImage;
-    actor.require(action, &repository)?;
+    // The audit log gets its entries below, when all tags are known.
+    let tags = match &reference {
+        Reference::Tag(tag) => vec![tag.clone()],
+        Reference::Digest(digest) => {
+            state::tag::tags_of_manifest(&control.metadata.read_local()?, &repository, digest)?
+        }
+    };
+    actor.require_in_advance(action, &repository, tags.first())?;
+    let authorize = |tags: &[Tag]| {
+        if query.dry_run {
+            return tags.iter().try_for_each(|tag| actor.require_in_advance(action, &repository, Some(tag)));
+        }
+        actor.require_on_image(action, &repository, tags)
+    };
     let scope = if actor.may_on_cluster(Action::ReadMetrics)? { Scope::Cluster } else { Scope::Repository };
     let author = actor.author();
     for _ in 0..MAX_ATTEMPTS {
@@ -41,13 +55,13 @@ pub async fn delete(control: &Control, actor: &Actor, query: ImageDeletionQuery)
         let planned = match (planned, &reference) {
             (Err(DeletionRefusal::NotFound), Reference::Digest(digest)) if query.permanent => {
                 drop(reader);
-                let tags = control.registry.tags_in_trash(&repository, digest).await?;
-                actor.require_each_tag(action, &repository, &tags)?;
+                let tags = trashed::tags_in_trash(&control.registry, &repository, digest).await?;
+                authorize(&tags)?;
                 return empty_trash(control, &repository, *digest, scope, &query).await;
             }
             (planned, _) => planned.map_err(deletion_error)?,
         };
-        actor.require_each_tag(action, &repository, &planned.all_tags())?;
+        authorize(&planned.all_tags())?;
         if current.is_some_and(|current| current != planned.digest) {
             let now = planned.digest;
             return Err(Error::Conflict(format!("the tag names {now} now: nothing was deleted")));
@@ -55,14 +69,14 @@ pub async fn delete(control: &Control, actor: &Actor, query: ImageDeletionQuery)
         // Computed before the deletion, because the manifests list the needed blobs.
         let freed = FreedSpace::of_images(&reader, &repository, planned.manifests(), scope)?;
         if query.dry_run {
-            return Ok(report(&reader, &repository, &planned, freed, query.permanent)?);
+            return report(&reader, &repository, &planned, freed, query.permanent);
         }
         drop(reader);
         control.refuse_on_edge()?;
         let deleted = delete_planned(control, &repository, planned, query.permanent, &author).await?;
         if let Some(deleted) = deleted {
             let reader = control.metadata.read().await?;
-            return Ok(report(&reader, &repository, &deleted, freed, query.permanent)?);
+            return report(&reader, &repository, &deleted, freed, query.permanent);
         }
     }
     Err(Error::conflict("the image was changed or pulled too often meanwhile: try again"))
@@ -113,8 +127,9 @@ async fn empty_trash(
     scope: Scope,
     query: &ImageDeletionQuery,
 ) -> Result<Report> {
-    let (deleted, freed) =
-        control.registry.plan_emptying_trash(repository, &digest, scope).await?.map_err(deletion_error)?;
+    let (deleted, freed) = trashed::plan_emptying_trash(&control.registry, repository, &digest, scope)
+        .await?
+        .map_err(deletion_error)?;
     if !query.dry_run {
         control.refuse_on_edge()?;
         for image in &deleted {
@@ -136,7 +151,7 @@ async fn empty_trash(
 
 fn deletion_error(refusal: DeletionRefusal) -> Error {
     match refusal {
-        DeletionRefusal::NotFound => NO_IMAGE,
+        DeletionRefusal::NotFound => Error::NoImage,
         DeletionRefusal::Protected => {
             Error::conflict("the image is protected from deletion: end the protection first")
         }

@@ -12,8 +12,8 @@ use proto::manifest::Manifest;
 use serde::{Deserialize, Deserializer};
 
 use super::info::ImageReader;
-use crate::names::{AuthorizedImage, NO_IMAGE, find_image};
-use crate::{Control, Result};
+use crate::names::{AuthorizedImage, find_image};
+use crate::{Control, Error, Result};
 use node_core::auth::actor::Actor;
 use node_core::registry::configuration::configuration_of;
 use proto::ecr::OperationName as Ecr;
@@ -48,8 +48,8 @@ fn from_state(
     shows_authors: bool,
 ) -> Result<(ImageDetails, Manifest)> {
     let reader = &control.metadata.read_local()?;
-    let image = state::image::image(reader, repository, digest)?.ok_or(NO_IMAGE)?;
-    let content = state::manifest::manifest_content(reader, repository, digest)?.ok_or(NO_IMAGE)?;
+    let image = state::image::image(reader, repository, digest)?.ok_or(Error::NoImage)?;
+    let content = state::manifest::manifest_content(reader, repository, digest)?.ok_or(Error::NoImage)?;
     let manifest = Manifest::parse(Some(&image.manifest.media_type), &content);
     let manifest = manifest.map_err(|_| node_core::registry::RegistryError::Unexpected)?;
     let images = ImageReader { reader, repository, shows_authors };

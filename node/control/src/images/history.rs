@@ -12,11 +12,11 @@ use proto::digest::Digest;
 use proto::name::{Reference, Tag};
 
 use super::trash::restore_image;
+use crate::event_payload::to_event_info;
 use crate::events::visible_detail;
-use crate::names::{NO_REPOSITORY, page_size, parse_image_reference};
+use crate::names::{page_size, parse_image_reference};
 use crate::{Control, Error, Result};
 use node_core::auth::actor::Actor;
-use node_core::registry::event_payload::to_event_info;
 use proto::ecr::OperationName as Ecr;
 
 pub async fn show(control: &Control, actor: &Actor, query: ImageHistoryQuery) -> Result<ImageHistory> {
@@ -34,7 +34,7 @@ pub async fn show(control: &Control, actor: &Actor, query: ImageHistoryQuery) ->
             && next.is_none()
             && state::repository::repository(&reader, &repository)?.is_none()
         {
-            return Err(NO_REPOSITORY);
+            return Err(Error::NoRepository);
         }
         let mut changes_with_undo = Vec::with_capacity(changes.len());
         for (number, event) in changes {
@@ -52,7 +52,7 @@ pub async fn show(control: &Control, actor: &Actor, query: ImageHistoryQuery) ->
         }
         Ok(ImageHistory { changes: changes_with_undo, next })
     };
-    Ok(tokio::task::block_in_place(read_page)?)
+    tokio::task::block_in_place(read_page)
 }
 
 pub async fn undo(control: &Control, actor: &Actor, request: UndoRequest) -> Result<Restored> {

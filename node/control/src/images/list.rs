@@ -14,7 +14,7 @@ use proto::digest::Digest;
 use proto::name::Tag;
 
 use super::info::ImageReader;
-use crate::names::{NO_REPOSITORY, page_size};
+use crate::names::page_size;
 use crate::{Control, Error, Result};
 use node_core::auth::actor::Actor;
 use proto::ecr::OperationName as Ecr;
@@ -33,7 +33,7 @@ pub async fn list(control: &Control, actor: &Actor, query: ImageListQuery) -> Re
     actor.require(Ecr::DescribeImages, &repository)?;
     let reader = control.read().await?;
     if state::repository::repository(&reader, &repository)?.is_none() {
-        return Err(NO_REPOSITORY);
+        return Err(Error::NoRepository);
     }
     let images = ImageReader {
         reader: &reader,
@@ -47,7 +47,7 @@ pub async fn list(control: &Control, actor: &Actor, query: ImageListQuery) -> Re
         ImageOrder::Name => listing.by_name(after),
         ImageOrder::Size => listing.by_size(after),
     };
-    Ok(tokio::task::block_in_place(page)?)
+    tokio::task::block_in_place(page)
 }
 
 fn wrong_cursor() -> Error {

@@ -1,24 +1,30 @@
 //! Copies images between repositories, and protects images and repositories
 //! from deletion. Copying needs the permissions to pull and to push, protection needs the permission to delete.
 
+pub mod batch;
 pub mod deletion;
 pub mod details;
 pub mod history;
 mod info;
+pub mod layers;
 pub mod list;
+pub mod records;
+pub(crate) mod tag_restore;
 pub mod trash;
+pub(crate) mod trashed;
 
+use crate::names::named_tag;
 use cluster_core::command::image::{ImageCommand, ImageIdentifier};
-use cluster_core::command::{Command, ImageRefusal, Response};
 use cluster_core::key::RepositoryId;
 use cluster_core::state;
+use node_core::images::{self, ImageError, Purpose};
 use proto::admin::image::{ImageCopied, ImageCopyRequest, Protection, ProtectionRequest};
 use proto::digest::Digest;
 use proto::name::{Reference, Tag};
 use proto::settings::Scenario;
 
 use crate::error::UNEXPECTED_RESPONSE;
-use crate::names::{NO_IMAGE, NO_REPOSITORY, parse_image_name, parse_image_reference};
+use crate::names::{parse_image_name, parse_image_reference};
 use crate::{Control, Error, Result};
 use node_core::auth::actor::{AccessError, Actor, PolicyAction};
 use node_core::registry::copy::{ImageCopy, ImageCopyError, ImmutableTags};
@@ -40,43 +46,34 @@ pub async fn copy(control: &Control, actor: &Actor, request: ImageCopyRequest) -
     let (name, requested) = parse_image_name(&request.to)?;
     let to = control.repository(request.to_registry.as_deref(), name)?;
     let tag = target_tag(requested, &reference)?;
-    let source_tags = match &reference {
-        Reference::Tag(tag) => std::slice::from_ref(tag),
-        Reference::Digest(_) => &[],
-    };
-    let removes = request.removes.then_some(Ecr::BatchDeleteImage);
-    for action in [Ecr::BatchGetImage, Ecr::GetDownloadUrlForLayer].into_iter().chain(removes) {
-        actor.require(action, &from)?;
-        actor.require_each_tag(action, &from, source_tags)?;
-    }
-    actor.require(Ecr::PutImage, &to)?;
     let tags: Vec<Tag> = tag.into_iter().collect();
+    // `images::read` checks the permission for the manifest. Layers have no tags.
+    actor.require(Ecr::GetDownloadUrlForLayer, &from)?;
+    if request.removes {
+        actor.require_on_image(Ecr::BatchDeleteImage, &from, named_tag(&reference))?;
+    }
+    actor.require_in_advance(Ecr::PutImage, &to, tags.first())?;
     control.refuse_on_edge()?;
-    let resolved = resolve_upstream(control, actor, &from, &reference, request.removes).await?;
-    let Some(found) = control.registry.find_manifest(&from, &resolved).await? else {
-        if !request.removes {
-            return Err(NO_IMAGE);
+    let purpose = if request.removes { Purpose::Move } else { Purpose::Copy };
+    let found = match images::read(&control.registry, actor, &from, &reference, purpose).await {
+        Err(ImageError::NotFound) if request.removes => {
+            let moved = moved_image(control, (&from, &reference), (&to, tags.first())).await?;
+            return moved.map(|digest| copied(&to, tags.first(), digest)).ok_or(Error::NoImage);
         }
-        let moved = moved_image(control, (&from, &reference), (&to, tags.first())).await?;
-        return moved.map(|digest| copied(&to, tags.first(), digest)).ok_or(NO_IMAGE);
+        read => read?.0,
     };
     // Within a repository, a copy only adds a tag.
     if from != to {
         fetch_from_upstream(control, actor, &from, found.digest).await?;
     }
-    // A copy reads the image like a pull, so the gate applies.
-    let decision = control.registry.check_image(&from, &found.digest).await?;
-    if let Some(denial) = decision.filter(|decision| !decision.is_allowed()) {
-        return Err(Error::conflict(denial));
-    }
     let manifests = control.registry.image_manifests(&from, &found.digest).await?;
     let mut manifests = manifests.map_err(Error::invalid)?;
-    manifests.last_mut().ok_or(NO_IMAGE)?.tags = tags.clone();
+    manifests.last_mut().ok_or(Error::NoImage)?.tags = tags.clone();
     if from != to {
         refuse_incomplete(&control.registry.missing_entries(&from, &manifests)?)?;
     }
     let all_tags: Vec<Tag> = manifests.iter().flat_map(|manifest| manifest.tags.clone()).collect();
-    actor.require_each_tag(Ecr::PutImage, &to, &all_tags)?;
+    actor.require_on_image(Ecr::PutImage, &to, &all_tags)?;
     let copy = ImageCopy {
         from: &from,
         manifests,
@@ -87,7 +84,7 @@ pub async fn copy(control: &Control, actor: &Actor, request: ImageCopyRequest) -
     };
     match control.registry.copy_image(copy).await? {
         Ok(()) => {}
-        Err(ImageCopyError::NotFound) => return Err(NO_IMAGE),
+        Err(ImageCopyError::NotFound) => return Err(Error::NoImage),
         Err(refusal) => return Err(Error::Conflict(error_chain(&refusal))),
     }
     // Within a repository, the source stays if it is a digest or the target's tag: deleting it would delete the copy.
@@ -99,28 +96,6 @@ pub async fn copy(control: &Control, actor: &Actor, request: ImageCopyRequest) -
         remove_source(control, actor, (&from, &reference), found.digest).await?;
     }
     Ok(copied(&to, tags.first(), found.digest))
-}
-
-/// Returns the manifest to copy. Like a pull, a copy from a cache asks upstream, if the caller may. A move does not:
-/// repeated after its end, it would fetch the image again.
-async fn resolve_upstream(
-    control: &Control,
-    actor: &Actor,
-    repository: &RepositoryId,
-    reference: &Reference,
-    is_move: bool,
-) -> Result<Reference> {
-    let registry = &control.registry;
-    let Some(upstream) = registry.upstream_of(repository)?.filter(|_| !is_move) else {
-        return Ok(reference.clone());
-    };
-    if !actor.may(PolicyAction::ImportUpstreamImage, repository)? {
-        return Ok(reference.clone());
-    }
-    match registry.upstreams.read_through(registry, repository, &upstream, reference).await {
-        Err(error) if error.is_missing() => Ok(reference.clone()),
-        resolved => resolved.map_err(|error| Error::Conflict(advice(&error, upstream.credential.is_some()))),
-    }
 }
 
 /// Fetches the parts of a cached image that no client has pulled yet. If upstream is unreachable, or the caller may not
@@ -148,7 +123,7 @@ fn refuse_incomplete(missing: &[Digest]) -> Result<()> {
     let Some(first) = missing.first() else { return Ok(()) };
     Err(Error::Conflict(format!(
         "the source lacks {} of the entries of the index, such as {first}: push or pull them there first, or copy one \
-         platform by its digest",
+         platform by its digest. For a cache, `shoal cache test` says whether its upstream responds",
         missing.len()
     )))
 }
@@ -169,7 +144,7 @@ async fn moved_image(
     let Some(there) = control.registry.find_manifest(to, &target).await? else { return Ok(None) };
     let moved = match source {
         Reference::Digest(digest) => Some(*digest),
-        Reference::Tag(tag) => control.registry.previous_image(from, tag).await?,
+        Reference::Tag(tag) => tag_restore::previous_image(&control.registry, from, tag).await?,
     };
     Ok(moved.filter(|moved| *moved == there.digest))
 }
@@ -238,7 +213,7 @@ pub async fn protect(control: &Control, actor: &Actor, request: ProtectionReques
         // Archived images can be protected, too.
         Some(Reference::Tag(tag)) => {
             let found = state::tag::tag(&control.metadata.read().await?, &repository, &tag)?;
-            Some(found.ok_or(NO_IMAGE)?.digest)
+            Some(found.ok_or(Error::NoImage)?.digest)
         }
         Some(Reference::Digest(digest)) => Some(digest),
         None => None,
@@ -259,13 +234,6 @@ pub async fn protect(control: &Control, actor: &Actor, request: ProtectionReques
     };
     let target = digest.map_or_else(|| name.to_owned(), |digest| format!("{name}@{digest}"));
     let command = ImageCommand::Protect { repository, digest, until_ms };
-    let command = Command::Image(Box::new(command)).with_author(actor.author());
-    match control.propose(command).await? {
-        Response::ImageChanged => {
-            Ok(Protection { target, until_ms: until_ms.filter(|until_ms| *until_ms < u64::MAX) })
-        }
-        Response::ImageRefused(ImageRefusal::NotFound) => Err(NO_IMAGE),
-        Response::ImageRefused(ImageRefusal::NoRepository) => Err(NO_REPOSITORY),
-        _ => Err(UNEXPECTED_RESPONSE),
-    }
+    control.change_image(actor, command).await?.map_err(|_| UNEXPECTED_RESPONSE)?;
+    Ok(Protection { target, until_ms: until_ms.filter(|until_ms| *until_ms < u64::MAX) })
 }

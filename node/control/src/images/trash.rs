@@ -1,15 +1,18 @@
 //! Lists deleted images, and restores them. The repository's policies decide who may do this.
 
+use super::tag_restore;
+use super::trashed;
+use super::trashed::RestoreError;
 use cluster_core::command::Condition;
 use cluster_core::state;
 use node_core::auth::actor::Actor;
 use node_core::registry::ManifestRefusal;
-use node_core::registry::trash::RestoreError;
 use node_core::telemetry::log::error_chain;
 use proto::admin::lifecycle::{RestoreRequest, Restored, Trash, TrashedImage};
 use proto::digest::Digest;
 use proto::ecr::OperationName as Ecr;
 use proto::name::Tag;
+use schemars::JsonSchema;
 use serde::Deserialize;
 
 use crate::names::tag_names;
@@ -18,7 +21,7 @@ use crate::{Control, Error, Result};
 /// Images in one page of the trash.
 const PAGE_SIZE: usize = 1000;
 
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TrashQuery {
     pub registry: Option<String>,
@@ -61,25 +64,33 @@ pub(crate) async fn restore_image(
         request.digest.map(|text| text.parse()).transpose().map_err(Error::invalid)?;
     let restored = match (digest, &request.tag) {
         (Some(digest), None) => {
-            let digest = control.registry.whole_image_in_trash(&repository, digest).await?;
-            let tags = control.registry.tags_in_trash(&repository, &digest).await?;
+            let digest = trashed::whole_image_in_trash(&control.registry, &repository, digest).await?;
+            let tags = trashed::tags_in_trash(&control.registry, &repository, &digest).await?;
             actor.require_each_tag(Ecr::PutImage, &repository, &tags)?;
-            let tags = control.registry.restore(&repository, &digest, None, author).await;
+            let tags = trashed::restore(&control.registry, &repository, &digest, None, author).await;
             tags.map(|tags| tags.map(|tags| (digest, tag_names(&tags))))
         }
         (to, Some(tag)) => {
             let tag: Tag = tag.parse().map_err(Error::invalid)?;
             actor.require_each_tag(Ecr::PutImage, &repository, std::slice::from_ref(&tag))?;
             let may_set = |tags: &[Tag]| actor.require_each_tag(Ecr::PutImage, &repository, tags).is_ok();
-            let digest =
-                control.registry.restore_tag(&repository, &tag, to, condition, may_set, author).await;
+            let digest = tag_restore::restore_tag(
+                &control.registry,
+                &repository,
+                &tag,
+                to,
+                condition,
+                may_set,
+                author,
+            )
+            .await;
             digest.map(|digest| digest.map(|digest| (digest, vec![tag.to_string()])))
         }
         (None, None) => return Err(Error::invalid("expected a digest or a tag")),
     };
     match restored {
         Ok(Ok((digest, tags))) => {
-            let missing = control.registry.missing_platforms(&repository, &digest).await?;
+            let missing = trashed::missing_platforms(&control.registry, &repository, &digest).await?;
             let missing_platforms = missing.iter().map(ToString::to_string).collect();
             Ok(Restored { digest: digest.to_string(), tags, missing_platforms })
         }

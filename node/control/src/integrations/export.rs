@@ -22,12 +22,12 @@ use proto::integration::ImageFilter;
 use proto::settings::DocumentId;
 use tokio_util::sync::CancellationToken;
 
+use super::exporter::Exporter;
+use crate::dead_letter;
+use crate::event_payload::{EventDetail, from_event_info, to_event_info};
 use crate::job_run::error::JobError;
 use crate::job_run::progress::{JobProgress, JobResult};
 use crate::replication::PendingEvents;
-use node_core::registry::dead_letter;
-use node_core::registry::event_payload::{EventDetail, from_event_info, to_event_info};
-use node_core::registry::export::Exporter;
 use node_core::registry::tagged_images::{TaggedImage, images};
 use node_core::registry::{Registry, RegistryError};
 use node_core::telemetry::log::{error_chain, now_ms};

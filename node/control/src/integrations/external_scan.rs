@@ -1,6 +1,7 @@
 //! Submits the images that are pushed to a registry to an external scanner. If a person starts the run, it scans all
 //! images again.
 
+use super::scanner;
 use std::sync::atomic::Ordering::Relaxed;
 
 use cluster_core::key::RepositoryId;
@@ -12,13 +13,13 @@ use proto::digest::Digest;
 use proto::identity::RegistryId;
 use proto::settings::DocumentId;
 
-use crate::integrations::export::selected_images;
+use super::export::selected_images;
+use super::scanner::{Adapter, AdapterError};
+use crate::dead_letter;
+use crate::event_payload::{EventDetail, to_event_info};
 use crate::job_run::error::JobError;
 use crate::job_run::progress::{JobProgress, JobResult};
 use crate::replication::{JobContext, PendingEvents};
-use node_core::registry::dead_letter;
-use node_core::registry::event_payload::{EventDetail, to_event_info};
-use node_core::registry::scan::{Adapter, AdapterError};
 use node_core::registry::tagged_images::TaggedImage;
 use node_core::telemetry::log::{error_chain, now_ms};
 
@@ -119,7 +120,7 @@ impl ExternalScan<'_> {
         let index = registry.metadata.applied_index();
         let token = self.context.authenticator.tokens.issue_scan(repository, index)?;
         let report = self.adapter.scan((repository, digest, &media_type), &token).await?;
-        registry.attach_report(repository, digest, self.name, report).await?;
+        scanner::attach_report(registry, repository, digest, self.name, report).await?;
         tracing::info!(%repository, %digest, scanner = %self.name, "image scanned by another scanner");
         Ok(())
     }
@@ -131,10 +132,11 @@ impl ExternalScan<'_> {
         number: u64,
         result: Result<(), JobError>,
     ) -> Result<(), JobError> {
-        let Err(JobError::Adapter(error)) = &result else { return result };
-        if !AdapterError::concerns_only_image(error) {
+        let Err(JobError::Integration(error)) = &result else { return result };
+        let Some(error) = error.downcast_ref().filter(|error| AdapterError::concerns_only_image(error))
+        else {
             return result;
-        }
+        };
         let job = Job::Scanner(event.repository.registry.clone(), self.name.clone());
         let reason = error_chain(error);
         tracing::warn!(%job, event = number, reason, "image not scanned");

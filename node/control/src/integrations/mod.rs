@@ -2,14 +2,19 @@
 //! copies of its images, or images to scan. Only for callers that may configure the registry's replication.
 
 pub(crate) mod export;
+pub(crate) mod exporter;
 pub(crate) mod external_scan;
+pub(crate) mod receiver;
+pub(crate) mod scanner;
 mod settings;
+pub(crate) mod signer;
 pub(crate) mod signing;
+pub mod signing_rules;
 pub(crate) mod webhook;
 pub mod webhook_urls;
 
+use crate::documents::Stored;
 use cluster::StateReader;
-use cluster_core::command::repository::PutRegistryDocument;
 use cluster_core::record::{Job, Outcome};
 use cluster_core::state;
 use proto::admin::integration::{
@@ -18,12 +23,12 @@ use proto::admin::integration::{
 };
 use proto::identity::RegistryId;
 use proto::settings::DocumentId;
+use schemars::JsonSchema;
 
-use crate::documents::if_unchanged;
+use crate::dead_letter;
 use crate::{Control, Error, Result};
+use exporter::records;
 use node_core::auth::actor::Actor;
-use node_core::registry::dead_letter;
-use node_core::registry::export::records;
 use node_core::telemetry::log::error_chain;
 use proto::ecr::OperationName as Ecr;
 pub use settings::IntegrationSettings;
@@ -31,8 +36,6 @@ pub(crate) use settings::check_credential;
 
 const CONFIGURE_ACTION: Ecr = Ecr::PutReplicationConfiguration;
 const MAX_NAME_LENGTH: usize = 64;
-/// Maximum number of integrations of one kind in a registry.
-const MAX_INTEGRATIONS: usize = 50;
 
 pub async fn list<T: IntegrationSettings>(
     control: &Control,
@@ -40,16 +43,15 @@ pub async fn list<T: IntegrationSettings>(
     query: RegistryQuery,
 ) -> Result<IntegrationList<T>> {
     let registry = control.authorize_registry(actor, query.registry.as_deref(), CONFIGURE_ACTION)?;
-    let reader = control.metadata.read().await?;
     let mut integrations = Vec::new();
-    for (name, document) in state::document::documents(&reader, &registry, T::KIND, None, usize::MAX)?.items {
-        let Some(settings) = T::read(control, (&registry, &name), &document.text).await else { continue };
-        integrations.extend(describe_integration(&reader, &registry, name, settings)?);
+    for Stored { id, value, .. } in control.documents(actor, &registry).list().await? {
+        let settings = T::from_stored(control, (&registry, &id), value).await;
+        integrations.extend(describe_integration(&control.metadata.read_local()?, &registry, id, settings)?);
     }
     Ok(IntegrationList { integrations })
 }
 
-#[derive(Debug, serde::Deserialize)]
+#[derive(Debug, serde::Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RegistryQuery {
     pub registry: Option<String>,
@@ -85,20 +87,9 @@ pub async fn set<T: IntegrationSettings>(
     let registry = control.authorize_registry(actor, request.registry.as_deref(), CONFIGURE_ACTION)?;
     let id = parse_name(&request.name)?;
     request.settings.check(&control.metadata.read().await?, &registry)?;
-    let integrations = control.documents(&registry, T::KIND).await?;
-    let previous = integrations.iter().find(|(name, _)| *name == id).map(|(_, document)| document);
-    if previous.is_none() && integrations.len() >= MAX_INTEGRATIONS {
-        return Err(Error::Conflict(format!(
-            "a registry has at most {MAX_INTEGRATIONS} integrations of this kind"
-        )));
-    }
-    let previous_text = previous.map(|document| document.text.as_str());
-    let (text, secret) = request.settings.store(control, (&registry, &id), previous_text).await?;
-    let job = T::JOB(registry.clone(), id.clone());
-    let (condition, jobs) = (if_unchanged(previous), vec![job.clone()]);
-    let document = PutRegistryDocument { registry, kind: T::KIND, id, text, condition, jobs };
-    control.put_document(document, "integration").await?;
-    Ok(IntegrationCreated { job: job.to_string(), secret })
+    control.refuse_on_edge()?;
+    let secret = request.settings.store(control, actor, (&registry, &id)).await?;
+    Ok(IntegrationCreated { job: T::JOB(registry, id).to_string(), secret })
 }
 
 fn parse_name(text: &str) -> Result<DocumentId> {
@@ -128,7 +119,7 @@ pub async fn remove<T: IntegrationSettings>(
 ) -> Result<IntegrationCreated> {
     let (registry, id) = authorize(control, actor, integration)?;
     let job = T::JOB(registry.clone(), id.clone());
-    if !control.delete_document(&registry, T::KIND, id).await? {
+    if !control.documents(actor, &registry).delete::<T::Stored>(&id).await? {
         return Err(NOT_FOUND);
     }
     // Deletes the dead letters too. Otherwise a new integration with this name would show them.

@@ -1,25 +1,28 @@
 //! Checks, stores and tests the settings of webhooks, exports and scanners.
 
+use crate::documents::{Document, stored_as_json};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use cluster::StateReader;
 use cluster_core::record::{Job, RegistryDocument};
 use cluster_core::{format_level, state};
+use node_core::auth::actor::Actor;
 use outgoing::{Login, Url};
 use proto::admin::event::EVENT_KINDS;
 use proto::identity::RegistryId;
 use proto::integration::{Export, Scanner, Webhook};
 use proto::name::RepositoryName;
 use proto::settings::DocumentId;
+use schemars::JsonSchema;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::exporter::Exporter;
+use super::receiver::{StoredWebhook, WebhookReceiver, secret_id};
+use super::scanner::Adapter;
 use crate::random::random;
 use crate::{Control, Error, Result};
 use node_core::registry::credential;
-use node_core::registry::export::Exporter;
-use node_core::registry::scan::Adapter;
-use node_core::registry::webhook::{StoredWebhook, WebhookReceiver, secret_id};
 use node_core::telemetry::log::now_ms;
 
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
@@ -29,32 +32,52 @@ const SECRET_BYTES: usize = 32;
 /// Registry and name of an integration.
 type IntegrationId<'a> = (&'a RegistryId, &'a DocumentId);
 
-/// Settings of one kind of integration.
-pub trait IntegrationSettings: Serialize + DeserializeOwned + Send + Sync + 'static {
-    const KIND: RegistryDocument;
+/// Maximum number of integrations of one kind in a registry.
+const MAX_INTEGRATIONS: usize = 50;
+
+/// Makes a type the document of an integration, which has a job of this kind.
+macro_rules! integration_document {
+    ($document:ty, $kind:ident, $noun:literal) => {
+        impl Document for $document {
+            const KIND: RegistryDocument = RegistryDocument::$kind;
+            const NOUN: &'static str = $noun;
+            const MAX_COUNT: usize = MAX_INTEGRATIONS;
+
+            stored_as_json!();
+
+            fn jobs(&self, registry: &RegistryId, id: &DocumentId) -> Vec<Job> {
+                vec![Job::$kind(registry.clone(), id.clone())]
+            }
+        }
+    };
+}
+
+integration_document!(StoredWebhook, Webhook, "webhook");
+integration_document!(Export, Export, "export");
+integration_document!(Scanner, Scanner, "scanner");
+
+/// Settings of one kind of integration, as users send and see them.
+pub trait IntegrationSettings: Serialize + DeserializeOwned + JsonSchema + Send + Sync + 'static {
+    type Stored: Document;
     /// Returns the job that runs an integration.
     const JOB: fn(RegistryId, DocumentId) -> Job;
 
     /// Fails if the settings could never work.
     fn check(&self, reader: &StateReader, registry: &RegistryId) -> Result<()>;
 
-    fn read(
-        _control: &Control,
-        _id: IntegrationId<'_>,
-        text: &str,
-    ) -> impl Future<Output = Option<Self>> + Send {
-        std::future::ready(serde_json::from_str(text).ok())
-    }
+    fn from_stored(
+        control: &Control,
+        id: IntegrationId<'_>,
+        stored: Self::Stored,
+    ) -> impl Future<Output = Self> + Send;
 
-    /// Returns the text to store instead of `previous`, and a new secret, which is shown only once.
+    /// Stores the settings. Returns a new secret, which is shown only once.
     fn store(
         self,
-        _control: &Control,
-        _id: IntegrationId<'_>,
-        _previous: Option<&str>,
-    ) -> impl Future<Output = Result<(String, Option<String>)>> + Send {
-        async move { Ok((to_json(&self)?, None)) }
-    }
+        control: &Control,
+        actor: &Actor,
+        id: IntegrationId<'_>,
+    ) -> impl Future<Output = Result<Option<String>>> + Send;
 
     /// Contacts the integration's server, and fails if that does not work. `None`: there is no such integration.
     fn test(
@@ -64,7 +87,7 @@ pub trait IntegrationSettings: Serialize + DeserializeOwned + Send + Sync + 'sta
 }
 
 impl IntegrationSettings for Webhook {
-    const KIND: RegistryDocument = RegistryDocument::Webhook;
+    type Stored = StoredWebhook;
     const JOB: fn(RegistryId, DocumentId) -> Job = Job::Webhook;
 
     fn check(&self, _: &StateReader, _: &RegistryId) -> Result<()> {
@@ -76,36 +99,40 @@ impl IntegrationSettings for Webhook {
         Ok(())
     }
 
-    async fn read(control: &Control, (registry, name): IntegrationId<'_>, text: &str) -> Option<Self> {
-        let mut stored: StoredWebhook = serde_json::from_str(text).ok()?;
+    async fn from_stored(
+        control: &Control,
+        (registry, name): IntegrationId<'_>,
+        mut stored: StoredWebhook,
+    ) -> Self {
         // Without the key, as at an edge, the webhook is listed without its URL.
         let _ = stored.decrypt_url(&control.registry.outbound.secrets, registry, name).await;
-        Some(stored.webhook)
+        stored.webhook
     }
 
     async fn store(
         self,
         control: &Control,
+        actor: &Actor,
         (registry, name): IntegrationId<'_>,
-        previous: Option<&str>,
-    ) -> Result<(String, Option<String>)> {
-        let previous: Option<StoredWebhook> = previous.and_then(|text| serde_json::from_str(text).ok());
-        let (secret, result) = if let Some(previous) = previous {
-            (previous.secret, None)
-        } else {
-            let password = format!("whsec_{}", STANDARD.encode(random::<SECRET_BYTES>()?));
-            let login = Login { user: String::new(), password: password.clone(), realm: None };
-            let id = secret_id(name).map_err(Error::invalid)?;
-            (
-                credential::seal(&control.registry.outbound.secrets, (registry, &id), None, &login).await?,
-                Some(password),
-            )
-        };
-        let mut stored = StoredWebhook { webhook: self, secret, encrypted_url: None };
+    ) -> Result<Option<String>> {
+        let secrets = &control.registry.outbound.secrets;
+        let password = format!("whsec_{}", STANDARD.encode(random::<SECRET_BYTES>()?));
+        let login = Login { user: String::new(), password, realm: None };
+        let id = secret_id(name).map_err(Error::invalid)?;
+        let secret = credential::seal(secrets, (registry, &id), None, &login).await?;
+        let mut new = StoredWebhook { webhook: self, secret, encrypted_url: None };
         if state::node::level(&control.metadata.read_local()?)? >= format_level::ENCRYPTED_WEBHOOK_URLS {
-            stored.encrypt_url(&control.registry.outbound.secrets, registry, name).await?;
+            new.encrypt_url(secrets, registry, name).await?;
         }
-        Ok((to_json(&stored)?, result))
+        // A webhook that exists keeps its secret, because its receiver knows that.
+        let replace = |previous: Option<StoredWebhook>| {
+            Ok(StoredWebhook {
+                secret: previous.map_or_else(|| new.secret.clone(), |previous| previous.secret),
+                ..new.clone()
+            })
+        };
+        let stored = control.documents(actor, registry).update(name, replace).await?;
+        Ok((stored.value.secret == new.secret).then_some(login.password))
     }
 
     async fn test(control: &Control, (registry, name): IntegrationId<'_>) -> Result<Option<()>, BoxError> {
@@ -117,7 +144,7 @@ impl IntegrationSettings for Webhook {
 }
 
 impl IntegrationSettings for Export {
-    const KIND: RegistryDocument = RegistryDocument::Export;
+    type Stored = Self;
     const JOB: fn(RegistryId, DocumentId) -> Job = Job::Export;
 
     fn check(&self, reader: &StateReader, registry: &RegistryId) -> Result<()> {
@@ -129,6 +156,19 @@ impl IntegrationSettings for Export {
         check_credential(reader, registry, self.credential.as_deref(), &self.url)
     }
 
+    async fn from_stored(_: &Control, _: IntegrationId<'_>, stored: Self) -> Self {
+        stored
+    }
+
+    async fn store(
+        self,
+        control: &Control,
+        actor: &Actor,
+        (registry, name): IntegrationId<'_>,
+    ) -> Result<Option<String>> {
+        control.documents(actor, registry).update(name, |_| Ok(self.clone())).await.map(|_| None)
+    }
+
     async fn test(control: &Control, (registry, name): IntegrationId<'_>) -> Result<Option<()>, BoxError> {
         let Some(exporter) = Exporter::find(&control.registry, registry, name).await? else {
             return Ok(None);
@@ -138,7 +178,7 @@ impl IntegrationSettings for Export {
 }
 
 impl IntegrationSettings for Scanner {
-    const KIND: RegistryDocument = RegistryDocument::Scanner;
+    type Stored = Self;
     const JOB: fn(RegistryId, DocumentId) -> Job = Job::Scanner;
 
     fn check(&self, reader: &StateReader, registry: &RegistryId) -> Result<()> {
@@ -146,6 +186,19 @@ impl IntegrationSettings for Scanner {
         check_registry(&self.registry)?;
         self.selection.check().map_err(Error::invalid)?;
         check_credential(reader, registry, self.credential.as_deref(), &self.url)
+    }
+
+    async fn from_stored(_: &Control, _: IntegrationId<'_>, stored: Self) -> Self {
+        stored
+    }
+
+    async fn store(
+        self,
+        control: &Control,
+        actor: &Actor,
+        (registry, name): IntegrationId<'_>,
+    ) -> Result<Option<String>> {
+        control.documents(actor, registry).update(name, |_| Ok(self.clone())).await.map(|_| None)
     }
 
     async fn test(control: &Control, (registry, name): IntegrationId<'_>) -> Result<Option<()>, BoxError> {
@@ -185,8 +238,4 @@ fn check_url(text: &str) -> Result<Url> {
     };
     let url = text.parse().ok().filter(is_valid);
     url.ok_or_else(|| Error::invalid("expected a URL that begins with https:// and contains no login"))
-}
-
-fn to_json(document: &impl Serialize) -> Result<String> {
-    serde_json::to_string(document).map_err(Error::invalid)
 }

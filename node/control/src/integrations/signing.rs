@@ -1,14 +1,15 @@
 //! Signs the images that are pushed to a registry, as its signing configuration requires. The job processes the events
 //! of the registry. It skips signed images, so a repeated event does no harm.
 
+use super::signer;
 use cluster_core::record::{Change, Job};
 use proto::identity::RegistryId;
 
+use super::signer::SigningError;
 use crate::job_run::error::JobError;
 use crate::job_run::progress::{JobProgress, JobResult};
 use crate::replication::PendingEvents;
 use node_core::registry::Registry;
-use node_core::registry::signing::SigningError;
 
 /// Processes the events of a registry until there are no more for a while.
 pub(crate) async fn sign(
@@ -20,7 +21,7 @@ pub(crate) async fn sign(
     while let Some(batch) = events.next(progress).await? {
         for (number, event) in batch {
             let Change::ImagePushed(digest) = event.change else { continue };
-            match registry.sign_pushed(&event.repository, &digest).await {
+            match signer::sign_pushed(registry, &event.repository, &digest).await {
                 // A retry would be refused too, so this image must not hold up the others.
                 Err(SigningError::Refused(reason)) => {
                     tracing::warn!(repository = %event.repository, %digest, %reason, "image not signed");

@@ -16,13 +16,13 @@ use proto::identity::RegistryId;
 use proto::integration::EventFormat;
 use proto::settings::DocumentId;
 
+use super::receiver::{WebhookError, WebhookReceiver, is_covered_by};
+use crate::dead_letter;
+use crate::event_payload::{EventDetail, to_event_info};
 use crate::job_run::error::JobError;
 use crate::job_run::progress::{JobProgress, JobResult};
 use crate::replication::PendingEvents;
 use node_core::registry::Registry;
-use node_core::registry::dead_letter;
-use node_core::registry::event_payload::{EventDetail, to_event_info};
-use node_core::registry::webhook::{WebhookError, WebhookReceiver, is_covered_by};
 use node_core::telemetry::log::now_ms;
 
 /// Number of runs in which an event may fail before it is set aside as a dead letter, about half an hour in total.

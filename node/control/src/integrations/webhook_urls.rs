@@ -8,8 +8,8 @@ use cluster_core::format_level::ENCRYPTED_WEBHOOK_URLS;
 use cluster_core::record::{Job, JobDocument};
 use cluster_core::state;
 
+use super::receiver::StoredWebhook;
 use node_core::registry::Registry;
-use node_core::registry::webhook::StoredWebhook;
 use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);

@@ -6,11 +6,8 @@ use cluster::{ProposeError, ReadError, StorageError};
 use cluster_core::state::StateError;
 use node_core::auth::token::TokenError;
 use node_core::registry::RegistryError;
-use node_core::registry::export::ExportError;
 use node_core::registry::outbound::OutboundError;
-use node_core::registry::scan::{AdapterError, ScanError};
-use node_core::registry::signing::SigningError;
-use node_core::registry::webhook::WebhookError;
+use node_core::registry::scan::ScanError;
 use outgoing::RemoteError;
 use proto::lifecycle::LifecyclePolicyError;
 
@@ -31,16 +28,12 @@ pub(crate) enum JobError {
     Registry(#[from] RegistryError),
     #[error(transparent)]
     Outbound(#[from] OutboundError),
+    /// Failure of a webhook, an export, a signature or another scanner.
     #[error(transparent)]
-    Webhook(#[from] WebhookError),
-    #[error(transparent)]
-    Export(#[from] ExportError),
+    Integration(Box<dyn std::error::Error + Send + Sync>),
     #[error(transparent)]
     Scan(ScanError),
-    #[error(transparent)]
-    Signing(#[from] SigningError),
-    #[error(transparent)]
-    Adapter(#[from] AdapterError),
+
     #[error("the token for the scanner cannot be issued")]
     Token(#[from] TokenError),
     /// Wrong clock of this node or of the leader. Expiry depends on both.

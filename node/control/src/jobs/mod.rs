@@ -12,12 +12,13 @@ use cluster_core::record::{EndedRun, Job, JobRecord, JobRun, Outcome};
 use cluster_core::state;
 use node_core::auth::actor::Actor;
 use proto::admin::job::{EndedJobRun, JobAction, JobInfo, JobRequest, JobRunInfo, JobSummary, Jobs};
+use schemars::JsonSchema;
 use serde::Deserialize;
 
 /// Default and maximum number of jobs in a page.
 const PAGE_SIZE: usize = 1000;
 
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PageQuery {
     /// Returns jobs whose names begin with this text.

@@ -1,5 +1,6 @@
 //! Applies the lifecycle policy of a repository.
 
+use super::plan;
 use std::sync::atomic::Ordering::Relaxed;
 
 use cluster_core::key::RepositoryId;
@@ -8,11 +9,11 @@ use cluster_core::state;
 use proto::lifecycle::LifecyclePolicy;
 use proto::policy::Extensions;
 
+use super::plan::{LifecycleCounts, RepositoryPlan, execute_steps};
 use crate::job_run::clock::SteadyClock;
 use crate::job_run::error::JobError;
 use crate::job_run::progress::{JobProgress, JobResult};
 use node_core::registry::Registry;
-use node_core::registry::lifecycle::{LifecycleCounts, RepositoryPlan, execute_steps};
 
 /// Maximum number of images in one run. The next run continues.
 const MAX_IMAGES: usize = 10_000;
@@ -24,7 +25,7 @@ pub(crate) async fn apply_policy(
     clock: SteadyClock,
     progress: &JobProgress,
 ) -> Result<JobResult, JobError> {
-    registry.report_pulls_for_plan().await;
+    plan::report_pulls_for_plan(registry).await;
     let metadata = &registry.metadata;
     let reader = metadata.read().await?;
     let kind = RepositoryDocument::LifecyclePolicy;

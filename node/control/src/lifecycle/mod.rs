@@ -1,9 +1,12 @@
 //! Shows what a lifecycle policy does to each image and why, and applies exactly this plan. The repository's policies
 //! decide who may do this.
 
+pub mod exclusions;
 pub(crate) mod job;
 pub mod patterns;
+pub(crate) mod plan;
 pub mod policies;
+pub mod preview;
 pub mod pulls;
 
 use std::collections::{HashMap, HashSet};
@@ -16,11 +19,11 @@ use proto::digest::Digest;
 use proto::lifecycle::{Action, LifecyclePolicy};
 use proto::policy::Extensions;
 
-use crate::names::{NO_REPOSITORY, tag_names};
+use crate::names::tag_names;
 use crate::{Control, Error, Result};
 use node_core::auth::actor::Actor;
-use node_core::registry::lifecycle::{LifecycleCounts, RepositoryPlan, execute_steps};
 use node_core::telemetry::log::now_ms;
+use plan::{LifecycleCounts, RepositoryPlan, execute_steps};
 use proto::ecr::OperationName as Ecr;
 
 /// Maximum number of decisions in a response.
@@ -35,10 +38,10 @@ pub async fn plan(control: &Control, actor: &Actor, request: LifecyclePlanReques
     let repository = control.repository(request.registry.as_deref(), &request.repository)?;
     let action = if request.apply.is_some() { Ecr::BatchDeleteImage } else { Ecr::GetLifecyclePolicyPreview };
     actor.require(action, &repository)?;
-    control.registry.report_pulls_for_plan().await;
+    plan::report_pulls_for_plan(&control.registry).await;
     let reader = control.metadata.read().await?;
     if state::repository::repository(&reader, &repository)?.is_none() {
-        return Err(NO_REPOSITORY);
+        return Err(Error::NoRepository);
     }
     // The stored policy was checked when it was set.
     let policy = match request.policy {
@@ -47,7 +50,7 @@ pub async fn plan(control: &Control, actor: &Actor, request: LifecyclePlanReques
             let stored =
                 state::repository::document(&reader, &repository, RepositoryDocument::LifecyclePolicy)?;
             let stored = stored.ok_or(Error::NotFound(
-                "the repository has no lifecycle policy: send one with the request",
+                "the repository has no lifecycle policy: give the rules to try, or store them with `shoal lifecycle set`",
             ))?;
             LifecyclePolicy::parse(&stored.text, Extensions::Allowed)
         }
@@ -75,10 +78,11 @@ pub async fn plan(control: &Control, actor: &Actor, request: LifecyclePlanReques
         }
         let steps: Vec<_> = plan.steps(&repository).collect();
         drop(plan);
-        let mut expiring =
-            steps.iter().map(|(_, image)| image).filter(|image| image.action == Action::Expire);
+
         tokio::task::block_in_place(|| {
-            expiring.try_for_each(|image| {
+            steps.iter().try_for_each(|(_, image)| {
+                let action =
+                    if image.action == Action::Archive { Ecr::UpdateImageStorageClass } else { action };
                 let tags = if image.only_tags.is_empty() { &image.tags } else { &image.only_tags };
                 actor.require_each_tag(action, &repository, tags)
             })

@@ -1,8 +1,9 @@
 //! Lifecycle policies that new repositories get, by patterns of their names. They need the
 //! rights for creation templates, which can do the same. Existing repositories are never changed here.
 
+use super::policies::check_new;
+use crate::documents::{Document, Stored, stored_as_text};
 use crate::{Control, Error, Result};
-use cluster_core::command::repository::{DocumentCondition, PutRegistryDocument};
 use cluster_core::record::RegistryDocument;
 use cluster_core::{format_level, state};
 use node_core::auth::actor::Actor;
@@ -11,13 +12,22 @@ use proto::ecr::OperationName as Ecr;
 use proto::identity::RegistryId;
 use proto::repository_pattern::RepositoryPattern;
 use proto::settings::DocumentId;
+use schemars::JsonSchema;
 use serde::Deserialize;
 
-const KIND: RegistryDocument = RegistryDocument::LifecyclePattern;
-/// All patterns of a registry are read whenever one of its repositories is created.
-const MAX_PATTERNS: usize = 100;
+/// A lifecycle policy. Its name is the pattern.
+struct PatternPolicy(String);
 
-#[derive(Debug, Deserialize)]
+impl Document for PatternPolicy {
+    const KIND: RegistryDocument = RegistryDocument::LifecyclePattern;
+    const NOUN: &'static str = "lifecycle pattern";
+    /// All patterns of a registry are read whenever one of its repositories is created.
+    const MAX_COUNT: usize = 100;
+
+    stored_as_text!();
+}
+
+#[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PatternQuery {
     pub registry: Option<String>,
@@ -30,7 +40,7 @@ pub async fn list(control: &Control, actor: &Actor, query: PatternQuery) -> Resu
         query.registry.as_deref(),
         Ecr::DescribeRepositoryCreationTemplates,
     )?;
-    patterns(control, &registry).await
+    patterns(control, actor, &registry).await
 }
 
 pub async fn set(control: &Control, actor: &Actor, request: NewLifecyclePolicy) -> Result<LifecyclePatterns> {
@@ -44,19 +54,9 @@ pub async fn set(control: &Control, actor: &Actor, request: NewLifecyclePolicy) 
             "some nodes run an older release: `shoal status` shows which ones to update first",
         ));
     }
-    let policy = control.registry.parse_lifecycle_policy(&registry, &new.policy)?;
-    policy.map_err(|error| Error::Invalid(format!("the lifecycle policy is not valid: {error}")))?;
-    if control.documents(&registry, KIND).await?.iter().filter(|(other, _)| *other != id).count()
-        >= MAX_PATTERNS
-    {
-        return Err(Error::Conflict(format!(
-            "a registry has at most {MAX_PATTERNS} patterns: `shoal lifecycle show '*'` lists them"
-        )));
-    }
-    let (text, condition, jobs) = (new.policy, DocumentCondition::Any, Vec::new());
-    let document = PutRegistryDocument { registry: registry.clone(), kind: KIND, id, text, condition, jobs };
-    control.put_document(document, "lifecycle policy").await?;
-    patterns(control, &registry).await
+    check_new(control, actor, &registry, None, &new.policy)?;
+    control.documents(actor, &registry).put(&id, PatternPolicy(new.policy)).await?;
+    patterns(control, actor, &registry).await
 }
 
 /// Succeeds if there is no such pattern.
@@ -69,16 +69,18 @@ pub async fn remove(control: &Control, actor: &Actor, query: PatternQuery) -> Re
     let pattern =
         query.repository.ok_or_else(|| Error::invalid("name the pattern, as in repository=team/*"))?;
     let id: DocumentId = pattern.parse().map_err(Error::invalid)?;
-    if control.document(&registry, KIND, &id).await?.is_some() {
-        control.delete_document(&registry, KIND, id).await?;
+    let documents = control.documents(actor, &registry);
+    // Nodes of releases without patterns could not read the command.
+    if documents.find::<PatternPolicy>(&id).await?.is_some() {
+        documents.delete::<PatternPolicy>(&id).await?;
     }
-    patterns(control, &registry).await
+    patterns(control, actor, &registry).await
 }
 
-async fn patterns(control: &Control, registry: &RegistryId) -> Result<LifecyclePatterns> {
-    let stored = control.documents(registry, KIND).await?;
+async fn patterns(control: &Control, actor: &Actor, registry: &RegistryId) -> Result<LifecyclePatterns> {
+    let stored = control.documents(actor, registry).list::<PatternPolicy>().await?;
     Ok(LifecyclePatterns {
-        patterns: stored.into_iter().map(|(pattern, policy)| (pattern.to_string(), policy.text)).collect(),
+        patterns: stored.into_iter().map(|Stored { id, value, .. }| (id.to_string(), value.0)).collect(),
         accepts_usage_options: control.registry.accepts_usage_options(registry)?,
     })
 }

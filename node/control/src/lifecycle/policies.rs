@@ -1,22 +1,25 @@
-//! Reads, sets and deletes the lifecycle policy of a repository, as the ECR API does.
+//! Reads, sets and deletes the lifecycle policy of a repository.
 
+use cluster_core::access::Resource;
+use cluster_core::access::policy::Tags;
 use cluster_core::command::repository::{RepositoryCommand, RepositoryRefusal};
-use cluster_core::command::{Command, Response};
 use cluster_core::key::RepositoryId;
 use cluster_core::record::{Job, Outcome, RepositoryDocument};
 use cluster_core::state;
+use node_core::auth::actor::Actor;
 use proto::admin::lifecycle_policy::{LifecyclePolicyInfo, NewLifecyclePolicy};
+use proto::ecr::OperationName as Ecr;
+use proto::identity::RegistryId;
+use proto::lifecycle::{Action, TagStatus};
+use schemars::JsonSchema;
 use serde::Deserialize;
 
-use crate::names::NO_REPOSITORY;
+use crate::names::read_repository;
 use crate::{Control, Error, Result};
-use node_core::auth::actor::Actor;
-use node_core::registry::lifecycle::LifecyclePolicyRefusal;
-use proto::ecr::OperationName as Ecr;
 
 const KIND: RepositoryDocument = RepositoryDocument::LifecyclePolicy;
 
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PolicyQuery {
     pub registry: Option<String>,
@@ -37,36 +40,61 @@ pub async fn set(
     let new = request;
     let repository = control.repository(new.registry.as_deref(), &new.repository)?;
     actor.require(Ecr::PutLifecyclePolicy, &repository)?;
-    control.refuse_on_edge()?;
-    let author = actor.author();
-    let set = control.registry.set_lifecycle_policy(&repository, &new.policy, &author).await;
-    set.map_err(|refusal| match refusal {
-        LifecyclePolicyRefusal::Invalid(error) => {
-            Error::Invalid(format!("the lifecycle policy is not valid: {error}"))
-        }
-        LifecyclePolicyRefusal::NoRepository => NO_REPOSITORY,
-        LifecyclePolicyRefusal::Registry(error) => error.into(),
-    })?;
+    check_new(control, actor, &repository.registry, Some(&repository), &new.policy)?;
+    let command =
+        RepositoryCommand::SetDocument { repository: repository.clone(), kind: KIND, text: new.policy };
+    control.change_repository(actor, &repository, command).await?;
     policy_info(control, &repository).await
+}
+
+/// Checks a policy that will apply to `repository`, or with `None` to future repositories of the registry.
+///
+/// The job that applies it has no policies, and which tags it will find is unknown. So a caller who is denied the
+/// deletion or archival of some tags may only set rules for untagged images.
+pub(crate) fn check_new(
+    control: &Control,
+    actor: &Actor,
+    registry: &RegistryId,
+    repository: Option<&RepositoryId>,
+    text: &str,
+) -> Result<()> {
+    let policy = control.registry.parse_lifecycle_policy(registry, text)??;
+    let resource = repository.map_or_else(|| Resource::from(registry), Resource::from);
+    let for_tagged = policy.rules().iter().filter(|rule| rule.selection.tags != TagStatus::Untagged);
+    for action in for_tagged.filter_map(|rule| rule.action) {
+        let needed = match action {
+            Action::Expire => Ecr::BatchDeleteImage,
+            Action::Archive => Ecr::UpdateImageStorageClass,
+        };
+        for action in [Ecr::PutLifecyclePolicy, needed] {
+            actor.refuse_denied_tags(action, resource.clone(), Tags::Any)?;
+        }
+    }
+    Ok(())
 }
 
 /// Succeeds if there is no policy.
 pub async fn remove(control: &Control, actor: &Actor, query: PolicyQuery) -> Result<LifecyclePolicyInfo> {
+    let removed = take(control, actor, query).await?;
+    Ok(LifecyclePolicyInfo { policy: None, last_run_ms: None, next_run_ms: None, ..removed })
+}
+
+/// Deletes the policy, and describes it as it was.
+pub async fn take(control: &Control, actor: &Actor, query: PolicyQuery) -> Result<LifecyclePolicyInfo> {
     let repository = control.repository(query.registry.as_deref(), &query.repository)?;
     actor.require(Ecr::DeleteLifecyclePolicy, &repository)?;
-    let delete = RepositoryCommand::DeleteDocument { repository: repository.clone(), kind: KIND };
-    let command = Command::Repository(Box::new(delete)).with_author(actor.author());
-    match control.propose(command).await? {
-        Response::RepositoryRefused(RepositoryRefusal::NotFound) => Err(NO_REPOSITORY),
-        _ => policy_info(control, &repository).await,
+    let before = policy_info(control, &repository).await?;
+    let command = RepositoryCommand::DeleteDocument { repository: repository.clone(), kind: KIND };
+    match control.change_repository(actor, &repository, command).await {
+        Err(Error::Repository { refusal: RepositoryRefusal::DocumentNotFound, .. }) => {
+            Ok(LifecyclePolicyInfo { policy: None, ..before })
+        }
+        deleted => deleted.map(|_| before),
     }
 }
 
 async fn policy_info(control: &Control, repository: &RepositoryId) -> Result<LifecyclePolicyInfo> {
-    let reader = control.metadata.read().await?;
-    if state::repository::repository(&reader, repository)?.is_none() {
-        return Err(NO_REPOSITORY);
-    }
+    let (reader, _) = read_repository(control, repository).await?;
     let stored = state::repository::document(&reader, repository, KIND)?;
     let job = state::job::job(&reader, &Job::Lifecycle(repository.clone()))?.unwrap_or_default();
     let last = job.ended.iter().rev().find(|ended| ended.outcome <= Outcome::Unfinished);

@@ -12,6 +12,7 @@ pub mod node_report;
 pub mod problems;
 pub mod readiness;
 pub mod registration;
+pub mod replacement;
 pub(crate) mod state_counts;
 pub mod status;
 pub mod support;
@@ -30,6 +31,7 @@ use cluster_core::record::{MAX_LABELS, NodeKind, NodeState, VoterPin};
 use cluster_core::state;
 use proto::admin::{Node, NodeLabelChange, Nodes, VotePin, VotePinRequest};
 use proto::identity::NodeId;
+use schemars::JsonSchema;
 use serde::Deserialize;
 
 use crate::error::UNEXPECTED_RESPONSE;
@@ -146,7 +148,7 @@ fn check_drain(reader: &StateReader, node: NodeId) -> Result<()> {
     }
 }
 
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, JsonSchema)]
 pub struct RemovalQuery {
     #[serde(default)]
     pub force: bool,

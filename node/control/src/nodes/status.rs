@@ -1,5 +1,7 @@
 //! Whether writes work, how many nodes may fail, and which copies are missing.
 
+use cluster_core::plan::voters::group_size;
+use cluster_core::record::{NodeKind, NodeState, VoterPin};
 use std::time::Duration;
 
 use cluster_core::access::Action;
@@ -46,6 +48,10 @@ pub async fn show(control: &Control, actor: &Actor) -> Result<Status> {
         let remaining = healthy_zones.iter().filter(|(region, _)| *region != lost).count() as u64;
         remaining < status.quorum
     };
+    let may_vote = nodes.iter().filter(|(node, record)| {
+        let is_active = record.kind == NodeKind::Full && record.state == NodeState::Active;
+        is_active && record.pin != Some(VoterPin::Never) && view.has_responded(*node)
+    });
     Ok(Status {
         cluster_id: format_cluster_id(control.node.cluster_id),
         node: NodeId::new(status.node).map_or_else(String::new, |node| node.to_string()),
@@ -57,6 +63,7 @@ pub async fn show(control: &Control, actor: &Actor) -> Result<Status> {
         applied_index: status.applied_index,
         voters,
         voters_spare: voters.saturating_sub(status.quorum),
+        voters_wanted: group_size(may_vote.count()) as u64,
         zones: u64::from(layout.zones),
         copies_at_push: u64::from(COPIES_AT_PUSH.min(layout.homes)),
         copies_wanted: u64::from(layout.wanted_copies()),

@@ -5,12 +5,13 @@ use node_core::auth::actor::Actor;
 use node_core::telemetry::log::recent_lines;
 use proto::admin::support::SupportReport;
 use proto::identity::NodeId;
+use schemars::JsonSchema;
 use serde::Deserialize;
 
 use crate::names::find_node;
 use crate::{Control, Result};
 
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SupportQuery {
     /// Id of the node. Absent: the one that receives the request.

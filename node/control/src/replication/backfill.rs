@@ -3,6 +3,7 @@
 //!
 //! The result is stored with each image, so that another run continues where this one was interrupted.
 
+use crate::documents::Document as _;
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -11,18 +12,18 @@ use cluster_core::command::repository::{DocumentCondition, PutRegistryDocument};
 use cluster_core::command::{Command, RepositoryCommand, RepositoryRefusal, Response};
 use cluster_core::key::RepositoryId;
 use cluster_core::plan::replication::TagSelection;
-use cluster_core::record::{Job, RegistryDocument};
+use cluster_core::record::RegistryDocument;
 use cluster_core::state::{self, StateResult};
 use futures::StreamExt as _;
 use proto::identity::RegistryId;
 use proto::replication::{Backfill, BackfillStatus};
 use proto::settings::DocumentId;
 
+use super::JobContext;
+use super::steps::{Replication, rules};
 use crate::job_run::error::JobError;
 use crate::job_run::progress::{JobProgress, JobResult};
-use crate::replication::JobContext;
 use node_core::registry::RegistryError;
-use node_core::registry::replication::{Replication, rules};
 use node_core::registry::tagged_images::{TaggedImage, images};
 use node_core::telemetry::log::now_ms;
 
@@ -158,7 +159,7 @@ fn earlier_result(
 
 /// Changes the document of a backfill, and keeps its job until the backfill is over. Returns `None` if there is no such
 /// backfill.
-pub async fn update_document(
+async fn update_document(
     metadata: &Metadata,
     registry: &RegistryId,
     id: &DocumentId,
@@ -188,13 +189,12 @@ pub async fn update_document(
 }
 
 /// Returns the command that stores the document of a backfill.
-pub fn put_command(
+fn put_command(
     registry: &RegistryId,
     id: &DocumentId,
     backfill: &Backfill,
     condition: DocumentCondition,
 ) -> Result<Command, RegistryError> {
-    let job = (!backfill.status.is_over()).then(|| Job::Backfill(registry.clone(), id.clone()));
     let text = serde_json::to_string(backfill).map_err(|_| RegistryError::Unexpected)?;
     let put = PutRegistryDocument {
         registry: registry.clone(),
@@ -202,7 +202,7 @@ pub fn put_command(
         id: id.clone(),
         text,
         condition,
-        jobs: job.into_iter().collect(),
+        jobs: backfill.jobs(registry, id),
     };
     Ok(Command::Repository(Box::new(RepositoryCommand::PutRegistryDocument(put))))
 }

@@ -4,7 +4,10 @@
 //! The job reads the events of the registry, and saves its position only after it has replicated them. So events may be
 //! replicated again after a crash, which changes nothing.
 
-pub mod backfill;
+pub(crate) mod backfill;
+pub mod backfills;
+pub mod configuration;
+pub(crate) mod steps;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -27,8 +30,8 @@ use crate::job_run::progress::{JobProgress, JobResult};
 use node_core::adapters::holdings::HoldingsService;
 use node_core::auth::Authenticator;
 use node_core::auth::authorizer::Authorizer;
-use node_core::registry::replication::{Admission, Replication, rules};
 use node_core::registry::{Registry, RegistryError};
+use steps::{Admission, Replication, rules};
 
 /// Events processed together.
 const BATCH_SIZE: usize = 50;

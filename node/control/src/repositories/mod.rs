@@ -1,19 +1,27 @@
 //! Lists, creates and deletes repositories. The permissions are those of the Amazon ECR API.
 
+pub mod catalog_data;
+pub(crate) mod deletion;
 pub mod quotas;
 pub mod regions;
+pub mod settings;
+pub mod templates;
 pub mod usage;
 
+use crate::names::read_repository;
+use cluster_core::access::policy::Tags;
+use proto::identity::RegistryId;
+use proto::name::RepositoryName;
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use cluster::StateReader;
 use cluster_core::access::Action;
+use cluster_core::command::Response;
 use cluster_core::command::repository::{CreateRepository, RepositoryCommand, RepositoryRefusal};
-use cluster_core::command::{Command, Response};
 use cluster_core::key::RepositoryId;
-use cluster_core::record::RepositorySettings;
+use cluster_core::record::{RepositoryRecord, RepositorySettings};
 use cluster_core::state::repository::NameSearch;
 use cluster_core::state::{self, StateResult};
 use proto::admin::repositories::{
@@ -21,55 +29,74 @@ use proto::admin::repositories::{
     RepositoryListQuery,
 };
 use proto::scanning::{Frequency, ScanRules};
-use proto::settings::{Mutability, Quota};
+use proto::settings::Mutability;
 
 use crate::error::UNEXPECTED_RESPONSE;
-use crate::names::{NO_REPOSITORY, page_size};
+use crate::freed_space::{self, Scope};
+use crate::names::page_size;
 use crate::{Control, Error, Result};
+pub use deletion::IfNotEmpty;
 use node_core::auth::actor::Actor;
-use node_core::registry::freed_space::{self, Scope};
-use node_core::registry::repository_deletion::IfNotEmpty;
 use proto::ecr::OperationName as Ecr;
 
 /// Longest time for which one request searches names.
 const MAX_SEARCH_TIME: Duration = Duration::from_millis(200);
 const NAMES_PER_CLOCK_READ: u32 = 256;
+/// Tags that are read at once before a forced deletion.
+const TAGS_PER_CHECK: usize = 1000;
 
-/// Callers that may list repositories see all names, as in ECR's DescribeRepositories.
+/// Lists the repositories that the caller may see.
 pub async fn list(control: &Control, actor: &Actor, query: RepositoryListQuery) -> Result<RepositoryList> {
-    let registry = control.authorize_registry(actor, query.registry.as_deref(), Ecr::DescribeRepositories)?;
+    let registry = control.registry_id(query.registry.as_deref())?;
     let (limit, prefix) = (page_size(query.limit)?, query.prefix.as_deref().unwrap_or_default());
     if query.after.as_ref().is_some_and(|after| !after.starts_with(prefix)) {
         return Err(Error::invalid("after: use `next` of the page before, with the same prefix"));
     }
     let reader = control.read().await?;
-    let read_page = || {
-        let (started, substring) = (Instant::now(), query.contains.as_deref().unwrap_or_default());
-        let names_read = Cell::new(0_u32);
-        let is_over = || {
-            names_read.update(|count| count + 1);
-            // On some machines, reading the clock takes longer than reading a name.
-            !substring.is_empty()
-                && names_read.get().is_multiple_of(NAMES_PER_CLOCK_READ)
-                && started.elapsed() >= MAX_SEARCH_TIME
-        };
+    tokio::task::block_in_place(|| {
+        let substring = query.contains.as_deref().unwrap_or_default();
         let search = NameSearch { prefix, substring, after: query.after.as_deref(), limit };
-        let (names, next) = state::repository::search(&reader, &registry, search, is_over)?;
+        let (names, next) = visible_names(&reader, actor, &registry, search)?;
         let rules = state::image::scan_rules(&reader, &registry)?;
         let mut repositories = Vec::with_capacity(names.len());
         for name in names {
             let repository = RepositoryId { registry: registry.clone(), name };
             repositories.extend(repository_info_with_rules(&reader, &repository, &rules)?);
         }
-        Ok::<_, Error>(RepositoryList { repositories, next })
+        Ok(RepositoryList { repositories, next })
+    })
+}
+
+/// Returns a page of names, and the name after which the next one begins. A caller that may list the whole registry sees
+/// all names. Others see those for which they have that permission. Blocks.
+fn visible_names(
+    reader: &StateReader,
+    actor: &Actor,
+    registry: &RegistryId,
+    search: NameSearch<'_>,
+) -> Result<(Vec<RepositoryName>, Option<String>)> {
+    if !actor.may(Ecr::DescribeRepositories, registry)? {
+        let page = actor.visible_repositories(reader, registry, search)?.ok_or(Error::Unavailable(
+            "the search for the repositories that you may see took too long: give the beginning of their names",
+        ))?;
+        let next = page.items.last().filter(|_| page.more).map(ToString::to_string);
+        return Ok((page.items, next));
+    }
+    let (started, names_read, is_search) = (Instant::now(), Cell::new(0_u32), !search.substring.is_empty());
+    let is_over = || {
+        names_read.update(|count| count + 1);
+        // On some machines, reading the clock takes longer than reading a name.
+        is_search
+            && names_read.get().is_multiple_of(NAMES_PER_CLOCK_READ)
+            && started.elapsed() >= MAX_SEARCH_TIME
     };
-    Ok(tokio::task::block_in_place(read_page)?)
+    Ok(state::repository::search(reader, registry, search, is_over)?)
 }
 
 /// Describes a repository to a caller that may list its images.
 pub fn describe(control: &Control, actor: &Actor, repository: &RepositoryId) -> Result<RepositoryInfo> {
     actor.require(Ecr::DescribeImages, repository)?;
-    repository_info(&control.metadata.read_local()?, repository)?.ok_or(NO_REPOSITORY)
+    repository_info(&control.metadata.read_local()?, repository)?.ok_or(Error::NoRepository)
 }
 
 /// Describes a repository. Returns `None` if it does not exist.
@@ -108,67 +135,119 @@ fn last_push_ms(reader: &StateReader, id: &RepositoryId) -> StateResult<Option<u
 
 pub async fn create(control: &Control, actor: &Actor, request: NewRepository) -> Result<RepositoryInfo> {
     let repository = control.repository(request.registry.as_deref(), &request.name)?;
-    actor.require(Ecr::CreateRepository, &repository)?;
     let mutability = Mutability::new(request.tag_mutability, Vec::new()).map_err(Error::invalid)?;
-    let create = CreateRepository {
-        repository: repository.clone(),
-        settings: RepositorySettings { mutability, ..RepositorySettings::default() },
-        documents: BTreeMap::new(),
-    };
-    let author = actor.author();
-    let command = Command::Repository(Box::new(RepositoryCommand::Create(create))).with_author(author);
-    match control.propose(command).await? {
-        Response::RepositoryChanged { .. } => {}
-        Response::RepositoryRefused(RepositoryRefusal::LimitReached) => {
-            let exceeded = control.registry.exceeded_quota(&repository, Quota::Repositories, None)?;
-            return Err(Error::conflict(exceeded));
-        }
-        Response::RepositoryRefused(refusal) => return Err(refusal_error(&repository, refusal)),
-        _ => return Err(UNEXPECTED_RESPONSE),
+    let settings = RepositorySettings { mutability, ..RepositorySettings::default() };
+    create_with_settings(control, actor, &repository, settings).await?;
+    repository_info(&control.metadata.read().await?, &repository)?.ok_or(Error::NoRepository)
+}
+
+/// Creates an empty repository. Returns the time of its creation, in milliseconds since 1970.
+pub async fn create_with_settings(
+    control: &Control,
+    actor: &Actor,
+    repository: &RepositoryId,
+    settings: RepositorySettings,
+) -> Result<u64> {
+    actor.require(Ecr::CreateRepository, repository)?;
+    if !settings.tags.is_empty() {
+        actor.require(Ecr::TagResource, repository)?;
     }
-    let created = repository_info(&control.metadata.read().await?, &repository)?;
-    Ok(created.ok_or(NO_REPOSITORY)?)
+    let create = CreateRepository { repository: repository.clone(), settings, documents: BTreeMap::new() };
+    match control.change_repository(actor, repository, RepositoryCommand::Create(create)).await? {
+        Response::RepositoryChanged { created_ms } => Ok(created_ms),
+        _ => Err(UNEXPECTED_RESPONSE),
+    }
 }
 
-fn refusal_error(repository: &RepositoryId, refusal: RepositoryRefusal) -> Error {
-    let name = &repository.name;
-    Error::Conflict(match refusal {
-        RepositoryRefusal::NotFound => return NO_REPOSITORY,
-        RepositoryRefusal::Exists => format!("the repository {name} exists already"),
-        RepositoryRefusal::NotEmpty => {
-            format!(
-                "the repository {name} has images: delete them first, or use force=true to delete everything"
-            )
-        }
-        RepositoryRefusal::Protected => {
-            format!(
-                "the repository {name}, or an image in it, is protected from deletion: end the protection first"
-            )
-        }
-        other => format!("the repository {name} cannot be changed: {other:?}"),
-    })
+/// Returns the stored settings of a repository.
+pub async fn record(control: &Control, actor: &Actor, repository: &RepositoryId) -> Result<RepositoryRecord> {
+    actor.require(Ecr::DescribeRepositories, repository)?;
+    Ok(read_repository(control, repository).await?.1)
 }
 
+/// A page of repositories with their stored settings.
+pub struct RecordPage {
+    pub records: Vec<(RepositoryName, RepositoryRecord)>,
+    /// The name after which the next page begins.
+    pub next: Option<String>,
+}
+
+/// Like [`list`], with the stored settings. As in ECR, a caller that may see nothing is denied.
+pub async fn records(
+    control: &Control,
+    actor: &Actor,
+    registry: &RegistryId,
+    after: Option<&str>,
+    limit: usize,
+) -> Result<RecordPage> {
+    let reader = control.metadata.read().await?;
+    let search = NameSearch { prefix: "", substring: "", after, limit };
+    let (names, next) = tokio::task::block_in_place(|| visible_names(&reader, actor, registry, search))?;
+    if names.is_empty() && after.is_none() {
+        actor.require(Ecr::DescribeRepositories, registry)?;
+    }
+    let mut records = Vec::with_capacity(names.len());
+    for name in names {
+        let repository = RepositoryId { registry: registry.clone(), name };
+        records.extend(
+            state::repository::repository(&reader, &repository)?.map(|record| (repository.name, record)),
+        );
+    }
+    Ok(RecordPage { records, next })
+}
+
+/// Deletes a repository, and reports the space that this frees.
 pub async fn delete(
     control: &Control,
     actor: &Actor,
     query: RepositoryDeletionQuery,
 ) -> Result<RepositoryDeletion> {
     let repository = control.repository(query.registry.as_deref(), &query.name)?;
-    actor.require(Ecr::DeleteRepository, &repository)?;
+    actor.require_in_advance(Ecr::DeleteRepository, &repository, None)?;
     let scope = if actor.may_on_cluster(Action::ReadMetrics)? { Scope::Cluster } else { Scope::Repository };
     let reader = control.metadata.read().await?;
     let report = tokio::task::block_in_place(|| plan_deletion(&reader, &repository, query.force, scope))?;
     drop(reader);
-    if query.dry_run {
-        return Ok(report);
+    if !query.dry_run {
+        let if_not_empty = if query.force { IfNotEmpty::DeleteImages } else { IfNotEmpty::Refuse };
+        remove(control, actor, &repository, if_not_empty).await?;
     }
-    control.refuse_on_edge()?;
-    let if_not_empty = if query.force { IfNotEmpty::DeleteImages } else { IfNotEmpty::Refuse };
-    let author = actor.author();
-    let deleted = control.registry.delete_repository(&repository, if_not_empty, &author).await;
-    deleted?.map_err(|refusal| refusal_error(&repository, refusal))?;
     Ok(report)
+}
+
+/// Deletes a repository, and returns its last settings.
+pub async fn remove(
+    control: &Control,
+    actor: &Actor,
+    repository: &RepositoryId,
+    if_not_empty: IfNotEmpty,
+) -> Result<RepositoryRecord> {
+    actor.require(Ecr::DeleteRepository, repository)?;
+    control.refuse_on_edge()?;
+    let (reader, record) = read_repository(control, repository).await?;
+    if if_not_empty == IfNotEmpty::DeleteImages {
+        tokio::task::block_in_place(|| refuse_denied_tags(&reader, actor, repository))?;
+    }
+    drop(reader);
+    let deleted =
+        deletion::delete_repository(&control.registry, repository, if_not_empty, &actor.author()).await?;
+    deleted.map_err(|refusal| control.repository_error(repository, refusal))?;
+    Ok(record)
+}
+
+/// Fails if the repository has a tag whose deletion a policy denies.
+fn refuse_denied_tags(reader: &StateReader, actor: &Actor, repository: &RepositoryId) -> Result<()> {
+    let mut after = None;
+    loop {
+        let page = state::tag::tags(reader, repository, after.as_deref(), TAGS_PER_CHECK)?;
+        for action in [Ecr::DeleteRepository, Ecr::BatchDeleteImage] {
+            actor.refuse_denied_tags(action, repository, Tags::These(&page.items))?;
+        }
+        match page.items.last() {
+            Some(last) if page.more => after = Some(last.to_string()),
+            _ => return Ok(()),
+        }
+    }
 }
 
 /// Returns what deleting the repository would free. Fails if the deletion would be refused.
@@ -178,15 +257,21 @@ fn plan_deletion(
     is_forced: bool,
     scope: Scope,
 ) -> Result<RepositoryDeletion> {
-    let info = repository_info(reader, repository)?.ok_or(NO_REPOSITORY)?;
+    let info = repository_info(reader, repository)?.ok_or(Error::NoRepository)?;
+    let refused = |refusal| Error::Repository { name: repository.name.clone(), refusal };
     if !is_forced && !state::repository::is_empty(reader, repository)? {
-        return Err(refusal_error(repository, RepositoryRefusal::NotEmpty));
+        return Err(refused(RepositoryRefusal::NotEmpty));
     }
     let now_ms = state::log_time(reader)?;
     if info.protected_until_ms > Some(now_ms) || state::image::has_protected(reader, repository, now_ms)? {
-        return Err(refusal_error(repository, RepositoryRefusal::Protected));
+        return Err(refused(RepositoryRefusal::Protected));
     }
     let freed = freed_space::FreedSpace::of_repository(reader, repository, scope)?;
     let freed = FreedSpace { bytes: freed.bytes, by_ms: freed.freed_by_ms(reader, now_ms)? };
     Ok(RepositoryDeletion { name: info.name, images: info.images, freed })
+}
+
+/// Fails unless the repository exists. For the steps of a push through ECR's API, which creates none.
+pub async fn check_exists(control: &Control, repository: &RepositoryId) -> Result<()> {
+    read_repository(control, repository).await.map(drop)
 }

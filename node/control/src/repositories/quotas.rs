@@ -1,8 +1,8 @@
 //! Limits of a registry or a repository. Only for callers that may manage the cluster.
 
+use crate::documents::{Document, stored_as_json};
 use crate::{Control, Error, Result};
 use cluster_core::access::Action;
-use cluster_core::command::repository::{DocumentCondition, PutRegistryDocument};
 use cluster_core::key::RepositoryId;
 use cluster_core::record::RegistryDocument;
 use cluster_core::state::quota;
@@ -11,15 +11,26 @@ use proto::admin::quota::{NewQuota, QuotaInfo, Quotas};
 use proto::identity::RegistryId;
 use proto::name::RepositoryName;
 use proto::settings::Quota;
-use serde::Deserialize;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct QuotaQuery {
     /// Registry as `account/region`. By default, the default registry.
     pub registry: Option<String>,
     /// Repository of the registry. By default, the whole registry.
     pub repository: Option<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct QuotaLimit(u64);
+
+impl Document for QuotaLimit {
+    const KIND: RegistryDocument = RegistryDocument::Quota;
+    const NOUN: &'static str = "quota";
+
+    stored_as_json!();
 }
 
 /// Registry, and optionally one of its repositories.
@@ -49,13 +60,10 @@ pub async fn set(control: &Control, actor: &Actor, query: QuotaQuery, request: N
         Some(name) => quota::repository_quota_id(quota, name),
         None => quota.to_string(),
     };
-    let (kind, id) = (RegistryDocument::Quota, id.parse().map_err(Error::invalid)?);
-    if let Some(limit) = request.limit {
-        let (registry, text, condition) = (owner.0.clone(), limit.to_string(), DocumentCondition::Any);
-        let document = PutRegistryDocument { registry, kind, id, text, condition, jobs: Vec::new() };
-        control.put_document(document, "quota").await?;
-    } else {
-        control.delete_document(&owner.0, kind, id).await?;
+    let (documents, id) = (control.documents(actor, &owner.0), id.parse().map_err(Error::invalid)?);
+    match request.limit {
+        Some(limit) => drop(documents.put(&id, QuotaLimit(limit)).await?),
+        None => drop(documents.delete::<QuotaLimit>(&id).await?),
     }
     list_quotas(control, &owner).await
 }

@@ -17,7 +17,6 @@ use proto::digest::Digest;
 use proto::identity::{NodeId, Region};
 
 use crate::error::UNEXPECTED_RESPONSE;
-use crate::names::NO_REPOSITORY;
 use crate::{Control, Error, Result};
 use node_core::auth::actor::Actor;
 use node_core::registry::propose_all;
@@ -69,7 +68,7 @@ pub async fn set_two_regions(
     let command = Command::Repository(Box::new(set)).with_author(actor.author());
     match control.propose(command).await? {
         Response::RepositoryChanged { .. } => {}
-        Response::RepositoryRefused(RepositoryRefusal::NotFound) => return Err(NO_REPOSITORY),
+        Response::RepositoryRefused(RepositoryRefusal::NotFound) => return Err(Error::NoRepository),
         Response::NotSupportedYet { .. } => {
             return Err(Error::conflict(
                 "some nodes run an older release: `shoal status` shows which ones to update first",
@@ -83,7 +82,7 @@ pub async fn set_two_regions(
 
 /// Returns what the setting would cause to be copied.
 fn plan(reader: &StateReader, repository: &RepositoryId, is_on: bool) -> Result<TwoRegions> {
-    state::repository::repository(reader, repository)?.ok_or(NO_REPOSITORY)?;
+    state::repository::repository(reader, repository)?.ok_or(Error::NoRepository)?;
     let nodes = PlacementNodes::read(reader)?;
     let sizes = if is_on { sizes_to_copy(reader, repository, &nodes)? } else { Vec::new() };
     Ok(TwoRegions {

@@ -8,11 +8,12 @@ use node_core::auth::actor::Actor;
 use proto::admin::usage::{MAX_REPOSITORIES, RegistryBytes, Usage, UsageRow};
 use proto::day::Day;
 use proto::identity::RegistryId;
+use schemars::JsonSchema;
 use serde::Deserialize;
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct UsageQuery {
     /// First day, such as 2026-01-31. By default, 29 days before the last one.

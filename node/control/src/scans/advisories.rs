@@ -5,6 +5,7 @@ use cluster_core::access::Action;
 use cluster_core::command::{Command, JobChange, JobCommand};
 use cluster_core::record::Job;
 use proto::admin::scan::{Advisories, DataSetInfo};
+use schemars::JsonSchema;
 use serde::Deserialize;
 
 use crate::{Control, Error, Result};
@@ -36,7 +37,7 @@ fn data_set_info(data: &DataSet) -> DataSetInfo {
     }
 }
 
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ImportQuery {
     #[serde(default)]

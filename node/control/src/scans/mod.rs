@@ -9,12 +9,13 @@ pub(crate) mod matching;
 pub mod on_push;
 pub mod sbom;
 pub mod search;
+pub mod single_image;
 mod updates;
 
+use crate::integrations::scanner;
 use cluster::StateReader;
 use cluster_core::access::Action;
-use cluster_core::command::image::{ImageCommand, ImageRefusal};
-use cluster_core::command::{Command, Response};
+use cluster_core::command::image::ImageCommand;
 use cluster_core::key::RepositoryId;
 use cluster_core::record::ScanRecord;
 use cluster_core::state;
@@ -23,7 +24,7 @@ use proto::digest::Digest;
 use proto::finding::Severity;
 
 use crate::error::UNEXPECTED_RESPONSE;
-use crate::names::{AuthorizedImage, NO_IMAGE, PageQuery, find_image, tag_names};
+use crate::names::{AuthorizedImage, PageQuery, find_image, tag_names};
 use crate::{Control, Error, Result};
 use base_image::base_layers;
 use node_core::auth::actor::Actor;
@@ -148,17 +149,11 @@ pub async fn start(control: &Control, actor: &Actor, request: ScanRequest) -> Re
         find_image(control, actor, Ecr::StartImageScan, request.registry.as_deref(), &request.image).await?;
     let images = images_to_scan(&control.metadata.read().await?, &repository, &digest)?;
     for image in &images {
-        let command = ImageCommand::RequestScan { repository: repository.clone(), digest: image.digest };
-        let command = Command::Image(Box::new(command)).with_author(actor.author());
-        match control.propose(command).await? {
-            Response::ImageChanged => {}
-            Response::ImageRefused(ImageRefusal::NotFound) => return Err(NO_IMAGE),
-            _ => return Err(UNEXPECTED_RESPONSE),
-        }
+        request_scan(control, actor, &repository, image.digest).await?;
     }
     let reader = control.metadata.read().await?;
     let scans = requested_scans(&reader, &repository, &images)?;
-    Ok(combined_scan(&reader, (&repository, &digest), &scans)?)
+    combined_scan(&reader, (&repository, &digest), &scans)
 }
 
 /// Returns an image's findings according to the current advisories.
@@ -202,6 +197,16 @@ pub async fn external_reports(
         find_image(control, actor, Ecr::DescribeImageScanFindings, query.registry.as_deref(), &query.image)
             .await?;
     let digest = only_image(&control.metadata.read_local()?, &repository, &digest)?;
-    let reports = control.registry.third_party_reports(&repository, &digest).await?;
+    let reports = scanner::third_party_reports(&control.registry, &repository, &digest).await?;
     Ok(ThirdPartyReports { reports })
+}
+
+async fn request_scan(
+    control: &Control,
+    actor: &Actor,
+    repository: &RepositoryId,
+    digest: Digest,
+) -> Result<()> {
+    let command = ImageCommand::RequestScan { repository: repository.clone(), digest };
+    control.change_image(actor, command).await?.map_err(|_| UNEXPECTED_RESPONSE)
 }

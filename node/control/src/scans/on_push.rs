@@ -1,26 +1,112 @@
-//! Chooses the repositories whose images are scanned after each push. The settings are those
-//! of the ECR API: a pattern with `*` is stored in the registry's scanning configuration, a plain name in its
-//! repository's settings.
+//! Chooses the repositories whose images are scanned after each push. The settings are those of the ECR API: a pattern
+//! with `*` is stored in the registry's scanning configuration, a plain name in its repository's settings.
 
-use cluster_core::command::repository::{PutRegistryDocument, RepositoryCommand, RepositoryRefusal};
-use cluster_core::command::{Command, Response};
-use cluster_core::record::{DocumentRecord, RegistryDocument};
+use cluster_core::command::repository::RepositoryCommand;
+use cluster_core::key::RepositoryId;
+use cluster_core::record::RegistryDocument;
+use cluster_core::state;
+use node_core::auth::actor::Actor;
 use proto::admin::scan::{ScanOnPush, ScanOnPushPatterns};
+use proto::ecr::OperationName as Ecr;
 use proto::identity::RegistryId;
 use proto::scanning::{Frequency, ScanRules};
 use proto::settings::DocumentId;
-use serde::Deserialize;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 
-use crate::documents::if_unchanged;
-use crate::error::UNEXPECTED_RESPONSE;
-use crate::names::NO_REPOSITORY;
+use crate::documents::{Document, stored_as_json};
 use crate::{Control, Error, Result};
-use node_core::auth::actor::Actor;
-use proto::ecr::OperationName as Ecr;
 
-const KIND: RegistryDocument = RegistryDocument::Scanning;
+/// ECR's `RegistryScanningConfiguration`, as it was sent.
+#[derive(Serialize, Deserialize)]
+struct ScanningConfiguration(Value);
 
-#[derive(Debug, Deserialize)]
+impl Document for ScanningConfiguration {
+    const KIND: RegistryDocument = RegistryDocument::Scanning;
+    const NOUN: &'static str = "scanning configuration";
+
+    stored_as_json!();
+
+    fn check(&self) -> Result<()> {
+        let mut rules = self.0["rules"].as_array().into_iter().flatten();
+        if self.0["scanType"] == "BASIC" && rules.any(|rule| rule["scanFrequency"] == "CONTINUOUS_SCAN") {
+            return Err(Error::invalid("CONTINUOUS_SCAN needs the scan type ENHANCED"));
+        }
+        Ok(())
+    }
+}
+
+fn rules_of(stored: Option<ScanningConfiguration>) -> Result<ScanRules> {
+    let rules = stored.map(|stored| ScanRules::read(&stored.0.to_string())).transpose();
+    Ok(rules.map_err(Error::conflict)?.unwrap_or_default())
+}
+
+async fn read_rules(control: &Control, actor: &Actor, registry: &RegistryId) -> Result<ScanRules> {
+    let stored = control.documents(actor, registry).find(&DocumentId::singleton()).await?;
+    rules_of(stored.map(|stored| stored.value))
+}
+
+pub async fn configuration(control: &Control, actor: &Actor, registry: &RegistryId) -> Result<Value> {
+    actor.require(Ecr::GetRegistryScanningConfiguration, registry)?;
+    let stored =
+        control.documents(actor, registry).find::<ScanningConfiguration>(&DocumentId::singleton()).await?;
+    Ok(stored.map_or_else(|| json!({"scanType": "BASIC", "rules": []}), |stored| stored.value.0))
+}
+
+pub async fn set_configuration(
+    control: &Control,
+    actor: &Actor,
+    registry: &RegistryId,
+    new: Value,
+) -> Result<()> {
+    actor.require(Ecr::PutRegistryScanningConfiguration, registry)?;
+    control
+        .documents(actor, registry)
+        .put(&DocumentId::singleton(), ScanningConfiguration(new))
+        .await
+        .map(drop)
+}
+
+/// When the images of one repository are scanned.
+pub struct RepositoryScanning {
+    /// The repository's own setting.
+    pub scans_on_push: bool,
+    /// By the registry's rules, or by the repository's own setting if no rule applies.
+    pub frequency: Frequency,
+    /// The filters of the rules that apply.
+    pub filters: Vec<String>,
+}
+
+/// `None`: there is no such repository.
+pub async fn of_repository(
+    control: &Control,
+    actor: &Actor,
+    repository: &RepositoryId,
+) -> Result<Option<RepositoryScanning>> {
+    actor.require(Ecr::BatchGetRepositoryScanningConfiguration, repository)?;
+    let reader = control.metadata.read().await?;
+    let Some(record) = state::repository::repository(&reader, repository)? else { return Ok(None) };
+    let (rules, scans_on_push) =
+        (state::image::scan_rules(&reader, &repository.registry)?, record.settings.scans_on_push);
+    let (frequency, filters) = rules.frequency(&repository.name, scans_on_push);
+    let filters = filters.iter().map(ToString::to_string).collect();
+    Ok(Some(RepositoryScanning { scans_on_push, frequency, filters }))
+}
+
+/// Changes the repository's own setting, even if the registry's rules override it.
+pub async fn set_of_repository(
+    control: &Control,
+    actor: &Actor,
+    repository: &RepositoryId,
+    scans_on_push: bool,
+) -> Result<()> {
+    actor.require(Ecr::PutImageScanningConfiguration, repository)?;
+    let command = RepositoryCommand::SetScanOnPush { repository: repository.clone(), scans_on_push };
+    control.change_repository(actor, repository, command).await.map(drop)
+}
+
+#[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RegistryQuery {
     pub registry: Option<String>,
@@ -29,7 +115,7 @@ pub struct RegistryQuery {
 pub async fn list(control: &Control, actor: &Actor, query: RegistryQuery) -> Result<ScanOnPushPatterns> {
     let action = Ecr::GetRegistryScanningConfiguration;
     let registry = control.authorize_registry(actor, query.registry.as_deref(), action)?;
-    let (rules, _) = read_rules(control, &registry).await?;
+    let rules = read_rules(control, actor, &registry).await?;
     let patterns = rules.push_filters().into_iter().map(str::to_owned).collect();
     Ok(ScanOnPushPatterns { patterns })
 }
@@ -46,24 +132,29 @@ pub async fn set(control: &Control, actor: &Actor, request: ScanOnPush) -> Resul
 async fn set_pattern(control: &Control, actor: &Actor, request: &ScanOnPush) -> Result<()> {
     let (pattern, action) = (&request.repositories, Ecr::PutRegistryScanningConfiguration);
     let registry = control.authorize_registry(actor, request.registry.as_deref(), action)?;
-    let (mut rules, stored) = read_rules(control, &registry).await?;
-    if request.is_on {
-        rules.add_push_filter(pattern).map_err(Error::invalid)?;
-    } else if !rules.remove_push_filter(pattern) {
-        return Err(Error::Conflict(format!(
-            "{pattern} is no pattern for scans after a push: `shoal scan on-push` lists them"
-        )));
-    }
-    let (id, text, condition) = (DocumentId::singleton(), rules.to_text(), if_unchanged(stored.as_ref()));
-    let document = PutRegistryDocument { registry, kind: KIND, id, text, condition, jobs: Vec::new() };
-    control.put_document(document, "scanning configuration").await
+    let change = |stored| {
+        let mut rules = rules_of(stored)?;
+        if request.is_on {
+            rules.add_push_filter(pattern).map_err(Error::invalid)?;
+        } else if !rules.remove_push_filter(pattern) {
+            return Err(Error::Conflict(format!(
+                "{pattern} is no pattern for scans after a push: `shoal scan on-push` lists them"
+            )));
+        }
+        serde_json::from_str(&rules.to_text()).map_err(Error::invalid)
+    };
+    control
+        .documents(actor, &registry)
+        .update::<ScanningConfiguration>(&DocumentId::singleton(), change)
+        .await
+        .map(drop)
 }
 
 /// Changes the setting of one repository. Fails if the registry's rules would override it.
 async fn set_repository(control: &Control, actor: &Actor, request: &ScanOnPush) -> Result<()> {
     let repository = control.repository(request.registry.as_deref(), &request.repositories)?;
-    actor.require(Ecr::PutImageScanningConfiguration, &repository)?;
-    let (rules, _) = read_rules(control, &repository.registry).await?;
+    actor.require_in_advance(Ecr::PutImageScanningConfiguration, &repository, None)?;
+    let rules = read_rules(control, actor, &repository.registry).await?;
     let (frequency, filters) = rules.frequency(&repository.name, request.is_on);
     let name = &repository.name;
     match (request.is_on, frequency >= Frequency::OnPush) {
@@ -83,18 +174,5 @@ async fn set_repository(control: &Control, actor: &Actor, request: &ScanOnPush) 
         }
         _ => {}
     }
-    let command = RepositoryCommand::SetScanOnPush { repository, scans_on_push: request.is_on };
-    let command = Command::Repository(Box::new(command)).with_author(actor.author());
-    match control.propose(command).await? {
-        Response::RepositoryChanged { .. } => Ok(()),
-        Response::RepositoryRefused(RepositoryRefusal::NotFound) => Err(NO_REPOSITORY),
-        _ => Err(UNEXPECTED_RESPONSE),
-    }
-}
-
-/// Reads the registry's scanning configuration. Also returns the stored document, if there is one.
-async fn read_rules(control: &Control, registry: &RegistryId) -> Result<(ScanRules, Option<DocumentRecord>)> {
-    let stored = control.document(registry, KIND, &DocumentId::singleton()).await?;
-    let rules = stored.as_ref().map(|stored| ScanRules::read(&stored.text)).transpose();
-    Ok((rules.map_err(Error::conflict)?.unwrap_or_default(), stored))
+    set_of_repository(control, actor, &repository, request.is_on).await
 }

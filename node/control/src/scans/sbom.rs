@@ -49,7 +49,7 @@ fn format(format: SbomFormat) -> Format {
 
 pub async fn show(control: &Control, actor: &Actor, query: SbomRequest) -> Result<Value> {
     let image = find_readable(control, actor, &query).await?;
-    Ok(sbom_document(control, &image, format(query.format)).await?)
+    sbom_document(control, &image, format(query.format)).await
 }
 
 /// Stores the document as a referrer of the image.

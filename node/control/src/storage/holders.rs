@@ -10,9 +10,10 @@ use proto::admin::holder::{BlobHolder, BlobHolders, BlobSources, NodeLocality, P
 use proto::admin::scan::ScanRequest;
 use proto::digest::Digest;
 use proto::identity::NodeId;
+use schemars::JsonSchema;
 use serde::Deserialize;
 
-use crate::names::{AuthorizedImage, NO_IMAGE, find_image};
+use crate::names::{AuthorizedImage, find_image};
 use crate::nodes::cluster_view::kind_document;
 use crate::{Control, Error, Result};
 use node_core::auth::actor::Actor;
@@ -22,7 +23,7 @@ use proto::ecr::OperationName as Ecr;
 /// Maximum number of possible sources in the response.
 const MAX_SOURCES: usize = 3;
 
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct HolderQuery {
     pub digest: String,
@@ -68,7 +69,7 @@ pub async fn image_sources(control: &Control, actor: &Actor, query: ScanRequest)
         (found.into_values().collect::<Vec<_>>(), holders)
     };
     if copies.is_empty() {
-        return Err(NO_IMAGE);
+        return Err(Error::NoImage);
     }
     let held_bytes =
         control.node.holdings.held_bytes(&[this_node], &copies).await.remove(&this_node).unwrap_or_default();

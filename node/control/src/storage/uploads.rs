@@ -10,6 +10,7 @@ use node_core::auth::actor::Actor;
 use proto::admin::upload::{OpenUpload, Uploads};
 use proto::identity::NodeId;
 use proto::upload::UploadId;
+use schemars::JsonSchema;
 use serde::Deserialize;
 
 use crate::names::find_node;
@@ -21,7 +22,7 @@ const MAX_UPLOADS: usize = 1000;
 pub const NO_UPLOAD: Error =
     Error::NotFound("there is no such upload: it has ended, or its node was removed");
 
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct UploadQuery {
     /// Node whose uploads are listed. Absent: all nodes that may have uploads.

@@ -28,6 +28,8 @@ use crate::http::server::{RequestContext, RequestId};
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Header with `http` or `https`, a space, and the client's address.
 const CLIENT_HEADER: HeaderName = HeaderName::from_static("shoal-client");
+/// Header with the id that the client gets in the response, and under which it searches the logs of all nodes.
+const ID_HEADER: HeaderName = HeaderName::from_static("shoal-request-id");
 /// Headers that apply to one connection only, whether `Connection` names them or not (RFC 9110 §7.6.1).
 const HOP_BY_HOP: [HeaderName; 7] = [
     header::CONNECTION,
@@ -145,6 +147,9 @@ fn forwarded_request(parts: &Parts, connection: &RequestContext, body: Body) -> 
     if let Ok(client) = HeaderValue::from_str(&format!("{scheme} {}", connection.remote)) {
         headers.insert(CLIENT_HEADER, client);
     }
+    if let Ok(id) = HeaderValue::from_str(&connection.request_id.to_string()) {
+        headers.insert(ID_HEADER, id);
+    }
     *request.headers_mut() = headers;
     request
 }
@@ -179,7 +184,12 @@ async fn serve_stream(router: Router, stream: ByteStream) {
 fn parse_client(headers: &HeaderMap) -> Option<RequestContext> {
     let (scheme, remote) = headers.get(CLIENT_HEADER)?.to_str().ok()?.split_once(' ')?;
     let remote: SocketAddr = remote.parse().ok()?;
-    Some(RequestContext { remote, tls: scheme == "https", frames: None, request_id: RequestId::next() })
+    // Nodes of older releases send no id.
+    let request_id = headers
+        .get(ID_HEADER)
+        .and_then(|id| RequestId::parse(id.to_str().ok()?))
+        .unwrap_or_else(RequestId::next);
+    Some(RequestContext { remote, tls: scheme == "https", frames: None, request_id })
 }
 
 #[cfg(test)]
@@ -207,6 +217,8 @@ mod tests {
         let forwarded = forwarded_request(&parts, &connection, body);
         let mut names: Vec<&str> = forwarded.headers().keys().map(HeaderName::as_str).collect();
         names.sort_unstable();
-        assert_eq!(names, ["shoal-client", "x-three"]);
+        assert_eq!(names, ["shoal-client", "shoal-request-id", "x-three"]);
+        let received = parse_client(forwarded.headers()).expect("a client");
+        assert_eq!(received.request_id.to_string(), connection.request_id.to_string());
     }
 }

@@ -3,19 +3,23 @@
 //! An API authenticates its request and builds an [`Actor`]. Operations ask it for permissions and for the author of
 //! their changes, so they see no headers and every API gets the same decision.
 
+use cluster_core::access::policy::Tags;
+use cluster_core::state::Page;
+use cluster_core::state::repository::NameSearch;
+use proto::identity::RegistryId;
 use std::sync::Arc;
 
-use cluster::{Metadata, ReadError};
+use cluster::{Metadata, ReadError, StateReader};
 use cluster_core::access::{Action, Caller, Context, Permission, Resource};
 use cluster_core::command::Author;
 use cluster_core::key::RepositoryId;
 use proto::ecr::{OperationName, Service};
-use proto::name::Tag;
+use proto::name::{RepositoryName, Tag};
 use proto::policy::action::{ActionError, ActionName};
 
 use super::authorizer::{AccessResult, Authorizer};
 use super::client_info::ClientInfo;
-use super::denial::Denial;
+use super::denial::{Denial, DenialCause};
 use super::identity::{AuthMethod, Identity};
 
 /// What a caller wants to do, as policies name it.
@@ -111,6 +115,11 @@ impl Actor {
         Self { service, context, ..self }
     }
 
+    /// Returns this actor without the scope of its token, to find out what it could do with another one.
+    pub fn without_scope(&self) -> Self {
+        Self { identity: Identity { grants: None, ..self.identity.clone() }, ..self.clone() }
+    }
+
     pub fn identity(&self) -> &Identity {
         &self.identity
     }
@@ -197,6 +206,36 @@ impl Actor {
         if self.check(&permission)? { Ok(()) } else { self.authorize(&permission) }
     }
 
+    /// Fails if a Deny with a condition on the tag applies to one of `tags`. For operations that remove tags with another
+    /// permission, and so need no Allow for `action`.
+    pub fn refuse_denied_tags(
+        &self,
+        action: impl Into<PolicyAction>,
+        resource: impl Into<Resource>,
+        tags: Tags<'_>,
+    ) -> Result<(), AccessError> {
+        let (permission, reader) =
+            (self.permission(action.into(), resource.into())?, self.metadata.read_local()?);
+        let is_denied =
+            self.authorizer.denies_tags(&reader, (&self.identity, self.client), &permission, tags);
+        if !is_denied.map_err(ReadError::from)? {
+            return Ok(());
+        }
+        let action = permission.policy_action().map(ToString::to_string).unwrap_or_default();
+        Err(self.denied(&permission, Denial { action, cause: DenialCause::DeniedTags }))
+    }
+
+    /// Returns the next repositories that the caller may see, if it may not list all. `None`: the search took too long.
+    /// Blocks.
+    pub fn visible_repositories(
+        &self,
+        reader: &StateReader,
+        registry: &RegistryId,
+        search: NameSearch<'_>,
+    ) -> Result<Option<Page<RepositoryName>>, ReadError> {
+        Ok(self.authorizer.visible_repositories(reader, (&self.identity, self.client), registry, search)?)
+    }
+
     /// Whether the caller may do this. Writes no audit entry.
     pub fn may(
         &self,
@@ -209,16 +248,6 @@ impl Actor {
     /// Like [`Self::may`], for the cluster as a whole.
     pub fn may_on_cluster(&self, action: Action) -> Result<bool, AccessError> {
         self.may(action, self.authorizer.default_registry())
-    }
-
-    /// Like [`Self::may`], for the image with this tag.
-    pub fn may_on_tag(
-        &self,
-        action: impl Into<PolicyAction>,
-        repository: &RepositoryId,
-        tag: &Tag,
-    ) -> Result<bool, AccessError> {
-        self.check(&self.permission(action.into(), repository.into())?.with_tag(tag.clone()))
     }
 
     /// Whether the caller could still do this if the repository had the policy `text`.
@@ -272,16 +301,20 @@ impl Actor {
             AccessResult::Allowed => Ok(()),
             AccessResult::LoginNeeded => Err(AccessError::LoginNeeded),
             AccessResult::InsufficientScope | AccessResult::Denied => {
-                let name = |action| permission.resource().to_policy_resource(action).as_str().to_owned();
-                Err(AccessError::Denied(Box::new(MissingPermission {
-                    caller: identity.caller.clone(),
-                    name: identity.short_name(),
-                    resource: permission.policy_action().map(name).unwrap_or_default(),
-                    denial: authorizer
-                        .denial(&reader, identity, *client, permission)
-                        .map_err(ReadError::from)?,
-                })))
+                let denial =
+                    authorizer.denial(&reader, identity, *client, permission).map_err(ReadError::from)?;
+                Err(self.denied(permission, denial))
             }
         }
+    }
+
+    fn denied(&self, permission: &Permission, denial: Denial) -> AccessError {
+        let name = |action| permission.resource().to_policy_resource(action).as_str().to_owned();
+        AccessError::Denied(Box::new(MissingPermission {
+            caller: self.identity.caller.clone(),
+            name: self.identity.short_name(),
+            resource: permission.policy_action().map(name).unwrap_or_default(),
+            denial,
+        }))
     }
 }

@@ -6,9 +6,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use cluster_core::access::policy::AttachedPolicy;
+use cluster_core::access::policy::{AttachedPolicy, Tags};
 use cluster_core::access::{
     AccessSettings, Caller, Context, Decision, DenyReason, Permission, Policies, Request, Resource, decide,
+    denies_tags,
 };
 use cluster_core::record::EntityKind;
 use cluster_core::state::principal::{policy, principal_info};
@@ -234,6 +235,28 @@ impl Authorizer {
         }
     }
 
+    /// Whether a Deny with a condition on the tag applies to one of `tags`. If so, writes that to the audit log.
+    pub(super) fn denies_tags<V: View>(
+        &self,
+        view: &V,
+        (identity, client): (&Identity, ClientInfo),
+        permission: &Permission,
+        tags: Tags<'_>,
+    ) -> StateResult<bool, V> {
+        let context = || client.context(permission);
+        let is_denied =
+            self.collect_policies(view, identity, permission.resource())?.is_none_or(|policies| {
+                policies.with_request(identity, context, permission, |request, policies| {
+                    denies_tags(request, &self.settings, policies, tags)
+                })
+            });
+        if is_denied {
+            let reason = "denied: a statement denies it for tags that the request would reach".to_owned();
+            self.record_identity(identity, client, permission, false, reason);
+        }
+        Ok(is_denied)
+    }
+
     /// Decides with the collected policies and returns the result of `map_decision`.
     fn decide_with<T>(
         &self,
@@ -243,17 +266,9 @@ impl Authorizer {
         permission: &Permission,
         map_decision: impl FnOnce(&Decision<'_>) -> T,
     ) -> T {
-        let build_context = || {
-            let mut context = client_context();
-            context.insert(ConditionKey::UserId, identity.caller.user_id(policies.caller_created_ms));
-            for (key, value) in &policies.resource_tags {
-                context.insert(ConditionKey::ResourceTag(key.to_string()), value.to_string());
-            }
-            context
-        };
-        let of_caller = policies.caller_policies();
-        let request = Request { caller: &identity.caller, permission, build_context: &build_context };
-        map_decision(&decide(&request, &self.settings, &policies.to_policies(&of_caller)))
+        policies.with_request(identity, client_context, permission, |request, policies| {
+            map_decision(&decide(request, &self.settings, policies))
+        })
     }
 
     /// Collects the policies of the caller and the resource. `None`: the caller or its robot token no longer exists.
@@ -313,6 +328,26 @@ impl Authorizer {
 }
 
 impl CollectedPolicies {
+    /// Calls `evaluate` with the request and its policies, as `cluster_core::access` takes them.
+    fn with_request<T>(
+        &self,
+        identity: &Identity,
+        client_context: impl Fn() -> Context,
+        permission: &Permission,
+        evaluate: impl FnOnce(&Request<'_>, &Policies<'_>) -> T,
+    ) -> T {
+        let build_context = || {
+            let mut context = client_context();
+            context.insert(ConditionKey::UserId, identity.caller.user_id(self.caller_created_ms));
+            for (key, value) in &self.resource_tags {
+                context.insert(ConditionKey::ResourceTag(key.to_string()), value.to_string());
+            }
+            context
+        };
+        let request = Request { caller: &identity.caller, permission, build_context: &build_context };
+        evaluate(&request, &self.to_policies(&self.caller_policies()))
+    }
+
     fn caller_policies(&self) -> Vec<AttachedPolicy<'_>> {
         self.caller.iter().flat_map(|parsed| parsed.attached()).collect()
     }

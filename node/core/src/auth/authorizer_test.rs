@@ -412,8 +412,8 @@ fn a_page_of_visible_repositories_is_short_only_at_the_end_or_after_the_deadline
     let (alice, registry) = (with_password(user(DEFAULT_ACCOUNT, "alice")), registry(DEFAULT_ACCOUNT));
     let page = |after, limit, seconds| {
         let deadline = std::time::Instant::now() + std::time::Duration::from_secs(seconds);
-        let page =
-            authorizer.visible_repositories(&state.view, (&alice, CLIENT), &registry, after, limit, deadline);
+        let search = cluster_core::state::repository::NameSearch { prefix: "", substring: "", after, limit };
+        let page = authorizer.visible_until(&state.view, (&alice, CLIENT), &registry, search, deadline);
         let names = |names: Vec<proto::name::RepositoryName>| {
             names.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")
         };

@@ -78,7 +78,7 @@ impl Claims {
         };
         let Some(id) = robot::parse_id(id) else { return Ok(None) };
         let record = robot::valid_token(view, &id)?;
-        Ok(record.map(|record| Identity::of_robot(id, &record)).filter(|robot| robot.caller == caller))
+        Ok(record.map(|record| robot::identity(id, &record)).filter(|robot| robot.caller == caller))
     }
 
     /// Whether the authorization token `id` is still valid: neither the token nor its access key was revoked.

@@ -21,6 +21,8 @@ pub enum DenialCause {
     /// The rights of the robot token do not include the permission, whatever its user may do.
     RobotLimit,
     ExplicitDeny,
+    /// A policy denies the action for tags that the operation does not name, but would reach.
+    DeniedTags,
     Other,
 }
 
@@ -52,6 +54,9 @@ impl fmt::Display for Denial {
                 f.write_str(" by the robot token's own rights; `shoal robot create` makes a token with more")
             }
             DenialCause::ExplicitDeny => f.write_str("; a policy denies it, which no grant overrides"),
+            DenialCause::DeniedTags => {
+                f.write_str("; a policy denies it for some tags, which this could remove")
+            }
             DenialCause::Other => Ok(()),
         }
     }

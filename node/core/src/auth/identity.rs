@@ -1,11 +1,9 @@
 //! The caller of a request, after its credentials were checked.
 
 use cluster_core::access::{Action, Caller, Permission};
-use cluster_core::record::RobotTokenRecord;
 use cluster_core::state::principal::robot_token::TokenId;
 use proto::credential::AccessKeyId;
 
-use super::robot;
 use super::scope::Grant;
 
 /// Name of the root user of each account.
@@ -63,11 +61,6 @@ impl Identity {
     /// Creates an identity without scopes.
     pub fn of(caller: Caller, auth_method: AuthMethod) -> Self {
         Self { caller, auth_method, ..Self::ANONYMOUS }
-    }
-
-    pub(super) fn of_robot(id: TokenId, token: &RobotTokenRecord) -> Self {
-        let robot_arn = Some(robot::arn(&token.owner, &token.name));
-        Self { robot_arn, ..Self::of(token.owner.clone().into(), AuthMethod::RobotToken(id)) }
     }
 
     /// Returns the name under which events and the log show the caller: its ARN, or that of its robot token.

@@ -183,7 +183,7 @@ impl Authenticator {
         if robot::has_expired(&view, &token)? {
             return Err(AuthError::NoLongerValid);
         }
-        Ok(Identity::of_robot(id, &token))
+        Ok(robot::identity(id, &token))
     }
 
     /// Returns the hash of a new password. `None`: too many passwords are being checked at the moment.

@@ -12,7 +12,7 @@ use cluster_core::state::{self, StateResult};
 use cluster_core::view::View;
 use proto::digest::{Algorithm, Digest};
 
-use super::identity::ROOT_USER;
+use super::identity::{AuthMethod, Identity, ROOT_USER};
 use super::secret::Secret;
 
 /// Prefix of the user names of robot tokens.
@@ -94,6 +94,12 @@ fn is_secret(password: &Secret, wanted: &[u8; 32]) -> bool {
     let found = Digest::of(Algorithm::Sha256, secret.as_deref().unwrap_or_default());
     let outputs = Output::new(found.hash()).ok().zip(Output::new(wanted).ok());
     secret.is_some() && outputs.is_some_and(|(found, wanted)| found == wanted)
+}
+
+/// Returns the identity of a caller that has logged in with this token.
+pub(super) fn identity(id: TokenId, token: &RobotTokenRecord) -> Identity {
+    let robot_arn = Some(arn(&token.owner, &token.name));
+    Identity { robot_arn, ..Identity::of(token.owner.clone().into(), AuthMethod::RobotToken(id)) }
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use super::error::{RegistryError, Result};
 use crate::adapters::secrets::{SecretStore, SecretsError};
 
 /// A credential as it is stored, in JSON.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoredCredential {
     /// URL of the only server to which the credential is sent. `None`: it is never sent.
     pub server: Option<String>,
@@ -23,6 +23,9 @@ pub struct StoredCredential {
     /// The encrypted password, and the number of the key that encrypted it.
     sealed: Vec<u8>,
     by: u32,
+    /// Whether it was created together with a pull-through cache, and so is deleted with it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_of_cache: bool,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -65,7 +68,14 @@ pub async fn seal(
 ) -> Result<StoredCredential, CredentialError> {
     let EncryptedSecret { bytes: Redacted(sealed), key_number: by } =
         secrets.seal(&encryption_owner(registry, id), login.password.as_bytes()).await?;
-    Ok(StoredCredential { server, user: login.user.clone(), realm: login.realm.clone(), sealed, by })
+    Ok(StoredCredential {
+        server,
+        user: login.user.clone(),
+        realm: login.realm.clone(),
+        sealed,
+        by,
+        is_of_cache: false,
+    })
 }
 
 /// Reads a credential without decrypting it. `None`: it does not exist.

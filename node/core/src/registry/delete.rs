@@ -3,6 +3,7 @@
 use cluster_core::command::image::{ImageCommand, ImageIdentifier, ImageRefusal};
 use cluster_core::command::{Author, Command, Response};
 use cluster_core::key::RepositoryId;
+use cluster_core::record::{ManifestRecord, TagRecord};
 use cluster_core::state;
 use proto::digest::Digest;
 use proto::name::{Reference, Tag};
@@ -33,7 +34,6 @@ impl Registry {
             Reference::Tag(tag) => return self.delete_tag(repository, tag, None, by).await,
             Reference::Digest(digest) => digest,
         };
-        let before = state::manifest::manifest(&self.metadata.read_local()?, repository, &digest)?;
         match self.delete_image(repository, ImageIdentifier::Digest(digest), by).await? {
             Ok(_) => {}
             Err(ImageRefusal::NotFound) => return Ok(false),
@@ -46,9 +46,6 @@ impl Registry {
         // Reads by digest may use an outdated state, so this deletion must reach all nodes before the response. Reads
         // by tag never do, so deletions of tags need not wait.
         self.wait_until_applied().await;
-        if let Some(before) = before {
-            self.rescan_after_vex_change(repository, before.artifact_type.as_deref(), before.subject).await;
-        }
         Ok(true)
     }
 
@@ -77,12 +74,40 @@ impl Registry {
         image: ImageIdentifier,
         by: &Author,
     ) -> RefusableResult<Vec<(Digest, Option<Tag>)>, ImageRefusal> {
+        let before = self.manifest_deleted_with(repository, &image)?;
         let command = ImageCommand::Delete { repository: repository.clone(), image };
         match self.propose(Command::from(command).with_author(by)).await? {
-            Response::ImagesDeleted(removed) => Ok(Ok(removed)),
+            Response::ImagesDeleted(removed) => {
+                if let Some(ManifestRecord { artifact_type, subject, .. }) = before {
+                    self.rescan_after_vex_change(repository, artifact_type.as_deref(), subject).await;
+                }
+                Ok(Ok(removed))
+            }
             Response::ImageRefused(refusal) => Ok(Err(refusal)),
             _ => Err(RegistryError::Unexpected),
         }
+    }
+
+    /// Returns the manifest that deleting `image` deletes. `None`: there is none, or it has other tags and stays.
+    fn manifest_deleted_with(
+        &self,
+        repository: &RepositoryId,
+        image: &ImageIdentifier,
+    ) -> Result<Option<ManifestRecord>> {
+        let reader = self.metadata.read_local()?;
+        let digest = match image {
+            ImageIdentifier::Digest(digest) => *digest,
+            ImageIdentifier::Tag(tag) | ImageIdentifier::DigestAndTag(_, tag) => {
+                let Some(TagRecord { digest, .. }) = state::tag::tag(&reader, repository, tag)? else {
+                    return Ok(None);
+                };
+                if state::tag::tags_of_manifest_after(&reader, repository, &digest, None, 1)?.more {
+                    return Ok(None);
+                }
+                digest
+            }
+        };
+        Ok(state::manifest::manifest(&reader, repository, &digest)?)
     }
 
     /// Removes a blob from this repository. Other repositories keep it.

@@ -14,11 +14,11 @@ use proto::upstream::StoredRuleError;
 
 use super::quota::ExceededQuota;
 
-pub(super) type Result<T, E = RegistryError> = std::result::Result<T, E>;
+pub type Result<T, E = RegistryError> = std::result::Result<T, E>;
 
 /// Result of an operation that can be refused. `Err`: the operation failed, because of this node or the cluster.
 /// `Ok(Err(refusal))`: it was refused for a reason that the caller can handle.
-pub(super) type RefusableResult<T, Refusal> = Result<Result<T, Refusal>>;
+pub type RefusableResult<T, Refusal> = Result<Result<T, Refusal>>;
 
 #[derive(Debug, thiserror::Error)]
 pub enum RegistryError {

@@ -258,4 +258,13 @@ impl Registry {
         }
         Ok(Ok(()))
     }
+
+    /// Permanently deletes one image if it is in the trash.
+    pub async fn drop_trashed(&self, repository: &RepositoryId, digest: &Digest) -> Result<()> {
+        let command = ImageCommand::DeleteTrash { repository: repository.clone(), digest: *digest };
+        match self.metadata.propose(command.into()).await? {
+            Response::Dropped | Response::NotFound => Ok(()),
+            _ => Err(RegistryError::Unexpected),
+        }
+    }
 }

@@ -8,19 +8,14 @@ pub mod configuration;
 pub mod copy;
 pub mod creation;
 pub mod credential;
-pub mod dead_letter;
 mod delete;
 pub mod edge;
 mod error;
-pub mod event_payload;
-pub mod export;
 mod fetch;
-pub mod freed_space;
 pub mod gate;
 pub mod host_names;
 pub mod image_deletion;
 mod layer;
-pub mod lifecycle;
 mod meter;
 mod mount;
 pub mod outbound;
@@ -32,20 +27,14 @@ mod pull_times;
 mod push;
 mod quota;
 mod rate;
-pub mod replication;
-pub mod repository_deletion;
 pub mod scan;
-pub mod signing;
 mod staging;
 mod stored_manifest;
 mod system_files;
-mod tag_history;
 pub mod tagged_images;
-pub mod trash;
 mod upload_nodes;
 mod upload_owner;
 pub mod upstream;
-pub mod webhook;
 
 use std::time::Instant;
 
@@ -62,13 +51,13 @@ use proto::settings::{DocumentId, Quota};
 use crate::adapters::copies::CopyService;
 
 pub use delete::BlobDeletion;
-pub use error::RegistryError;
 use error::Result;
+pub use error::{RefusableResult, RegistryError, Result as RegistryResult};
 pub use fetch::OpenBlob;
 pub use layer::{COPIES_AT_PUSH, STAGING_MS};
 pub use meter::TrafficMeter;
 use outbound::OutboundClient;
-pub use propose::propose_all;
+pub use propose::{BATCH_SIZE, propose_all};
 pub use pull::{FoundManifest, ReferrerRow};
 pub use pull_times::PullTimes;
 pub use push::{EcrPutRefusal, ManifestPut, ManifestRefusal};
@@ -76,6 +65,7 @@ use quota::ExceededQuota;
 use rate::LimitKey;
 pub use rate::RequestLimiter;
 pub use staging::StagingDeadlines;
+pub use stored_manifest::StoredManifest;
 use upstream::PullThroughCache;
 
 /// State that all operations of the registry share.
@@ -133,7 +123,7 @@ impl Registry {
     }
 
     /// Returns a document of a registry, by this node's state.
-    fn document(
+    pub fn document(
         &self,
         registry: &RegistryId,
         kind: RegistryDocument,

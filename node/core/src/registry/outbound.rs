@@ -1,7 +1,9 @@
 //! HTTP client for servers outside the cluster, with the credentials for them.
 
+use blobs::Reader;
+use bytes::Bytes;
 use cluster_core::record::RegistryDocument;
-use outgoing::{Client, Login, RegistryClient, Url};
+use outgoing::{Client, LayerSource, Login, RegistryClient, RemoteError, Url};
 use proto::identity::RegistryId;
 use proto::settings::DocumentId;
 
@@ -9,6 +11,9 @@ use super::Registry;
 use super::credential::{self, CredentialError, StoredCredential};
 use super::error::RegistryError;
 use crate::adapters::secrets::SecretStore;
+
+/// Bytes that are read from a layer at a time.
+const LAYER_CHUNK_SIZE: usize = 1 << 20;
 
 /// Client and keys for all outgoing requests. Clones share connections.
 #[derive(Clone)]
@@ -73,5 +78,17 @@ impl OutboundClient {
         let stored = StoredCredential::read(&found.text)?;
         stored.check(server)?;
         Ok((credential::login(&self.secrets, registry_id, id, stored).await?, found.changed_index))
+    }
+}
+
+/// Layer on this node's disk, for sending it to another registry.
+pub struct LocalLayer(pub Reader);
+
+impl LayerSource for LocalLayer {
+    async fn read(&self, offset: u64) -> Result<Bytes, RemoteError> {
+        self.0
+            .read(offset, LAYER_CHUNK_SIZE)
+            .await
+            .map_err(|_| RemoteError::LocalLayer("its copy is damaged"))
     }
 }

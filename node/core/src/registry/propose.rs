@@ -10,7 +10,7 @@ use super::Registry;
 use super::error::Result;
 
 /// Number of commands that are proposed in parallel. They share log entries and leave room for other commands.
-pub(super) const BATCH_SIZE: usize = 64;
+pub const BATCH_SIZE: usize = 64;
 
 impl Registry {
     /// Proposes the command of a client. If the leader is lost, the request waits for a new leader. An edge does not

@@ -10,15 +10,15 @@ use proto::manifest::Manifest;
 use super::Registry;
 use super::error::{RegistryError, Result};
 
-pub(super) struct StoredManifest {
-    pub(super) record: ManifestRecord,
+pub struct StoredManifest {
+    pub record: ManifestRecord,
     /// Bytes of the manifest, as they were pushed.
-    pub(super) content: Vec<u8>,
+    pub content: Vec<u8>,
 }
 
 impl StoredManifest {
     /// Returns `None` if the repository does not have the manifest.
-    pub(super) fn read(
+    pub fn read(
         reader: &StateReader,
         repository: &RepositoryId,
         digest: &Digest,
@@ -28,14 +28,14 @@ impl StoredManifest {
         Ok(record.zip(content).map(|(record, content)| Self { record, content }))
     }
 
-    pub(super) fn parse(&self) -> Result<Manifest> {
+    pub fn parse(&self) -> Result<Manifest> {
         Manifest::parse(Some(&self.record.media_type), &self.content).map_err(|_| RegistryError::Unexpected)
     }
 }
 
 impl Registry {
     /// Reads a manifest from this node's state.
-    pub(super) fn stored_manifest(
+    pub fn stored_manifest(
         &self,
         repository: &RepositoryId,
         digest: &Digest,

@@ -99,12 +99,7 @@ impl Registry {
     }
 
     /// Stores a small blob in a repository, and returns its digest.
-    pub(super) async fn store_blob(
-        &self,
-        repository: &RepositoryId,
-        bytes: Bytes,
-        by: &Author,
-    ) -> Result<Digest> {
+    pub async fn store_blob(&self, repository: &RepositoryId, bytes: Bytes, by: &Author) -> Result<Digest> {
         let (digest, size) = (Digest::of(Algorithm::Sha256, &bytes), bytes.len() as u64);
         let owner = UploadOwner::new("shoal", repository.to_string());
         let upload = self.blobs.start_upload(owner, Algorithm::Sha256).await?;

@@ -15,7 +15,7 @@ use proto::name::{RepositoryName, Tag};
 const PAGE_SIZE: usize = 1000;
 
 /// Returns those of `tags` that point to the image now.
-pub(super) fn tags_pointing_to(
+pub fn tags_pointing_to(
     reader: &StateReader,
     repository: &RepositoryId,
     digest: &Digest,

@@ -27,6 +27,13 @@ impl RequestId {
         let number = NUMBER.fetch_add(1, Ordering::Relaxed).wrapping_mul(ODD_FACTOR) ^ *PROCESS;
         Self { process: *PROCESS, number }
     }
+
+    /// Reads the text of an id.
+    pub fn parse(text: &str) -> Option<Self> {
+        let digits = Some(text.replace('-', "")).filter(|digits| digits.len() == 32)?;
+        let half = |range| u64::from_str_radix(digits.get(range)?, 16).ok();
+        Some(Self { process: half(0..16)?, number: half(16..32)? })
+    }
 }
 
 impl fmt::Display for RequestId {
@@ -47,6 +54,8 @@ mod tests {
     fn each_is_a_uuid_of_its_own() {
         let [first, second] = [RequestId::next(), RequestId::next()].map(|id| id.to_string());
         assert_ne!(first, second);
+        assert_eq!(RequestId::parse(&first).map(|id| id.to_string()).as_ref(), Some(&first));
+        assert_eq!(RequestId::parse(&first[1..]), None);
         assert_eq!(first.split('-').map(str::len).collect::<Vec<_>>(), [8, 4, 4, 4, 12]);
         assert!(first.as_bytes()[14] == b'8' && matches!(first.as_bytes()[19], b'8' | b'9' | b'a' | b'b'));
     }

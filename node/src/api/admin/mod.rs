@@ -11,12 +11,14 @@ mod harbor_scanner;
 mod health;
 mod leadership;
 mod metrics_key;
+mod openapi;
 mod operation;
 mod problem;
 mod request;
+mod router;
 mod routes;
 mod support;
 mod uploads;
 
 pub(crate) use request::AdminState;
-pub(crate) use routes::{forwarded_routes, router};
+pub(crate) use router::{forwarded_routes, router};

@@ -1,6 +1,9 @@
 //! Turns an operation of the crate `control` into a handler: authenticates the caller, reads the inputs from the request,
 //! and sends the result as JSON.
 
+use super::openapi::{Content, Shape};
+use axum::routing::{MethodFilter, MethodRouter, on};
+use schemars::JsonSchema;
 use std::sync::Arc;
 
 use axum::Json;
@@ -42,6 +45,9 @@ operation_with_inputs!(first: A, second: B);
 /// The parts of a request that have the inputs `I`: none, one of [`Path`], [`Query`] and [`Body`], or a pair of them.
 pub(super) trait Source<I>: Copy + Send + Sync + 'static {
     fn read<'a>(admin: &'a AdminRequest, request: &'a mut Request) -> BoxFuture<'a, Result<I>>;
+
+    /// Adds the inputs to the description of an operation.
+    fn describe(_shape: &mut Shape) {}
 }
 
 /// The one parameter in the path.
@@ -72,14 +78,22 @@ impl<T: DeserializeOwned + Send + 'static> Source<(T,)> for Path {
     }
 }
 
-impl<T: DeserializeOwned + Send + 'static> Source<(T,)> for Query {
+impl<T: DeserializeOwned + JsonSchema + Send + 'static> Source<(T,)> for Query {
+    fn describe(shape: &mut Shape) {
+        shape.query = Some(T::json_schema);
+    }
+
     fn read<'a>(admin: &'a AdminRequest, _: &'a mut Request) -> BoxFuture<'a, Result<(T,)>> {
         Box::pin(async { Ok((admin.query()?,)) })
     }
 }
 
 /// Consumes the request, so it is the second of a pair.
-impl<T: DeserializeOwned + Send + 'static> Source<(T,)> for Body {
+impl<T: DeserializeOwned + JsonSchema + Send + 'static> Source<(T,)> for Body {
+    fn describe(shape: &mut Shape) {
+        shape.body = Some(Content::json::<T>());
+    }
+
     fn read<'a>(_: &'a AdminRequest, request: &'a mut Request) -> BoxFuture<'a, Result<(T,)>> {
         Box::pin(async { Ok((document(Json::from_request(std::mem::take(request), &()).await)?,)) })
     }
@@ -88,6 +102,11 @@ impl<T: DeserializeOwned + Send + 'static> Source<(T,)> for Body {
 impl<A: Send + 'static, B: 'static, First: Source<(A,)>, Second: Source<(B,)>> Source<(A, B)>
     for (First, Second)
 {
+    fn describe(shape: &mut Shape) {
+        First::describe(shape);
+        Second::describe(shape);
+    }
+
     fn read<'a>(admin: &'a AdminRequest, request: &'a mut Request) -> BoxFuture<'a, Result<(A, B)>> {
         Box::pin(async {
             let (first,) = First::read(admin, request).await?;
@@ -102,7 +121,7 @@ type Run =
 
 /// The handler of an operation. Not generic, so that axum's code is compiled once for all operations.
 #[derive(Clone)]
-pub(super) struct Endpoint {
+struct OperationHandler {
     run: Arc<Run>,
     logins: Logins,
 }
@@ -111,7 +130,7 @@ pub(super) struct Endpoint {
 pub(super) fn call<I, O, S, F>(operation: F, _source: S) -> Endpoint
 where
     I: Send + 'static,
-    O: Serialize + 'static,
+    O: Serialize + JsonSchema + 'static,
     S: Source<I>,
     F: for<'a> Operation<'a, I, O>,
 {
@@ -122,15 +141,49 @@ where
             Ok(Json(running.await?).into_response())
         })
     });
-    Endpoint { run, logins: Logins::People }
+    let mut shape = Shape::returning(Content::json::<O>());
+    S::describe(&mut shape);
+    Endpoint { shape, handler: Box::new(|method, logins| on(method, OperationHandler { run, logins })) }
+}
+
+/// A handler with the description of its inputs and its result.
+pub(super) struct Endpoint {
+    pub(super) shape: Shape,
+    handler: Box<dyn FnOnce(MethodFilter, Logins) -> MethodRouter<Arc<AdminState>>>,
+}
+
+/// Returns the endpoint of a handler that reads its request itself.
+pub(super) fn handler<H: Handler<T, Arc<AdminState>>, T: 'static>(handler: H, response: Content) -> Endpoint {
+    Endpoint { shape: Shape::returning(response), handler: Box::new(|method, _| on(method, handler)) }
 }
 
 impl Endpoint {
     /// Also accepts robot tokens. Their rights decide, as for pulls.
     pub(super) fn for_robots(self) -> Self {
-        Self { logins: Logins::PeopleAndRobots, ..self }
+        Self { shape: Shape { logins: Logins::PeopleAndRobots, ..self.shape }, ..self }
     }
 
+    /// Describes the result more exactly than its type does.
+    pub(super) fn returning(self, response: Content) -> Self {
+        Self { shape: Shape { response, ..self.shape }, ..self }
+    }
+
+    /// States the query that a [`handler`] reads.
+    pub(super) fn with_query<T: JsonSchema>(self) -> Self {
+        Self { shape: Shape { query: Some(T::json_schema), ..self.shape }, ..self }
+    }
+
+    /// States that the body of a request to a [`handler`] is a file.
+    pub(super) fn with_file(self) -> Self {
+        Self { shape: Shape { body: Some(Content::File), ..self.shape }, ..self }
+    }
+
+    pub(super) fn into_route(self, method: MethodFilter) -> MethodRouter<Arc<AdminState>> {
+        (self.handler)(method, self.shape.logins)
+    }
+}
+
+impl OperationHandler {
     async fn respond(self, request: Request, state: Arc<AdminState>) -> AdminResult<Response> {
         let (mut parts, body) = request.into_parts();
         let admin = AdminRequest::from_request_parts(&mut parts, &state).await?;
@@ -139,7 +192,7 @@ impl Endpoint {
     }
 }
 
-impl Handler<(), Arc<AdminState>> for Endpoint {
+impl Handler<(), Arc<AdminState>> for OperationHandler {
     type Future = BoxFuture<'static, Response>;
 
     fn call(self, request: Request, state: Arc<AdminState>) -> Self::Future {

@@ -108,7 +108,9 @@ impl AdminRequest {
                 let actor = control.actor(identity, (&self.connection).into());
                 Ok(actor.with_target(Some(self.target.clone())))
             }
-            Err(AuthError::Unavailable(_)) => Err(Error::Unavailable("logins cannot be checked now")),
+            Ok(identity) if matches!(identity.auth_method, AuthMethod::RobotToken(_)) => Err(Error::LoginRefused(
+ "a robot token can only pull, push, and run `shoal scan show` and `shoal gate check`: log in as a user".to_owned())),
+ Err(AuthError::Unavailable(_)) => Err(Error::Unavailable("logins cannot be checked now")),
             Err(error @ AuthError::InvalidAtEdge) => Err(Error::LoginRefused(error.to_string())),
             Err(AuthError::Throttled) => Err(Error::Throttled),
             Ok(_) | Err(_) => Err(Error::LoginNeeded),

@@ -1,239 +1,307 @@
-//! Routes of the admin API.
+//! The routes below `/api/v1`. The router and the OpenAPI document are both made from this table.
 
-use std::sync::Arc;
-
-use axum::extract::Request;
-use axum::middleware::{self, Next};
-use axum::response::Response;
-use axum::routing::{delete, get, post};
-use axum::{BoxError, Router};
-use bytes::Bytes;
-use futures::{Stream, StreamExt as _};
-use proto::integration::{Export, Scanner, Webhook};
-
-use super::operation::{Body, Path, Query, call};
-use super::request::AdminState;
-use super::{advisories, backup, events, harbor_scanner, health, leadership, support, uploads};
+use axum::http::Method;
 use control::access::{accounts, audit, iam, secrets};
 use control::backup::schedule_changes;
 use control::caches::host_names;
 use control::edges::{prefetch_rules, queued_pushes};
+use control::events::EventsQuery;
 use control::integrations::{self, IntegrationSettings};
 use control::lifecycle::{self, patterns, policies};
+use control::nodes::support::SupportQuery;
 use control::nodes::{self, join_tokens, layout};
 use control::repositories::{self, quotas, regions, usage};
+use control::scans::advisories::ImportQuery;
 use control::scans::{self, on_push, sbom, search};
+use control::storage::uploads::UploadQuery;
 use control::storage::{damaged, holders, link, scrub_status};
 use control::{caches, credentials, gates, images, jobs};
-use node_core::api::body::{BodyError, with_min_speed};
-use node_core::api::observe::log_request;
+use proto::admin::event::Events;
+use proto::admin::scan::Advisories;
+use proto::admin::support::SupportReport;
+use proto::admin::upload::{OpenUpload, Uploads};
+use proto::admin::{LeadershipTransferQuery, Node};
+use proto::integration::{Export, Scanner, Webhook};
 
-/// Maximum size of a request's document in bytes.
-const MAX_DOCUMENT_SIZE: usize = 64 << 10;
+use super::openapi::{Content, IAM_RESULT};
+use super::operation::{Body, Endpoint, Path, Query, call, handler};
+use super::{advisories, backup, events, leadership, support, uploads};
 
-/// Returns all routes. `/healthz` and `/readyz` need no login, because they name neither nodes nor images. All others
-/// need a permission.
-pub(crate) fn router(admin: Arc<AdminState>) -> Router {
-    Router::new()
-        .route("/healthz", get(health::alive))
-        .route("/readyz", get(health::ready))
-        .route("/readyz/pulls", get(health::ready_for_pulls))
-        .route("/metrics", get(health::metrics))
-        .route("/api/v1/status", get(call(nodes::status::show, ())))
-        .route("/api/v1/support", get(support::show))
-        .route("/api/v1/tokens", get(call(join_tokens::list, ())).post(call(join_tokens::create, Body)))
-        .route("/api/v1/tokens/{id}", delete(call(join_tokens::revoke, Path)))
-        .route("/api/v1/iam", post(call(iam::call, (Query, Body))))
-        .route("/api/v1/accounts", get(call(accounts::list, Query)).post(call(accounts::create, Body)))
-        .route("/api/v1/accounts/{id}/root", post(call(accounts::set_root_password, (Path, Body))))
-        .route("/api/v1/quotas", get(call(quotas::list, Query)).post(call(quotas::set, (Query, Body))))
-        .route("/api/v1/jobs", get(call(jobs::list, Query)))
-        .route("/api/v1/jobs/summary", get(call(jobs::summary, ())))
-        .route("/api/v1/jobs/{*job}", get(call(jobs::show, Path)).post(call(jobs::change, (Path, Body))))
-        .route("/api/v1/layout", post(call(layout::apply, Body)))
-        .route("/api/v1/layout/plan", post(call(layout::plan, Body)))
-        .route("/api/v1/events", get(events::list))
-        .route("/api/v1/usage", get(call(usage::show, Query)))
-        .route(
-            "/api/v1/credentials",
-            get(call(credentials::list, Query))
-                .post(call(credentials::set, Body))
-                .delete(call(credentials::remove, Query)),
-        )
-        .merge(image_routes())
-        .merge(upload_routes())
-        .merge(node_routes())
-        .merge(backup_routes())
-        .merge(integration_routes::<Webhook>("/api/v1/webhooks"))
-        .merge(integration_routes::<Export>("/api/v1/exports"))
-        .merge(integration_routes::<Scanner>("/api/v1/scanners"))
-        .route("/api/v1/scans", get(call(scans::list, Query)).post(call(scans::start, Body)))
-        .route("/api/v1/scans/search", get(call(search::find, Query)))
-        .route("/api/v1/findings", get(call(scans::findings, Query).for_robots()))
-        .route("/api/v1/findings/others", get(call(scans::external_reports, Query).for_robots()))
-        .route(
-            "/api/v1/gates",
-            get(call(gates::list, Query)).post(call(gates::set, Body)).delete(call(gates::remove, Query)),
-        )
-        .route("/api/v1/gates/exceptions", post(call(gates::set_exception, Body)))
-        .route("/api/v1/gates/check", get(call(gates::check, Query).for_robots()))
-        .route("/api/v1/gates/keys", get(call(gates::keys, Query)))
-        .route("/scanner/api/v1/metadata", get(harbor_scanner::metadata))
-        .route("/scanner/api/v1/scan", post(harbor_scanner::scan))
-        .route("/scanner/api/v1/scan/{id}/report", get(harbor_scanner::report))
-        .route("/api/v1/sbom", get(call(sbom::show, Query)).post(call(sbom::attach, Body)))
-        .route("/api/v1/blobs/damaged", get(call(damaged::list, ())))
-        .route("/api/v1/blobs/holders", get(call(holders::blob_holders, Query)))
-        .route("/api/v1/pulls", get(call(holders::image_sources, Query)))
-        .route(
-            "/api/v1/prefetches",
-            get(call(prefetch_rules::list, ()))
-                .post(call(prefetch_rules::set, Body))
-                .delete(call(prefetch_rules::remove, Query)),
-        )
-        .route("/api/v1/prefetches/progress", get(call(prefetch_rules::progress, Query)))
-        .route("/api/v1/audit", get(call(audit::list, Query)))
-        .route("/api/v1/secrets", get(call(secrets::list, ())).post(call(secrets::rotate, ())))
-        .route("/api/v1/link", get(call(link::show, ())))
-        .route("/api/v1/scrub", get(call(scrub_status::show, ())).post(call(scrub_status::start, ())))
-        .route("/api/v1/outbox", get(call(queued_pushes::list, ())))
-        .route(
-            "/api/v1/outbox/{id}",
-            post(call(queued_pushes::retry, (Path, Body))).delete(call(queued_pushes::remove, Path)),
-        )
-        .layer(axum::extract::DefaultBodyLimit::max(MAX_DOCUMENT_SIZE))
-        // The body is read before the client is authenticated, so its transfer must have a time limit.
-        .layer(axum::middleware::map_request(async |request: Request| {
-            request.map(|body| axum::body::Body::from_stream(refuse_array(with_min_speed(body))))
-        }))
-        .route(
-            "/api/v1/advisories",
-            get(call(scans::advisories::show, ()))
-                .put(advisories::import)
-                .post(call(scans::advisories::roll_back, ())),
-        )
-        .layer(middleware::from_fn(log))
-        .with_state(admin)
+/// Method, path, summary and handler.
+pub(super) type Route = (Method, String, &'static str, Endpoint);
+
+pub(super) fn by_topic() -> Vec<(&'static str, Vec<Route>)> {
+    vec![
+        ("repositories", repository_routes()),
+        ("images", image_routes()),
+        ("lifecycle", lifecycle_routes()),
+        ("caches", cache_routes()),
+        ("scans", scan_routes()),
+        ("gates", gate_routes()),
+        ("access", access_routes()),
+        ("nodes", node_routes()),
+        ("jobs", job_routes()),
+        ("storage", storage_routes()),
+        ("edges", edge_routes()),
+        ("backups", backup_routes()),
+        ("webhooks", integration_routes::<Webhook>("/webhooks")),
+        ("exports", integration_routes::<Export>("/exports")),
+        ("scanners", integration_routes::<Scanner>("/scanners")),
+    ]
 }
 
-/// Returns the routes of one kind of integration.
-fn integration_routes<T: IntegrationSettings>(path: &str) -> Router<Arc<AdminState>> {
-    let settings = get(call(integrations::list::<T>, Query))
-        .post(call(integrations::set::<T>, Body))
-        .delete(call(integrations::remove::<T>, Query));
-    Router::new()
-        .route(path, settings)
-        .route(&format!("{path}/test"), post(call(integrations::test::<T>, Body)))
-        .route(&format!("{path}/dead"), get(call(integrations::dead_letters::<T>, Query)))
+fn get(path: &str, summary: &'static str, endpoint: Endpoint) -> Route {
+    (Method::GET, path.to_owned(), summary, endpoint)
 }
 
-fn node_routes() -> Router<Arc<AdminState>> {
-    Router::new()
-        .route("/api/v1/leader", post(leadership::transfer))
-        .route("/api/v1/nodes", get(call(nodes::list, ())))
-        .route("/api/v1/nodes/{id}", get(call(nodes::show, Path)).delete(call(nodes::remove, (Path, Query))))
-        .route("/api/v1/nodes/{id}/drain", post(call(nodes::drain, Path)))
-        .route("/api/v1/nodes/{id}/undrain", post(call(nodes::undrain, Path)))
-        .route("/api/v1/nodes/{id}/labels", post(call(nodes::label, (Path, Body))))
-        .route(
-            "/api/v1/nodes/{id}/pin",
-            post(call(nodes::pin, (Path, Body))).delete(call(nodes::unpin, Path)),
-        )
+fn post(path: &str, summary: &'static str, endpoint: Endpoint) -> Route {
+    (Method::POST, path.to_owned(), summary, endpoint)
 }
 
-fn backup_routes() -> Router<Arc<AdminState>> {
-    Router::new()
-        .route("/api/v1/backup", get(backup::save))
-        .route("/api/v1/backup/blobs/{digest}", get(backup::blob))
-        .route(
-            "/api/v1/backup/schedule",
-            get(call(schedule_changes::show, ()))
-                .post(call(schedule_changes::set, Body))
-                .delete(call(schedule_changes::remove, ())),
-        )
+fn put(path: &str, summary: &'static str, endpoint: Endpoint) -> Route {
+    (Method::PUT, path.to_owned(), summary, endpoint)
 }
 
-/// Passes `body` on, but fails if it is a JSON array: serde would read the elements as the members of an object.
-fn refuse_array(
-    body: impl Stream<Item = Result<Bytes, BodyError>> + Send + Unpin,
-) -> impl Stream<Item = Result<Bytes, BoxError>> + Send {
-    let mut has_begun = false;
-    body.map(move |part| -> Result<Bytes, BoxError> {
-        let part = part?;
-        let first = part.iter().find(|byte| !byte.is_ascii_whitespace());
-        if !has_begun && first == Some(&b'[') {
-            return Err("the document must be a JSON object, not an array".into());
-        }
-        has_begun |= first.is_some();
-        Ok(part)
-    })
+fn delete(path: &str, summary: &'static str, endpoint: Endpoint) -> Route {
+    (Method::DELETE, path.to_owned(), summary, endpoint)
 }
 
-async fn log(request: Request, next: Next) -> Response {
-    let (parts, body) = request.into_parts();
-    let (request_parts, path) = (parts.clone(), parts.uri.path().to_owned());
-    log_request(&request_parts, "Admin", &path, next.run(Request::from_parts(parts, body))).await
+fn repository_routes() -> Vec<Route> {
+    vec![
+        get(
+            "/repositories",
+            "List the repositories that the caller may see",
+            call(repositories::list, Query),
+        ),
+        post("/repositories", "Create a repository", call(repositories::create, Body)),
+        delete("/repositories", "Delete a repository", call(repositories::delete, Query)),
+        post(
+            "/repositories/two-regions",
+            "Keep copies of a repository's blobs in two regions",
+            call(regions::set_two_regions, Body),
+        ),
+        get("/quotas", "List the quotas of a registry or repository", call(quotas::list, Query)),
+        post("/quotas", "Set a quota, or restore its default", call(quotas::set, (Query, Body))),
+        get("/usage", "Show the bytes stored and sent, by day and repository", call(usage::show, Query)),
+        get(
+            "/events",
+            "List changes, or follow them as server-sent events",
+            handler(events::list, Content::json::<Events>()).with_query::<EventsQuery>(),
+        ),
+    ]
 }
 
-/// Returns the routes of requests that other nodes forward to this one.
-pub(crate) fn forwarded_routes(admin: Arc<AdminState>) -> Router {
-    upload_routes()
-        .route("/readyz", get(health::ready_for_uploads))
-        .route("/api/v1/leader", post(leadership::transfer_if_leader))
-        .route("/api/v1/support", get(support::show))
-        .with_state(admin)
+fn image_routes() -> Vec<Route> {
+    vec![
+        get("/images", "List the images of a repository", call(images::list::list, Query)),
+        delete("/images", "Delete a tag or an image", call(images::deletion::delete, Query)),
+        get(
+            "/images/show",
+            "Show an image's layers, platforms and configuration",
+            call(images::details::show, Query),
+        ),
+        get("/images/history", "List the changes of a repository", call(images::history::show, Query)),
+        post(
+            "/images/undo",
+            "Move a tag back, or restore a deleted image",
+            call(images::history::undo, Body),
+        ),
+        post("/copies", "Copy or move an image", call(images::copy, Body)),
+        post("/protection", "Protect an image or a repository from deletion", call(images::protect, Body)),
+        get("/trash", "List deleted images that can be restored", call(images::trash::list, Query)),
+        post(
+            "/trash",
+            "Restore an image, or the previous image of a tag",
+            call(images::trash::restore, Body),
+        ),
+    ]
 }
 
-fn upload_routes() -> Router<Arc<AdminState>> {
-    Router::new()
-        .route("/api/v1/uploads", get(uploads::list))
-        .route("/api/v1/uploads/{id}", delete(uploads::cancel))
+fn lifecycle_routes() -> Vec<Route> {
+    vec![
+        post(
+            "/lifecycle",
+            "Plan what a lifecycle policy deletes, or apply a plan",
+            call(lifecycle::plan, Body),
+        ),
+        get("/lifecycle/policy", "Show a repository's lifecycle policy", call(policies::show, Query)),
+        post("/lifecycle/policy", "Set a repository's lifecycle policy", call(policies::set, Body)),
+        delete("/lifecycle/policy", "Delete a repository's lifecycle policy", call(policies::remove, Query)),
+        get("/lifecycle/patterns", "List the policies for new repositories", call(patterns::list, Query)),
+        post("/lifecycle/patterns", "Set a policy for new repositories", call(patterns::set, Body)),
+        delete("/lifecycle/patterns", "Delete a policy for new repositories", call(patterns::remove, Query)),
+    ]
 }
 
-/// Returns the routes for repositories, images, caches and lifecycle policies, and for scans after a push.
-fn image_routes() -> Router<Arc<AdminState>> {
-    Router::new()
-        .route(
-            "/api/v1/repositories",
-            get(call(repositories::list, Query))
-                .post(call(repositories::create, Body))
-                .delete(call(repositories::delete, Query)),
-        )
-        .route("/api/v1/repositories/two-regions", post(call(regions::set_two_regions, Body)))
-        .route("/api/v1/scans/on-push", get(call(on_push::list, Query)).post(call(on_push::set, Body)))
-        .route(
-            "/api/v1/images",
-            get(call(images::list::list, Query)).delete(call(images::deletion::delete, Query)),
-        )
-        .route("/api/v1/images/show", get(call(images::details::show, Query)))
-        .route("/api/v1/images/history", get(call(images::history::show, Query)))
-        .route("/api/v1/images/undo", post(call(images::history::undo, Body)))
-        .route("/api/v1/copies", post(call(images::copy, Body)))
-        .route("/api/v1/protection", post(call(images::protect, Body)))
-        .route(
-            "/api/v1/caches",
-            get(call(caches::list, Query))
-                .post(call(caches::create, Body))
-                .delete(call(caches::remove, Query)),
-        )
-        .route("/api/v1/host-names", get(call(host_names::list, ())).post(call(host_names::set, Body)))
-        .route("/api/v1/caches/test", post(call(caches::test, Body)))
-        .route("/api/v1/caches/refresh", post(call(caches::refresh, Body)))
-        .route("/api/v1/lifecycle", post(call(lifecycle::plan, Body)))
-        .route(
-            "/api/v1/lifecycle/policy",
-            get(call(policies::show, Query))
-                .post(call(policies::set, Body))
-                .delete(call(policies::remove, Query)),
-        )
-        .route(
-            "/api/v1/lifecycle/patterns",
-            get(call(patterns::list, Query))
-                .post(call(patterns::set, Body))
-                .delete(call(patterns::remove, Query)),
-        )
-        .route(
-            "/api/v1/trash",
-            get(call(images::trash::list, Query)).post(call(images::trash::restore, Body)),
-        )
+fn cache_routes() -> Vec<Route> {
+    vec![
+        get("/caches", "List pull-through caches", call(caches::list, Query)),
+        post("/caches", "Cache another registry", call(caches::create, Body)),
+        delete("/caches", "End a cache", call(caches::remove, Query)),
+        post("/caches/test", "Send the other registry a small request", call(caches::test, Body)),
+        post("/caches/refresh", "Fetch the newest image of a tag", call(caches::refresh, Body)),
+        get("/host-names", "Show the cluster's own host names", call(host_names::list, ())),
+        post("/host-names", "Replace the cluster's own host names", call(host_names::set, Body)),
+        get("/credentials", "List logins for other servers", call(credentials::list, Query)),
+        post("/credentials", "Store a login for another server", call(credentials::set, Body)),
+        delete("/credentials", "Delete a login for another server", call(credentials::remove, Query)),
+    ]
+}
+
+fn scan_routes() -> Vec<Route> {
+    vec![
+        get("/scans", "List all scans", call(scans::list, Query)),
+        post("/scans", "Scan an image", call(scans::start, Body)),
+        get("/scans/search", "Find images with a vulnerability or a package", call(search::find, Query)),
+        get("/scans/on-push", "List the patterns for scans after a push", call(on_push::list, Query)),
+        post("/scans/on-push", "Switch scans after a push on or off", call(on_push::set, Body)),
+        get("/findings", "Show an image's findings", call(scans::findings, Query).for_robots()),
+        get(
+            "/findings/others",
+            "Show the reports of other scanners",
+            call(scans::external_reports, Query).for_robots(),
+        ),
+        get("/sbom", "List an image's packages as SPDX or CycloneDX", call(sbom::show, Query)),
+        post("/sbom", "Attach the list of packages to an image", call(sbom::attach, Body)),
+        get("/advisories", "Show the imported advisories", call(scans::advisories::show, ())),
+        put(
+            "/advisories",
+            "Import advisories",
+            handler(advisories::import, Content::json::<Advisories>())
+                .with_query::<ImportQuery>()
+                .with_file(),
+        ),
+        post("/advisories", "Restore the previous advisories", call(scans::advisories::roll_back, ())),
+    ]
+}
+
+fn gate_routes() -> Vec<Route> {
+    vec![
+        get("/gates", "List gates", call(gates::list, Query)),
+        post("/gates", "Create or replace a gate", call(gates::set, Body)),
+        delete("/gates", "Delete a gate", call(gates::remove, Query)),
+        post("/gates/exceptions", "Add or remove an exception", call(gates::set_exception, Body)),
+        get("/gates/check", "Show whether an image may be pulled", call(gates::check, Query).for_robots()),
+        get("/gates/keys", "List the public keys of managed signing", call(gates::keys, Query)),
+    ]
+}
+
+fn access_routes() -> Vec<Route> {
+    vec![
+        post(
+            "/iam",
+            "Manage users, groups, roles, policies, keys and robots",
+            call(iam::call, (Query, Body)).returning(IAM_RESULT),
+        ),
+        get("/accounts", "List accounts", call(accounts::list, Query)),
+        post("/accounts", "Create an account", call(accounts::create, Body)),
+        post(
+            "/accounts/{id}/root",
+            "Set the password of an account's root",
+            call(accounts::set_root_password, (Path, Body)),
+        ),
+        get("/audit", "Read this node's audit log", call(audit::list, Query)),
+        get("/secrets", "List the keys that encrypt secrets", call(secrets::list, ())),
+        post("/secrets", "Encrypt secrets with a new key", call(secrets::rotate, ())),
+    ]
+}
+
+fn node_routes() -> Vec<Route> {
+    vec![
+        get("/status", "Show what works, and the problems", call(nodes::status::show, ())),
+        get("/nodes", "List nodes", call(nodes::list, ())),
+        get("/nodes/{id}", "Show a node", call(nodes::show, Path)),
+        delete("/nodes/{id}", "Remove a node", call(nodes::remove, (Path, Query))),
+        post("/nodes/{id}/drain", "Move all copies away from a node", call(nodes::drain, Path)),
+        post(
+            "/nodes/{id}/replace",
+            "Begin to replace a node by another",
+            call(nodes::replacement::begin, (Path, Body)),
+        ),
+        post("/nodes/{id}/undrain", "Let a node store copies again", call(nodes::undrain, Path)),
+        post("/nodes/{id}/labels", "Add and remove labels", call(nodes::label, (Path, Body))),
+        post("/nodes/{id}/pin", "Make a node vote always or never", call(nodes::pin, (Path, Body))),
+        delete("/nodes/{id}/pin", "Let the cluster decide on a node's vote", call(nodes::unpin, Path)),
+        post(
+            "/leader",
+            "Let another voter lead",
+            handler(leadership::transfer, Content::json::<Node>()).with_query::<LeadershipTransferQuery>(),
+        ),
+        post("/layout/plan", "Show which copies a change of nodes would move", call(layout::plan, Body)),
+        post("/layout", "Apply a planned change of nodes", call(layout::apply, Body)),
+        get("/tokens", "List join tokens", call(join_tokens::list, ())),
+        post("/tokens", "Create a join token", call(join_tokens::create, Body)),
+        delete("/tokens/{id}", "Revoke a join token", call(join_tokens::revoke, Path)),
+        get(
+            "/support",
+            "Show a node's settings, metrics and log",
+            handler(support::show, Content::json::<SupportReport>()).with_query::<SupportQuery>(),
+        ),
+    ]
+}
+
+fn job_routes() -> Vec<Route> {
+    vec![
+        get("/jobs", "List jobs", call(jobs::list, Query)),
+        get("/jobs/summary", "Show running and failed jobs", call(jobs::summary, ())),
+        get("/jobs/{*job}", "Show a job with its last runs", call(jobs::show, Path)),
+        post("/jobs/{*job}", "Run, pause, resume or cancel a job", call(jobs::change, (Path, Body))),
+    ]
+}
+
+fn storage_routes() -> Vec<Route> {
+    vec![
+        get("/blobs/damaged", "List blobs without a good copy", call(damaged::list, ())),
+        get("/blobs/holders", "Show which nodes have a blob", call(holders::blob_holders, Query)),
+        get("/pulls", "Show from where this node gets an image", call(holders::image_sources, Query)),
+        get("/link", "Show this node's rates and budget", call(link::show, ())),
+        get("/scrub", "Show this node's scrub", call(scrub_status::show, ())),
+        post("/scrub", "Start a scrub at this node", call(scrub_status::start, ())),
+        get(
+            "/uploads",
+            "List unfinished uploads",
+            handler(uploads::list, Content::json::<Uploads>()).with_query::<UploadQuery>(),
+        ),
+        delete("/uploads/{id}", "End an upload", handler(uploads::cancel, Content::json::<OpenUpload>())),
+    ]
+}
+
+fn edge_routes() -> Vec<Route> {
+    vec![
+        get("/prefetches", "List prefetch rules", call(prefetch_rules::list, ())),
+        post("/prefetches", "Create or replace a prefetch rule", call(prefetch_rules::set, Body)),
+        delete("/prefetches", "Delete a prefetch rule", call(prefetch_rules::remove, Query)),
+        get(
+            "/prefetches/progress",
+            "Show how far nodes are with a rule",
+            call(prefetch_rules::progress, Query),
+        ),
+        get("/outbox", "List the pushes that this edge keeps", call(queued_pushes::list, ())),
+        post("/outbox/{id}", "Deliver a refused push again", call(queued_pushes::retry, (Path, Body))),
+        delete("/outbox/{id}", "Drop a push", call(queued_pushes::remove, Path)),
+    ]
+}
+
+fn backup_routes() -> Vec<Route> {
+    vec![
+        get("/backup", "Download the metadata", handler(backup::save, Content::File)),
+        get("/backup/blobs/{digest}", "Download a blob", handler(backup::blob, Content::File)),
+        get("/backup/schedule", "Show the schedule and the last backup", call(schedule_changes::show, ())),
+        post("/backup/schedule", "Set when and where backups are made", call(schedule_changes::set, Body)),
+        delete("/backup/schedule", "End scheduled backups", call(schedule_changes::remove, ())),
+    ]
+}
+
+fn integration_routes<T: IntegrationSettings>(path: &str) -> Vec<Route> {
+    vec![
+        get(path, "List all with their progress", call(integrations::list::<T>, Query)),
+        post(path, "Create or replace one", call(integrations::set::<T>, Body)),
+        delete(path, "Delete one", call(integrations::remove::<T>, Query)),
+        post(&format!("{path}/test"), "Contact its server", call(integrations::test::<T>, Body)),
+        get(
+            &format!("{path}/dead"),
+            "List the events that it gave up",
+            call(integrations::dead_letters::<T>, Query),
+        ),
+    ]
 }

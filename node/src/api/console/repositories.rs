@@ -2,8 +2,7 @@
 
 use ::console::frame::Section;
 use ::console::pages::{
-    ImageFilter, PAGE_SIZE, RepositoriesPage, RepositoryByNamePage, RepositoryFilter, RepositoryListRights,
-    RepositoryPage,
+    ImageFilter, PAGE_SIZE, RepositoriesPage, RepositoryFilter, RepositoryListRights, RepositoryPage,
 };
 use ::console::render;
 use axum::http::StatusCode;
@@ -11,8 +10,6 @@ use axum::response::Response;
 use cluster_core::access::Action;
 use control::{Error, Result};
 use control::{images, repositories};
-use node_core::api::observe::Refusal;
-use node_core::auth::actor::MissingPermission;
 use node_core::telemetry::log::now_ms;
 use proto::admin::images::{ImageListQuery, ImageOrder};
 use proto::admin::repositories::RepositoryListQuery;
@@ -36,10 +33,7 @@ pub(super) async fn list(request: &PageRequest) -> Result<Response> {
     let (prefix, contains) = if filter.is_anywhere { (None, text) } else { (text, None) };
     let (registry, after, limit) = (request.registry_name(), query.text("after"), Some(PAGE_SIZE));
     let query = RepositoryListQuery { registry, prefix, contains, after, limit };
-    let list = match repositories::list(request.control(), &request.actor, query).await {
-        Err(Error::Denied(missing)) => return Ok(ask_for_name(request, &missing)),
-        list => list?,
-    };
+    let list = repositories::list(request.control(), &request.actor, query).await?;
     let rights = RepositoryListRights {
         can_create: request.may_change(Ecr::CreateRepository, &request.registry)?,
         can_see_usage: request.actor.may_on_cluster(Action::ReadMetrics)?,
@@ -54,21 +48,6 @@ fn open_by_name(request: &PageRequest) -> Result<Response> {
     let name: RepositoryName = request.query.get("name").trim().parse().map_err(Error::invalid)?;
     let frame = request.frame(Section::Repositories);
     Ok(reply::redirect(&frame.link(&format!("/repositories/{name}"), &[])))
-}
-
-/// Lets a user who may not list repositories open one by its name.
-fn ask_for_name(request: &PageRequest, missing: &MissingPermission) -> Response {
-    let action = &missing.denial.action;
-    let page = RepositoryByNamePage {
-        frame: request.frame(Section::Repositories),
-        name: request.query.get("q").to_owned(),
-        needed: action.clone(),
-        command: reply::policy_test(&missing.caller, action, &missing.resource),
-    };
-    let mut response = reply::html(StatusCode::FORBIDDEN, render(&page));
-    let reason = format!("listing repositories needs the right {action}").into();
-    response.extensions_mut().insert(Refusal { code: "Forbidden", reason, remedy: Some(Refusal::GRANT) });
-    response
 }
 
 pub(super) async fn show(request: &PageRequest, name: &RepositoryName) -> Result<Response> {

@@ -176,16 +176,4 @@ mod tests {
         assert_eq!(target("//evil:1"), "/repositories?q=//evil:1");
         assert_eq!(target(""), "/repositories");
     }
-
-    #[test]
-    fn a_denial_names_the_missing_right() {
-        let registry = "000000000001/local".parse().expect("a registry");
-        let route = Route::parse("/repositories/team/app").expect("a page");
-        let caller = Caller::Root("000000000001".parse().expect("an account"));
-        assert_eq!(
-            route.needed_permission(&registry, &caller).policy_test(&caller),
-            "shoal policy test --principal arn:aws:iam::000000000001:root --action ecr:DescribeImages --resource \
-             arn:aws:ecr:local:000000000001:repository/team/app"
-        );
-    }
 }

@@ -2,6 +2,8 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use node_core::auth::actor::PolicyAction;
+use proto::ecr::OperationName;
 use proto::ecr::{Output, Service};
 use proto::identity::AccountId;
 
@@ -24,14 +26,17 @@ fn proxy_endpoint(url: String) -> String {
 /// Returns a password for Docker. It is valid for all registries that the caller may use in this region. Old clients
 /// name registries in `registryIds`, which changes only the entries of the response.
 pub(super) fn token(call: &EcrRequest<'_>) -> EcrResult<Output> {
-    call.authorize_registry()?;
+    let require = |action: PolicyAction| {
+        call.actor.require(action, &call.registry).map_err(|error| call.failure(error.into()))
+    };
+    require(OperationName::GetAuthorizationToken.into())?;
     if call.registry.is_public() {
-        call.authorize_action("sts:GetServiceBearerToken")?;
+        require(PolicyAction::Named("sts:GetServiceBearerToken".parse().map_err(server_failure)?))?;
     }
     let tokens = &call.state.api.authenticator.tokens;
     let credentials = (call.key.as_ref(), call.ends_ms);
     let (password, expires_ms) = tokens
-        .issue_authorization(&call.caller, credentials, &call.registry.region, call.index)
+        .issue_authorization(call.actor.caller(), credentials, &call.registry.region, call.index)
         .map_err(server_failure)?;
     let token = STANDARD.encode(format!("{AWS_USER}:{password}"));
     let entry =

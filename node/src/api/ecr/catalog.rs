@@ -1,25 +1,19 @@
 //! Public descriptions of registries and repositories: DescribeRegistries and the operations on catalog data.
 
-use cluster_core::command::repository::{DocumentCondition, MAX_DOCUMENT_BYTES, RepositoryCommand};
-use cluster_core::record::{RegistryDocument, RepositoryDocument};
-use cluster_core::state;
-use proto::digest::Digest;
-use proto::ecr::{Exception, Failure, Input, Output};
+use control::repositories::catalog_data::{self, CatalogData, NewCatalogData};
+use proto::ecr::{Exception, Failure, Output};
 use proto::name::RepositoryName;
-use serde_json::{Map, Value, json};
+use serde_json::Value;
 
-use super::document::{self, DocumentKey};
-use super::failure::{EcrResult, server_failure};
+use super::failure::EcrResult;
 use super::request::EcrRequest;
-use super::{repository_change, upload};
 
 /// Request member with the catalog data.
 pub(super) const CATALOG_DATA: &str = "catalogData";
-/// Member with the logo's digest. In responses, AWS has the logo's URL instead.
-const LOGO: &str = "logo";
 
 /// `DescribeRegistries`: returns the caller's registry, which has no alias.
 pub(super) fn registries(call: &EcrRequest<'_>) -> EcrResult<Output> {
+    call.actor.require(call.operation.name(), &call.registry).map_err(|error| call.failure(error.into()))?;
     if call.input.has("nextToken") {
         return Err(Failure::invalid_parameter("nextToken", "there is only one page"));
     }
@@ -36,9 +30,8 @@ pub(super) fn registries(call: &EcrRequest<'_>) -> EcrResult<Output> {
 
 /// `GetRegistryCatalogData`.
 pub(super) async fn get_registry_data(call: &EcrRequest<'_>) -> EcrResult<Output> {
-    let stored = document::get(call, &DocumentKey::singleton(RegistryDocument::CatalogData)).await?;
-    Ok(Output::new()
-        .with("registryCatalogData", stored.map_or_else(|| json!({}), |stored| stored.members.into())))
+    let members = call.run(catalog_data::of_registry(call.control, &call.actor, &call.registry)).await?;
+    Ok(Output::new().with("registryCatalogData", members))
 }
 
 /// `PutRegistryCatalogData`.
@@ -47,86 +40,51 @@ pub(super) async fn put_registry_data(call: &EcrRequest<'_>) -> EcrResult<Output
         let reason = "a registry has no logo here: give its repositories one";
         return Err(Failure::invalid_parameter("logoImageBlob", reason));
     }
-    let members = call.input.to_value();
-    let key = DocumentKey::singleton(RegistryDocument::CatalogData);
-    let put = document::put(call, &key, members.clone(), DocumentCondition::Any).await?;
-    put.map_err(|_| Failure::server())?;
+    let Value::Object(members) = call.input.to_value() else { return Err(Failure::server()) };
+    call.run(catalog_data::set_of_registry(call.control, &call.actor, &call.registry, members.clone()))
+        .await?;
     Ok(Output::new().with("registryCatalogData", members))
 }
 
 /// `GetRepositoryCatalogData`.
 pub(super) async fn get(call: &EcrRequest<'_>) -> EcrResult<Output> {
-    let name = call.repository()?;
-    let members = stored_data(call, &name).await?.ok_or_else(|| {
-        let text = format!("The repository with name '{name}' has no catalog data");
-        Failure::new(Exception::RepositoryCatalogDataNotFound, text)
-    })?;
-    Ok(Output::new().with(CATALOG_DATA, catalog_output(call, &name, members)?))
+    let repository = call.repository()?;
+    let data =
+        call.run(catalog_data::get(call.control, &call.actor, &repository)).await?.ok_or_else(|| {
+            let text = format!("The repository with name '{}' has no catalog data", repository.name);
+            Failure::new(Exception::RepositoryCatalogDataNotFound, text)
+        })?;
+    Ok(Output::new().with(CATALOG_DATA, catalog_output(call, &repository.name, data)?))
 }
 
 /// `PutRepositoryCatalogData`.
 pub(super) async fn set(call: &mut EcrRequest<'_>) -> EcrResult<Output> {
-    let name = call.repository()?;
-    call.check_exists(&name).await?;
-    let data = call.input.take_structure(CATALOG_DATA).ok_or_else(Failure::server)?;
-    Ok(Output::new().with(CATALOG_DATA, store(call, &name, data).await?))
+    let (repository, new) = (call.repository()?, take_data(call).ok_or_else(Failure::server)?);
+    let data = call.run(catalog_data::set(call.control, &call.actor, &repository, new)).await?;
+    Ok(Output::new().with(CATALOG_DATA, catalog_output(call, &repository.name, data)?))
 }
 
-/// Replaces the catalog data of a repository, and returns it for the response. The logo is stored as a blob of the
-/// repository, because blobs of public repositories are readable by everyone. The previous logo is deleted. After a
-/// crash in between, a blob remains that nothing uses.
-pub(super) async fn store(
-    call: &EcrRequest<'_>,
-    name: &RepositoryName,
-    mut data: Input<'_>,
-) -> EcrResult<Output> {
-    let logo = data.take_blob("logoImageBlob");
-    let Value::Object(mut members) = data.to_value() else { return Err(Failure::server()) };
-    let before = stored_data(call, name).await?.and_then(|members| logo_of(&members));
-    let logo = if logo.is_empty() { None } else { Some(upload::store_blob(call, name, logo).await?) };
-    if let Some(digest) = &logo {
-        members.insert(LOGO.to_owned(), digest.to_string().into());
-    }
-    let text = Value::Object(members.clone()).to_string();
-    if text.len() > MAX_DOCUMENT_BYTES {
-        return Err(Failure::invalid_parameter(CATALOG_DATA, "the texts are too long"));
-    }
-    let (repository, kind) = (call.repository_id(name), RepositoryDocument::CatalogData);
-    repository_change::propose_change(call, name, RepositoryCommand::SetDocument { repository, kind, text })
-        .await?;
-    if let Some(before) = before.filter(|before| Some(*before) != logo) {
-        // The blob stays if an image uses it too.
-        call.use_cases().delete_blob(&call.repository_id(name), before).await.map_err(server_failure)?;
-    }
-    catalog_output(call, name, members)
-}
-
-/// Returns the stored catalog data. Fails if the repository does not exist.
-async fn stored_data(call: &EcrRequest<'_>, name: &RepositoryName) -> EcrResult<Option<Map<String, Value>>> {
-    let reader = call.read_existing(name).await?;
-    let record =
-        state::repository::document(&reader, &call.repository_id(name), RepositoryDocument::CatalogData)
-            .map_err(server_failure)?;
-    record.map(|record| serde_json::from_str(&record.text).map_err(|_| Failure::server())).transpose()
-}
-
-fn logo_of(members: &Map<String, Value>) -> Option<Digest> {
-    members.get(LOGO).and_then(Value::as_str).and_then(|text| text.parse().ok())
+/// Takes the catalog data out of the request, so that the logo is not copied.
+pub(super) fn take_data(call: &mut EcrRequest<'_>) -> Option<NewCatalogData> {
+    let mut data = call.input.take_structure(CATALOG_DATA)?;
+    let logo = data.take_blob("logoImageBlob").into();
+    let Value::Object(members) = data.to_value() else { return None };
+    Some(NewCatalogData { members, logo })
 }
 
 /// Builds a `RepositoryCatalogData`.
-fn catalog_output(
+pub(super) fn catalog_output(
     call: &EcrRequest<'_>,
     name: &RepositoryName,
-    mut members: Map<String, Value>,
+    data: CatalogData,
 ) -> EcrResult<Output> {
-    let url = match logo_of(&members) {
+    let url = match data.logo {
         Some(digest) => {
             Some(format!("{}/v2/{name}/blobs/{digest}", call.registry_url(&call.registry.account)?))
         }
         None => None,
     };
-    members.remove(LOGO);
-    let output = members.into_iter().fold(Output::new(), |output, (name, value)| output.with(&name, value));
+    let output =
+        data.members.into_iter().fold(Output::new(), |output, (name, value)| output.with(&name, value));
     Ok(output.with("logoUrl", url))
 }

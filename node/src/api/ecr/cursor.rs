@@ -1,6 +1,7 @@
 //! Positions in listings, as texts for page tokens.
 
-use cluster_core::state::image::{ImageCursor, NameCursor};
+use control::images::records::{ImageCursor, NameCursor};
+use control::replication::backfills::ResultCursor;
 use proto::ecr::Failure;
 use proto::settings::DocumentId;
 
@@ -50,6 +51,18 @@ pub(super) fn backfill_from_text(text: &str) -> EcrResult<BackfillCursor> {
         Some((started_ms.parse().ok()?, id.parse().ok()?))
     };
     parse().ok_or_else(invalid)
+}
+
+/// Format: the repository, then a line break and the position in it, if any.
+pub(super) fn result_to_text((repository, at): &ResultCursor) -> String {
+    at.as_ref().map_or_else(|| repository.to_string(), |at| format!("{repository}\n{}", name_to_text(at)))
+}
+
+/// Parses the text of [`result_to_text`].
+pub(super) fn result_from_text(text: &str) -> EcrResult<ResultCursor> {
+    let (repository, at) = text.split_once('\n').unwrap_or((text, ""));
+    let at = (!at.is_empty()).then(|| name_from_text(at)).transpose()?;
+    Ok((repository.parse().map_err(|_| invalid())?, at))
 }
 
 fn invalid() -> Failure {

@@ -9,8 +9,7 @@ use super::{
     replication, repository, rule, scan, signing, tag, template, upload,
 };
 
-/// Runs the operation. The caller is already authenticated and the input validated. Handlers of images and repositories
-/// check the caller's permissions themselves.
+/// Runs the operation. The caller is already authenticated and the input validated.
 pub(super) async fn dispatch(call: &mut EcrRequest<'_>) -> EcrResult<Output> {
     use OperationName as N;
     match call.operation.name() {
@@ -63,10 +62,9 @@ async fn dispatch_repository(call: &mut EcrRequest<'_>) -> EcrResult<Output> {
     }
 }
 
-/// Operations on a whole registry. The caller's permission is checked here, not in each handler.
+/// Operations on a whole registry.
 async fn dispatch_registry(call: &EcrRequest<'_>) -> EcrResult<Output> {
     use OperationName as N;
-    call.authorize_registry()?;
     match call.operation.name() {
         N::PutRegistryPolicy => policy::set_registry(call).await,
         N::GetRegistryPolicy => policy::get_registry(call).await,

@@ -1,13 +1,11 @@
-//! Parses `ImageIdentifier`, and finds the image that it names.
+//! Parses `ImageIdentifier`.
 
-use cluster::StateReader;
 use cluster_core::command::image::ImageIdentifier;
-use cluster_core::state;
 use proto::digest::Digest;
-use proto::ecr::{Failure, ImageIdDisplay, Input, Output};
-use proto::name::{RepositoryName, Tag};
+use proto::ecr::{Failure, Input, Output};
+use proto::name::Tag;
 
-use super::failure::{EcrResult, server_failure};
+use super::failure::EcrResult;
 use super::request::EcrRequest;
 
 /// Amazon's exact message for a malformed digest. Scripts match on it.
@@ -78,51 +76,14 @@ pub(super) fn parse_required(id: &Input<'_>) -> EcrResult<ImageIdentifier> {
     parse(id).map_err(|refused| Failure::invalid_parameter("imageId", refused.reason))
 }
 
-/// Returns the digest of a named image, or the failure if it does not exist.
-pub(super) fn resolve(
-    reader: &StateReader,
-    call: &EcrRequest<'_>,
-    repository: &RepositoryName,
-    name: &ImageIdentifier,
-) -> EcrResult<Result<Digest, ImageFailure>> {
-    let id = call.repository_id(repository);
-    let digest = match name {
-        ImageIdentifier::Digest(digest) => *digest,
-        ImageIdentifier::Tag(tag) | ImageIdentifier::DigestAndTag(_, tag) => {
-            match state::tag::tag(reader, &id, tag).map_err(server_failure)? {
-                Some(record) => record.digest,
-                None => return Ok(Err(ImageFailure::not_found())),
-            }
-        }
-    };
-    if let ImageIdentifier::DigestAndTag(named, _) = name
-        && *named != digest
-    {
-        let reason = "The tag belongs to an image with another digest";
-        return Ok(Err(ImageFailure::new("ImageTagDoesNotMatchDigest", reason)));
-    }
-    let found = state::manifest::manifest(reader, &id, &digest).map_err(server_failure)?;
-    Ok(if found.is_some() { Ok(digest) } else { Err(ImageFailure::not_found()) })
+/// Returns the image in the member `imageId` of the request.
+pub(super) fn requested(call: &EcrRequest<'_>) -> EcrResult<ImageIdentifier> {
+    parse_required(call.input.structure("imageId"))
 }
 
-/// Returns the digest of the image that the request names.
-pub(super) fn requested_digest(
-    reader: &StateReader,
-    call: &EcrRequest<'_>,
-    name: &RepositoryName,
-    id: &Input<'_>,
-) -> EcrResult<Digest> {
-    resolve(reader, call, name, &parse_required(id)?)?.map_err(|_| not_found(call, name, id))
-}
-
-/// Builds an `ImageNotFoundException` with the image's name in the request.
-pub(super) fn not_found(call: &EcrRequest<'_>, name: &RepositoryName, id: &Input<'_>) -> Failure {
-    Failure::image_not_found(display(id), name, &call.registry.account)
-}
-
-/// Returns the image's name in the request, for messages.
-pub(super) fn display<'a>(id: &'a Input<'_>) -> ImageIdDisplay<'a> {
-    ImageIdDisplay { digest: id.optional_text("imageDigest"), tag: id.optional_text("imageTag") }
+/// Builds the `ImageIdentifier` of the requested image, which has this digest.
+pub(super) fn requested_output(call: &EcrRequest<'_>, digest: &Digest) -> Output {
+    output(digest, call.input.structure("imageId").optional_text("imageTag"))
 }
 
 #[cfg(test)]

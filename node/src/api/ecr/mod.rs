@@ -1,7 +1,7 @@
 //! Amazon ECR's API: `POST /` with `X-Amz-Target`.
 //!
-//! Each request is read completely. Then its signature, its input and the caller's permissions are checked, and a
-//! handler runs the operation. `proto::ecr` defines the operations and their input. This module translates them to and
+//! Each request is read completely. Then its signature and its input are checked, and a handler calls the operation
+//! of the crate `control`. `proto::ecr` defines the operations and their input. This module translates them to and
 //! from HTTP.
 
 mod authorization;
@@ -9,7 +9,6 @@ mod backfill;
 mod catalog;
 mod cursor;
 mod dispatch;
-mod document;
 mod enhanced;
 mod failure;
 mod image;
@@ -23,13 +22,10 @@ mod referrer;
 mod registry;
 mod replication;
 mod repository;
-mod repository_change;
 mod request;
 mod rule;
 mod scan;
-mod session;
 mod settings;
-mod signature;
 mod signing;
 mod sts;
 mod tag;
@@ -46,19 +42,19 @@ use axum::http::{HeaderName, HeaderValue, StatusCode, header};
 use axum::response::Response;
 use axum::routing::post;
 use bytes::Bytes;
-use cluster::Metadata;
+use control::Control;
+use control::access::signature::{SignatureError, SignatureVerifier, Signer};
 use failure::{EcrResult, server_failure, sigv4_failure};
-use preview::PreviewCache;
+use node_core::auth::{AuthMethod, Identity};
 use proto::digest::{Algorithm, Digest};
 use proto::ecr::{Exception, Failure, Input, Model, Operation, OperationName, Output, Service};
 use proto::identity::{AccountId, RegistryId};
 use proto::sigv4::{self, SigV4Error};
 use request::EcrRequest;
-use signature::{SignatureError, SignatureVerifier, Signer};
 use tracing::Span;
 use upload::ShortParts;
 
-use node_core::adapters::secrets::{SecretStore, SecretsError};
+use node_core::adapters::secrets::SecretsError;
 use node_core::api::body::{BodyError, read_all};
 use node_core::api::observe::{Refusal, observe, record_user};
 use node_core::api::oci::OciState;
@@ -69,22 +65,20 @@ const TARGET: HeaderName = HeaderName::from_static("x-amz-target");
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-amzn-requestid");
 const CONTENT_TYPE: &str = "application/x-amz-json-1.1";
 
-/// State of signed requests, sessions, uploads and previews on this node. Clones share it.
+/// State of signed requests, sessions and uploads on this node. Clones share it.
 #[derive(Clone)]
 pub(crate) struct EcrServices {
     signatures: Arc<SignatureVerifier>,
-    /// Encrypts the credentials of sessions.
-    secrets: SecretStore,
+
     /// Uploads on this node that have parts below the minimum size.
     short_parts: Arc<ShortParts>,
-    previews: Arc<PreviewCache>,
+    control: Control,
 }
 
 impl EcrServices {
-    pub(crate) fn new(metadata: Metadata, secrets: SecretStore) -> Result<Self, SigV4Error> {
-        let signatures = Arc::new(SignatureVerifier::new(metadata, secrets.clone())?);
-        let (short_parts, previews) = (Arc::new(ShortParts::new()), Arc::new(PreviewCache::new()));
-        Ok(Self { signatures, secrets, short_parts, previews })
+    pub(crate) fn new(control: Control) -> Result<Self, SigV4Error> {
+        let signatures = Arc::new(SignatureVerifier::new(&control)?);
+        Ok(Self { signatures, short_parts: Arc::new(ShortParts::new()), control })
     }
 }
 
@@ -180,8 +174,23 @@ async fn handle(ecr: &EcrState, parts: &Parts, body: Body, operation: Operation)
         Service::Ecr => RegistryId { account, region: scope.region },
         Service::EcrPublic => RegistryId::public(account),
     };
-    let mut call =
-        EcrRequest { state: ecr, parts, connection, caller, key, ends_ms, index, registry, operation, input };
+    let control = &ecr.services.control;
+    let actor = control
+        .actor(Identity::of(caller, AuthMethod::Signature), connection.into())
+        .with_ecr_request(operation.service(), request::condition_values(operation, &input));
+    let mut call = EcrRequest {
+        state: ecr,
+        parts,
+        connection,
+        control,
+        actor,
+        key,
+        ends_ms,
+        index,
+        registry,
+        operation,
+        input,
+    };
     if matches!(operation.name(), OperationName::UploadLayerPart | OperationName::CompleteLayerUpload)
         && let Some(response) = upload::forward_if_remote(&call, &body).await
     {

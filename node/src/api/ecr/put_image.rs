@@ -12,10 +12,9 @@ use node_core::registry::{EcrPutRefusal, ManifestPut, ManifestRefusal};
 
 /// Stores a manifest. All layers, and all images of an index, must exist.
 pub(super) async fn put(call: &EcrRequest<'_>) -> EcrResult<Output> {
-    let name = call.repository()?;
-    call.check_exists(&name).await?;
     let tag: Option<Tag> = call.input.parse_optional("imageTag")?;
-    tag.as_ref().map_or(Ok(()), |tag| call.authorize_tag(&name, tag))?;
+    let name = call.push_target(tag.as_slice())?;
+    call.check_exists(&name).await?;
     let expected_digest: Option<Digest> = call.input.parse_optional("imageDigest")?;
     let content = call.input.text("imageManifest").to_owned();
     let media_type = call.input.optional_text("imageManifestMediaType").map(str::to_owned);
@@ -45,8 +44,14 @@ pub(super) async fn put(call: &EcrRequest<'_>) -> EcrResult<Output> {
     }
     let media_type = manifest.kind.media_type().to_owned();
     let tags = tag.iter().cloned().collect();
-    let put =
-        ManifestPut { digest, content: content.clone(), manifest, tags, condition: None, by: call.author() };
+    let put = ManifestPut {
+        digest,
+        content: content.clone(),
+        manifest,
+        tags,
+        condition: None,
+        by: call.actor.author(),
+    };
     let stored = call.use_cases().put_image(&call.repository_id(&name), put).await.map_err(server_failure)?;
     stored.map_err(|refused| failure(call, &name, &digest, tag.as_ref(), refused))?;
     let tag = tag.as_ref().map(Tag::as_str);

@@ -5,36 +5,31 @@ use std::str::FromStr;
 
 use axum::http::request::Parts;
 use blobs::BlobStore;
-use cluster::StateReader;
-use cluster_core::access::{Caller, Context, Permission, Resource};
-use cluster_core::command::Author;
+use cluster_core::access::Context;
 use cluster_core::key::RepositoryId;
-use cluster_core::record::{Entity, EntityKind};
-use cluster_core::state;
-use proto::arn::PrincipalArn;
-use proto::credential::AccessKeyId;
-use proto::ecr::{Failure, Input, Operation, OperationName, Output, PageTokenCodec};
-use proto::identity::{AccountId, RegistryId};
-use proto::name::{RepositoryName, Tag};
-use proto::policy::action::ActionName;
-use proto::policy::key::ConditionKey;
-use proto::sigv4::SigV4Error;
-
-use super::EcrState;
-use super::failure::{EcrResult, server_failure, sigv4_failure};
-use node_core::auth::authorizer::AccessResult;
-use node_core::auth::{AuthMethod, Identity};
+use control::documents::{DocumentPage, Members, Selection};
+use control::{Control, repositories};
+use node_core::auth::actor::Actor;
 use node_core::http::forwarded::is_https;
 use node_core::http::registry_host::{RequestOrigin, request_host};
 use node_core::http::server::RequestContext;
 use node_core::registry::Registry;
-use node_core::registry::account_setting::AccountSettings;
+use proto::credential::AccessKeyId;
+use proto::ecr::{Failure, Input, Operation, OperationName, Output, PageTokenCodec};
+use proto::identity::{AccountId, RegistryId};
+use proto::name::{RepositoryName, Tag};
+use proto::policy::key::ConditionKey;
+use serde_json::Value;
+
+use super::EcrState;
+use super::failure::{EcrResult, operation_failure};
 
 pub(super) struct EcrRequest<'a> {
     pub(super) state: &'a EcrState,
     pub(super) parts: &'a Parts,
     pub(super) connection: &'a RequestContext,
-    pub(super) caller: Caller,
+    pub(super) control: &'a Control,
+    pub(super) actor: Actor,
     /// Long-term access key that signed the request, or with which its session was created.
     pub(super) key: Option<AccessKeyId>,
     /// Expiry of the temporary credentials that signed the request. `None`: a long-term key signed it.
@@ -50,53 +45,65 @@ pub(super) struct EcrRequest<'a> {
 }
 
 impl EcrRequest<'_> {
-    /// Returns the repository of the request. Fails if the caller may not run the operation on it.
-    pub(super) fn repository(&self) -> EcrResult<RepositoryName> {
+    /// Returns the repository of the request.
+    pub(super) fn repository(&self) -> EcrResult<RepositoryId> {
         if self.input.may_have("repositoryType")
             && self.input.optional_text("repositoryType") == Some("PREMIUM")
         {
             return Err(Failure::no_premium_repositories());
         }
-        let name = self.input.parse("repositoryName")?;
-        self.authorize(&name)?;
-        Ok(name)
-    }
-
-    pub(super) fn author(&self) -> Author {
-        self.connection.author(&self.caller)
+        Ok(self.repository_id(&self.input.parse("repositoryName")?))
     }
 
     pub(super) fn repository_id(&self, name: &RepositoryName) -> RepositoryId {
         RepositoryId { registry: self.registry.clone(), name: name.clone() }
     }
 
-    /// Reads the current state.
-    pub(super) async fn read(&self) -> EcrResult<StateReader> {
-        self.use_cases().metadata.read().await.map_err(server_failure)
-    }
-
-    /// Reads the state of this node, which may lack the newest changes.
-    pub(super) fn read_local(&self) -> EcrResult<StateReader> {
-        self.use_cases().metadata.read_local().map_err(server_failure)
-    }
-
-    /// Reads the current state. Fails if the repository does not exist in it.
-    pub(super) async fn read_existing(&self, name: &RepositoryName) -> EcrResult<StateReader> {
-        let reader = self.read().await?;
-        match state::repository::repository(&reader, &self.repository_id(name)).map_err(server_failure)? {
-            Some(_) => Ok(reader),
-            None => Err(Failure::repository_not_found(name, &self.registry.account)),
-        }
+    /// Returns the name of the repository to which the request pushes, with the tag if it has one. Fails unless the
+    /// caller may do that.
+    pub(super) fn push_target(&self, tags: &[Tag]) -> EcrResult<RepositoryName> {
+        let repository = self.repository()?;
+        let allowed = self.actor.require_on_image(self.operation.name(), &repository, tags);
+        allowed.map_err(|error| self.failure(error.into()))?;
+        Ok(repository.name)
     }
 
     /// Fails if the repository does not exist in the current state.
     pub(super) async fn check_exists(&self, name: &RepositoryName) -> EcrResult<()> {
-        self.read_existing(name).await.map(drop)
+        self.run(repositories::check_exists(self.control, &self.repository_id(name))).await
     }
 
-    pub(super) fn account_settings(&self) -> EcrResult<AccountSettings> {
-        let reader = self.read_local()?;
-        AccountSettings::read(&reader, &self.registry).map_err(server_failure)
+    /// Awaits an operation, and converts its error into an exception.
+    pub(super) async fn run<T>(&self, operation: impl Future<Output = control::Result<T>>) -> EcrResult<T> {
+        operation.await.map_err(|error| self.failure(error))
+    }
+
+    /// Returns the exception for an error of an operation.
+    pub(super) fn failure(&self, error: control::Error) -> Failure {
+        operation_failure(self.operation, &self.registry, &self.input, error)
+    }
+
+    /// Returns the members of the request without the registry's id and without `name`.
+    pub(super) fn members_without(&self, name: &str) -> Members {
+        let Value::Object(mut members) = self.input.to_value() else { return Members::new() };
+        members.remove("registryId");
+        members.remove(name);
+        members
+    }
+
+    /// Returns the documents that the list `member` names, or else the requested page.
+    pub(super) fn selection(&self, member: Option<&str>) -> EcrResult<Selection> {
+        const DEFAULT_PAGE_SIZE: i64 = 100;
+        if let Some(member) = member.filter(|member| self.input.has(member)) {
+            return self.parse_texts(member).map(Selection::Prefixes);
+        }
+        let after = self.parse_position(&self.page_tokens(&[]))?;
+        Ok(Selection::Page { after, limit: self.limit(DEFAULT_PAGE_SIZE) })
+    }
+
+    /// Returns the token of the page after one of [`Self::selection`].
+    pub(super) fn next_token<T>(&self, page: &DocumentPage<T>) -> Option<String> {
+        page.next.as_ref().map(|id| self.page_tokens(&[]).encode(id.as_str()))
     }
 
     pub(super) fn use_cases(&self) -> &Registry {
@@ -174,109 +181,28 @@ impl EcrRequest<'_> {
         let host = request_host(self.parts).ok_or_else(Failure::server)?;
         Ok(RequestOrigin { host, tls: is_https(self.connection.tls, &self.parts.headers) })
     }
+}
 
-    /// Fails unless the caller may run the operation on the repository.
-    pub(super) fn authorize(&self, name: &RepositoryName) -> EcrResult<()> {
-        self.check_permission(Resource::Repository(self.repository_id(name)), None)
-    }
+/// Returns the members of a resource tag. Those of public registries may lack either.
+pub(super) fn key_and_value<'a>(tag: &'a Input<'_>) -> [&'a str; 2] {
+    ["Key", "Value"].map(|member| tag.optional_text(member).unwrap_or_default())
+}
 
-    /// Like [`Self::authorize`], for the image with this tag. Policies may have conditions on the tag.
-    pub(super) fn authorize_tag(&self, name: &RepositoryName, tag: &Tag) -> EcrResult<()> {
-        self.check_permission(Resource::Repository(self.repository_id(name)), Some(tag))
-    }
-
-    /// Fails unless the caller may run the operation in the registry. Used for operations whose resource is `*`.
-    pub(super) fn authorize_registry(&self) -> EcrResult<()> {
-        self.check_permission(Resource::Registry(self.registry.clone()), None)
-    }
-
-    /// Fails unless the caller also has the permission for another `action` that the operation implies.
-    pub(super) fn authorize_action(&self, action: &str) -> EcrResult<()> {
-        let action: ActionName = action.parse().map_err(|_| Failure::server())?;
-        self.check_action(action, Resource::Registry(self.registry.clone()), None)
-    }
-
-    /// Fails unless the caller may pass the role of the request, if it has one (`iam:PassRole`).
-    pub(super) fn authorize_role(&self) -> EcrResult<()> {
-        let Some(text) = self.input.optional_text("customRoleArn").filter(|text| !text.is_empty()) else {
-            return Ok(());
-        };
-        let Ok(PrincipalArn::Role(account, name)) = text.parse() else {
-            return Err(Failure::invalid_parameter("customRoleArn", "Invalid ARN"));
-        };
-        let action: ActionName = "iam:PassRole".parse().map_err(|_| Failure::server())?;
-        self.check_action(action, Resource::Entity(Entity { account, kind: EntityKind::Role, name }), None)
-    }
-
-    /// Fails unless the caller may also tag the repository, which creating one with tags requires.
-    pub(super) fn authorize_tagging(&self, name: &RepositoryName) -> EcrResult<()> {
-        let action = format!("{}:TagResource", self.operation.service().as_str());
-        let action: ActionName = action.parse().map_err(|_| Failure::server())?;
-        self.check_action(action, Resource::Repository(self.repository_id(name)), None)
-    }
-
-    /// Returns whether the caller could run this operation again if the repository had this policy.
-    pub(super) fn could_repeat(&self, name: &RepositoryName, policy: &str) -> EcrResult<bool> {
-        let action = self.operation.to_string().parse().map_err(|_| Failure::server())?;
-        let permission = Permission::for_operation(action, Resource::Repository(self.repository_id(name)));
-        let identity = Identity::of(self.caller.clone(), AuthMethod::Signature);
-        let (reader, client) = (self.read_local()?, self.connection.into());
-        let authorizer = &self.state.api.authorizer;
-        authorizer
-            .would_allow_with_policy(&reader, &identity, client, &permission, policy)
-            .map_err(server_failure)
-    }
-
-    /// Returns the values of policy condition keys that come from the request's input.
-    fn condition_values(&self) -> Context {
-        let (mut context, input) = (Context::default(), &self.input);
-        if input.may_have("tags") {
-            for tag in input.structures("tags") {
-                let (key, value) = (tag.text("Key").to_owned(), tag.text("Value").to_owned());
-                context.insert(ConditionKey::TagKeys, key.clone());
-                context.insert(ConditionKey::RequestTag(key), value);
-            }
-        }
-        if input.may_have("tagKeys") {
-            input.texts("tagKeys").for_each(|key| context.insert(ConditionKey::TagKeys, key.to_owned()));
-        }
-        if matches!(
-            self.operation.name(),
-            OperationName::GetAccountSetting | OperationName::PutAccountSetting
-        ) {
-            context.insert(ConditionKey::AccountSetting, input.text("name").to_owned());
-        }
-        context
-    }
-
-    fn check_permission(&self, resource: Resource, tag: Option<&Tag>) -> EcrResult<()> {
-        // `ListImageReferrers` needs the permission to read images.
-        let action = match self.operation.name() {
-            OperationName::ListImageReferrers => "ecr:BatchGetImage".to_owned(),
-            _ => self.operation.to_string(),
-        };
-        let action: ActionName = action.parse().map_err(|_| Failure::server())?;
-        self.check_action(action, resource, tag)
-    }
-
-    fn check_action(&self, action: ActionName, resource: Resource, tag: Option<&Tag>) -> EcrResult<()> {
-        let identity = Identity::of(self.caller.clone(), AuthMethod::Signature);
-        let named = resource.to_policy_resource(&action);
-        let permission =
-            Permission::for_operation(action.clone(), resource).with_context(self.condition_values());
-        let permission = match tag {
-            Some(tag) => permission.with_tag(tag.clone()),
-            None => permission,
-        };
-        let (reader, client) = (self.read_local()?, self.connection.into());
-        let result = self.state.api.authorizer.authorize(&reader, &identity, client, &permission);
-        match result.map_err(server_failure)? {
-            AccessResult::Allowed => Ok(()),
-            // The owner of the access key was deleted.
-            AccessResult::LoginNeeded => Err(sigv4_failure(SigV4Error::Unrecognized)),
-            AccessResult::InsufficientScope | AccessResult::Denied => {
-                Err(Failure::access_denied(&self.caller, &action, named.as_str()))
-            }
+/// Returns the values of policy condition keys that come from the request's input.
+pub(super) fn condition_values(operation: Operation, input: &Input<'_>) -> Context {
+    let mut context = Context::default();
+    if input.may_have("tags") {
+        for tag in input.structures("tags") {
+            let [key, value] = key_and_value(tag).map(str::to_owned);
+            context.insert(ConditionKey::TagKeys, key.clone());
+            context.insert(ConditionKey::RequestTag(key), value);
         }
     }
+    if input.may_have("tagKeys") {
+        input.texts("tagKeys").for_each(|key| context.insert(ConditionKey::TagKeys, key.to_owned()));
+    }
+    if matches!(operation.name(), OperationName::GetAccountSetting | OperationName::PutAccountSetting) {
+        context.insert(ConditionKey::AccountSetting, input.text("name").to_owned());
+    }
+    context
 }

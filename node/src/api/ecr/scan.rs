@@ -1,67 +1,22 @@
 //! Scans: StartImageScan, DescribeImageScanFindings, BatchGetRepositoryScanningConfiguration.
 
+use super::{enhanced, image_id, repository};
+use control::scans::on_push::{self, RepositoryScanning};
+use control::scans::single_image::{self, ImageScan, ScanRefusal};
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
-use cluster_core::command::Response;
-use cluster_core::command::image::{ImageCommand, ImageRefusal};
-use cluster_core::record::{RegistryDocument, ScanRecord};
-use cluster_core::state;
-use proto::digest::Digest;
+use cluster_core::record::ScanRecord;
 use proto::ecr::{Exception, Failure, Output};
 use proto::finding::{Finding, Report};
 use proto::name::RepositoryName;
-use proto::scanning::{Frequency, ScanRules, ScanType};
-use proto::settings::DocumentId;
+use proto::scanning::{Frequency, ScanType};
 use serde_json::{Value, json};
 
-use super::failure::{EcrResult, server_failure};
+use super::failure::{EcrResult, display};
 use super::request::EcrRequest;
-use super::{enhanced, image, image_id, repository};
 use node_core::registry::scan::{count_by_severity, counts_by_severity, status};
 
 const DEFAULT_PAGE_SIZE: i64 = 100;
-/// Minimum time between two requested scans of an image, in milliseconds.
-const MIN_SCAN_INTERVAL_MS: u64 = 24 * 60 * 60 * 1000;
-
-fn rules(call: &EcrRequest<'_>) -> EcrResult<ScanRules> {
-    let reader = call.read_local()?;
-    let (kind, id) = (RegistryDocument::Scanning, DocumentId::singleton());
-    let stored = state::document::document(&reader, &call.registry, kind, &id).map_err(server_failure)?;
-    stored
-        .map_or(Ok(ScanRules::default()), |stored| ScanRules::read(&stored.text))
-        .map_err(|_| Failure::server())
-}
-
-struct RequestedImage {
-    name: RepositoryName,
-    digest: Digest,
-    /// Last scan of the image.
-    scan: Option<ScanRecord>,
-}
-
-async fn requested_image(call: &EcrRequest<'_>) -> EcrResult<RequestedImage> {
-    let name = call.repository()?;
-    let reader = call.read_existing(&name).await?;
-    let digest = image_id::requested_digest(&reader, call, &name, call.input.structure("imageId"))?;
-    let scan = state::image::scan(&reader, &call.repository_id(&name), &digest).map_err(server_failure)?;
-    Ok(RequestedImage { name, digest, scan })
-}
-
-fn scan_output(
-    call: &EcrRequest<'_>,
-    name: &RepositoryName,
-    digest: &Digest,
-    scan: &ScanRecord,
-) -> EcrResult<Output> {
-    let tag = call.input.structure("imageId").optional_text("imageTag");
-    let reader = call.read_local()?;
-    let frequency = state::image::frequency(&reader, &call.repository_id(name)).map_err(server_failure)?;
-    Ok(call
-        .repository_output(name)
-        .with("imageId", image_id::output(digest, tag))
-        .with("imageScanStatus", image_status(scan, frequency)))
-}
 
 /// Builds an `ImageScanStatus`. A continuous scan is active and never complete. Only ended scans have a description, as
 /// in Amazon ECR.
@@ -76,63 +31,49 @@ fn image_status(scan: &ScanRecord, frequency: Frequency) -> Output {
 
 /// `StartImageScan`.
 pub(super) async fn start(call: &EcrRequest<'_>) -> EcrResult<Output> {
-    let RequestedImage { name, digest, scan } = requested_image(call).await?;
-    if rules(call)?.scan_type == ScanType::Enhanced && call.account_settings()?.is_strict {
-        let text = "This feature is disabled: the registry has enhanced scanning";
-        return Err(Failure::new(Exception::Validation, text));
-    }
-    let (image, is_archived) = {
-        let (reader, repository) = (call.read_local()?, call.repository_id(&name));
-        let image = state::image::image(&reader, &repository, &digest).map_err(server_failure)?;
-        (image, state::image::is_archived(&reader, &repository, &digest).map_err(server_failure)?)
-    };
-    if is_archived {
-        return Err(Failure::new(Exception::ImageArchived, "The image is archived: restore it first"));
-    }
-    if image.is_some_and(|image| !image.manifest.children.is_empty()) {
-        let text = "Scans of image lists are not supported: scan its images one by one";
-        return Err(Failure::new(Exception::UnsupportedImageType, text));
-    }
-    let now_ms = call.use_cases().metadata.applied_log_time().map_err(server_failure)?;
-    let is_recent = scan.is_some_and(|scan| now_ms.saturating_sub(scan.requested_ms) < MIN_SCAN_INTERVAL_MS);
-    if is_recent && call.account_settings()?.is_strict {
-        return Err(Failure::scan_quota_exceeded());
-    }
-    let request = ImageCommand::RequestScan { repository: call.repository_id(&name), digest };
-    match image::propose_change(call, request).await? {
-        Response::ImageChanged => {
-            let pending = ScanRecord { requested_ms: now_ms, is_pending: true, ended: None };
-            scan_output(call, &name, &digest, &pending)
+    let (repository, image) = (call.repository()?, image_id::requested(call)?);
+    let started = call.run(single_image::start(call.control, &call.actor, &repository, &image)).await?;
+    let digest = started.map_err(|refusal| match refusal {
+        ScanRefusal::Enhanced => Failure::new(
+            Exception::Validation,
+            "This feature is disabled: the registry has enhanced scanning",
+        ),
+        ScanRefusal::Archived => {
+            Failure::new(Exception::ImageArchived, "The image is archived: restore it first")
         }
-        Response::ImageRefused(ImageRefusal::NotFound) => {
-            Err(image_id::not_found(call, &name, call.input.structure("imageId")))
+        ScanRefusal::Index => {
+            let text = "Scans of image lists are not supported: scan its images one by one";
+            Failure::new(Exception::UnsupportedImageType, text)
         }
-        _ => Err(Failure::server()),
-    }
+        ScanRefusal::TooSoon => Failure::scan_quota_exceeded(),
+    })?;
+    Ok(call
+        .repository_output(&repository.name)
+        .with("imageId", image_id::requested_output(call, &digest))
+        .with("imageScanStatus", Output::new().with("status", "IN_PROGRESS")))
 }
 
-/// `DescribeImageScanFindings`: returns the findings according to the current advisories.
+/// `DescribeImageScanFindings`.
 pub(super) async fn findings(call: &EcrRequest<'_>) -> EcrResult<Output> {
-    let RequestedImage { name, digest, scan } = requested_image(call).await?;
-    let Some(scan) = scan else {
-        let image = image_id::display(call.input.structure("imageId"));
-        return Err(Failure::scan_not_found(image, &name, &call.registry.account));
-    };
-    let output = scan_output(call, &name, &digest, &scan)?;
-    let Some(ended) =
-        scan.ended.as_ref().filter(|ended| !scan.is_pending && ended.advisories_digest.is_some())
+    let (repository, image) = (call.repository()?, image_id::requested(call)?);
+    let name = &repository.name;
+    let Some(found) =
+        call.run(single_image::findings(call.control, &call.actor, &repository, &image)).await?
     else {
-        return Ok(output);
+        return Err(Failure::scan_not_found(
+            display(call.input.structure("imageId")),
+            name,
+            &call.registry.account,
+        ));
     };
-    let report =
-        match call.use_cases().findings(&call.repository_id(&name), &digest).await.map_err(server_failure)? {
-            Ok(Some(report)) => report,
-            Ok(None) => return Ok(output),
-            Err(_) => return Err(Failure::server()),
-        };
-    let (found, next) = finding_page(call, &name, &digest, &report, ended.at_ms)?;
+    let output = call
+        .repository_output(name)
+        .with("imageId", image_id::requested_output(call, &found.digest))
+        .with("imageScanStatus", image_status(&found.scan, found.frequency));
+    let (Some(report), Some(ended)) = (&found.report, &found.scan.ended) else { return Ok(output) };
+    let (page, next) = finding_page(call, name, &found, report, ended.at_ms)?;
     Ok(output
-        .with("imageScanFindings", found.with_time("imageScanCompletedAt", ended.at_ms))
+        .with("imageScanFindings", page.with_time("imageScanCompletedAt", ended.at_ms))
         .with("nextToken", next))
 }
 
@@ -140,11 +81,11 @@ pub(super) async fn findings(call: &EcrRequest<'_>) -> EcrResult<Output> {
 fn finding_page(
     call: &EcrRequest<'_>,
     name: &RepositoryName,
-    digest: &Digest,
-    report: &Arc<Report>,
+    found: &ImageScan,
+    report: &Report,
     scanned_ms: u64,
 ) -> EcrResult<(Output, Option<String>)> {
-    let is_enhanced = rules(call)?.scan_type == ScanType::Enhanced;
+    let (digest, is_enhanced) = (&found.digest, found.scan_type == ScanType::Enhanced);
     let is_shown =
         |finding: &&Finding| finding.is_counted() && (is_enhanced || finding.kind.is_system_package());
     let shown: Vec<&Finding> = report.findings.iter().filter(is_shown).collect();
@@ -165,28 +106,13 @@ fn finding_page(
         )
         .with("findingSeverityCounts", json!(numbers));
     let output = if is_enhanced {
-        let image = scanned_image(call, name, digest, scanned_ms)?;
+        let (tags, pushed_ms) = (found.tags.iter().map(ToString::to_string).collect(), found.pushed_ms);
+        let image = enhanced::ScannedImage { call, name, digest, tags, pushed_ms, scanned_ms };
         output.with_list("enhancedFindings", part.iter().map(|finding| image.finding(finding)))
     } else {
         output.with_list("findings", part.iter().map(|finding| basic_finding(finding)))
     };
     Ok((output, (end < shown.len()).then(|| tokens.encode(&end.to_string()))))
-}
-
-fn scanned_image<'a>(
-    call: &'a EcrRequest<'a>,
-    name: &'a RepositoryName,
-    digest: &'a Digest,
-    scanned_ms: u64,
-) -> EcrResult<enhanced::ScannedImage<'a>> {
-    let reader = call.read_local()?;
-    let tags =
-        state::tag::tags_of_manifest(&reader, &call.repository_id(name), digest).map_err(server_failure)?;
-    let manifest =
-        state::manifest::manifest(&reader, &call.repository_id(name), digest).map_err(server_failure)?;
-    let tags = tags.iter().map(ToString::to_string).collect();
-    let pushed_ms = manifest.map(|manifest| manifest.pushed_ms);
-    Ok(enhanced::ScannedImage { call, name, digest, tags, pushed_ms, scanned_ms })
 }
 
 /// Builds an `ImageScanFinding`. Data for which Amazon ECR has no member are additional attributes.
@@ -229,29 +155,25 @@ pub(super) fn summary(output: Output, scan: &ScanRecord, frequency: Frequency) -
 /// `BatchGetRepositoryScanningConfiguration`: returns the scan frequency by the registry's rules, or by the
 /// repository's own setting if no rule applies.
 pub(super) async fn configurations(call: &EcrRequest<'_>) -> EcrResult<Output> {
-    let rules = rules(call)?;
-    let reader = call.read().await?;
     let (mut configurations, mut failures) = (Vec::new(), Vec::new());
     for text in call.input.texts("repositoryNames") {
         let name: RepositoryName =
             text.parse().map_err(|error| Failure::invalid_parameter("repositoryNames", error))?;
-        call.authorize(&name)?;
-        let record =
-            state::repository::repository(&reader, &call.repository_id(&name)).map_err(server_failure)?;
-        let Some(record) = record else {
+        let found =
+            call.run(on_push::of_repository(call.control, &call.actor, &call.repository_id(&name))).await?;
+        let Some(RepositoryScanning { scans_on_push, frequency, filters }) = found else {
             let failure = Failure::repository_not_found(&name, &call.registry.account);
             let output =
                 Output::new().with("repositoryName", text).with("failureCode", "REPOSITORY_NOT_FOUND");
             failures.push(output.with("failureReason", failure.message()));
             continue;
         };
-        let (frequency, filters) = rules.frequency(&name, record.settings.scans_on_push);
         let filters: Vec<Value> =
             filters.iter().map(|filter| json!({ "filter": filter, "filterType": "WILDCARD" })).collect();
         let output = Output::new()
             .with("repositoryArn", repository::arn(call, &name))
             .with("repositoryName", text)
-            .with("scanOnPush", record.settings.scans_on_push)
+            .with("scanOnPush", scans_on_push)
             .with("scanFrequency", frequency.as_str())
             .with("appliedScanFilters", filters);
         configurations.push(output);

@@ -1,31 +1,23 @@
 //! Converts settings of repositories from requests and into responses.
 
-use std::collections::BTreeMap;
-
+use super::request::key_and_value;
+use control::repositories::settings::ResourceTags;
 use proto::ecr::{Exception, Failure, Input, Output};
-use proto::settings::{Encryption, MAX_RESOURCE_TAGS, Mutability, ResourceTagKey, ResourceTagValue};
+use proto::settings::{Encryption, MAX_RESOURCE_TAGS, Mutability, ResourceTagKey};
 use serde_json::{Value, json};
 
-use super::failure::EcrResult;
-
-/// A repository's resource tags.
-pub(super) type ResourceTags = BTreeMap<ResourceTagKey, ResourceTagValue>;
+use super::failure::{EcrResult, too_many_tags};
 
 const MODE: &str = "imageTagMutability";
 const FILTERS: &str = "imageTagMutabilityExclusionFilters";
 
 /// Parses which tags may be moved. By default, all may.
 pub(super) fn mutability(input: &Input<'_>) -> EcrResult<Mutability> {
-    changed_mutability(input, None)
-}
-
-/// Like [`mutability`]. A change of the filters alone keeps the `stored` mode.
-pub(super) fn changed_mutability(input: &Input<'_>, stored: Option<&str>) -> EcrResult<Mutability> {
     let filters: Result<Vec<_>, _> =
         input.structures(FILTERS).map(|filter| filter.text("filter").parse()).collect();
     let filters = filters.map_err(|error| Failure::invalid_parameter(FILTERS, error))?;
     // The input was checked, so the mode is one of those that exist.
-    let mode = input.optional_text(MODE).or(stored.filter(|_| !filters.is_empty())).unwrap_or("MUTABLE");
+    let mode = input.optional_text(MODE).unwrap_or("MUTABLE");
     Mutability::from_name(mode, filters).map_err(|error| Failure::invalid_parameter(FILTERS, error))
 }
 
@@ -70,7 +62,7 @@ pub(super) fn resource_tags(input: &Input<'_>, member: &str) -> EcrResult<Resour
     let invalid = |text: String| Failure::new(Exception::InvalidTagParameter, text);
     let mut tags = ResourceTags::new();
     for tag in input.structures(member) {
-        let (key, value) = (tag.text("Key"), tag.text("Value"));
+        let [key, value] = key_and_value(tag);
         if key.get(..4).is_some_and(|prefix| prefix.eq_ignore_ascii_case("aws:")) {
             return Err(invalid(format!("The tag key '{key}' begins with 'aws:', which is reserved")));
         }
@@ -82,12 +74,6 @@ pub(super) fn resource_tags(input: &Input<'_>, member: &str) -> EcrResult<Resour
         }
     }
     if tags.len() > MAX_RESOURCE_TAGS { Err(too_many_tags()) } else { Ok(tags) }
-}
-
-/// Builds a `TooManyTagsException`.
-pub(super) fn too_many_tags() -> Failure {
-    let text = format!("A resource has at most {MAX_RESOURCE_TAGS} tags");
-    Failure::new(Exception::TooManyTags, text)
 }
 
 /// Builds a `TagList`.

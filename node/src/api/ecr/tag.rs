@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use cluster_core::command::repository::RepositoryCommand;
+use cluster_core::key::RepositoryId;
+use control::repositories::settings::{add_resource_tags, remove_resource_tags, resource_tags};
 use proto::arn::Arn;
 use proto::ecr::{Exception, Failure, Output};
 use proto::name::RepositoryName;
@@ -10,11 +11,11 @@ use proto::settings::ResourceTagKey;
 
 use super::failure::EcrResult;
 use super::request::EcrRequest;
-use super::{repository, repository_change, settings};
+use super::settings;
 
 /// Returns the repository of the ARN, the only kind of resource that has tags. It must belong to the caller's registry,
 /// in the region of the signature.
-fn requested_repository(call: &EcrRequest<'_>) -> EcrResult<RepositoryName> {
+fn requested_repository(call: &EcrRequest<'_>) -> EcrResult<RepositoryId> {
     let invalid = || Failure::invalid_parameter("resourceArn", "Invalid ARN");
     let text = call.input.text("resourceArn");
     let name = text.split_once(":repository/").and_then(|(_, name)| name.parse::<RepositoryName>().ok());
@@ -23,34 +24,30 @@ fn requested_repository(call: &EcrRequest<'_>) -> EcrResult<RepositoryName> {
     if own.as_str() != text {
         return Err(invalid());
     }
-    call.authorize(&name)?;
-    Ok(name)
+    Ok(call.repository_id(&name))
 }
 
 /// `TagResource`: adds tags, and replaces the values of existing keys.
 pub(super) async fn tag(call: &EcrRequest<'_>) -> EcrResult<Output> {
-    let name = requested_repository(call)?;
+    let repository = requested_repository(call)?;
     let tags = settings::resource_tags(&call.input, "tags")?;
-    let command = RepositoryCommand::Tag { repository: call.repository_id(&name), tags };
-    repository_change::propose_change(call, &name, command).await?;
+    call.run(add_resource_tags(call.control, &call.actor, &repository, tags)).await?;
     Ok(Output::new())
 }
 
 /// `UntagResource`: removes tags. Missing ones are no error.
 pub(super) async fn untag(call: &EcrRequest<'_>) -> EcrResult<Output> {
-    let name = requested_repository(call)?;
+    let repository = requested_repository(call)?;
     let keys: Result<BTreeSet<ResourceTagKey>, _> = call.input.texts("tagKeys").map(str::parse).collect();
     let keys = keys
         .map_err(|error| Failure::new(Exception::InvalidTagParameter, format!("Invalid tag key: {error}")))?;
-    let command = RepositoryCommand::Untag { repository: call.repository_id(&name), keys };
-    repository_change::propose_change(call, &name, command).await?;
+    call.run(remove_resource_tags(call.control, &call.actor, &repository, keys)).await?;
     Ok(Output::new())
 }
 
 /// `ListTagsForResource`: returns all tags, sorted by key.
 pub(super) async fn list(call: &EcrRequest<'_>) -> EcrResult<Output> {
-    let name = requested_repository(call)?;
-    let reader = call.read_existing(&name).await?;
-    let record = repository::record(&reader, call, &name)?;
-    Ok(Output::new().with("tags", settings::tag_list(&record.settings.tags)))
+    let repository = requested_repository(call)?;
+    let tags = call.run(resource_tags(call.control, &call.actor, &repository)).await?;
+    Ok(Output::new().with("tags", settings::tag_list(&tags)))
 }

@@ -13,7 +13,7 @@ use cluster_core::command::image::PushRules;
 use futures::stream;
 use lru::LruCache;
 use parking_lot::Mutex;
-use proto::digest::{Algorithm, Digest};
+use proto::digest::Digest;
 use proto::ecr::{Exception, Failure, Output};
 use proto::name::RepositoryName;
 use proto::upload::UploadId;
@@ -68,7 +68,7 @@ impl ShortParts {
 /// `InitiateLayerUpload`: starts an upload session. ECR defines no `LimitExceededException` for this operation, so an
 /// exceeded quota is reported as an invalid parameter.
 pub(super) async fn initiate(call: &EcrRequest<'_>) -> EcrResult<Output> {
-    let name = call.repository()?;
+    let name = call.push_target(&[])?;
     call.check_exists(&name).await?;
     call.use_cases().check_storage_quota(&call.repository_id(&name)).map_err(|error| match error {
         RegistryError::OverQuota(_) => Failure::new(Exception::InvalidParameter, error.to_string()),
@@ -82,7 +82,7 @@ pub(super) async fn initiate(call: &EcrRequest<'_>) -> EcrResult<Output> {
 
 /// Begins the upload at another node if this node's disk is nearly full. `None`: it begins here.
 pub(super) async fn initiate_elsewhere(call: &EcrRequest<'_>, body: &Bytes) -> EcrResult<Option<Response>> {
-    let (name, forwarder) = (call.repository()?, call.state.api.forwarder.as_ref());
+    let (name, forwarder) = (call.push_target(&[])?, call.state.api.forwarder.as_ref());
     let started =
         start_elsewhere(call.use_cases(), forwarder, call.parts, call.connection, body.clone(), 0).await;
     let started = started.map_err(|error| blob_failure(call, &name, error))?;
@@ -90,7 +90,7 @@ pub(super) async fn initiate_elsewhere(call: &EcrRequest<'_>, body: &Bytes) -> E
 }
 
 fn owner(call: &EcrRequest<'_>, name: &RepositoryName) -> EcrResult<UploadOwner> {
-    call.use_cases().upload_owner(&call.caller, &call.repository_id(name)).map_err(server_failure)
+    call.use_cases().upload_owner(call.actor.caller(), &call.repository_id(name)).map_err(server_failure)
 }
 
 /// Returns the session, if it is on this node.
@@ -118,7 +118,7 @@ fn blob_failure(call: &EcrRequest<'_>, name: &RepositoryName, error: BlobError) 
 
 /// Forwards the request to the node that has the session, if that is another one. Checks the caller's permission first.
 pub(super) async fn forward_if_remote(call: &EcrRequest<'_>, body: &Bytes) -> Option<EcrResult<Response>> {
-    let name = match call.repository() {
+    let name = match call.push_target(&[]) {
         Ok(name) => name,
         Err(failure) => return Some(Err(failure)),
     };
@@ -136,7 +136,7 @@ pub(super) async fn forward_if_remote(call: &EcrRequest<'_>, body: &Bytes) -> Op
 
 /// `UploadLayerPart`: appends a part, which must begin where the last one ended.
 pub(super) async fn upload_part(call: &mut EcrRequest<'_>) -> EcrResult<Output> {
-    let name = call.repository()?;
+    let name = call.push_target(&[])?;
     call.check_exists(&name).await?;
     let upload = session(call, &name)?;
     let bytes = call.input.take_blob("layerPartBlob");
@@ -174,7 +174,7 @@ pub(super) async fn upload_part(call: &mut EcrRequest<'_>) -> EcrResult<Output> 
 
 /// `CompleteLayerUpload`: creates a layer from the parts. The layer must match the first digest in `layerDigests`.
 pub(super) async fn complete(call: &EcrRequest<'_>) -> EcrResult<Output> {
-    let name = call.repository()?;
+    let name = call.push_target(&[])?;
     let digests: Vec<Digest> = call.parse_texts("layerDigests")?;
     let digest = *digests.first().ok_or_else(|| Failure::invalid_parameter("layerDigests", "is empty"))?;
     let uuid = call.input.text("uploadId");
@@ -216,7 +216,8 @@ pub(super) async fn complete(call: &EcrRequest<'_>) -> EcrResult<Output> {
         );
         return Err(Failure::new(Exception::LayerAlreadyExists, text));
     }
-    let finished = registry.finish_upload(&repository, &upload, digest, PushRules::Ecr, &call.author()).await;
+    let finished =
+        registry.finish_upload(&repository, &upload, digest, PushRules::Ecr, &call.actor.author()).await;
     // An earlier request may have finished the upload meanwhile.
     let is_unknown = matches!(finished, Err(RegistryError::Blob(BlobError::UploadUnknown)));
     if is_unknown && was_completed(call, &name, &digest).await? {
@@ -236,25 +237,6 @@ pub(super) async fn complete(call: &EcrRequest<'_>) -> EcrResult<Output> {
     Ok(output)
 }
 
-/// Stores bytes as a blob of the repository.
-pub(super) async fn store_blob(
-    call: &EcrRequest<'_>,
-    name: &RepositoryName,
-    bytes: Vec<u8>,
-) -> EcrResult<Digest> {
-    let (digest, length) = (Digest::of(Algorithm::Sha256, &bytes), bytes.len() as u64);
-    let upload = call.blobs().start_upload(owner(call, name)?, Algorithm::Sha256).await;
-    let upload = upload.map_err(|error| blob_failure(call, name, error))?;
-    let body = stream::iter([Ok::<_, BodyError>(Bytes::from(bytes))]);
-    let (repository, author) = (call.repository_id(name), call.author());
-    let stored = match upload.append(Some(0), Some(length), body).await {
-        Ok(_) => call.use_cases().finish_upload(&repository, &upload, digest, PushRules::Ecr, &author).await,
-        Err(error) => Err(error.into()),
-    };
-    // The client never learns this upload's id, so it cannot resume it.
-    stored.map(|()| digest).inspect_err(|_| upload.cancel()).map_err(server_failure)
-}
-
 /// Returns whether a session that this node does not know any more, as after a restart, has created this layer.
 async fn was_committed(call: &EcrRequest<'_>, name: &RepositoryName, digest: &Digest) -> EcrResult<bool> {
     let id = UploadId::from_uuid(call.input.text("uploadId"));
@@ -269,7 +251,7 @@ async fn was_completed(call: &EcrRequest<'_>, name: &RepositoryName, digest: &Di
     let (id, owner) = (UploadId::from_uuid(call.input.text("uploadId")), owner(call, name)?);
     match id.and_then(|id| call.blobs().finished(id, &owner)) {
         Some(copy) if copy.digest == *digest => {
-            let (repository, author) = (call.repository_id(name), call.author());
+            let (repository, author) = (call.repository_id(name), call.actor.author());
             let repeated =
                 call.use_cases().repeat_finish_upload(&repository, &copy, PushRules::Ecr, &author).await;
             repeated.map_err(server_failure)

@@ -3,6 +3,7 @@
 use std::str::FromStr;
 
 use derive_more::Display;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::entity::{IamEntityKind, IamEntityRef};
@@ -47,7 +48,7 @@ impl FromStr for GrantTarget {
 }
 
 /// Request to grant or revoke a right.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct GrantRequest {
     pub to: GrantTarget,
@@ -60,8 +61,9 @@ pub struct GrantRequest {
 }
 
 /// Right of a robot token on repositories of its user's account.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(remote = "Self", deny_unknown_fields)]
+#[schemars(!remote)]
 pub struct RobotGrant {
     /// The token has this right only while its user has it too.
     pub right: Right,
@@ -71,7 +73,7 @@ pub struct RobotGrant {
 refuse_arrays!(RobotGrant);
 
 /// Request to list the principals that have a right on a repository.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct WhoCanRequest {
     pub right: Right,
@@ -83,7 +85,7 @@ pub struct WhoCanRequest {
 }
 
 /// User, group, role or account that has the right.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AllowedPrincipal {
     /// Such as `root`, `user/alice`, `role/deploy`, `account/111122223333` or `everybody`.
     pub name: String,
@@ -92,7 +94,7 @@ pub struct AllowedPrincipal {
 }
 
 /// Page of principals that have a right.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AllowedPrincipals {
     /// In no particular order.
     pub allowed: Vec<AllowedPrincipal>,

@@ -1,16 +1,17 @@
 //! Responses to the IAM calls, and JSON documents of accounts.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::entity::IamEntityKind;
 use crate::grant::Grant;
 
 /// Response without content: the call succeeded.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Done {}
 
 /// A user, group or role.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Entity {
     pub kind: IamEntityKind,
     pub name: String,
@@ -38,7 +39,7 @@ pub struct Entity {
 }
 
 /// User, group or role in a list.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct EntityInfo {
     pub name: String,
     pub arn: String,
@@ -46,7 +47,7 @@ pub struct EntityInfo {
 }
 
 /// Page of users, groups or roles, sorted by name without the path.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Entities {
     /// At most 1000.
     pub entities: Vec<EntityInfo>,
@@ -54,7 +55,7 @@ pub struct Entities {
     pub more: bool,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PolicyText {
     /// Policy document, as it was sent.
     pub document: String,
@@ -63,7 +64,7 @@ pub struct PolicyText {
 }
 
 /// New access key. The secret is shown only in this response.
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize, JsonSchema)]
 pub struct AccessKey {
     /// Access key id; not secret.
     pub id: String,
@@ -72,7 +73,7 @@ pub struct AccessKey {
 }
 
 /// Access key without its secret.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AccessKeyInfo {
     pub id: String,
     /// Whether requests signed with the key are accepted.
@@ -81,13 +82,13 @@ pub struct AccessKeyInfo {
 }
 
 /// All access keys of a user, sorted by id; at most two.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AccessKeys {
     pub keys: Vec<AccessKeyInfo>,
 }
 
 /// New robot token. The password is shown only in this response.
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize, JsonSchema)]
 pub struct RobotToken {
     /// Id of the token; not secret.
     pub id: String,
@@ -100,7 +101,7 @@ pub struct RobotToken {
 }
 
 /// Robot token without its secret.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RobotTokenInfo {
     pub id: String,
     /// Display name.
@@ -114,19 +115,19 @@ pub struct RobotTokenInfo {
 }
 
 /// All robot tokens of a user, sorted by id; at most 100.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RobotTokens {
     pub tokens: Vec<RobotTokenInfo>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SimulationResult {
     pub is_allowed: bool,
     /// Policy statement that decided, or the missing permission.
     pub reason: String,
 }
 
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewAccount {
     /// 12 digits.
@@ -137,13 +138,13 @@ pub struct NewAccount {
 }
 
 /// Request to change the password of an account's root user. It revokes the root user's tokens.
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewRootPassword {
     pub root_password: String,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AccountInfo {
     /// 12 digits.
     pub id: String,
@@ -159,7 +160,7 @@ pub struct AccountInfo {
 }
 
 /// Page of accounts, sorted by id.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Accounts {
     /// At most 1000.
     pub accounts: Vec<AccountInfo>,

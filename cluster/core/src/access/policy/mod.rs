@@ -13,10 +13,12 @@ mod context;
 mod decision;
 pub(crate) mod possible;
 mod statement;
+mod tag_denial;
 
 pub use caller::Caller;
 pub use context::Context;
 pub use decision::{AllowReason, Decision, DenyReason, PolicyOrigin, Ruling};
+pub use tag_denial::{Tags, denies_tags};
 
 use std::cell::OnceCell;
 

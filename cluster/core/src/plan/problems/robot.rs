@@ -1,6 +1,5 @@
 //! Robot tokens that expire soon, or have just expired.
 
-use super::facts::ClusterFacts;
 use super::problem::{Problem, ProblemKind, format_hour};
 use crate::record::{Owner, RobotTokenRecord};
 use crate::state::principal::robot_token::TokenId;
@@ -31,10 +30,10 @@ impl ExpiringRobot {
     }
 }
 
-pub(super) fn robot_problems(facts: &ClusterFacts) -> Vec<Problem> {
-    let mut robots: Vec<&ExpiringRobot> = facts.expiring_robots.iter().collect();
+pub(super) fn robot_problems(robots: &[ExpiringRobot], now_ms: u64) -> Vec<Problem> {
+    let mut robots: Vec<&ExpiringRobot> = robots.iter().collect();
     robots.sort_by_key(|robot| robot.expires_ms);
-    robots.into_iter().take(MAX_PROBLEMS).map(|robot| robot_expires(robot, facts.now_ms)).collect()
+    robots.into_iter().take(MAX_PROBLEMS).map(|robot| robot_expires(robot, now_ms)).collect()
 }
 
 fn robot_expires(robot: &ExpiringRobot, now_ms: u64) -> Problem {

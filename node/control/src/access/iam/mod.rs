@@ -20,11 +20,12 @@ use node_core::auth::actor::Actor;
 use proto::admin::iam::{Done, IamCall, IamEntityKind};
 use proto::identity::AccountId;
 use proto::policy::action::ActionName;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 const PAGE_SIZE: usize = 1000;
 
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AccountQuery {
     /// 12 digits. By default, the caller's account.

@@ -3,12 +3,11 @@
 //! A caller that may list the whole registry sees all names, as with ECR's DescribeRepositories. Every other caller
 //! with a login sees the repositories for which it has that action.
 
-use std::time::{Duration, Instant};
-
 use axum::http::StatusCode;
 use cluster::ReadError;
 use cluster_core::access::Action;
 use cluster_core::state::Page;
+use cluster_core::state::repository::NameSearch;
 use proto::name::RepositoryName;
 use serde_json::json;
 
@@ -16,9 +15,6 @@ use super::error::{OciError, OciResult};
 use super::reply;
 use super::request::OciRequest;
 use crate::auth::authorizer::AccessResult;
-
-/// Time after which the search for the visible names of one page ends.
-const MAX_SEARCH_TIME: Duration = Duration::from_secs(5);
 
 pub(super) async fn list(request: &OciRequest<'_>) -> OciResult {
     let query = request.query();
@@ -43,8 +39,9 @@ async fn visible_page(
 ) -> OciResult<Page<RepositoryName>> {
     let OciRequest { state: api, registry_id, identity, connection, .. } = request;
     let reader = api.registry.state_for_names().await?;
-    let (caller, deadline) = ((identity, (*connection).into()), Instant::now() + MAX_SEARCH_TIME);
-    let search = || api.authorizer.visible_repositories(&reader, caller, registry_id, after, limit, deadline);
+    let (caller, all) =
+        ((identity, (*connection).into()), NameSearch { prefix: "", substring: "", after, limit });
+    let search = || api.authorizer.visible_repositories(&reader, caller, registry_id, all);
     tokio::task::block_in_place(search).map_err(ReadError::from)?.ok_or_else(|| {
         OciError::unavailable(
             "the search for the repositories that you may see took too long: try again, or ask for the action \

@@ -1,5 +1,6 @@
 //! `GET`, `HEAD`, `PUT` and `DELETE /v2/<name>/manifests/<reference>`.
 
+use crate::images::{self, Purpose};
 use axum::body::Body;
 use axum::http::{HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
@@ -52,20 +53,17 @@ pub(super) async fn read(
     {
         return Ok(response);
     }
-    let warning = gate::manifest(request, name, &manifest.digest).await;
+    let warning =
+        images::admit(registry, &request.actor(), &repository, &manifest.digest, purpose(request)).await;
     if let (Err(_), UpstreamCheck::Incomplete(_), Some(upstream)) = (&warning, &upstream_check, &upstream) {
         // An image that is refused because it has no scan is scanned once its layers are here.
         registry.upstreams.fetch_missing_layers(registry, &repository, upstream, manifest.digest);
     }
-    let warning = warning?;
+    let warning = warning.map_err(gate::not_admitted)?;
     let cache = match reference {
         Reference::Tag(_) => "no-cache",
         Reference::Digest(_) => "private, max-age=31536000, immutable",
     };
-    // A client that has the image already pulls it with only a `HEAD` or a conditional request.
-    if !is_from_job(request) {
-        registry.record_pull(&request.identity.caller, &repository, &manifest.digest)?;
-    }
     if conditions::not_modified(&request.parts.headers, &manifest.digest) {
         return Ok(with_content_headers(StatusCode::NOT_MODIFIED.into_response(), &manifest, cache));
     }
@@ -83,13 +81,22 @@ pub(super) async fn read(
     if let UpstreamCheck::Stale(age, _) = upstream_check {
         reply::mark_stale(&mut response, age);
     }
-    Ok(warning.add_to(with_content_headers(response, &manifest, cache)))
+    if let Some(decision) = warning {
+        gate::warn(&mut response, &decision);
+    }
+    Ok(with_content_headers(response, &manifest, cache))
 }
 
-/// Whether the request belongs to a scan, or to the export of another cluster.
-fn is_from_job(request: &OciRequest<'_>) -> bool {
-    request.identity.auth_method == AuthMethod::Scanner
-        || request.parts.headers.get(header::USER_AGENT).is_some_and(|agent| agent == EXPORT_USER_AGENT)
+fn purpose(request: &OciRequest<'_>) -> Purpose {
+    let is_export =
+        request.parts.headers.get(header::USER_AGENT).is_some_and(|agent| agent == EXPORT_USER_AGENT);
+    match (is_export, request.is_head()) {
+        _ if request.identity.auth_method == AuthMethod::Scanner => Purpose::Scan,
+        (false, false) => Purpose::Pull,
+        (false, true) => Purpose::Check,
+        (true, false) => Purpose::ExportPull,
+        (true, true) => Purpose::ExportCheck,
+    }
 }
 
 /// Returns the manifest, with its bytes unless the request is a `HEAD` request.

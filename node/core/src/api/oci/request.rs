@@ -1,5 +1,6 @@
 //! A request of the OCI API with its caller and registry, and the state that all handlers share.
 
+use crate::auth::actor::Actor;
 use std::sync::Arc;
 
 use axum::http::request::Parts;
@@ -64,6 +65,16 @@ impl<'a> OciRequest<'a> {
 }
 
 impl OciRequest<'_> {
+    pub(super) fn actor(&self) -> Actor {
+        let OciState { authorizer, registry, .. } = self.state;
+        Actor::new(
+            self.identity.clone(),
+            self.connection.into(),
+            authorizer.clone(),
+            registry.metadata.clone(),
+        )
+    }
+
     /// Returns the author of the changes that this request makes.
     pub(super) fn author(&self) -> Author {
         Author { name: self.identity.name(), ..self.connection.author(&self.identity.caller) }

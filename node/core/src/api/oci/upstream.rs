@@ -1,6 +1,7 @@
 //! Repositories that cache an upstream registry: before one of their images is served, it is fetched or compared with
 //! upstream if necessary.
 
+use crate::auth::Identity;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,7 +18,6 @@ use proto::upstream::Upstream;
 use super::error::{Code, OciError, OciResult};
 use super::reply::CONTENT_DIGEST;
 use super::request::OciRequest;
-use crate::api::observe::Refusal;
 use crate::auth::authorizer::AccessResult;
 use crate::registry::upstream::{
     CachedContent, Freshness, Pause, PauseReason, REFRESH_TIMEOUT, ReadOptions, Resolved, UpstreamError,
@@ -114,7 +114,11 @@ async fn answer_without_fetch(
 ) -> OciResult<Option<UpstreamCheck>> {
     if !may_import(request, name)? {
         let is_served = cached.exists || cached.may_precede_push;
-        return if is_served { Ok(Some(UpstreamCheck::Current)) } else { Err(missing_permission(request)) };
+        return if is_served {
+            Ok(Some(UpstreamCheck::Current))
+        } else {
+            Err(missing_permission(request, name))
+        };
     }
     let forwarded = forward_to_fetcher(request, name, request.parts);
     if !cached.exists {
@@ -147,14 +151,18 @@ pub(super) fn wants_newest(request: &OciRequest<'_>) -> bool {
 }
 
 pub(super) fn may_import(request: &OciRequest<'_>, name: &RepositoryName) -> OciResult<bool> {
-    let action = IMPORT_ACTION.parse().map_err(|_| OciError::unavailable("no such action"))?;
-    let permission = Permission::for_operation(action, Resource::Repository(request.repository(name)));
-    let api = request.state;
+    let ((identity, permission), api) = (import_permission(request, name)?, request.state);
     let reader = api.registry.metadata.read_local()?;
-    // Without the token's scope: Docker requests only `pull`, which has to include fetching from upstream.
-    let identity = crate::auth::Identity { grants: None, ..request.identity.clone() };
     let result = api.authorizer.check(&reader, &identity, request.connection.into(), &permission);
     Ok(result.map_err(ReadError::from)? == AccessResult::Allowed)
+}
+
+/// Returns the caller and the permission that it needs to fetch from upstream.
+fn import_permission(request: &OciRequest<'_>, name: &RepositoryName) -> OciResult<(Identity, Permission)> {
+    let action = IMPORT_ACTION.parse().map_err(|_| OciError::unavailable("no such action"))?;
+    // Without the token's scope: Docker requests only `pull`, which has to include fetching from upstream.
+    let identity = Identity { grants: None, ..request.identity.clone() };
+    Ok((identity, Permission::for_operation(action, Resource::Repository(request.repository(name)))))
 }
 
 /// Returns the response of the node that fetches for this repository, if it is another node and can be reached.
@@ -180,13 +188,13 @@ pub(super) async fn forward_to_fetcher(
     }
 }
 
-/// Returns the error for a caller that may only pull what is cached.
-pub(super) fn missing_permission(request: &OciRequest<'_>) -> OciError {
-    let caller = request.identity.short_name();
-    let message = format!(
-        "the image is not cached yet, and {caller} may not fetch it: the action {IMPORT_ACTION} is not allowed"
-    );
-    OciError::new(Code::Denied, message).remedy(Refusal::GRANT)
+pub(super) fn missing_permission(request: &OciRequest<'_>, name: &RepositoryName) -> OciError {
+    match import_permission(request, name) {
+        Ok((identity, permission)) => {
+            request.denied(&identity, &permission, "fetch the image, which is not cached yet")
+        }
+        Err(error) => error,
+    }
 }
 
 fn rate_limited(left: Duration) -> OciError {

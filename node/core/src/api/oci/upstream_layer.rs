@@ -29,7 +29,7 @@ pub(super) async fn layer(
     let (registry, repository) = (&request.state.registry, request.repository(name));
     let Some(upstream) = registry.upstream_of(&repository)? else { return Ok(None) };
     if !may_import(request, name)? {
-        return Err(missing_permission(request));
+        return Err(missing_permission(request, name));
     }
     if registry.edge.is_some()
         && !head

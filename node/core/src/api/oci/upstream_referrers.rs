@@ -1,8 +1,7 @@
 //! Signatures and other referrers of cached images: they are fetched from upstream before they are listed, and before a
 //! gate needs them.
 
-use std::time::Duration;
-
+use crate::images;
 use proto::digest::Digest;
 use proto::name::{Reference, RepositoryName};
 use proto::upstream::Upstream;
@@ -11,9 +10,6 @@ use super::error::OciResult;
 use super::request::OciRequest;
 use super::upstream::{UpstreamCheck, may_import, refresh_referrers, wants_newest};
 use crate::registry::upstream::CachedContent;
-
-/// Time after which upstream is asked again for missing signatures. An image is often signed shortly after its push.
-const MISSING_SIGNATURES_TTL: Duration = Duration::from_secs(30);
 
 /// Fetches the manifests that refer to an image upstream, if necessary, by the same rules as manifests.
 pub(super) async fn check_referrers(
@@ -45,18 +41,10 @@ pub(super) async fn check_signatures(
     digest: &Digest,
 ) -> OciResult<UpstreamCheck> {
     let (registry, repository) = (&request.state.registry, request.repository(name));
-    let decision = registry.check_image(&repository, digest).await?;
-    let reference = Reference::Digest(*digest);
-    let age = registry.upstreams.age(&repository, &reference).map(|(age, _)| age);
-    // Signatures may be pushed after their image, so they are checked more often than tags.
-    let is_fresh = age.is_some_and(|age| age < MISSING_SIGNATURES_TTL);
-    if is_fresh
-        || !decision.is_some_and(|decision| decision.lacks_signatures())
-        || registry.is_pushed_here(&repository, digest)?
-    {
+    let Some(cached) = images::missing_signatures(registry, &repository, digest).await? else {
         return Ok(UpstreamCheck::Current);
-    }
-    let cached = CachedContent { exists: true, is_fresh, age, may_precede_push: false };
+    };
+    let reference = Reference::Digest(*digest);
     let refresh = registry.fetch_signatures(&repository, upstream, digest);
     refresh_referrers(request, (name, &reference), upstream, cached, refresh).await
 }

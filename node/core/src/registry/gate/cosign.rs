@@ -18,7 +18,7 @@ const ARTIFACT_TYPE_PREFIX: &str = "application/vnd.dev.cosign.artifact.sig.";
 /// Prefix of the media type of version 3 bundles. The version follows.
 const BUNDLE_TYPE_PREFIX: &str = "application/vnd.dev.sigstore.bundle";
 /// Media type of the bundles that this registry writes.
-pub(in crate::registry) const BUNDLE_TYPE: &str = "application/vnd.dev.sigstore.bundle.v0.3+json";
+pub const BUNDLE_TYPE: &str = "application/vnd.dev.sigstore.bundle.v0.3+json";
 /// Annotation that contains the signature in version 2.
 const SIGNATURE_ANNOTATION: &str = "dev.cosignproject.cosign/signature";
 /// Predicate type of a statement that only says that the image is signed.
@@ -150,10 +150,7 @@ fn parse_bundle(content: &[u8], images: &[Digest]) -> Option<SignedMessage> {
 }
 
 /// Creates a version 3 bundle for an image, signed with `sign`.
-pub(in crate::registry) fn bundle<E>(
-    image: &Digest,
-    sign: impl FnOnce(&[u8]) -> Result<Vec<u8>, E>,
-) -> Result<Vec<u8>, E> {
+pub fn bundle<E>(image: &Digest, sign: impl FnOnce(&[u8]) -> Result<Vec<u8>, E>) -> Result<Vec<u8>, E> {
     let image = image.to_string();
     let (algorithm, hex) = image.split_once(':').unwrap_or_default();
     let statement = json!({

@@ -6,7 +6,6 @@ use ring::signature::{
 };
 
 pub(crate) use proto::public_key::KeyError;
-pub(in crate::registry) use proto::public_key::p256_pem as pem;
 
 /// Two keys are equal even if their PEM is formatted differently.
 #[derive(Clone, PartialEq, Eq)]

@@ -4,11 +4,11 @@
 //! everything that a decision depends on, so no entry needs to be invalidated. The decision itself is a pure function
 //! ([`decision`]).
 
-pub(super) mod cosign;
+pub mod cosign;
 mod decision;
 mod gate_input;
 mod images_with_blob;
-pub(super) mod key;
+mod key;
 mod outbox_decision;
 mod subject;
 mod upstream_signatures;

@@ -4,7 +4,6 @@
 //! findings follow from these lists and the advisories. Only their counts are stored: computing the findings again
 //! takes milliseconds and uses the newest advisories.
 
-mod adapter;
 mod advisory_store;
 mod index;
 mod layer;
@@ -33,13 +32,12 @@ use tokio::sync::Semaphore;
 
 use super::Registry;
 use super::error::{RefusableResult, RegistryError};
-pub use adapter::{Adapter, AdapterError};
 use advisory_store::LoadedAdvisories;
 pub use advisory_store::{ADVISORIES_REPOSITORY, AdvisoryImportError};
 pub use index::{PlatformImage, images_of, index_tags, named_images};
 pub use rescan::AdvisoryChanges;
 pub use status::{count_by_severity, counts_by_severity, status, summarize, to_record_counts};
-pub use vex::{attached_artifacts, vex_documents};
+pub use vex::{attached_artifacts, referrers, vex_documents};
 
 const REPORT_CAPACITY: NonZeroUsize = NonZeroUsize::new(64).unwrap();
 /// Largest layer that is read, in bytes.

@@ -57,7 +57,7 @@ pub fn vex_documents(
 }
 
 /// Collects what `pick` returns for each artifact attached to an image.
-pub(super) fn referrers<T>(
+pub fn referrers<T>(
     reader: &StateReader,
     repository: &RepositoryId,
     image: &Digest,

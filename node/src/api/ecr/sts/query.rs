@@ -7,14 +7,13 @@ use axum::response::Response;
 use cluster_core::access::Caller;
 use proto::sigv4::SigV4Error;
 
-use super::super::signature::SignatureError;
+use control::Error;
+use control::access::signature::SignatureError;
 use node_core::adapters::secrets::SecretsError;
 use node_core::api::observe::Refusal;
 use node_core::telemetry::log::error_chain;
 
 const NAMESPACE: &str = "https://sts.amazonaws.com/doc/2011-06-15/";
-/// Minimum duration of a session in seconds.
-const MIN_SESSION_SECONDS: u64 = 900;
 
 /// Error of STS: status, code and message.
 #[derive(Debug)]
@@ -40,6 +39,16 @@ impl StsError {
     pub(super) fn server() -> Self {
         let message = "The request processing has failed.".to_owned();
         Self(StatusCode::INTERNAL_SERVER_ERROR, "InternalFailure", message)
+    }
+}
+
+impl From<Error> for StsError {
+    fn from(error: Error) -> Self {
+        match error {
+            Error::Invalid(message) => Self::invalid(message),
+            Error::LoginRefused(message) => Self(StatusCode::FORBIDDEN, "AccessDenied", message),
+            error => Self::unavailable(error),
+        }
     }
 }
 
@@ -103,13 +112,9 @@ impl Form {
         })
     }
 
-    /// Returns the requested duration in seconds.
-    pub(super) fn seconds(&self, default: u64, max: u64) -> Result<u64, StsError> {
-        let Some(text) = self.get("DurationSeconds") else { return Ok(default.min(max)) };
-        let seconds = text.parse().ok().filter(|seconds| (MIN_SESSION_SECONDS..=max).contains(seconds));
-        seconds.ok_or_else(|| {
-            StsError::invalid(format!("DurationSeconds must be between {MIN_SESSION_SECONDS} and {max}"))
-        })
+    /// Returns the requested duration in seconds. A text that is no number counts as 0, which is too short.
+    pub(super) fn seconds(&self) -> Option<u64> {
+        self.get("DurationSeconds").map(|text| text.parse().unwrap_or(0))
     }
 
     /// Refuses parameters that would restrict the session. They are not supported, and ignoring them would grant too

@@ -12,7 +12,7 @@ use proto::identity::NodeId;
 
 /// Images that are considered when a blob may still be needed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Scope {
+pub(crate) enum Scope {
     /// Images of the same repository, so that callers learn nothing about other ones.
     Repository,
     /// All images of the cluster.
@@ -23,16 +23,16 @@ pub enum Scope {
 
 /// Blobs that nothing needs after a deletion.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct FreedSpace {
+pub(crate) struct FreedSpace {
     /// Total size of the blobs, each counted once however many copies it has.
-    pub bytes: u64,
+    pub(crate) bytes: u64,
     /// End of the last lease of these blobs: until then a push may need them.
     leased_until_ms: u64,
 }
 
 impl FreedSpace {
     /// Space that only these images of a repository need.
-    pub fn of_images(
+    pub(crate) fn of_images(
         reader: &StateReader,
         repository: &RepositoryId,
         images: impl IntoIterator<Item = Digest>,
@@ -47,7 +47,7 @@ impl FreedSpace {
     }
 
     /// Space of blobs that only deleted images need. Each blob is in `blobs` once for each deleted image that needs it.
-    pub fn of_references(
+    pub(crate) fn of_references(
         reader: &StateReader,
         repository: &RepositoryId,
         blobs: impl IntoIterator<Item = Digest>,
@@ -69,7 +69,7 @@ impl FreedSpace {
     }
 
     /// Space that only this repository needs. Reads all its links.
-    pub fn of_repository(
+    pub(crate) fn of_repository(
         reader: &StateReader,
         repository: &RepositoryId,
         scope: Scope,
@@ -105,7 +105,11 @@ impl FreedSpace {
     /// Returns the time by which all nodes have removed the files of these blobs, if nothing needs them from
     /// `unused_from_ms` on. The next collection after the end of the leases drops the blobs. It starts within one
     /// period of the job, and a second period is allowed for its duration.
-    pub fn freed_by_ms(self, reader: &StateReader, unused_from_ms: u64) -> StateResult<u64, StateReader> {
+    pub(crate) fn freed_by_ms(
+        self,
+        reader: &StateReader,
+        unused_from_ms: u64,
+    ) -> StateResult<u64, StateReader> {
         let found_ms = unused_from_ms.max(self.leased_until_ms);
         let periods_ms = 2 * Job::Collection.interval_ms().unwrap_or(0);
         // Older releases keep a blob for another lease after its last link.

@@ -1,4 +1,4 @@
-//! Sets the lifecycle policy of a repository, plans what it does to the images, and executes the plan.
+//! Plans what the lifecycle policy of a repository does to its images, and executes the plan.
 //!
 //! `cluster_core::plan::lifecycle` makes the plan from the state at one log index. Each command checks again whether
 //! its image is unchanged: an image that was tagged, untagged or used meanwhile stays. Repeated commands have no
@@ -8,74 +8,42 @@ use std::collections::HashMap;
 
 use cluster::{Metadata, StateReader};
 use cluster_core::command::image::{DeleteOrArchive, ImageCommand};
-use cluster_core::command::{Author, Command, RepositoryCommand, RepositoryRefusal, Response};
+use cluster_core::command::{Author, Command, Response};
 use cluster_core::key::RepositoryId;
 use cluster_core::plan::lifecycle::{
     DueImage, DueTags, LifecycleDecision, LifecycleImage, due, due_tags, evaluate,
 };
-use cluster_core::record::{Change, RepositoryDocument, StorageClass};
+use cluster_core::record::{Change, StorageClass};
 use cluster_core::state::image::ParentIndexes;
 use cluster_core::state::{self, StateResult};
 use proto::digest::{Algorithm, Digest};
-use proto::lifecycle::{Action, Count, LifecyclePolicy, LifecyclePolicyError};
+use proto::lifecycle::{Action, Count, LifecyclePolicy};
 use proto::name::Tag;
 use tokio::sync::Semaphore;
 
-use super::Registry;
-use super::error::{RegistryError, Result};
-use super::freed_space::{FreedSpace, Scope};
-use super::propose::propose_all;
-use crate::telemetry::log::error_chain;
+use crate::freed_space::{FreedSpace, Scope};
+use node_core::registry::Registry;
+use node_core::registry::propose_all;
+use node_core::registry::{RegistryError, RegistryResult as Result};
+use node_core::telemetry::log::error_chain;
 
 /// Number of images that are expired or archived in parallel. Each may move 4 MiB to the trash.
 const MAX_CONCURRENT_STEPS: usize = 8;
 const PAGE_SIZE: usize = 1000;
 
-#[derive(Debug, thiserror::Error)]
-pub enum LifecyclePolicyRefusal {
-    #[error(transparent)]
-    Invalid(#[from] LifecyclePolicyError),
-    #[error("there is no such repository")]
-    NoRepository,
-    #[error(transparent)]
-    Registry(#[from] RegistryError),
-}
-
-impl Registry {
-    /// Reports the latest pulls at this node, so that the next plan knows them. A failure is only logged: a cluster with
-    /// full disks refuses the report, and must still be able to delete images.
-    pub async fn report_pulls_for_plan(&self) {
-        if let Err(error) = self.pulls.report(&self.metadata).await {
-            tracing::warn!(reason = %error_chain(&error), "a lifecycle plan lacks the latest pulls at this node");
-        }
-    }
-
-    /// Stores the policy `text`. A job applies it regularly from then on.
-    pub async fn set_lifecycle_policy(
-        &self,
-        repository: &RepositoryId,
-        text: &str,
-        author: &Author,
-    ) -> Result<(), LifecyclePolicyRefusal> {
-        self.parse_lifecycle_policy(&repository.registry, text)??;
-        let (repository, kind) = (repository.clone(), RepositoryDocument::LifecyclePolicy);
-        let set = RepositoryCommand::SetDocument { repository, kind, text: text.to_owned() };
-        let command = Command::Repository(Box::new(set)).with_author(author);
-        match self.metadata.propose(command).await.map_err(RegistryError::from)? {
-            Response::RepositoryRefused(RepositoryRefusal::NotFound) => {
-                Err(LifecyclePolicyRefusal::NoRepository)
-            }
-            Response::RepositoryRefused(_) => Err(RegistryError::Unexpected.into()),
-            _ => Ok(()),
-        }
+/// Reports the latest pulls at this node, so that the next plan knows them. A failure is only logged: a cluster with
+/// full disks refuses the report, and must still be able to delete images.
+pub(crate) async fn report_pulls_for_plan(registry: &Registry) {
+    if let Err(error) = registry.pulls.report(&registry.metadata).await {
+        tracing::warn!(reason = %error_chain(&error), "a lifecycle plan lacks the latest pulls at this node");
     }
 }
 
 /// Decisions of a policy about the images of a repository.
-pub struct RepositoryPlan {
-    pub images: Vec<LifecycleImage>,
+pub(crate) struct RepositoryPlan {
+    pub(crate) images: Vec<LifecycleImage>,
     /// The decision for each image, in the same order.
-    pub decisions: Vec<LifecycleDecision>,
+    pub(crate) decisions: Vec<LifecycleDecision>,
     policy: LifecyclePolicy,
 }
 
@@ -85,7 +53,7 @@ static PLAN_PERMIT: Semaphore = Semaphore::const_new(1);
 impl RepositoryPlan {
     /// Waits for earlier plans, then makes a plan for the time `at_ms`. If the future is dropped, a computation that
     /// has begun still runs to its end.
-    pub async fn new(
+    pub(crate) async fn new(
         metadata: &Metadata,
         repository: &RepositoryId,
         policy: LifecyclePolicy,
@@ -107,16 +75,16 @@ impl RepositoryPlan {
     }
 
     /// Returns the images to which a rule applies, in the order of execution.
-    pub fn due(&self) -> Vec<DueImage<'_>> {
+    pub(crate) fn due(&self) -> Vec<DueImage<'_>> {
         due(&self.images, &self.decisions)
     }
 
-    pub fn due_tags(&self) -> Vec<DueTags<'_>> {
+    pub(crate) fn due_tags(&self) -> Vec<DueTags<'_>> {
         due_tags(&self.policy, &self.images, &self.decisions)
     }
 
     /// Returns the priority of the rule and the command for each image that changes, as input for [`execute_steps`].
-    pub fn steps(&self, repository: &RepositoryId) -> impl Iterator<Item = (u32, DeleteOrArchive)> {
+    pub(crate) fn steps(&self, repository: &RepositoryId) -> impl Iterator<Item = (u32, DeleteOrArchive)> {
         let command = move |image: &LifecycleImage, action, only_tags| DeleteOrArchive {
             repository: repository.clone(),
             digest: image.digest,
@@ -138,7 +106,7 @@ impl RepositoryPlan {
     }
 
     /// Returns a hash that is equal for plans that do the same to the same images.
-    pub fn fingerprint(&self) -> String {
+    pub(crate) fn fingerprint(&self) -> String {
         let mut text = String::new();
         for DueImage { image, action, .. } in self.due() {
             let tags: Vec<&str> = image.tags.iter().map(Tag::as_str).collect();
@@ -153,7 +121,7 @@ impl RepositoryPlan {
 
     /// Returns the size of the blobs that the repository no longer needs once the plan is executed and the trash is
     /// emptied. Other repositories are not considered.
-    pub fn freed_bytes(
+    pub(crate) fn freed_bytes(
         &self,
         reader: &StateReader,
         repository: &RepositoryId,
@@ -238,20 +206,20 @@ fn add_earlier_tag_losses(
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-pub struct LifecycleCounts {
+pub(crate) struct LifecycleCounts {
     /// Number of images moved to the trash.
-    pub expired: u64,
+    pub(crate) expired: u64,
     /// Number of archived images, which cannot be pulled until they are restored.
-    pub archived: u64,
+    pub(crate) archived: u64,
     /// Number of images that have only lost tags.
-    pub untagged: u64,
+    pub(crate) untagged: u64,
     /// Number of images that have changed since they were planned and were kept.
-    pub kept: u64,
+    pub(crate) kept: u64,
 }
 
 /// Expires and archives images in this order, on behalf of `by`. Calls `on_progress` with the number of images after
 /// each batch. If the future is dropped, finished commands keep their effect.
-pub async fn execute_steps(
+pub(crate) async fn execute_steps(
     metadata: &Metadata,
     steps: &[(u32, DeleteOrArchive)],
     by: &Author,

@@ -5,11 +5,11 @@ use cluster_core::record::{Change, EventRecord};
 use proto::admin::event::EventInfo;
 use proto::digest::Digest;
 
-use super::scan::{counts_by_severity, to_record_counts};
+use node_core::registry::scan::{counts_by_severity, to_record_counts};
 
 /// Parts of an event that a reader may see. Each value includes those before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum EventDetail {
+pub(crate) enum EventDetail {
     /// The change itself.
     Change,
     /// The user who made the change, and the registry from which the change was replicated.
@@ -19,7 +19,7 @@ pub enum EventDetail {
 }
 
 /// Converts an event, without the fields that `detail` excludes.
-pub fn to_event_info(id: u64, event: EventRecord, detail: EventDetail) -> EventInfo {
+pub(crate) fn to_event_info(id: u64, event: EventRecord, detail: EventDetail) -> EventInfo {
     let EventRecord { time_ms, repository, change, actor, address, replicated_from } = event;
     let shows_actors = detail >= EventDetail::Actor;
     let findings = match &change {
@@ -57,7 +57,7 @@ pub fn to_event_info(id: u64, event: EventRecord, detail: EventDetail) -> EventI
 }
 
 /// Converts back what [`to_event_info`] returned. `None`: another release wrote an unknown kind of event.
-pub fn from_event_info(info: &EventInfo) -> Option<EventRecord> {
+pub(crate) fn from_event_info(info: &EventInfo) -> Option<EventRecord> {
     let digest = |text: &Option<String>| text.as_ref().and_then(|text| text.parse::<Digest>().ok());
     let named = digest(&info.digest);
     let change = match info.kind.as_str() {

@@ -3,7 +3,7 @@
 mod deletion;
 mod error;
 mod manifest;
-pub mod records;
+pub(crate) mod records;
 mod selection;
 mod shared_work;
 
@@ -11,12 +11,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use blobs::Reader;
-use bytes::Bytes;
 use cluster_core::key::RepositoryId;
 use cluster_core::plan::replication::{Step, TagSelection};
 use cluster_core::record::RegistryDocument;
-use outgoing::{BandwidthLimit, LayerSource, RegistryClient, RemoteError};
+use outgoing::{BandwidthLimit, RegistryClient, RemoteError};
 use proto::digest::Digest;
 use proto::identity::RegistryId;
 use proto::image_manifests::ImageManifest;
@@ -26,24 +24,23 @@ use proto::referrer::is_fallback_tag;
 use proto::settings::DocumentId;
 use tokio::sync::OnceCell;
 
-use super::Registry;
-use super::outbound::OutboundError;
-use super::stored_manifest::StoredManifest;
 use deletion::{Deletion, TargetTags};
-pub use error::ExportError;
+pub(crate) use error::ExportError;
 use manifest::store_manifest;
+use node_core::registry::Registry;
+use node_core::registry::StoredManifest;
+use node_core::registry::outbound::{LocalLayer, OutboundError};
 use records::ExportRecords;
 use selection::selected_manifests;
 use shared_work::SharedWork;
 
-const CHUNK_SIZE: usize = 1 << 20;
 /// Pause before manifests are sent a second time. A short failure then does not change the order of the images.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Sends images to the registry of an export.
-pub struct Exporter<'a> {
+pub(crate) struct Exporter<'a> {
     registry: &'a Registry,
-    pub export: Export,
+    pub(crate) export: Export,
     remote: RegistryClient,
     /// Blobs of the images that are being sent, by their repository in the other registry.
     blobs: SharedWork<(RepositoryName, Digest), ()>,
@@ -51,18 +48,9 @@ pub struct Exporter<'a> {
     target_tags: TargetTags,
 }
 
-/// Layer on this node's disk, for sending it to another registry.
-pub struct LocalLayer(pub Reader);
-
-impl LayerSource for LocalLayer {
-    async fn read(&self, offset: u64) -> Result<Bytes, RemoteError> {
-        self.0.read(offset, CHUNK_SIZE).await.map_err(|_| RemoteError::LocalLayer("its copy is damaged"))
-    }
-}
-
 impl<'a> Exporter<'a> {
     /// Reads the export's current settings. `None`: it was deleted.
-    pub async fn find(
+    pub(crate) async fn find(
         registry: &'a Registry,
         registry_id: &RegistryId,
         name: &DocumentId,
@@ -80,13 +68,13 @@ impl<'a> Exporter<'a> {
     }
 
     /// Whether the registry responds and accepts the credential.
-    pub async fn ping(&self) -> Result<(), ExportError> {
+    pub(crate) async fn ping(&self) -> Result<(), ExportError> {
         self.remote.ping().await.map_err(|error| self.export_error(error))
     }
 
     /// Executes one replication step, unless the export excludes it. Sends blobs at once, but changes manifests and tags
     /// only after `turn`. Cancel safe and idempotent.
-    pub async fn execute(&self, step: &Step, turn: impl Future) -> Result<(), ExportError> {
+    pub(crate) async fn execute(&self, step: &Step, turn: impl Future) -> Result<(), ExportError> {
         match self.try_to_execute(step, turn).await {
             // The registry and the credential work, so the error concerns this repository or image only.
             Err(ExportError::RegistryUnavailable { host, source })

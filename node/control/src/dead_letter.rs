@@ -10,11 +10,11 @@ use proto::admin::integration::DeadLetter;
 use proto::identity::RegistryId;
 use proto::settings::DocumentId;
 
-use super::error::{RegistryError, Result};
+use node_core::registry::{RegistryError, RegistryResult as Result};
 
 const DOCUMENT_KIND: RegistryDocument = RegistryDocument::DeadLetter;
 /// Maximum number of events kept per job. The oldest are deleted.
-pub const MAX_LETTERS: usize = 1000;
+pub(crate) const MAX_LETTERS: usize = 1000;
 
 /// Returns the registry that stores a job's dead letters, and the prefix of their ids.
 fn location(job: &Job) -> Option<(&RegistryId, String)> {
@@ -24,7 +24,7 @@ fn location(job: &Job) -> Option<(&RegistryId, String)> {
 }
 
 /// Returns the dead letters of a job, in the order of their ids.
-pub fn list(reader: &StateReader, job: &Job) -> Result<Vec<(DocumentId, DeadLetter)>> {
+pub(crate) fn list(reader: &StateReader, job: &Job) -> Result<Vec<(DocumentId, DeadLetter)>> {
     let Some((registry, prefix)) = location(job) else { return Ok(Vec::new()) };
     let after: DocumentId = prefix.parse().map_err(|_| RegistryError::Unexpected)?;
     let page = state::document::documents(reader, registry, DOCUMENT_KIND, Some(&after), 2 * MAX_LETTERS)?;
@@ -37,7 +37,7 @@ pub fn list(reader: &StateReader, job: &Job) -> Result<Vec<(DocumentId, DeadLett
 }
 
 /// Returns the exports of the cluster that have dead letters, with these letters.
-pub fn of_exports(reader: &StateReader) -> Result<Vec<(Job, Vec<DeadLetter>)>> {
+pub(crate) fn of_exports(reader: &StateReader) -> Result<Vec<(Job, Vec<DeadLetter>)>> {
     let mut exports = Vec::new();
     for job in state::job::jobs_with_prefix(reader, "export/", None, usize::MAX)?.items {
         let letters = list(reader, &job)?;
@@ -48,7 +48,7 @@ pub fn of_exports(reader: &StateReader) -> Result<Vec<(Job, Vec<DeadLetter>)>> {
     Ok(exports)
 }
 
-pub async fn store(metadata: &Metadata, job: &Job, letter: &DeadLetter) -> Result<()> {
+pub(crate) async fn store(metadata: &Metadata, job: &Job, letter: &DeadLetter) -> Result<()> {
     let Some((registry, prefix)) = location(job) else { return Ok(()) };
     let mut letters = list(&metadata.read_local()?, job)?;
     letters.retain(|(_, other)| other.event.id != letter.event.id);
@@ -72,7 +72,7 @@ fn surplus(mut letters: Vec<(DocumentId, DeadLetter)>) -> impl Iterator<Item = D
     letters.into_iter().take(count).map(|(id, _)| id)
 }
 
-pub async fn remove(metadata: &Metadata, job: &Job, id: &DocumentId) -> Result<()> {
+pub(crate) async fn remove(metadata: &Metadata, job: &Job, id: &DocumentId) -> Result<()> {
     let Some(document) = job.document() else { return Ok(()) };
     let (registry, kind, id) = (document.registry.clone(), DOCUMENT_KIND, id.clone());
     let delete = RepositoryCommand::DeleteRegistryDocument { registry, kind, id };

@@ -27,11 +27,11 @@ const SECRET_SIZE: usize = 30;
 /// Maximum length of a token in characters.
 const MAX_TOKEN_LENGTH: usize = 4096;
 
-pub(super) struct Credentials {
-    pub(super) key_id: String,
-    pub(super) secret: String,
-    pub(super) token: String,
-    pub(super) ends_ms: u64,
+pub struct Credentials {
+    pub key_id: String,
+    pub secret: String,
+    pub token: String,
+    pub ends_ms: u64,
 }
 
 /// Content of a session token.

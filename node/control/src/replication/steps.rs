@@ -12,32 +12,32 @@ use proto::identity::RegistryId;
 use proto::replication::{ReplicatedChanges, ReplicationRules};
 use proto::settings::{DocumentId, Scenario};
 
-use super::Registry;
-use super::copy::{ImageCopy, ImageCopyError, ImmutableTags};
-use super::error::{RefusableResult, RegistryError, Result};
-use super::push::ManifestRefusal;
-use super::tagged_images::tags_pointing_to;
-use crate::telemetry::log::error_chain;
+use node_core::registry::ManifestRefusal;
+use node_core::registry::Registry;
+use node_core::registry::copy::{ImageCopy, ImageCopyError, ImmutableTags};
+use node_core::registry::tagged_images::tags_pointing_to;
+use node_core::registry::{RefusableResult, RegistryError, RegistryResult as Result};
+use node_core::telemetry::log::error_chain;
 
 /// Decides whether the owner of the target registry accepts images of another account.
-pub trait Admission: Sync {
+pub(crate) trait Admission: Sync {
     /// Whether images of `from` may be replicated to `to`. Also covers the creation of `to` if it does not exist.
     fn admits(&self, from: &RegistryId, to: &RepositoryId) -> Result<bool>;
 }
 
 /// Replication from one registry to another.
-pub struct Replication<'a, A> {
-    pub registry: &'a Registry,
-    pub admission: &'a A,
-    pub source: &'a RegistryId,
-    pub target: &'a RegistryId,
-    pub rules: ReplicationRules,
+pub(crate) struct Replication<'a, A> {
+    pub(crate) registry: &'a Registry,
+    pub(crate) admission: &'a A,
+    pub(crate) source: &'a RegistryId,
+    pub(crate) target: &'a RegistryId,
+    pub(crate) rules: ReplicationRules,
     /// The backfill for which images are copied, if any.
-    pub backfill: Option<&'a DocumentId>,
+    pub(crate) backfill: Option<&'a DocumentId>,
 }
 
 /// Returns the current replication rules of a registry, or empty ones if it has none.
-pub fn rules(reader: &StateReader, registry: &RegistryId) -> Result<ReplicationRules> {
+pub(crate) fn rules(reader: &StateReader, registry: &RegistryId) -> Result<ReplicationRules> {
     let (kind, id) = (RegistryDocument::Replication, DocumentId::singleton());
     match state::document::document(reader, registry, kind, &id)? {
         Some(document) => Ok(ReplicationRules::read(&document.text)?),
@@ -50,7 +50,7 @@ impl<A: Admission> Replication<'_, A> {
     ///
     /// # Errors
     /// Only temporary failures. A permanent failure is stored with the image instead.
-    pub async fn execute(&self, step: Step) -> Result<()> {
+    pub(crate) async fn execute(&self, step: Step) -> Result<()> {
         let (Step::Copy { repository, .. }
         | Step::Untag { repository, .. }
         | Step::Delete { repository, .. }) = &step;
@@ -100,7 +100,7 @@ impl<A: Admission> Replication<'_, A> {
 
     /// Copies an image with those of `tags` that point to it. If the image cannot be copied, returns the failure code
     /// and stores it with the image. Does nothing if the image was deleted.
-    pub async fn copy(
+    pub(crate) async fn copy(
         &self,
         repository: &RepositoryId,
         digest: Digest,

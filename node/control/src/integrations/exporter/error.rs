@@ -1,5 +1,6 @@
 //! Errors of exports, and whether they concern one image or all.
 
+use crate::job_run::error::JobError;
 use std::sync::Arc;
 
 use outgoing::{RegistryClient, RemoteError};
@@ -7,12 +8,12 @@ use proto::digest::Digest;
 use proto::image_manifests::TooManyManifests;
 use proto::name::{RepositoryName, Tag};
 
-use crate::registry::error::RegistryError;
-use crate::registry::outbound::OutboundError;
-use crate::registry::upstream::UpstreamError;
+use node_core::registry::RegistryError;
+use node_core::registry::outbound::OutboundError;
+use node_core::registry::upstream::UpstreamError;
 
 #[derive(Debug, thiserror::Error)]
-pub enum ExportError {
+pub(crate) enum ExportError {
     /// The registry will never accept this image.
     #[error("{host} refuses the image")]
     ImageRefused {
@@ -65,6 +66,12 @@ pub enum ExportError {
     Registry(#[from] RegistryError),
 }
 
+impl From<ExportError> for JobError {
+    fn from(error: ExportError) -> Self {
+        Self::Integration(error.into())
+    }
+}
+
 impl ExportError {
     pub(super) fn of(remote: &RegistryClient, source: RemoteError) -> Self {
         let host = remote.host();
@@ -77,12 +84,12 @@ impl ExportError {
     }
 
     /// Whether the next images would fail too.
-    pub fn concerns_all_images(&self) -> bool {
+    pub(crate) fn concerns_all_images(&self) -> bool {
         matches!(self, Self::RegistryUnavailable { .. } | Self::Outbound(_))
     }
 
     /// Whether a retry would fail again. The error concerns only this image, so the next images can be sent.
-    pub fn is_final(&self) -> bool {
+    pub(crate) fn is_final(&self) -> bool {
         matches!(
             self,
             Self::ImageRefused { .. }

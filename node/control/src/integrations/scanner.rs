@@ -4,6 +4,7 @@
 //! is attached to the image, so that all tools can read it. It is shown with the findings of this registry and does not
 //! affect gates.
 
+use crate::job_run::error::JobError;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -21,11 +22,11 @@ use proto::settings::DocumentId;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::vex::referrers;
-use crate::registry::Registry;
-use crate::registry::error::{RegistryError, Result};
-use crate::registry::outbound::OutboundError;
-use crate::registry::push::ManifestRefusal;
+use node_core::registry::ManifestRefusal;
+use node_core::registry::Registry;
+use node_core::registry::outbound::OutboundError;
+use node_core::registry::scan::referrers;
+use node_core::registry::{RegistryError, RegistryResult as Result};
 
 const METADATA_TYPE: &str = "application/vnd.scanner.adapter.metadata+json; version=1.0";
 const SCAN_REQUEST_TYPE: &str = "application/vnd.scanner.adapter.scan.request+json; version=1.0";
@@ -46,7 +47,7 @@ const MAX_RESPONSE_SIZE: usize = 64 << 10;
 const MAX_ERROR_LENGTH: usize = 300;
 
 #[derive(Debug, thiserror::Error)]
-pub enum AdapterError {
+pub(crate) enum AdapterError {
     /// The scanner does not support this image.
     #[error("the scanner refused the image with status {0}")]
     Refused(StatusCode),
@@ -69,9 +70,15 @@ pub enum AdapterError {
     Registry(#[from] RegistryError),
 }
 
+impl From<AdapterError> for JobError {
+    fn from(error: AdapterError) -> Self {
+        Self::Integration(error.into())
+    }
+}
+
 impl AdapterError {
     /// Whether the error concerns only this image, so that the next images can be scanned.
-    pub fn concerns_only_image(&self) -> bool {
+    pub(crate) fn concerns_only_image(&self) -> bool {
         matches!(
             self,
             Self::Refused(_)
@@ -84,15 +91,15 @@ impl AdapterError {
 }
 
 /// A configured third-party scanner.
-pub struct Adapter {
-    pub scanner: Scanner,
+pub(crate) struct Adapter {
+    pub(crate) scanner: Scanner,
     client: Client,
     login: Option<Login>,
 }
 
 impl Adapter {
     /// Reads the scanner's current settings. `None`: it was deleted.
-    pub async fn find(
+    pub(crate) async fn find(
         registry: &Registry,
         registry_id: &RegistryId,
         name: &DocumentId,
@@ -112,7 +119,7 @@ impl Adapter {
     }
 
     /// Whether the scanner responds, accepts the credential and reports vulnerabilities.
-    pub async fn ping(&self) -> Result<(), AdapterError> {
+    pub(crate) async fn ping(&self) -> Result<(), AdapterError> {
         let response =
             self.send(Method::GET, "metadata", (header::ACCEPT, METADATA_TYPE), String::new()).await?;
         let text = check_status(response)?.read(MAX_RESPONSE_SIZE, RESPONSE_TIMEOUT).await?;
@@ -145,7 +152,7 @@ impl Adapter {
 
     /// Lets the adapter scan an image, and returns the report unchanged. The adapter pulls the image with the bearer
     /// token `token`. If the future is dropped, the adapter still finishes the scan.
-    pub async fn scan(
+    pub(crate) async fn scan(
         &self,
         (repository, digest, media_type): (&RepositoryId, &Digest, &str),
         token: &str,
@@ -221,57 +228,58 @@ async fn scan_error(response: HttpResponse) -> AdapterError {
     AdapterError::Failed(message.chars().filter(|sign| !sign.is_control()).take(MAX_ERROR_LENGTH).collect())
 }
 
-impl Registry {
-    /// Returns the attached reports of third-party scanners, with the scanners' names.
-    fn attached_reports(&self, repository: &RepositoryId, image: &Digest) -> Result<Vec<(Digest, String)>> {
-        referrers(&self.metadata.read_local()?, repository, image, |digest, mut row| {
-            let is_report = row.artifact_type.as_deref() == Some(REPORT_ARTIFACT_TYPE);
-            row.annotations.remove(SCANNER_ANNOTATION).filter(|_| is_report).map(|scanner| (digest, scanner))
-        })
-    }
+/// Returns the attached reports of third-party scanners, with the scanners' names.
+fn attached_reports(
+    registry: &Registry,
+    repository: &RepositoryId,
+    image: &Digest,
+) -> Result<Vec<(Digest, String)>> {
+    referrers(&registry.metadata.read_local()?, repository, image, |digest, mut row| {
+        let is_report = row.artifact_type.as_deref() == Some(REPORT_ARTIFACT_TYPE);
+        row.annotations.remove(SCANNER_ANNOTATION).filter(|_| is_report).map(|scanner| (digest, scanner))
+    })
+}
 
-    /// Attaches a scanner's report to an image, and deletes the earlier report of this scanner. A crash can leave both.
-    pub async fn attach_report(
-        &self,
-        repository: &RepositoryId,
-        image: &Digest,
-        scanner: &DocumentId,
-        report: Bytes,
-    ) -> Result<(), AdapterError> {
-        let old = self.attached_reports(repository, image)?;
-        let annotation = Some((SCANNER_ANNOTATION, scanner.as_str()));
-        let (kind, by) = ((REPORT_ARTIFACT_TYPE, annotation), "shoal".into());
-        let new = self.attach(repository, image, kind, report, &by).await??;
-        for (digest, _) in old.into_iter().filter(|(digest, name)| name == scanner.as_str() && *digest != new)
-        {
-            let delete = ImageCommand::DeleteManifest { repository: repository.clone(), digest };
-            self.metadata.propose(delete.into()).await.map_err(RegistryError::from)?;
-        }
-        Ok(())
+/// Attaches a scanner's report to an image, and deletes the earlier report of this scanner. A crash can leave both.
+pub(crate) async fn attach_report(
+    registry: &Registry,
+    repository: &RepositoryId,
+    image: &Digest,
+    scanner: &DocumentId,
+    report: Bytes,
+) -> Result<(), AdapterError> {
+    let old = attached_reports(registry, repository, image)?;
+    let annotation = Some((SCANNER_ANNOTATION, scanner.as_str()));
+    let (kind, by) = ((REPORT_ARTIFACT_TYPE, annotation), "shoal".into());
+    let new = registry.attach(repository, image, kind, report, &by).await??;
+    for (digest, _) in old.into_iter().filter(|(digest, name)| name == scanner.as_str() && *digest != new) {
+        let delete = ImageCommand::DeleteManifest { repository: repository.clone(), digest };
+        registry.metadata.propose(delete.into()).await.map_err(RegistryError::from)?;
     }
+    Ok(())
+}
 
-    /// Returns the reports of third-party scanners about an image. Unreadable ones are left out.
-    pub async fn third_party_reports(
-        &self,
-        repository: &RepositoryId,
-        image: &Digest,
-    ) -> Result<Vec<ThirdPartyReport>> {
-        let mut reports = Vec::new();
-        for (digest, scanner) in self.attached_reports(repository, image)? {
-            let record = state::manifest::manifest(&self.metadata.read_local()?, repository, &digest)?;
-            let config = Digest::of(Algorithm::Sha256, b"{}");
-            let mut blobs = record.iter().flat_map(|record| &record.blobs);
-            let Some(blob) = blobs.find(|blob| **blob != config) else { continue };
-            let size = self.find_blob(repository, blob).await?.map(|(copy, _)| copy.size);
-            if size.is_none_or(|size| size > MAX_REPORT_SIZE as u64) {
-                continue;
-            }
-            let read = self.read_whole(repository, blob).await?;
-            let report = read.and_then(|text| serde_json::from_slice(&text).ok());
-            reports.extend(report.map(|report| ThirdPartyReport { scanner, report }));
+/// Returns the reports of third-party scanners about an image. Unreadable ones are left out.
+pub(crate) async fn third_party_reports(
+    registry: &Registry,
+    repository: &RepositoryId,
+    image: &Digest,
+) -> Result<Vec<ThirdPartyReport>> {
+    let mut reports = Vec::new();
+    for (digest, scanner) in attached_reports(registry, repository, image)? {
+        let record = state::manifest::manifest(&registry.metadata.read_local()?, repository, &digest)?;
+        let config = Digest::of(Algorithm::Sha256, b"{}");
+        let mut blobs = record.iter().flat_map(|record| &record.blobs);
+        let Some(blob) = blobs.find(|blob| **blob != config) else { continue };
+        let size = registry.find_blob(repository, blob).await?.map(|(copy, _)| copy.size);
+        if size.is_none_or(|size| size > MAX_REPORT_SIZE as u64) {
+            continue;
         }
-        Ok(reports)
+        let read = registry.read_whole(repository, blob).await?;
+        let report = read.and_then(|text| serde_json::from_slice(&text).ok());
+        reports.extend(report.map(|report| ThirdPartyReport { scanner, report }));
     }
+    Ok(reports)
 }
 
 #[cfg(test)]

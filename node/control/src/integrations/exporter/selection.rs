@@ -10,9 +10,9 @@ use proto::digest::Digest;
 use proto::image_manifests::{ImageManifest, TooManyManifests};
 use proto::integration::ImageFilter;
 
-use crate::registry::Registry;
-use crate::registry::error::{RefusableResult, Result};
-use crate::registry::tagged_images::tags_pointing_to;
+use node_core::registry::Registry;
+use node_core::registry::tagged_images::tags_pointing_to;
+use node_core::registry::{RefusableResult, RegistryResult as Result};
 
 /// Returns all manifests that belong to an image. The image itself comes last, with the tags to set in the other
 /// registry: those of `tags` that the filter selects. Empty if the filter leaves the image out.

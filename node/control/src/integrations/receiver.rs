@@ -3,6 +3,7 @@
 //! Requests are signed as Standard Webhooks 1.0 specifies. An event keeps its id when it is sent again, so that
 //! receivers can recognise repeated ones.
 
+use crate::job_run::error::JobError;
 use std::time::Duration;
 
 use base64::Engine as _;
@@ -20,18 +21,18 @@ use ring::hmac;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::Registry;
-use super::credential::{self, CredentialError, StoredCredential};
-use super::error::RegistryError;
-use super::outbound::OutboundError;
-use crate::adapters::secrets::SecretStore;
+use node_core::adapters::secrets::SecretStore;
+use node_core::registry::Registry;
+use node_core::registry::RegistryError;
+use node_core::registry::credential::{self, CredentialError, StoredCredential};
+use node_core::registry::outbound::OutboundError;
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
 /// Maximum number of bytes that are read of a response's body. The body is ignored.
 const MAX_RESPONSE_SIZE: usize = 64 << 10;
 
 #[derive(Debug, thiserror::Error)]
-pub enum WebhookError {
+pub(crate) enum WebhookError {
     /// The receiver will never accept this event.
     #[error("the webhook's receiver refused the event with status {0}")]
     EventRefused(StatusCode),
@@ -48,9 +49,15 @@ pub enum WebhookError {
     Outbound(#[from] OutboundError),
 }
 
+impl From<WebhookError> for JobError {
+    fn from(error: WebhookError) -> Self {
+        Self::Integration(error.into())
+    }
+}
+
 /// A webhook with the key that signs its requests.
-pub struct WebhookReceiver {
-    pub webhook: Webhook,
+pub(crate) struct WebhookReceiver {
+    pub(crate) webhook: Webhook,
     secret: hmac::Key,
     url: Url,
     /// First bytes of the cluster's id, in hexadecimal. They distinguish the event ids of different clusters.
@@ -58,19 +65,19 @@ pub struct WebhookReceiver {
 }
 
 /// A webhook as it is stored, in JSON.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct StoredWebhook {
-    pub webhook: Webhook,
-    pub secret: StoredCredential,
+    pub(crate) webhook: Webhook,
+    pub(crate) secret: StoredCredential,
     /// Many receivers take the URL itself as the password, and edges have this document. `None`: it was stored before
     /// [`cluster_core::format_level::ENCRYPTED_WEBHOOK_URLS`], and `webhook` has the URL.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub encrypted_url: Option<StoredCredential>,
+    pub(crate) encrypted_url: Option<StoredCredential>,
 }
 
 impl StoredWebhook {
     /// Moves the URL from `webhook` to `encrypted_url`. A text that is no URL takes its place.
-    pub async fn encrypt_url(
+    pub(crate) async fn encrypt_url(
         &mut self,
         secrets: &SecretStore,
         registry: &RegistryId,
@@ -83,7 +90,7 @@ impl StoredWebhook {
     }
 
     /// Puts the URL back into `webhook`. Fails at edges, which have no keys.
-    pub async fn decrypt_url(
+    pub(crate) async fn decrypt_url(
         &mut self,
         secrets: &SecretStore,
         registry: &RegistryId,
@@ -101,13 +108,13 @@ fn url_id(name: &DocumentId) -> Result<DocumentId, RegistryError> {
 }
 
 /// Returns the id of the webhook's secret.
-pub fn secret_id(name: &DocumentId) -> Result<DocumentId, OutboundError> {
+pub(crate) fn secret_id(name: &DocumentId) -> Result<DocumentId, OutboundError> {
     format!("webhook/{name}").parse().map_err(|_| OutboundError::Settings)
 }
 
 impl WebhookReceiver {
     /// Reads the webhook's current settings. `None`: it was deleted.
-    pub async fn find(
+    pub(crate) async fn find(
         registry: &Registry,
         registry_id: &RegistryId,
         name: &DocumentId,
@@ -133,7 +140,7 @@ impl WebhookReceiver {
     }
 
     /// Whether the webhook selects this event.
-    pub fn selects(&self, event: &EventRecord, kind: &str) -> bool {
+    pub(crate) fn selects(&self, event: &EventRecord, kind: &str) -> bool {
         let Webhook { selection, kinds, .. } = &self.webhook;
         let tag = match &event.change {
             Change::TagMoved { tag, .. } => selection.matches_tag(tag),
@@ -145,7 +152,7 @@ impl WebhookReceiver {
     }
 
     /// Sends a test event.
-    pub async fn test(
+    pub(crate) async fn test(
         &self,
         registry: &Registry,
         registry_id: &RegistryId,
@@ -162,7 +169,7 @@ impl WebhookReceiver {
     }
 
     /// Sends an event. If the future is dropped, the event may have been sent or not.
-    pub async fn send(
+    pub(crate) async fn send(
         &self,
         registry: &Registry,
         event: &EventInfo,
@@ -202,7 +209,7 @@ impl WebhookReceiver {
 
 /// Whether `event`, about an image, is redundant because `other` reports the same change for one of its tags. Amazon
 /// sends one event for each tag, or a single event for an image without tags.
-pub fn is_covered_by(event: &EventRecord, other: &EventRecord) -> bool {
+pub(crate) fn is_covered_by(event: &EventRecord, other: &EventRecord) -> bool {
     let is_same = match (&event.change, &other.change) {
         (Change::ImagePushed(image), Change::TagMoved { to: Some(named), .. })
         | (Change::ImageDeleted(image), Change::TagMoved { from: Some(named), to: None, .. }) => {

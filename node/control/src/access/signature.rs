@@ -3,6 +3,7 @@
 //! Only the node that receives the request checks its signature. The access key's record is in this node's state. The
 //! secret is decrypted once for each day, region and service. After that, the derived signing key is cached.
 
+use crate::Control;
 use std::num::NonZeroUsize;
 use std::time::{Duration, SystemTime};
 
@@ -16,7 +17,7 @@ use proto::credential::AccessKeyId;
 use proto::digest::Digest;
 use proto::sigv4::{self, Scope, SecretKey, SigV4Error, SignedRequest, SigningKey};
 
-use super::session::{self, Session};
+use super::temporary_credentials::{self, Session};
 use node_core::adapters::secrets::{SecretStore, SecretsError};
 use node_core::telemetry::log::now_ms;
 
@@ -26,7 +27,7 @@ const SIGNING_KEY_CAPACITY: NonZeroUsize = NonZeroUsize::new(4096).unwrap();
 
 /// Reason why the signer of a request is unknown.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum SignatureError {
+pub enum SignatureError {
     #[error(transparent)]
     Refused(#[from] SigV4Error),
     #[error("The security token included in the request is expired")]
@@ -38,20 +39,20 @@ pub(crate) enum SignatureError {
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct Signer {
-    pub(crate) caller: Caller,
+pub struct Signer {
+    pub caller: Caller,
     /// Long-term access key of the signature, or the one that created the session.
-    pub(crate) key: Option<AccessKeyId>,
+    pub key: Option<AccessKeyId>,
     /// Expiry of the session. `None`: a long-term key signed the request.
-    pub(crate) ends_ms: Option<u64>,
+    pub ends_ms: Option<u64>,
     /// Applied log index, read before the signer was identified. Credentials that are issued to the signer get this
     /// index, so a later revocation makes them invalid.
-    pub(crate) index: u64,
+    pub index: u64,
     /// Day, region and service of the signature.
-    pub(crate) scope: Scope,
+    pub scope: Scope,
 }
 
-pub(super) struct SignatureVerifier {
+pub struct SignatureVerifier {
     metadata: Metadata,
     secrets: SecretStore,
     signing_keys: Mutex<LruCache<(sigv4::AccessKeyId, Scope), SigningKey>>,
@@ -60,13 +61,14 @@ pub(super) struct SignatureVerifier {
 }
 
 impl SignatureVerifier {
-    pub(super) fn new(metadata: Metadata, secrets: SecretStore) -> Result<Self, SigV4Error> {
+    pub fn new(control: &Control) -> Result<Self, SigV4Error> {
+        let (metadata, secrets) = (control.metadata.clone(), control.registry.outbound.secrets.clone());
         let signing_keys = Mutex::new(LruCache::sparse(SIGNING_KEY_CAPACITY));
         Ok(Self { metadata, secrets, signing_keys, dummy_secret: "nobody".parse()? })
     }
 
     /// Refuses a request with an unknown access key or session, before its body is read.
-    pub(crate) async fn check_key_exists(&self, signed: &SignedRequest) -> Result<(), SignatureError> {
+    pub async fn check_key_exists(&self, signed: &SignedRequest) -> Result<(), SignatureError> {
         self.find_key(signed).await?.map(drop).ok_or(SignatureError::Refused(SigV4Error::Unrecognized))
     }
 
@@ -80,11 +82,7 @@ impl SignatureVerifier {
 
     /// Returns the signer of a request whose body has the SHA-256 `body`. Credentials that were disabled, deleted or
     /// revoked are refused as soon as this node's state shows it. Cancel-safe.
-    pub(crate) async fn verify(
-        &self,
-        signed: &SignedRequest,
-        body: &Digest,
-    ) -> Result<Signer, SignatureError> {
+    pub async fn verify(&self, signed: &SignedRequest, body: &Digest) -> Result<Signer, SignatureError> {
         let now = SystemTime::now();
         let (signer, signing_key) = match self.find_key(signed).await? {
             Some((signer, signing_key)) => (Some(signer), signing_key),
@@ -130,7 +128,7 @@ impl SignatureVerifier {
         signed: &SignedRequest,
         token: &str,
     ) -> Result<Option<(Signer, SigningKey)>, SignatureError> {
-        let session = session::decrypt(&self.secrets, signed.key_id().as_str(), token).await;
+        let session = temporary_credentials::decrypt(&self.secrets, signed.key_id().as_str(), token).await;
         let Some(session) = session else { return Ok(None) };
         let index = self.metadata.applied_index();
         if !session.is_valid(&self.metadata.read_local()?).map_err(ReadError::from)? {

@@ -14,9 +14,9 @@ use proto::integration::Export;
 use proto::name::Reference;
 use proto::settings::DocumentId;
 
-use crate::registry::error::{RegistryError, Result};
-use crate::registry::propose::{BATCH_SIZE, propose_all};
-use crate::telemetry::log::error_chain;
+use node_core::registry::{BATCH_SIZE, propose_all};
+use node_core::registry::{RegistryError, RegistryResult as Result};
+use node_core::telemetry::log::error_chain;
 
 const KIND: RegistryDocument = RegistryDocument::Exported;
 
@@ -90,7 +90,11 @@ impl<'a> ExportRecords<'a> {
 }
 
 /// Deletes the records of an export that was removed.
-pub async fn remove_all(metadata: &Metadata, registry: &RegistryId, export: &DocumentId) -> Result<()> {
+pub(crate) async fn remove_all(
+    metadata: &Metadata,
+    registry: &RegistryId,
+    export: &DocumentId,
+) -> Result<()> {
     let prefix = format!("{export}/");
     let mut after: DocumentId = prefix.parse().map_err(|_| RegistryError::Unexpected)?;
     loop {

@@ -1,0 +1,147 @@
+//! Access policies of repositories and of registries. They are stored exactly as they were sent.
+
+use cluster_core::access::Resource;
+use cluster_core::command::{RepositoryCommand, RepositoryRefusal};
+use cluster_core::key::RepositoryId;
+use cluster_core::record::{Entity, EntityKind, RegistryDocument, RepositoryDocument};
+use cluster_core::state;
+use node_core::auth::actor::Actor;
+use node_core::registry::account_setting::AccountSettings;
+use node_core::telemetry::log::error_chain;
+use proto::arn::PrincipalArn;
+use proto::ecr::OperationName as Ecr;
+use proto::identity::RegistryId;
+use proto::policy::action::ActionName;
+use proto::policy::{Policy, PolicyKind};
+use proto::settings::DocumentId;
+use serde_json::Value;
+
+use crate::documents::{Document, Members, stored_as_text};
+use crate::names::read_repository;
+use crate::{Control, Error, Result};
+
+/// Name of a policy in errors about it.
+const MEMBER: &str = "PolicyText";
+
+struct RegistryPolicy(String);
+
+impl Document for RegistryPolicy {
+    const KIND: RegistryDocument = RegistryDocument::Policy;
+    const NOUN: &'static str = "registry policy";
+
+    stored_as_text!();
+}
+
+/// Refuses an invalid policy, with the reason. ECR only says "Invalid repository policy provided", and Terraform
+/// repeats the request for two minutes if it gets that text.
+pub(crate) fn check_policy(
+    control: &Control,
+    registry: &RegistryId,
+    member: &'static str,
+    text: &str,
+    kind: PolicyKind,
+) -> Result<()> {
+    let invalid =
+        |reason: String| Error::invalid_member(member, format!("the policy is not valid: {reason}"));
+    let reader = control.metadata.read_local()?;
+    let parsed = Policy::parse(text.as_bytes(), kind, AccountSettings::read(&reader, registry)?.extensions());
+    let policy = parsed.map_err(|error| invalid(error_chain(&error)))?;
+    let checked = control.node.access_settings.check_policy(&policy, state::node::level(&reader)?);
+    checked.map_err(|error| invalid(error.to_string()))
+}
+
+/// Fails unless the caller may pass the role that a template or a cache rule names, if it names one.
+pub(crate) fn require_role(actor: &Actor, members: &Members) -> Result<()> {
+    const ROLE: &str = "customRoleArn";
+    let Some(text) = members.get(ROLE).and_then(Value::as_str).filter(|text| !text.is_empty()) else {
+        return Ok(());
+    };
+    let Ok(PrincipalArn::Role(account, name)) = text.parse() else {
+        return Err(Error::invalid_member(ROLE, "Invalid ARN"));
+    };
+    let action: ActionName = "iam:PassRole".parse().map_err(Error::invalid)?;
+    Ok(actor.require(action, Resource::Entity(Entity { account, kind: EntityKind::Role, name }))?)
+}
+
+/// What to do with a policy that would prevent its author from changing it again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Lockout {
+    Refuse,
+    Accept,
+}
+
+pub async fn set(
+    control: &Control,
+    actor: &Actor,
+    repository: &RepositoryId,
+    text: &str,
+    lockout: Lockout,
+) -> Result<()> {
+    actor.require(Ecr::SetRepositoryPolicy, repository)?;
+    check_policy(
+        control,
+        &repository.registry,
+        MEMBER,
+        text,
+        PolicyKind::of_repository(&repository.registry),
+    )?;
+    if lockout == Lockout::Refuse && !actor.may_with_policy(Ecr::SetRepositoryPolicy, repository, text)? {
+        let reason = "The policy would prevent you from changing it again; set force to store it anyway";
+        return Err(Error::invalid_member(MEMBER, reason));
+    }
+    let (kind, text) = (RepositoryDocument::Policy, text.to_owned());
+    let command = RepositoryCommand::SetDocument { repository: repository.clone(), kind, text };
+    control.change_repository(actor, repository, command).await.map(drop)
+}
+
+pub async fn get(control: &Control, actor: &Actor, repository: &RepositoryId) -> Result<Option<String>> {
+    actor.require(Ecr::GetRepositoryPolicy, repository)?;
+    read(control, repository).await
+}
+
+/// Deletes the policy of a repository and returns it. `None`: it had none.
+pub async fn delete(control: &Control, actor: &Actor, repository: &RepositoryId) -> Result<Option<String>> {
+    actor.require(Ecr::DeleteRepositoryPolicy, repository)?;
+    let Some(text) = read(control, repository).await? else { return Ok(None) };
+    let command = RepositoryCommand::DeleteDocument {
+        repository: repository.clone(),
+        kind: RepositoryDocument::Policy,
+    };
+    match control.change_repository(actor, repository, command).await {
+        // Another request has just deleted it.
+        Err(Error::Repository { refusal: RepositoryRefusal::DocumentNotFound, .. }) => Ok(None),
+        deleted => deleted.map(|_| Some(text)),
+    }
+}
+
+async fn read(control: &Control, repository: &RepositoryId) -> Result<Option<String>> {
+    let (reader, _) = read_repository(control, repository).await?;
+    Ok(state::repository::document(&reader, repository, RepositoryDocument::Policy)?
+        .map(|record| record.text))
+}
+
+pub async fn set_of_registry(
+    control: &Control,
+    actor: &Actor,
+    registry: &RegistryId,
+    text: &str,
+) -> Result<()> {
+    actor.require(Ecr::PutRegistryPolicy, registry)?;
+    check_policy(control, registry, MEMBER, text, PolicyKind::Registry)?;
+    control
+        .documents(actor, registry)
+        .put(&DocumentId::singleton(), RegistryPolicy(text.to_owned()))
+        .await
+        .map(drop)
+}
+
+pub async fn of_registry(control: &Control, actor: &Actor, registry: &RegistryId) -> Result<String> {
+    actor.require(Ecr::GetRegistryPolicy, registry)?;
+    Ok(control.documents(actor, registry).get::<RegistryPolicy>(&DocumentId::singleton()).await?.value.0)
+}
+
+/// Deletes the policy of a registry and returns it.
+pub async fn delete_of_registry(control: &Control, actor: &Actor, registry: &RegistryId) -> Result<String> {
+    actor.require(Ecr::DeleteRegistryPolicy, registry)?;
+    Ok(control.documents(actor, registry).take::<RegistryPolicy>(&DocumentId::singleton()).await?.value.0)
+}

@@ -1,0 +1,153 @@
+//! Pull-through cache rules in ECR's format.
+
+use cluster_core::record::RegistryDocument;
+use node_core::auth::actor::Actor;
+use node_core::registry::credential::{self, StoredCredential};
+use node_core::registry::upstream::{CacheRuleError, RuleTimes};
+use node_core::telemetry::log::error_chain;
+use proto::ecr::OperationName as Ecr;
+use proto::identity::RegistryId;
+use proto::settings::DocumentId;
+use proto::upstream::upstream_url;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::access::resource_policies::require_role;
+use crate::documents::{
+    Document, DocumentPage, Documents, Members, Selection, Stored, refused, stored_as_json,
+};
+use crate::{Control, DocumentRefusal, Error, Result};
+
+/// The input of ECR's `CreatePullThroughCacheRule` without the prefix, and Shoal's own members.
+#[derive(Serialize, Deserialize)]
+pub struct CacheRule(pub Members);
+
+/// Pulls below the prefix fail while its rule cannot be read.
+impl Document for CacheRule {
+    const KIND: RegistryDocument = RegistryDocument::PullThroughCacheRule;
+    const NOUN: &'static str = "cache";
+
+    stored_as_json!();
+}
+
+impl CacheRule {
+    pub(super) fn text(&self, member: &str) -> Option<&str> {
+        self.0.get(member).and_then(Value::as_str).filter(|text| !text.is_empty())
+    }
+
+    pub(super) fn credential(&self) -> Option<DocumentId> {
+        self.text("credentialArn").and_then(credential::id_from_arn)
+    }
+
+    fn url(&self) -> String {
+        upstream_url(self.text("upstreamRegistryUrl").unwrap_or_default())
+    }
+}
+
+fn authorize_change(actor: &Actor, action: Ecr, registry: &RegistryId, members: &Members) -> Result<()> {
+    actor.require(action, registry)?;
+    require_role(actor, members)?;
+    if members.contains_key("upstreamRoleArn") {
+        let reason = "the role is for the upstream registry ecr-public-premium, which is not supported";
+        return Err(Error::invalid_member("upstreamRoleArn", reason));
+    }
+    Ok(())
+}
+
+pub async fn create(
+    control: &Control,
+    actor: &Actor,
+    registry: &RegistryId,
+    prefix: &DocumentId,
+    mut members: Members,
+) -> Result<Result<Stored<CacheRule>, CacheRuleError>> {
+    authorize_change(actor, Ecr::CreatePullThroughCacheRule, registry, &members)?;
+    let id = control.documents(actor, registry).stored_prefix::<CacheRule>(prefix).await?;
+    let created = control.registry.create_cache_rule(registry, &id, &mut members).await;
+    Ok(created.map(|RuleTimes { created_ms, changed_ms }| Stored {
+        id,
+        value: CacheRule(members),
+        created_ms,
+        changed_ms,
+    }))
+}
+
+/// Changes only the members in `changes`.
+pub async fn update(
+    control: &Control,
+    actor: &Actor,
+    registry: &RegistryId,
+    prefix: &DocumentId,
+    changes: Members,
+) -> Result<Result<Stored<CacheRule>, CacheRuleError>> {
+    authorize_change(actor, Ecr::UpdatePullThroughCacheRule, registry, &changes)?;
+    let (documents, changes) = (control.documents(actor, registry), CacheRule(changes));
+    let Stored { id, value: stored, .. } = find(&documents, prefix).await?;
+    if let Some(arn) = changes.text("credentialArn")
+        && let Err(refusal) = control.registry.check_cache_credential(registry, &stored.url(), arn).await
+    {
+        return Ok(Err(refusal));
+    }
+    let change = |rule: Option<CacheRule>| {
+        let mut rule = rule.ok_or_else(|| refused::<CacheRule>(&id, DocumentRefusal::NotFound))?;
+        rule.0.extend(changes.0.clone());
+        Ok(rule)
+    };
+    documents.update(&id, change).await.map(Ok)
+}
+
+/// Deletes a rule and returns it. The images that it has fetched stay. So does its credential, unless that was created
+/// together with the cache: others are there before a rule, and Terraform uses them again for the next one.
+pub async fn delete(
+    control: &Control,
+    actor: &Actor,
+    registry: &RegistryId,
+    prefix: &DocumentId,
+) -> Result<Stored<CacheRule>> {
+    actor.require(Ecr::DeletePullThroughCacheRule, registry)?;
+    let documents = control.documents(actor, registry);
+    let rule = documents.take::<CacheRule>(&documents.stored_prefix::<CacheRule>(prefix).await?).await?;
+    if let Some(id) = rule.value.credential()
+        && documents.find::<StoredCredential>(&id).await?.is_some_and(|stored| stored.value.is_of_cache)
+    {
+        delete_unused_credential(&documents, &id).await?;
+    }
+    Ok(rule)
+}
+
+/// Deletes a credential unless a cache uses it.
+pub(super) async fn delete_unused_credential(documents: &Documents<'_>, id: &DocumentId) -> Result<()> {
+    let rules = documents.list::<CacheRule>().await?;
+    if rules.iter().all(|rule| rule.value.credential().as_ref() != Some(id)) {
+        documents.delete::<StoredCredential>(id).await?;
+    }
+    Ok(())
+}
+
+pub async fn list(
+    control: &Control,
+    actor: &Actor,
+    registry: &RegistryId,
+    selection: Selection,
+) -> Result<DocumentPage<CacheRule>> {
+    actor.require(Ecr::DescribePullThroughCacheRules, registry)?;
+    control.documents(actor, registry).select(selection).await
+}
+
+/// Sends a test request to the upstream registry. Returns the rule, and the reason if the request has failed.
+pub async fn validate(
+    control: &Control,
+    actor: &Actor,
+    registry: &RegistryId,
+    prefix: &DocumentId,
+) -> Result<(Stored<CacheRule>, Option<String>)> {
+    actor.require(Ecr::ValidatePullThroughCacheRule, registry)?;
+    let rule = find(&control.documents(actor, registry), prefix).await?;
+    let (url, credential) = (rule.value.url(), rule.value.text("credentialArn"));
+    let result = control.registry.upstreams.test(&control.registry, registry, (&url, credential), None).await;
+    Ok((rule, result.err().map(|error| error_chain(&error))))
+}
+
+async fn find(documents: &Documents<'_>, prefix: &DocumentId) -> Result<Stored<CacheRule>> {
+    documents.get(&documents.stored_prefix::<CacheRule>(prefix).await?).await
+}

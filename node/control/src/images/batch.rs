@@ -1,0 +1,190 @@
+//! Reads, deletes and archives single manifests by ECR's rules. Deleted ones do not go to the trash.
+
+use node_core::images::{self, ImageError, Purpose};
+use std::collections::BTreeSet;
+
+use cluster_core::command::image::{ImageCommand, ImageIdentifier, ImageRefusal};
+use cluster_core::key::RepositoryId;
+use cluster_core::record::StorageClass;
+use cluster_core::state;
+use node_core::auth::actor::Actor;
+use proto::digest::Digest;
+use proto::ecr::OperationName as Ecr;
+use proto::name::{Reference, Tag};
+
+use crate::names::{identifying_tag, read_repository, resolve};
+use crate::{Control, Error, Result};
+
+/// Maximum size of all manifests that are read at once, in bytes. A hundred manifests could have 400 MiB.
+const MAX_READ_SIZE: usize = 16 << 20;
+/// Maximum number of tags that are deleted together with their images. The audit log has a line for each.
+const MAX_DELETED_TAGS: usize = 10_000;
+
+/// A manifest as it was pushed.
+pub struct PulledManifest {
+    pub digest: Digest,
+    pub media_type: String,
+    pub content: Vec<u8>,
+}
+
+pub enum NotPulled {
+    Refused(ImageRefusal),
+    /// The image exists, but cannot be pulled for this reason.
+    Inaccessible(String),
+    /// The image is not cached, and the upstream registry did not send it.
+    Upstream,
+}
+
+/// Pulls the manifest of each of `images`.
+pub async fn get(
+    control: &Control,
+    actor: &Actor,
+    repository: &RepositoryId,
+    images: &[ImageIdentifier],
+) -> Result<Vec<Result<PulledManifest, NotPulled>>> {
+    if images.is_empty() || images.iter().any(|image| identifying_tag(image).is_empty()) {
+        actor.require(Ecr::BatchGetImage, repository)?;
+    }
+    let tags: Vec<Tag> = images.iter().flat_map(identifying_tag).cloned().collect();
+    actor.require_each_tag(Ecr::BatchGetImage, repository, &tags)?;
+    // A cache creates its repositories at the first pull.
+    if control.registry.upstream_of(repository)?.is_none() {
+        read_repository(control, repository).await?;
+    }
+    let (mut results, mut bytes) = (Vec::with_capacity(images.len()), 0);
+    for image in images {
+        let result = pull(control, actor, repository, image).await?;
+        bytes += result.as_ref().map_or(0, |manifest| manifest.content.len());
+        if bytes > MAX_READ_SIZE {
+            let text =
+                format!("The manifests have more than {MAX_READ_SIZE} bytes in total: request fewer images");
+            return Err(Error::OverQuota(text));
+        }
+        results.push(result);
+    }
+    Ok(results)
+}
+
+async fn pull(
+    control: &Control,
+    actor: &Actor,
+    repository: &RepositoryId,
+    image: &ImageIdentifier,
+) -> Result<Result<PulledManifest, NotPulled>> {
+    let reference = match image {
+        ImageIdentifier::Digest(digest) => Reference::Digest(*digest),
+        ImageIdentifier::Tag(tag) | ImageIdentifier::DigestAndTag(_, tag) => Reference::Tag(tag.clone()),
+    };
+    Ok(match images::read(&control.registry, actor, repository, &reference, Purpose::BatchGet).await {
+        Ok((found, _)) if matches!(image, ImageIdentifier::DigestAndTag(named, _) if *named != found.digest) => {
+            Err(NotPulled::Refused(ImageRefusal::TagDoesNotMatchDigest))
+        }
+        Ok((found, content)) => {
+            Ok(PulledManifest { digest: found.digest, media_type: found.media_type, content })
+        }
+        Err(ImageError::NotFound) => {
+            Err(match resolve(&control.metadata.read_local()?, repository, image)? {
+                Ok(_) => NotPulled::Inaccessible("The image is archived".to_owned()),
+                Err(refusal) => NotPulled::Refused(refusal),
+            })
+        }
+        Err(ImageError::Gate(decision)) => Err(NotPulled::Inaccessible(decision.to_string())),
+        Err(ImageError::Upstream { .. }) => Err(NotPulled::Upstream),
+        Err(error) => return Err(error.into()),
+    })
+}
+
+#[derive(Default)]
+pub struct Deleted {
+    /// The deleted images, each with one of its tags.
+    pub images: Vec<(Digest, Option<Tag>)>,
+    /// The position in the request of each image that stays.
+    pub refused: Vec<(usize, ImageRefusal)>,
+}
+
+/// Deletes tags and images one after the other. Each one is checked when its command is applied. `images` may have an
+/// index after the images that it contains, as a list of all untagged images can. So images that an index still needs
+/// are tried again.
+pub async fn delete(
+    control: &Control,
+    actor: &Actor,
+    repository: &RepositoryId,
+    images: &[ImageIdentifier],
+) -> Result<Deleted> {
+    tokio::task::block_in_place(|| authorize_deletion(control, actor, repository, images))?;
+    control.refuse_on_edge()?;
+    read_repository(control, repository).await?;
+    let (mut deleted, author) = (Deleted::default(), actor.author());
+    let mut left: Vec<usize> = (0..images.len()).collect();
+    while !left.is_empty() {
+        let (deleted_before, mut contained) = (deleted.images.len(), Vec::new());
+        for position in left {
+            match control.registry.delete_image(repository, images[position].clone(), &author).await? {
+                Ok(removed) => deleted.images.extend(removed),
+                Err(refusal @ ImageRefusal::ReferencedByIndex(_)) => contained.push((position, refusal)),
+                Err(refusal) => deleted.refused.push((position, refusal)),
+            }
+        }
+        if deleted.images.len() == deleted_before {
+            deleted.refused.append(&mut contained);
+        }
+        left = contained.into_iter().map(|(position, _)| position).collect();
+    }
+    if !deleted.images.is_empty() {
+        control.registry.wait_until_applied().await;
+    }
+    Ok(deleted)
+}
+
+/// Fails if the caller may not delete one of the tags. An image that is named by digest is deleted with all its tags.
+fn authorize_deletion(
+    control: &Control,
+    actor: &Actor,
+    repository: &RepositoryId,
+    images: &[ImageIdentifier],
+) -> Result<()> {
+    let reader = control.metadata.read_local()?;
+    let (mut tags, mut has_untagged) = (BTreeSet::new(), images.is_empty());
+    for image in images {
+        tags.extend(identifying_tag(image).iter().cloned());
+        if let ImageIdentifier::Digest(digest) = image {
+            let room = MAX_DELETED_TAGS.saturating_sub(tags.len());
+            let page = state::tag::tags_of_manifest_after(&reader, repository, digest, None, room)?;
+            if page.more {
+                actor.require_in_advance(Ecr::BatchDeleteImage, repository, None)?;
+                let text = format!(
+                    "The images have more than {MAX_DELETED_TAGS} tags: delete fewer at once, or tags first"
+                );
+                return Err(Error::invalid_member("imageIds", text));
+            }
+            has_untagged |= page.items.is_empty();
+            tags.extend(page.items);
+        }
+    }
+    if has_untagged {
+        actor.require(Ecr::BatchDeleteImage, repository)?;
+    }
+    Ok(actor.require_each_tag(Ecr::BatchDeleteImage, repository, &Vec::from_iter(tags))?)
+}
+
+/// Archives an image, or makes an archived one active. This affects all of its tags. Returns its digest.
+pub async fn set_storage_class(
+    control: &Control,
+    actor: &Actor,
+    repository: &RepositoryId,
+    image: &ImageIdentifier,
+    target: StorageClass,
+) -> Result<Result<Digest, ImageRefusal>> {
+    let reader = control.metadata.read().await?;
+    let found = resolve(&reader, repository, image)?.ok();
+    let tags = match &found {
+        Some(digest) => state::tag::tags_of_manifest(&reader, repository, digest)?,
+        None => identifying_tag(image).to_vec(),
+    };
+    actor.require_on_image(Ecr::UpdateImageStorageClass, repository, &tags)?;
+    state::repository::repository(&reader, repository)?.ok_or(Error::NoRepository)?;
+    drop(reader);
+    let digest = found.ok_or(Error::NoImage)?;
+    let command = ImageCommand::SetStorageClass { repository: repository.clone(), digest, target };
+    Ok(control.change_image(actor, command).await?.map(|()| digest))
+}

@@ -1,0 +1,93 @@
+//! Moves tags back to earlier images. This is possible as long as the cluster keeps the event of the move.
+
+use cluster::StateReader;
+use cluster_core::command::{Author, Condition};
+use cluster_core::key::RepositoryId;
+use cluster_core::record::Change;
+use cluster_core::state::{self, StateResult};
+use proto::digest::Digest;
+use proto::name::Tag;
+
+use super::trashed::{RestoreError, restore, tags_in_trash};
+use node_core::registry::Registry;
+use node_core::registry::StoredManifest;
+use node_core::registry::{ManifestPut, ManifestRefusal};
+use node_core::registry::{RefusableResult, RegistryResult as Result};
+
+/// Returns the image to which a tag pointed before its last change, such as its deletion.
+pub(crate) async fn previous_image(
+    registry: &Registry,
+    repository: &RepositoryId,
+    tag: &Tag,
+) -> Result<Option<Digest>> {
+    let reader = registry.metadata.read().await?;
+    Ok(tokio::task::block_in_place(|| find_previous_image(&reader, repository, tag))?)
+}
+
+/// Moves a tag back to the image `to`, and returns that image. Without `to`, this is the image to which the tag
+/// pointed before its last change, so that a second call reverts the first. An image that has expired comes back
+/// from the trash, with its other tags if `may_set` allows them all.
+///
+/// Nothing changes if the tag's current image does not meet `condition`.
+pub(crate) async fn restore_tag(
+    registry: &Registry,
+    repository: &RepositoryId,
+    tag: &Tag,
+    to: Option<Digest>,
+    condition: Option<Condition>,
+    may_set: impl FnOnce(&[Tag]) -> bool,
+    by: &Author,
+) -> RefusableResult<Digest, RestoreError> {
+    let (before, now) = {
+        let reader = registry.metadata.read().await?;
+        let before = match to {
+            Some(to) => Some(to),
+            None => tokio::task::block_in_place(|| find_previous_image(&reader, repository, tag))?,
+        };
+        (before, state::tag::tag(&reader, repository, tag)?.map(|record| record.digest))
+    };
+    if condition.is_some_and(|condition| !condition.is_met(now)) {
+        return Ok(Err(RestoreError::Refused(ManifestRefusal::ConditionFailed(now))));
+    }
+    let Some(digest) = before else { return Ok(Err(RestoreError::NotFound)) };
+    if state::manifest::manifest(&registry.metadata.read().await?, repository, &digest)?.is_none() {
+        let only_tag = (!may_set(&tags_in_trash(registry, repository, &digest).await?)).then_some(tag);
+        if let Err(refusal) = restore(registry, repository, &digest, only_tag, by).await? {
+            return Ok(Err(refusal));
+        }
+    }
+    let stored = StoredManifest::read(&registry.metadata.read().await?, repository, &digest)?;
+    let Some(stored) = stored else { return Ok(Err(RestoreError::NotFound)) };
+    let manifest = stored.parse()?;
+    // A newer push must not be undone. The restored image may already have its tag back.
+    let condition = match now {
+        Some(now) => Condition::IfMatch(vec![now, digest]),
+        None => Condition::IfNoneMatchAny,
+    };
+    let is_back = state::tag::tag(&registry.metadata.read().await?, repository, tag)?;
+    if is_back.is_some_and(|record| record.digest == digest) {
+        return Ok(Ok(digest));
+    }
+    let (content, tags, by) = (stored.content, vec![tag.clone()], by.clone());
+    let put = ManifestPut { digest, content, manifest, tags, condition: Some(condition), by };
+    Ok(registry.put_manifest(repository, put).await?.map(|()| digest).map_err(RestoreError::Refused))
+}
+
+/// Returns the image to which the tag pointed before its last change.
+fn find_previous_image(
+    reader: &StateReader,
+    repository: &RepositoryId,
+    tag: &Tag,
+) -> StateResult<Option<Digest>, StateReader> {
+    let mut before = None;
+    loop {
+        let page = state::history::changes(reader, repository, Some(tag), before, 1)?;
+        if let Some(Change::TagMoved { from, .. }) = page.changes.first().map(|(_, event)| &event.change) {
+            return Ok(*from);
+        }
+        before = page.next;
+        if before.is_none() {
+            return Ok(None);
+        }
+    }
+}

@@ -1,0 +1,184 @@
+//! Managed signing: signs images after their push, with keys that the cluster keeps.
+//!
+//! Each signing profile has one key. The signatures have cosign's format, so gates and `cosign verify --key` accept
+//! them.
+
+use crate::job_run::error::JobError;
+use cluster_core::command::Command;
+use cluster_core::command::repository::{DocumentCondition, PutRegistryDocument, RepositoryCommand};
+use cluster_core::key::RepositoryId;
+use cluster_core::record::{EncryptedSecret, Redacted, RegistryDocument};
+use cluster_core::state;
+use proto::digest::Digest;
+use proto::gate::TrustedKey;
+use proto::identity::RegistryId;
+use proto::settings::DocumentId;
+use proto::signing::SigningRules;
+use ring::rand::SystemRandom;
+use ring::signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair, KeyPair as _};
+use serde::{Deserialize, Serialize};
+
+use node_core::adapters::secrets::SecretsError;
+use node_core::registry::ManifestRefusal;
+use node_core::registry::Registry;
+use node_core::registry::gate::cosign;
+use node_core::registry::{RegistryError, RegistryResult as Result};
+use proto::public_key::p256_pem;
+
+const DOCUMENT_KIND: RegistryDocument = RegistryDocument::SigningKey;
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum SigningError {
+    /// The key cannot be decrypted, or no key can be stored.
+    #[error("the signing key cannot be decrypted or stored")]
+    Secrets(#[from] SecretsError),
+    #[error("the repository does not accept the signature")]
+    Refused(#[from] ManifestRefusal),
+    #[error(transparent)]
+    Registry(#[from] RegistryError),
+    /// The stored settings are damaged, or invalid for this release.
+    #[error("the signing configuration or key cannot be used: store the configuration again")]
+    Unusable,
+}
+
+impl From<SigningError> for JobError {
+    fn from(error: SigningError) -> Self {
+        Self::Integration(error.into())
+    }
+}
+
+/// Key of a signing profile as it is stored, in JSON.
+#[derive(Serialize, Deserialize)]
+struct StoredKey {
+    /// Public key, in PEM.
+    pem: String,
+    /// The encrypted private key.
+    sealed: Vec<u8>,
+    /// Number of the key that encrypted `sealed`.
+    by: u32,
+}
+
+/// Returns the name that a private key is encrypted for, so that it can be decrypted for this profile only.
+fn encryption_owner(registry: &RegistryId, profile: &DocumentId) -> String {
+    format!("signing key {registry}/{profile}")
+}
+
+/// Returns the ARNs of the profiles that sign images of a repository.
+pub(crate) fn signing_profiles(
+    registry: &Registry,
+    repository: &RepositoryId,
+) -> Result<Vec<String>, SigningError> {
+    let id = DocumentId::singleton();
+    let found = registry.document(&repository.registry, RegistryDocument::Signing, &id)?;
+    let Some(found) = found else { return Ok(Vec::new()) };
+    let rules = SigningRules::read(&found.text).map_err(|_| SigningError::Unusable)?;
+    Ok(rules.profiles(&repository.name).into_iter().map(str::to_owned).collect())
+}
+
+/// Returns the public keys of all signing profiles of a registry, with their ARNs.
+pub(crate) fn signing_keys(registry: &Registry, registry_id: &RegistryId) -> Result<Vec<TrustedKey>> {
+    let reader = registry.metadata.read_local()?;
+    let stored = state::document::documents(&reader, registry_id, DOCUMENT_KIND, None, usize::MAX)?;
+    let keys = stored.items.into_iter().filter_map(|(id, document)| {
+        let StoredKey { pem, .. } = serde_json::from_str(&document.text).ok()?;
+        Some(TrustedKey { name: id.to_string(), pem, from: None, until: None })
+    });
+    Ok(keys.collect())
+}
+
+/// Signs a pushed image with every profile that must sign it and has not signed it yet. Manifests that refer to
+/// another image are not signed.
+pub(crate) async fn sign_pushed(
+    registry: &Registry,
+    repository: &RepositoryId,
+    image: &Digest,
+) -> Result<(), SigningError> {
+    let profiles = signing_profiles(registry, repository)?;
+    if profiles.is_empty() {
+        return Ok(());
+    }
+    let stored = registry.stored_manifest(repository, image)?;
+    let is_standalone = stored.is_some_and(|stored| stored.record.subject.is_none());
+    if !is_standalone || registry.is_document(repository, image).await? {
+        return Ok(());
+    }
+    let keys = signing_keys(registry, &repository.registry)?;
+    let signers = registry.signed_by(repository, image, &keys).await?;
+    for profile in profiles.iter().filter(|profile| !signers.contains(*profile)) {
+        sign(registry, repository, image, profile).await?;
+        tracing::info!(%repository, digest = %image, profile, "signed an image");
+    }
+    Ok(())
+}
+
+/// Signs an image with the key of a profile. Creates the key if there is none.
+async fn sign(
+    registry: &Registry,
+    repository: &RepositoryId,
+    image: &Digest,
+    profile: &str,
+) -> Result<(), SigningError> {
+    let profile = profile.parse().map_err(|_| SigningError::Unusable)?;
+    let pair = signing_key(registry, &repository.registry, &profile).await?;
+    let random = SystemRandom::new();
+    let sign = |message: &[u8]| pair.sign(&random, message).map(|signature| signature.as_ref().to_vec());
+    let bundle = cosign::bundle(image, sign).map_err(|_| SecretsError::NoRandomness)?;
+    let by = "shoal".into();
+    registry.attach(repository, image, (cosign::BUNDLE_TYPE, None), bundle.into(), &by).await??;
+    Ok(())
+}
+
+async fn signing_key(
+    registry: &Registry,
+    registry_id: &RegistryId,
+    profile: &DocumentId,
+) -> Result<EcdsaKeyPair, SigningError> {
+    let find = async || {
+        let reader = registry.metadata.read().await.map_err(RegistryError::from)?;
+        state::document::document(&reader, registry_id, DOCUMENT_KIND, profile).map_err(RegistryError::from)
+    };
+    let stored = match find().await? {
+        Some(stored) => stored,
+        None => {
+            make_signing_key(registry, registry_id, profile).await?;
+            // Another node may have created a key first.
+            find().await?.ok_or(SigningError::Unusable)?
+        }
+    };
+    let StoredKey { sealed, by, .. } =
+        serde_json::from_str(&stored.text).map_err(|_| SigningError::Unusable)?;
+    let sealed = EncryptedSecret { bytes: Redacted(sealed), key_number: by };
+    let private = registry.outbound.secrets.unseal(&encryption_owner(registry_id, profile), &sealed).await?;
+    parse_key_pair(&private)
+}
+
+async fn make_signing_key(
+    registry: &Registry,
+    registry_id: &RegistryId,
+    profile: &DocumentId,
+) -> Result<(), SigningError> {
+    let private = EcdsaKeyPair::generate_pkcs8(&ECDSA_P256_SHA256_ASN1_SIGNING, &SystemRandom::new());
+    let private = private.map_err(|_| SecretsError::NoRandomness)?;
+    let pem = p256_pem(parse_key_pair(private.as_ref())?.public_key().as_ref());
+    let secrets = &registry.outbound.secrets;
+    let EncryptedSecret { bytes: Redacted(sealed), key_number: by } =
+        secrets.seal(&encryption_owner(registry_id, profile), private.as_ref()).await?;
+    let text = serde_json::to_string(&StoredKey { pem, sealed, by }).map_err(|_| SigningError::Unusable)?;
+    let (id, condition) = (profile.clone(), DocumentCondition::Create);
+    let put = PutRegistryDocument {
+        registry: registry_id.clone(),
+        kind: DOCUMENT_KIND,
+        id,
+        text,
+        condition,
+        jobs: Vec::new(),
+    };
+    let command = Command::Repository(Box::new(RepositoryCommand::PutRegistryDocument(put)));
+    registry.metadata.propose(command).await.map_err(RegistryError::from)?;
+    Ok(())
+}
+
+fn parse_key_pair(private: &[u8]) -> Result<EcdsaKeyPair, SigningError> {
+    let pair = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_ASN1_SIGNING, private, &SystemRandom::new());
+    pair.map_err(|_| SigningError::Unusable)
+}

@@ -1,0 +1,115 @@
+//! Managed signing: the rules of a registry, and the signatures of an image.
+
+use super::signer;
+use std::collections::BTreeSet;
+
+use cluster_core::command::image::ImageIdentifier;
+use cluster_core::key::RepositoryId;
+use cluster_core::record::{Change, EventRecord, Job, RegistryDocument};
+use cluster_core::state;
+use node_core::auth::actor::Actor;
+use node_core::telemetry::log::error_chain;
+use proto::digest::Digest;
+use proto::ecr::OperationName as Ecr;
+use proto::identity::RegistryId;
+use proto::settings::DocumentId;
+use proto::signing::SigningRules;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::documents::{Document, stored_as_json};
+use crate::names::read_image;
+use crate::{Control, Error, Result};
+
+/// Maximum number of pending events that are searched for an image. If there are more, the image counts as pending.
+const MAX_PENDING_EVENTS: usize = 1000;
+
+/// ECR's `SigningConfiguration`, as it was sent.
+#[derive(Serialize, Deserialize)]
+struct SigningConfiguration {
+    #[serde(rename = "signingConfiguration")]
+    configuration: Value,
+}
+
+impl Document for SigningConfiguration {
+    const KIND: RegistryDocument = RegistryDocument::Signing;
+    const NOUN: &'static str = "signing configuration";
+
+    stored_as_json!();
+
+    fn check(&self) -> Result<()> {
+        let rules = SigningRules::read(&self.to_text()?);
+        rules.map(drop).map_err(|error| Error::invalid_member("signingConfiguration", error))
+    }
+
+    fn jobs(&self, registry: &RegistryId, _: &DocumentId) -> Vec<Job> {
+        vec![Job::Signing(registry.clone())]
+    }
+}
+
+pub async fn set(
+    control: &Control,
+    actor: &Actor,
+    registry: &RegistryId,
+    configuration: Value,
+) -> Result<()> {
+    actor.require(Ecr::PutSigningConfiguration, registry)?;
+    let region = format!(":{}:", registry.region);
+    let is_here = |rule: &Value| rule["signingProfileArn"].as_str().is_some_and(|arn| arn.contains(&region));
+    if !configuration["rules"].as_array().into_iter().flatten().all(is_here) {
+        return Err(Error::invalid("A signing profile must be of the registry's region"));
+    }
+    let documents = control.documents(actor, registry);
+    documents.put(&DocumentId::singleton(), SigningConfiguration { configuration }).await.map(drop)
+}
+
+pub async fn get(control: &Control, actor: &Actor, registry: &RegistryId) -> Result<Value> {
+    actor.require(Ecr::GetSigningConfiguration, registry)?;
+    let documents = control.documents(actor, registry);
+    Ok(documents.get::<SigningConfiguration>(&DocumentId::singleton()).await?.value.configuration)
+}
+
+/// Deletes the rules and returns them. Existing signatures stay.
+pub async fn delete(control: &Control, actor: &Actor, registry: &RegistryId) -> Result<Value> {
+    actor.require(Ecr::DeleteSigningConfiguration, registry)?;
+    let documents = control.documents(actor, registry);
+    Ok(documents.take::<SigningConfiguration>(&DocumentId::singleton()).await?.value.configuration)
+}
+
+/// The signing profiles of an image, by their ARNs.
+pub struct Signatures {
+    pub digest: Digest,
+    pub signed: BTreeSet<String>,
+    pub pending: Vec<String>,
+    /// Why the last attempt to make the pending signatures failed.
+    pub failure: Option<String>,
+}
+
+pub async fn signatures(
+    control: &Control,
+    actor: &Actor,
+    repository: &RepositoryId,
+    image: &ImageIdentifier,
+) -> Result<Signatures> {
+    let (reader, digest) =
+        read_image(control, actor, Ecr::DescribeImageSigningStatus, repository, image).await?;
+    let job = Job::Signing(repository.registry.clone());
+    let is_push =
+        |event: &EventRecord| event.repository == *repository && event.change == Change::ImagePushed(digest);
+    let is_pending = state::event::has_pending_event(&reader, &job, MAX_PENDING_EVENTS, is_push)?;
+    let failed = state::job::job(&reader, &job)?.filter(|record| record.failures > 0);
+    let failure = failed.and_then(|mut record| record.ended.pop()).map(|ended| ended.summary);
+    drop(reader);
+    let registry = &control.registry;
+    let signed =
+        registry.signed_by(repository, &digest, &signer::signing_keys(registry, &repository.registry)?).await;
+    let signed = signed.map_err(unreadable)?;
+    let mut pending = signer::signing_profiles(registry, repository).map_err(unreadable)?;
+    pending.retain(|profile| is_pending && !signed.contains(profile));
+    Ok(Signatures { digest, signed, pending, failure })
+}
+
+fn unreadable(error: impl std::error::Error) -> Error {
+    tracing::warn!(reason = %error_chain(&error), "cannot read the signatures of an image");
+    Error::Unavailable("the signatures cannot be read now")
+}

@@ -1,0 +1,52 @@
+//! Principals whose pulls do not count as a use of an image, such as scanners.
+
+use cluster_core::record::RegistryDocument;
+use node_core::auth::actor::Actor;
+use proto::ecr::OperationName as Ecr;
+use proto::identity::RegistryId;
+use proto::settings::DocumentId;
+use serde::{Deserialize, Serialize};
+
+use crate::documents::{Document, DocumentPage, Selection, Stored, stored_as_json};
+use crate::{Control, Result};
+
+/// Its name is the ARN of the principal.
+#[derive(Serialize, Deserialize)]
+pub struct Exclusion {}
+
+impl Document for Exclusion {
+    const KIND: RegistryDocument = RegistryDocument::PullTimeExclusion;
+    const NOUN: &'static str = "exclusion";
+
+    stored_as_json!();
+}
+
+pub async fn add(
+    control: &Control,
+    actor: &Actor,
+    registry: &RegistryId,
+    principal: &DocumentId,
+) -> Result<Stored<Exclusion>> {
+    actor.require(Ecr::RegisterPullTimeUpdateExclusion, registry)?;
+    control.documents(actor, registry).create(principal, Exclusion {}).await
+}
+
+pub async fn remove(
+    control: &Control,
+    actor: &Actor,
+    registry: &RegistryId,
+    principal: &DocumentId,
+) -> Result<()> {
+    actor.require(Ecr::DeregisterPullTimeUpdateExclusion, registry)?;
+    control.documents(actor, registry).take::<Exclusion>(principal).await.map(drop)
+}
+
+pub async fn list(
+    control: &Control,
+    actor: &Actor,
+    registry: &RegistryId,
+    selection: Selection,
+) -> Result<DocumentPage<Exclusion>> {
+    actor.require(Ecr::ListPullTimeUpdateExclusions, registry)?;
+    control.documents(actor, registry).select(selection).await
+}

@@ -1,0 +1,125 @@
+//! The replication rules of a registry, and the status of an image in their destinations.
+
+use super::steps::rules;
+use cluster_core::command::image::ImageIdentifier;
+use cluster_core::key::RepositoryId;
+use cluster_core::record::{Change, EventRecord, Job, RegistryDocument};
+use cluster_core::state;
+use node_core::auth::actor::Actor;
+use proto::digest::Digest;
+use proto::ecr::OperationName as Ecr;
+use proto::identity::RegistryId;
+use proto::replication::ReplicationRules;
+use proto::settings::DocumentId;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use crate::documents::{Document, stored_as_json};
+use crate::names::read_image;
+use crate::{Control, Error, Result};
+
+/// Maximum number of unique destinations of a registry.
+const MAX_DESTINATIONS: usize = 25;
+/// Maximum number of pending events that are searched for an image. If there are more, the image counts as pending.
+const MAX_PENDING_EVENTS: usize = 10_000;
+
+const MEMBER: &str = "replicationConfiguration";
+
+/// ECR's `ReplicationConfiguration`, as it was sent.
+#[derive(Serialize, Deserialize)]
+struct Configuration {
+    #[serde(rename = "replicationConfiguration")]
+    configuration: Value,
+}
+
+impl Configuration {
+    fn rules(&self) -> Result<ReplicationRules> {
+        ReplicationRules::read(&self.to_text()?).map_err(|error| Error::invalid_member(MEMBER, error))
+    }
+}
+
+/// Replication stops while its configuration cannot be read.
+impl Document for Configuration {
+    const KIND: RegistryDocument = RegistryDocument::Replication;
+    const NOUN: &'static str = "replication configuration";
+
+    stored_as_json!();
+
+    fn check(&self) -> Result<()> {
+        if self.rules()?.destinations().len() > MAX_DESTINATIONS {
+            return Err(Error::Invalid(format!("A registry has at most {MAX_DESTINATIONS} destinations")));
+        }
+        Ok(())
+    }
+
+    fn jobs(&self, registry: &RegistryId, _: &DocumentId) -> Vec<Job> {
+        let destinations = self.rules().into_iter().flat_map(|rules| rules.destinations());
+        destinations.map(|to| Job::Replication(registry.clone(), to)).collect()
+    }
+}
+
+pub async fn get(control: &Control, actor: &Actor, registry: &RegistryId) -> Result<Value> {
+    actor.require(Ecr::DescribeRegistry, registry)?;
+    let stored = control.documents(actor, registry).find::<Configuration>(&DocumentId::singleton()).await?;
+    Ok(stored.map_or_else(|| json!({"rules": []}), |stored| stored.value.configuration))
+}
+
+pub async fn set(
+    control: &Control,
+    actor: &Actor,
+    registry: &RegistryId,
+    configuration: Value,
+) -> Result<()> {
+    actor.require(Ecr::PutReplicationConfiguration, registry)?;
+    let new = Configuration { configuration };
+    if new.rules()?.destinations().contains(registry) {
+        let reason = "Replication destination cannot be the same as the source registry";
+        return Err(Error::invalid_member(MEMBER, reason));
+    }
+    control.documents(actor, registry).put(&DocumentId::singleton(), new).await.map(drop)
+}
+
+pub enum ReplicaStatus {
+    InProgress,
+    Complete,
+    /// Contains ECR's code of the failure.
+    Failed(String),
+}
+
+/// Returns the digest of an image, and its status in each destination of the rules and in earlier ones.
+pub async fn image_status(
+    control: &Control,
+    actor: &Actor,
+    repository: &RepositoryId,
+    image: &ImageIdentifier,
+) -> Result<(Digest, Vec<(RegistryId, ReplicaStatus)>)> {
+    let (reader, digest) =
+        read_image(control, actor, Ecr::DescribeImageReplicationStatus, repository, image).await?;
+    let (rules, mut statuses) = (rules(&reader, &repository.registry)?, Vec::new());
+    for to in
+        rules.destinations().into_iter().filter(|to| rules.replicated_changes(&repository.name, to).is_some())
+    {
+        let job = Job::Replication(repository.registry.clone(), to.clone());
+        let matches = |event: &EventRecord| event.repository == *repository && copies_image(event, &digest);
+        if tokio::task::block_in_place(|| {
+            state::event::has_pending_event(&reader, &job, MAX_PENDING_EVENTS, matches)
+        })? {
+            statuses.push((to, ReplicaStatus::InProgress));
+        }
+    }
+    for (to, replica) in state::image::replicas(&reader, repository, &digest)? {
+        if statuses.iter().all(|(waiting, _)| *waiting != to) {
+            statuses.push((to, replica.failure.map_or(ReplicaStatus::Complete, ReplicaStatus::Failed)));
+        }
+    }
+    Ok((digest, statuses))
+}
+
+fn copies_image(event: &EventRecord, digest: &Digest) -> bool {
+    let copied = match &event.change {
+        Change::ImagePushed(pushed) | Change::ImageRestored(pushed) => Some(pushed),
+        Change::TagMoved { to, .. } => to.as_ref(),
+        _ => None,
+    };
+    event.replicated_from.is_none() && copied == Some(digest)
+}

@@ -1,0 +1,58 @@
+//! The account settings of a registry, as ECR has them.
+
+use cluster_core::record::RegistryDocument;
+use node_core::auth::actor::Actor;
+use node_core::registry::account_setting::{ACCOUNT_SETTINGS, AccountSettings};
+use proto::ecr::OperationName as Ecr;
+use proto::identity::RegistryId;
+use proto::settings::DocumentId;
+use serde::{Deserialize, Serialize};
+
+use crate::documents::{Document, stored_as_json};
+use crate::{Control, Error, Result};
+
+#[derive(Serialize, Deserialize)]
+struct AccountSetting {
+    value: String,
+}
+
+impl Document for AccountSetting {
+    const KIND: RegistryDocument = RegistryDocument::AccountSetting;
+    const NOUN: &'static str = "account setting";
+
+    stored_as_json!();
+}
+
+/// Returns the name of a setting's document, and its allowed values.
+fn find(name: &str) -> Result<(DocumentId, &'static [&'static str])> {
+    let found = ACCOUNT_SETTINGS.iter().find(|(known, _)| *known == name);
+    let (_, values) = found.ok_or_else(|| Error::Invalid(format!("There is no account setting '{name}'")))?;
+    Ok((name.parse().map_err(Error::invalid)?, values))
+}
+
+pub async fn get(control: &Control, actor: &Actor, registry: &RegistryId, name: &str) -> Result<String> {
+    actor.require(Ecr::GetAccountSetting, registry)?;
+    if let Some(stored) = control.documents(actor, registry).find::<AccountSetting>(&find(name)?.0).await? {
+        return Ok(stored.value.value);
+    }
+    let settings = AccountSettings::read(&control.metadata.read_local()?, registry)?;
+    Ok(settings.default_of(name).unwrap_or_default().to_owned())
+}
+
+pub async fn set(
+    control: &Control,
+    actor: &Actor,
+    registry: &RegistryId,
+    name: &str,
+    value: &str,
+) -> Result<()> {
+    actor.require(Ecr::PutAccountSetting, registry)?;
+    let (id, allowed) = find(name)?;
+    if !allowed.contains(&value) {
+        let allowed = allowed.join(" or ");
+        return Err(Error::Invalid(format!(
+            "The account setting '{name}' cannot be '{value}': use {allowed}"
+        )));
+    }
+    control.documents(actor, registry).put(&id, AccountSetting { value: value.to_owned() }).await.map(drop)
+}
