@@ -53,14 +53,15 @@ pub fn unique_number() -> u64 {
 pub fn unique_bytes(size: usize) -> Vec<u8> {
     let mut state =
         (unique_number() << 32 | u64::from(std::process::id())).wrapping_mul(0x9E37_79B9_7F4A_7C15);
-    let next = || {
+    let mut bytes = Vec::with_capacity(size.next_multiple_of(8));
+    // A plain loop: iterator adapters take several times as long in a debug build.
+    while bytes.len() < size {
         // xorshift64*: fast, and random enough for tests.
         state ^= state >> 12;
         state ^= state << 25;
         state ^= state >> 27;
-        state.wrapping_mul(0x2545_F491_4F6C_DD1D).to_be_bytes()
-    };
-    let mut bytes: Vec<u8> = std::iter::repeat_with(next).take(size.div_ceil(8)).flatten().collect();
+        bytes.extend_from_slice(&state.wrapping_mul(0x2545_F491_4F6C_DD1D).to_be_bytes());
+    }
     bytes.truncate(size);
     bytes
 }

@@ -164,7 +164,7 @@ impl<S: Read + Write> Connection<S> {
             while self.buffered.len() < length && self.fill()? > 0 {}
             let taken = length.min(self.buffered.len());
             answer.complete = taken == length;
-            answer.body = self.buffered.drain(..taken).collect();
+            answer.body = self.take(taken);
         } else {
             while self.fill()? > 0 {}
             answer.complete = false;
@@ -183,13 +183,19 @@ impl<S: Read + Write> Connection<S> {
                 answer.complete = false;
                 return Ok(());
             }
-            answer.body.extend(self.buffered.drain(..size));
+            answer.body.append(&mut self.take(size));
             // After the data comes a line end, and after the last chunk trailers up to an empty line.
             while !self.line()?.is_empty() {}
             if size == 0 {
                 return Ok(());
             }
         }
+    }
+
+    /// Removes the first `count` buffered bytes. `drain` would move them one by one in a debug build.
+    fn take(&mut self, count: usize) -> Vec<u8> {
+        let rest = self.buffered.split_off(count);
+        std::mem::replace(&mut self.buffered, rest)
     }
 
     fn head(&mut self) -> io::Result<String> {

@@ -34,24 +34,26 @@ fn fifty_clients_of_three_nodes_make_one_fetch_and_an_image_outlives_its_registr
     let ground = Fixture::new(3, &["--upstream-ttl", "1s"]);
     ground.rule("lan", &format!("http://{}", upstream.host()), None);
 
+    // Hashed once: fifty threads that hash would leave the nodes no processor time.
+    let blobs: Vec<_> = layers.iter().chain([&config]).map(|blob| (sha256(blob), blob)).collect();
     thread::scope(|scope| {
         for client in 0..50 {
-            let (ground, manifest, layers, config) = (&ground, &manifest, &layers, &config);
+            let (ground, manifest, blobs) = (&ground, &manifest, &blobs);
             scope.spawn(move || {
                 // Clients also retry if a node is too busy.
                 let root = ground.root(client % 3);
                 let get = |path: &str| root.get(format!("/v2/lan/team/app/{path}")).send_until_available();
                 let found = get("manifests/v1");
                 assert_eq!((found.status, &found.body), (200, manifest), "{}", found.text());
-                for blob in layers.iter().chain([config]) {
-                    let got = get(&format!("blobs/{}", sha256(blob)));
-                    assert!(got.status == 200 && got.complete && got.body == *blob, "{}", got.status);
+                for (digest, blob) in blobs {
+                    let got = get(&format!("blobs/{digest}"));
+                    assert!(got.status == 200 && got.complete && got.body == **blob, "{}", got.status);
                 }
             });
         }
     });
-    for blob in layers.iter().chain([&config]) {
-        let asked = upstream.request_count(&format!("GET /v2/team/app/blobs/{}", sha256(blob)));
+    for (digest, _) in &blobs {
+        let asked = upstream.request_count(&format!("GET /v2/team/app/blobs/{digest}"));
         assert_eq!(asked, 1, "the cache must fetch each blob once");
     }
     assert_eq!(upstream.request_count("GET /v2/team/app/manifests/v1"), 1);
