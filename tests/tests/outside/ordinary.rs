@@ -167,6 +167,14 @@ fn replications_and_exports_carry_the_tag_and_all_platforms() {
         }
     }
     assert!(!ground.node().log().contains("completely"), "no attempt may fail");
+    // Images of a repository arrive in order, so the export is done with the others when this one is there.
+    root.push_image("lan/app", "last");
+    wait_until("the last image to arrive", CLUSTER_TIMEOUT, || {
+        outside.request_count("PUT /v2/lan/app/manifests/last") == 1
+    });
+    let pushes =
+        |image: &Image| outside.request_count(&format!("PUT /v2/lan/app/manifests/{}", image.digest));
+    assert_eq!(platforms.each_ref().map(pushes), [1, 1], "a repeated push would count as a use there");
 }
 
 #[test]

@@ -176,10 +176,11 @@ impl<'a> Exporter<'a> {
     ) -> Result<Option<Tag>, ExportError> {
         let digest = manifest.digest;
         // The image was deleted meanwhile.
-        let Some(StoredManifest { record, content }) = self.registry.stored_manifest(repository, &digest)?
-        else {
-            return Ok(None);
-        };
+        let Some(stored) = self.registry.stored_manifest(repository, &digest)? else { return Ok(None) };
+        // The record of a cached image calls all its layers foreign, so the content decides.
+        let has_foreign_layers =
+            !stored.record.foreign_layers.is_empty() && stored.parse()?.blobs.iter().any(|blob| blob.foreign);
+        let StoredManifest { record, content } = stored;
         let mut names = vec![Reference::Digest(digest)];
         names.extend(manifest.tags.iter().cloned().map(Reference::Tag));
         let (mut new_names, mut is_complete) = (Vec::new(), true);
@@ -203,8 +204,7 @@ impl<'a> Exporter<'a> {
             new_names.extend(is_new.then_some(name));
         }
         // A repeated push would count as a use there. It is needed to list a referrer, and to add layers that came late.
-        let has_late_layers =
-            !record.foreign_layers.is_empty() || (!record.children.is_empty() && !record.blobs.is_empty());
+        let has_late_layers = has_foreign_layers || (!record.children.is_empty() && !record.blobs.is_empty());
         if is_complete && record.subject.is_none() && !has_late_layers {
             return Ok(None);
         }
