@@ -95,7 +95,8 @@ async fn commands_share_an_entry_while_the_previous_one_is_written() {
     let receiver = metadata.inner.state.apply_notifier.applied();
     // While it is borrowed, the first entry is being applied, and the second one waits for that.
     let notified = receiver.borrow();
-    let before = last_entry();
+    // Raft's metrics may not show the first entries of the group yet.
+    let before = notified.expect("the group was created").index;
     let mut proposals = Vec::new();
     for entries in [1, 2, 2, 2] {
         let mut proposal = metadata.propose(renew());

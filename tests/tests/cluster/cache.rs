@@ -141,7 +141,11 @@ fn an_edge_whose_disk_is_smaller_than_what_it_pulls_serves_all_of_it() {
         if status["blobs_under_copied"] == 0 { Ok(()) } else { Err(status.to_string()) }
     });
     for blob in &blobs {
-        pull(&edge, blob);
+        // Eviction needs a leader. If it comes late, the blob passes through, and the next pull stores it.
+        wait_until("the edge to store the blob", CLUSTER_TIMEOUT, || {
+            pull(&edge, blob);
+            cached_bytes(&edge, std::slice::from_ref(blob)) > 0
+        });
     }
     // A push through this edge succeeds; it must not fail with 507 for lack of space.
     edge.root().push_blob(REPOSITORY, &unique_bytes(1 << 20));
