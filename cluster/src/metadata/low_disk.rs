@@ -11,20 +11,25 @@ use crate::{environment, raft};
 
 /// Time between two checks of the free space.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Time before another try to transfer the leadership, after no node took it.
-const RETRY_DELAY: Duration = Duration::from_secs(60);
+/// Longest time between two tries to transfer the leadership. The first ones follow each other quickly: a successor loses
+/// its election if one more entry was written meanwhile, and pushes are refused until the next try.
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(60);
 
 /// Measures the free space regularly. Transfers the leadership while this node leads and its disk is nearly full: such a
 /// leader refuses all commands that add data, whatever space the other nodes have. Runs until `stop`.
 pub(super) async fn watch_free_space(group: RaftContext, stop: CancellationToken) {
     let watching = async {
-        let mut next_transfer = Instant::now();
+        let (mut next_transfer, mut retry_delay) = (Instant::now(), CHECK_INTERVAL);
         loop {
             let space = group.state.space().clone();
             // A file system that is frozen for a backup blocks this.
             let _ = environment::blocking(move || space.refresh()).await;
+            if !group.state.space().is_low() {
+                (next_transfer, retry_delay) = (Instant::now(), CHECK_INTERVAL);
+            }
             if has_low_disk(&group) && Instant::now() >= next_transfer && !transfer_leadership(&group).await {
-                next_transfer = Instant::now() + RETRY_DELAY;
+                next_transfer = Instant::now() + retry_delay;
+                retry_delay = MAX_RETRY_DELAY.min(2 * retry_delay);
             }
             tokio::time::sleep(CHECK_INTERVAL).await;
         }
@@ -45,7 +50,7 @@ async fn transfer_leadership(group: &RaftContext) -> bool {
         tracing::warn!("the disk is nearly full: transferred the leadership to a node with more space");
     } else {
         tracing::warn!(
-            "the disk is nearly full, and no other voter can lead: only deletes are possible until there is space"
+            "the disk is nearly full, and no other voter took over: only deletes are possible until there is space"
         );
     }
     is_transferred
