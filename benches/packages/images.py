@@ -99,7 +99,7 @@ IMAGES: dict[str, list[Layer]] = {
     # Programs and other languages
     "go-crane": [crane],
     "go-helm": [Layer(programs, ("helm",))],
-    "go-many": [debian13, Layer(programs, ("cosign", "oras", "regctl", "docker-credential-ecr-login"))],
+    "go-many": [debian13, Layer(programs, ("oras", "regctl", "docker-credential-ecr-login"))],
     "rust-with-list": [Layer(python, ("uv==0.13.15",))],
     "rust-without-list": [Layer(programs, ("cargo-deb",))],
     "ruby-gems": [gems],

@@ -21,7 +21,7 @@ const CLIENT_TIMEOUT: Duration = Duration::from_secs(120);
 /// Directories of programs from Debian packages. The user's PATH is ignored, because it may contain other versions.
 const SYSTEM_DIRECTORIES: [&str; 4] = ["/usr/bin", "/usr/sbin", "/bin", "/sbin"];
 
-/// Clients that `tests/install` builds. All others come from Debian packages.
+/// Clients that `tests/install` builds or takes from conda-forge. All others come from Debian packages.
 const BUILT_CLIENTS: [&str; 9] = [
     "crane",
     "oras",

@@ -38,10 +38,10 @@ fn a_program_alone_is_an_image() {
     check(&[Layer::new().file("esbuild", &program).gzip()], &listed("esbuild-go1.20"));
 }
 
-/// Compares with the output of `go version -m` for the clients that `tests/install` has built.
+/// Compares with the output of `go version -m` for clients of `tests/install`.
 #[test]
 fn all_modules_that_go_tells_of_are_found() {
-    for name in ["crane", "oras", "regctl", "helm", "cosign"] {
+    for name in ["crane", "oras", "regctl", "helm"] {
         let path = program_path(name);
         let told =
             run_command(Command::new("go").args(["version", "-m"]).arg(&path), b"", Duration::from_secs(60));
