@@ -8,7 +8,6 @@ use std::str::FromStr;
 
 use data_encoding::HEXLOWER;
 use derive_more::Display;
-use sha2::{Digest as _, Sha256, Sha512};
 
 use crate::text::serialize_as_text;
 
@@ -142,46 +141,36 @@ impl fmt::Debug for Digest {
 
 serialize_as_text!(Digest);
 
-/// Computes a digest over content that arrives in parts.
+/// Computes a digest over content that arrives in parts. Uses ring, whose assembly is also fast on processors without
+/// SHA instructions.
 #[derive(Clone)]
-pub struct Hasher(HashState);
-
-#[derive(Clone)]
-enum HashState {
-    Sha256(Sha256),
-    Sha512(Box<Sha512>),
+pub struct Hasher {
+    algorithm: Algorithm,
+    state: ring::digest::Context,
 }
 
 impl Hasher {
     pub fn new(algorithm: Algorithm) -> Self {
-        Self(match algorithm {
-            Algorithm::Sha256 => HashState::Sha256(Sha256::new()),
-            Algorithm::Sha512 => HashState::Sha512(Box::new(Sha512::new())),
-        })
+        let function = match algorithm {
+            Algorithm::Sha256 => &ring::digest::SHA256,
+            Algorithm::Sha512 => &ring::digest::SHA512,
+        };
+        Self { algorithm, state: ring::digest::Context::new(function) }
     }
 
     pub fn algorithm(&self) -> Algorithm {
-        match self.0 {
-            HashState::Sha256(_) => Algorithm::Sha256,
-            HashState::Sha512(_) => Algorithm::Sha512,
-        }
+        self.algorithm
     }
 
     pub fn update(&mut self, part: &[u8]) {
-        match &mut self.0 {
-            HashState::Sha256(hash) => hash.update(part),
-            HashState::Sha512(hash) => hash.update(part),
-        }
+        self.state.update(part);
     }
 
     /// Returns the digest of all bytes added so far.
     pub fn finish(self) -> Digest {
-        let (algorithm, mut bytes) = (self.algorithm(), [0; 64]);
-        match self.0 {
-            HashState::Sha256(hash) => bytes[..32].copy_from_slice(&hash.finalize()),
-            HashState::Sha512(hash) => bytes.copy_from_slice(&hash.finalize()),
-        }
-        Digest { algorithm, bytes }
+        let (hash, mut bytes) = (self.state.finish(), [0; 64]);
+        bytes[..hash.as_ref().len()].copy_from_slice(hash.as_ref());
+        Digest { algorithm: self.algorithm, bytes }
     }
 }
 

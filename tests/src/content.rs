@@ -3,8 +3,8 @@
 use std::fmt::Write;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use ring::digest::{SHA256, SHA512, digest};
 use serde_json::{Value, json};
-use sha2::{Digest, Sha256, Sha512};
 
 pub mod media_type {
     /// OCI image manifest.
@@ -35,12 +35,12 @@ fn hex(bytes: &[u8]) -> String {
 
 /// Returns `sha256:<hex>` of `bytes`.
 pub fn sha256(bytes: &[u8]) -> String {
-    format!("sha256:{}", hex(&Sha256::digest(bytes)))
+    format!("sha256:{}", hex(digest(&SHA256, bytes).as_ref()))
 }
 
 /// Returns `sha512:<hex>` of `bytes`.
 pub fn sha512(bytes: &[u8]) -> String {
-    format!("sha512:{}", hex(&Sha512::digest(bytes)))
+    format!("sha512:{}", hex(digest(&SHA512, bytes).as_ref()))
 }
 
 /// Returns a number that is unique in this process.

@@ -3,7 +3,7 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
-use sha2::{Digest, Sha256};
+use ring::digest::{Context, SHA256};
 use tests::http::Client;
 
 use crate::node::{Node, NodeSetup};
@@ -43,9 +43,9 @@ fn upload(node: &Node, root: &Client, mib: usize) -> (u64, u64) {
         part[..8].copy_from_slice(&number.to_be_bytes());
         part
     };
-    let mut hasher = Sha256::new();
-    (0..mib).for_each(|number| hasher.update(part(number)));
-    let digest: String = hasher.finalize().iter().map(|byte| format!("{byte:02x}")).collect();
+    let mut hasher = Context::new(&SHA256);
+    (0..mib).for_each(|number| hasher.update(&part(number)));
+    let digest: String = hasher.finish().as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
     let head = format!(
         "POST /v2/large/blobs/uploads/?digest=sha256:{digest} HTTP/1.1\r\nHost: {}\r\n{}Content-Length: {}\r\nConnection: close\r\n\r\n",
         root.host(),
