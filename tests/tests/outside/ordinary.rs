@@ -205,6 +205,25 @@ fn a_quota_evicts_cached_images_and_never_pushed_ones() {
     assert_eq!(ground.node().metric("shoal_upstream_evicted_images_total"), 4);
 }
 
+#[test]
+fn parallel_pulls_each_get_room_under_a_quota() {
+    let (contents, ground) = (Contents::default(), Fixture::new(1, &[]));
+    let (url, _) = upstream(&contents);
+    run(ground.node(), &["cache", "add", &url, "--prefix", "lan"]);
+    run(ground.node(), &["quota", "set", "images-per-repository", "16", "--repository", "lan/app"]);
+    let root = ground.root(0);
+    // From the third round on, the quota is used up, and the oldest images are not those being pulled.
+    for round in 0..5 {
+        std::thread::scope(|scope| {
+            for number in 0..8 {
+                let (root, tag, image) = (&root, format!("v{round}.{number}"), Image::new("app"));
+                contents.add_image(&tag, &image);
+                scope.spawn(move || assert_pulls(root, "lan/app", &tag, &image));
+            }
+        });
+    }
+}
+
 /// The upstream registry sends the second half of the layer only after the client has bytes of its range.
 #[test]
 fn a_range_streams_while_the_layer_arrives_and_ends_only_if_that_is_right() {

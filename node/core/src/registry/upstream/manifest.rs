@@ -25,6 +25,8 @@ use crate::telemetry::log::error_chain;
 
 /// Number of an image's layers that are fetched in parallel in the background.
 const MAX_CONCURRENT_LAYERS: usize = 3;
+/// Attempts to store a manifest under a used-up quota. Of the fetches that compete for room, one wins in each.
+const MAX_ATTEMPTS: u32 = 32;
 
 impl PullThroughCache {
     /// Makes sure that the manifest is here, and that a tag points to the same manifest as upstream, at least as a
@@ -133,11 +135,21 @@ impl PullThroughCache {
         };
         registry.ensure_repository(repository, Scenario::PullThroughCache, &author()).await?;
         tracing::info!(%repository, %reference, %digest, host, "fetched a manifest from upstream");
-        let (bytes, is_image) = added_by(registry, repository, &digest, &manifest)?;
         let parts: Vec<Digest> = [digest].into_iter().chain(manifest.subject).collect();
-        // Without room, the state refuses the manifest and names the quota.
-        self.make_room(registry, repository, Addition { parts: &parts, bytes, is_image }).await?;
-        store_manifest(registry, repository, digest, manifest, content.to_vec(), Vec::new(), None).await??;
+        for attempt in 1.. {
+            let (bytes, is_image) = added_by(registry, repository, &digest, &manifest)?;
+            // Without room, the state refuses the manifest and names the quota.
+            let addition = Addition { parts: &parts, bytes, is_image };
+            let has_room = self.make_room(registry, repository, addition).await?.is_none();
+            let (manifest, content) = (manifest.clone(), content.to_vec());
+            match store_manifest(registry, repository, digest, manifest, content, Vec::new(), None).await? {
+                // Another fetch has taken the room, or has added an image after the search for those to delete.
+                Err(ManifestRefusal::OverQuota(_))
+                    if attempt < MAX_ATTEMPTS && (has_room || attempt == 1) => {}
+                Err(refusal) => return Err(refusal.into()),
+                Ok(()) => break,
+            }
+        }
         // All its layers may be here already.
         self.store_tags_above(registry, repository, digest).await;
         Ok(digest)
