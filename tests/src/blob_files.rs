@@ -2,22 +2,24 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use crate::content::sha256;
+use crate::wait::wait_for;
 
 /// Returns the file of a blob, or `None` if the node has no copy. Panics if there are several.
 pub fn blob_file(data: &Path, digest: &str) -> Option<PathBuf> {
     let hex = digest.trim_start_matches("sha256:");
-    let shard = fs::read_dir(data.join("blobs/blobs/sha256").join(&hex[..2])).ok()?;
-    let mut found = shard.flatten().map(|entry| entry.path()).filter(|path| {
-        let name = path.file_name().unwrap_or_default().to_string_lossy();
-        name.starts_with(hex) && !name.ends_with(".pieces")
-    });
-    let file = found.next();
-    let other = found.next();
-    assert!(other.is_none(), "{digest} has the files {file:?} and {other:?}");
-    file
+    let shard = data.join("blobs/blobs/sha256").join(&hex[..2]);
+    // A list of a directory can show a file that is replaced meanwhile under both its names.
+    wait_for(&format!("{digest} to have one file"), Duration::from_secs(10), || {
+        let entries = fs::read_dir(&shard).into_iter().flatten().flatten();
+        let mut found = Vec::from_iter(entries.map(|entry| entry.path()).filter(|path| {
+            let name = path.file_name().unwrap_or_default().to_string_lossy();
+            name.starts_with(hex) && !name.ends_with(".pieces")
+        }));
+        if found.len() <= 1 { Ok(found.pop()) } else { Err(format!("{found:?}")) }
+    })
 }
 
 /// Checks that the content of every blob file matches the digest in its name. Returns the number of files.
