@@ -206,6 +206,27 @@ fn a_quota_evicts_cached_images_and_never_pushed_ones() {
 }
 
 #[test]
+fn a_signature_is_evicted_only_with_its_image() {
+    let (contents, ground) = (Contents::default(), Fixture::new(1, &[]));
+    let (url, _) = upstream(&contents);
+    run(ground.node(), &["cache", "add", &url, "--prefix", "lan"]);
+    run(ground.node(), &["quota", "set", "images-per-repository", "3", "--repository", "lan/app"]);
+    let (root, signed) = (ground.root(0), Image::new("app"));
+    let signature = format!("{}.sig", signed.digest.replace(':', "-"));
+    let pull = |tag: &str, image: &Image| {
+        contents.add_image(tag, image);
+        assert_pulls(&root, "lan/app", tag, image);
+    };
+    pull(&signature, &Image::new("app"));
+    pull("old", &Image::new("app"));
+    pull("signed", &signed);
+    pull("v1", &Image::new("app"));
+    assert_eq!(stored_tags(&ground, "lan/app"), [&signature, "signed", "v1"]);
+    pull("v2", &Image::new("app"));
+    assert_eq!(stored_tags(&ground, "lan/app"), ["v1", "v2"]);
+}
+
+#[test]
 fn parallel_pulls_each_get_room_under_a_quota() {
     let (contents, ground) = (Contents::default(), Fixture::new(1, &[]));
     let (url, _) = upstream(&contents);

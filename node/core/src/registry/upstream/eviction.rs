@@ -122,6 +122,10 @@ pub fn plan_eviction(
     rules: &[PrefetchRule],
 ) -> Result<Option<ImageDeletion>> {
     let UpstreamImage { repository, digest, .. } = image;
+    // A signature goes only with its image. Otherwise an outage, or a copy that is under way, would miss it.
+    if is_attached(reader, repository, digest)? {
+        return Ok(None);
+    }
     let Ok(plan) = ImageDeletion::plan(reader, repository, &Reference::Digest(*digest))? else {
         return Ok(None);
     };
@@ -143,6 +147,21 @@ pub fn plan_eviction(
         }
     }
     Ok(Some(plan))
+}
+
+/// Whether a manifest refers to another one of the repository, by its subject or by a fallback tag.
+fn is_attached(reader: &StateReader, repository: &RepositoryId, digest: &Digest) -> Result<bool> {
+    let record = state::manifest::manifest(reader, repository, digest)?;
+    let mut subjects = Vec::from_iter(record.and_then(|record| record.subject));
+    for tag in state::tag::tags_of_manifest(reader, repository, digest)? {
+        subjects.extend(state::image::subject_of_tag(reader, repository, &tag)?);
+    }
+    for subject in subjects.iter().filter(|subject| *subject != digest) {
+        if state::manifest::manifest(reader, repository, subject)?.is_some() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Returns all images of upstream registries, the least recently used first.
