@@ -11,12 +11,13 @@ use tests::wait::try_wait_for;
 
 use crate::api::Login;
 use crate::api::admin::Admin;
+use crate::api::ecr::Ecr;
 use crate::api::oci::Oci;
 use crate::api::transfer::Transfer as _;
 use crate::content::{CACHE_QUOTA_BYTES, Content, public_key};
 use crate::invariants::{Decision, Invariants};
 use crate::model::{Model, Refusal, SIGNED_UPSTREAM, UPSTREAM_TAGS};
-use crate::step::{Call, Image, Operation, Reference, Repo, Right, Step, Tag, User};
+use crate::step::{Call, FULL_NODES, Image, Node, Operation, Reference, Repo, Right, Step, Tag, User};
 use crate::world::{Link, World};
 
 /// Longest time for which a cache sends no requests after an outage. After a short one it is ten seconds.
@@ -169,10 +170,7 @@ impl<'a> Case<'a> {
                 self.world.reconnect_edge().and(served)
             }
             Step::CollectGarbage => self.world.run_job("collection"),
-            Step::AdvanceClock => {
-                self.world.advance_clock()?;
-                self.world.run_job("collection")
-            }
+            Step::AdvanceClock => self.world.advance_clock(),
             Step::Restart(node) => {
                 // A crash may lose the newest entries.
                 self.check_audit_logs()?;
@@ -224,20 +222,20 @@ impl<'a> Case<'a> {
         Ok(upstream.push(self.content.image(image), Some(tag.name()))?)
     }
 
-    /// Ends the outage, and waits for the end of the pause that the cache makes after failures.
+    /// Ends the outage, and waits for the end of the pause that each node makes after its own failures. Uses ECR's API,
+    /// because no node forwards its reads to another one.
     fn reconnect_upstream(&self) -> anyhow::Result<()> {
         self.upstream.reconnect();
-        try_wait_for(
-            "the cache to ask its upstream again",
-            LONGEST_UPSTREAM_PAUSE + self.world.patience,
-            || {
-                let root = self.world.root();
+        let patience = LONGEST_UPSTREAM_PAUSE + self.world.patience;
+        (0..FULL_NODES).map(Node::Full).try_for_each(|node| {
+            try_wait_for("the cache to ask its upstream again", patience, || {
+                let root = self.world.root_at(node);
                 let asked =
-                    Oci::new(&root, &self.content, Repo::Cache).manifest(&format!("no{}", unique_number()));
-                ensure!(asked == Err(Refusal::NotFound), "{asked:?}");
+                    Ecr::new(&root, &self.content, Repo::Cache).manifest(&format!("no{}", unique_number()));
+                ensure!(asked == Err(Refusal::NotFound), "{node:?}: {asked:?}");
                 Ok(())
-            },
-        )
+            })
+        })
     }
 
     fn prefetch(&self, repo: Repo, tag: Tag) -> anyhow::Result<()> {

@@ -204,7 +204,12 @@ impl Model {
     fn obstacles(&self, call: Call) -> Obstacles {
         let mut obstacles = Obstacles::default();
         if !self.has_right(call.user, needed_right(call.operation)) {
-            // Nothing else may show, not even whether the image exists.
+            // Nothing else may show, not even whether the image exists, except to a client that reads it first.
+            if let Operation::Retag(repo, tag, _) = call.operation
+                && self.has_right(call.user, Right::Pull)
+            {
+                self.read_obstacles(call, repo, tag, Extent::Head, &mut obstacles);
+            }
             obstacles.is_certain = call.operation != Operation::ListRepositories;
             obstacles.may(Refusal::Denied, true);
             return obstacles;
@@ -249,6 +254,15 @@ impl Model {
                 obstacles.may(Refusal::Unavailable, may_fail);
                 // A client that may push asks before its own push, which an outage must not stop.
                 obstacles.may(Refusal::NotFound, may_fail && self.has_right(call.user, Right::Push));
+                // A copy also needs the layers of a signature that a job has begun to fetch.
+                let is_copy = matches!(call.operation, Operation::Copy(..));
+                obstacles.may(Refusal::Unavailable, is_copy && self.cache.is_cut_off);
+                // The quota has room for one image, and jobs fetch others meanwhile. Only the OCI API can pass on
+                // layers without storing them, and any API can lose a manifest between its fetch and the response.
+                let needs_room = is_copy || (call.api == Api::Ecr && extent > Extent::Head);
+                obstacles.may(Refusal::Quota, needs_room && self.cache.may_evict);
+                obstacles.may(Refusal::Unavailable, needs_room && self.cache.may_evict);
+                obstacles.may(Refusal::NotFound, self.cache.may_evict);
             }
             Repo::Replica => {}
             Repo::Team | Repo::Prod => {
@@ -330,7 +344,11 @@ impl Model {
         match step {
             Step::Grant(right) => self.right = right,
             Step::DenyRelease(is_on) => self.is_release_denied = is_on,
-            Step::Gate(repo, is_on) => self.repository_mut(repo).has_gate = is_on,
+            Step::Gate(repo, is_on) => {
+                self.repository_mut(repo).has_gate = is_on;
+                // The edge fetches a signature only when a gate needs it for a pull.
+                self.at_edge.retain(|(other, _), _| *other != repo || !is_on);
+            }
             Step::Quota(Repo::Cache, true) => {
                 self.cache.may_evict = true;
                 self.cache.served.clear();
@@ -366,7 +384,7 @@ impl Model {
         if held.image != Image::Multi {
             held.extent = Extent::Whole;
         }
-        if is_at_edge {
+        if is_at_edge && !self.is_gated(repo, held.image) {
             let extent = self.at_edge.entry((repo, held.image)).or_insert(held.extent);
             *extent = held.extent.max(*extent);
         }
@@ -524,6 +542,12 @@ impl Repository {
             }
             Operation::Unprotect(_, tag) => {
                 self.protected.remove(&self.tags[&tag]);
+            }
+            // A restored image counts as the newest one.
+            Operation::Archive(_, tag) => {
+                let image = self.tags[&tag];
+                self.images.retain(|other| *other != image);
+                self.images.push(image);
             }
             Operation::Expire(_) => self.expiring().into_iter().for_each(|image| self.move_to_trash(image)),
             Operation::DeleteRepository(_) => {

@@ -6,11 +6,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::{Duration, SystemTime};
 
-use anyhow::ensure;
+use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tests::amazon::access_key;
 use tests::cluster::{CLUSTER_TIMEOUT, Cluster};
+use tests::http::Client;
 use tests::mock_server::{MockServer, respond};
 use tests::principal::{command_output, write_file};
 use tests::signing_client::SigningClient;
@@ -192,7 +193,21 @@ impl World {
         self.clock_folder.is_some()
     }
 
+    /// Lets a day pass, with its garbage collection.
     pub(crate) fn advance_clock(&mut self) -> anyhow::Result<()> {
+        // A run would lose its lease in the jump. That counts as a failure, and each one doubles the pause of the job.
+        let home = format!("{ACCOUNT}/{HOME_REGION}");
+        for job in
+            [format!("export/{home}/{EXPORT}"), format!("replication/{home}/{ACCOUNT}/{REPLICA_REGION}")]
+        {
+            self.eventually(&format!("the end of {job}"), || {
+                let run = &Admin(&self.root()).get(&format!("jobs/{job}"))?["run"];
+                ensure!(run.is_null(), "{run}");
+                Ok(())
+            })?;
+        }
+        let issued = self.root().client().get("/token?service=shoal").send().json();
+        let old_token = issued["token"].as_str().context("no token")?;
         let folder = self.clock_folder.as_ref().expect("a movable clock");
         self.clock_ahead += CLOCK_STEP;
         clock::set(&folder.path().join("clock"), &format!("+{}", self.clock_ahead.as_secs()));
@@ -204,7 +219,16 @@ impl World {
                 Ok(())
             })?;
         }
-        self.wait_until_connected()
+        self.wait_until_connected()?;
+        self.run_job("collection")?;
+        // Tokens go by the cluster's time, which reaches a node up to a second later.
+        Self::nodes().try_for_each(|node| {
+            let client = Client::bearer(self.root_at(node).client().host(), old_token);
+            self.eventually("old tokens to expire", || {
+                ensure!(client.get("/v2/").send().status == 401, "{node:?} accepts them");
+                Ok(())
+            })
+        })
     }
 
     /// Starts a job, and waits until a run that began afterwards has done all its work.

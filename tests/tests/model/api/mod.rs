@@ -109,6 +109,8 @@ fn region(repo: Repo) -> &'static str {
 /// Passes on a successful response of the OCI API, the admin API or the console. These have one status for several
 /// refusals, and name the reason in their text.
 fn accepted(response: HttpResponse) -> Result<HttpResponse, Refusal> {
+    const OUTAGE: [&str; 6] =
+        ["upstream", "other registry", "the source lacks", "is not available", "are paused", "all blobs"];
     let says = |word: &str| response.text().contains(word);
     match response.status {
         200..400 => Ok(response),
@@ -118,9 +120,7 @@ fn accepted(response: HttpResponse) -> Result<HttpResponse, Refusal> {
         401 | 403 => Err(Refusal::Denied),
         404 => Err(Refusal::NotFound),
         502 | 503 => Err(Refusal::Unavailable),
-        409 if says("upstream") || says("other registry") || says("the source lacks") => {
-            Err(Refusal::Unavailable)
-        }
+        409 if OUTAGE.into_iter().any(says) => Err(Refusal::Unavailable),
         status => Err(Refusal::Other(format!("{status} {}", response.text()))),
     }
 }
