@@ -76,7 +76,8 @@ fn a_tag_moves_even_if_its_registry_refuses_head() {
             _ => served.respond(asked, stream),
         });
         add_cache(&ground, prefix, &upstream, &[]);
-        for _ in 0..3 {
+        // Often, so that the tag also moves while its previous image is being stored.
+        for _ in 0..20 {
             let image = Image::new("app");
             contents.add_image("v1", &image);
             let found = ground.root(0).get(format!("/v2/{prefix}/app/manifests/v1")).send();

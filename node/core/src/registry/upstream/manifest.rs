@@ -111,7 +111,7 @@ impl PullThroughCache {
         if former == Some(digest) || is_from_upstream == Some(false) {
             self.0.pending_tags.lock().pop(&(repository.clone(), tag.clone()));
         } else {
-            self.move_tag(registry, (repository, tag), upstream, digest, former).await?;
+            self.move_tag(registry, (repository, tag), upstream, digest, (former, pending)).await?;
         }
         self.record_checked(repository, reference, self.ttl(upstream));
         Ok(())

@@ -34,6 +34,8 @@ pub(super) struct PendingTag {
     pub(super) digest: Digest,
     /// Image to which the stored tag points.
     pub(super) former: Option<Digest>,
+    /// Image of the pending tag that this one replaced. A command that stores that tag may still be under way.
+    replaced: Option<Digest>,
     pub(super) progress: Progress,
     since: Instant,
 }
@@ -60,7 +62,7 @@ impl PullThroughCache {
         let Some(pending) = self.0.pending_tags.lock().peek(&key).copied() else { return Ok(None) };
         let reader = registry.metadata.read_local()?;
         let stored = state::tag::tag(&reader, repository, tag)?.map(|record| record.digest);
-        let has_moved = stored.is_some() && stored != pending.former;
+        let has_moved = stored.is_some() && stored != pending.former && stored != pending.replaced;
         if has_moved || state::manifest::manifest(&reader, repository, &pending.digest)?.is_none() {
             self.forget_pending(&key, pending.digest);
             return Ok(None);
@@ -76,20 +78,21 @@ impl PullThroughCache {
     }
 
     /// Records that a tag points to the stored manifest `digest` upstream, and to `former` here. A tag that has moved
-    /// is in use, so its new image is fetched at once.
+    /// is in use, so its new image is fetched at once. `replaced`: the pending image from before `former` was read.
     pub(super) async fn move_tag(
         &self,
         registry: &Registry,
         (repository, tag): (&RepositoryId, &Tag),
         upstream: &Upstream,
         digest: Digest,
-        former: Option<Digest>,
+        (former, replaced): (Option<Digest>, Option<Digest>),
     ) -> Result<(), UpstreamError> {
         let is_known =
             self.pending_tag(registry, repository, tag)?.is_some_and(|known| known.digest == digest);
         if !is_known {
             let progress = if former.is_some() { Progress::Fetching } else { Progress::Waiting };
-            let pending = PendingTag { digest, former, progress, since: Instant::now() };
+            let replaced = replaced.filter(|replaced| *replaced != digest);
+            let pending = PendingTag { digest, former, replaced, progress, since: Instant::now() };
             self.0.pending_tags.lock().put((repository.clone(), tag.clone()), pending);
         }
         if former.is_some() {
@@ -183,7 +186,9 @@ impl PullThroughCache {
         match store_manifest(registry, repository, digest, manifest, stored.content, tags, Some(condition))
             .await?
         {
-            Ok(()) | Err(ManifestRefusal::ConditionFailed(_) | ManifestRefusal::TagImmutable(_)) => {
+            // The stored tag has moved. [`Self::pending_tag`] decides whether that ends this one.
+            Err(ManifestRefusal::ConditionFailed(_)) => Ok(()),
+            Ok(()) | Err(ManifestRefusal::TagImmutable(_)) => {
                 self.forget_pending(&(repository.clone(), tag.clone()), digest);
                 Ok(())
             }
