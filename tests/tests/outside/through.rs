@@ -24,7 +24,7 @@ use crate::Fixture;
 #[test]
 fn fifty_clients_of_three_nodes_make_one_fetch_and_an_image_outlives_its_registry() {
     let mut upstream = Distribution::start(false);
-    let layers: Vec<Vec<u8>> = [20 << 20, 1000, 2 << 20, 1000, 1000, 1000].map(unique_bytes).into();
+    let layers: Vec<Vec<u8>> = [6 << 20, 1000, 2 << 20, 1000, 1000, 1000].map(unique_bytes).into();
     let config = unique_bytes(600);
     let manifest = json_bytes(&image(&config, &layers.iter().map(Vec::as_slice).collect::<Vec<_>>()));
     for blob in layers.iter().chain([&config]) {
