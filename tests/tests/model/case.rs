@@ -113,7 +113,7 @@ impl<'a> Case<'a> {
         let login = if user == User::Root { self.world.root_login() } else { &self.alice };
         let mut session = self.world.session(node, login);
         if allowed.contains(&Err(Refusal::Unavailable)) {
-            session = session.impatient();
+            session = session.without_retries();
         }
         let last_event = operation.target().map(|_| self.invariants().last_event()).transpose()?;
         let outcome = session.call(&self.content, api, operation);
@@ -226,9 +226,9 @@ impl<'a> Case<'a> {
     /// because no node forwards its reads to another one.
     fn reconnect_upstream(&self) -> anyhow::Result<()> {
         self.upstream.reconnect();
-        let patience = LONGEST_UPSTREAM_PAUSE + self.world.patience;
+        let timeout = LONGEST_UPSTREAM_PAUSE + self.world.timeout;
         (0..FULL_NODES).map(Node::Full).try_for_each(|node| {
-            try_wait_for("the cache to ask its upstream again", patience, || {
+            try_wait_for("the cache to ask its upstream again", timeout, || {
                 let root = self.world.root_at(node);
                 let asked =
                     Ecr::new(&root, &self.content, Repo::Cache).manifest(&format!("no{}", unique_number()));

@@ -90,7 +90,7 @@ impl Invariants<'_> {
     }
 
     pub(crate) fn edge_serves_what_it_served(&self) -> Result<()> {
-        let root = self.world.root_at(Node::Edge).impatient();
+        let root = self.world.root_at(Node::Edge).without_retries();
         self.model.held_at_edge().into_iter().try_for_each(|(repo, tag, held)| {
             self.serves(&Oci::new(&root, self.content, repo), tag, held)
                 .with_context(|| format!("{repo:?} at the edge"))

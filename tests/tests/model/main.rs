@@ -37,7 +37,7 @@ use crate::world::{Clock, World};
 /// Number of cases after which the world starts anew, so that its jobs and lists stay short.
 const CASES_PER_WORLD: u64 = 60;
 /// Longest wait while a case is shrunk. Many attempts fail by a timeout, and the result is checked with the usual one.
-const SHRINKING_PATIENCE: Duration = Duration::from_secs(5);
+const SHRINKING_TIMEOUT: Duration = Duration::from_secs(5);
 
 // One seed of each theme. Between them, the seeds of both tests should have every kind of step.
 #[test]
@@ -56,11 +56,11 @@ fn run_seeds(clock: Clock, usual: std::ops::Range<u64>) {
     let count = number("SHOAL_MODEL_SEEDS").or(minutes.map(|_| u64::MAX)).or(first.map(|_| 1));
     let (first, count) = (first.unwrap_or(usual.start), count.unwrap_or(usual.end - usual.start));
     let deadline = minutes.map(|minutes| Instant::now() + Duration::from_secs(60 * minutes));
-    let patience = Duration::from_secs(number("SHOAL_MODEL_WAIT_SECONDS").unwrap_or(60));
-    let mut world = World::start(clock, patience);
+    let timeout = Duration::from_secs(number("SHOAL_MODEL_WAIT_SECONDS").unwrap_or(60));
+    let mut world = World::start(clock, timeout);
     for done in (0..count).take_while(|_| deadline.is_none_or(|deadline| Instant::now() < deadline)) {
         if done > 0 && done % CASES_PER_WORLD == 0 {
-            world = World::start(clock, patience);
+            world = World::start(clock, timeout);
         }
         let (seed, started) = (first + done, Instant::now());
         match run_case(&mut world, &generate(seed)) {
@@ -110,7 +110,7 @@ fn run_case(world: &mut World, steps: &[Step]) -> Result<usize, Failure> {
 fn shrink(world: &mut World, mut steps: Vec<Step>) -> Option<Failure> {
     let seconds = Some(number("SHOAL_MODEL_SHRINK_SECONDS").unwrap_or(60)).filter(|seconds| *seconds > 0)?;
     let deadline = Instant::now() + Duration::from_secs(seconds);
-    let patience = std::mem::replace(&mut world.patience, SHRINKING_PATIENCE);
+    let timeout = std::mem::replace(&mut world.timeout, SHRINKING_TIMEOUT);
     let mut length = steps.len();
     while length > 1 {
         length = length.div_ceil(2);
@@ -123,7 +123,7 @@ fn shrink(world: &mut World, mut steps: Vec<Step>) -> Option<Failure> {
             }
         }
     }
-    world.patience = patience;
+    world.timeout = timeout;
     run_case(world, &steps).err()
 }
 

@@ -45,11 +45,11 @@ pub(crate) struct World {
     clock_folder: Option<TempDir>,
     clock_ahead: Duration,
     /// Longest wait for anything that must happen in the end.
-    pub(crate) patience: Duration,
+    pub(crate) timeout: Duration,
 }
 
 impl World {
-    pub(crate) fn start(clock: Clock, patience: Duration) -> Self {
+    pub(crate) fn start(clock: Clock, timeout: Duration) -> Self {
         let clock_folder = (clock == Clock::Movable).then(|| TempDir::new().expect("a folder"));
         let use_clock = |options: &mut ServerOptions| {
             if let Some(folder) = &clock_folder {
@@ -70,7 +70,7 @@ impl World {
         let root = Login { name: "root".to_owned(), password: edge.password().to_owned(), key };
         let outside = Server::start(ServerOptions::default());
         let clock_ahead = Duration::ZERO;
-        let world = Self { cluster, edge, outside, root, clock_folder, clock_ahead, patience };
+        let world = Self { cluster, edge, outside, root, clock_folder, clock_ahead, timeout };
         world.configure();
         world
     }
@@ -109,7 +109,7 @@ impl World {
             Node::Edge => &self.edge,
         };
         let key = login.key.clone().with_clock_ahead(self.clock_ahead);
-        Session::new(server.host(), Login { key, ..login.clone() }, self.patience)
+        Session::new(server.host(), Login { key, ..login.clone() }, self.timeout)
     }
 
     pub(crate) fn root_login(&self) -> &Login {
@@ -125,7 +125,7 @@ impl World {
     }
 
     pub(crate) fn root_outside(&self) -> Session {
-        Session::new(self.outside.host(), self.root.clone(), self.patience)
+        Session::new(self.outside.host(), self.root.clone(), self.timeout)
     }
 
     /// Returns the time of the nodes.
@@ -139,7 +139,7 @@ impl World {
         what: &str,
         mut probe: impl FnMut() -> anyhow::Result<T>,
     ) -> anyhow::Result<T> {
-        try_wait_for(what, self.patience, || probe().map_err(|error| format!("{error:#}")))
+        try_wait_for(what, self.timeout, || probe().map_err(|error| format!("{error:#}")))
     }
 
     /// Waits until all nodes have applied all changes so far. Rights and gates apply at a node only from then on.

@@ -46,20 +46,20 @@ pub(crate) struct Session {
     host: String,
     login: Login,
     /// Time for which a request is repeated while the node is unavailable.
-    patience: Duration,
+    timeout: Duration,
     request_ids: RefCell<Vec<String>>,
     has_repeated: Cell<bool>,
 }
 
 impl Session {
-    pub(crate) fn new(host: &str, login: Login, patience: Duration) -> Self {
+    pub(crate) fn new(host: &str, login: Login, timeout: Duration) -> Self {
         let (request_ids, has_repeated) = Default::default();
-        Self { host: host.to_owned(), login, patience, request_ids, has_repeated }
+        Self { host: host.to_owned(), login, timeout, request_ids, has_repeated }
     }
 
     /// Returns this session without repetitions of requests.
-    pub(crate) fn impatient(self) -> Self {
-        Self { patience: Duration::ZERO, ..self }
+    pub(crate) fn without_retries(self) -> Self {
+        Self { timeout: Duration::ZERO, ..self }
     }
 
     pub(crate) fn call(&self, content: &Content, api: Api, operation: Operation) -> Outcome {
@@ -89,10 +89,10 @@ impl Session {
     pub(crate) fn send(&self, request: impl Fn() -> HttpResponse) -> HttpResponse {
         let is_temporary = |response: &HttpResponse| matches!(response.status, 429 | 500 | 503);
         let mut response = request();
-        if is_temporary(&response) && !self.patience.is_zero() {
+        if is_temporary(&response) && !self.timeout.is_zero() {
             self.has_repeated.set(true);
             // After a timeout, the caller gets the last response.
-            let _ = try_wait_for("the node", self.patience, || {
+            let _ = try_wait_for("the node", self.timeout, || {
                 response = request();
                 if is_temporary(&response) { Err(response.status) } else { Ok(()) }
             });

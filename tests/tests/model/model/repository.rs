@@ -1,0 +1,135 @@
+//! Rules of one repository that takes pushes: what stops a change, and what a change does.
+
+use super::{Obstacles, Protection, Refusal, Repository, Trashed};
+use crate::step::{Api, Call, Image, Operation, Reference, Tag};
+
+impl Repository {
+    pub(super) fn change_obstacles(&self, call: Call, obstacles: &mut Obstacles) {
+        match call.operation {
+            Operation::Push(_, _, image) => {
+                obstacles.may(Refusal::Quota, self.has_quota);
+                obstacles.must(Refusal::Quota, self.has_quota && !self.once_sent.contains(&image));
+            }
+            Operation::Sign(..) => obstacles.may(Refusal::Quota, self.has_quota),
+            Operation::Delete(_, reference) => {
+                obstacles.must(Refusal::NotFound, self.resolve(reference).is_none());
+                let deleted = self.deleted_image(reference, call.api);
+                obstacles.must(
+                    Refusal::Protected,
+                    deleted.is_some_and(|image| self.protected.contains_key(&image)),
+                );
+            }
+            Operation::Restore(_, image) => {
+                obstacles.must(Refusal::NotFound, !self.trash.contains_key(&image));
+                obstacles.may(Refusal::Quota, self.has_quota);
+            }
+            Operation::Protect(_, tag) | Operation::Unprotect(_, tag) => {
+                obstacles.must(Refusal::NotFound, !self.tags.contains_key(&tag));
+            }
+            Operation::Archive(_, tag) => {
+                let image = self.tags.get(&tag);
+                obstacles.must(Refusal::NotFound, image.is_none());
+                obstacles
+                    .must(Refusal::Protected, image.is_some_and(|image| self.protected.contains_key(image)));
+            }
+            Operation::DeleteRepository(_) => obstacles.must(Refusal::Protected, !self.protected.is_empty()),
+            _ => {}
+        }
+    }
+
+    pub(super) fn apply(&mut self, call: Call) {
+        match call.operation {
+            Operation::Push(_, tag, image) => self.put(tag, image),
+            Operation::Retag(_, from, to) => self.put(to, self.tags[&from]),
+            Operation::Sign(_, image) => {
+                self.signed.insert(image);
+                self.once_signed.insert(image);
+            }
+            Operation::Delete(_, reference) => match (self.deleted_image(reference, call.api), reference) {
+                (Some(image), _) if matches!(call.api, Api::Admin | Api::Console) => {
+                    self.move_to_trash(image)
+                }
+                (Some(image), _) => self.remove(image),
+                (None, reference) => self.tags.retain(|tag, _| Reference::Tag(*tag) != reference),
+            },
+            Operation::Restore(_, image) => {
+                let trashed = self.trash.remove(&image).expect("an image in the trash");
+                self.images.push(image);
+                self.signed.extend(trashed.was_signed.then_some(image));
+                for tag in trashed.tags {
+                    self.tags.entry(tag).or_insert(image);
+                }
+            }
+            Operation::Protect(_, tag) => {
+                let protection =
+                    if call.api == Api::Console { Protection::Endless } else { Protection::ForADay };
+                self.protected.insert(self.tags[&tag], protection);
+            }
+            Operation::Unprotect(_, tag) => {
+                self.protected.remove(&self.tags[&tag]);
+            }
+            // A restored image counts as the newest one.
+            Operation::Archive(_, tag) => {
+                let image = self.tags[&tag];
+                self.images.retain(|other| *other != image);
+                self.images.push(image);
+            }
+            Operation::Expire(_) => self.expiring().into_iter().for_each(|image| self.move_to_trash(image)),
+            Operation::DeleteRepository(_) => {
+                self.images.clone().into_iter().for_each(|image| self.remove(image));
+                self.trash.clear();
+            }
+            _ => {}
+        }
+    }
+
+    pub(super) fn put(&mut self, tag: Tag, image: Image) {
+        if !self.images.contains(&image) {
+            self.images.push(image);
+        }
+        self.tags.insert(tag, image);
+        self.trash.remove(&image);
+        self.once_sent.insert(image);
+    }
+
+    pub(super) fn remove(&mut self, image: Image) {
+        self.images.retain(|other| *other != image);
+        self.tags.retain(|_, other| *other != image);
+        self.signed.remove(&image);
+    }
+
+    pub(super) fn move_to_trash(&mut self, image: Image) {
+        self.trash
+            .insert(image, Trashed { tags: self.tags_of(image), was_signed: self.signed.contains(&image) });
+        self.remove(image);
+    }
+
+    /// Returns the image that a deletion removes. The OCI API deletes only a tag; the others delete an image with its
+    /// last tag.
+    pub(super) fn deleted_image(&self, reference: Reference, api: Api) -> Option<Image> {
+        let image = self.resolve(reference)?;
+        let keeps_image = matches!(api, Api::Oci | Api::OciToken) || self.tags_of(image).len() > 1;
+        (reference == Reference::Digest(image) || !keeps_image).then_some(image)
+    }
+
+    /// Returns the images that [`Operation::Expire`] deletes.
+    pub(super) fn expiring(&self) -> Vec<Image> {
+        let tagged = self.images.iter().rev().filter(|image| !self.tags_of(**image).is_empty());
+        tagged.skip(1).filter(|image| !self.protected.contains_key(image)).copied().collect()
+    }
+
+    pub(super) fn is_gated(&self, image: Image) -> bool {
+        self.has_gate && !self.signed.contains(&image)
+    }
+
+    pub(super) fn resolve(&self, reference: Reference) -> Option<Image> {
+        match reference {
+            Reference::Tag(tag) => self.tags.get(&tag).copied(),
+            Reference::Digest(image) => self.images.contains(&image).then_some(image),
+        }
+    }
+
+    pub(crate) fn tags_of(&self, image: Image) -> Vec<Tag> {
+        self.tags.iter().filter(|(_, other)| **other == image).map(|(tag, _)| *tag).collect()
+    }
+}
