@@ -5,15 +5,23 @@
 #
 # The first needs BuildKit: set DOCKER_BUILDKIT=1 for docker before version 23. A binary that was built on another
 # system than Debian 12 needs that system's C library: --build-arg BASE=…
+#
+# To stay below 150 MB, the image has the program without symbols (15 MB less), and certificates without OpenSSL.
 
-ARG BASE=debian:12-slim
+ARG BASE=docker.io/library/debian:12-slim
+
+# Commands run only on the builder's processor, so an image for another one needs no emulator. Without BuildKit, the
+# variable is empty.
+FROM --platform=${BUILDPLATFORM:-linux} ${BASE} AS tools
+RUN apt-get update \
+    && apt-get install --yes --no-install-recommends binutils ca-certificates \
+    && mkdir /empty
 
 FROM ${BASE} AS node
 # Certificates are for requests to other registries.
-RUN apt-get update \
-    && apt-get install --yes --no-install-recommends ca-certificates \
-    && rm -rf /var/lib/apt/lists/* \
-    && install --directory --owner=65532 --group=65532 /var/lib/shoal
+COPY --from=tools /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
+COPY --from=tools /usr/share/doc/ca-certificates/copyright /usr/share/doc/ca-certificates/
+COPY --from=tools --chown=65532:65532 /empty /var/lib/shoal
 USER 65532:65532
 ENV SHOAL_DATA_DIR=/var/lib/shoal SHOAL_LISTEN=0.0.0.0:5000
 VOLUME /var/lib/shoal
@@ -22,13 +30,25 @@ EXPOSE 5000/tcp 5001/tcp 5001/udp
 ENTRYPOINT ["shoal"]
 CMD ["serve"]
 
-FROM node AS prebuilt
-COPY target/release/shoal /usr/local/bin/
+FROM tools AS stripped
+COPY target/release/shoal /
+RUN strip /shoal
 
-FROM rust:1.95-bookworm AS build
+FROM node AS prebuilt
+COPY --from=stripped /shoal /usr/local/bin/
+
+# For deploy/release, whose build context is an unpacked archive.
+FROM node AS release
+COPY shoal /usr/local/bin/
+COPY LICENSE THIRD-PARTY-NOTICES /usr/share/doc/shoal/
+
+FROM docker.io/library/rust:1.95-bookworm AS build
+RUN apt-get update && apt-get install --yes --no-install-recommends jq
 WORKDIR /shoal
 COPY . .
-RUN cargo build --release --locked --package node
+RUN deploy/third-party notices >THIRD-PARTY-NOTICES
+RUN cargo build --release --locked --package node && strip target/release/shoal
 
 FROM node
 COPY --from=build /shoal/target/release/shoal /usr/local/bin/
+COPY --from=build /shoal/LICENSE /shoal/THIRD-PARTY-NOTICES /usr/share/doc/shoal/
