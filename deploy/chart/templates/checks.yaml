@@ -1,0 +1,20 @@
+{{- /* Mistakes for which the schema's message would not say what to do. */ -}}
+{{- if gt (len (compact (list .Values.tls.secretName .Values.tls.issuerRef .Values.tls.private .Values.config.tls))) 1 }}
+{{- fail "choose only one of tls.secretName, tls.issuerRef, tls.private and config.tls" }}
+{{- end }}
+{{- if and .Values.tls.issuerRef (not .Values.tls.serviceNames) (not .Values.tls.names) (not (include "shoal.publicHosts" .)) }}
+{{- fail "the certificate would have no name: set tls.names" }}
+{{- end }}
+{{- range $name := list "ingress" "httpRoute" }}
+{{- with get $.Values $name }}
+{{- if and .enabled (not .host) }}{{ fail (printf "%s.enabled needs %s.host" $name $name) }}{{ end }}
+{{- end }}
+{{- end }}
+{{- if and .Values.httpRoute.enabled (not .Values.httpRoute.parentRefs) }}
+{{- fail "httpRoute.enabled needs httpRoute.parentRefs, the gateway" }}
+{{- end }}
+{{- range $name, $config := dict "config" .Values.config "edge.config" .Values.edge.config }}
+{{- range list "cluster_key_file" "data_dir" "join" "listen" "name" "peer_addresses" "peer_listen" "peers" "tls_cert" "tls_key" }}
+{{- if hasKey $config . }}{{ fail (printf "%s.%s: the chart decides this setting; remove it" $name .) }}{{ end }}
+{{- end }}
+{{- end }}

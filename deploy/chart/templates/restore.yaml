@@ -1,0 +1,73 @@
+{{- if .Values.restore.file }}
+{{- $name := include "shoal.name" . -}}
+# The StatefulSet takes this claim for its first pod.
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata:
+  name: data-{{ $name }}-0
+  namespace: {{ .Release.Namespace }}
+  labels: {{- include "shoal.labels" (list . "node") | nindent 4 }}
+  annotations:
+    helm.sh/resource-policy: keep
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
+spec: {{- include "shoal.claim" .Values.persistence | nindent 2 }}
+---
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ $name }}-restore
+  namespace: {{ .Release.Namespace }}
+  labels: {{- include "shoal.labels" (list . "restore") | nindent 4 }}
+spec:
+  backoffLimit: 0
+  template:
+    metadata:
+      labels: {{- include "shoal.labels" (list . "restore" .Values.podLabels) | nindent 8 }}
+    spec:
+      {{- include "shoal.pod" (list . .Values) | nindent 6 }}
+      restartPolicy: Never
+      {{- with .Values.affinity }}
+      affinity: {{- toYaml . | nindent 8 }}
+      {{- end }}
+      containers:
+        - name: restore
+          {{- include "shoal.image" . | nindent 10 }}
+          command:
+            - /bin/sh
+            - -ec
+            - |
+              shoal backup restore "$1" --blobs "$2"
+              {{- if .Values.restore.keysSecret }}
+              install -m 600 /etc/shoal/keys/secrets.keys "$SHOAL_DATA_DIR"
+              {{- end }}
+            - restore
+          args:
+            - {{ .Values.restore.file | quote }}
+            - {{ .Values.restore.blobs | default (printf "%s/blobs" (dir .Values.restore.file)) | quote }}
+          env:
+            - { name: SHOAL_DATA_DIR, value: /var/lib/shoal/data }
+          resources: {{- toYaml .Values.resources | nindent 12 }}
+          securityContext: {{- include "shoal.restricted" . | nindent 12 }}
+          terminationMessagePolicy: FallbackToLogsOnError
+          volumeMounts:
+            - { name: data, mountPath: /var/lib/shoal }
+            {{- if .Values.restore.keysSecret }}
+            - { name: keys, mountPath: /etc/shoal/keys, readOnly: true }
+            {{- end }}
+            {{- with .Values.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+      volumes:
+        - name: data
+          persistentVolumeClaim: { claimName: data-{{ $name }}-0 }
+        {{- with .Values.restore.keysSecret }}
+        - name: keys
+          secret:
+            secretName: {{ . }}
+            items:
+              - { key: secrets.keys, path: secrets.keys }
+        {{- end }}
+        {{- with .Values.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+{{- end }}
