@@ -50,6 +50,13 @@ groups:
           summary: "The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
           description: "`certbot renew` there, or replace the file of --tls-cert by other means. The node loads it without a restart."
 
+      - alert: ShoalCacheBypassed
+        expr: increase(shoal_mirror_refusals_total[15m]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} denies pulls as a mirror, so containerd goes to the other registry"
+          description: "`shoal edge containerd verify` on that machine tells whether a login is missing. The node's log names the images."
+
       - alert: ShoalNeedsRestart
         expr: shoal_alive == 0
         labels: { severity: critical }

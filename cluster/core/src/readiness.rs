@@ -142,6 +142,14 @@ pub fn obstacles(facts: &NodeFacts) -> Vec<Obstacle> {
     if facts.edge.is_some() { pull_obstacles(facts) } else { push_obstacles(facts) }
 }
 
+/// Returns why a node that has just started is not back in its cluster. Full disks are no reason, so that a supervisor
+/// which waits for this before it sends any requests lets the node serve pulls.
+pub fn start_obstacles(facts: &NodeFacts) -> Vec<Obstacle> {
+    let mut obstacles = obstacles(facts);
+    obstacles.retain(|obstacle| !matches!(obstacle, Obstacle::DiskFull | Obstacle::LeaderDiskFull));
+    obstacles
+}
+
 /// Returns why a push through the node would fail. Empty: the node can take pushes, and also answers pulls by tag.
 pub fn push_obstacles(facts: &NodeFacts) -> Vec<Obstacle> {
     let stores_pushes = facts.edge.is_some_and(|edge| edge.stores_pushes);

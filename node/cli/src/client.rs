@@ -1,7 +1,6 @@
 //! HTTP client for the API of a node.
 
 use std::io::Read;
-use std::path::Path;
 use std::time::{Duration, Instant};
 
 use proto::admin::ErrorBody;
@@ -27,14 +26,6 @@ const LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
 const STREAM_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 /// Largest response body that is read, in bytes.
 const MAX_RESPONSE_SIZE: u64 = 64 << 20;
-
-/// Returns whether a registry responds at `url`, with or without asking for a login.
-pub(crate) fn is_registry(url: &str, ca_file: Option<&Path>) -> bool {
-    let Ok(agent) = agent(ca_file) else { return false };
-    let request = agent.get(format!("{}/v2/", url.trim_end_matches('/'))).config();
-    let response = request.timeout_global(Some(FIRST_RESPONSE_TIMEOUT)).max_redirects(10).build().call();
-    response.is_ok_and(|response| matches!(response.status(), StatusCode::OK | StatusCode::UNAUTHORIZED))
-}
 
 /// Returns the time limit for responses after the first one. `given` is the value of `--timeout`.
 fn request_timeout(given: Option<Duration>) -> Duration {

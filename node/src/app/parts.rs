@@ -113,6 +113,7 @@ impl NodeParts {
             rates: node_core::registry::RequestLimiter::default(),
             outbound,
             upstreams: PullThroughCache::new(config.outgoing.upstream_ttl, tasks.clone()),
+            host_names: config.host_names.clone(),
             scans: node_core::registry::scan::ScanCaches::default(),
             gates: node_core::registry::gate::Gates::default(),
         }

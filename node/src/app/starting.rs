@@ -92,6 +92,7 @@ fn router(reason: WaitReason) -> Router {
     let router = Router::new()
         .route("/healthz", probe(readiness::restart_reasons(&facts)))
         .route("/readyz", probe(readiness::obstacles(&facts)))
+        .route("/readyz/started", probe(readiness::start_obstacles(&facts)))
         .route("/readyz/pulls", probe(readiness::pull_obstacles(&facts)));
     router.fallback(move || async move {
         let message = format!("{}: {}", Obstacle::Forming, reason.get());

@@ -30,6 +30,7 @@ use node_core::auth::Secret;
 use node_core::http::registry_host::Hosts;
 use node_core::http::trusted_proxies::TrustedProxies;
 use node_core::registry::bandwidth::BandwidthPolicy;
+use node_core::registry::host_names::HostNames;
 use node_core::telemetry::log::LogFormat;
 
 /// Checked configuration of a node.
@@ -40,6 +41,8 @@ pub(crate) struct Config {
     pub(crate) listen: SocketAddr,
     /// Public names of the registries, if they differ from the host names in requests.
     pub(crate) hosts: Hosts,
+    /// Names that this node counts as the cluster's own when it is a mirror.
+    pub(crate) host_names: HostNames,
     /// Proxies whose `X-Forwarded-For` names the client.
     pub(crate) trusted_proxies: TrustedProxies,
     /// Name of the node for people. `None`: no name is set, and the host name is not a valid one.

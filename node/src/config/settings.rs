@@ -8,10 +8,11 @@ use proto::identity::{HostPort, MAX_HOSTS, Region, Zone};
 use proto::join::JoinToken;
 
 use super::source::{Value, Values};
-use super::value::{LowerCase, Size, parse, parse_optional};
+use super::value::{CloudLabel, Size, parse, parse_optional};
 use super::{Config, TlsFiles, edge, exchange, forming, outgoing, password_file};
 use node_core::auth::Secret;
 use node_core::http::registry_host::Hosts;
+use node_core::registry::host_names::HostNames;
 
 /// Minimum size of the audit log in bytes.
 const MIN_AUDIT_SIZE: u64 = 1 << 20;
@@ -25,7 +26,7 @@ pub(super) fn resolve(values: &Values, mistakes: &mut Vec<String>) -> Option<Con
     let trusted_proxies = parse(values, "trusted_proxies", "", expected, mistakes);
     let name = forming::name(values, mistakes);
     let region = region(values, mistakes);
-    let zone: Option<LowerCase<Zone>> =
+    let zone: Option<CloudLabel<Zone>> =
         parse(values, "zone", "a", "1 to 63 characters of a-z, 0-9 and -", mistakes);
     let anonymous_pull = parse(values, "anonymous_pull", "false", "true or false", mistakes);
     let expected = "o- and 10 to 32 characters of a-z and 0-9 such as o-a1b2c3d4e5";
@@ -60,6 +61,7 @@ pub(super) fn resolve(values: &Values, mistakes: &mut Vec<String>) -> Option<Con
         data_dir: data_dir(values, mistakes)?,
         listen: listen?,
         hosts,
+        host_names: host_names(values, mistakes),
         trusted_proxies: trusted_proxies?,
         name,
         region: region?,
@@ -122,6 +124,14 @@ fn hosts(values: &Values, mistakes: &mut Vec<String>) -> Hosts {
         public_url: parse_optional(values, "public_url", url, mistakes),
         template: parse_optional(values, "registry_host", template, mistakes),
     }
+}
+
+fn host_names(values: &Values, mistakes: &mut Vec<String>) -> HostNames {
+    let Some(value) = values.get("host_names") else { return HostNames::default() };
+    let names: Vec<String> = value.text.split(',').map(|name| name.trim().to_owned()).collect();
+    HostNames::parse(&names)
+        .map_err(|error| mistakes.push(format!("{}: {error}", value.origin)))
+        .unwrap_or_default()
 }
 
 fn data_dir(values: &Values, mistakes: &mut Vec<String>) -> Option<PathBuf> {

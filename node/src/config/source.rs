@@ -30,6 +30,10 @@ pub(crate) struct Flags {
     /// [default: ECR's form, followed by the host name that the client uses]
     #[arg(long, value_name = "TEMPLATE")]
     registry_host: Option<String>,
+    /// Names of the cluster in the names of images, separated by commas, in addition to those of `shoal host-name set`.
+    /// As a mirror, this node serves its own images only under these names [env: SHOAL_HOST_NAMES]
+    #[arg(long, value_name = "HOSTS")]
+    host_names: Option<String>,
     /// Name of this node in lists and messages [env: SHOAL_NAME] [default: the host name]
     #[arg(long, value_name = "NAME")]
     name: Option<String>,
@@ -166,13 +170,14 @@ pub(crate) struct Flags {
 
 impl Flags {
     /// Returns all settings with their names in the configuration file.
-    fn settings(&self) -> [(&'static str, &Option<String>); 42] {
+    fn settings(&self) -> [(&'static str, &Option<String>); 43] {
         [
             ("data_dir", &self.data_dir),
             ("listen", &self.listen),
             ("public_url", &self.public_url),
             ("trusted_proxies", &self.trusted_proxies),
             ("registry_host", &self.registry_host),
+            ("host_names", &self.host_names),
             ("name", &self.name),
             ("region", &self.region),
             ("zone", &self.zone),

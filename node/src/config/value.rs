@@ -30,14 +30,14 @@ pub(super) fn parse_optional<T: FromStr>(
     parse(values, name, "", expected, mistakes)
 }
 
-/// Value that is converted to lower case, because some clouds write the names of zones in upper case.
-pub(super) struct LowerCase<T>(pub(super) T);
+/// Name as a cloud writes it in the labels of machines. Upper case becomes lower case, `_` and `.` become `-`.
+pub(super) struct CloudLabel<T>(pub(super) T);
 
-impl<T: FromStr> FromStr for LowerCase<T> {
+impl<T: FromStr> FromStr for CloudLabel<T> {
     type Err = T::Err;
 
     fn from_str(text: &str) -> Result<Self, T::Err> {
-        text.to_ascii_lowercase().parse().map(Self)
+        text.to_ascii_lowercase().replace(['_', '.'], "-").parse().map(Self)
     }
 }
 

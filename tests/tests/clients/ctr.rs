@@ -2,9 +2,12 @@
 
 use std::time::Duration;
 
-use serde_json::json;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use serde_json::{Value, json};
 use tests::amazon::access_key;
 use tests::cluster::run_shoal;
+use tests::http::Client;
 use tests::layout::{Entry, GREETING, Layout};
 use tests::process::Daemon;
 use tests::sandbox::Sandbox;
@@ -160,19 +163,12 @@ fn ctr_pulls_from_another_registry_by_way_of_a_node_and_goes_on_when_that_is_awa
         SigningClient::new(&access_key(&server)).call(server.host(), "CreatePullThroughCacheRule", &rule);
     assert_eq!(made.status, 200, "{}", made.text());
 
-    let (folder, config) = (sandbox.path_text("certs.d"), sandbox.path_text("config.toml"));
-    std::fs::write(&config, format!("[plugins.cri.registry]\n  config_path = \"{folder}\"\n"))
-        .expect("a file");
-    let password = server.file("password");
-    let edge = |arguments: &[&str]| {
-        let place = ["--dir", &folder, "--config", &config];
-        let mut command = std::process::Command::new(tests::server::shoal_binary());
-        command.args(["edge", "containerd"]).args(arguments).args(place).output().expect("it runs")
-    };
+    let (folder, password) = (sandbox.path_text("certs.d"), server.file("password"));
+    let edge = |arguments: &[&str]| edge_containerd(&sandbox, arguments).0;
     let (node, secret) = (server.url(), password.to_str().expect("a path"));
     let install = ["install", &upstream.url(), "--node", &node, "--login", "root", "--secret", secret];
-    assert!(edge(&install).status.success());
-    assert!(edge(&["verify"]).status.success());
+    assert!(edge(&install));
+    assert!(edge(&["verify"]));
 
     let _containerd = Containerd::start(&sandbox);
     let image = format!("{}/team/app:v1", upstream.host());
@@ -186,6 +182,110 @@ fn ctr_pulls_from_another_registry_by_way_of_a_node_and_goes_on_when_that_is_awa
     drop(upstream);
     pull();
     assert!(has(&there.digest));
-    assert!(edge(&["uninstall"]).status.success());
-    assert!(!edge(&["verify"]).status.success(), "nothing is installed");
+    assert!(edge(&["uninstall"]));
+    assert!(!edge(&["verify"]), "nothing is installed");
+}
+
+/// Runs `shoal edge containerd` with files in the sandbox. Returns whether it succeeded, and all that it printed.
+fn edge_containerd(sandbox: &Sandbox, arguments: &[&str]) -> (bool, String) {
+    let (folder, config) = (sandbox.path_text("certs.d"), sandbox.path_text("config.toml"));
+    let text =
+        format!("version = 2\n[plugins.'io.containerd.grpc.v1.cri'.registry]\nconfig_path = '{folder}'\n");
+    std::fs::write(&config, text).expect("a file");
+    let mut command = std::process::Command::new(tests::server::shoal_binary());
+    command.args(["edge", "containerd"]).args(arguments).args(["--dir", &folder, "--config", &config]);
+    let output = command.output().expect("it runs");
+    (output.status.success(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
+}
+
+fn mirror_refusals(server: &Server) -> u64 {
+    let text = server.root().get("/metrics").send().text();
+    let line = text.lines().find_map(|line| line.strip_prefix("shoal_mirror_refusals_total "));
+    line.and_then(|count| count.parse().ok()).expect("the metric")
+}
+
+/// containerd sends the login for the other registry to the mirror too, and goes to that registry after any refusal.
+#[test]
+fn a_pull_that_leaves_the_cache_for_lack_of_a_permission_is_noticed() {
+    let upstream = Server::start(ServerOptions {
+        anonymous_pull: true,
+        password: "the other one".into(),
+        ..Default::default()
+    });
+    let arguments =
+        ["--outgoing-networks", "127.0.0.1", "--host-names", "registry.internal"].map(str::to_owned).into();
+    let mut server = Server::start(ServerOptions { arguments, ..Default::default() });
+    let sandbox = Sandbox::new(&server);
+    let _containerd = Containerd::start(&sandbox);
+    let (installed, said) = edge_containerd(&sandbox, &["install", &upstream.url(), "--node", &server.url()]);
+    assert!(installed && said.contains("has no cache of this registry"), "{said}");
+    assert!(!edge_containerd(&sandbox, &["verify"]).0);
+    assert!(run_shoal(&server, &["cache", "add", &upstream.url(), "--prefix", "lan"]).status.success());
+
+    // Pulls a new image. Returns whether it is in the cache then, and whether the node counted a refusal.
+    let pull = |server: &Server, tag: &str| {
+        let (there, before) = (upstream.root().push_image("team/app", tag), mirror_refusals(server));
+        let (image, folder) = (format!("{}/team/app:{tag}", upstream.host()), sandbox.path_text("certs.d"));
+        sandbox.run(
+            "ctr",
+            &["content", "fetch", "--user", "root:the other one", "--hosts-dir", &folder, &image],
+        );
+        let cached =
+            String::from_utf8(run_shoal(server, &["image", "list", "lan/team/app", "-o", "json"]).stdout);
+        (cached.expect("text").contains(&there.digest), mirror_refusals(server) > before)
+    };
+    assert_eq!(pull(&server, "no-login"), (false, true));
+    assert!(server.log().contains("denied a pull as a mirror"));
+    assert!(edge_containerd(&sandbox, &["verify"]).1.contains("the node needs a login"));
+
+    server.options_mut().anonymous_pull = true;
+    server.restart();
+    assert_eq!(pull(&server, "no-fetch"), (false, true));
+    assert!(edge_containerd(&sandbox, &["verify"]).1.contains("only images that are cached already"));
+
+    let statement = json!({ "Effect": "Allow", "Principal": "*", "Action": "ecr:BatchImportUpstreamImage", "Resource": "*" });
+    let policy =
+        json!({ "policyText": json!({ "Version": "2012-10-17", "Statement": [statement] }).to_string() });
+    assert_eq!(
+        SigningClient::new(&access_key(&server)).call(server.host(), "PutRegistryPolicy", &policy).status,
+        200
+    );
+    assert_eq!(pull(&server, "allowed"), (true, false));
+    let (works, said) = edge_containerd(&sandbox, &["verify"]);
+    assert!(works && said.lines().count() == 2, "{said}");
+    let foreign = Client::basic(server.host(), "root", "the other one");
+    let token = foreign.get("/token?mirror=true&scope=repository:lan/team/app:pull,push").send();
+    assert_eq!(token.json()["scope"], "repository:lan/team/app:pull", "the permissions of everybody");
+    foreign.get("/token?scope=repository:lan/team/app:pull").send().assert_status(401);
+}
+
+#[test]
+fn the_clusters_own_images_are_pulled_under_a_name_that_no_dns_knows() {
+    let arguments = ["--host-names", "registry.internal"].map(str::to_owned).into();
+    let server = Server::start(ServerOptions { arguments, ..Default::default() });
+    let sandbox = Sandbox::new(&server);
+    let _containerd = Containerd::start(&sandbox);
+    let pushed = server.root().push_image("team/app", "v1");
+    let node = server.url();
+    assert!(edge_containerd(&sandbox, &["install", "old.example", "--node", &node]).0);
+    assert!(
+        edge_containerd(
+            &sandbox,
+            &["install", "--own-name", "registry.internal", "--prune", "--node", &node]
+        )
+        .0
+    );
+    assert!(!sandbox.path("certs.d/old.example").exists());
+
+    let create =
+        ["robot", "create", "Pods", "--pull", "team/*", "--pull-secret", "registry.internal", "-o", "json"];
+    let secret: Value = serde_json::from_slice(&run_shoal(&server, &create).stdout).expect("a Secret");
+    assert_eq!(secret["metadata"]["name"], "pods");
+    let decode = |text: &Value| STANDARD.decode(text.as_str().expect("text")).expect("base64");
+    let config: Value = serde_json::from_slice(&decode(&secret["data"][".dockerconfigjson"])).expect("JSON");
+    let login = String::from_utf8(decode(&config["auths"]["registry.internal"]["auth"])).expect("text");
+    let (folder, image) = (sandbox.path_text("certs.d"), "registry.internal/team/app:v1");
+    sandbox.run_refused("ctr", &["content", "fetch", "--user", "a:wrong", "--hosts-dir", &folder, image]);
+    sandbox.run("ctr", &["content", "fetch", "--user", &login, "--hosts-dir", &folder, image]);
+    sandbox.run("ctr", &["content", "get", &pushed.digest]);
 }

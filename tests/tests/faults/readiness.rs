@@ -26,6 +26,7 @@ fn a_node_is_not_ready_while_others_fill_its_disk() {
     let image = place.root().push_image("full/app", "v1");
     let ballast = volume.fill(LEFT_BYTES);
     assert_eq!(wait_for_reason(&node, "the disk is full"), [200, 200]);
+    assert_eq!(node.probe("/readyz/started").expect("an answer").status, 200);
     let pulled = place.root().get(format!("/v2/full/app/manifests/{}", image.digest)).send();
     pulled.assert_status(200);
     fs::remove_file(&ballast).expect("freed");
@@ -53,6 +54,7 @@ fn after_sigterm_a_node_says_so_before_it_closes_its_port() {
     let mut node = place.start();
     node.signal("TERM");
     assert_eq!(wait_for_reason(&node, "shutting down"), [503, 200]);
+    assert_eq!(node.probe("/readyz/started").expect("an answer").status, 503);
     // Load balancers may still send clients.
     place.root().push_image("late/app", "v1");
     // A second signal ends the delay.

@@ -1,5 +1,7 @@
 //! `shoal robot`: manages robot tokens, the docker logins for machines such as CI jobs.
 
+mod pull_secret;
+
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -11,8 +13,9 @@ use proto::grant::{Grant, GrantPattern, Right};
 use super::iam::OwnerArgs;
 use crate::client::ClientError;
 use crate::confirm::Confirmation;
-use crate::output::{columns, format_time, pairs, warn};
+use crate::output::{columns, format_time, pairs, render, warn};
 use crate::text_file::read_text;
+use crate::yaml::to_yaml;
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
@@ -55,6 +58,10 @@ pub struct CreateArgs {
     /// Time for which the token is valid, such as 90d [default: until it is revoked]
     #[arg(long, value_parser = humantime::parse_duration, value_name = "TIME")]
     ttl: Option<Duration>,
+    /// Print a Kubernetes Secret with the login, for `kubectl apply -f -`. HOST is the registry as image names have it,
+    /// such as registry.internal. Can be given several times
+    #[arg(long, value_name = "HOST", value_parser = pull_secret::parse_host)]
+    pull_secret: Vec<String>,
     #[command(flatten)]
     owner: OwnerArgs,
 }
@@ -74,8 +81,8 @@ pub(crate) fn run(command: Command) -> Result<String, ClientError> {
 }
 
 fn create(args: CreateArgs) -> Result<String, ClientError> {
-    let CreateArgs { name, pull, push, admin, policy, until, ttl, owner: OwnerArgs { of: user, account } } =
-        args;
+    let CreateArgs { name, pull, push, admin, policy, until, ttl, pull_secret: hosts, owner } = args;
+    let OwnerArgs { of: user, account } = owner;
     let policy = policy.as_deref().map(read_text).transpose()?;
     let ttl_seconds = match until {
         Some(day) => Some(seconds_until_end_of(day)?),
@@ -93,7 +100,11 @@ fn create(args: CreateArgs) -> Result<String, ClientError> {
             "warning: this token has all rights of {owner} on images; limit it with --pull or --push"
         ));
     }
-    let call = IamCall::CreateRobotToken { user, name, policy, grants, ttl_seconds };
+    let call = IamCall::CreateRobotToken { user, name: name.clone(), policy, grants, ttl_seconds };
+    if !hosts.is_empty() {
+        let secret = pull_secret::secret(&name, &hosts, &account.call(&call)?);
+        return Ok(render(account.options.output, &secret, to_yaml));
+    }
     account.show(&call, |token: &RobotToken| show(token, connection.urls[0].host()))
 }
 

@@ -18,6 +18,7 @@ use crate::repositories::regions;
 use crate::{Control, Freshness, Result};
 use node_core::auth::actor::Actor;
 use node_core::registry::COPIES_AT_PUSH;
+use node_core::registry::host_names::HostNames;
 
 /// Longest time that a page of the console waits for the leader, so that it appears within a second.
 const CONSOLE_TIMEOUT: Duration = Duration::from_millis(700);
@@ -69,7 +70,7 @@ pub async fn show(control: &Control, actor: &Actor) -> Result<Status> {
         copies_wanted: u64::from(layout.wanted_copies()),
         blobs_with_too_few_copies: counts.blobs.all,
         region_losses: regions::losses(reader, &nodes, stops_writes)?,
-        host_names: Some(node_core::registry::host_names::HostNames::read(reader)?.into_vec()),
+        host_names: Some(HostNames::read(reader)?.with(&control.registry.host_names).into_vec()),
         blobs_in_one_region: counts.blobs_in_one_region,
         is_recounting: state::copies::is_recounting(reader)?,
         voters_responding: healthy_zones.len() as u64,

@@ -78,6 +78,14 @@ impl HostNames {
         }
     }
 
+    /// Adds the names of `others`.
+    pub fn with(mut self, others: &Self) -> Self {
+        self.0.extend_from_slice(&others.0);
+        self.0.sort();
+        self.0.dedup();
+        self
+    }
+
     /// Whether `host` may be this cluster. Without a list, every host may.
     pub fn may_include(&self, host: &str) -> bool {
         let host = normalize(host);

@@ -91,6 +91,8 @@ pub struct Registry {
     pub outbound: OutboundClient,
     /// Fetches images from upstream registries.
     pub upstreams: PullThroughCache,
+    /// Names that this node counts as the cluster's own, besides the stored ones.
+    pub host_names: host_names::HostNames,
     /// Scans images for vulnerabilities.
     pub scans: scan::ScanCaches,
     /// Decides which images can be pulled.

@@ -56,6 +56,8 @@ pub struct RequestMetrics {
     pub request_bytes: Family<OperationLabels, Counter>,
     /// Rejected passwords and tokens.
     pub refused_logins: Counter,
+    /// Requests to a mirror that were refused for lack of a login or a permission.
+    pub mirror_refusals: Counter,
 }
 
 impl RequestMetrics {
@@ -186,6 +188,7 @@ impl Metrics {
             response_bytes: Family::default(),
             request_bytes: Family::default(),
             refused_logins: Counter::default(),
+            mirror_refusals: Counter::default(),
         };
         registry.register("http_connections_opened", "Connections accepted", connections.opened.clone());
         registry.register("http_connections_open", "Open connections", connections.open.clone());
@@ -214,6 +217,8 @@ impl Metrics {
             requests.request_bytes.clone(),
         );
         registry.register("logins_refused", "Rejected passwords and tokens", requests.refused_logins.clone());
+        let help = "Pulls through a mirror that were denied, so that the client went to the other registry";
+        registry.register("mirror_refusals", help, requests.mirror_refusals.clone());
         let jobs = JobMetrics::default();
         registry.register("job_runs", "Job runs that ended on this node", jobs.runs.clone());
         registry.register(

@@ -18,6 +18,11 @@ pub(super) async fn ready(State(admin): State<Arc<AdminState>>) -> Response {
     respond("ready\n", &readiness::obstacles(&admin.control.node().readiness.observe().await))
 }
 
+/// `GET /readyz/started`: like `/readyz`, but full disks do not fail it.
+pub(super) async fn started(State(admin): State<Arc<AdminState>>) -> Response {
+    respond("ready\n", &readiness::start_obstacles(&admin.control.node().readiness.observe().await))
+}
+
 /// `GET /readyz/pulls`: whether this node can answer pulls by digest, which need no quorum.
 pub(super) async fn ready_for_pulls(State(admin): State<Arc<AdminState>>) -> Response {
     respond("ready\n", &readiness::pull_obstacles(&admin.control.node().readiness.observe_locally().await))

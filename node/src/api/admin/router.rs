@@ -27,6 +27,7 @@ pub(crate) fn router(admin: Arc<AdminState>) -> Router {
     let mut with_documents = Router::new()
         .route("/healthz", get(health::alive))
         .route("/readyz", get(health::ready))
+        .route("/readyz/started", get(health::started))
         .route("/readyz/pulls", get(health::ready_for_pulls))
         .route("/metrics", get(health::metrics))
         .route("/scanner/api/v1/metadata", get(harbor_scanner::metadata))

@@ -7,6 +7,7 @@ use cluster_core::state;
 use proto::name::{Reference, RepositoryName, Tag};
 
 use super::error::{Code, OciError, OciResult};
+use super::mirror;
 use super::operation::{MAX_SOURCES, MAX_TAGS_PER_PUSH, Operation, UploadVerb};
 use super::request::{OciRequest, host};
 use crate::api::observe::{Refusal, record_user};
@@ -194,7 +195,11 @@ fn token_url(request: &OciRequest<'_>) -> OciResult<String> {
     if api.hosts.public_url.is_none() && !connection.tls {
         recommend_public_url(parts, &realm);
     }
-    Ok(realm)
+    Ok(if request.is_for_other_registry {
+        format!("{realm}?{}=true", mirror::TOKEN_PARAMETER)
+    } else {
+        realm
+    })
 }
 
 /// Returns a 401 with the token endpoint and the needed scope. `problem` is an error code of RFC 6750 §3.1 with its

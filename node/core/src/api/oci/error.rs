@@ -88,6 +88,16 @@ impl OciError {
         self.status == StatusCode::INSUFFICIENT_STORAGE
     }
 
+    /// Whether the client lacks a permission, and will not try again. Without credentials, it logs in after a 401.
+    pub(super) fn is_final_denial(&self, has_logged_in: bool) -> bool {
+        let needs_login = self.code == Code::Unauthorized && has_logged_in;
+        !self.is_routine && (needs_login || self.code == Code::Denied)
+    }
+
+    pub(super) fn is_manifest_unknown(&self) -> bool {
+        matches!(self.code, Code::ManifestUnknown | Code::NameUnknown)
+    }
+
     /// Whether the upload session does not exist any more.
     pub(super) fn is_upload_unknown(&self) -> bool {
         self.code == Code::BlobUploadUnknown

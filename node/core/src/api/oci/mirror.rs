@@ -1,24 +1,97 @@
 //! Requests to a registry mirror: containerd names the original registry in the parameter `ns`.
+//!
+//! After any error, containerd pulls from the original registry and tells no one. So refusals are counted.
+
+use axum::http::header;
+use axum::response::Response;
+use peer::LogThrottle;
+use proto::name::RepositoryName;
+use proto::upstream::{CACHED_IMAGES_ONLY, UNKNOWN_MIRROR_HOST};
+use tokio::time::Instant;
 
 use super::error::{Code, OciError, OciResult};
 use super::operation::Operation;
+use super::query::Query;
+use super::reply;
 use super::request::OciRequest;
+use super::upstream::may_import;
+use crate::auth::{AuthError, Identity};
 use crate::registry::upstream::MirrorTarget;
 
+/// Parameter of the token endpoint that marks a login for an image of another registry.
+pub(super) const TOKEN_PARAMETER: &str = "mirror";
+
 /// Returns `operation` with the repository's name in this registry. After 404, containerd asks the original registry.
-pub(super) fn resolve_mirror(request: &OciRequest<'_>, operation: Operation) -> OciResult<Operation> {
-    let query = request.query();
+pub(super) fn resolve_mirror(request: &mut OciRequest<'_>, operation: Operation) -> OciResult<Operation> {
+    let query = Query::parse(request.parts.uri.query());
     let upstream = query.get("ns").filter(|_| request.parts.method.is_safe()).zip(operation.repository());
     let Some((host, name)) = upstream else { return Ok(operation) };
     let message = match request.state.registry.mirror_target(&request.registry_id, host, name)? {
-        MirrorTarget::Repository(name) => return Ok(operation.with_repository(name)),
+        MirrorTarget::Cached(name) => {
+            request.is_for_other_registry = true;
+            return Ok(operation.with_repository(name));
+        }
+        MirrorTarget::Own => return Ok(operation),
         MirrorTarget::Excluded => {
-            "the cache of the registry in `ns` excludes this repository: see `shoal cache list`"
+            "the cache of the registry in `ns` excludes this repository: see `shoal cache list`".to_owned()
         }
         MirrorTarget::UnknownHost => {
-            "the registry in `ns` has no cache here, and is not this cluster: see `shoal cache add` and \
-             `shoal host-name set`"
+            format!(
+                "{UNKNOWN_MIRROR_HOST}, and is not this cluster: see `shoal cache add` and `shoal host-name set`"
+            )
         }
     };
     Err(OciError::new(Code::NameUnknown, message))
+}
+
+/// Counts `error` if it makes containerd leave the cache for lack of a permission. A request without credentials is
+/// only its first attempt.
+pub(super) fn note_refusal(request: &OciRequest<'_>, name: Option<&RepositoryName>, error: &OciError) {
+    let has_logged_in = request.parts.headers.contains_key(header::AUTHORIZATION);
+    let is_not_fetched = || error.is_manifest_unknown() && name.is_some_and(|name| !may_fetch(request, name));
+    if request.is_for_other_registry && (error.is_final_denial(has_logged_in) || is_not_fetched()) {
+        count_refusal(request);
+    }
+}
+
+/// Warns in `response` if the caller of a mirror gets only the images that are cached already.
+pub(super) fn warn_if_cached_only(request: &OciRequest<'_>, name: &RepositoryName, response: &mut Response) {
+    if request.is_for_other_registry && !may_fetch(request, name) {
+        reply::warn(response, CACHED_IMAGES_ONLY);
+    }
+}
+
+/// If the state cannot be read, the request fails for that reason, and is no refusal.
+fn may_fetch(request: &OciRequest<'_>, name: &RepositoryName) -> bool {
+    may_import(request, name).unwrap_or(true)
+}
+
+fn count_refusal(request: &OciRequest<'_>) {
+    static LOG: LogThrottle = LogThrottle::new();
+    request.state.metrics.mirror_refusals.inc();
+    if let Some(times) = LOG.count(Instant::now()) {
+        tracing::warn!(
+            times,
+            "denied a pull as a mirror, so containerd goes to the other registry itself: `shoal edge containerd verify` \
+             on that machine tells whether it lacks a login or a permission"
+        );
+    }
+}
+
+/// Takes an unknown login at the token endpoint for none, if it is for an image of another registry: containerd sends
+/// the pod's pull secret for that registry to the mirror too.
+pub(super) fn ignore_foreign_login(
+    request: &OciRequest<'_>,
+    login: Result<Identity, AuthError>,
+) -> Result<Identity, AuthError> {
+    use AuthError::{AccessKey, ForeignToken, Invalid, InvalidAtEdge};
+    match login {
+        login if request.query().get(TOKEN_PARAMETER).is_none() => login,
+        Err(Invalid | InvalidAtEdge | AccessKey | ForeignToken) => Ok(Identity::ANONYMOUS),
+        Err(error) => {
+            count_refusal(request);
+            Err(error)
+        }
+        login => login,
+    }
 }

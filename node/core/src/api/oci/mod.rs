@@ -87,8 +87,9 @@ async fn api_endpoint(State(api): State<Arc<OciState>>, request: Request) -> Res
 /// Authenticates, authorizes and answers a request.
 async fn handle(api: &OciState, parts: &Parts, body: Body, operation: Operation) -> OciResult {
     let mut request = OciRequest::begin(api, parts)?;
-    let operation = mirror::resolve_mirror(&request, operation)?;
-    request.identity = access::authorize(&request, &operation).await?;
+    let operation = mirror::resolve_mirror(&mut request, operation)?;
+    let identity = access::authorize(&request, &operation).await;
+    request.identity = identity.inspect_err(|error| mirror::note_refusal(&request, None, error))?;
     edge::wait_for_index(&request).await?;
     let route = match &api.registry.edge {
         Some(edge) => Box::pin(edge::route(&request, edge, &operation, body)).await?,
@@ -100,6 +101,13 @@ async fn handle(api: &OciState, parts: &Parts, body: Body, operation: Operation)
         Some(leader) => Box::pin(edge::forward(&request, leader, route.body)).await,
         None => {
             let result = execute(&request, operation, route.body).await;
+            if let Err(error) = &result {
+                mirror::note_refusal(
+                    &request,
+                    repository.as_ref().filter(|_| is_pull).map(|id| &id.name),
+                    error,
+                );
+            }
             edge::add_consistency_headers(&request, route.consistency, result)
         }
     };
@@ -117,7 +125,13 @@ async fn execute(request: &OciRequest<'_>, operation: Operation, body: Body) -> 
     match operation {
         Operation::Base => Ok(reply::json(StatusCode::OK, "{}".into())),
         Operation::Catalog => Box::pin(catalog::list(request)).await,
-        Operation::Extensions(_) => Ok(reply::json(StatusCode::OK, r#"{"extensions":[]}"#.into())),
+        Operation::Extensions(name) => {
+            let mut response = reply::json(StatusCode::OK, r#"{"extensions":[]}"#.into());
+            if let Some(name) = name {
+                mirror::warn_if_cached_only(request, &name, &mut response);
+            }
+            Ok(response)
+        }
         Operation::ListTags(name) => Box::pin(tags::list(request, &name)).await,
         Operation::ListReferrers(name, subject) => Box::pin(referrers::list(request, &name, &subject)).await,
         Operation::ReadBlob { repository, digest, head } => {

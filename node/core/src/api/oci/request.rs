@@ -48,6 +48,8 @@ pub(super) struct OciRequest<'a> {
     pub(super) applied_index: u64,
     /// Anonymous until the caller is authenticated.
     pub(super) identity: Identity,
+    /// Whether the client uses this node as a mirror of another registry.
+    pub(super) is_for_other_registry: bool,
 }
 
 impl<'a> OciRequest<'a> {
@@ -60,7 +62,15 @@ impl<'a> OciRequest<'a> {
         let registry_id = named.unwrap_or_else(|| api.access_settings.default_registry.clone());
         let applied_index = api.registry.metadata.applied_index();
         let identity = Identity::ANONYMOUS;
-        Ok(Self { state: api, parts, connection, registry_id, applied_index, identity })
+        Ok(Self {
+            state: api,
+            parts,
+            connection,
+            registry_id,
+            applied_index,
+            identity,
+            is_for_other_registry: false,
+        })
     }
 }
 

@@ -14,8 +14,8 @@ use serde_json::json;
 
 use super::error::{Code, OciError, OciResult};
 use super::query::Query;
-use super::reply;
 use super::request::{OciRequest, OciState};
+use super::{mirror, reply};
 use crate::api::body::read_all;
 use crate::auth::authorizer::AccessResult;
 use crate::auth::login::{self, Login};
@@ -60,9 +60,9 @@ async fn get(request: &OciRequest<'_>) -> OciResult {
     let OciRequest { state: api, parts, connection, registry_id, .. } = request;
     let known = api.authenticator.authenticate(&parts.headers, connection.remote.ip(), registry_id).await;
     let query = Query::parse(parts.uri.query());
-    let identity = match known {
-        Ok(identity)
-            if identity == Identity::ANONYMOUS
+    let identity = match mirror::ignore_foreign_login(request, known) {
+        Ok(_)
+            if !parts.headers.contains_key(header::AUTHORIZATION)
                 && query.get("account").is_some_and(|name| !name.is_empty()) =>
         {
             // Clients send the account name only if they have its password.
@@ -101,7 +101,7 @@ async fn post(request: &OciRequest<'_>, form: &[u8]) -> OciResult {
         }
         _ => return Err(OciError::bad_request("grant_type must be password or refresh_token")),
     };
-    let identity = identity.map_err(|error| refuse(api, error))?;
+    let identity = mirror::ignore_foreign_login(request, identity).map_err(|error| refuse(api, error))?;
     let client = form.get("client_id").unwrap_or_default();
     let gets_refresh_token =
         form.get("access_type") == Some("offline") && !CLIENTS_WITHOUT_REFRESH_TOKEN.contains(&client);

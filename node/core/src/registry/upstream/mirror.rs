@@ -13,7 +13,10 @@ use crate::registry::host_names::HostNames;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MirrorTarget {
-    Repository(RepositoryName),
+    /// A repository of a cache of the host.
+    Cached(RepositoryName),
+    /// The host is this cluster.
+    Own,
     /// The host has a cache, whose patterns exclude the repository.
     Excluded,
     /// The host has no cache, and is not this cluster.
@@ -47,12 +50,12 @@ impl Registry {
         }
         for name in &prefixed {
             if self.upstream_of(&id(name))?.is_some() {
-                return Ok(MirrorTarget::Repository((*name).clone()));
+                return Ok(MirrorTarget::Cached((*name).clone()));
             }
         }
         Ok(match prefixed.is_empty() {
             false => MirrorTarget::Excluded,
-            true if HostNames::read(&reader)?.may_include(host) => MirrorTarget::Repository(name.clone()),
+            true if HostNames::read(&reader)?.with(&self.host_names).may_include(host) => MirrorTarget::Own,
             true => MirrorTarget::UnknownHost,
         })
     }

@@ -19,8 +19,10 @@ fn what_was_there_before_comes_back() {
     fs::create_dir_all(&folder).expect("a folder");
     fs::write(folder.join(HOSTS_FILE), "theirs").expect("a file");
     for node in ["http://one", "http://two"] {
-        install(&folder, &hosts_toml("https://x", node, Some("eDp5"), None)).expect("installed");
-        install(&other, &hosts_toml("https://y", node, None, None)).expect("installed");
+        let mirror = Mirror { url: node.to_owned(), authorization: Some("Basic eDp5".to_owned()), ca: None };
+        install(&folder, &mirror.hosts_toml("https://x")).expect("installed");
+        install(&other, &mirror.hosts_toml("https://y")).expect("installed");
+        assert_eq!(Mirror::read(&mirror.hosts_toml("https://x")), mirror);
     }
     let found = our_files(&dir).expect("readable");
     assert_eq!(found.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>(), ["docker.io", "quay.io"]);

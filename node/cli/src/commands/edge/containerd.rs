@@ -1,0 +1,240 @@
+//! `shoal edge containerd`: makes containerd pull through a node, and checks that it does.
+
+use std::path::PathBuf;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use clap::Subcommand;
+use proto::upstream::{CACHED_IMAGES_ONLY, UNKNOWN_MIRROR_HOST};
+use serde::Serialize;
+use ureq::http::StatusCode;
+
+use super::containerd_config;
+use super::hosts_file::{self, Mirror, file_error, our_files, parse_registry};
+use crate::OutputArgs;
+use crate::agent::{FIRST_RESPONSE_TIMEOUT, agent};
+use crate::client::ClientError;
+use crate::output::{columns, render};
+use crate::server_url::{ServerUrl, ServerUrlError};
+use crate::text_file::read_password;
+
+/// A request that is authorized like a pull, but for which the node asks no other registry.
+const PROBE_PATH: &str = "/v2/library/verify/_oci/ext/discover";
+/// Largest response to that request that is read, in bytes.
+const MAX_PROBE_RESPONSE: u64 = 16 << 10;
+
+#[derive(Debug, Subcommand)]
+pub enum Command {
+    /// Pull images of these registries through a node. If the node is unreachable, containerd uses the registry itself.
+    Install(InstallArgs),
+    /// Show which registries are configured, whether containerd reads the files, and whether the nodes serve them.
+    Verify(ContainerdPaths),
+    /// Remove the configuration and restore the files from before.
+    Uninstall(ContainerdPaths),
+}
+
+#[derive(Debug, clap::Args)]
+pub struct InstallArgs {
+    /// Registry such as docker.io, registry.example:5000, or `http://10.0.0.1:5000`
+    #[arg(value_name = "REGISTRY", required_unless_present = "own_name")]
+    registries: Vec<String>,
+    /// Name for the cluster's own images that needs no entry in DNS, such as registry.internal: containerd asks only the
+    /// node. Can be given several times
+    #[arg(long, value_name = "HOST")]
+    own_name: Vec<String>,
+    /// URL of the node
+    #[arg(long, default_value = "http://127.0.0.1:5000", value_name = "URL", value_parser = parse_url)]
+    node: String,
+    /// User name on the node, if it does not allow anonymous pulls. It replaces the pull secrets of pods
+    #[arg(long, value_name = "NAME", requires = "secret")]
+    login: Option<String>,
+    /// File with the password. It is copied into containerd's files, which then only root can read
+    #[arg(long, value_name = "FILE", requires = "login")]
+    secret: Option<PathBuf>,
+    /// CA certificate (PEM) of the node, if no public authority signed its certificate
+    #[arg(long, value_name = "FILE")]
+    ca: Option<PathBuf>,
+    /// Restore the files of registries that were installed before, and are not named now
+    #[arg(long)]
+    prune: bool,
+    #[command(flatten)]
+    paths: ContainerdPaths,
+}
+
+/// Paths of containerd's files.
+#[derive(Debug, clap::Args)]
+pub struct ContainerdPaths {
+    /// Directory that containerd's configuration names as config_path
+    #[arg(long, default_value = "/etc/containerd/certs.d", value_name = "FOLDER")]
+    dir: PathBuf,
+    /// containerd's configuration file
+    #[arg(long, default_value = "/etc/containerd/config.toml", value_name = "FILE")]
+    config: PathBuf,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+/// Registry whose images are pulled through a node.
+#[derive(Debug, Serialize)]
+struct RegistryMirror {
+    registry: String,
+    node: String,
+    /// Whether the node responds now.
+    answers: bool,
+    access: Access,
+}
+
+/// Result of a request for the registry's images, sent as containerd sends it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+enum Access {
+    Accepted,
+    /// The file has no login, and the node demands one. Pods can bring their own.
+    LoginNeeded,
+    /// The caller may pull, but not cause fetches.
+    CachedOnly,
+    WrongLogin,
+    /// The registry has no cache, and is not the cluster.
+    NoCache,
+    NoResponse,
+}
+
+#[derive(Debug, Serialize)]
+struct ContainerdStatus {
+    registries: Vec<RegistryMirror>,
+    /// Whether containerd's configuration names the directory in a way that containerd follows.
+    is_read: bool,
+    /// Why containerd does not read the directory, and the lines that help.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    advice: Option<String>,
+}
+
+pub(super) fn run(command: Command) -> Result<String, ClientError> {
+    match command {
+        Command::Install(args) => {
+            install(&args)?;
+            Ok(render(args.paths.output.output, &read_status(&args.paths)?, show))
+        }
+        Command::Verify(paths) => {
+            let status = read_status(&paths)?;
+            let shown = render(paths.output.output, &status, show);
+            let works = |mirror: &RegistryMirror| {
+                matches!(mirror.access, Access::Accepted | Access::LoginNeeded | Access::CachedOnly)
+            };
+            if status.is_read && !status.registries.is_empty() && status.registries.iter().all(works) {
+                return Ok(shown);
+            }
+            Err(ClientError::refused(format!("images are not pulled through a node:\n{shown}")))
+        }
+        Command::Uninstall(paths) => {
+            let names: Vec<String> = our_files(&paths.dir)?.into_iter().map(|(name, _)| name).collect();
+            for name in &names {
+                hosts_file::uninstall(&paths.dir.join(name))?;
+            }
+            Ok(render(paths.output.output, &names, |names| format!("{} registries restored\n", names.len())))
+        }
+    }
+}
+
+fn parse_url(text: &str) -> Result<String, ServerUrlError> {
+    text.parse::<ServerUrl>().map(String::from)
+}
+
+fn install(args: &InstallArgs) -> Result<(), ClientError> {
+    let authorization = match (&args.login, &args.secret) {
+        (Some(login), Some(secret)) => {
+            Some(format!("Basic {}", STANDARD.encode(format!("{login}:{}", read_password(secret)?))))
+        }
+        _ => None,
+    };
+    // containerd reads a relative path from the folder of the registry.
+    let ca = args.ca.as_ref().map(|path| path.canonicalize().map_err(file_error(path))).transpose()?;
+    let mirror = Mirror { url: args.node.clone(), authorization, ca };
+    let mut servers =
+        args.registries.iter().map(|text| parse_registry(text)).collect::<Result<Vec<_>, _>>()?;
+    for text in &args.own_name {
+        servers.push((parse_registry(text)?.0, args.node.clone()));
+    }
+    let dir = &args.paths.dir;
+    for (name, server) in &servers {
+        hosts_file::install(&dir.join(name), &mirror.hosts_toml(server))?;
+    }
+    if args.prune {
+        for (name, _) in our_files(dir)? {
+            if !servers.iter().any(|(named, _)| *named == name) {
+                hosts_file::uninstall(&dir.join(name))?;
+            }
+        }
+    }
+    Ok(())
+}
+
+fn read_status(paths: &ContainerdPaths) -> Result<ContainerdStatus, ClientError> {
+    let registries = our_files(&paths.dir)?.into_iter().map(|(registry, text)| {
+        let mirror = Mirror::read(&text);
+        let access = probe(&mirror, &registry).unwrap_or(Access::NoResponse);
+        RegistryMirror { registry, node: mirror.url, answers: access != Access::NoResponse, access }
+    });
+    let advice = containerd_config::advice(&paths.config, &paths.dir);
+    Ok(ContainerdStatus { registries: registries.collect(), is_read: advice.is_none(), advice })
+}
+
+/// Asks the node for a repository of `registry`. `None`: no registry responds there.
+fn probe(mirror: &Mirror, registry: &str) -> Option<Access> {
+    let agent = agent(mirror.ca.as_deref()).ok()?;
+    let get = |path: &str| {
+        let mut request = agent.get(format!("{}{path}", mirror.url)).query("ns", registry);
+        if let Some(authorization) = &mirror.authorization {
+            request = request.header("authorization", authorization);
+        }
+        let request = request.config().timeout_global(Some(FIRST_RESPONSE_TIMEOUT)).max_redirects(10);
+        let mut response = request.build().call().ok()?;
+        let warning =
+            response.headers().get("warning").and_then(|value| value.to_str().ok()).map(str::to_owned);
+        let body = response.body_mut().with_config().limit(MAX_PROBE_RESPONSE).read_to_string();
+        Some((response.status(), warning.or(body.ok()).unwrap_or_default()))
+    };
+    match get("/v2/")?.0 {
+        StatusCode::UNAUTHORIZED if mirror.authorization.is_some() => return Some(Access::WrongLogin),
+        StatusCode::OK | StatusCode::UNAUTHORIZED => {}
+        _ => return None,
+    }
+    Some(match get(PROBE_PATH)? {
+        (StatusCode::NOT_FOUND, text) if text.contains(UNKNOWN_MIRROR_HOST) => Access::NoCache,
+        (StatusCode::OK, text) if text.contains(CACHED_IMAGES_ONLY) => Access::CachedOnly,
+        (StatusCode::UNAUTHORIZED, _) => Access::LoginNeeded,
+        // Other refusals are about the made-up repository.
+        _ => Access::Accepted,
+    })
+}
+
+fn show(status: &ContainerdStatus) -> String {
+    let row = |mirror: &RegistryMirror| {
+        let responds = if mirror.answers { "yes" } else { "NO" };
+        vec![mirror.registry.clone(), mirror.node.clone(), responds.to_owned()]
+    };
+    let table = columns(&["REGISTRY", "NODE", "RESPONDS"], status.registries.iter().map(row));
+    let notes = status.registries.iter().filter_map(note).chain(status.advice.clone());
+    notes.fold(table, |text, note| format!("{text}\n{note}\n"))
+}
+
+fn note(RegistryMirror { registry, access, .. }: &RegistryMirror) -> Option<String> {
+    Some(match access {
+        Access::Accepted | Access::NoResponse => return None,
+        Access::LoginNeeded => format!(
+            "{registry}: the node needs a login. Only pods with a pull secret of this cluster pull through it. For all \
+             pods, install with --login, or start the node with --anonymous-pull"
+        ),
+        Access::CachedOnly => format!(
+            "{registry}: only images that are cached already come through the node. For the others, a policy must allow \
+             ecr:BatchImportUpstreamImage to the login, or to clients without one"
+        ),
+        Access::WrongLogin => {
+            format!("{registry}: the node refuses the login: install again with a valid --login")
+        }
+        Access::NoCache => format!(
+            "{registry}: the cluster has no cache of this registry: run `shoal cache add {registry}`, or add the name \
+             with `shoal host-name set` if it is the cluster's own"
+        ),
+    })
+}
