@@ -9,19 +9,22 @@
 # To stay below 150 MB, the image has the program without symbols (15 MB less), and certificates without OpenSSL.
 
 ARG BASE=docker.io/library/debian:12-slim
+# deploy/release builds this stage once and names the result here. Then no command runs on the image's processor, and
+# another platform needs no emulator. Debian 12's buildah and docker without BuildKit do not know $BUILDPLATFORM.
+ARG TOOLS=tools
 
-# Commands run only on the builder's processor, so an image for another one needs no emulator. Without BuildKit, the
-# variable is empty.
-FROM --platform=${BUILDPLATFORM:-linux} ${BASE} AS tools
+FROM ${BASE} AS tools
 RUN apt-get update \
     && apt-get install --yes --no-install-recommends binutils ca-certificates \
     && mkdir /empty
 
+FROM ${TOOLS} AS files
+
 FROM ${BASE} AS node
 # Certificates are for requests to other registries.
-COPY --from=tools /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
-COPY --from=tools /usr/share/doc/ca-certificates/copyright /usr/share/doc/ca-certificates/
-COPY --from=tools --chown=65532:65532 /empty /var/lib/shoal
+COPY --from=files /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
+COPY --from=files /usr/share/doc/ca-certificates/copyright /usr/share/doc/ca-certificates/
+COPY --from=files --chown=65532:65532 /empty /var/lib/shoal
 USER 65532:65532
 ENV SHOAL_DATA_DIR=/var/lib/shoal SHOAL_LISTEN=0.0.0.0:5000
 VOLUME /var/lib/shoal
