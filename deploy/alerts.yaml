@@ -48,7 +48,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
-          description: "`certbot renew` there, or replace the file of --tls-cert by other means. The node loads it without a restart."
+          description: "`shoal certificate show` there tells why it was not renewed. With --tls-cert, replace that file: the node loads it without a restart."
 
       - alert: ShoalCacheBypassed
         expr: increase(shoal_mirror_refusals_total[15m]) > 0

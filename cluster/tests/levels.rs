@@ -43,6 +43,7 @@ async fn create_node_records(cluster: &Cluster, levels: SupportedLevels) {
             kind: NodeKind::Full,
             repositories: Vec::new(),
             withholds_admin_passwords: false,
+            tls_names: Default::default(),
         };
         cluster.leader().propose(node_command(NodeCommand::CreateToken(create))).await.unwrap();
         let admission = if id == 1 { Admission::FirstNode } else { Admission::Token { token, secret_hash } };

@@ -37,6 +37,7 @@ async fn admit(cluster: &Cluster, id: u64, kind: NodeKind, repositories: Vec<Rep
         kind,
         repositories,
         withholds_admin_passwords: false,
+        tls_names: Default::default(),
     };
     let created = cluster.leader().propose(node_command(NodeCommand::CreateToken(create))).await.unwrap();
     assert_eq!(created, Response::JoinTokenCreated);

@@ -8,6 +8,7 @@ pub mod audit;
 pub mod backup;
 pub mod bandwidth;
 pub mod caches;
+pub mod certificate;
 mod cluster_problem;
 pub mod credential;
 pub mod encryption_keys;
@@ -40,6 +41,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::identity::{NodeLabel, NodeName};
 use crate::repository_pattern::RepositoryPattern;
+use crate::tls_name::TlsNames;
 
 pub use cluster_problem::ClusterProblem;
 pub use layout::{ApplyLayoutRequest, Layout, LayoutChange, LayoutPlan, LayoutPlanRequest, LayoutTraffic};
@@ -130,6 +132,9 @@ pub struct Node {
     /// Whether the node is an edge that gets no password hashes of administrators.
     #[serde(default)]
     pub withholds_admin_passwords: bool,
+    /// Edges only: the names for which the edge gets a certificate from the cluster's own authority.
+    #[serde(default)]
+    pub tls_names: TlsNames,
     #[serde(flatten)]
     pub report: NodeReport,
 }

@@ -46,6 +46,7 @@ pub mod signing;
 pub mod sigv4;
 mod strict_json;
 mod text;
+pub mod tls_name;
 pub mod upload;
 pub mod upstream;
 pub mod vendor;

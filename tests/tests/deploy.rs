@@ -39,7 +39,7 @@ fn expressions() -> Vec<String> {
 }
 
 /// Metrics that make each alert fire, as series of `promtool test rules` with a value each minute.
-const FIRING: [(&str, &[(&str, &str)]); 23] = [
+const FIRING: [(&str, &[(&str, &str)]); 24] = [
     ("ShoalNodeDown", &[(r#"up{job="shoal"}"#, "0+0x130")]),
     ("ShoalNotReady", &[("shoal_ready", "0+0x130")]),
     ("ShoalNodeRemoved", &[("shoal_removed", "1+0x130")]),
@@ -50,6 +50,7 @@ const FIRING: [(&str, &[(&str, &str)]); 23] = [
     ("ShoalClocksApart", &[("shoal_clock_difference_seconds", "21+0x130")]),
     // The test ends two hours after 1970 began.
     ("ShoalCertificateExpires", &[("shoal_certificate_expiry_seconds", "432000+0x130")]),
+    ("ShoalCacheBypassed", &[("shoal_mirror_refusals_total", "0+1x130")]),
     ("ShoalNeedsRestart", &[("shoal_alive", "0+0x130")]),
     ("ShoalTaskFails", &[(r#"shoal_task_consecutive_failures{task="janitor"}"#, "1+1x130")]),
     (

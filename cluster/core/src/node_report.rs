@@ -22,8 +22,10 @@ const MIN_HISTORY_MS: u64 = 60 * 60 * 1000;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeReport {
     pub disk: Option<DiskReport>,
-    /// `None`: the node serves no HTTPS, or its certificate cannot be parsed.
+    /// `None`: the node has no certificate file, or it cannot be parsed.
     pub certificate: Option<CertificateReport>,
+    /// Why a node that gets its certificates by itself has got no new one.
+    pub certificate_failure: Option<String>,
     /// Time by which the clock of the node is ahead of the cluster's time; negative: behind.
     pub clock_seconds_ahead: Option<i64>,
     /// Blobs that the node receives from other nodes, at most [`MAX_FETCHES`].

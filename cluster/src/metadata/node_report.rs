@@ -22,6 +22,7 @@ pub(super) fn to_wire(report: NodeReport) -> wire::NodeReport {
     let NodeReport {
         disk,
         certificate,
+        certificate_failure,
         clock_seconds_ahead,
         fetches,
         network,
@@ -44,6 +45,7 @@ pub(super) fn to_wire(report: NodeReport) -> wire::NodeReport {
         certificate: certificate.map(|CertificateReport { expires_ms, lacks_issuer }| {
             wire::CertificateReport { expires_ms, lacks_issuer }
         }),
+        certificate_failure,
         clock_seconds_ahead,
         fetches: fetches.into_iter().map(fetch).collect(),
         reached: network.reached.into_iter().map(NodeId::get).collect(),
@@ -58,6 +60,7 @@ pub(super) fn from_wire(report: wire::NodeReport) -> NodeReport {
     let wire::NodeReport {
         disk,
         certificate,
+        certificate_failure,
         clock_seconds_ahead,
         fetches,
         reached,
@@ -83,6 +86,7 @@ pub(super) fn from_wire(report: wire::NodeReport) -> NodeReport {
         certificate: certificate.map(|wire::CertificateReport { expires_ms, lacks_issuer }| {
             CertificateReport { expires_ms, lacks_issuer }
         }),
+        certificate_failure,
         clock_seconds_ahead,
         fetches: fetches.into_iter().take(MAX_FETCHES).filter_map(fetch).collect(),
         network: NetworkReport {
@@ -133,6 +137,7 @@ mod tests {
             differs_from_leader: true,
             disk: Some(DiskReport { free_bytes: 1, full_ms: Some(2), usage: DiskUsage::from_free(9, 1) }),
             certificate: Some(CertificateReport { expires_ms: 3, lacks_issuer: true }),
+            certificate_failure: Some("refused".to_owned()),
             clock_seconds_ahead: Some(-4),
             fetches: vec![RunningFetch {
                 digest: Digest::of(Algorithm::Sha256, b"layer"),

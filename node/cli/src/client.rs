@@ -9,14 +9,15 @@ use serde::de::DeserializeOwned;
 use ureq::http::{Method, Request, Response, StatusCode};
 use ureq::{Agent, Body, SendBody};
 
-use crate::agent::{FIRST_RESPONSE_TIMEOUT, IDLE_TIMEOUT, REQUEST_TIMEOUT, agent};
+use crate::agent::{FIRST_RESPONSE_TIMEOUT, IDLE_TIMEOUT, REQUEST_TIMEOUT, agent, agent_by_cluster_key};
 use crate::connection::Connection;
 pub(crate) use crate::connection::ConnectionArgs;
 use crate::credentials::Credentials;
 pub(crate) use crate::error::ClientError;
-use crate::error::{is_timeout, reason};
+use crate::error::{is_timeout, is_untrusted, reason};
 use crate::progress::WaitIndicator;
 use crate::server_url::ServerUrl;
+use crate::trust_store;
 
 /// Shortest limit that `--timeout` sets for later responses. A node needs 3 s to notice that there is no quorum.
 const MIN_REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -72,12 +73,20 @@ impl Client {
         shows_progress: bool,
         timeout: Option<Duration>,
     ) -> Result<Self, ClientError> {
-        let agent = agent(connection.ca_file.as_deref())?;
         let mut problems = Vec::new();
         for url in &connection.urls {
             let _waiting = shows_progress.then(|| WaitIndicator::start(url.as_str()));
-            match check_node(&agent, url, timeout.unwrap_or(FIRST_RESPONSE_TIMEOUT)) {
-                Ok(()) => {
+            let check =
+                |agent| check_node(&agent, url, timeout.unwrap_or(FIRST_RESPONSE_TIMEOUT)).map(|()| agent);
+            let ca_file = connection.ca_file.clone().or_else(|| trust_store::find(url));
+            let checked = match (check(agent(ca_file.as_deref())?), &connection.cluster_key) {
+                (Err(error), Some(key)) if is_untrusted(&error) => {
+                    agent_by_cluster_key(url, key).map_or(Err(error), check)
+                }
+                (checked, _) => checked,
+            };
+            match checked {
+                Ok(agent) => {
                     let credentials = Credentials::new(connection);
                     let (url, timeout) = (url.clone(), request_timeout(timeout));
                     return Ok(Self { agent, url, credentials, shows_progress, timeout });

@@ -170,11 +170,14 @@ impl Contexts {
     }
 }
 
-/// Returns the path of the file (XDG Base Directory Specification).
-fn contexts_path() -> Result<PathBuf, ContextError> {
+/// Returns the folder for the settings of this user's programs (XDG Base Directory Specification).
+pub(crate) fn config_home() -> Option<PathBuf> {
     let absolute = |name| std::env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
-    let directory = absolute("XDG_CONFIG_HOME").or_else(|| Some(absolute("HOME")?.join(".config")));
-    Ok(directory.ok_or(ContextError::NoDirectory)?.join("shoal").join("contexts.json"))
+    absolute("XDG_CONFIG_HOME").or_else(|| Some(absolute("HOME")?.join(".config")))
+}
+
+fn contexts_path() -> Result<PathBuf, ContextError> {
+    Ok(config_home().ok_or(ContextError::NoDirectory)?.join("shoal").join("contexts.json"))
 }
 
 /// Creates the directory if it does not exist, and locks it until the returned file is closed.

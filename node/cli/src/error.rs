@@ -111,8 +111,24 @@ pub(crate) fn is_timeout(error: &ureq::Error) -> bool {
     matches!(unwrapped(error), ureq::Error::Timeout(_))
 }
 
+fn tls_error(error: &ureq::Error) -> Option<&rustls::Error> {
+    match unwrapped(error) {
+        ureq::Error::Io(error) => error.get_ref()?.downcast_ref(),
+        ureq::Error::Rustls(error) => Some(error),
+        _ => None,
+    }
+}
+
+/// Returns whether the server's certificate was refused.
+pub(crate) fn is_untrusted(error: &ureq::Error) -> bool {
+    matches!(tls_error(error), Some(rustls::Error::InvalidCertificate(_)))
+}
+
 /// Explains why a connection failed, and how to solve it.
 pub(crate) fn reason(error: &ureq::Error) -> String {
+    if let Some(error) = tls_error(error) {
+        return tls_reason(error);
+    }
     let advice = match unwrapped(error) {
         ureq::Error::Timeout(Timeout::Resolve) => "the name server did not respond",
         ureq::Error::Timeout(_) => "no response in time: check the URL, and whether the node is running",
@@ -123,11 +139,7 @@ pub(crate) fn reason(error: &ureq::Error) -> String {
         ureq::Error::Io(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
             "no server is listening there: start a node with `shoal serve`, or use another --url"
         }
-        ureq::Error::Io(error) => {
-            let tls = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
-            return tls.map_or_else(|| error.to_string(), tls_reason);
-        }
-        ureq::Error::Rustls(error) => return tls_reason(error),
+        ureq::Error::Io(error) => return error.to_string(),
         _ => return error.to_string(),
     };
     advice.to_owned()
@@ -136,8 +148,11 @@ pub(crate) fn reason(error: &ureq::Error) -> String {
 fn tls_reason(error: &rustls::Error) -> String {
     use rustls::{CertificateError, Error};
     match error {
-        Error::InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::Other(_)) => {
-            "no trusted authority signed the server's certificate: to trust it, use --ca-file".to_owned()
+        Error::InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::BadSignature | CertificateError::Other(_)) => {
+            "no trusted authority signed the server's certificate: to trust it, run `shoal trust`, or use --ca-file".to_owned()
+        }
+        Error::InvalidCertificate(CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. }) => {
+            format!("{error}: use one of these names, or add this one with `shoal serve --tls-names`, for an edge with `shoal certificate allow`")
         }
         Error::InvalidMessage(_) => "the server does not use TLS: begin the URL with http://".to_owned(),
         _ => error.to_string(),

@@ -15,13 +15,13 @@ const COMPLETION_VARIABLE: &str = "SHOAL_COMPLETE";
 
 /// Groups of commands in `shoal --help`, each with its title.
 const GROUPS: [(&str, &str); 6] = [
-    ("Start", "serve login logout context status completions"),
+    ("Start", "serve trust login logout context status completions"),
     ("Images", "repo image lifecycle gc cache scan vulndb gate usage quota events"),
     ("Access", "grant revoke who-can robot user group role policy access-key account audit"),
     ("Other registries and sites", "credential export bundle prefetch edge host-name webhook scanner"),
     (
         "Cluster",
-        "cluster node join-token layout job blob upload scrub bandwidth encryption-key support-bundle",
+        "cluster node join-token certificate layout job blob upload scrub bandwidth encryption-key support-bundle",
     ),
     ("Backup", "backup recover root-password"),
 ];

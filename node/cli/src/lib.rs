@@ -28,6 +28,7 @@ mod signing;
 mod size;
 mod text_file;
 mod tls;
+mod trust_store;
 mod yaml;
 
 use std::io::{self, Write};

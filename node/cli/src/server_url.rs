@@ -34,6 +34,10 @@ impl ServerUrl {
         rest.split('/').next().unwrap_or_default()
     }
 
+    pub(crate) fn is_https(&self) -> bool {
+        self.0.starts_with("https://")
+    }
+
     /// Returns whether passwords are sent to this server unencrypted over a network.
     pub(crate) fn is_insecure(&self) -> bool {
         self.0.starts_with("http://") && !is_loopback(self.host())

@@ -1,11 +1,11 @@
-//! TLS for servers whose certificate no public authority signed. It trusts only the certificates in one file.
+//! TLS for servers whose certificate no public authority signed.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::verify_server_name;
-use rustls::pki_types::pem::PemObject as _;
+use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{
@@ -19,24 +19,74 @@ use ureq::unversioned::transport::{
 };
 use ureq::{Agent, Error};
 
-/// Returns an HTTP client that trusts only the certificates in `pem`, or `None` if there are none.
-pub(crate) fn agent(config: ureq::config::Config, pem: &[u8]) -> Option<Agent> {
-    let connector = TlsConnector { config: Arc::new(client_config(pem)?) };
-    let chain = ().chain(TcpConnector::default()).chain(connector);
+/// Returns an HTTP client that accepts the certificates that `verifier` accepts.
+pub(crate) fn agent(config: ureq::config::Config, verifier: Arc<dyn ServerCertVerifier>) -> Option<Agent> {
+    let tls = ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions().ok()?;
+    let tls = tls.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth();
+    let chain = ().chain(TcpConnector::default()).chain(TlsConnector { config: Arc::new(tls) });
     Some(Agent::with_parts(config, chain, DefaultResolver::default()))
 }
 
-fn client_config(pem: &[u8]) -> Option<ClientConfig> {
-    let certificates: Vec<CertificateDer<'static>> =
-        CertificateDer::pem_slice_iter(pem).collect::<Result<_, _>>().ok()?;
+fn provider() -> Arc<CryptoProvider> {
+    Arc::new(rustls::crypto::ring::default_provider())
+}
+
+/// Returns a verifier that trusts only `certificates`, or `None` if none of them can be parsed.
+pub(crate) fn trusting(certificates: Vec<CertificateDer<'static>>) -> Option<Arc<dyn ServerCertVerifier>> {
     let mut authorities = RootCertStore::empty();
     authorities.add_parsable_certificates(certificates.iter().cloned());
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(authorities), Arc::clone(&provider));
-    let verifier = FileVerifier { authorities: verifier.build().ok()?, certificates };
-    let config = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions().ok()?;
-    let config = config.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
-    Some(config.with_no_client_auth())
+    let verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(authorities), provider());
+    Some(Arc::new(FileVerifier { authorities: verifier.build().ok()?, certificates }))
+}
+
+/// Checks neither the issuer of a certificate nor its names, only that the server has its key.
+#[derive(Debug, Default)]
+pub(crate) struct KeyVerifier {
+    /// The only certificate to accept. `None`: any, so nothing secret may be sent.
+    pub(crate) pinned: Option<CertificateDer<'static>>,
+    /// The certificates that the server has sent.
+    pub(crate) chain: OnceLock<Vec<CertificateDer<'static>>>,
+}
+
+impl ServerCertVerifier for KeyVerifier {
+    fn verify_server_cert(
+        &self,
+        certificate: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        _: &ServerName<'_>,
+        _: &[u8],
+        _: UnixTime,
+    ) -> Result<ServerCertVerified, rustls::Error> {
+        if self.pinned.as_ref().is_some_and(|pinned| pinned != certificate) {
+            return Err(CertificateError::UnknownIssuer.into());
+        }
+        self.chain.get_or_init(|| {
+            [certificate].into_iter().chain(intermediates).map(|der| der.clone().into_owned()).collect()
+        });
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        verify_tls12_signature(message, certificate, signature, &provider().signature_verification_algorithms)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        verify_tls13_signature(message, certificate, signature, &provider().signature_verification_algorithms)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        provider().signature_verification_algorithms.supported_schemes()
+    }
 }
 
 /// Accepts server certificates that an authority in the file signed, and the certificates in the file themselves. The
@@ -94,7 +144,7 @@ impl ServerCertVerifier for FileVerifier {
     }
 }
 
-/// Creates TLS connections with [`FileVerifier`]. The HTTP client's own connector accepts no custom verifier.
+/// Creates TLS connections with our own verifiers. The HTTP client's own connector accepts no custom verifier.
 #[derive(Debug)]
 struct TlsConnector {
     config: Arc<ClientConfig>,

@@ -6,7 +6,7 @@
 use cluster_core::command::repository::{
     DocumentCondition, PutRegistryDocument, RepositoryCommand, RepositoryRefusal,
 };
-use cluster_core::command::{Command, Response};
+use cluster_core::command::{Author, Command, Response};
 use cluster_core::record::{DocumentRecord, Job, RegistryDocument};
 use cluster_core::state::document;
 use node_core::auth::actor::Actor;
@@ -134,14 +134,19 @@ fn with_unknown_members(text: String, previous: &str, known: &str) -> String {
 /// The documents of one registry.
 pub(crate) struct Documents<'a> {
     control: &'a Control,
-    actor: &'a Actor,
+    author: Author,
     registry: &'a RegistryId,
 }
 
 impl Control {
     /// Returns the documents of `registry`. `actor` is the author of their changes.
-    pub(crate) fn documents<'a>(&'a self, actor: &'a Actor, registry: &'a RegistryId) -> Documents<'a> {
-        Documents { control: self, actor, registry }
+    pub(crate) fn documents<'a>(&'a self, actor: &Actor, registry: &'a RegistryId) -> Documents<'a> {
+        Documents { control: self, author: actor.author(), registry }
+    }
+
+    /// Returns the documents of the default registry, for the background task `name`.
+    pub(crate) fn documents_of_task(&self, name: &str) -> Documents<'_> {
+        Documents { control: self, author: name.into(), registry: self.default_registry() }
     }
 }
 
@@ -300,11 +305,11 @@ impl Documents<'_> {
     }
 
     async fn propose(&self, command: RepositoryCommand) -> Result<Response> {
-        self.control.propose(Command::Repository(Box::new(command)).with_author(self.actor.author())).await
+        self.control.propose(Command::Repository(Box::new(command)).with_author(&self.author)).await
     }
 
     fn log<T: Document>(&self, id: &DocumentId, message: &str) {
-        let (registry, by) = (self.registry, self.actor.author().name);
+        let (registry, by) = (self.registry, &self.author.name);
         tracing::info!(%registry, kind = T::NOUN, name = %id, by, "{message}");
     }
 }

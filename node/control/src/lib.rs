@@ -7,6 +7,7 @@
 pub mod access;
 pub mod backup;
 pub mod caches;
+pub mod certificates;
 pub mod credentials;
 mod dead_letter;
 pub mod documents;
@@ -57,6 +58,7 @@ use proto::identity::{NodeId, RegistryId};
 use proto::settings::Quota;
 use tokio_util::task::TaskTracker;
 
+use certificates::NodeCertificate;
 use error::UNEXPECTED_RESPONSE;
 pub use error::{DocumentRefusal, Error, Result};
 use lifecycle::preview::PreviewCache;
@@ -83,6 +85,8 @@ pub struct NodeServices {
     pub cluster_id: [u8; 16],
     /// Address at which other nodes reach this one, for join tokens.
     pub own_address: PeerAddress,
+    /// `None`: the node serves plain HTTP.
+    pub certificate: Option<Arc<NodeCertificate>>,
     pub audit: Arc<AuditLog>,
     pub scrub: Arc<ScrubState>,
     /// Used and allowed traffic to other nodes.

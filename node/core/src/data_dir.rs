@@ -5,6 +5,7 @@
 //! <data-dir>/LOCK        locked by the process that uses the directory; contains its pid
 //! <data-dir>/node.key    the node's secret key
 //! <data-dir>/secrets.keys  keys that encrypt the secrets in the state, the same on all full nodes
+//! <data-dir>/tls.pem     key and certificate of a node that gets them by itself
 //! <data-dir>/starts      number of starts: distinguishes this directory from a copy or a restored backup
 //! <data-dir>/join.token  token with which the node joins; removed once it is a member
 //! <data-dir>/member      exists once this node was a member of a cluster
@@ -37,7 +38,7 @@ pub use presence::DataDirPresence;
 use private_file::remove;
 pub use private_file::{make_private, write_private};
 use removal::REMOVED_FILE;
-pub use removal::mark_removed;
+pub use removal::{is_marked_removed, mark_removed};
 
 const FORMAT_LINE: &str = "shoal-data 1\n";
 const START_COUNT_FILE: &str = "starts";

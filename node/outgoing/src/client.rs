@@ -214,6 +214,10 @@ impl HttpResponse {
         self.response.status()
     }
 
+    pub fn headers(&self) -> &HeaderMap {
+        self.response.headers()
+    }
+
     /// Returns the first value of a header, if it is readable text.
     pub fn header(&self, name: impl header::AsHeaderName) -> Option<&str> {
         self.response.headers().get(name).and_then(|value: &HeaderValue| value.to_str().ok())

@@ -73,6 +73,8 @@ pub enum Protocol {
     Form,
     /// Returns its request, to show whether a transport carries messages of that size.
     Probe,
+    /// An edge requests a TLS certificate from the cluster's own authority.
+    Certificate,
 }
 
 const KIB: usize = 1024;
@@ -96,7 +98,7 @@ const fn streams(name: &'static str, max_concurrent: usize) -> Properties {
 
 impl Protocol {
     /// All protocols, in the order of their declaration.
-    pub const ALL: [Self; 15] = [
+    pub const ALL: [Self; 16] = [
         Self::Raft,
         Self::Metadata,
         Self::EdgeLog,
@@ -112,6 +114,7 @@ impl Protocol {
         Self::Ping,
         Self::Form,
         Self::Probe,
+        Self::Certificate,
     ];
 
     const fn properties(self) -> Properties {
@@ -134,6 +137,8 @@ impl Protocol {
             Self::Ping => calls("/shoal/ping/1", KIB, 8),
             Self::Form => calls("/shoal/form/1", 16 * KIB, 16),
             Self::Probe => calls("/shoal/probe/1", 16 * KIB, 8),
+            // Contains a hundred long names.
+            Self::Certificate => calls("/shoal/certificate/1", 64 * KIB, 1),
         }
     }
 

@@ -13,13 +13,13 @@ use peer::{ConnectionClass, Peers, Protocol};
 
 use super::parts::NodeParts;
 use control::backup::CurrentSchedule;
+use control::certificates::NodeCertificate;
 use control::nodes::readiness::ReadinessMonitor;
 use control::storage::bandwidth::BandwidthUsage;
 use control::storage::scrub::ScrubState;
 use node_core::adapters::exchange::{BlobServer, Fetches, Holders};
 use node_core::allocator::heap_metrics;
 use node_core::auth::cluster_clock::ClusterClock;
-use node_core::http::tls::Certificate;
 use node_core::registry::Registry;
 use node_core::registry::edge::Edge;
 use node_core::registry::gate::Gates;
@@ -61,7 +61,7 @@ pub(super) struct ObservedJobs {
     pub(super) region_loss_bytes: Arc<AtomicU64>,
     pub(super) clock: Arc<ClusterClock>,
     /// `None`: this node serves plain HTTP.
-    pub(super) certificate: Option<Arc<Certificate>>,
+    pub(super) certificate: Option<Arc<NodeCertificate>>,
 }
 
 /// Returns a function that reads all metrics.
@@ -152,8 +152,8 @@ fn clock_metrics(clock: &ClusterClock) -> Vec<ObservableMetric> {
     vec![gauge("clock_difference_seconds", help, clock.seconds_ahead().unsigned_abs())]
 }
 
-fn certificate_metrics(certificate: Option<&Certificate>) -> Vec<ObservableMetric> {
-    let expires_ms = certificate.and_then(Certificate::expires_ms);
+fn certificate_metrics(certificate: Option<&NodeCertificate>) -> Vec<ObservableMetric> {
+    let expires_ms = certificate.and_then(NodeCertificate::info).map(|info| info.expires_ms);
     let help = "Time at which the certificate of this node expires, Unix time";
     expires_ms.map(|ms| gauge("certificate_expiry_seconds", help, ms / 1000)).into_iter().collect()
 }

@@ -4,6 +4,7 @@
 //! rules.
 
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
@@ -13,6 +14,7 @@ use cluster_core::plan::forming::{
     Address, AddressState, Completion, MemberState, Step, completion, next_step,
 };
 use cluster_core::state;
+use control::certificates::NodeCertificate;
 use node_core::adapters::discovery::{self, Membership, ProbedAddress};
 use node_core::auth::cluster_key::read_key;
 use node_core::auth::token::unix_seconds;
@@ -23,6 +25,7 @@ use proto::day::Day;
 use proto::join::JoinToken;
 use tokio::net::TcpListener;
 
+use super::https;
 use super::pending_token::PendingToken;
 use super::starting::{StartingServer, WaitReason};
 use crate::config::Config;
@@ -34,6 +37,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 pub(super) struct Forming<'a> {
     config: &'a Config,
     peers: Peers,
+    certificate: Option<Arc<NodeCertificate>>,
     pub(super) reason: WaitReason,
     /// Answers clients until the node serves them.
     server: Option<StartingServer>,
@@ -46,7 +50,7 @@ pub(super) struct Forming<'a> {
 /// The directory is empty although the settings name other nodes. Founding a cluster then would be an accident: most
 /// likely, the volume with the data is not mounted.
 pub(super) fn prepare(config: &Config, data: &mut DataDir) -> Result<(Option<PendingToken>, bool)> {
-    let has_key = config.cluster_key_file.is_some() && config.join.is_none();
+    let has_key = config.joins_by_key();
     if has_key && data.empty_if_removed()? {
         tracing::warn!(
             "this node was removed from its cluster: it joins as a new one, with an empty data directory"
@@ -71,15 +75,20 @@ pub(super) fn prepare(config: &Config, data: &mut DataDir) -> Result<(Option<Pen
 }
 
 impl<'a> Forming<'a> {
-    pub(super) fn new(config: &'a Config, peers: &Peers) -> Self {
+    pub(super) fn new(config: &'a Config, peers: &Peers, certificate: Option<Arc<NodeCertificate>>) -> Self {
         let reason = WaitReason::new("it joins the cluster");
-        Self { config, peers: peers.clone(), reason, server: None }
+        Self { config, peers: peers.clone(), certificate, reason, server: None }
     }
 
     /// Answers clients with 503 from now on.
     pub(super) fn refuse_clients(&mut self, listener: &TcpListener) -> Result<()> {
         if self.server.is_none() {
-            self.server = Some(StartingServer::start(listener, self.config, &self.reason)?);
+            self.server = Some(StartingServer::start(
+                listener,
+                self.config,
+                self.certificate.as_deref(),
+                &self.reason,
+            )?);
         }
         Ok(())
     }
@@ -175,6 +184,7 @@ impl<'a> Forming<'a> {
     /// Another cluster serves clients already.
     pub(super) async fn wait_until_open(mut self, metadata: &Metadata, own: &PeerAddress) -> Result<()> {
         self.wait_until_complete(metadata, own).await?;
+        https::wait_for_certificate(self.certificate.as_deref()).await;
         if let Some(server) = self.server.take() {
             server.stop().await;
         }

@@ -5,6 +5,7 @@ mod bootstrap;
 pub(crate) mod cluster_key;
 mod collect_metrics;
 mod forming;
+mod https;
 mod membership;
 mod node;
 mod outbox;
@@ -41,7 +42,7 @@ use node_core::adapters::transport::{self, PeerTransport};
 use node_core::auth::ROOT_USER;
 use node_core::auth::keyring::Keyring;
 use node_core::auth::node_key::NodeKey;
-use node_core::data_dir::DataDir;
+use node_core::data_dir::{DataDir, is_marked_removed};
 use node_core::tasks::TaskRunner;
 use node_core::telemetry::audit::AuditLog;
 use parts::NodeParts;
@@ -55,6 +56,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::config::Config;
 use control::Control;
+use control::certificates::NodeCertificate;
 use control::edges::edge_sync::EdgeSync;
 use control::nodes::registration::StopReason;
 
@@ -72,7 +74,15 @@ pub(crate) fn run(config: Config) -> Result<()> {
         );
     }
     raise_open_files();
-    tokio::runtime::Builder::new_multi_thread().enable_all().build()?.block_on(serve(config, |_, _| {}))
+    let (joins_by_key, data_dir) = (config.joins_by_key(), config.data_dir.clone());
+    let served =
+        tokio::runtime::Builder::new_multi_thread().enable_all().build()?.block_on(serve(config, |_, _| {}));
+    let reason = served.as_ref().err().and_then(|error| error.downcast_ref::<StopReason>());
+    // The next start joins as a new node. Supervisors such as Helm would take an exit in between for a failure.
+    if joins_by_key && reason == Some(&StopReason::Removed) && is_marked_removed(&data_dir) {
+        return Err(process::restart());
+    }
+    served
 }
 
 /// `on_built` gets the node's operations and the token that stops it, before it serves clients.
@@ -87,7 +97,8 @@ async fn serve(config: Config, on_built: impl FnOnce(&Control, &CancellationToke
     let peers = start_peers(&config, &key, keys)?;
     let (stop, tasks, stopping) = (CancellationToken::new(), TaskTracker::new(), Arc::default());
     tasks.spawn(watch_signals(stop.clone(), Arc::clone(&stopping), config.stop_delay)?);
-    let mut forming = Forming::new(&config, &peers);
+    let certificate = https::open(&config).await?;
+    let mut forming = Forming::new(&config, &peers, certificate.clone());
     if (is_forming || join_token.is_some()) && !data.was_member()? {
         forming.refuse_clients(&listener)?;
     }
@@ -135,12 +146,12 @@ async fn serve(config: Config, on_built: impl FnOnce(&Control, &CancellationToke
     // Opened only after the cluster exists: blobs without metadata mean that the metadata was lost, not that this is a
     // first start.
     let parts = open_parts(&setup, address_book, stopping, runner).await?;
-    let node = Node::build(&config, &parts, gossip, &key, &cluster, &tasks)?;
+    let node = Node::build(&config, &parts, gossip, &key, &cluster, &tasks, certificate.clone())?;
     on_built(&node.control, &stop);
     let address = listener.local_addr()?;
     let opened = async {
         forming.wait_until_open(&parts.metadata, &parts.own_address).await?;
-        print_address(&config, address)
+        print_address(&config, address, certificate.as_deref())
     };
     let served = node.run(listener, &config, stop, tasks, opened).await;
     close(parts, &data, served).await
@@ -286,14 +297,15 @@ async fn close(parts: NodeParts, data: &DataDir, served: Result<()>) -> Result<(
 }
 
 /// Prints the address and the command to log in.
-fn print_address(config: &Config, address: SocketAddr) -> Result<()> {
+fn print_address(config: &Config, address: SocketAddr, certificate: Option<&NodeCertificate>) -> Result<()> {
     let scheme = if config.tls.is_some() { "https" } else { "http" };
     // Clients cannot connect to an unspecified address such as 0.0.0.0.
     let here = if address.ip().is_unspecified() { Ipv4Addr::LOCALHOST.into() } else { address.ip() };
     let here = SocketAddr::new(here, address.port());
     let host = config.hosts.public_url.as_ref().map_or_else(|| here.to_string(), |url| url.host().to_owned());
+    let trust = https::trust_hint(certificate, &host).unwrap_or_default();
     print(&format!(
-        "listening on {scheme}://{address}\nlog in with: docker login {host} --username {ROOT_USER}\n"
+        "listening on {scheme}://{address}\n{trust}log in with: docker login {host} --username {ROOT_USER}\n"
     ))
 }
 

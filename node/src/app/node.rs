@@ -15,7 +15,6 @@ use node_core::auth::authorizer::Authorizer;
 use node_core::auth::node_key::NodeKey;
 use node_core::auth::token::Tokens;
 use node_core::http::server;
-use node_core::http::tls::Certificate;
 use node_core::registry::edge::Edge;
 use node_core::registry::prefetch::PinnedBlobsCache;
 use node_core::telemetry::metrics::Metrics;
@@ -26,14 +25,16 @@ use tokio_util::task::TaskTracker;
 use super::collect_metrics::{ObservedJobs, metrics_reader};
 use super::parts::NodeParts;
 use super::root_password::RootPasswordService;
-use super::{SHUTDOWN_TIMEOUT, outbox};
+use super::{SHUTDOWN_TIMEOUT, https, outbox};
+use crate::api::acme;
 use crate::api::admin::{self, AdminState};
 use crate::api::console::{self, ConsoleState};
 use crate::api::ecr::{self, EcrServices};
-use crate::config::{Config, TlsFiles};
+use crate::config::Config;
 use control::caches::pending_tags::PendingTags;
 use control::caches::prefetch::UpstreamPrefetch;
 use control::caches::upstream_images::UpstreamImageEviction;
+use control::certificates::NodeCertificate;
 use control::edges::password_cleanup::PasswordCleanup;
 use control::edges::prefetch::Prefetch;
 use control::integrations::webhook_urls::WebhookUrlEncryption;
@@ -63,7 +64,7 @@ pub(super) struct Node {
     pub(super) control: Control,
     router: axum::Router,
     metrics: Arc<Metrics>,
-    certificate: Option<Arc<Certificate>>,
+    certificate: Option<Arc<NodeCertificate>>,
     /// Reason to stop, if the registration of this node finds one.
     stop_signal: StopSignal,
 }
@@ -86,6 +87,7 @@ impl Node {
         key: &NodeKey,
         cluster: &ClusterRecord,
         tasks: &TaskTracker,
+        certificate: Option<Arc<NodeCertificate>>,
     ) -> Result<Self> {
         let NodeParts { metadata, blobs, peers, address_book, own_address, audit, runner, .. } = parts;
         let node = key.node();
@@ -111,8 +113,6 @@ impl Node {
         let authenticator = Authenticator::new(metadata.clone(), tokens, config.cluster_key_file.clone());
         let access_settings = access_settings(config, cluster);
         let authorizer = Arc::new(Authorizer::new(access_settings.clone(), audit.clone()));
-        let load = |files: &TlsFiles| Certificate::load(&files.cert, &files.key);
-        let certificate = config.tls.as_ref().map(load).transpose()?;
         let observed = ObservedJobs {
             clock: authenticator.tokens.clock.clone(),
             certificate: certificate.clone(),
@@ -143,6 +143,7 @@ impl Node {
             problems: problems.clone(),
             cluster_id: cluster.cluster_id,
             own_address: own_address.clone(),
+            certificate: certificate.clone(),
             audit: audit.clone(),
             scrub: scrub.clone(),
             bandwidth: bandwidth.clone(),
@@ -172,8 +173,10 @@ impl Node {
         request_forwarder::serve(peers, client_routes(None).merge(admin::forwarded_routes(admin.clone())));
         let delivery = outbox::delivery(config, parts, edge.as_ref(), &forwarder);
         let console = Arc::new(ConsoleState::new(control.clone(), config.hosts.clone()));
-        let router =
-            client_routes(Some(forwarder)).merge(console::router(console)).merge(admin::router(admin));
+        let router = client_routes(Some(forwarder))
+            .merge(console::router(console))
+            .merge(admin::router(admin))
+            .merge(acme::router(control.clone()));
         let registration = parts.registration(config, gossip);
         let stop_signal = registration.stop_signal.clone();
         let root_password = RootPasswordService {
@@ -197,7 +200,10 @@ impl Node {
         runner.start(NameReporter { metadata: metadata.clone(), node, name: config.name.clone() });
         runner.start(PullReporter::new(registry.clone(), config.data_dir.join("pulls.txt")));
         runner.start(TrafficReporter::new(registry.clone(), holders.server.clone()));
-        runner.start(Warnings::new(blobs.clone(), certificate.clone()));
+        runner.start(Warnings::new(
+            blobs.clone(),
+            certificate.as_ref().and_then(|own| own.of_files().cloned()),
+        ));
         runner.start(Janitor::new(node, metadata.clone(), blobs.clone(), parts.outbox.clone()));
         runner.start(CacheEviction::new(
             node,
@@ -225,9 +231,7 @@ impl Node {
         if let Some(edge) = edge {
             runner.supervise("edge_contact", |stop| edge.run(stop));
         }
-        if let Some(certificate) = certificate.clone() {
-            runner.supervise("certificate_reload", |stop| certificate.reload_on_change(stop));
-        }
+        https::start(&control, runner)?;
         Ok(Self { control, router, metrics, certificate, stop_signal })
     }
 
@@ -252,7 +256,8 @@ impl Node {
             None => {}
         }
         let connections = self.metrics.connections.clone();
-        let tls = self.certificate.as_ref().map(Certificate::server_config).transpose()?;
+        let tls =
+            self.certificate.as_ref().map(|certificate| certificate.served.server_config()).transpose()?;
         let proxies = config.trusted_proxies.clone();
         let drained = server::serve(
             listener,

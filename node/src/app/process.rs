@@ -1,6 +1,7 @@
 //! Process settings of a node: standard output, the limit of open files, and signals.
 
 use std::io::Write;
+use std::os::unix::process::CommandExt as _;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -13,6 +14,15 @@ use tokio_util::sync::CancellationToken;
 pub(super) fn print(text: &str) -> Result<()> {
     let mut out = std::io::stdout().lock();
     out.write_all(text.as_bytes()).and_then(|()| out.flush()).context("cannot write to standard output")
+}
+
+/// Replaces this process by a new start of the same program with the same arguments. Returns only if that fails.
+pub(super) fn restart() -> anyhow::Error {
+    let error = match std::env::current_exe() {
+        Ok(program) => std::process::Command::new(program).args(std::env::args_os().skip(1)).exec(),
+        Err(error) => error,
+    };
+    anyhow::Error::new(error).context("this node cannot restart itself: start it again")
 }
 
 /// Raises the limit of open files to its maximum. Each connection and each blob that is read takes a file descriptor.

@@ -10,8 +10,8 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use cluster_core::readiness::{self, NodeFacts, Obstacle};
+use control::certificates::NodeCertificate;
 use node_core::http::server;
-use node_core::http::tls::Certificate;
 use node_core::telemetry::metrics::ConnectionMetrics;
 use parking_lot::Mutex;
 use serde_json::json;
@@ -57,10 +57,14 @@ pub(super) struct StartingServer {
 
 impl StartingServer {
     /// Serves on the same socket as `listener`, which is used again after [`StartingServer::stop`].
-    pub(super) fn start(listener: &TcpListener, config: &Config, reason: &WaitReason) -> Result<Self> {
+    pub(super) fn start(
+        listener: &TcpListener,
+        config: &Config,
+        certificate: Option<&NodeCertificate>,
+        reason: &WaitReason,
+    ) -> Result<Self> {
         let socket = std::net::TcpListener::from(listener.as_fd().try_clone_to_owned()?);
-        let certificate = config.tls.as_ref().map(|files| Certificate::load(&files.cert, &files.key));
-        let tls = certificate.transpose()?.map(|certificate| certificate.server_config()).transpose()?;
+        let tls = certificate.map(|certificate| certificate.served.server_config()).transpose()?;
         let stop = CancellationToken::new();
         let server = server::serve(
             TcpListener::from_std(socket)?,

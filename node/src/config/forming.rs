@@ -41,5 +41,10 @@ pub(super) fn name(values: &Values, mistakes: &mut Vec<String>) -> Option<NodeNa
     if values.contains_key("name") {
         return parse_optional(values, "name", "1 to 63 characters of A-Z, a-z, 0-9, ., _ and -", mistakes);
     }
-    std::fs::read_to_string(HOST_NAME_FILE).ok()?.trim().parse().ok()
+    host_name()?.parse().ok()
+}
+
+/// Returns the host name of this machine. Blocks.
+pub(super) fn host_name() -> Option<String> {
+    Some(std::fs::read_to_string(HOST_NAME_FILE).ok()?.trim().to_owned())
 }

@@ -12,6 +12,7 @@ mod outgoing;
 pub(crate) mod password_file;
 mod settings;
 mod source;
+mod tls;
 mod value;
 
 use std::collections::BTreeMap;
@@ -19,6 +20,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use control::certificates::TlsSettings;
 use proto::identity::{AccountId, HostPort, NodeName, OrganizationId, Region, RegistryId, Zone};
 use proto::join::JoinToken;
 
@@ -52,8 +54,8 @@ pub(crate) struct Config {
     pub(crate) zone: Zone,
     /// First password of root. `None`: generated.
     pub(crate) root_password: Option<Secret>,
-    /// Certificate and key. `None`: plain HTTP.
-    pub(crate) tls: Option<TlsFiles>,
+    /// `None`: plain HTTP.
+    pub(crate) tls: Option<TlsSettings>,
     /// Whether images can be pulled without a login.
     pub(crate) anonymous_pull: bool,
     /// Organization of all accounts, which policies can test.
@@ -91,14 +93,6 @@ pub(crate) struct Config {
     pub(crate) settings: BTreeMap<String, String>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct TlsFiles {
-    /// Certificate chain, PEM.
-    pub(crate) cert: PathBuf,
-    /// Private key, PEM.
-    pub(crate) key: PathBuf,
-}
-
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Mistakes(pub(crate) Vec<String>);
 
@@ -121,6 +115,11 @@ impl Config {
             Some(config) if mistakes.is_empty() => Ok(config),
             _ => Err(Mistakes(mistakes)),
         }
+    }
+
+    /// Whether the node finds its cluster with the cluster key. A join token comes first.
+    pub(crate) fn joins_by_key(&self) -> bool {
+        self.cluster_key_file.is_some() && self.join.is_none()
     }
 
     /// Returns the default registry of a cluster that is created with this configuration.

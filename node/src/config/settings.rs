@@ -9,7 +9,7 @@ use proto::join::JoinToken;
 
 use super::source::{Value, Values};
 use super::value::{CloudLabel, Size, parse, parse_optional};
-use super::{Config, TlsFiles, edge, exchange, forming, outgoing, password_file};
+use super::{Config, edge, exchange, forming, outgoing, password_file, tls};
 use node_core::auth::Secret;
 use node_core::http::registry_host::Hosts;
 use node_core::registry::host_names::HostNames;
@@ -19,6 +19,12 @@ const MIN_AUDIT_SIZE: u64 = 1 << 20;
 
 /// Returns the configuration, which is valid only if no mistake was added. `None` always comes with a mistake.
 pub(super) fn resolve(values: &Values, mistakes: &mut Vec<String>) -> Option<Config> {
+    let config = without_tls(values, mistakes);
+    let tls = tls::resolve(values, config.as_ref(), mistakes);
+    Some(Config { tls, ..config? })
+}
+
+fn without_tls(values: &Values, mistakes: &mut Vec<String>) -> Option<Config> {
     let listen =
         parse(values, "listen", "127.0.0.1:5000", "an address and port such as 127.0.0.1:5000", mistakes);
     let hosts = hosts(values, mistakes);
@@ -51,23 +57,22 @@ pub(super) fn resolve(values: &Values, mistakes: &mut Vec<String>) -> Option<Con
     let peer_addresses = addresses(values, "peer_addresses", mistakes);
     let peers = addresses(values, "peers", mistakes);
     let cluster_key_file = forming::cluster_key_file(values, mistakes);
-    let tls = tls(values, mistakes);
+    let host_names = host_names(values, mistakes);
     let root_password = root_password(values, mistakes);
-    let has_tls_setting = values.contains_key("tls_cert") || values.contains_key("tls_key");
-    if let (Some(listen), Some(false), None) = (listen, insecure_http, &tls) {
-        refuse_plain_http(listen, has_tls_setting, mistakes);
+    if let (Some(listen), Some(false), false) = (listen, insecure_http, tls::is_wanted(values)) {
+        refuse_plain_http(listen, mistakes);
     }
     Some(Config {
         data_dir: data_dir(values, mistakes)?,
         listen: listen?,
         hosts,
-        host_names: host_names(values, mistakes),
+        host_names,
         trusted_proxies: trusted_proxies?,
         name,
         region: region?,
         zone: zone?.0,
         root_password,
-        tls,
+        tls: None,
         anonymous_pull: anonymous_pull?,
         organization_id,
         stop_timeout: stop_timeout?.into(),
@@ -202,34 +207,12 @@ fn audit_size(values: &Values, mistakes: &mut Vec<String>) -> Option<u64> {
 }
 
 /// Refuses plain HTTP on addresses other than loopback, because every request contains a password or a token.
-/// Adds nothing if only one of the two TLS settings is set, because [`tls`] reports that.
-fn refuse_plain_http(listen: SocketAddr, has_tls_setting: bool, mistakes: &mut Vec<String>) {
-    if !listen.ip().is_loopback() && !has_tls_setting {
+fn refuse_plain_http(listen: SocketAddr, mistakes: &mut Vec<String>) {
+    if !listen.ip().is_loopback() {
         mistakes.push(format!(
-            "listen = {listen}: plain HTTP would send passwords unencrypted over the network; set --tls-cert \
-             and --tls-key, or listen on 127.0.0.1, or add --insecure-http if you trust that network"
+            "listen = {listen}: plain HTTP would send passwords unencrypted over the network; set --tls private, \
+             --tls acme, or --tls-cert and --tls-key; or listen on 127.0.0.1, or add --insecure-http if you trust that network"
         ));
-    }
-}
-
-fn tls(values: &Values, mistakes: &mut Vec<String>) -> Option<TlsFiles> {
-    match (values.get("tls_cert"), values.get("tls_key")) {
-        (Some(cert), Some(key)) => {
-            let files = TlsFiles { cert: PathBuf::from(&cert.text), key: PathBuf::from(&key.text) };
-            if let Err(error) = node_core::http::tls::Certificate::load(&files.cert, &files.key) {
-                mistakes.push(node_core::telemetry::log::error_chain(&error));
-            }
-            Some(files)
-        }
-        (None, None) => None,
-        (Some(one), None) => {
-            mistakes.push(format!("{one}: --tls-key is needed too"));
-            None
-        }
-        (None, Some(one)) => {
-            mistakes.push(format!("{one}: --tls-cert is needed too"));
-            None
-        }
     }
 }
 

@@ -170,6 +170,7 @@ fn sizes_have_units_and_nonsense_is_refused() {
 fn a_zone_in_capitals_is_read_in_small_letters() {
     let config = load(&[], &[("SHOAL_ZONE", "EU-West-1A")]).expect("accepted");
     assert_eq!(config.zone.as_str(), "eu-west-1a");
+    assert_eq!(load(&[], &[("SHOAL_ZONE", "AZ_1.eu")]).expect("accepted").zone.as_str(), "az-1-eu");
 }
 
 #[test]
@@ -222,4 +223,32 @@ fn what_other_nodes_get_has_a_rate_and_slots_for_each_class_of_links() {
         &[("SHOAL_REGION_SLOTS", "1025"), ("SHOAL_WIDE_AREA_SLOTS", "many")],
     );
     assert_eq!(mistakes.expect_err("refused").len(), 6, "all are reported at once");
+}
+
+#[test]
+fn each_wrong_setting_of_tls_says_what_to_do() {
+    let acme = [("SHOAL_TLS", "acme"), ("SHOAL_ACME_ACCEPT_TERMS", "true"), ("SHOAL_TLS_NAMES", "a.example")];
+    assert!(load(&[], &acme).is_ok());
+    let with = |name, value| {
+        [&[(name, value)][..], &acme.iter().copied().filter(|(other, _)| *other != name).collect::<Vec<_>>()]
+            .concat()
+    };
+    for (environment, expected) in [
+        (vec![("SHOAL_TLS", "privat")], "expected private or acme"),
+        (vec![("SHOAL_TLS_NAMES", "a.example")], "--tls private or --tls acme is needed too"),
+        (vec![("SHOAL_TLS", "private"), ("SHOAL_ACME_EMAIL", "a@b")], "--tls acme is needed too"),
+        (with("SHOAL_TLS_CERT", "cert.pem"), "set either this or --tls"),
+        (with("SHOAL_ACME_ACCEPT_TERMS", "false"), "then add --acme-accept-terms"),
+        (with("SHOAL_TLS_NAMES", ""), "set --public-url or --tls-names"),
+        (with("SHOAL_TLS_NAMES", "a.example:443"), "without port or scheme"),
+        (with("SHOAL_TLS_NAMES", "*.a.example"), "needs --acme-dns-command"),
+        (with("SHOAL_PUBLIC_URL", "https://10.0.0.5"), "use a name in DNS, or --tls private"),
+        (with("SHOAL_ACME_DIRECTORY", "http://acme.example"), "begins with https://"),
+        (with("SHOAL_ACME_DNS_COMMAND", "/bin/sh -c x"), "an executable file"),
+        (with("SHOAL_ACME_EAB_FILE", "/dev/null"), "KEY-ID:HMAC-KEY"),
+        (with("SHOAL_ACME_EMAIL", "ops"), "such as ops@example.com"),
+    ] {
+        let mistakes = load(&[], &environment).expect_err(expected);
+        assert!(matches!(&mistakes[..], [one] if one.contains(expected)), "{expected}: {mistakes:?}");
+    }
 }

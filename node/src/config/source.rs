@@ -47,6 +47,34 @@ pub(crate) struct Flags {
     /// `shoal root-password` [env: SHOAL_ROOT_PASSWORD_FILE]
     #[arg(long, value_name = "FILE")]
     root_password_file: Option<String>,
+    /// Serve HTTPS with certificates that the cluster gets and renews by itself: `private` from an authority of its own,
+    /// see `shoal trust`; `acme` from Let's Encrypt or another ACME server [env: SHOAL_TLS]
+    #[arg(long, value_name = "SOURCE")]
+    tls: Option<String>,
+    /// Names for that certificate, separated by commas, in addition to the host of --public-url and, with `private`,
+    /// the names and addresses of this machine [env: SHOAL_TLS_NAMES]
+    #[arg(long, value_name = "NAMES")]
+    tls_names: Option<String>,
+    /// Accept the terms of service of the ACME server [env: SHOAL_ACME_ACCEPT_TERMS] [default: false]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    acme_accept_terms: Option<String>,
+    /// Directory of the ACME server [env: SHOAL_ACME_DIRECTORY] [default: that of Let's Encrypt]
+    #[arg(long, value_name = "URL")]
+    acme_directory: Option<String>,
+    /// Contact address for a new account at the ACME server [env: SHOAL_ACME_EMAIL]
+    #[arg(long, value_name = "ADDRESS")]
+    acme_email: Option<String>,
+    /// File with KEY-ID:HMAC-KEY, for ACME servers that demand an external account [env: SHOAL_ACME_EAB_FILE]
+    #[arg(long, value_name = "FILE")]
+    acme_eab_file: Option<String>,
+    /// Answer HTTP-01 challenges on this address, such as 0.0.0.0:80, in place of TLS-ALPN-01 on --listen
+    /// [env: SHOAL_ACME_HTTP_LISTEN]
+    #[arg(long, value_name = "ADDRESS")]
+    acme_http_listen: Option<String>,
+    /// Program that answers DNS-01 challenges, as wildcards need; it gets `present` or `cleanup`, and the name and value
+    /// of a TXT record [env: SHOAL_ACME_DNS_COMMAND]
+    #[arg(long, value_name = "PROGRAM")]
+    acme_dns_command: Option<String>,
     /// Certificate chain (PEM) for HTTPS; loaded again when the file changes [env: SHOAL_TLS_CERT]
     #[arg(long, value_name = "FILE")]
     tls_cert: Option<String>,
@@ -170,7 +198,7 @@ pub(crate) struct Flags {
 
 impl Flags {
     /// Returns all settings with their names in the configuration file.
-    fn settings(&self) -> [(&'static str, &Option<String>); 43] {
+    fn settings(&self) -> [(&'static str, &Option<String>); 51] {
         [
             ("data_dir", &self.data_dir),
             ("listen", &self.listen),
@@ -182,6 +210,14 @@ impl Flags {
             ("region", &self.region),
             ("zone", &self.zone),
             ("root_password_file", &self.root_password_file),
+            ("tls", &self.tls),
+            ("tls_names", &self.tls_names),
+            ("acme_accept_terms", &self.acme_accept_terms),
+            ("acme_directory", &self.acme_directory),
+            ("acme_email", &self.acme_email),
+            ("acme_eab_file", &self.acme_eab_file),
+            ("acme_http_listen", &self.acme_http_listen),
+            ("acme_dns_command", &self.acme_dns_command),
             ("tls_cert", &self.tls_cert),
             ("tls_key", &self.tls_key),
             ("anonymous_pull", &self.anonymous_pull),

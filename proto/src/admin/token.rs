@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::node_role::NodeKind;
 use crate::repository_pattern::RepositoryPattern;
+use crate::tls_name::TlsNames;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct JoinTokenRequest {
@@ -18,6 +19,9 @@ pub struct JoinTokenRequest {
     /// Whether an edge with `repositories` gets the password hashes of administrators. All other nodes always do.
     #[serde(default)]
     pub admin_passwords: bool,
+    /// Edges only: the names for which the edge gets a certificate from the cluster's own authority.
+    #[serde(default)]
+    pub tls_names: TlsNames,
 }
 
 /// New join token. The secret is shown only in this response.
@@ -47,6 +51,9 @@ pub struct JoinTokenInfo {
     /// Whether the node is an edge that gets no password hashes of administrators.
     #[serde(default)]
     pub withholds_admin_passwords: bool,
+    /// Edges only: the names for which the edge gets a certificate from the cluster's own authority.
+    #[serde(default)]
+    pub tls_names: TlsNames,
 }
 
 /// All stored join tokens, sorted by id.

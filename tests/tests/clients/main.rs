@@ -23,6 +23,7 @@ mod proxy;
 mod regctl;
 mod registries;
 mod skopeo;
+mod trust;
 mod whole_image;
 
 use tests::layout::hello_program;

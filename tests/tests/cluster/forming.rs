@@ -131,6 +131,19 @@ fn a_removed_node_uses_its_volume_again() {
 }
 
 #[test]
+fn a_node_that_was_removed_while_it_was_stopped_joins_again_without_an_exit() {
+    let planned = PlannedCluster::new(3);
+    let mut cluster = planned.start(0..3);
+    cluster.wait_for_voters(3);
+    let id = node_id(&cluster.nodes[2]).expect("an id");
+    cluster.nodes[2].stop();
+    let removed = cluster.run_shoal(&["node", "remove", "--drain", &id, "--timeout", "5m"]);
+    assert!(removed.status.success(), "{}", String::from_utf8_lossy(&removed.stderr));
+    cluster.nodes[2].restart();
+    assert!(node_id(&cluster.nodes[2]).is_some_and(|new| new != id));
+}
+
+#[test]
 fn a_member_without_its_volume_founds_no_cluster() {
     let mut cluster = Cluster::start(2);
     let first = cluster.nodes[0].options_mut().arguments.clone();

@@ -197,6 +197,7 @@ fn an_edge_changes_nothing_but_itself() {
         kind: NodeKind::Full,
         repositories: Vec::new(),
         withholds_admin_passwords: false,
+        tls_names: Default::default(),
     };
     for command in [
         node_command(NodeCommand::Remove { node: victim, removal: Removal::Forced }),

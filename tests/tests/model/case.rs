@@ -180,6 +180,7 @@ impl<'a> Case<'a> {
                 )?;
                 self.set_gate(repo, repo != Repo::Cache && self.model.repository(repo).has_gate)
             }
+            Step::NameEdge => crate::edge_names::reach_every_node(self.world),
             Step::CollectGarbage => self.world.run_job("collection"),
             Step::AdvanceClock => self.world.advance_clock(),
             Step::Restart(node) => {

@@ -20,6 +20,7 @@ mod advisory;
 mod api;
 mod case;
 mod content;
+mod edge_names;
 mod invariants;
 mod model;
 mod step;

@@ -383,6 +383,7 @@ impl Model {
             | Step::CutOffEdge
             | Step::CollectGarbage
             | Step::Advise(..)
+            | Step::NameEdge
             | Step::Restart(_) => {}
         }
     }

@@ -208,6 +208,8 @@ pub(crate) enum Step {
     Restart(Node),
     /// Scans the image, publishes an unrated advisory about it, and checks what the next update makes of that.
     Advise(Repo, Tag),
+    /// Allows the edge another name in its certificate.
+    NameEdge,
 }
 
 /// What most steps of a case are about. Steps of all kinds in equal shares would rarely build on each other.
@@ -234,8 +236,16 @@ pub(crate) fn steps(theme: Theme) -> impl Strategy<Value = Vec<Step>> {
     let push =
         (pushed_repo(), tag(), image()).prop_map(|(repo, tag, image)| Operation::Push(repo, tag, image));
     let first = vec(call(push, Just(User::Root)), 3);
-    (first, vec(step(theme), 50), through_the_trash(theme), cut_after_pull(theme), advisory(theme))
-        .prop_map(|parts| <[Vec<Step>; 5]>::from(parts).concat())
+    let named_edge = step(theme).prop_map(|after| vec![Step::NameEdge, after]);
+    (
+        first,
+        vec(step(theme), 50),
+        through_the_trash(theme),
+        cut_after_pull(theme),
+        advisory(theme),
+        named_edge,
+    )
+        .prop_map(|parts| <[Vec<Step>; 6]>::from(parts).concat())
 }
 
 /// Publishes an advisory, with any step after it. It takes seconds, so a case has only one.

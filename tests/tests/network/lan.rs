@@ -185,10 +185,10 @@ impl Machine {
         fs::read_to_string(self.logs.path().join("node")).unwrap_or_default()
     }
 
-    /// Starts a docker daemon, and logs in to a registry that speaks plain HTTP.
+    /// Starts a docker daemon, and logs in to a registry.
     pub(crate) fn start_docker(&mut self, registry: &str) {
         let options = "--iptables=false --ip6tables=false --bridge=none --storage-driver=vfs";
-        let mut command = self.shell(&format!("exec dockerd {options} --insecure-registry {registry}"));
+        let mut command = self.shell(&format!("exec dockerd {options}"));
         self.docker = Some(self.spawn(&mut command, "docker"));
         self.wait_for_output("docker version", "Server:");
         self.run(&format!("docker login {registry} --username root --password-stdin </run/password"));

@@ -1,9 +1,6 @@
 //! Follows the recipes of the docs that need several machines. Commands and settings are read from the pages.
 
-use std::fs;
-
 use proto::join::JoinToken;
-use tests::tls::{CERTIFICATE, KEY, make_certificates_for};
 
 use crate::lan::{
     Machine, as_shoal, assert_blobs_travel, code_block, install_cluster_files, machines, set_addresses,
@@ -101,12 +98,6 @@ fn a_node_and_an_edge_join_a_node_on_all_addresses_which_then_survives_alone() {
     let token = first.run(&create);
     let members = token.parse::<JoinToken>().expect("a token").members;
     assert_eq!(members[0].hosts(), ["10.0.0.11:5001".parse().expect("a host")]);
-    let certificates = tempfile::tempdir().expect("a directory");
-    make_certificates_for(certificates.path(), "IP:10.0.0.12");
-    for file in [CERTIFICATE, KEY] {
-        second.write(file, &fs::read_to_string(certificates.path().join(file)).expect("a file"));
-        second.run(&format!("chown shoal {file}; chmod 400 {file}"));
-    }
     first.run("iptables -w -A INPUT -p udp -j DROP");
     second.start_node(&serve.replace("TOKEN", &token));
     wait_for_text("10.0.0.11:5001: no response over UDP", || second.log());
@@ -115,7 +106,8 @@ fn a_node_and_an_edge_join_a_node_on_all_addresses_which_then_survives_alone() {
 
     let [create, serve, pull] = commands("docs/edges.md", "Edge sites");
     edge.start_node(&serve.replace("TOKEN", &first.run(&create)));
-    wait_for_text("this node is ready for clients", || edge.log());
+    wait_for_text("log in with", || edge.log());
+    edge.run(edge.log().lines().find_map(|line| line.strip_prefix("trust it with: ")).expect("a command"));
     first.start_docker(LOCAL);
     edge.start_docker("10.1.0.5:5000");
     let id = docker_push(&first, &format!("{LOCAL}/team/app:v1"));

@@ -183,6 +183,7 @@ impl Driver {
             kind: NodeKind::Full,
             repositories: Vec::new(),
             withholds_admin_passwords: false,
+            tls_names: Default::default(),
         };
         let create = Command::Node(Box::new(NodeCommand::CreateToken(create)));
         let Some(leader) = liveness::leader(&self.world) else { return false };

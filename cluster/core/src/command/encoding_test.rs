@@ -123,6 +123,7 @@ fn any_node_command() -> impl Strategy<Value = NodeCommand> {
                     kind,
                     repositories,
                     withholds_admin_passwords: false,
+                    tls_names: Default::default(),
                 })
             }
         ),
@@ -133,6 +134,10 @@ fn any_node_command() -> impl Strategy<Value = NodeCommand> {
         any::<[u8; 16]>().prop_map(|token| NodeCommand::RevokeToken { token }),
         (any_node(), "[a-z]{1,9}")
             .prop_map(|(node, name)| NodeCommand::SetName { node, name: name.parse().unwrap() }),
+        (node(), "[a-z]{1,9}\\.example").prop_map(|(node, name)| NodeCommand::SetTlsNames {
+            node,
+            names: [name.parse().unwrap()].into()
+        }),
         (any_node(), any::<([u8; 32], u64)>(), any_node_info(), any_admission()).prop_map(
             |(node, (key, incarnation), info, admission)| {
                 let (public_key, region) = (PeerKey::new(key), "home".parse().unwrap());
@@ -417,6 +422,7 @@ fn commands_about_nodes_keep_their_bytes() {
         kind: NodeKind::Edge,
         repositories: Vec::new(),
         withholds_admin_passwords: false,
+        tls_names: Default::default(),
     };
     let of_node = |command| Command::Node(Box::new(command));
     let receipt = Receipt { node, incarnation: 1 << 32 };

@@ -105,6 +105,9 @@ impl Command {
             Self::Repository(command) if command.document_kind() == Some(RegistryDocument::Vulndb) => {
                 format_level::ADVISORY_UPDATES
             }
+            Self::Repository(command) if command.document_kind() == Some(RegistryDocument::Certificate) => {
+                format_level::CERTIFICATES
+            }
             Self::Job(command) if command.job == Job::Backup => format_level::SCHEDULED_BACKUPS,
             Self::Repository(command) if command.document_kind() == Some(RegistryDocument::Backup) => {
                 format_level::SCHEDULED_BACKUPS
@@ -137,6 +140,10 @@ impl Command {
             },
             Self::Node(command) => match **command {
                 NodeCommand::SetName { .. } => format_level::NODE_NAMES,
+                NodeCommand::SetTlsNames { .. } => format_level::CERTIFICATES,
+                NodeCommand::CreateToken(ref create) if !create.tls_names.is_empty() => {
+                    format_level::CERTIFICATES
+                }
                 NodeCommand::CreateToken(ref create) if create.withholds_admin_passwords => {
                     format_level::WITHHELD_ADMIN_PASSWORDS
                 }

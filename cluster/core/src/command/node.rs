@@ -3,6 +3,7 @@
 use proto::digest::Digest;
 use proto::identity::{HostPort, NodeId, NodeLabel, NodeName, PeerKey, Region, Zone};
 use proto::repository_pattern::RepositoryPattern;
+use proto::tls_name::TlsNames;
 use proto::upload::UploadId;
 
 use crate::format_level::SupportedLevels;
@@ -30,6 +31,8 @@ pub struct CreateJoinToken {
     pub repositories: Vec<RepositoryPattern>,
     /// See `NodeRecord::withholds_admin_passwords`.
     pub withholds_admin_passwords: bool,
+    /// See `NodeRecord::tls_names`.
+    pub tls_names: TlsNames,
 }
 
 impl std::fmt::Debug for CreateJoinToken {
@@ -160,6 +163,8 @@ pub enum NodeCommand {
     Label { node: NodeId, added: Vec<NodeLabel>, removed: Vec<NodeLabel> },
     /// Sets the human-readable name that a node reports.
     SetName { node: NodeId, name: NodeName },
+    /// Replaces `NodeRecord::tls_names`.
+    SetTlsNames { node: NodeId, names: TlsNames },
     /// Changes which nodes store blobs, and how much each takes. Applied completely or not at all.
     ChangeLayout(ChangeLayout),
     /// Removes a node and its key from the cluster.

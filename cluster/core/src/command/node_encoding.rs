@@ -19,12 +19,20 @@ oneof!(NodeCommand = Kind {
     PinVoter { node, pin } = PinVoter(wire::PinVoter { node, pin }),
     Label { node, added, removed } = LabelNode(wire::LabelNode { node, added, removed }),
     SetName { node, name } = SetNodeName(wire::SetNodeName { node, name }),
+    SetTlsNames { node, names } = SetTlsNames(wire::SetTlsNames { node, names }),
     ChangeLayout(change) = ChangeLayout(change),
     Remove { node, removal } = RemoveNode(wire::RemoveNode { node, forced: removal }),
 });
 message!(
-    CreateJoinToken =
-        CreateJoinToken { token, secret_hash, expires_ms, kind, repositories, withholds_admin_passwords }
+    CreateJoinToken = CreateJoinToken {
+        token,
+        secret_hash,
+        expires_ms,
+        kind,
+        repositories,
+        withholds_admin_passwords,
+        tls_names
+    }
 );
 message!(AddNode = AddNode { node, public_key, region, info, incarnation, admission });
 oneof!(Admission = AdmissionKind {

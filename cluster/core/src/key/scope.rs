@@ -50,7 +50,8 @@ pub(crate) fn scope(key: &[u8]) -> KeyScope<'_> {
 }
 
 /// Whether all edges get the registry's documents of this kind. Edges need the documents that decide on requests. They
-/// get no documents with secrets, and none that only jobs read.
+/// get no documents with secrets, and none that only jobs read. The exception is
+/// the certificate authority, whose key is encrypted: an edge must notice when it is replaced.
 fn is_for_all_nodes(document: Option<u8>) -> bool {
     use RegistryDocument::{
         Backfill, Backup, Credential, DeadLetter, Export, Exported, Scanner, SigningKey, Vulndb, Webhook,

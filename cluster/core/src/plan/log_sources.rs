@@ -50,6 +50,7 @@ mod tests {
             repositories: Vec::new(),
             name: None,
             withholds_admin_passwords: false,
+            tls_names: Default::default(),
         };
         (NodeId::new(id).unwrap(), record)
     }

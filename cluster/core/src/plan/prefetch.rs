@@ -58,6 +58,7 @@ mod tests {
             repositories: Vec::new(),
             name: None,
             withholds_admin_passwords: false,
+            tls_names: Default::default(),
         }
     }
 

@@ -3,6 +3,7 @@
 //! `GET /api/v1/status`, `shoal status` and the web console show them. To add a kind of problem, add a field to
 //! [`ClusterFacts`], a [`ProblemKind`], and a function that returns the [`Problem`].
 
+mod certificate;
 mod cluster;
 mod facts;
 mod history;
@@ -22,6 +23,7 @@ pub use scanning::{FailedSource, ScanGate, ScanningFacts};
 pub fn find_problems(facts: &ClusterFacts) -> Vec<Problem> {
     let of_nodes = facts.nodes.iter().flat_map(|node| node::node_problems(node, facts));
     let mut problems: Vec<Problem> = cluster::cluster_problems(facts).into_iter().chain(of_nodes).collect();
+    problems.extend(certificate::renewal_problems(&facts.nodes));
     problems.extend(network::network_problems(facts));
     problems.extend(robot::robot_problems(&facts.expiring_robots, facts.now_ms));
     problems.extend(scanning::scanning_problems(&facts.scanning, facts.now_ms));

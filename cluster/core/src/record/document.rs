@@ -71,10 +71,13 @@ pub enum RegistryDocument {
     /// Sources and state of the automatic updates of advisories. Only in the cluster's default registry, since
     /// [`crate::format_level::ADVISORY_UPDATES`].
     Vulndb,
+    /// The cluster's own certificate authority, or an account or order at an ACME server. Only in the cluster's default
+    /// registry, since [`crate::format_level::CERTIFICATES`].
+    Certificate,
 }
 
 impl RegistryDocument {
-    pub const ALL: [Self; 23] = [
+    pub const ALL: [Self; 24] = [
         Self::Policy,
         Self::Replication,
         Self::Scanning,
@@ -98,6 +101,7 @@ impl RegistryDocument {
         Self::LifecyclePattern,
         Self::Exported,
         Self::Vulndb,
+        Self::Certificate,
     ];
 
     /// Returns the number of the kind in keys and messages.

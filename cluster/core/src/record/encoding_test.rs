@@ -121,6 +121,7 @@ fn node() -> NodeRecord {
         repositories: Vec::new(),
         name: None,
         withholds_admin_passwords: false,
+        tls_names: Default::default(),
     }
 }
 
@@ -154,6 +155,7 @@ fn records_of_nodes_keep_their_bytes() {
         created_ms: 5,
         repositories: Vec::new(),
         withholds_admin_passwords: false,
+        tls_names: Default::default(),
     };
     check(&token, "010a2002020202020202020202020202020202020202020202020202020202020202021003180220042805");
     check(

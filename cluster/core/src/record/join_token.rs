@@ -2,6 +2,7 @@
 
 use proto::identity::NodeId;
 use proto::repository_pattern::RepositoryPattern;
+use proto::tls_name::TlsNames;
 use proto::wire::record as wire;
 
 use super::Record;
@@ -23,6 +24,8 @@ pub struct JoinTokenRecord {
     pub repositories: Vec<RepositoryPattern>,
     /// See [`super::NodeRecord::withholds_admin_passwords`].
     pub withholds_admin_passwords: bool,
+    /// See [`super::NodeRecord::tls_names`].
+    pub tls_names: TlsNames,
 }
 
 impl std::fmt::Debug for JoinTokenRecord {
@@ -43,18 +46,21 @@ message!(
         used_by,
         created_ms,
         repositories,
-        withholds_admin_passwords
+        withholds_admin_passwords,
+        tls_names
     }
 );
 
 impl Record for JoinTokenRecord {
     type Wire = wire::JoinToken;
 
-    const VERSION: u8 = 3;
+    const VERSION: u8 = 4;
 
     fn version(&self) -> u8 {
-        if self.withholds_admin_passwords {
+        if !self.tls_names.is_empty() {
             Self::VERSION
+        } else if self.withholds_admin_passwords {
+            3
         } else {
             1 + u8::from(!self.repositories.is_empty())
         }

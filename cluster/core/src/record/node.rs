@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use proto::identity::{HostPort, MAX_HOSTS, NodeLabel, NodeName, PeerAddress, PeerKey, Region, Zone};
 use proto::repository_pattern::RepositoryPattern;
+use proto::tls_name::TlsNames;
 use proto::wire::record as wire;
 
 use super::{Record, record};
@@ -75,6 +76,8 @@ pub struct NodeRecord {
     pub repositories: Vec<RepositoryPattern>,
     /// Whether this edge gets no password hashes of administrators. Only set together with `repositories`.
     pub withholds_admin_passwords: bool,
+    /// Names for which this edge gets a certificate from the cluster's own authority.
+    pub tls_names: TlsNames,
     /// Human-readable name. Not unique.
     pub name: Option<NodeName>,
 }
@@ -151,7 +154,7 @@ impl LayoutRecord {
 
 message!(NodeRecord = Node {
     public_key, addresses, region, zone, capacity_bytes, assigned_bytes, kind, state, incarnation, disk_incarnation,
-    pin, joined_ms, release, labels, repositories, name, withholds_admin_passwords
+    pin, joined_ms, release, labels, repositories, name, withholds_admin_passwords, tls_names
 } split {
     levels = (oldest_level, newest_level)
 });
@@ -159,11 +162,14 @@ message!(NodeRecord = Node {
 impl Record for NodeRecord {
     type Wire = wire::Node;
 
-    const VERSION: u8 = 6;
+    const VERSION: u8 = 7;
 
     fn version(&self) -> u8 {
-        if self.withholds_admin_passwords {
+        if !self.tls_names.is_empty() {
             return Self::VERSION;
+        }
+        if self.withholds_admin_passwords {
+            return 6;
         }
         let has_version_4 = !self.labels.is_empty() || !self.repositories.is_empty();
         if self.name.is_some() { 5 } else { 3 + u8::from(has_version_4) }

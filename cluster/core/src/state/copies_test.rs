@@ -70,6 +70,7 @@ fn new_token(token: u8, kind: NodeKind) -> NodeCommand {
         kind,
         repositories: Vec::new(),
         withholds_admin_passwords: false,
+        tls_names: Default::default(),
     })
 }
 

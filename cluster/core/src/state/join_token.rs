@@ -36,6 +36,7 @@ pub(super) fn create<V: ViewMut>(
         created_ms: context.now_ms,
         repositories: create.repositories.clone(),
         withholds_admin_passwords: create.withholds_admin_passwords,
+        tls_names: create.tls_names.clone(),
     };
     write(view, key::join_token(&create.token), &record);
     Ok(Response::JoinTokenCreated)

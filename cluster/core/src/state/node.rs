@@ -34,6 +34,9 @@ pub(super) fn apply<V: ViewMut>(
             record.labels.extend(added);
             record.labels = std::mem::take(&mut record.labels).into_iter().take(MAX_LABELS).collect();
         }),
+        NodeCommand::SetTlsNames { node, names } => {
+            change_record(view, node, |record| record.tls_names = names)
+        }
         NodeCommand::SetName { node, name } => change_record(view, node, |record| record.name = Some(name)),
         NodeCommand::ChangeLayout(change) => change_layout(view, &change),
         NodeCommand::Remove { node, removal } => remove(view, context, node, removal),
@@ -44,11 +47,11 @@ fn add<V: ViewMut>(view: &mut V, context: ApplyContext, add: AddNode) -> StateRe
     let nodes = nodes(view)?;
     let existing = nodes.iter().find(|(id, record)| *id == add.node || record.public_key == add.public_key);
     let is_same = existing.is_some_and(|(id, record)| *id == add.node && record.public_key == add.public_key);
-    let (kind, repositories, withholds_admin_passwords) = match &add.admission {
+    let (kind, repositories, withholds_admin_passwords, tls_names) = match &add.admission {
         Admission::FirstNode if is_same => return Ok(Response::NodeAdded { node: add.node }),
         Admission::FirstNode => match nodes.first() {
             Some((node, _)) => return Ok(Response::NodeExists { node: *node }),
-            None => (NodeKind::Full, Vec::new(), false),
+            None => (NodeKind::Full, Vec::new(), false, BTreeSet::new()),
         },
         Admission::Token { token, secret_hash } => {
             let Some(mut record) = join_token::verify_token(view, token, secret_hash)? else {
@@ -70,7 +73,7 @@ fn add<V: ViewMut>(view: &mut V, context: ApplyContext, add: AddNode) -> StateRe
             }
             record.used_by = Some(add.node);
             write(view, key::join_token(token), &record);
-            (record.kind, record.repositories, record.withholds_admin_passwords)
+            (record.kind, record.repositories, record.withholds_admin_passwords, record.tls_names)
         }
     };
     let info = truncated(add.info);
@@ -92,6 +95,7 @@ fn add<V: ViewMut>(view: &mut V, context: ApplyContext, add: AddNode) -> StateRe
         labels: BTreeSet::new(),
         repositories,
         withholds_admin_passwords,
+        tls_names,
         name: None,
     };
     write(view, key::node(add.node), &record);

@@ -7,6 +7,7 @@ pub(crate) mod bandwidth;
 pub(crate) mod blob;
 pub(crate) mod bundle;
 pub(crate) mod cache;
+pub(crate) mod certificate;
 pub(crate) mod context;
 pub(crate) mod credential;
 mod drain;
@@ -47,6 +48,7 @@ pub(crate) mod secrets;
 pub(crate) mod status;
 pub(crate) mod support_bundle;
 pub(crate) mod token;
+pub(crate) mod trust;
 pub(crate) mod upload;
 pub(crate) mod usage;
 pub(crate) mod user;
@@ -63,6 +65,11 @@ use crate::help::completion_script;
 pub enum Command {
     /// Log in to a server, for all commands that follow
     Login(login::Login),
+    /// Make docker, podman, containerd and shoal on this machine trust a registry's own authority
+    Trust(trust::Trust),
+    /// Show and renew the certificates of nodes
+    #[command(subcommand)]
+    Certificate(certificate::Command),
     /// Forget the password of the last login
     Logout(login::Logout),
     /// List the servers where you logged in, and choose one
@@ -196,6 +203,8 @@ pub enum Command {
 pub(crate) fn run(command: Command) -> Result<String, ClientError> {
     match command {
         Command::Login(command) => login::login(command),
+        Command::Trust(command) => trust::run(command),
+        Command::Certificate(command) => certificate::run(command),
         Command::Logout(command) => login::logout(command),
         Command::Context(command) => context::run(command),
         Command::Status(args) => args.run(),

@@ -41,7 +41,9 @@ pub(crate) fn show(node: &Node) -> String {
         ("repositories", repositories),
         ("passwords", passwords.to_owned()),
     ];
-    pairs(rows.into_iter().chain(fetches))
+    let tls_names =
+        (!node.tls_names.is_empty()).then(|| ("TLS names", join_or_dash(&Vec::from_iter(&node.tls_names))));
+    pairs(rows.into_iter().chain(tls_names).chain(fetches))
 }
 
 /// Describes a blob that arrives from other nodes.

@@ -6,6 +6,7 @@ use clap::Subcommand;
 use proto::admin::{
     IssuedJoinToken, JoinTokenInfo, JoinTokenRequest, JoinTokenRevoked, JoinTokens, NodeKind,
 };
+use proto::tls_name::TlsName;
 
 use crate::CommonArgs;
 use crate::client::ClientError;
@@ -30,6 +31,9 @@ pub enum Command {
         /// Let administrators, such as root, log in at this edge with their passwords. Its disk then has their hashes
         #[arg(long, requires = "repositories")]
         admin_passwords: bool,
+        /// Names and addresses for which the edge gets a certificate with `--tls private`, separated by commas
+        #[arg(long, value_name = "NAMES", value_delimiter = ',', requires = "edge")]
+        tls_names: Vec<TlsName>,
         #[command(flatten)]
         options: CommonArgs,
     },
@@ -49,10 +53,16 @@ pub enum Command {
 
 pub(crate) fn run(command: Command) -> Result<String, ClientError> {
     match command {
-        Command::Create { ttl, edge, repositories, admin_passwords, options } => {
+        Command::Create { ttl, edge, repositories, admin_passwords, tls_names, options } => {
+            let tls_names = tls_names.into_iter().collect();
             let kind = if edge { NodeKind::Edge } else { NodeKind::Full };
-            let request =
-                JoinTokenRequest { ttl_seconds: ttl.as_secs(), kind, repositories, admin_passwords };
+            let request = JoinTokenRequest {
+                ttl_seconds: ttl.as_secs(),
+                kind,
+                repositories,
+                admin_passwords,
+                tls_names,
+            };
             options.post("tokens", &request, |token: &IssuedJoinToken| format!("{}\n", token.token))
         }
         Command::List(options) => options.get("tokens", list),

@@ -121,6 +121,7 @@ mod tests {
             joined_ms: 0,
             labels: Vec::new(),
             withholds_admin_passwords: false,
+            tls_names: Default::default(),
             repositories: Vec::new(),
             report: NodeReport { free_bytes: Some(6 << 30), fetches: vec![fetch], ..NodeReport::default() },
         }

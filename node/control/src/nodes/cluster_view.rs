@@ -151,6 +151,7 @@ impl ClusterView {
             labels: record.labels.into_iter().collect(),
             repositories: record.repositories,
             withholds_admin_passwords: record.withholds_admin_passwords,
+            tls_names: record.tls_names.clone(),
             report: self.report(node),
         })
     }

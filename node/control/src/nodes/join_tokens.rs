@@ -11,6 +11,7 @@ use proto::identity::RegistryId;
 use proto::join::JoinToken;
 use proto::repository_pattern::RepositoryPattern;
 
+use crate::certificates::check_edge_names;
 use crate::error::UNEXPECTED_RESPONSE;
 use crate::nodes::cluster_view;
 use crate::random::random;
@@ -41,6 +42,9 @@ pub async fn create(control: &Control, actor: &Actor, request: JoinTokenRequest)
         admin::NodeKind::Edge => NodeKind::Edge,
     };
     let repositories = repositories(control, &request)?;
+    if !request.tls_names.is_empty() {
+        check_edge_names(control, kind, &request.tls_names)?;
+    }
     let withholds_admin_passwords = !repositories.is_empty() && !request.admin_passwords;
     let command = CreateJoinToken {
         token: token_id,
@@ -49,6 +53,7 @@ pub async fn create(control: &Control, actor: &Actor, request: JoinTokenRequest)
         kind,
         repositories,
         withholds_admin_passwords,
+        tls_names: request.tls_names,
     };
     let command = Command::Node(Box::new(NodeCommand::CreateToken(command)));
     match control.propose(command).await? {
@@ -104,6 +109,7 @@ pub async fn list(control: &Control, actor: &Actor) -> Result<JoinTokens> {
         used_by: record.used_by.map(|node| node.to_string()),
         repositories: record.repositories,
         withholds_admin_passwords: record.withholds_admin_passwords,
+        tls_names: record.tls_names,
     };
     Ok(JoinTokens { tokens: all.into_iter().map(to_info).collect() })
 }

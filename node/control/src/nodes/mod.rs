@@ -96,7 +96,7 @@ pub async fn unpin(control: &Control, actor: &Actor, id: String) -> Result<Node>
 }
 
 /// Changes a node and describes it.
-async fn change_node(control: &Control, node: NodeId, change: NodeCommand) -> Result<Node> {
+pub(crate) async fn change_node(control: &Control, node: NodeId, change: NodeCommand) -> Result<Node> {
     match control.propose(Command::Node(Box::new(change))).await? {
         Response::NodeUpdated => {
             control.metadata.wait_until_current().await?;

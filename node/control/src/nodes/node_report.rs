@@ -7,12 +7,12 @@ use std::time::{Duration, Instant};
 use cluster_core::node_report::{DiskHistory, DiskReport, MAX_FETCHES, NodeReport, RunningFetch};
 use cluster_core::readiness::VolumeState;
 use node_core::auth::cluster_clock::ClusterClock;
-use node_core::http::tls::Certificate;
 use node_core::registry::Registry;
 use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
 use node_core::telemetry::open_files;
 use tokio::time::timeout;
 
+use crate::certificates::NodeCertificate;
 use crate::nodes::network;
 use crate::nodes::readiness::ReadinessMonitor;
 
@@ -22,7 +22,7 @@ pub struct NodeReporter {
     registry: Registry,
     readiness: Arc<ReadinessMonitor>,
     clock: Arc<ClusterClock>,
-    certificate: Option<Arc<Certificate>>,
+    certificate: Option<Arc<NodeCertificate>>,
     started: Instant,
     disk_history: DiskHistory,
 }
@@ -51,7 +51,8 @@ impl PeriodicTask for NodeReporter {
         });
         self.registry.metadata.set_report(NodeReport {
             disk,
-            certificate: self.certificate.as_deref().and_then(Certificate::report),
+            certificate: self.certificate.as_ref().and_then(|certificate| certificate.of_files()?.report()),
+            certificate_failure: self.certificate.as_ref().and_then(|certificate| certificate.failure()),
             clock_seconds_ahead: Some(self.clock.seconds_ahead()),
             fetches: self.running_fetches(),
             network: network::report(&self.registry),
@@ -67,7 +68,7 @@ impl NodeReporter {
         registry: Registry,
         readiness: Arc<ReadinessMonitor>,
         clock: Arc<ClusterClock>,
-        certificate: Option<Arc<Certificate>>,
+        certificate: Option<Arc<NodeCertificate>>,
     ) -> Self {
         let (started, disk_history) = (Instant::now(), DiskHistory::default());
         Self { registry, readiness, clock, certificate, started, disk_history }

@@ -209,6 +209,11 @@ fn log_changes(changes: ProblemChanges) {
 
 /// Whether the code that handles this kind of problem already logs it.
 fn has_other_log_line(kind: ProblemKind) -> bool {
-    use ProblemKind::{CertificateExpires, ClocksApart, DamagedBlobs, FailedSource, NoQuorum};
-    matches!(kind, NoQuorum | DamagedBlobs | CertificateExpires | ClocksApart | FailedSource)
+    use ProblemKind::{
+        CertificateExpires, CertificateNotRenewed, ClocksApart, DamagedBlobs, FailedSource, NoQuorum,
+    };
+    matches!(
+        kind,
+        NoQuorum | DamagedBlobs | CertificateExpires | CertificateNotRenewed | ClocksApart | FailedSource
+    )
 }

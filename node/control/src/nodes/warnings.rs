@@ -16,7 +16,7 @@ const MIN_CERTIFICATE_DAYS: u64 = 5;
 
 pub struct Warnings {
     blobs: BlobStore,
-    /// `None`: this node serves plain HTTP.
+    /// `None`: this node has no certificate file.
     certificate: Option<Arc<Certificate>>,
     was_nearly_full: bool,
     known_days: Option<u64>,

@@ -165,6 +165,7 @@ async fn create_token(
         kind,
         repositories: Vec::new(),
         withholds_admin_passwords: false,
+        tls_names: Default::default(),
     };
     match metadata.propose(Command::Node(Box::new(NodeCommand::CreateToken(create)))).await {
         Ok(Response::JoinTokenCreated) => {

@@ -115,6 +115,16 @@ impl RequestForwarder {
         };
         self.forward(node, &parts, &connection, body).await
     }
+
+    /// Sends an empty `POST` to `node` in the background. It may get lost.
+    pub fn notify(&self, node: NodeId, path: &'static str) {
+        let mut request = Request::new(Body::empty());
+        (*request.method_mut(), *request.uri_mut()) = (axum::http::Method::POST, Uri::from_static(path));
+        let this = self.clone();
+        self.tasks.spawn(async move {
+            drop(tokio::time::timeout(CONNECT_TIMEOUT, this.send(node, request)).await)
+        });
+    }
 }
 
 /// Removes the headers of [`HOP_BY_HOP`] and those that `Connection` names.

@@ -10,12 +10,13 @@ use super::private_file::{remove, write_private};
 pub(super) const REMOVED_FILE: &str = "removed";
 /// Everything that a node got from its cluster. All else stays: the number of starts must never decrease, and operators
 /// may keep files here too, such as keys.
-const CLUSTER_FILES: [&str; 9] = [
+const CLUSTER_FILES: [&str; 10] = [
     "metadata",
     "blobs",
     "outbox",
     "node.key",
     "secrets.keys",
+    "tls.pem",
     "join.token",
     "member",
     "forming",
@@ -27,6 +28,11 @@ const PUSH_MARK: &str = ".push-";
 /// Records durably that the cluster removed this node and needs none of its copies. Blocks.
 pub fn mark_removed(dir: &Path) -> io::Result<()> {
     write_private(dir, REMOVED_FILE, b"")
+}
+
+/// Whether [`mark_removed`] was called since the directory was last emptied. Blocks.
+pub fn is_marked_removed(dir: &Path) -> bool {
+    dir.join(REMOVED_FILE).exists()
 }
 
 /// See [`super::DataDir::empty_if_removed`].

@@ -1,8 +1,40 @@
-//! Finds out when a certificate expires, and whether clients get all certificates that they need to trust it.
+//! Reads what a certificate says, and finds out whether clients get all certificates that they need to trust it.
+
+use std::net::IpAddr;
 
 use cluster_core::node_report::CertificateReport;
+use proto::admin::certificate::CertificateInfo;
+use proto::digest::{Algorithm, Digest};
+use proto::tls_name::TlsName;
 use rustls::pki_types::CertificateDer;
 use x509_parser::certificate::X509Certificate;
+use x509_parser::extensions::GeneralName;
+use x509_parser::time::ASN1Time;
+
+/// Returns the names, issuer and validity of a certificate. `None`: it cannot be parsed.
+pub fn inspect(der: &CertificateDer<'_>) -> Option<CertificateInfo> {
+    let certificate = parse(der)?;
+    let name = |name: &GeneralName<'_>| match name {
+        GeneralName::DNSName(name) => name.parse::<TlsName>().ok(),
+        GeneralName::IPAddress(bytes) => {
+            let v4 = <[u8; 4]>::try_from(*bytes).map(IpAddr::from);
+            v4.or_else(|_| <[u8; 16]>::try_from(*bytes).map(IpAddr::from)).ok().map(TlsName::from)
+        }
+        _ => None,
+    };
+    let names = certificate.subject_alternative_name().ok()?.into_iter();
+    Some(CertificateInfo {
+        names: names.flat_map(|extension| &extension.value.general_names).filter_map(name).collect(),
+        issuer: certificate.issuer().to_string(),
+        valid_from_ms: milliseconds(certificate.validity().not_before),
+        expires_ms: milliseconds(certificate.validity().not_after),
+        fingerprint: Digest::of(Algorithm::Sha256, der).to_string(),
+    })
+}
+
+fn milliseconds(time: ASN1Time) -> u64 {
+    u64::try_from(time.timestamp()).unwrap_or(0).saturating_mul(1000)
+}
 
 /// Describes the first certificate of a chain. `None`: it cannot be parsed. Blocks, since it reads the system's roots.
 pub(super) fn describe(chain: &[CertificateDer<'_>]) -> Option<CertificateReport> {
@@ -14,13 +46,13 @@ fn describe_with(
     load_roots: impl FnOnce() -> Vec<CertificateDer<'static>>,
 ) -> Option<CertificateReport> {
     let certificate = parse(chain.first()?)?;
-    let expires_s = u64::try_from(certificate.validity().not_after.timestamp()).unwrap_or(0);
+    let expires_ms = milliseconds(certificate.validity().not_after);
     let issuer = certificate.issuer().as_raw();
     let is_issuer =
         |root: &CertificateDer<'_>| parse(root).is_some_and(|root| root.subject().as_raw() == issuer);
     let is_complete =
         chain.len() > 1 || certificate.subject().as_raw() == issuer || load_roots().iter().any(is_issuer);
-    Some(CertificateReport { expires_ms: expires_s.saturating_mul(1000), lacks_issuer: !is_complete })
+    Some(CertificateReport { expires_ms, lacks_issuer: !is_complete })
 }
 
 fn parse<'a>(certificate: &'a CertificateDer<'_>) -> Option<X509Certificate<'a>> {

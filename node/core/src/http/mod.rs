@@ -3,7 +3,7 @@
 //!
 //! This module passes each request to one service and writes its response. It contains no registry logic.
 
-mod certificate_report;
+pub mod certificate_report;
 pub mod file_frames;
 pub mod forwarded;
 mod linger;

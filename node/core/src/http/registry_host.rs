@@ -7,7 +7,8 @@ use std::str::FromStr;
 
 use axum::http::header;
 use axum::http::request::Parts;
-use proto::identity::{AccountId, RegistryId};
+use proto::identity::{AccountId, Region, RegistryId};
+use proto::tls_name::TlsName;
 
 use super::public_url::{PublicUrl, is_host, split_port};
 
@@ -47,6 +48,15 @@ impl FromStr for HostTemplate {
 impl HostTemplate {
     fn host(&self, registry: &RegistryId) -> String {
         format!("{}{}{}{}{}", self.before, registry.account, self.between, registry.region, self.after)
+    }
+
+    /// Returns the name that covers the hosts of all accounts in `region`.
+    pub fn wildcard(&self, region: &Region) -> Option<TlsName> {
+        // A wildcard stands only for the first part of a name.
+        if self.before.contains('.') {
+            return None;
+        }
+        TlsName::of_host(&format!("*{}{region}{}", self.between, self.after))
     }
 
     /// Returns the registry whose host is `name`. The port is ignored, because port mappings can change it.

@@ -29,6 +29,7 @@ use super::linger::linger;
 use super::self_wake::SelfWakePoller;
 use super::stalled::{StalledResponses, StreamExecutor};
 use super::stream::{Activity, GuardedStream, MAX_UNSENT_BYTES};
+use super::tls::ACME_PROTOCOL;
 use super::tracked::{RequestActivity, TrackedBody};
 use super::trusted_proxies::TrustedProxies;
 use crate::telemetry::metrics::ConnectionMetrics;
@@ -169,6 +170,7 @@ async fn https(
         Ok(Ok(stream)) if stream.get_ref().1.alpn_protocol() == Some(b"h2") => {
             http2(stream, activity, shared, context, stop).await;
         }
+        Ok(Ok(stream)) if stream.get_ref().1.alpn_protocol() == Some(ACME_PROTOCOL) => linger(stream).await,
         Ok(Ok(stream)) => http1(stream, activity, shared, context, stop).await,
         Ok(Err(_)) | Err(_) => {
             shared.metrics.failed.inc();

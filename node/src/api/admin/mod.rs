@@ -5,6 +5,7 @@
 
 mod advisories;
 mod backup;
+mod certificate_proof;
 mod events;
 mod forward;
 mod harbor_scanner;

@@ -13,15 +13,16 @@ use bytes::Bytes;
 use futures::{Stream, StreamExt as _};
 use node_core::api::body::{BodyError, with_min_speed};
 use node_core::api::observe::log_request;
+use proto::admin::certificate::PROOF_PATH;
 
 use super::openapi::{self, Content, DescribedRoute};
 use super::request::AdminState;
-use super::{harbor_scanner, health, leadership, routes, support, uploads};
+use super::{certificate_proof, harbor_scanner, health, leadership, routes, support, uploads};
 
 /// Maximum size of a request's document in bytes.
 const MAX_DOCUMENT_SIZE: usize = 64 << 10;
 
-/// Returns all routes. `/healthz`, `/readyz` and the description of the API need no login, because they name neither
+/// Returns all routes. `/healthz`, `/readyz`, the proof of the certificate and the description of the API need no login, because they name neither
 /// nodes nor images. All others need a permission.
 pub(crate) fn router(admin: Arc<AdminState>) -> Router {
     let mut with_documents = Router::new()
@@ -29,6 +30,7 @@ pub(crate) fn router(admin: Arc<AdminState>) -> Router {
         .route("/readyz", get(health::ready))
         .route("/readyz/started", get(health::started))
         .route("/readyz/pulls", get(health::ready_for_pulls))
+        .route(PROOF_PATH, get(certificate_proof::prove))
         .route("/metrics", get(health::metrics))
         .route("/scanner/api/v1/metadata", get(harbor_scanner::metadata))
         .route("/scanner/api/v1/scan", post(harbor_scanner::scan))

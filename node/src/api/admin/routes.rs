@@ -15,7 +15,7 @@ use control::scans::advisories::ImportQuery;
 use control::scans::{self, on_push, sbom, search, vulndb};
 use control::storage::uploads::UploadQuery;
 use control::storage::{damaged, holders, link, scrub_status};
-use control::{caches, credentials, gates, images, jobs};
+use control::{caches, certificates, credentials, gates, images, jobs};
 use proto::admin::event::Events;
 use proto::admin::scan::Advisories;
 use proto::admin::support::SupportReport;
@@ -242,6 +242,17 @@ fn node_routes() -> Vec<Route> {
         ),
         post("/layout/plan", "Show which copies a change of nodes would move", call(layout::plan, Body)),
         post("/layout", "Apply a planned change of nodes", call(layout::apply, Body)),
+        get("/certificate", "Show the TLS certificate of this node", call(certificates::show, ())),
+        post(
+            "/certificate/renew",
+            "Renew the certificate, or replace the authority",
+            call(certificates::renew, Body),
+        ),
+        post(
+            "/nodes/{id}/tls-names",
+            "Replace the names for which an edge gets a certificate",
+            call(certificates::allow_edge_names, (Path, Body)),
+        ),
         get("/tokens", "List join tokens", call(join_tokens::list, ())),
         post("/tokens", "Create a join token", call(join_tokens::create, Body)),
         delete("/tokens/{id}", "Revoke a join token", call(join_tokens::revoke, Path)),

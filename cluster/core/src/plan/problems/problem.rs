@@ -17,6 +17,7 @@ pub enum ProblemKind {
     DiskFilling,
     TooFewCopies,
     CertificateExpires,
+    CertificateNotRenewed,
     CertificateIncomplete,
     ClocksApart,
     OldBackup,
@@ -31,7 +32,7 @@ pub enum ProblemKind {
 }
 
 impl ProblemKind {
-    pub const ALL: [Self; 21] = [
+    pub const ALL: [Self; 22] = [
         Self::NoQuorum,
         Self::DifferentMetadata,
         Self::DamagedBlobs,
@@ -42,6 +43,7 @@ impl ProblemKind {
         Self::DiskFilling,
         Self::TooFewCopies,
         Self::CertificateExpires,
+        Self::CertificateNotRenewed,
         Self::CertificateIncomplete,
         Self::ClocksApart,
         Self::OldBackup,
@@ -68,6 +70,7 @@ impl ProblemKind {
             Self::DiskFilling => "disk-filling",
             Self::TooFewCopies => "too-few-copies",
             Self::CertificateExpires => "certificate-expires",
+            Self::CertificateNotRenewed => "certificate-not-renewed",
             Self::CertificateIncomplete => "certificate-incomplete",
             Self::ClocksApart => "clocks-apart",
             Self::OldBackup => "old-backup",

@@ -15,8 +15,9 @@ use crate::OutputArgs;
 use crate::agent::{FIRST_RESPONSE_TIMEOUT, agent};
 use crate::client::ClientError;
 use crate::output::{columns, render};
-use crate::server_url::{ServerUrl, ServerUrlError};
+use crate::server_url::ServerUrl;
 use crate::text_file::read_password;
+use crate::trust_store;
 
 /// A request that is authorized like a pull, but for which the node asks no other registry.
 const PROBE_PATH: &str = "/v2/library/verify/_oci/ext/discover";
@@ -43,15 +44,15 @@ pub struct InstallArgs {
     #[arg(long, value_name = "HOST")]
     own_name: Vec<String>,
     /// URL of the node
-    #[arg(long, default_value = "http://127.0.0.1:5000", value_name = "URL", value_parser = parse_url)]
-    node: String,
+    #[arg(long, default_value = "http://127.0.0.1:5000", value_name = "URL")]
+    node: ServerUrl,
     /// User name on the node, if it does not allow anonymous pulls. It replaces the pull secrets of pods
     #[arg(long, value_name = "NAME", requires = "secret")]
     login: Option<String>,
     /// File with the password. It is copied into containerd's files, which then only root can read
     #[arg(long, value_name = "FILE", requires = "login")]
     secret: Option<PathBuf>,
-    /// CA certificate (PEM) of the node, if no public authority signed its certificate
+    /// CA certificate (PEM) of the node, if no public authority signed its certificate [default: that of `shoal trust`]
     #[arg(long, value_name = "FILE")]
     ca: Option<PathBuf>,
     /// Restore the files of registries that were installed before, and are not named now
@@ -136,10 +137,6 @@ pub(super) fn run(command: Command) -> Result<String, ClientError> {
     }
 }
 
-fn parse_url(text: &str) -> Result<String, ServerUrlError> {
-    text.parse::<ServerUrl>().map(String::from)
-}
-
 fn install(args: &InstallArgs) -> Result<(), ClientError> {
     let authorization = match (&args.login, &args.secret) {
         (Some(login), Some(secret)) => {
@@ -148,12 +145,13 @@ fn install(args: &InstallArgs) -> Result<(), ClientError> {
         _ => None,
     };
     // containerd reads a relative path from the folder of the registry.
-    let ca = args.ca.as_ref().map(|path| path.canonicalize().map_err(file_error(path))).transpose()?;
-    let mirror = Mirror { url: args.node.clone(), authorization, ca };
+    let ca = args.ca.clone().or_else(|| trust_store::find(&args.node));
+    let ca = ca.map(|path| path.canonicalize().map_err(file_error(&path))).transpose()?;
+    let mirror = Mirror { url: args.node.to_string(), authorization, ca };
     let mut servers =
         args.registries.iter().map(|text| parse_registry(text)).collect::<Result<Vec<_>, _>>()?;
     for text in &args.own_name {
-        servers.push((parse_registry(text)?.0, args.node.clone()));
+        servers.push((parse_registry(text)?.0, args.node.to_string()));
     }
     let dir = &args.paths.dir;
     for (name, server) in &servers {

@@ -2,6 +2,9 @@
 //!
 //! After any error, containerd pulls from the original registry and tells no one. So refusals are counted.
 
+use std::sync::Arc;
+
+use axum::extract::State;
 use axum::http::header;
 use axum::response::Response;
 use peer::LogThrottle;
@@ -13,13 +16,15 @@ use super::error::{Code, OciError, OciResult};
 use super::operation::Operation;
 use super::query::Query;
 use super::reply;
-use super::request::OciRequest;
+use super::request::{OciRequest, OciState};
 use super::upstream::may_import;
 use crate::auth::{AuthError, Identity};
 use crate::registry::upstream::MirrorTarget;
 
 /// Parameter of the token endpoint that marks a login for an image of another registry.
 pub(super) const TOKEN_PARAMETER: &str = "mirror";
+/// Path at which edges report refusals. Only nodes reach it.
+pub(super) const REFUSAL_PATH: &str = "/mirror-refusals";
 
 /// Returns `operation` with the repository's name in this registry. After 404, containerd asks the original registry.
 pub(super) fn resolve_mirror(request: &mut OciRequest<'_>, operation: Operation) -> OciResult<Operation> {
@@ -75,6 +80,21 @@ fn count_refusal(request: &OciRequest<'_>) {
             "denied a pull as a mirror, so containerd goes to the other registry itself: `shoal edge containerd verify` \
              on that machine tells whether it lacks a login or a permission"
         );
+        let OciState { registry, forwarder, .. } = request.state;
+        if let (Some(_), Some(forwarder), Some(leader)) =
+            (&registry.edge, forwarder, registry.metadata.leader())
+        {
+            forwarder.notify(leader, REFUSAL_PATH);
+        }
+    }
+}
+
+/// Counts that an edge has denied pulls as a mirror. An edge that listens on loopback has metrics that no one reads.
+pub(super) async fn count_refusal_of_edge(State(api): State<Arc<OciState>>) {
+    static LOG: LogThrottle = LogThrottle::new();
+    api.metrics.mirror_refusals.inc();
+    if let Some(times) = LOG.count(Instant::now()) {
+        tracing::warn!(times, "an edge denied a pull as a mirror: its log names the image");
     }
 }
 

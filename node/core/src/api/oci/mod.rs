@@ -40,7 +40,7 @@ use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 use axum::response::Response;
-use axum::routing::{any, get};
+use axum::routing::{any, get, post};
 
 use edge::EdgeRoute;
 use error::{Code, OciError, OciResult};
@@ -55,7 +55,11 @@ const MAX_TARGET: usize = 8 << 10;
 
 /// Returns the routes below `/v2`, of the token endpoint and of downloads.
 pub fn router(api: Arc<OciState>) -> Router {
-    Router::new()
+    let mut router = Router::new();
+    if api.forwarder.is_none() {
+        router = router.route(mirror::REFUSAL_PATH, post(mirror::count_refusal_of_edge));
+    }
+    router
         .route("/token", any(token_endpoint))
         .route("/v2", any(api_endpoint))
         .route("/v2/", any(api_endpoint))
