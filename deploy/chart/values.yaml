@@ -23,7 +23,8 @@ hostNames: [registry.internal]
 # Networks from which the ingress controller or gateway connects. Anybody there can choose the client's address.
 trustedProxies: []
 
-# A Secret with `cluster.key` and `root-password`; for edges also `edge.key`, for the ServiceMonitor `metrics.key`.
+# A Secret with `cluster.key` and `root-password`; for the ServiceMonitor also `metrics.key`; for edges `edge.key`, and
+# in `edge-folder` a name for their folder in edge.dataDir that no earlier cluster had.
 # Needed with `helm template` and Argo CD. Default: the chart makes one, and keeps it.
 existingSecret: ""
 

@@ -60,7 +60,9 @@ spec:
           {{- include "shoal.image" . | nindent 10 }}
           args: [serve, --config, /etc/shoal/config/shoal.toml, --cluster-key-file, /etc/shoal/keys/edge.key]
           env:
-            - { name: SHOAL_DATA_DIR, value: /var/lib/shoal/data }
+            - name: FOLDER
+              valueFrom: { secretKeyRef: { name: {{ include "shoal.secretName" . }}, key: edge-folder } }
+            - { name: SHOAL_DATA_DIR, value: "/var/lib/shoal/$(FOLDER)" }
             - { name: SHOAL_LISTEN, value: "127.0.0.1:{{ $edge.port }}" }
             - { name: SHOAL_URL, value: {{ quote $url }} }
             - name: SHOAL_NAME
