@@ -2,7 +2,6 @@
 # Pods pull through the edges of their machines, with containerd 2.2 (machines 1 and 2) and 1.6 (machine 3), as the
 # manual says. Afterwards containerd's files are as before.
 
-rm -rf "$state"/machine-*/lib/shoal-edge
 hosts=$state/machine-1/etc/certs.d
 mkdir -p "$hosts/other.example:5443" "$state"/machine-{2,3}/etc/certs.d
 echo 'server = "https://other.example:5443"' >"$hosts/other.example:5443/hosts.toml"
@@ -22,7 +21,7 @@ edge_of() { edges get pods --field-selector "spec.nodeName=machine-$1" -o name; 
 verify() { edges exec "$(edge_of "$1")" -c containerd -- shoal edge containerd verify; }
 same "$(status '[.nodes[] | select(.kind == "edge") | .name + "/" + .zone] | sort | join(" ")')" \
     'machine-1/zone-1 machine-2/zone-2 machine-3/zone-3'
-same "$(edges get secrets -o json | jq -c '[.items[].data | keys[]]')" '["edge.key"]'
+same "$(edges get secrets -o json | jq -c '[.items[].data | keys[]]')" '["edge-folder","edge.key"]'
 same "$(edges exec "$(edge_of 1)" -- ls /etc/shoal/keys)" edge.key
 follow 'Pull secrets'
 
@@ -57,6 +56,12 @@ use_edges() { upgrade_chart --set 'edge.registries={other.example:5443}' --set e
 use_edges
 pod_cannot_pull refused 1 other.example:5443/vendor/cached:1 other
 edges logs "$(edge_of 1)" | grep 'WARN.*denied a pull as a mirror'
+refusals_at_nodes() {
+    for pod in $(kubectl get pods --selector app.kubernetes.io/component=node -o jsonpath='{.items[*].status.podIP}'); do
+        curl -fsS -H "Authorization: Bearer $(secret metrics.key)" "http://$pod:5000/metrics"
+    done | grep '^shoal_mirror_refusals_total [1-9]'
+}
+eventually refusals_at_nodes
 verify 1 | grep 'other.example:5443: the node needs a login'
 
 use_edges --set edge.config.anonymous_pull=true

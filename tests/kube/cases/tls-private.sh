@@ -2,7 +2,7 @@
 # The cluster's own authority signs for the Service and for further names, and the cluster scales down with it.
 
 echo 'tls: { private: true, names: [registry.example] }' >values.yaml
-timed install install_chart --set replicas=4
+timed install install_chart
 follow TLS
 service=$(kubectl get service shoal -o jsonpath='{.spec.clusterIP}')
 ask() { curl -fsS --resolve "$1:5000:$service" "https://$1:5000/readyz"; }
@@ -14,6 +14,8 @@ refused 'subject name' ask unknown.example
 connect "https://shoal.$namespace.svc.cluster.local:5000"
 push_some
 
-timed '4 to 3' upgrade_chart
-wait_for_nodes 3
+# The two nodes that go are the majority.
+timed '3 to 1' upgrade_chart --set replicas=1
+wait_for_nodes 1
 pull_all
+push after

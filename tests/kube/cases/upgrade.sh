@@ -5,7 +5,7 @@
 install_chart
 connect
 push_some
-for n in 1 2 3; do on $n ctr --namespace k8s.io images tag --force "localhost/shoal:$version" localhost/shoal:99.0.0; done
+for n in 1 2 3; do on $n ctr --namespace k8s.io images tag --local --force "localhost/shoal:$version" localhost/shoal:99.0.0; done
 helm package deploy/chart --version 99.0.0 --app-version 99.0.0
 
 watch_pods
