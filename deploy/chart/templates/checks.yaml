@@ -13,6 +13,9 @@
 {{- if and .Values.httpRoute.enabled (not .Values.httpRoute.parentRefs) }}
 {{- fail "httpRoute.enabled needs httpRoute.parentRefs, the gateway" }}
 {{- end }}
+{{- if and .Values.edge.loginSecret (not .Values.edge.containerd.configure) }}
+{{- fail "edge.loginSecret needs edge.containerd.configure; for k3s and RKE2, the login belongs in registries.yaml" }}
+{{- end }}
 {{- range $name, $config := dict "config" .Values.config "edge.config" .Values.edge.config }}
 {{- range list "cluster_key_file" "data_dir" "join" "listen" "name" "peer_addresses" "peer_listen" "peers" "tls_cert" "tls_key" }}
 {{- if hasKey $config . }}{{ fail (printf "%s.%s: the chart decides this setting; remove it" $name .) }}{{ end }}
