@@ -42,7 +42,7 @@ same "sha256:$(get "blobs/$digest" | openssl sha256 -r | cut -d' ' -f1)" "$diges
 
 same "$(pods)" "$before"
 # The page cache has filled each cgroup, so the limit was in force.
-for hits in $(cgroup memory.failcnt memory.events | awk 'NF == 1 || $1 == "max" { print $NF }'); do ((hits > 0)); done
+same "$(cgroup memory.max_usage_in_bytes memory.peak | awk '$1 > 250 * 2^20' | wc -l)" 3
 report "peak resident memory $(for pod in shoal-{0,1,2}; do
     kubectl exec "$pod" -- cat /proc/1/status | awk '$1 == "VmHWM:" { print int($2 / 1024) }'
 done | xargs) MiB"
