@@ -43,6 +43,28 @@ fn check_node(agent: &Agent, url: &ServerUrl, timeout: Duration) -> Result<(), u
     Ok(())
 }
 
+/// Returns an HTTP client to which the node at `url` has responded, or why it has not.
+fn trusting_agent(
+    connection: &Connection,
+    url: &ServerUrl,
+    timeout: Duration,
+) -> Result<Result<Agent, ureq::Error>, ClientError> {
+    let check = |agent| check_node(&agent, url, timeout).map(|()| agent);
+    let mut checked = check(agent(connection.ca_file.as_deref())?);
+    // As for docker, the file of `shoal trust` adds to the other authorities.
+    if checked.as_ref().is_err_and(is_untrusted)
+        && let Some(file) = trust_store::find(url)
+    {
+        checked = check(agent(Some(&file))?);
+    }
+    if checked.as_ref().is_err_and(is_untrusted)
+        && let Some(agent) = connection.cluster_key.as_ref().and_then(|key| agent_by_cluster_key(url, key))
+    {
+        checked = check(agent);
+    }
+    Ok(checked)
+}
+
 /// A connection to one node with the user's credentials.
 pub(crate) struct Client {
     agent: Agent,
@@ -76,16 +98,7 @@ impl Client {
         let mut problems = Vec::new();
         for url in &connection.urls {
             let _waiting = shows_progress.then(|| WaitIndicator::start(url.as_str()));
-            let check =
-                |agent| check_node(&agent, url, timeout.unwrap_or(FIRST_RESPONSE_TIMEOUT)).map(|()| agent);
-            let ca_file = connection.ca_file.clone().or_else(|| trust_store::find(url));
-            let checked = match (check(agent(ca_file.as_deref())?), &connection.cluster_key) {
-                (Err(error), Some(key)) if is_untrusted(&error) => {
-                    agent_by_cluster_key(url, key).map_or(Err(error), check)
-                }
-                (checked, _) => checked,
-            };
-            match checked {
+            match trusting_agent(connection, url, timeout.unwrap_or(FIRST_RESPONSE_TIMEOUT))? {
                 Ok(agent) => {
                     let credentials = Credentials::new(connection);
                     let (url, timeout) = (url.clone(), request_timeout(timeout));

@@ -1,7 +1,7 @@
 //! Errors of commands. Each message is one line that says what happened and how to solve it.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use proto::bundle::BundleError;
 use proto::image_manifests::TooManyManifests;
@@ -76,6 +76,12 @@ pub(crate) enum ClientError {
 impl ClientError {
     pub(crate) fn refused(message: impl Into<String>) -> Self {
         Self::Refused { message: message.into() }
+    }
+
+    /// Error for a file of the system that cannot be written or deleted.
+    pub(crate) fn cannot_change(path: &Path, error: &io::Error) -> Self {
+        let advice = if error.kind() == io::ErrorKind::PermissionDenied { "; try it with sudo" } else { "" };
+        Self::refused(format!("{} cannot be changed: {error}{advice}", path.display()))
     }
 
     pub(crate) fn incomplete(what: &impl ToString, problem: &str) -> Self {

@@ -1,5 +1,6 @@
 //! Starts what keeps the certificate of a node current, and tells the operator how clients can trust it.
 
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,8 +24,8 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// `None`: the node serves plain HTTP.
 pub(super) async fn open(config: &Config) -> Result<Option<Arc<NodeCertificate>>> {
     let Some(settings) = config.tls.clone() else { return Ok(None) };
-    let data_dir = config.data_dir.clone();
-    tokio::task::spawn_blocking(move || NodeCertificate::open(settings, &data_dir)).await?.map(Some)
+    let (data_dir, address) = (config.data_dir.clone(), client_address(config.listen.ip()));
+    tokio::task::spawn_blocking(move || NodeCertificate::open(settings, &data_dir, address)).await?.map(Some)
 }
 
 pub(super) fn start(control: &Control, runner: &TaskRunner) -> Result<()> {
@@ -78,8 +79,26 @@ fn is_private(certificate: &NodeCertificate) -> bool {
     matches!(certificate.settings, TlsSettings::Private(_))
 }
 
-/// Returns the line with the command that makes clients trust the cluster's own authority at `host`.
-pub(super) fn trust_hint(certificate: Option<&NodeCertificate>, host: &str) -> Option<String> {
-    let fingerprint = certificate.filter(|certificate| is_private(certificate))?.issuer_fingerprint()?;
+/// Returns an address at which HTTPS clients reach a node that listens on `listen`, if possible also from elsewhere.
+pub(super) fn client_address(listen: IpAddr) -> IpAddr {
+    if !listen.is_unspecified() {
+        return listen;
+    }
+    let is_usable =
+        |found: &if_addrs::Interface| found.is_oper_up() && !found.is_loopback() && !found.is_link_local();
+    let mut addresses =
+        if_addrs::get_if_addrs().into_iter().flatten().filter(is_usable).map(|found| found.ip());
+    addresses.find(|address| address.is_ipv4() || listen.is_ipv6()).unwrap_or(Ipv4Addr::LOCALHOST.into())
+}
+
+/// Returns the line with the command that makes clients trust this node at `host`, if they need one. Until its first
+/// certificate, that holds only at the node's own address `here`, and for this start.
+pub(super) fn trust_hint(certificate: &NodeCertificate, host: &str, here: SocketAddr) -> Option<String> {
+    if let Some(fingerprint) = certificate.temporary_fingerprint() {
+        return Some(format!(
+            "until it has a certificate, commands reach it after: shoal trust https://{here} --fingerprint {fingerprint}\n"
+        ));
+    }
+    let fingerprint = certificate.issuer_fingerprint().filter(|_| is_private(certificate))?;
     Some(format!("trust it with: shoal trust https://{host} --fingerprint {fingerprint}\n"))
 }

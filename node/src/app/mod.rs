@@ -300,10 +300,15 @@ async fn close(parts: NodeParts, data: &DataDir, served: Result<()>) -> Result<(
 fn print_address(config: &Config, address: SocketAddr, certificate: Option<&NodeCertificate>) -> Result<()> {
     let scheme = if config.tls.is_some() { "https" } else { "http" };
     // Clients cannot connect to an unspecified address such as 0.0.0.0.
-    let here = if address.ip().is_unspecified() { Ipv4Addr::LOCALHOST.into() } else { address.ip() };
+    let here = match address.ip() {
+        listen if certificate.is_some_and(|own| own.of_files().is_none()) => https::client_address(listen),
+        listen if listen.is_unspecified() => Ipv4Addr::LOCALHOST.into(),
+        listen => listen,
+    };
     let here = SocketAddr::new(here, address.port());
     let host = config.hosts.public_url.as_ref().map_or_else(|| here.to_string(), |url| url.host().to_owned());
-    let trust = https::trust_hint(certificate, &host).unwrap_or_default();
+    let trust =
+        certificate.and_then(|certificate| https::trust_hint(certificate, &host, here)).unwrap_or_default();
     print(&format!(
         "listening on {scheme}://{address}\n{trust}log in with: docker login {host} --username {ROOT_USER}\n"
     ))

@@ -112,12 +112,29 @@ fn a_certificate_stays_through_restarts_and_while_the_server_fails() {
 
 #[test]
 fn a_failed_validation_says_what_to_check() {
-    let _network = Namespace::enter();
+    // `shoal trust` writes to /etc.
+    run_on_machine_copy(
+        "acme::a_failed_validation_says_what_to_check",
+        Duration::from_secs(600),
+        failed_validation,
+    );
+}
+
+fn failed_validation() {
     let pebble = Pebble::start(DAY_SECONDS, false);
     let nodes = start(1, &pebble, &[]);
     let shown = nodes.failure(0, "cannot validate registry.test");
     assert!(shown["certificate"].is_null() && shown["failure"].to_string().contains("port 443"), "{shown}");
     nodes.wait_for_log(0, "cannot validate registry.test");
+
+    // Without the cluster key, the operator needs the fingerprint of the self-signed certificate.
+    let log = nodes.log(0);
+    let command = log.lines().find_map(|line| Some(line.split_once("after: shoal ")?.1)).expect("a command");
+    let [_, url, _, fingerprint] = command.split(' ').collect::<Vec<_>>()[..] else { panic!("{command}") };
+    nodes.run(&["trust", url, "--fingerprint", fingerprint]).assert_success();
+    nodes
+        .run(&["certificate", "renew", "--url", url, "--password-file", &nodes.file("password")])
+        .assert_success();
 }
 
 /// Adds the record to Pebble's name server, once the file `open` is beside it. Logs each call.

@@ -97,13 +97,24 @@ fn after_shoal_trust_all_clients_pull_without_an_insecure_flag() {
             sandbox.run("docker", &["push", &image]);
             sandbox.run("docker", &["rmi", &image]);
             sandbox.run("docker", &["pull", &image]);
-            sandbox.log_in("podman", &["login", "-u", sandbox.user(), "--password-stdin", HOST]).assert_success();
+            sandbox
+                .log_in("podman", &["login", "-u", sandbox.user(), "--password-stdin", HOST])
+                .assert_success();
             sandbox.run("podman", &["pull", &image]);
             sandbox.run(
                 "ctr",
                 &["images", "pull", "--hosts-dir", "/etc/containerd/certs.d", "--user", &login, &image],
             );
             assert!(shoal(1234, &["status", "--url", &url]).0, "root's files count for every user");
+
+            // With a mirror that is down, containerd goes to the registry itself.
+            assert!(shoal(0, &["edge", "containerd", "install", HOST, "--node", "http://127.0.0.1:1"]).0);
+            sandbox.run(
+                "ctr",
+                &["images", "pull", "--hosts-dir", "/etc/containerd/certs.d", "--user", &login, &image],
+            );
+            assert!(shoal(0, &["trust", &url, "--remove"]).1.contains("names the authority"));
+            assert!(shoal(0, &["edge", "containerd", "uninstall"]).0);
 
             assert!(shoal(0, &["trust", &url, "--remove"]).0);
             assert!(sandbox.run_refused("docker", &["pull", &image]).contains("unknown authority"));

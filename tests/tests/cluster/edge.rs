@@ -272,3 +272,26 @@ fn an_edge_follows_whichever_node_is_there_and_catches_up_from_far_behind() {
     wait_until("the edge to return the newest manifest", CLUSTER_TIMEOUT, || newest(&edge) == Some(25));
     assert!(edge.log().contains("installing a snapshot"), "no snapshot was needed, so nothing was tested");
 }
+
+/// An edge on a machine of Kubernetes listens on loopback, where Prometheus cannot read its metrics.
+#[test]
+fn the_leader_counts_that_an_edge_denied_a_pull_as_a_mirror() {
+    let mut cluster = Cluster::start(1);
+    assert!(cluster.run_shoal(&["cache", "add", "quay.io", "--prefix", "quay"]).status.success());
+    let edge = cluster.join_edge(&[]);
+    let path = "/v2/team/app/manifests/v1?ns=quay.io";
+    edge.anonymous().head(path).send().assert_status(401);
+    assert_eq!(edge.metric("shoal_mirror_refusals_total"), 0, "a client first asks without a login");
+    let pod = Client::basic(edge.host(), "user-at-quay", "a password there");
+    let token =
+        pod.get("/token?mirror=true&scope=repository:quay/team/app:pull").send().assert_status(200).json();
+    Client::bearer(edge.host(), token["token"].as_str().expect("a token"))
+        .head(path)
+        .send()
+        .assert_status(401);
+    assert_eq!(edge.metric("shoal_mirror_refusals_total"), 1);
+    wait_until("the leader to count it", CLUSTER_TIMEOUT, || {
+        cluster.nodes[0].metric("shoal_mirror_refusals_total") == 1
+    });
+    assert_ne!(cluster.nodes[0].anonymous().post("/mirror-refusals").send().status, 200, "only nodes report");
+}

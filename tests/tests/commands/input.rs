@@ -41,7 +41,8 @@ fn words_in_the_wrong_place_are_explained() {
 #[test]
 fn containerd_gets_absolute_paths_and_the_hint_names_the_chosen_directory() {
     let person = TestUser::new();
-    let (config, authority) = (person.file("config.toml", ""), person.file("ca.pem", ""));
+    tests::tls::make_certificates(person.home());
+    let (config, authority) = (person.file("config.toml", ""), person.home().join(tests::tls::AUTHORITY));
     let directory = person.home().join("certs.d");
     // Nothing listens on port 1.
     let install = ["edge", "containerd", "install", "docker.io", "--node", "http://127.0.0.1:1"];

@@ -94,6 +94,8 @@ mod tests {
         assert!(may(&update(own)) && may(&confirm(&[own], &[own], &[own])));
         assert!(!may(&update(other)));
         assert!(!edge_may_propose(own, u32::MAX, &update(own)), "its release is too old");
+        let names = ["registry.example".parse().unwrap()].into();
+        assert!(!may(&Command::Node(Box::new(NodeCommand::SetTlsNames { node: own, names }))));
         for command in
             [confirm(&[other], &[], &[]), confirm(&[], &[own, other], &[]), confirm(&[own], &[], &[other])]
         {

@@ -134,7 +134,7 @@ fn any_node_command() -> impl Strategy<Value = NodeCommand> {
         any::<[u8; 16]>().prop_map(|token| NodeCommand::RevokeToken { token }),
         (any_node(), "[a-z]{1,9}")
             .prop_map(|(node, name)| NodeCommand::SetName { node, name: name.parse().unwrap() }),
-        (node(), "[a-z]{1,9}\\.example").prop_map(|(node, name)| NodeCommand::SetTlsNames {
+        (any_node(), "[a-z]{1,9}\\.example").prop_map(|(node, name)| NodeCommand::SetTlsNames {
             node,
             names: [name.parse().unwrap()].into()
         }),

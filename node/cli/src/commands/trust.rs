@@ -77,10 +77,12 @@ pub(crate) fn run(Trust { url, fingerprint, output, .. }: Trust) -> Result<Strin
         return Ok(render(output.output, &remove(&url)?, |files| format!("removed {} files\n", files.len())));
     };
     let pem = to_pem(&verified_authority(&url, &fingerprint)?);
-    let files = CLIENTS
-        .into_iter()
-        .map(|(client, folder)| Ok(TrustFile { client, file: write(folder, &url, &pem)? }));
-    let files = files.collect::<Result<Vec<_>, ClientError>>()?;
+    let mut files = Vec::new();
+    for (client, folder) in CLIENTS {
+        for host in trust_store::hosts(&url) {
+            files.push(TrustFile { client, file: write(folder, &host, &pem)? });
+        }
+    }
     Ok(render(output.output, &files, |files| table(files) + &notes(files)))
 }
 
@@ -99,7 +101,8 @@ fn verified_authority(url: &ServerUrl, fingerprint: &Digest) -> Result<Certifica
         None => {
             return Err(ClientError::refused(format!(
                 "{url} has no certificate with this fingerprint, so nothing was trusted. Compare it with `shoal \
-                 certificate show` on a node. If it is right, the node has no certificate yet, or another server answers"
+                 certificate show` on a node. If it is right, another server answers, or the node has no certificate \
+                 yet: its log then tells why"
             )));
         }
     };
@@ -117,9 +120,9 @@ fn to_pem(certificate: &[u8]) -> String {
 }
 
 /// Writes the file for all users, or for this user if that is not allowed. Returns its path.
-fn write(folder: &str, url: &ServerUrl, pem: &str) -> Result<PathBuf, ClientError> {
+fn write(folder: &str, host: &str, pem: &str) -> Result<PathBuf, ClientError> {
     let mut failure = String::new();
-    for path in trust_store::paths(folder, url) {
+    for path in trust_store::paths(folder, host) {
         match write_readable(&path, pem) {
             Ok(()) => return Ok(path),
             Err(error) => {
@@ -155,22 +158,38 @@ fn notes(files: &[TrustFile]) -> String {
         text += "\nThese files are for your user. For a docker or containerd that runs as root, repeat this with sudo.\n";
     }
     if files.iter().any(|one| one.client == "containerd" && one.file.with_file_name("hosts.toml").exists()) {
-        text += "\ncontainerd has a hosts.toml for this registry, and then reads only that: add ca = \"shoal.crt\" to it.\n";
+        text += "\ncontainerd has a hosts.toml for this registry, and then reads only that: add ca = \"shoal.crt\" to it, or \
+                 repeat `shoal edge containerd install`.\n";
     }
     text
 }
 
 fn remove(url: &ServerUrl) -> Result<Vec<TrustFile>, ClientError> {
-    let mut removed = Vec::new();
+    let mut files = Vec::new();
     for (client, folder) in CLIENTS {
-        for file in trust_store::paths(folder, url).into_iter().filter(|file| file.exists()) {
-            let failed =
-                |error| ClientError::refused(format!("{} cannot be deleted: {error}", file.display()));
-            fs::remove_file(&file).map_err(failed)?;
-            // This fails, as it should, if the folder has other files.
-            let _ = file.parent().map(fs::remove_dir);
-            removed.push(TrustFile { client, file });
-        }
+        let paths = trust_store::hosts(url).into_iter().flat_map(|host| trust_store::paths(folder, &host));
+        files.extend(paths.filter(|file| file.exists()).map(|file| TrustFile { client, file }));
     }
-    Ok(removed)
+    if let Some(user) = files.iter().find_map(|one| hosts_file_with(&one.file)) {
+        return Err(ClientError::refused(format!(
+            "{} names the authority, and containerd would fail all pulls without it: change that file, or run `shoal \
+             edge containerd uninstall`",
+            user.display()
+        )));
+    }
+    for TrustFile { file, .. } in &files {
+        fs::remove_file(file).map_err(|error| ClientError::cannot_change(file, &error))?;
+        // This fails, as it should, if the folder has other files.
+        let _ = file.parent().map(fs::remove_dir);
+    }
+    Ok(files)
+}
+
+/// Returns a `hosts.toml` of containerd that names `file`, by its path or as a file beside it.
+fn hosts_file_with(file: &Path) -> Option<PathBuf> {
+    let mut folders = fs::read_dir("/etc/containerd/certs.d").ok()?.flatten().map(|entry| entry.path());
+    folders.find_map(|folder| {
+        let (hosts, name) = (folder.join("hosts.toml"), file.strip_prefix(&folder).unwrap_or(file));
+        fs::read_to_string(&hosts).ok()?.contains(&format!("\"{}\"", name.display())).then_some(hosts)
+    })
 }

@@ -4,6 +4,7 @@
 //! Each node also keeps its certificate on disk, so that it can start without a quorum.
 
 mod acme;
+mod acme_settings;
 mod authority;
 mod node_certificate;
 mod private;
@@ -12,22 +13,17 @@ mod updater;
 mod x509;
 
 use cluster_core::access::Action;
-use cluster_core::command::NodeCommand;
-use cluster_core::record::NodeKind;
-use cluster_core::state;
 use node_core::auth::actor::Actor;
-use proto::admin::Node;
-use proto::admin::certificate::{CertificateSource, CertificateStatus, EdgeTlsNames, RenewalRequest};
-use proto::tls_name::{MAX_TLS_NAMES, TlsNames};
+use proto::admin::certificate::{CertificateSource, CertificateStatus, RenewalRequest};
 
-pub use acme::{AcmeOrders, AcmeSettings, ExternalAccount, answer_tls_challenges, http_challenge_response};
+pub use acme::{AcmeOrders, answer_tls_challenges, http_challenge_response};
+pub use acme_settings::{AcmeSettings, ExternalAccount};
 use authority::Authority;
 pub use node_certificate::{NodeCertificate, TlsSettings};
 pub use private::serve_edges;
+pub(crate) use stored::check_level;
 pub use updater::CertificateUpdater;
 
-use crate::names::find_node;
-use crate::nodes::change_node;
 use crate::{Control, Error, Result};
 
 /// Returns the certificate of this node. Needs no quorum.
@@ -84,32 +80,4 @@ pub async fn renew(control: &Control, actor: &Actor, request: RenewalRequest) ->
         }
     }
     status(control)
-}
-
-/// Replaces the names for which an edge gets certificates. One that it has already stays valid.
-pub async fn allow_edge_names(
-    control: &Control,
-    actor: &Actor,
-    id: String,
-    request: EdgeTlsNames,
-) -> Result<Node> {
-    actor.require_on_cluster(Action::ManageCluster)?;
-    let reader = control.metadata.read().await?;
-    let node = find_node(&reader, &id)?;
-    let kind = state::node::node(&reader, node)?.map_or(NodeKind::Edge, |record| record.kind);
-    check_edge_names(control, kind, &request.names)?;
-    change_node(control, node, NodeCommand::SetTlsNames { node, names: request.names }).await
-}
-
-/// Fails unless a node of this kind can be limited to these names.
-pub(crate) fn check_edge_names(control: &Control, kind: NodeKind, names: &TlsNames) -> Result<()> {
-    if kind != NodeKind::Edge {
-        return Err(Error::invalid(
-            "only edges need names to be allowed: a full node takes `shoal serve --tls-names`",
-        ));
-    }
-    if names.len() > MAX_TLS_NAMES {
-        return Err(Error::Invalid(format!("a certificate has at most {MAX_TLS_NAMES} names")));
-    }
-    stored::check_level(control)
 }

@@ -1,6 +1,7 @@
 //! The certificate that this node serves, and the file in which it keeps one that it got by itself.
 
 use std::io;
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -19,7 +20,7 @@ use proto::tls_name::TlsNames;
 use rustls::sign::CertifiedKey;
 use tokio_util::sync::CancellationToken;
 
-use super::acme::AcmeSettings;
+use super::acme_settings::AcmeSettings;
 use super::x509;
 
 /// Name of the file in the data directory. It has the key and the chain, so that both change at once.
@@ -47,15 +48,17 @@ pub struct NodeCertificate {
 }
 
 impl NodeCertificate {
-    /// Reads the operator's files, or the certificate of an earlier start, or makes a self-signed one. Blocks.
-    pub fn open(settings: TlsSettings, data_dir: &Path) -> Result<Arc<Self>> {
-        let (found, names) = match &settings {
-            TlsSettings::Files(files) => (Some(files.load()?), &TlsNames::new()),
-            TlsSettings::Private(names) => (read_file(&data_dir.join(FILE_NAME))?, names),
-            TlsSettings::Acme(acme) => (read_file(&data_dir.join(FILE_NAME))?, &acme.names),
+    /// Reads the operator's files, or the certificate of an earlier start, or makes a self-signed one that is also valid
+    /// for `address`. Blocks.
+    pub fn open(settings: TlsSettings, data_dir: &Path, address: IpAddr) -> Result<Arc<Self>> {
+        let (found, mut names) = match &settings {
+            TlsSettings::Files(files) => (Some(files.load()?), TlsNames::new()),
+            TlsSettings::Private(names) => (read_file(&data_dir.join(FILE_NAME))?, names.clone()),
+            TlsSettings::Acme(acme) => (read_file(&data_dir.join(FILE_NAME))?, acme.names.clone()),
         };
+        names.insert(address.into());
         let has_certificate = AtomicBool::new(found.is_some());
-        let key = found.map_or_else(|| x509::self_signed(names, now_ms()), Ok)?;
+        let key = found.map_or_else(|| x509::self_signed(&names, now_ms()), Ok)?;
         Ok(Arc::new(Self {
             settings,
             served: Certificate::new(key),
@@ -75,6 +78,12 @@ impl NodeCertificate {
     /// Describes the served certificate. `None`: the node has no real one yet.
     pub fn info(&self) -> Option<CertificateInfo> {
         self.has_certificate.load(Relaxed).then(|| inspect(self.served.chain().first()?))?
+    }
+
+    /// Returns the fingerprint of the self-signed certificate, while the node has no real one.
+    pub fn temporary_fingerprint(&self) -> Option<String> {
+        Some(inspect(self.served.chain().first()?)?.fingerprint)
+            .filter(|_| !self.has_certificate.load(Relaxed))
     }
 
     /// Returns the fingerprint of the last certificate in the served chain.

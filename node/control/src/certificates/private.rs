@@ -20,7 +20,7 @@ use rcgen::{KeyPair, PublicKeyData as _, SubjectPublicKeyInfo};
 
 use super::authority::Authority;
 use super::node_certificate::NodeCertificate;
-use super::x509::{BACKDATING_MS, DAY_MS};
+use super::x509::{self, BACKDATING_MS, DAY_MS};
 use crate::Control;
 
 /// Age at which a certificate is replaced. It is valid for three times as long, for edges that are cut off.
@@ -58,8 +58,14 @@ pub(super) async fn update(control: &Control, own: &Arc<NodeCertificate>, names:
         };
         own.install(key.serialize_pem() + &chain).await?;
     }
+    let Some(authority) = authority else { return Ok(()) };
     ensure!(
-        authority.is_none_or(|authority| now_ms() + AUTHORITY_WARNING_MS < authority.expires_ms),
+        x509::describe(&authority.pem)?.valid_from_ms <= now_ms(),
+        "the cluster's authority is not valid yet: if the clock was ahead when it was made, run `shoal certificate renew \
+         --authority`"
+    );
+    ensure!(
+        now_ms() + AUTHORITY_WARNING_MS < authority.expires_ms,
         "the cluster's authority expires within 90 days: run `shoal certificate renew --authority`, then `shoal trust` \
          on all clients"
     );

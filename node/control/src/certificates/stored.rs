@@ -59,7 +59,7 @@ pub(super) fn read_local<T: Document>(control: &Control, id: &DocumentId) -> Res
 }
 
 /// Fails while some nodes cannot store these documents.
-pub(super) fn check_level(control: &Control) -> Result<()> {
+pub(crate) fn check_level(control: &Control) -> Result<()> {
     if state::node::level(&control.metadata.read_local()?)? >= format_level::CERTIFICATES {
         return Ok(());
     }

@@ -11,9 +11,8 @@ use proto::identity::RegistryId;
 use proto::join::JoinToken;
 use proto::repository_pattern::RepositoryPattern;
 
-use crate::certificates::check_edge_names;
 use crate::error::UNEXPECTED_RESPONSE;
-use crate::nodes::cluster_view;
+use crate::nodes::{cluster_view, tls_names};
 use crate::random::random;
 use crate::{Control, Error, Result};
 use node_core::adapters::join::token_members;
@@ -43,7 +42,7 @@ pub async fn create(control: &Control, actor: &Actor, request: JoinTokenRequest)
     };
     let repositories = repositories(control, &request)?;
     if !request.tls_names.is_empty() {
-        check_edge_names(control, kind, &request.tls_names)?;
+        tls_names::check(control, kind, &request.tls_names)?;
     }
     let withholds_admin_passwords = !repositories.is_empty() && !request.admin_passwords;
     let command = CreateJoinToken {

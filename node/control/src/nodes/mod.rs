@@ -16,6 +16,7 @@ pub mod replacement;
 pub(crate) mod state_counts;
 pub mod status;
 pub mod support;
+pub mod tls_names;
 pub mod warnings;
 
 use crate::names::{NO_NODE, find_node};
@@ -96,7 +97,7 @@ pub async fn unpin(control: &Control, actor: &Actor, id: String) -> Result<Node>
 }
 
 /// Changes a node and describes it.
-pub(crate) async fn change_node(control: &Control, node: NodeId, change: NodeCommand) -> Result<Node> {
+async fn change_node(control: &Control, node: NodeId, change: NodeCommand) -> Result<Node> {
     match control.propose(Command::Node(Box::new(change))).await? {
         Response::NodeUpdated => {
             control.metadata.wait_until_current().await?;

@@ -251,7 +251,7 @@ fn node_routes() -> Vec<Route> {
         post(
             "/nodes/{id}/tls-names",
             "Replace the names for which an edge gets a certificate",
-            call(certificates::allow_edge_names, (Path, Body)),
+            call(nodes::tls_names::replace, (Path, Body)),
         ),
         get("/tokens", "List join tokens", call(join_tokens::list, ())),
         post("/tokens", "Create a join token", call(join_tokens::create, Body)),

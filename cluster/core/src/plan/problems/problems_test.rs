@@ -257,6 +257,17 @@ fn blobs_are_a_problem_when_copies_are_overdue_or_lost() {
 }
 
 #[test]
+fn nodes_that_get_no_certificate_for_the_same_reason_are_one_problem() {
+    let found = find(|facts| {
+        for (node, reason) in facts.nodes.iter_mut().zip(["limited", "no key", "limited"]) {
+            node.report.certificate_failure = Some(reason.to_owned());
+        }
+    });
+    assert_eq!(found.len(), 2);
+    assert_eq!(found[0].summary, "2 nodes get no new certificate: limited");
+}
+
+#[test]
 fn each_failed_job_is_a_problem() {
     let job = |name: &str| FailedJob {
         name: name.to_owned(),

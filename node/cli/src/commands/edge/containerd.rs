@@ -14,6 +14,7 @@ use super::hosts_file::{self, Mirror, file_error, our_files, parse_registry};
 use crate::OutputArgs;
 use crate::agent::{FIRST_RESPONSE_TIMEOUT, agent};
 use crate::client::ClientError;
+use crate::error::reason;
 use crate::output::{columns, render};
 use crate::server_url::ServerUrl;
 use crate::text_file::read_password;
@@ -83,6 +84,9 @@ struct RegistryMirror {
     /// Whether the node responds now.
     answers: bool,
     access: Access,
+    /// Why the node does not respond.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    reason: Option<String>,
 }
 
 /// Result of a request for the registry's images, sent as containerd sends it.
@@ -97,6 +101,8 @@ enum Access {
     WrongLogin,
     /// The registry has no cache, and is not the cluster.
     NoCache,
+    /// The node accepts every registry, because the cluster does not know its own names.
+    NoHostNames,
     NoResponse,
 }
 
@@ -120,7 +126,7 @@ pub(super) fn run(command: Command) -> Result<String, ClientError> {
             let status = read_status(&paths)?;
             let shown = render(paths.output.output, &status, show);
             let works = |mirror: &RegistryMirror| {
-                matches!(mirror.access, Access::Accepted | Access::LoginNeeded | Access::CachedOnly)
+                !matches!(mirror.access, Access::WrongLogin | Access::NoCache | Access::NoResponse)
             };
             if status.is_read && !status.registries.is_empty() && status.registries.iter().all(works) {
                 return Ok(shown);
@@ -147,6 +153,8 @@ fn install(args: &InstallArgs) -> Result<(), ClientError> {
     // containerd reads a relative path from the folder of the registry.
     let ca = args.ca.clone().or_else(|| trust_store::find(&args.node));
     let ca = ca.map(|path| path.canonicalize().map_err(file_error(&path))).transpose()?;
+    // A file without a certificate would make containerd fail every pull.
+    agent(ca.as_deref())?;
     let mirror = Mirror { url: args.node.to_string(), authorization, ca };
     let mut servers =
         args.registries.iter().map(|text| parse_registry(text)).collect::<Result<Vec<_>, _>>()?;
@@ -155,7 +163,14 @@ fn install(args: &InstallArgs) -> Result<(), ClientError> {
     }
     let dir = &args.paths.dir;
     for (name, server) in &servers {
-        hosts_file::install(&dir.join(name), &mirror.hosts_toml(server))?;
+        let folder = dir.join(name);
+        let server_tls = match &mirror.ca {
+            Some(ca) if *server == mirror.url => {
+                format!("ca = {}\n", hosts_file::quoted(&ca.to_string_lossy()))
+            }
+            _ => hosts_file::server_tls(&folder, server)?,
+        };
+        hosts_file::install(&folder, &mirror.hosts_toml(server, &server_tls))?;
     }
     if args.prune {
         for (name, _) in our_files(dir)? {
@@ -170,37 +185,39 @@ fn install(args: &InstallArgs) -> Result<(), ClientError> {
 fn read_status(paths: &ContainerdPaths) -> Result<ContainerdStatus, ClientError> {
     let registries = our_files(&paths.dir)?.into_iter().map(|(registry, text)| {
         let mirror = Mirror::read(&text);
-        let access = probe(&mirror, &registry).unwrap_or(Access::NoResponse);
-        RegistryMirror { registry, node: mirror.url, answers: access != Access::NoResponse, access }
+        let probed = probe(&mirror, &registry);
+        let access = *probed.as_ref().unwrap_or(&Access::NoResponse);
+        RegistryMirror { registry, node: mirror.url, answers: probed.is_ok(), access, reason: probed.err() }
     });
     let advice = containerd_config::advice(&paths.config, &paths.dir);
     Ok(ContainerdStatus { registries: registries.collect(), is_read: advice.is_none(), advice })
 }
 
-/// Asks the node for a repository of `registry`. `None`: no registry responds there.
-fn probe(mirror: &Mirror, registry: &str) -> Option<Access> {
-    let agent = agent(mirror.ca.as_deref()).ok()?;
-    let get = |path: &str| {
+/// Asks the node for a repository of `registry`. Fails with the reason if no registry responds there.
+fn probe(mirror: &Mirror, registry: &str) -> Result<Access, String> {
+    let agent = agent(mirror.ca.as_deref()).map_err(|error| error.to_string())?;
+    let get = |path: &str, registry: &str| {
         let mut request = agent.get(format!("{}{path}", mirror.url)).query("ns", registry);
         if let Some(authorization) = &mirror.authorization {
             request = request.header("authorization", authorization);
         }
         let request = request.config().timeout_global(Some(FIRST_RESPONSE_TIMEOUT)).max_redirects(10);
-        let mut response = request.build().call().ok()?;
+        let mut response = request.build().call().map_err(|error| reason(&error))?;
         let warning =
             response.headers().get("warning").and_then(|value| value.to_str().ok()).map(str::to_owned);
         let body = response.body_mut().with_config().limit(MAX_PROBE_RESPONSE).read_to_string();
-        Some((response.status(), warning.or(body.ok()).unwrap_or_default()))
+        Ok::<_, String>((response.status(), warning.or(body.ok()).unwrap_or_default()))
     };
-    match get("/v2/")?.0 {
-        StatusCode::UNAUTHORIZED if mirror.authorization.is_some() => return Some(Access::WrongLogin),
+    match get("/v2/", registry)?.0 {
+        StatusCode::UNAUTHORIZED if mirror.authorization.is_some() => return Ok(Access::WrongLogin),
         StatusCode::OK | StatusCode::UNAUTHORIZED => {}
-        _ => return None,
+        status => return Err(format!("it answers {status}")),
     }
-    Some(match get(PROBE_PATH)? {
+    Ok(match get(PROBE_PATH, registry)? {
         (StatusCode::NOT_FOUND, text) if text.contains(UNKNOWN_MIRROR_HOST) => Access::NoCache,
         (StatusCode::OK, text) if text.contains(CACHED_IMAGES_ONLY) => Access::CachedOnly,
         (StatusCode::UNAUTHORIZED, _) => Access::LoginNeeded,
+        _ if get(PROBE_PATH, "no-such-registry.invalid")?.0 != StatusCode::NOT_FOUND => Access::NoHostNames,
         // Other refusals are about the made-up repository.
         _ => Access::Accepted,
     })
@@ -216,9 +233,14 @@ fn show(status: &ContainerdStatus) -> String {
     notes.fold(table, |text, note| format!("{text}\n{note}\n"))
 }
 
-fn note(RegistryMirror { registry, access, .. }: &RegistryMirror) -> Option<String> {
+fn note(RegistryMirror { registry, access, reason, .. }: &RegistryMirror) -> Option<String> {
     Some(match access {
-        Access::Accepted | Access::NoResponse => return None,
+        Access::Accepted => return None,
+        Access::NoResponse => format!("{registry}: the node does not respond: {}", reason.as_ref()?),
+        Access::NoHostNames => format!(
+            "{registry}: the cluster does not know its own names, so it would serve its own images if this registry had \
+             no cache: run `shoal host-name set`, then `shoal edge containerd verify`"
+        ),
         Access::LoginNeeded => format!(
             "{registry}: the node needs a login. Only pods with a pull secret of this cluster pull through it. For all \
              pods, install with --login, or start the node with --anonymous-pull"

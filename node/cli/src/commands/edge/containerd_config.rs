@@ -17,6 +17,13 @@ const MAX_FILES: usize = 256;
 /// Distributions that run a containerd of their own.
 const DISTRIBUTIONS: [&str; 2] = ["k3s", "rke2"];
 
+/// Major version of containerd. The two read the same files differently.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Generation {
+    One,
+    Two,
+}
+
 /// Settings about pulls, after all imports.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct PullSettings {
@@ -24,22 +31,19 @@ struct PullSettings {
     version: Option<i64>,
     /// Folders, separated by colons, and the file that names them.
     config_path: Option<(String, PathBuf)>,
-    /// Whether containerd is known to read more than one folder.
+    /// The import that has replaced the plugin's section, and with it an earlier `config_path`.
+    replaced_by: Option<PathBuf>,
+    /// Whether containerd reads more than one folder.
     reads_several: bool,
     /// The older way to name mirrors. containerd refuses to have both.
     has_mirrors: bool,
+    is_disabled: bool,
 }
 
 /// Returns why containerd with the configuration in `config` does not read `dir`, and what helps. `None`: it does.
 pub(super) fn advice(config: &Path, dir: &Path) -> Option<String> {
     let dir: PathBuf = std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned()).components().collect();
-    let mut settings = match read_files(config) {
-        Ok(files) => PullSettings::of(&files),
-        Err(reason) => return Some(format!("containerd's configuration cannot be read: {reason}")),
-    };
-    // Only containerd 2 reads version 3, whatever the program on the PATH is.
-    settings.reads_several |= settings.version < Some(3) && is_containerd_1();
-    let advice = settings.advice(config, &dir)?;
+    let advice = advice_for(config, &dir, installed_generation())?;
     let folder = |name: &&str| PathBuf::from(format!("/var/lib/rancher/{name}/agent/etc/containerd"));
     Some(match DISTRIBUTIONS.iter().map(folder).find(|folder| folder.is_dir()) {
         Some(own) if !config.starts_with(&own) => {
@@ -52,25 +56,51 @@ pub(super) fn advice(config: &Path, dir: &Path) -> Option<String> {
     })
 }
 
-fn is_containerd_1() -> bool {
-    let Ok(output) = std::process::Command::new("containerd").arg("--version").output() else { return false };
-    let text = String::from_utf8_lossy(&output.stdout);
-    text.split_whitespace().nth(2).is_some_and(|version| version.trim_start_matches('v').starts_with("1."))
+/// `None`: containerd is not on the PATH, as in a container.
+fn installed_generation() -> Option<Generation> {
+    let output = std::process::Command::new("containerd").arg("--version").output().ok()?;
+    let is_one = String::from_utf8_lossy(&output.stdout)
+        .split_whitespace()
+        .nth(2)?
+        .trim_start_matches('v')
+        .starts_with("1.");
+    Some(if is_one { Generation::One } else { Generation::Two })
+}
+
+/// If the generation is unknown, the configuration must work with both.
+fn advice_for(config: &Path, dir: &Path, installed: Option<Generation>) -> Option<String> {
+    [Generation::Two, Generation::One].into_iter().find_map(|generation| {
+        let settings = match read_files(config, generation) {
+            Ok(files) => PullSettings::of(&files, generation),
+            Err(reason) => return Some(format!("containerd's configuration cannot be read: {reason}")),
+        };
+        // Only containerd 2 reads version 3, whatever the program on the PATH is.
+        let known = if settings.version >= Some(3) { Some(Generation::Two) } else { installed };
+        settings.advice(config, dir).filter(|_| known.is_none_or(|known| known == generation))
+    })
 }
 
 /// Returns the main file and its imports, in the order in which containerd applies them.
-fn read_files(main: &Path) -> Result<Vec<(PathBuf, Table)>, String> {
+fn read_files(main: &Path, generation: Generation) -> Result<Vec<(PathBuf, Table)>, String> {
     let mut files: Vec<(PathBuf, Table)> = Vec::new();
     let mut pending = VecDeque::from([main.to_owned()]);
     while let Some(path) = pending.pop_front().filter(|_| files.len() < MAX_FILES) {
         if files.iter().any(|(known, _)| *known == path) {
             continue;
         }
-        let text = read_if_exists(&path).map_err(|error| error.to_string())?.unwrap_or_default();
+        let text = match read_if_exists(&path).map_err(|error| error.to_string())? {
+            None if path != main => return Err(format!("the import {} does not exist", path.display())),
+            text => text.unwrap_or_default(),
+        };
         let table: Table = text.parse().map_err(|error| format!("{}: {error}", path.display()))?;
         let imports = table.get("imports").and_then(Value::as_array).into_iter().flatten();
         for pattern in imports.filter_map(Value::as_str) {
-            pending.extend(matching_files(&path.with_file_name(pattern)));
+            if !pattern.contains('*') {
+                pending.push_back(path.with_file_name(pattern));
+            // containerd 1 looks for a relative pattern in its working directory.
+            } else if generation == Generation::Two || pattern.starts_with('/') {
+                pending.extend(matching_files(&path.with_file_name(pattern)));
+            }
         }
         files.push((path, table));
     }
@@ -88,14 +118,28 @@ fn matching_files(pattern: &Path) -> Vec<PathBuf> {
 }
 
 impl PullSettings {
-    fn of(files: &[(PathBuf, Table)]) -> Self {
+    fn of(files: &[(PathBuf, Table)], generation: Generation) -> Self {
         let version = |table: &Table| table.get("version").and_then(Value::as_integer).unwrap_or(1);
         let main = files.first().map(|(_, table)| table).filter(|table| !table.is_empty());
         let mut settings = Self { version: main.map(version), ..Self::default() };
+        settings.reads_several = generation == Generation::One;
         for (path, table) in files {
-            // containerd translates the older names only in files of an older version.
-            let names = if version(table) >= 3 { &PLUGINS[2..] } else { &PLUGINS[..] };
+            let disabled = table.get("disabled_plugins").and_then(Value::as_array).into_iter().flatten();
+            settings.is_disabled |= disabled.filter_map(Value::as_str).any(|name| PLUGINS.contains(&name));
+            // containerd 1 goes by the version of the main file, containerd 2 by that of each file.
+            let names = match generation {
+                Generation::One if settings.version.max(Some(version(table))) >= Some(2) => &PLUGINS[1..2],
+                Generation::Two if version(table) >= 3 => &PLUGINS[2..],
+                Generation::Two if version(table) == 2 => &PLUGINS[1..],
+                _ => &PLUGINS[..1],
+            };
             for plugin in names.iter().filter_map(|name| table.get("plugins")?.get(name)) {
+                if generation == Generation::One {
+                    settings.has_mirrors = false;
+                    if settings.config_path.take().is_some() || settings.replaced_by.is_some() {
+                        settings.replaced_by = Some(path.clone());
+                    }
+                }
                 let registry = |key: &str| plugin.get("registry")?.get(key);
                 if let Some(folders) =
                     registry("config_path").and_then(Value::as_str).filter(|text| !text.is_empty())
@@ -115,8 +159,19 @@ impl PullSettings {
     }
 
     fn advice(&self, main: &Path, dir: &Path) -> Option<String> {
+        if self.is_disabled {
+            return Some(
+                "containerd does not pull for Kubernetes: remove cri from its disabled_plugins".to_owned(),
+            );
+        }
         let (reason, file) = match &self.config_path {
-            None => ("its configuration has no config_path".to_owned(), main),
+            None => match &self.replaced_by {
+                Some(import) => (
+                    "containerd 1 replaces the whole section by that of an import".to_owned(),
+                    import.as_path(),
+                ),
+                None => ("its configuration has no config_path".to_owned(), main),
+            },
             Some((folders, file)) if !folders.split(':').any(|folder| Path::new(folder) == dir) => {
                 (format!("its config_path is {}", quoted(folders)), file.as_path())
             }
@@ -124,6 +179,9 @@ impl PullSettings {
                 let reason =
                     "its config_path has several folders, and containerd 2.1 and later then ignores them all";
                 (reason.to_owned(), file.as_path())
+            }
+            Some((_, file)) if self.has_mirrors => {
+                ("it refuses config_path beside mirrors".to_owned(), file.as_path())
             }
             Some(_) => return None,
         };
@@ -155,8 +213,9 @@ mod tests {
     const OLD: &str = "[plugins.'io.containerd.grpc.v1.cri'.registry]\n";
 
     fn advice_for(text: &str) -> Option<String> {
-        let settings = PullSettings::of(&[("config.toml".into(), text.parse().unwrap())]);
-        settings.advice(Path::new("config.toml"), Path::new("/etc/containerd/certs.d"))
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, text).unwrap();
+        super::advice_for(file.path(), Path::new("/etc/containerd/certs.d"), None)
     }
 
     #[test]
@@ -183,6 +242,11 @@ mod tests {
                 "is \"/etc/containerd/certs.d.old\"",
             ),
             (format!("{NEW}mirrors.'docker.io'.endpoint = []"), "remove the tables registry.mirrors"),
+            (format!("{NEW}{ONE}\nmirrors.'docker.io'.endpoint = []"), "beside mirrors"),
+            (format!("{OLD}{ONE}"), "[plugins.\"cri\".registry]"),
+            (format!("{}{ONE}", NEW.replace("version = 3", "version = 2")), "has no config_path"),
+            (format!("disabled_plugins = ['cri']\n{NEW}{ONE}"), "disabled_plugins"),
+            (format!("imports = ['/missing.toml']\n{NEW}{ONE}"), "does not exist"),
             (String::new(), "version = 2\n[plugins.\"io.containerd.grpc.v1.cri\""),
         ] {
             let advice = advice_for(&text).unwrap_or_default();
@@ -204,5 +268,21 @@ mod tests {
         assert!(advice(&main, certs).unwrap().contains("conf.d/20.toml, and restart"));
         write("conf.d/20.toml", "[".to_owned());
         assert!(advice(&main, certs).unwrap().contains("cannot be read"));
+    }
+
+    #[test]
+    fn an_import_replaces_the_whole_section_only_in_containerd_1() {
+        let dir = tempfile::tempdir().unwrap();
+        let (main, import) = (dir.path().join("config.toml"), dir.path().join("nvidia.toml"));
+        std::fs::write(&main, format!("version = 2\nimports = ['nvidia.toml']\n{OLD}{ONE}")).unwrap();
+        std::fs::write(
+            import,
+            "version = 2\n[plugins.'io.containerd.grpc.v1.cri'.containerd.runtimes.nvidia]",
+        )
+        .unwrap();
+        let advice = |installed| super::advice_for(&main, Path::new("/etc/containerd/certs.d"), installed);
+        assert_eq!(advice(Some(Generation::Two)), None);
+        assert!(advice(Some(Generation::One)).unwrap().contains("nvidia.toml, and restart"));
+        assert!(advice(None).is_some());
     }
 }

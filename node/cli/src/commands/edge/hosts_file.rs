@@ -6,6 +6,8 @@ use std::fs;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
+use serde_json::json;
+
 use crate::atomic_file::write_atomically;
 use crate::client::ClientError;
 
@@ -41,11 +43,12 @@ impl Mirror {
     }
 
     /// Returns the file with which containerd asks this node first, and then `server`. containerd 1.6 ignores a file
-    /// without a table `host`, so the node has one even if it is the server itself.
-    pub(super) fn hosts_toml(&self, server: &str) -> String {
+    /// without a table `host`, so the node has one even if it is the server itself. `server_tls` are the lines of
+    /// [`server_tls`].
+    pub(super) fn hosts_toml(&self, server: &str, server_tls: &str) -> String {
         let (node, server) = (quoted(&self.url), quoted(server));
         let mut text = format!(
-            "{MARKER}\nserver = {server}\n\n[host.{node}]\n  capabilities = [\"pull\", \"resolve\"]\n"
+            "{MARKER}\nserver = {server}\n{server_tls}\n[host.{node}]\n  capabilities = [\"pull\", \"resolve\"]\n"
         );
         if let Some(ca) = &self.ca {
             text += &format!("  ca = {}\n", quoted(&ca.to_string_lossy()));
@@ -55,6 +58,45 @@ impl Mirror {
         }
         text
     }
+}
+
+/// Returns the lines with which containerd still reaches `server` as it did before our file was in `folder`: by the
+/// settings of the former file, or else by the folder's certificates, which it reads only without a `hosts.toml`.
+pub(super) fn server_tls(folder: &Path, server: &str) -> Result<String, ClientError> {
+    let former = match read_if_exists(&folder.join(HOSTS_FILE))?.filter(|text| !text.starts_with(MARKER)) {
+        None => read_if_exists(&folder.join(BACKUP_FILE))?,
+        present => present,
+    };
+    let former =
+        toml::Value::from(former.and_then(|text| text.parse::<toml::Table>().ok()).unwrap_or_default());
+    let sections = [former.get("host").and_then(|hosts| hosts.get(server)), Some(&former)];
+    let mut names: Vec<String> = fs::read_dir(folder)
+        .into_iter()
+        .flatten()
+        .flatten()
+        .filter_map(|entry| entry.file_name().into_string().ok())
+        .collect();
+    names.sort();
+    let authorities: Vec<&String> = names.iter().filter(|name| name.ends_with(".crt")).collect();
+    let pairs: Vec<[String; 2]> = names
+        .iter()
+        .filter_map(|name| Some([name.clone(), format!("{}.key", name.strip_suffix(".cert")?)]))
+        .filter(|[_, key]| names.contains(key))
+        .collect();
+    // JSON writes these values as TOML does.
+    let line = |(key, of_folder): (&str, serde_json::Value)| {
+        let set = sections.iter().flatten().find_map(|section| serde_json::to_value(section.get(key)?).ok());
+        let value = set.or(Some(of_folder).filter(|all| all.get(0).is_some()))?;
+        Some(format!("{key} = {value}\n"))
+    };
+    Ok([("ca", json!(authorities)), ("client", json!(pairs)), ("skip_verify", json!(null))]
+        .into_iter()
+        .filter_map(line)
+        .collect())
+}
+
+fn change_error(path: &Path) -> impl Fn(io::Error) -> ClientError {
+    move |error| ClientError::cannot_change(path, &error)
 }
 
 pub(super) fn file_error(path: &Path) -> impl Fn(io::Error) -> ClientError {
@@ -95,23 +137,23 @@ pub(super) fn read_if_exists(path: &Path) -> Result<Option<String>, ClientError>
 /// Writes the file of one registry. After a crash, running the command again completes it: the old file is still there
 /// under one of its two names.
 pub(super) fn install(folder: &Path, text: &str) -> Result<(), ClientError> {
-    fs::create_dir_all(folder).map_err(file_error(folder))?;
+    fs::create_dir_all(folder).map_err(change_error(folder))?;
     let (path, before) = (folder.join(HOSTS_FILE), folder.join(BACKUP_FILE));
     if read_if_exists(&path)?.is_some_and(|known| !known.starts_with(MARKER)) {
-        fs::rename(&path, &before).map_err(file_error(&before))?;
+        fs::rename(&path, &before).map_err(change_error(&before))?;
     }
     // Only its owner may read the new file, because it may contain a password.
-    write_atomically(&path, file_error(&path), |file| {
-        file.write_all(text.as_bytes()).map_err(file_error(&path))
+    write_atomically(&path, change_error(&path), |file| {
+        file.write_all(text.as_bytes()).map_err(change_error(&path))
     })
 }
 
 pub(super) fn uninstall(folder: &Path) -> Result<(), ClientError> {
     let (path, before) = (folder.join(HOSTS_FILE), folder.join(BACKUP_FILE));
     if before.exists() {
-        return fs::rename(&before, &path).map_err(file_error(&path));
+        return fs::rename(&before, &path).map_err(change_error(&path));
     }
-    fs::remove_file(&path).map_err(file_error(&path))?;
+    fs::remove_file(&path).map_err(change_error(&path))?;
     // This fails, as it should, if the directory has other files.
     let _ = fs::remove_dir(folder);
     Ok(())

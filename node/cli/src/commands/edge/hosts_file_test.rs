@@ -20,9 +20,9 @@ fn what_was_there_before_comes_back() {
     fs::write(folder.join(HOSTS_FILE), "theirs").expect("a file");
     for node in ["http://one", "http://two"] {
         let mirror = Mirror { url: node.to_owned(), authorization: Some("Basic eDp5".to_owned()), ca: None };
-        install(&folder, &mirror.hosts_toml("https://x")).expect("installed");
-        install(&other, &mirror.hosts_toml("https://y")).expect("installed");
-        assert_eq!(Mirror::read(&mirror.hosts_toml("https://x")), mirror);
+        install(&folder, &mirror.hosts_toml("https://x", "")).expect("installed");
+        install(&other, &mirror.hosts_toml("https://y", "")).expect("installed");
+        assert_eq!(Mirror::read(&mirror.hosts_toml("https://x", "")), mirror);
     }
     let found = our_files(&dir).expect("readable");
     assert_eq!(found.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>(), ["docker.io", "quay.io"]);
@@ -50,4 +50,24 @@ fn an_unreadable_hosts_file_is_an_error() {
     assert!(our_files(dir.path()).expect("readable").is_empty());
     fs::create_dir_all(dir.path().join("quay.io").join(HOSTS_FILE)).expect("a folder");
     assert!(our_files(dir.path()).is_err());
+}
+
+#[test]
+fn the_registry_itself_stays_reachable_with_its_certificates() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let lines = || server_tls(dir.path(), "https://x").expect("readable");
+    assert_eq!(lines(), "");
+    for name in ["shoal.crt", "me.cert", "me.key"] {
+        fs::write(dir.path().join(name), "").expect("a file");
+    }
+    assert_eq!(lines(), "ca = [\"shoal.crt\"]\nclient = [[\"me.cert\",\"me.key\"]]\n");
+    fs::write(dir.path().join(HOSTS_FILE), "skip_verify = true\n[host.'https://x']\nca = '/own.pem'")
+        .expect("a file");
+    let expected = lines();
+    assert!(
+        expected.starts_with("ca = \"/own.pem\"\n") && expected.ends_with("skip_verify = true\n"),
+        "{expected}"
+    );
+    install(dir.path(), MARKER).expect("installed");
+    assert_eq!(lines(), expected, "a second installation");
 }

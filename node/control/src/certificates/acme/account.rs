@@ -1,13 +1,13 @@
 //! The cluster's account at an ACME server.
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, bail};
 use cluster_core::record::RegistryDocument;
 use instant_acme::{Account, NewAccount};
 use serde::{Deserialize, Serialize};
 
 use super::http::AcmeHttp;
-use super::settings::{AcmeSettings, ExternalAccount};
 use crate::Control;
+use crate::certificates::acme_settings::{AcmeSettings, ExternalAccount};
 use crate::certificates::stored::{AUTHOR, SealedKey};
 use crate::documents::{Document, stored_as_json};
 
@@ -59,9 +59,20 @@ pub(super) async fn create(control: &Control, settings: &AcmeSettings, http: &Ac
     let external = settings.external_account.as_ref().map(ExternalAccount::key);
     let builder = Account::builder_with_http(Box::new(http.clone()));
     let created = builder.create(&new, settings.directory.to_string(), external.as_ref()).await;
-    let (account, credentials) = created.context("no account can be created")?;
+    let (account, credentials) = match created {
+        Err(error) if is_problem(&error, "externalAccountRequired") => {
+            bail!("it demands an external account: set --acme-eab-file")
+        }
+        created => created.context("no account can be created")?,
+    };
     let credentials = SealedKey::seal(control, &id, &serde_json::to_string(&credentials)?).await?;
     control.documents_of_task(AUTHOR).put(&id, StoredAccount { credentials }).await?;
     tracing::info!(account = account.id(), "created an account at the ACME server");
     Ok(account)
+}
+
+/// Whether the server has answered with this error of RFC 8555 §6.7.
+pub(super) fn is_problem(error: &instant_acme::Error, name: &str) -> bool {
+    let instant_acme::Error::Api(problem) = error else { return false };
+    problem.r#type.as_deref().and_then(|kind| kind.strip_prefix("urn:ietf:params:acme:error:")) == Some(name)
 }

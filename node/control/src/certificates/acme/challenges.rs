@@ -1,5 +1,6 @@
 //! Proves to an ACME server that the cluster controls a name.
 
+use std::cmp::Reverse;
 use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
@@ -11,9 +12,9 @@ use instant_acme::ChallengeType;
 use node_core::telemetry::log::now_ms;
 use proto::identity::RegistryId;
 
-use super::settings::{AcmeSettings, ORDER_PREFIX};
 use super::state::{Challenge, OrderState};
 use crate::Control;
+use crate::certificates::acme_settings::{AcmeSettings, ORDER_PREFIX};
 use crate::certificates::x509;
 use crate::documents::Document;
 
@@ -41,7 +42,7 @@ pub(super) fn advice(kind: &ChallengeType) -> &'static str {
     }
 }
 
-/// Returns the challenges of all running orders, by this node's state.
+/// Returns the challenges of all running orders by this node's state, the newest first.
 fn pending(metadata: &Metadata, registry: &RegistryId) -> Vec<Challenge> {
     let documents = metadata.read_local().ok().and_then(|reader| {
         state::document::documents(&reader, registry, OrderState::KIND, None, usize::MAX).ok()
@@ -50,10 +51,11 @@ fn pending(metadata: &Metadata, registry: &RegistryId) -> Vec<Challenge> {
         .into_iter()
         .flat_map(|page| page.items)
         .filter(|(id, _)| id.as_str().starts_with(ORDER_PREFIX));
-    orders
-        .filter_map(|(_, record)| OrderState::read(&record.text)?.running)
-        .flat_map(|attempt| attempt.challenges)
-        .collect()
+    let mut attempts: Vec<_> =
+        orders.filter_map(|(_, record)| OrderState::read(&record.text)?.running).collect();
+    // An attempt whose node died stays in a document that no node uses any more.
+    attempts.sort_by_key(|attempt| Reverse(attempt.started_ms));
+    attempts.into_iter().flat_map(|attempt| attempt.challenges).collect()
 }
 
 /// Returns the body of `/.well-known/acme-challenge/TOKEN`.

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use http::{Method, Request, Response, header};
 use http_body_util::BodyExt as _;
 use instant_acme::{BodyWrapper, BytesResponse, HttpClient};
-use outgoing::{Client, Url};
+use outgoing::{Client, ConnectionFailure, Url};
 use parking_lot::Mutex;
 
 /// Largest response, in bytes. A chain with a hundred long names has 40 KiB.
@@ -39,13 +39,19 @@ impl AcmeHttp {
         let url: Url = parts.uri.to_string().parse()?;
         ensure!(url.scheme() == "https", "the server names a URL without HTTPS");
         let is_post = parts.method == Method::POST;
-        let response = match is_post {
+        let sent = match is_post {
             true => {
-                self.client
-                    .upload(parts.method, &url, parts.headers, body.collect().await?.to_bytes())
-                    .await?
+                self.client.upload(parts.method, &url, parts.headers, body.collect().await?.to_bytes()).await
             }
-            false => self.client.send(parts.method, &url, parts.headers).await?,
+            false => self.client.send(parts.method, &url, parts.headers).await,
+        };
+        let response = match sent {
+            Err(error) if error.connection_failure() == ConnectionFailure::Certificate => {
+                return Err(error).context(
+                    "the system must trust the server's certificate, or SSL_CERT_FILE must have it",
+                );
+            }
+            sent => sent?,
         };
         let status = response.status();
         if !status.is_success() {

@@ -8,7 +8,6 @@ mod challenges;
 mod http;
 mod order;
 mod orders;
-mod settings;
 mod state;
 
 use std::sync::Arc;
@@ -18,9 +17,9 @@ use node_core::auth::actor::Actor;
 
 pub use challenges::{answer_tls_challenges, http_challenge_response};
 pub use orders::AcmeOrders;
-pub use settings::{AcmeSettings, ExternalAccount};
 use state::OrderState;
 
+use super::acme_settings::AcmeSettings;
 use super::node_certificate::NodeCertificate;
 use super::stored::{AUTHOR, check_level, read_local};
 use super::x509;
@@ -35,7 +34,8 @@ pub(super) async fn update(
     check_level(control)?;
     let id = settings.order_id()?;
     let Some(state) = read_local::<OrderState>(control, &id)? else { return Ok(()) };
-    if let Some(issued) = state.certificate
+    // After a change of the settings, the stored one may have expired while this node has one that works.
+    if let Some(issued) = state.certificate.filter(|issued| issued.expires_ms > orders::now_ms(control))
         && own.info() != Some(x509::describe(&issued.chain)?)
     {
         match issued.key.open(control, &id).await? {
@@ -50,7 +50,7 @@ pub(super) async fn update(
         }
     }
     match state.failure {
-        Some(reason) => bail!(reason),
+        Some(reason) => bail!("{reason}. Once the cause is gone, `shoal certificate renew` ends the pause"),
         None => Ok(()),
     }
 }

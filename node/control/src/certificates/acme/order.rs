@@ -10,11 +10,11 @@ use instant_acme::{
 use proto::admin::certificate::CertificateInfo;
 use rcgen::KeyPair;
 
-use super::account;
+use super::account::{self, is_problem};
 use super::challenges::{self, DnsRecord};
 use super::http::AcmeHttp;
-use super::settings::AcmeSettings;
 use super::state::{Attempt, Challenge, OrderState};
+use crate::certificates::acme_settings::AcmeSettings;
 use crate::certificates::stored::AUTHOR;
 use crate::certificates::x509;
 use crate::{Control, Error};
@@ -198,10 +198,4 @@ async fn new_order(
         }
     }
     account.new_order(&NewOrder::new(names)).await
-}
-
-/// Whether the server has answered with this error of RFC 8555 §6.7.
-fn is_problem(error: &instant_acme::Error, name: &str) -> bool {
-    let instant_acme::Error::Api(problem) = error else { return false };
-    problem.r#type.as_deref().and_then(|kind| kind.strip_prefix("urn:ietf:params:acme:error:")) == Some(name)
 }

@@ -53,7 +53,7 @@ pub(super) struct IssuedCertificate {
     pub(super) key: SealedKey,
     /// No advice makes it due earlier, so that a server cannot cause one order after the other.
     min_renew_ms: u64,
-    expires_ms: u64,
+    pub(super) expires_ms: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -87,10 +87,12 @@ impl OrderState {
 
     /// `is_working` tells whether the node of a running attempt can still finish it.
     pub(super) fn next_step(&self, now_ms: u64, is_working: impl FnOnce(&str) -> bool) -> Step {
+        // A pause that ends later than any can was set by a wrong clock.
+        let is_paused = (now_ms + 1..=now_ms + 2 * HOUR_MS).contains(&self.retry_ms);
         let is_recent = |attempt: &&Attempt| now_ms < attempt.started_ms + ORDER_TIMEOUT_MS + MINUTE_MS;
         if self.running.as_ref().filter(is_recent).is_some_and(|attempt| is_working(&attempt.node)) {
             Step::Wait
-        } else if now_ms >= self.next_attempt_ms() {
+        } else if now_ms >= self.renew_ms && !is_paused {
             Step::Order
         } else if self.certificate.is_some() && self.attempts == 0 && now_ms >= self.advice_ms {
             Step::AskForAdvice
@@ -235,6 +237,7 @@ mod tests {
     fn another_node_takes_over_only_from_one_that_is_gone() {
         let state = OrderState::default().started("a".into(), day(0));
         assert_eq!(state.next_step(day(0) + 1, |_| false), Step::Wait);
+        assert_eq!(state.next_step(day(0) - DAY_MS, |_| false), Step::Order, "the clock was ahead");
         assert_eq!(state.next_step(day(0) + MINUTE_MS, |_| true), Step::Wait);
         assert_eq!(state.next_step(day(0) + MINUTE_MS, |node| node != "a"), Step::Order);
         assert_eq!(state.next_step(day(0) + HOUR_MS, |_| true), Step::Order);

@@ -13,8 +13,8 @@ use proto::digest::{Algorithm, Digest};
 use proto::settings::DocumentId;
 use proto::tls_name::{TlsName, TlsNames};
 
+use super::stored::document_id;
 use crate::Result;
-use crate::certificates::stored::document_id;
 
 /// Begins the ids of the documents about orders.
 pub(super) const ORDER_PREFIX: &str = "order-";
