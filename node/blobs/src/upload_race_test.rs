@@ -1,6 +1,7 @@
 //! Tests of parallel and dropped requests to one upload.
 
 use std::io;
+use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -171,11 +172,16 @@ async fn requests_that_finish_at_the_same_time_have_one_result() {
 #[tokio::test]
 async fn a_dropped_finish_is_found_again_as_finished() {
     let test = TestStore::new().await;
-    let upload = test.start().await;
-    upload.append(None, None, body(b"content", 3)).await.expect("the append succeeds");
-    let mut finishing = Box::pin(upload.finish(sha256(b"content")));
-    assert!(futures::poll!(&mut finishing).is_pending());
-    drop(finishing);
+    // On a fast disk, the other thread can be done before the first poll returns. Then nothing is dropped.
+    let upload = loop {
+        let upload = test.start().await;
+        upload.append(None, None, body(b"content", 3)).await.expect("the append succeeds");
+        let polled = futures::poll!(Box::pin(upload.finish(sha256(b"content"))));
+        match polled {
+            Poll::Pending => break upload,
+            Poll::Ready(finished) => drop(finished.expect("the upload is finished")),
+        }
+    };
     test.wait_for_removals().await;
     let copy = test.store.finished(upload.id(), &owner()).expect("the work went on");
     assert_eq!(test.read(&copy).await.expect("the copy is intact"), b"content");
