@@ -75,7 +75,7 @@ pub async fn find_removal(peers: &Peers, cluster_id: [u8; 16], nodes: &[PeerAddr
         _ => None,
     };
     let replies = join_all(calls).await.into_iter().flatten();
-    replies.filter_map(removal).max_by_key(|removed| removed.has_all_copies)
+    replies.filter_map(removal).max_by_key(|removed| (removed.has_all_copies, removed.is_recounting))
 }
 
 async fn handle(metadata: &Metadata, key: PeerKey, message: &[u8]) -> Result<Outcome, Refused> {
@@ -100,7 +100,7 @@ async fn handle(metadata: &Metadata, key: PeerKey, message: &[u8]) -> Result<Out
                 let under_replicated = state::copies::too_few_copies(&reader, None, 1).map_err(unreadable)?;
                 let is_recounting = state::copies::is_recounting(&reader).map_err(unreadable)?;
                 let has_all_copies = under_replicated.items.is_empty() && !is_recounting;
-                Ok(Outcome::Removed(Removed { has_all_copies }))
+                Ok(Outcome::Removed(Removed { has_all_copies, is_recounting }))
             }
         };
     }
