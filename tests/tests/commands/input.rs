@@ -1,11 +1,12 @@
 //! Tests errors for wrong input: they must be one line, suggest a solution, and not repeat secrets.
 
-use std::io::Read as _;
+use std::io::{BufRead as _, BufReader, Read as _};
 use std::net::TcpListener;
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
+use tests::http::Client;
 use tests::mock_server::{MockServer, respond};
 use tests::server::shoal_binary;
 use tests::{Server, ServerOptions};
@@ -184,6 +185,24 @@ fn the_deletion_of_a_large_repository_may_take_longer_than_other_requests() {
     let (url, password) = (format!("http://{}", node.host()), person.file("password", "x"));
     let delete = ["repo", "delete", "team/app", "--yes", "--url", &url, "--password-file", &password];
     assert!(person.run_ok(&delete).starts_with("team/app is deleted, with 100000 images"));
+}
+
+#[test]
+fn a_node_serves_although_its_log_cannot_be_written() {
+    let data = tempfile::tempdir().expect("a directory");
+    let mut node = Command::new(shoal_binary())
+        .args(["serve", "--listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0", "--data-dir"])
+        .arg(data.path())
+        .stdout(Stdio::piped())
+        .stderr(std::fs::File::options().write(true).open("/dev/full").expect("a device"))
+        .spawn()
+        .expect("shoal");
+    let mut lines = BufReader::new(node.stdout.take().expect("a pipe")).lines().map_while(Result::ok);
+    let host = lines.find_map(|line| Some(line.strip_prefix("listening on http://")?.to_owned()));
+    let status = host.and_then(|host| Some(Client::anonymous(&host).get("/healthz").try_send().ok()?.status));
+    node.kill().expect("a child");
+    node.wait().expect("its end");
+    assert_eq!(status, Some(200));
 }
 
 #[test]
