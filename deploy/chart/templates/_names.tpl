@@ -1,7 +1,7 @@
 {{/* At most 50 characters, so that names with a suffix fit into a label. */}}
 {{- define "shoal.name" -}}
 {{- $name := ternary .Release.Name (printf "%s-shoal" .Release.Name) (contains "shoal" .Release.Name) -}}
-{{- .Values.fullnameOverride | default $name | trunc 50 | trimSuffix "-" -}}
+{{- .Values.fullnameOverride | default $name | replace "." "-" | trunc 50 | trimSuffix "-" -}}
 {{- end -}}
 
 {{- define "shoal.secretName" -}}
@@ -34,6 +34,13 @@
 {{- $name := include "shoal.name" . -}}
 {{- $host := include "shoal.serviceHost" . -}}
 {{- $name }} {{ $name }}.{{ .Release.Namespace }} {{ $host }} {{ $host }}.{{ .Values.clusterDomain -}}
+{{- end -}}
+
+{{/* The host names and addresses in the certificate of cert-manager, separated by spaces. */}}
+{{- define "shoal.certificateNames" -}}
+{{- $names := concat (include "shoal.publicHosts" . | splitList " ") .Values.tls.names -}}
+{{- if .Values.tls.serviceNames }}{{ $names = concat $names (include "shoal.serviceNames" . | splitList " ") }}{{ end -}}
+{{- $names | compact | uniq | join " " -}}
 {{- end -}}
 
 {{/* The Secret with the nodes' certificate, if there is one. */}}

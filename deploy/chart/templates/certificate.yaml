@@ -1,10 +1,6 @@
 {{- if .Values.tls.issuerRef }}
-{{- $names := concat (include "shoal.publicHosts" . | splitList " ") .Values.tls.names }}
-{{- if .Values.tls.serviceNames }}
-{{- $names = concat $names (include "shoal.serviceNames" . | splitList " ") }}
-{{- end }}
 {{- $spec := dict "secretName" (include "shoal.tlsSecretName" .) "issuerRef" .Values.tls.issuerRef }}
-{{- range $names | compact | uniq }}
+{{- range include "shoal.certificateNames" . | splitList " " | compact }}
 {{- $field := ternary "ipAddresses" "dnsNames" (regexMatch "^[0-9.]+$|:" .) }}
 {{- $_ := set $spec $field (append (get $spec $field | default list) .) }}
 {{- end -}}
@@ -12,7 +8,7 @@ apiVersion: cert-manager.io/v1
 kind: Certificate
 metadata:
   name: {{ include "shoal.name" . }}
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ .Release.Namespace | quote }}
   labels: {{- include "shoal.labels" (list . "node") | nindent 4 }}
 spec: {{- toYaml $spec | nindent 2 }}
 {{- end }}

@@ -2,8 +2,14 @@
 {{- if gt (len (compact (list .Values.tls.secretName .Values.tls.issuerRef .Values.tls.private .Values.config.tls))) 1 }}
 {{- fail "choose only one of tls.secretName, tls.issuerRef, tls.private and config.tls" }}
 {{- end }}
-{{- if and .Values.tls.issuerRef (not .Values.tls.serviceNames) (not .Values.tls.names) (not (include "shoal.publicHosts" .)) }}
+{{- if and .Values.tls.issuerRef (not (include "shoal.certificateNames" .)) }}
 {{- fail "the certificate would have no name: set tls.names" }}
+{{- end }}
+{{- if and .Values.tls.names (not .Values.tls.issuerRef) (not .Values.tls.private) }}
+{{- fail "tls.names needs tls.issuerRef or tls.private" }}
+{{- end }}
+{{- if and (eq .Values.service.type "ClusterIP") (or .Values.service.nodePort .Values.service.externalTrafficPolicy) }}
+{{- fail "service.nodePort and service.externalTrafficPolicy need service.type NodePort or LoadBalancer" }}
 {{- end }}
 {{- range $name := list "ingress" "httpRoute" }}
 {{- with get $.Values $name }}
@@ -17,6 +23,7 @@
 {{- fail "edge.loginSecret needs edge.containerd.configure; for k3s and RKE2, the login belongs in registries.yaml" }}
 {{- end }}
 {{- range $name, $config := dict "config" .Values.config "edge.config" .Values.edge.config }}
+{{- if hasKey $config "host_names" }}{{ fail (printf "%s.host_names: set hostNames instead" $name) }}{{ end }}
 {{- range list "cluster_key_file" "data_dir" "join" "listen" "name" "peer_addresses" "peer_listen" "peers" "tls_cert" "tls_key" }}
 {{- if hasKey $config . }}{{ fail (printf "%s.%s: the chart decides this setting; remove it" $name .) }}{{ end }}
 {{- end }}

@@ -6,7 +6,7 @@ apiVersion: v1
 kind: ConfigMap
 metadata:
   name: {{ $name }}
-  namespace: {{ include "shoal.edgeNamespace" . }}
+  namespace: {{ include "shoal.edgeNamespace" . | quote }}
   labels: {{- include "shoal.labels" (list . "edge") | nindent 4 }}
 data:
   shoal.toml: | {{- include "shoal.edgeSettings" . | nindent 4 }}
@@ -15,7 +15,7 @@ apiVersion: apps/v1
 kind: DaemonSet
 metadata:
   name: {{ $name }}
-  namespace: {{ include "shoal.edgeNamespace" . }}
+  namespace: {{ include "shoal.edgeNamespace" . | quote }}
   labels: {{- include "shoal.labels" (list . "edge" (dict "app.kubernetes.io/version" .Chart.AppVersion)) | nindent 4 }}
 spec:
   updateStrategy:

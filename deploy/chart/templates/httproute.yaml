@@ -3,7 +3,7 @@ apiVersion: gateway.networking.k8s.io/v1
 kind: HTTPRoute
 metadata:
   name: {{ include "shoal.name" . }}
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ .Release.Namespace | quote }}
   labels: {{- include "shoal.labels" (list . "node") | nindent 4 }}
   {{- with .Values.httpRoute.annotations }}
   annotations: {{- toYaml . | nindent 4 }}

@@ -7,7 +7,7 @@ apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
   name: {{ $name }}
-  namespace: {{ $.Release.Namespace }}
+  namespace: {{ $.Release.Namespace | quote }}
   labels: {{- include "shoal.labels" (list $ "node" .labels) | nindent 4 }}
 spec:
   # The alerts expect the job `shoal`.
@@ -21,7 +21,11 @@ spec:
       authorization:
         credentials: { name: {{ include "shoal.secretName" $ }}, key: metrics.key }
       {{- if eq $scheme "https" }}
-      tlsConfig: {{- merge (dict) .tlsConfig (dict "serverName" (include "shoal.serviceHost" $)) | toYaml | nindent 8 }}
+      {{- $serverName := include "shoal.serviceHost" $ }}
+      {{- if and $.Values.tls.issuerRef (not $.Values.tls.serviceNames) }}
+      {{- $serverName = include "shoal.certificateNames" $ | splitList " " | first | replace "*" $name }}
+      {{- end }}
+      tlsConfig: {{- merge (dict) .tlsConfig (dict "serverName" $serverName) | toYaml | nindent 8 }}
       {{- end }}
       # A pod's address changes at each start; its name stays.
       relabelings:
@@ -35,7 +39,7 @@ apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
   name: {{ $name }}
-  namespace: {{ $.Release.Namespace }}
+  namespace: {{ $.Release.Namespace | quote }}
   labels: {{- include "shoal.labels" (list $ "node" .labels) | nindent 4 }}
 spec: {{- $.Files.Get "files/alerts.yaml" | trim | nindent 2 }}
 {{- end }}
@@ -47,7 +51,7 @@ apiVersion: v1
 kind: ConfigMap
 metadata:
   name: {{ $name }}-dashboard
-  namespace: {{ $.Release.Namespace }}
+  namespace: {{ $.Release.Namespace | quote }}
   labels: {{- include "shoal.labels" (list $ "node" .labels) | nindent 4 }}
 data:
   shoal.json: | {{- $.Files.Get "files/dashboard.json" | trim | nindent 4 }}

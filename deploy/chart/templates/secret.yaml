@@ -2,7 +2,7 @@
 {{- $name := include "shoal.name" . }}
 {{- $old := dig "data" dict (lookup "v1" "Secret" .Release.Namespace $name) }}
 {{- $key := get $old "cluster.key" | b64dec | trim }}
-{{- $key = $key | default (printf "shoal-cluster1.%s.%s.%s" (replace "." "-" $name) (dateInZone "20060102" now "UTC") (randAlphaNum 43)) }}
+{{- $key = $key | default (printf "shoal-cluster1.%s.%s.%s" $name (dateInZone "20060102" now "UTC") (randAlphaNum 43)) }}
 {{- /* The weaker keys are computed as in proto/src/cluster_key.rs. */}}
 {{- $parts := splitList "." $key }}
 {{- $edgeKey := printf "shoal-edge1.%s.%s.%s" (index $parts 1) (index $parts 2) (print "shoal edge 1" (last $parts) | sha256sum) }}
@@ -12,7 +12,7 @@ apiVersion: v1
 kind: Secret
 metadata:
   name: {{ $name }}
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ .Release.Namespace | quote }}
   labels: {{- include "shoal.labels" (list . "node") | nindent 4 }}
   annotations:
     # The volumes outlive `helm uninstall`, and a new password would not fit them.
@@ -29,7 +29,7 @@ apiVersion: v1
 kind: Secret
 metadata:
   name: {{ $name }}
-  namespace: {{ include "shoal.edgeNamespace" . }}
+  namespace: {{ include "shoal.edgeNamespace" . | quote }}
   labels: {{- include "shoal.labels" (list . "edge") | nindent 4 }}
 data:
   edge.key: {{ b64enc $edgeKey }}

@@ -10,7 +10,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ $name }}
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ .Release.Namespace | quote }}
   labels: {{- include "shoal.labels" (list . "node" (dict "app.kubernetes.io/version" .Chart.AppVersion)) | nindent 4 }}
 spec:
   replicas: {{ .Values.replicas }}

@@ -25,3 +25,8 @@ helm template shoal deploy/chart -f values.yaml | kubectl diff -f -
 apply
 same "$(versions)" "$before"
 pull_all
+
+make_namespace shoal-edge privileged
+follow 'Argo CD' 3
+same "$(kubectl -n shoal-edge get secret shoal-keys -o json | jq -c .data)" \
+    "$(kubectl get secret shoal-keys -o json | jq -c '.data | {"edge-folder", "edge.key"}')"
