@@ -394,8 +394,7 @@ fn a_crowd_of_keys_gets_few_connections_and_then_none() {
             );
         }
     });
-    // On a busy machine, many handshakes reach their time limit before the node can refuse the key.
-    assert!(node.metric("shoal_peer_refused_total") > 0);
+    assert!(node.metric("shoal_peer_refused_total") >= 100);
     assert_unharmed(&node, memory);
     // Afterwards, a new node can join.
     let (guest, token) = (MaliciousPeer::new(), malicious_peer::create_token(&node, &["--edge"]));

@@ -61,16 +61,6 @@ pub enum StopReason {
 /// Reason to stop. Empty as long as the node may continue.
 pub type StopSignal = Arc<OnceLock<StopReason>>;
 
-/// Whether the cluster has recorded this start.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Registered {
-    Yes,
-    /// The cluster has not responded.
-    NotYet,
-    /// The leader has no record of this node. It still accepts the requests of a removed node for up to a minute.
-    NoRecord,
-}
-
 pub struct Registration {
     pub metadata: Metadata,
     pub node: NodeId,
@@ -89,7 +79,7 @@ pub struct Registration {
 impl Registration {
     /// Runs until `stop`. Cancels `stop` itself if this node must not continue. Cancel-safe.
     pub async fn run(mut self, stop: CancellationToken) {
-        let (mut state, mut is_marked) = (Registered::NotYet, false);
+        let (mut is_registered, mut is_marked) = (false, false);
         let mut search_interval = LEADER_SEARCH_INTERVAL / 2;
         loop {
             if let Some(entry) = self.metadata.unsupported_entry() {
@@ -102,15 +92,15 @@ impl Registration {
             if self.is_replaced(gossip) {
                 return self.stop_process(StopReason::Superseded, &stop);
             }
-            let is_registered = state == Registered::Yes;
-            if (state == Registered::NoRecord || gossip.has_no_leader && gossip.may_be_removed)
+            if gossip.has_no_leader
+                && gossip.may_be_removed
                 && !is_marked
                 && let Some(removed) = self.address_gossip.find_removal().await
             {
-                is_marked = removed.has_all_copies && self.mark_removed();
-                if !is_registered && !removed.is_recounting {
-                    return self.stop_process(StopReason::Removed, &stop);
+                if !is_registered {
+                    return self.stop_as_removed(&stop).await;
                 }
+                is_marked = removed.has_all_copies && self.mark_removed();
                 if !self.removed.swap(true, Ordering::Relaxed) {
                     // Running requests may finish. `/readyz` keeps new ones away until an operator stops the process.
                     tracing::error!("{}", StopReason::Removed);
@@ -118,7 +108,7 @@ impl Registration {
             }
             // Without a leader, the registration cannot be committed.
             if !is_registered && !gossip.has_no_leader {
-                state = self.register(&stop).await;
+                is_registered = self.register(&stop).await;
             }
             let pause = if gossip.has_no_leader {
                 // If hundreds of nodes lose the leader at once, their requests must not slow down the search for it.
@@ -128,7 +118,7 @@ impl Registration {
             } else {
                 search_interval = LEADER_SEARCH_INTERVAL / 2;
                 // Other nodes copy nothing to this one before it is registered.
-                if state == Registered::Yes {
+                if is_registered {
                     self.metadata.poll_interval(POLL_INTERVAL)
                 } else {
                     LEADER_SEARCH_INTERVAL
@@ -138,6 +128,23 @@ impl Registration {
                 return;
             }
         }
+    }
+
+    /// Ends a start of a node that was removed, once the voters can tell whether its copies are still needed.
+    async fn stop_as_removed(&self, stop: &CancellationToken) {
+        self.removed.store(true, Ordering::Relaxed);
+        while let Some(removed) = self.address_gossip.find_removal().await {
+            if removed.has_all_copies {
+                self.mark_removed();
+            }
+            if !removed.is_recounting {
+                break;
+            }
+            if stop.run_until_cancelled(tokio::time::sleep(POLL_INTERVAL)).await.is_none() {
+                return;
+            }
+        }
+        self.stop_process(StopReason::Removed, stop);
     }
 
     /// Records that the cluster needs none of this node's copies, so that a start with a cluster key can empty the data
@@ -155,12 +162,12 @@ impl Registration {
         is_superseded(self.incarnation, registered, gossip.reported_incarnation)
     }
 
-    /// Registers this node.
-    async fn register(&self, stop: &CancellationToken) -> Registered {
+    /// Registers this node. Returns false if the cluster did not respond, so that the caller must try again.
+    async fn register(&self, stop: &CancellationToken) -> bool {
         // This read first updates the local state, so that it includes earlier starts.
         if self.metadata.read().await.is_ok() && self.is_replaced(GossipResult::default()) {
             self.stop_process(StopReason::Superseded, stop);
-            return Registered::Yes;
+            return true;
         }
         let disk = if self.new_disk_marker.is_some() { DiskState::Empty } else { DiskState::Kept };
         let update =
@@ -171,14 +178,15 @@ impl Registration {
             Ok(Response::IncompatibleRelease { level }) => {
                 self.stop_process(StopReason::UnsupportedRelease { level }, stop)
             }
-            Ok(Response::NotFound) => return Registered::NoRecord,
+            // The leader accepts the requests of a removed node for up to a minute.
+            Ok(Response::NotFound) => self.stop_as_removed(stop).await,
             Ok(_) => {}
             Err(error) => {
                 tracing::debug!(%error, "cannot register this start yet");
-                return Registered::NotYet;
+                return false;
             }
         }
-        Registered::Yes
+        true
     }
 
     /// Deletes the file that marks the disk as new. If this fails, the copies have to be confirmed again after the next
