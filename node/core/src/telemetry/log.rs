@@ -47,7 +47,7 @@ pub fn start(format: LogFormat) {
     let filter = given.and_then(|filter| EnvFilter::try_new(add_inner_crates(&filter)).ok());
     let filter = filter.unwrap_or_else(|| EnvFilter::new(DEFAULT_FILTER));
     let writer = std::io::stderr.and(RecentLinesWriter::default);
-    // A failed write must not be reported: that goes to standard error too, and panics if its disk is full.
+    // By default, the library reports a failed write with `eprintln!`, which panics if standard error cannot be written.
     let builder =
         tracing_subscriber::fmt().with_env_filter(filter).with_writer(writer).log_internal_errors(false);
     // This fails only if logging was started before, which can happen in tests. The first format then stays.
