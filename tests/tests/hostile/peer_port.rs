@@ -382,8 +382,7 @@ async fn send_crowd(to: SocketAddr) {
     }
     // The connections stay open until all clients have tried.
     let let_in = crowd.join_all().await.into_iter().flatten().collect::<Vec<_>>();
-    println!("    strangers: {} of 120 keys were let in at once", let_in.len());
-    assert!((1..=16).contains(&let_in.len()), "{}", let_in.len());
+    assert!((1..=16).contains(&let_in.len()), "{} of 120 keys were let in at once", let_in.len());
     for (mut connection, _stream) in let_in {
         assert!(
             connection.is_closed_within(CLOSE_TIMEOUT).await,
