@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
 
-const SOURCES: [&str; 13] = [
+const SOURCES: [&str; 14] = [
     "cluster/core/src",
     "cluster/src",
     "node/advisories/src",
@@ -17,6 +17,7 @@ const SOURCES: [&str; 13] = [
     "node/console/src",
     "node/control/src",
     "node/core/src",
+    "node/delta/src",
     "node/outgoing/src",
     "node/peer/src",
     "node/scanner/src",
