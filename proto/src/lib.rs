@@ -14,6 +14,7 @@ pub mod cluster_key;
 pub mod credential;
 pub mod daily_window;
 pub mod day;
+pub mod deltas;
 pub mod digest;
 pub mod disk_usage;
 pub mod ecr;

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use proto::deltas::DeltaSavings;
 use proto::digest::Digest;
 use proto::disk_usage::DiskUsage;
 use proto::identity::NodeId;
@@ -30,6 +31,7 @@ pub struct NodeReport {
     pub clock_seconds_ahead: Option<i64>,
     /// Blobs that the node receives from other nodes, at most [`MAX_FETCHES`].
     pub fetches: Vec<RunningFetch>,
+    pub deltas: DeltaSavings,
     pub network: NetworkReport,
     /// The limit of open files, if the node has recently reached it or come close.
     pub exhausted_file_limit: Option<u64>,
@@ -83,8 +85,8 @@ pub struct DiskHistory {
 }
 
 impl DiskHistory {
-    /// Adds a measurement. Returns the milliseconds until nothing is free, at the rate of the last day. `None`: the free
-    /// space does not shrink, or the history is too short.
+    /// Adds a measurement. Returns the milliseconds until nothing is free, at the rate of the last day. `None`: the
+    /// free space does not shrink, or the history is too short.
     ///
     /// `now_ms` must come from a monotonic clock.
     pub fn time_until_full_ms(&mut self, now_ms: u64, free_bytes: u64) -> Option<u64> {

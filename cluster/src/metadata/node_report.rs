@@ -3,6 +3,7 @@
 use cluster_core::node_report::{
     CertificateReport, DiskReport, MAX_FETCHES, MAX_PROBED_NODES, NetworkReport, NodeReport, RunningFetch,
 };
+use proto::deltas::{DeltaBytes, DeltaSavings};
 use proto::digest::Digest;
 use proto::disk_usage::DiskUsage;
 use proto::identity::NodeId;
@@ -25,6 +26,7 @@ pub(super) fn to_wire(report: NodeReport) -> wire::NodeReport {
         certificate_failure,
         clock_seconds_ahead,
         fetches,
+        deltas,
         network,
         exhausted_file_limit,
         differs_from_leader,
@@ -36,6 +38,7 @@ pub(super) fn to_wire(report: NodeReport) -> wire::NodeReport {
         received_bytes: fetch.received_bytes,
         from: fetch.from.into_iter().map(NodeId::get).collect(),
     };
+    let delta = |DeltaBytes { delta_bytes, layer_bytes }| wire::DeltaBytes { delta_bytes, layer_bytes };
     wire::NodeReport {
         disk: disk.map(|disk| wire::DiskReport {
             free_bytes: disk.free_bytes,
@@ -48,6 +51,8 @@ pub(super) fn to_wire(report: NodeReport) -> wire::NodeReport {
         certificate_failure,
         clock_seconds_ahead,
         fetches: fetches.into_iter().map(fetch).collect(),
+        deltas_received: Some(delta(deltas.received)),
+        deltas_sent: Some(delta(deltas.sent)),
         reached: network.reached.into_iter().map(NodeId::get).collect(),
         network_faults: network.faults.into_iter().map(fault_to_wire).collect(),
         exhausted_file_limit,
@@ -63,6 +68,8 @@ pub(super) fn from_wire(report: wire::NodeReport) -> NodeReport {
         certificate_failure,
         clock_seconds_ahead,
         fetches,
+        deltas_received,
+        deltas_sent,
         reached,
         network_faults,
         exhausted_file_limit,
@@ -77,6 +84,10 @@ pub(super) fn from_wire(report: wire::NodeReport) -> NodeReport {
             from: fetch.from.into_iter().filter_map(NodeId::new).collect(),
         })
     };
+    let [received, sent] = [deltas_received, deltas_sent].map(|bytes| {
+        let wire::DeltaBytes { delta_bytes, layer_bytes } = bytes.unwrap_or_default();
+        DeltaBytes { delta_bytes, layer_bytes }
+    });
     NodeReport {
         disk: disk.map(|disk| DiskReport {
             free_bytes: disk.free_bytes,
@@ -89,6 +100,7 @@ pub(super) fn from_wire(report: wire::NodeReport) -> NodeReport {
         certificate_failure,
         clock_seconds_ahead,
         fetches: fetches.into_iter().take(MAX_FETCHES).filter_map(fetch).collect(),
+        deltas: DeltaSavings { received, sent },
         network: NetworkReport {
             reached: reached.into_iter().take(MAX_PROBED_NODES).filter_map(NodeId::new).collect(),
             faults: network_faults.into_iter().take(MAX_PROBED_NODES).filter_map(fault_from_wire).collect(),
@@ -134,6 +146,10 @@ mod tests {
         let report = NodeReport {
             network: NetworkReport { reached: [other].into(), faults: [(other, fault)].into() },
             exhausted_file_limit: Some(8),
+            deltas: DeltaSavings {
+                received: DeltaBytes { delta_bytes: 10, layer_bytes: 11 },
+                sent: DeltaBytes { delta_bytes: 12, layer_bytes: 13 },
+            },
             differs_from_leader: true,
             disk: Some(DiskReport { free_bytes: 1, full_ms: Some(2), usage: DiskUsage::from_free(9, 1) }),
             certificate: Some(CertificateReport { expires_ms: 3, lacks_issuer: true }),

@@ -17,6 +17,7 @@ use control::certificates::NodeCertificate;
 use control::nodes::readiness::ReadinessMonitor;
 use control::storage::bandwidth::BandwidthUsage;
 use control::storage::scrub::ScrubState;
+use node_core::adapters::deltas::Deltas;
 use node_core::adapters::exchange::{BlobServer, Fetches, Holders};
 use node_core::allocator::heap_metrics;
 use node_core::auth::cluster_clock::ClusterClock;
@@ -92,6 +93,7 @@ pub(super) fn metrics_reader(
             vulndb_metrics(&metadata).unwrap_or_default(),
             peer_metrics(&peers),
             exchange_metrics(&fetches, &server),
+            delta_metrics(&fetches.connect().deltas),
             bandwidth_metrics(&jobs.bandwidth),
             edge_metrics(edge.as_ref()),
             outbox_metrics(outbox.as_ref()),
@@ -433,6 +435,41 @@ fn bandwidth_metrics(bandwidth: &BandwidthUsage) -> Vec<ObservableMetric> {
     vec![
         gauge("wide_area_budget_bytes", "Monthly budget for bytes to and from other regions", budget.bytes),
         gauge("wide_area_used_bytes", used, bandwidth.current().0.bytes),
+    ]
+}
+
+fn delta_metrics(deltas: &Deltas) -> Vec<ObservableMetric> {
+    let (metrics, savings) = (&deltas.metrics, deltas.metrics.savings());
+    let (received, sent) = (savings.received, savings.sent);
+    vec![
+        counter(
+            "delta_received_bytes",
+            "Bytes of received deltas, with their piece lists",
+            received.delta_bytes,
+        ),
+        counter(
+            "delta_received_layer_bytes",
+            "Bytes of layers that were rebuilt from deltas",
+            received.layer_bytes,
+        ),
+        counter("delta_sent_bytes", "Bytes of sent deltas", sent.delta_bytes),
+        counter(
+            "delta_sent_layer_bytes",
+            "Bytes of layers in whose place deltas were sent",
+            sent.layer_bytes,
+        ),
+        counter("delta_computations", "Deltas that this node has computed", metrics.computed.get()),
+        counter(
+            "delta_unrelated_layers",
+            "Layers that resembled none of the offered bases",
+            metrics.unrelated.get(),
+        ),
+        counter(
+            "delta_failures",
+            "Deltas after whose failure the rest was fetched whole",
+            metrics.failures.get(),
+        ),
+        gauge("delta_cache_bytes", "Size of the deltas that are kept for other nodes", deltas.cached_bytes()),
     ]
 }
 

@@ -209,6 +209,7 @@ impl Node {
             node,
             metadata.clone(),
             blobs.clone(),
+            holders.deltas.clone(),
             config.cache_size,
             pins.clone(),
         ));

@@ -9,7 +9,9 @@ use cluster::Metadata;
 use node_core::adapters::address_book::AddressBook;
 use node_core::adapters::address_gossip::AddressGossip;
 use node_core::adapters::copies::CopyService;
+use node_core::adapters::deltas::Deltas;
 use node_core::adapters::exchange::{self, Fetches, Holders};
+use node_core::adapters::exchange_server;
 use node_core::adapters::holdings::HoldingsService;
 use node_core::adapters::secrets::SecretStore;
 use node_core::adapters::{hole_punching, join};
@@ -58,6 +60,11 @@ impl NodeParts {
             address_book: self.address_book.clone(),
             metadata: self.metadata.clone(),
             server: exchange::server(&self.blobs, &self.metadata, config.exchange),
+            deltas: Deltas::new(
+                self.blobs.clone(),
+                config.bandwidth.deltas,
+                config.bandwidth.budget.is_some(),
+            ),
         }
     }
 
@@ -67,7 +74,7 @@ impl NodeParts {
         join::serve(&self.peers, &self.metadata);
         copies.serve();
         holdings.serve();
-        exchange::serve(holders.clone());
+        exchange_server::serve(holders.clone(), copies.clone());
         hole_punching::serve(holders.clone());
         self.secrets.serve();
         holdings

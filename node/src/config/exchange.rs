@@ -37,6 +37,7 @@ pub(super) fn resolve(values: &Values, mistakes: &mut Vec<String>) -> Option<(Se
     let expected = "bytes a month such as 20GiB/month, or \"20GiB/month from 15\" if the month begins on that day \
                     (1 to 28)";
     let budget: Option<MonthlyBudget> = parse_optional(values, "wide_area_budget", expected, mistakes);
+    let deltas = parse(values, "deltas", "auto", "auto, always or never", mistakes);
     let UtcOffset(utc_offset_minutes) =
         parse(values, "utc_offset", "+00:00", "hours and minutes such as +02:00", mistakes)?;
     let ([Some(zone), Some(region), Some(wide)], [Some(zone_slots), Some(region_slots), Some(wide_slots)]) =
@@ -45,7 +46,7 @@ pub(super) fn resolve(values: &Values, mistakes: &mut Vec<String>) -> Option<(Se
         return None;
     };
     let budget = budget.map(|budget| budget.0);
-    let policy = BandwidthPolicy { rates: [zone, region, wide], budget, utc_offset_minutes };
+    let policy = BandwidthPolicy { rates: [zone, region, wide], budget, utc_offset_minutes, deltas: deltas? };
     let rates = policy.rates.each_ref().map(HourlyRate::slowest);
     Some((ServeLimits { rates, max_responses: [zone_slots, region_slots, wide_slots], ..defaults }, policy))
 }

@@ -47,8 +47,8 @@ pub(crate) struct Flags {
     /// `shoal root-password` [env: SHOAL_ROOT_PASSWORD_FILE]
     #[arg(long, value_name = "FILE")]
     root_password_file: Option<String>,
-    /// Serve HTTPS with certificates that the cluster gets and renews by itself: `private` from an authority of its own,
-    /// see `shoal trust`; `acme` from Let's Encrypt or another ACME server [env: SHOAL_TLS]
+    /// Serve HTTPS with certificates that the cluster gets and renews by itself: `private` from an authority of its
+    /// own, see `shoal trust`; `acme` from Let's Encrypt or another ACME server [env: SHOAL_TLS]
     #[arg(long, value_name = "SOURCE")]
     tls: Option<String>,
     /// Names for that certificate, separated by commas, in addition to the host of --public-url and, with `private`,
@@ -71,8 +71,8 @@ pub(crate) struct Flags {
     /// [env: SHOAL_ACME_HTTP_LISTEN]
     #[arg(long, value_name = "ADDRESS")]
     acme_http_listen: Option<String>,
-    /// Program that answers DNS-01 challenges, as wildcards need; it gets `present` or `cleanup`, and the name and value
-    /// of a TXT record [env: SHOAL_ACME_DNS_COMMAND]
+    /// Program that answers DNS-01 challenges, as wildcards need; it gets `present` or `cleanup`, and the name and
+    /// value of a TXT record [env: SHOAL_ACME_DNS_COMMAND]
     #[arg(long, value_name = "PROGRAM")]
     acme_dns_command: Option<String>,
     /// Certificate chain (PEM) for HTTPS; loaded again when the file changes [env: SHOAL_TLS_CERT]
@@ -180,6 +180,10 @@ pub(crate) struct Flags {
     /// [default: unlimited]
     #[arg(long, value_name = "BUDGET")]
     wide_area_budget: Option<String>,
+    /// When to ask for layers as deltas, at an edge or from other regions: auto (on slow links and with a budget),
+    /// always, or never, which also sends none [env: SHOAL_DELTAS] [default: auto]
+    #[arg(long, value_name = "WHEN")]
+    deltas: Option<String>,
     /// Offset of this node's local time from UTC, such as +02:00, for the hours of rates and for midnight
     /// [env: SHOAL_UTC_OFFSET] [default: +00:00]
     #[arg(long, value_name = "OFFSET", allow_hyphen_values = true)]
@@ -198,7 +202,7 @@ pub(crate) struct Flags {
 
 impl Flags {
     /// Returns all settings with their names in the configuration file.
-    fn settings(&self) -> [(&'static str, &Option<String>); 51] {
+    fn settings(&self) -> [(&'static str, &Option<String>); 52] {
         [
             ("data_dir", &self.data_dir),
             ("listen", &self.listen),
@@ -246,6 +250,7 @@ impl Flags {
             ("region_rate", &self.region_rate),
             ("wide_area_rate", &self.wide_area_rate),
             ("wide_area_budget", &self.wide_area_budget),
+            ("deltas", &self.deltas),
             ("utc_offset", &self.utc_offset),
             ("site_slots", &self.zone_slots),
             ("region_slots", &self.region_slots),

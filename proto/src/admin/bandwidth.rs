@@ -3,6 +3,9 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::holder::NodeLocality;
+use crate::deltas::{DeltaMode, DeltaSavings};
+
 /// Current bandwidth limits of the responding node, in bytes per second for each direction. Absent: unlimited.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct BandwidthStatus {
@@ -15,6 +18,17 @@ pub struct BandwidthStatus {
     pub wide_area_rate: Option<u64>,
     /// Monthly budget for traffic with other regions.
     pub budget: Option<BandwidthBudget>,
+    /// Absent: the release of the node has no deltas.
+    pub deltas: Option<DeltaStatus>,
+}
+
+/// When the responding node uses deltas, and what they have saved since its start.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct DeltaStatus {
+    pub mode: DeltaMode,
+    /// Links over which the node would ask for a delta now.
+    pub links: Vec<NodeLocality>,
+    pub savings: DeltaSavings,
 }
 
 /// Monthly data budget for traffic with other regions, both directions together.

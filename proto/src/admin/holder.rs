@@ -77,4 +77,16 @@ pub struct SourceNode {
     pub locality: NodeLocality,
     /// Bytes that the node has sent. 0 in [`BlobSources::comes_from`].
     pub bytes: u64,
+    /// Present: the node has sent a delta, or would be asked for one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub delta: Option<SourceDelta>,
+}
+
+/// Delta from which a blob is rebuilt.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SourceDelta {
+    /// Digest of the blob to which the delta is applied.
+    pub base: String,
+    /// Bytes of the blob that the delta gave. 0 in [`BlobSources::comes_from`].
+    pub rebuilt_bytes: u64,
 }

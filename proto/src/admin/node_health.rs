@@ -4,6 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::node_role::{NodeKind, NodeState, RaftRole};
+use crate::deltas::DeltaSavings;
 use crate::disk_usage::DiskUsage;
 use crate::identity::NodeName;
 
@@ -57,6 +58,8 @@ pub struct NodeReport {
     pub certificate_expires_ms: Option<u64>,
     /// Blobs that the node receives from other nodes, at most 20.
     pub fetches: Vec<RunningFetch>,
+    #[serde(default)]
+    pub deltas: DeltaSavings,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -68,7 +68,12 @@ pub(crate) const REGISTRY_DOCUMENTS: &[u8] = b"D";
 
 /// Returns the registry of a [`registry_document`] key.
 pub(crate) fn parse_document_registry(key: &[u8]) -> Option<RegistryId> {
-    let mut parts = key.strip_prefix(REGISTRY_DOCUMENTS)?.split(|byte| *byte == 0).map(std::str::from_utf8);
+    parse_registry_part(key.strip_prefix(REGISTRY_DOCUMENTS)?)
+}
+
+/// Returns the registry with whose [`registry_part`] these bytes begin.
+pub(crate) fn parse_registry_part(bytes: &[u8]) -> Option<RegistryId> {
+    let mut parts = bytes.split(|byte| *byte == 0).map(std::str::from_utf8);
     Some(RegistryId { account: parts.next()?.ok()?.parse().ok()?, region: parts.next()?.ok()?.parse().ok()? })
 }
 
@@ -140,9 +145,12 @@ pub(crate) fn parse_link(key: &[u8]) -> Option<(RepositoryId, Digest)> {
     parse_repository_and_digest(key.strip_prefix(LINKS)?)
 }
 
+/// Prefix of every [`linking_repository`] key.
+pub(crate) const LINKING_REPOSITORIES: &[u8] = b"L";
+
 /// Prefix of every [`linking_repository`] key of a blob in a registry.
 pub(crate) fn linking_repositories(registry: &RegistryId, digest: &Digest) -> Vec<u8> {
-    let mut key = registry_prefix(b'L', registry);
+    let mut key = registry_prefix(LINKING_REPOSITORIES[0], registry);
     key.extend(digest.to_bytes());
     key
 }

@@ -6,7 +6,7 @@ use proto::digest::Digest;
 use proto::identity::RegistryId;
 use proto::name::RepositoryName;
 
-use super::page::{Page, first_page, page};
+use super::page::{Page, first_keys, first_page, page};
 use super::records::{StateResult, inconsistent, read};
 use crate::key::{self, RepositoryId};
 use crate::record::{BlobRecord, LinkRecord};
@@ -60,6 +60,26 @@ pub fn repositories_with_blob<V: View>(
 ) -> StateResult<Vec<RepositoryName>, V> {
     let prefix = key::linking_repositories(registry, digest);
     Ok(first_page(view, &prefix, limit, |row| row.parse())?.items)
+}
+
+/// Returns up to `limit` repositories of any registry that link the blob. Reads two keys for each registry.
+pub fn linking_repositories<V: View>(
+    view: &V,
+    digest: &Digest,
+    limit: usize,
+) -> StateResult<Vec<RepositoryId>, V> {
+    let (mut found, mut from) = (Vec::new(), key::LINKING_REPOSITORIES.to_vec());
+    let end = key::prefix_end(key::LINKING_REPOSITORIES);
+    while found.len() < limit
+        && let Some(key) = first_keys(view, &from, &end, 1)?.pop()
+    {
+        let registry = key::parse_registry_part(&key[key::LINKING_REPOSITORIES.len()..]);
+        let registry = registry.ok_or_else(|| inconsistent(key, "the key is invalid"))?;
+        from = key::prefix_end(&[key::LINKING_REPOSITORIES, &key::registry_part(&registry)].concat());
+        let names = repositories_with_blob(view, &registry, digest, limit - found.len())?;
+        found.extend(names.into_iter().map(|name| RepositoryId { registry: registry.clone(), name }));
+    }
+    Ok(found)
 }
 
 /// Returns the next blobs of the cluster after `after`, in the byte order of their digests.

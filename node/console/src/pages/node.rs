@@ -72,6 +72,8 @@ fn facts(node: &Node) -> Vec<(&'static str, String)> {
     let facts = [
         ("Copies of blobs", copies),
         ("Free space", node.report.free_bytes.map(size).unwrap_or_default()),
+        ("Deltas sent since the start", node.report.deltas.sent.describe(size).unwrap_or_default()),
+        ("Deltas received since the start", node.report.deltas.received.describe(size).unwrap_or_default()),
         ("Behind", node.lag_entries.map(entries).unwrap_or_default()),
         ("Role", role_text(node.kind, node.role).to_owned()),
         ("Region and zone", format!("{}, {}", node.region, node.zone)),
@@ -101,6 +103,9 @@ mod tests {
             received_bytes: 142 << 20,
             from: vec!["<i>".to_owned()],
         };
+        let mut report =
+            NodeReport { free_bytes: Some(6 << 30), fetches: vec![fetch], ..NodeReport::default() };
+        report.deltas.sent.add(1 << 20, 30 << 20);
         Node {
             id: "00000000000000a1".to_owned(),
             name: None,
@@ -123,7 +128,7 @@ mod tests {
             withholds_admin_passwords: false,
             tls_names: Default::default(),
             repositories: Vec::new(),
-            report: NodeReport { free_bytes: Some(6 << 30), fetches: vec![fetch], ..NodeReport::default() },
+            report,
         }
     }
 
@@ -134,6 +139,7 @@ mod tests {
     #[test]
     fn a_node_shows_its_disk_copies_and_fetches() {
         let html = page(NodeState::Active, true);
+        assert!(html.contains("1.0 MiB in place of 30.0 MiB") && !html.contains("Deltas received"), "{html}");
         for text in ["94 % of 100 GiB, nearly full", "12,345", "1 log entry", "71 % of 200 MiB", "?do=drain"]
         {
             assert!(html.contains(text), "{text}: {html}");

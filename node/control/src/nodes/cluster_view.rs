@@ -87,6 +87,7 @@ impl ClusterView {
             clock_seconds_ahead: report.clock_seconds_ahead,
             certificate_expires_ms: report.certificate.map(|certificate| certificate.expires_ms),
             fetches: report.fetches.iter().map(|fetch| self.fetch(fetch)).collect(),
+            deltas: report.deltas,
         }
     }
 

@@ -55,6 +55,7 @@ impl PeriodicTask for NodeReporter {
             certificate_failure: self.certificate.as_ref().and_then(|certificate| certificate.failure()),
             clock_seconds_ahead: Some(self.clock.seconds_ahead()),
             fetches: self.running_fetches(),
+            deltas: self.registry.copies.fetches.connect().deltas.metrics.savings(),
             network: network::report(&self.registry),
             exhausted_file_limit: open_files::exhausted_limit(),
             differs_from_leader: self.registry.metadata.differs_from_leader(),

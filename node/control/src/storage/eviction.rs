@@ -26,6 +26,7 @@ use proto::identity::NodeId;
 use tokio::sync::broadcast::Receiver;
 
 use self::index::{CacheIndex, CopyKey};
+use node_core::adapters::deltas::Deltas;
 use node_core::registry::RegistryError;
 use node_core::registry::prefetch::PinnedBlobsCache;
 use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
@@ -42,6 +43,7 @@ pub struct CacheEviction {
     node: NodeId,
     metadata: Metadata,
     blobs: BlobStore,
+    deltas: Deltas,
     /// Maximum size in bytes, by default a tenth of the volume.
     limit: Option<u64>,
     pins: PinnedBlobsCache,
@@ -113,11 +115,12 @@ impl CacheEviction {
         node: NodeId,
         metadata: Metadata,
         blobs: BlobStore,
+        deltas: Deltas,
         limit: Option<u64>,
         pins: PinnedBlobsCache,
     ) -> Self {
         let drops = metadata.dropped_blobs();
-        Self { node, metadata, blobs, limit, pins, drops, cache: None }
+        Self { node, metadata, blobs, deltas, limit, pins, drops, cache: None }
     }
 
     /// Updates the size of the cache, and deletes copies if necessary.
@@ -131,9 +134,9 @@ impl CacheEviction {
             cache.index.remove(&blob);
         }
         self.add_new_copies(cache).await?;
-        self.blobs.set_cache_bytes(cache.index.bytes());
+        self.blobs.set_cache_bytes(cache.index.bytes() + self.deltas.cached_bytes());
         self.evict_if_needed(cache).await?;
-        self.blobs.set_cache_bytes(cache.index.bytes());
+        self.blobs.set_cache_bytes(cache.index.bytes() + self.deltas.cached_bytes());
         Ok(())
     }
 
@@ -185,6 +188,11 @@ impl CacheEviction {
     }
 
     async fn evict_if_needed(&self, cache: &mut CacheState) -> Result<(), RegistryError> {
+        // Deltas go first: they can be computed again without a link.
+        let is_short = self.blobs.metrics().shortage_bytes.load(Ordering::Relaxed) > 0;
+        if self.deltas.cached_bytes() > 0 && (is_short || self.blobs.volume_space().await?.is_nearly_full()) {
+            self.deltas.evict_all();
+        }
         // The prefetch job has not run yet, so the copies that must stay are unknown.
         let Some(pinned) = self.pins.get().map(|pinned| pinned.digests.clone()) else { return Ok(()) };
         let cache_bytes = cache.index.bytes();

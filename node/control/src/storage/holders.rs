@@ -6,8 +6,11 @@ use std::collections::BTreeMap;
 use cluster_core::access::Action;
 use cluster_core::state;
 use peer::exchange::{Origin, PeerLocality};
-use proto::admin::holder::{BlobHolder, BlobHolders, BlobSources, NodeLocality, PullSources, SourceNode};
+use proto::admin::holder::{
+    BlobHolder, BlobHolders, BlobSources, NodeLocality, PullSources, SourceDelta, SourceNode,
+};
 use proto::admin::scan::ScanRequest;
+use proto::blob::BlobCopy;
 use proto::digest::Digest;
 use proto::identity::NodeId;
 use schemars::JsonSchema;
@@ -73,24 +76,38 @@ pub async fn image_sources(control: &Control, actor: &Actor, query: ScanRequest)
     }
     let held_bytes =
         control.node.holdings.held_bytes(&[this_node], &copies).await.remove(&this_node).unwrap_or_default();
-    let blobs = copies.iter().zip(holders).zip(held_bytes).map(|((copy, holders), held_bytes)| {
-        let possible_source =
-            |node: &NodeId| SourceNode { id: node.to_string(), locality: locality(control, *node), bytes: 0 };
-        let mut comes_from: Vec<SourceNode> =
-            holders.iter().filter(|node| **node != this_node).map(possible_source).collect();
-        comes_from.sort_by_key(|source| source.locality);
-        comes_from.truncate(if held_bytes < copy.size { MAX_SOURCES } else { 0 });
+    let mut blobs = Vec::with_capacity(copies.len());
+    for ((copy, holders), held_bytes) in copies.iter().zip(holders).zip(held_bytes) {
         let origins = control.registry.copies.fetches.origins(&copy.digest);
-        let came_from = if held_bytes > 0 { origins.iter().map(source).collect() } else { Vec::new() };
-        BlobSources {
+        blobs.push(BlobSources {
             digest: copy.digest.to_string(),
             size_bytes: copy.size,
             held_bytes,
-            came_from,
-            comes_from,
-        }
-    });
-    Ok(PullSources { node: this_node.to_string(), digest: digest.to_string(), blobs: blobs.collect() })
+            came_from: if held_bytes > 0 { origins.iter().map(source).collect() } else { Vec::new() },
+            comes_from: if held_bytes < copy.size {
+                possible_sources(control, copy, holders).await
+            } else {
+                Vec::new()
+            },
+        });
+    }
+    Ok(PullSources { node: this_node.to_string(), digest: digest.to_string(), blobs })
+}
+
+/// Returns the holders that a fetch would ask: first the sender of a delta, then the nearest.
+async fn possible_sources(control: &Control, copy: &BlobCopy, mut holders: Vec<NodeId>) -> Vec<SourceNode> {
+    let choice = control.node.holdings.holders.choose_delta(copy).await;
+    let delta = choice.and_then(|choice| Some((choice.senders.first()?.node, choice.bases.first()?.digest)));
+    let base_at = |node: NodeId| delta.filter(|(sender, _)| *sender == node).map(|(_, base)| base);
+    holders.retain(|node| *node != control.this_node());
+    holders.sort_by_key(|node| (base_at(*node).is_none(), locality(control, *node)));
+    let source = |node: NodeId| SourceNode {
+        id: node.to_string(),
+        locality: locality(control, node),
+        bytes: 0,
+        delta: base_at(node).map(|base| SourceDelta { base: base.to_string(), rebuilt_bytes: 0 }),
+    };
+    holders.into_iter().take(MAX_SOURCES).map(source).collect()
 }
 
 fn source(origin: &Origin) -> SourceNode {
@@ -98,6 +115,9 @@ fn source(origin: &Origin) -> SourceNode {
         id: origin.holder.to_string(),
         locality: locality_document(origin.locality),
         bytes: origin.bytes,
+        delta: origin
+            .delta
+            .map(|(base, rebuilt_bytes)| SourceDelta { base: base.to_string(), rebuilt_bytes }),
     }
 }
 
@@ -110,7 +130,7 @@ fn locality(control: &Control, node: NodeId) -> NodeLocality {
     }
 }
 
-fn locality_document(locality: PeerLocality) -> NodeLocality {
+pub(super) fn locality_document(locality: PeerLocality) -> NodeLocality {
     match locality {
         PeerLocality::Zone => NodeLocality::Zone,
         PeerLocality::Region => NodeLocality::Region,

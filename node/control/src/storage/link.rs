@@ -1,10 +1,11 @@
 //! Rates and budget for the traffic of the responding node to other nodes, and the used bytes.
 
+use super::holders::locality_document;
 use crate::{Control, Result};
 use cluster_core::access::Action;
 use node_core::auth::actor::Actor;
-use peer::exchange::CrossRegionPolicy;
-use proto::admin::bandwidth::{AllowedTransfers, BandwidthBudget, BandwidthStatus};
+use peer::exchange::{CrossRegionPolicy, PeerLocality};
+use proto::admin::bandwidth::{AllowedTransfers, BandwidthBudget, BandwidthStatus, DeltaStatus};
 
 pub async fn show(control: &Control, actor: &Actor) -> Result<BandwidthStatus> {
     actor.require_on_cluster(Action::ReadMetrics)?;
@@ -22,5 +23,13 @@ pub async fn show(control: &Control, actor: &Actor) -> Result<BandwidthStatus> {
         since_ms: used.since_ms,
         until_ms: policy.month(budget, used.since_ms).end,
     });
-    Ok(BandwidthStatus { zone_rate, region_rate, wide_area_rate, budget })
+    let holders = &control.node.holdings.holders;
+    let links = PeerLocality::ALL
+        .into_iter()
+        .filter(|link| holders.wants_delta(*link))
+        .map(locality_document)
+        .collect();
+    let deltas =
+        Some(DeltaStatus { mode: holders.deltas.mode, links, savings: holders.deltas.metrics.savings() });
+    Ok(BandwidthStatus { zone_rate, region_rate, wide_area_rate, budget, deltas })
 }

@@ -12,16 +12,16 @@ use cluster_core::record::NodeKind;
 use cluster_core::state;
 use cluster_core::state::filtered::FilteredState;
 use peer::exchange::{
-    self, BlobProvider, Connect, DropReason, ExpectedContent, HolderCandidate, LeafSet, PeerLocality,
-    PieceCheck, Sink, SinkError,
+    self, BlobProvider, Connect, DeltaPlan, DropReason, ExpectedContent, HolderCandidate, LeafSet,
+    PeerLocality, PieceCheck, Sink, SinkError,
 };
-use peer::{ByteStream, Peers, Protocol};
+use peer::{ByteStream, Peers};
 use proto::blob::leaf_count;
 use proto::digest::Digest;
 use proto::identity::NodeId;
 
 use super::address_book::AddressBook;
-use crate::auth::node_key::derive_node_id;
+use super::deltas::Deltas;
 
 /// Number of nodes per region that know which nodes are fetching a blob. A BitTorrent tracker does the same.
 const TRACKERS_PER_REGION: usize = 4;
@@ -41,17 +41,23 @@ pub struct Holders {
     pub metadata: Metadata,
     /// Knows which nodes have requested a blob from this one.
     pub server: Arc<BlobServer>,
+    pub deltas: Deltas,
 }
 
 impl Holders {
     /// Returns how near `node` is, by the records of both nodes.
     pub fn locality(&self, node: NodeId) -> PeerLocality {
+        self.distance(self.address_book.this_node(), node)
+    }
+
+    /// Returns how near two nodes are to each other.
+    pub(super) fn distance(&self, one: NodeId, other: NodeId) -> PeerLocality {
         let place = |node| {
             let reader = self.metadata.read_local().ok()?;
             let record = state::node::node(&reader, node).ok()??;
             Some((record.region, record.zone))
         };
-        match (place(self.address_book.this_node()), place(node)) {
+        match (place(one), place(other)) {
             (Some(here), Some(there)) if here == there => PeerLocality::Zone,
             (Some((here, _)), Some((there, _))) if here == there => PeerLocality::Region,
             _ => PeerLocality::OtherRegion,
@@ -101,6 +107,14 @@ impl Connect for Holders {
             .filter(|(node, _)| is_reachable(*node))
             .map(|(node, expected)| HolderCandidate { node, locality: self.locality(node), expected })
             .collect()
+    }
+
+    fn locality(&self, node: NodeId) -> PeerLocality {
+        self.distance(self.address_book.this_node(), node)
+    }
+
+    async fn plan_delta(&self, blob: &BlobCopy, is_resumed: bool) -> Option<DeltaPlan> {
+        self.delta_plan(blob, is_resumed).await
     }
 
     fn holder_dropped(&self, blob: &BlobCopy, holder: NodeId, reason: DropReason) {
@@ -164,33 +178,31 @@ pub enum ServedCopy {
     Partial(IncomingCopy),
 }
 
-impl StoreSource {
-    /// Whether `requester` may fetch this blob.
-    ///
-    /// An edge that is limited to some repositories gets only the blobs that these link. The size and the hash in the
-    /// request must be those of the blob's record; otherwise this node's copy would be taken for damaged.
-    fn may_have(&self, blob: &BlobCopy, requester: NodeId) -> bool {
-        let Ok(reader) = self.metadata.read_local() else { return false };
-        let Some(requester) = state::node::node(&reader, requester).ok().flatten() else { return false };
-        let Ok(known) = state::blob::blob(&reader, &blob.digest) else { return false };
-        let is_right = match known.filter(|record| record.generation == blob.generation) {
-            Some(record) => (record.size, record.pieces_root) == (blob.size, blob.pieces_root),
-            // The blob was just pushed and has no record, so only full nodes may fetch it.
-            None => requester.kind == NodeKind::Full,
-        };
-        let is_known = || {
-            let repositories = FilteredState::of(&requester);
-            tokio::task::block_in_place(|| repositories.has_blob(&reader, &blob.digest)).unwrap_or_default()
-        };
-        is_right && (requester.repositories.is_empty() || is_known())
-    }
+/// Whether `requester` may fetch this blob.
+///
+/// An edge that is limited to some repositories gets only the blobs that these link. The size and the hash in the
+/// request must be those of the blob's record; otherwise this node's copy would be taken for damaged.
+pub(super) fn may_have(metadata: &Metadata, blob: &BlobCopy, requester: NodeId) -> bool {
+    let Ok(reader) = metadata.read_local() else { return false };
+    let Some(requester) = state::node::node(&reader, requester).ok().flatten() else { return false };
+    let Ok(known) = state::blob::blob(&reader, &blob.digest) else { return false };
+    let is_right = match known.filter(|record| record.generation == blob.generation) {
+        Some(record) => (record.size, record.pieces_root) == (blob.size, blob.pieces_root),
+        // The blob was just pushed and has no record, so only full nodes may fetch it.
+        None => requester.kind == NodeKind::Full,
+    };
+    let is_known = || {
+        let repositories = FilteredState::of(&requester);
+        tokio::task::block_in_place(|| repositories.has_blob(&reader, &blob.digest)).unwrap_or_default()
+    };
+    is_right && (requester.repositories.is_empty() || is_known())
 }
 
 impl BlobProvider for StoreSource {
     type Blob = ServedCopy;
 
     async fn open(&self, blob: &BlobCopy, requester: NodeId) -> Option<ServedCopy> {
-        if !self.may_have(blob, requester) {
+        if !may_have(&self.metadata, blob, requester) {
             return None;
         }
         // Complete copies first: a partial one is left if the blob was pushed here while this node was fetching it. A
@@ -233,22 +245,7 @@ impl exchange::ServedBlob for ServedCopy {
     }
 }
 
-/// Creates the server that sends the blobs of `blobs` within `limits`. [`serve`] starts it.
+/// Creates the server that sends the blobs of `blobs` within `limits`. `exchange_server` starts it.
 pub fn server(blobs: &BlobStore, metadata: &Metadata, limits: exchange::ServeLimits) -> Arc<BlobServer> {
     exchange::BlobServer::new(StoreSource { blobs: blobs.clone(), metadata: metadata.clone() }, limits)
-}
-
-/// Answers nodes that fetch blobs, from now on.
-pub fn serve(holders: Holders) {
-    let peers = holders.peers.clone();
-    let holders = Arc::new(holders);
-    peers.serve_streams(Protocol::Blob, move |key, stream| {
-        let holders = Arc::clone(&holders);
-        async move {
-            let Some(requester) = derive_node_id(key.as_bytes()) else { return };
-            if let Err(error) = holders.server.serve(stream, requester, holders.locality(requester)).await {
-                tracing::debug!(node.id = %requester, %error, "sending blobs to another node ended early");
-            }
-        }
-    });
 }

@@ -9,6 +9,7 @@ use std::ops::Range;
 
 use peer::exchange::{CrossRegionPolicy, Rates};
 use proto::daily_window::DailyWindow;
+use proto::deltas::DeltaMode;
 use serde::{Deserialize, Serialize};
 use time::{Date, Duration, OffsetDateTime};
 
@@ -26,6 +27,7 @@ pub struct BandwidthPolicy {
     pub budget: Option<Budget>,
     /// UTC offset of this node, in minutes.
     pub utc_offset_minutes: i16,
+    pub deltas: DeltaMode,
 }
 
 /// Bytes per second. `None`: unlimited.
@@ -154,7 +156,8 @@ mod tests {
         let lunch = ("12:00-13:00".parse().unwrap(), rate(9));
         let wide = HourlyRate { default_rate: rate(5), hours: vec![office, night, lunch] };
         let rates = [HourlyRate::default(), HourlyRate::default(), wide];
-        BandwidthPolicy { rates, budget: Some(Budget { bytes: 1000, day }), utc_offset_minutes: ahead }
+        let budget = Some(Budget { bytes: 1000, day });
+        BandwidthPolicy { rates, budget, utc_offset_minutes: ahead, ..BandwidthPolicy::default() }
     }
 
     #[test]

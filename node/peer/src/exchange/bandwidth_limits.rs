@@ -8,8 +8,10 @@ use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 
+use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
+use super::link_speed::LinkSpeed;
 use super::rate::TokenBucket;
 use super::session::{MIN_PROGRESS, PeerLocality};
 
@@ -40,6 +42,7 @@ pub struct BandwidthLimits {
     slots: [Semaphore; 3],
     slots_per_node: [usize; 3],
     wide_area: AtomicU8,
+    pub(super) speeds: [Mutex<LinkSpeed>; 3],
 }
 
 impl BandwidthLimits {
@@ -52,6 +55,7 @@ impl BandwidthLimits {
             slots: min_rates.map(|rate| Semaphore::new(max_responses(MAX_CONCURRENT_RESPONSES, rate))),
             slots_per_node: min_rates.map(|rate| (max_responses(MAX_CONCURRENT_RESPONSES, rate) / 4).max(2)),
             wide_area: AtomicU8::new(CrossRegionPolicy::Open as u8),
+            speeds: Default::default(),
         })
     }
 
@@ -66,6 +70,13 @@ impl BandwidthLimits {
     /// Returns how often a transfer from or to nodes of this locality had to wait for its rate.
     pub fn rate_waits(&self, locality: PeerLocality) -> u64 {
         self.sent[locality as usize].waits.get() + self.received[locality as usize].waits.get()
+    }
+
+    /// Returns the bytes a second that can be expected from nodes of this locality: the lower of the limit and the
+    /// speed of earlier fetches. `None`: there is neither.
+    pub fn expected_rate(&self, locality: PeerLocality) -> Option<u64> {
+        let limit = self.received[locality as usize].rate().map(NonZeroU64::get);
+        limit.into_iter().chain(self.speeds[locality as usize].lock().rate()).min()
     }
 
     /// Whether blobs may be sent to nodes of this locality. Assumes that a client waits for each blob.

@@ -7,12 +7,15 @@ use std::time::Duration;
 
 use prost::Message as _;
 use proto::blob::BlobCopy;
+use proto::deltas::MAX_BASES;
 use proto::digest::Digest;
 use proto::identity::NodeId;
 use proto::upload::UploadId;
 use proto::wire::exchange as wire;
+use proto::wire::exchange::delta_message::What;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
+use super::delta::DeltaRequest;
 use super::piece_layout::{LeafSet, PieceLayout};
 use crate::frame::{self, FIRST_REFUSAL};
 
@@ -37,6 +40,9 @@ const MAX_REQUEST_SIZE: usize = 512;
 /// Maximum length of a response header, in bytes: two bits for each leaf of the largest blob, and the requesting nodes.
 const MAX_HEADER_SIZE: usize = 258 * 1024;
 
+/// Maximum length of a segment of a delta, in bytes.
+const MAX_SEGMENT_SIZE: u32 = 8 << 20;
+
 /// Maximum number of requesting nodes in a header.
 pub(super) const MAX_REQUESTERS: usize = 32;
 
@@ -56,6 +62,26 @@ pub(super) enum PieceRequest {
 pub(super) struct Request {
     pub(super) blob: BlobCopy,
     pub(super) part: PieceRequest,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum AnyRequest {
+    Pieces(Request),
+    Delta(DeltaRequest),
+}
+
+/// One frame of the response to a request for a delta.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum DeltaMessage {
+    Waiting,
+    /// `length` bytes follow.
+    Segment {
+        base: Digest,
+        length: usize,
+    },
+    End,
+    Neighbour(NodeId),
+    Unavailable,
 }
 
 /// Status of a holder: its leaves, and the requests that it recently received.
@@ -102,7 +128,7 @@ pub enum CodecError {
 /// Reads a request; `None` at the end of the stream.
 pub(super) async fn read_request<S: AsyncRead + Unpin>(
     stream: &mut S,
-) -> Result<Option<Request>, CodecError> {
+) -> Result<Option<AnyRequest>, CodecError> {
     let Some(frame) = read_frame(stream, MAX_REQUEST_SIZE).await? else { return Ok(None) };
     let request = wire::Request::decode(frame.as_slice()).map_err(|_| CodecError::Malformed)?;
     check_version(request.version)?;
@@ -139,7 +165,24 @@ pub(super) async fn write_request<S: AsyncWrite + Unpin>(
             wire::request::What::Leaves(wire::Leaves { first: leaves.start, count })
         }
     };
-    let BlobCopy { digest, generation, size, pieces_root } = request.blob;
+    write_blob_request(stream, request.blob, part).await
+}
+
+pub(super) async fn write_delta_request<S: AsyncWrite + Unpin>(
+    stream: &mut S,
+    request: &DeltaRequest,
+) -> io::Result<()> {
+    let bases = request.bases.iter().map(|base| base.to_bytes()).collect();
+    let delta = wire::Delta { bases, offset: request.offset, direct: request.is_direct };
+    write_blob_request(stream, request.blob, wire::request::What::Delta(delta)).await
+}
+
+async fn write_blob_request<S: AsyncWrite + Unpin>(
+    stream: &mut S,
+    blob: BlobCopy,
+    part: wire::request::What,
+) -> io::Result<()> {
+    let BlobCopy { digest, generation, size, pieces_root } = blob;
     let request = wire::Request {
         version: VERSION,
         digest: digest.to_bytes(),
@@ -174,6 +217,42 @@ pub(super) async fn write_response_header<S: AsyncWrite + Unpin>(
     frame::write(stream, &message.encode_to_vec()).await
 }
 
+pub(super) async fn write_delta_message<S: AsyncWrite + Unpin>(
+    stream: &mut S,
+    message: &DeltaMessage,
+) -> io::Result<()> {
+    let what = match message {
+        DeltaMessage::Waiting => Some(What::Waiting(true)),
+        DeltaMessage::Segment { base, length } => {
+            let length = u32::try_from(*length).unwrap_or(u32::MAX);
+            Some(What::Segment(wire::DeltaSegment { base: base.to_bytes(), length }))
+        }
+        DeltaMessage::End => Some(What::End(true)),
+        DeltaMessage::Neighbour(node) => Some(What::Neighbour(node.get())),
+        DeltaMessage::Unavailable => None,
+    };
+    frame::write(stream, &wire::DeltaMessage { version: VERSION, what }.encode_to_vec()).await
+}
+
+pub(super) async fn read_delta_message<S: AsyncRead + Unpin>(
+    stream: &mut S,
+) -> Result<DeltaMessage, CodecError> {
+    let frame =
+        read_frame(stream, MAX_REQUEST_SIZE).await?.ok_or(io::Error::from(io::ErrorKind::UnexpectedEof))?;
+    let message = wire::DeltaMessage::decode(frame.as_slice()).map_err(|_| CodecError::Malformed)?;
+    check_version(message.version)?;
+    let message = match message.what {
+        Some(What::Waiting(_)) => Some(DeltaMessage::Waiting),
+        Some(What::Segment(wire::DeltaSegment { base, length })) => Digest::from_bytes(&base)
+            .filter(|_| length <= MAX_SEGMENT_SIZE)
+            .map(|base| DeltaMessage::Segment { base, length: length as usize }),
+        Some(What::End(_)) => Some(DeltaMessage::End),
+        Some(What::Neighbour(node)) => NodeId::new(node).map(DeltaMessage::Neighbour),
+        None => Some(DeltaMessage::Unavailable),
+    };
+    message.ok_or(CodecError::Malformed)
+}
+
 /// Confirms to the holder that all bytes of its response have arrived.
 pub(super) async fn acknowledge<S: AsyncWrite + Unpin>(stream: &mut S) -> io::Result<()> {
     stream.write_all(&[ACKNOWLEDGEMENT]).await?;
@@ -189,7 +268,7 @@ fn check_version(version: u32) -> Result<(), CodecError> {
     if version == VERSION { Ok(()) } else { Err(CodecError::Version(version)) }
 }
 
-fn parse_request(request: wire::Request) -> Option<Request> {
+fn parse_request(request: wire::Request) -> Option<AnyRequest> {
     let blob = BlobCopy {
         digest: Digest::from_bytes(&request.digest)?,
         generation: UploadId::from_bytes(&request.generation)?,
@@ -206,8 +285,14 @@ fn parse_request(request: wire::Request) -> Option<Request> {
                 && end <= PieceLayout::of(blob.size).leaves();
             PieceRequest::Leaves(Some(first..end).filter(|_| fits)?)
         }
+        wire::request::What::Delta(wire::Delta { bases, offset, direct: is_direct }) => {
+            let bases: Vec<Digest> =
+                bases.iter().map(|base| Digest::from_bytes(base)).collect::<Option<_>>()?;
+            let fits = (1..=MAX_BASES).contains(&bases.len());
+            return fits.then_some(AnyRequest::Delta(DeltaRequest { blob, bases, offset, is_direct }));
+        }
     };
-    Some(Request { blob, part })
+    Some(AnyRequest::Pieces(Request { blob, part }))
 }
 
 fn parse_response_header(header: wire::Header, layout: &PieceLayout) -> Option<ResponseHeader> {

@@ -13,7 +13,11 @@ fn blob(size: u64) -> BlobCopy {
 async fn through(request: Request) -> Result<Option<Request>, CodecError> {
     let mut bytes = Vec::new();
     write_request(&mut bytes, &request).await.expect("a write to memory succeeds");
-    read_request(&mut bytes.as_slice()).await
+    let request = read_request(&mut bytes.as_slice()).await?;
+    Ok(request.map(|request| match request {
+        AnyRequest::Pieces(request) => request,
+        AnyRequest::Delta(request) => panic!("{request:?}"),
+    }))
 }
 
 #[tokio::test]
@@ -66,7 +70,10 @@ async fn fields_of_a_later_release_are_passed_over() {
     let message = [&bytes[4..], &LATER].concat();
     let mut later = Vec::new();
     frame::write(&mut later, &message).await.expect("a write to memory succeeds");
-    assert_eq!(read_request(&mut later.as_slice()).await.expect("the frame is valid"), Some(request));
+    assert_eq!(
+        read_request(&mut later.as_slice()).await.expect("the frame is valid"),
+        Some(AnyRequest::Pieces(request))
+    );
     let mut bytes = Vec::new();
     let header = ResponseHeader::Busy(Duration::from_millis(250));
     write_response_header(&mut bytes, &header).await.expect("a write to memory succeeds");

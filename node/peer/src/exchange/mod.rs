@@ -9,6 +9,7 @@
 //! Goals:
 //! - Every node that has a leaf serves it.
 //! - The first holder sends each leaf about once, and each leaf is transferred to another region about once.
+//! - Over a slow link, a node first asks for a delta from a blob that it has ([`DeltaPlan`]).
 //! - A slow, silent or malicious holder costs at most two seconds.
 //! - Memory use is limited for a blob of any size.
 //!
@@ -17,7 +18,9 @@
 
 mod bandwidth_limits;
 mod codec;
+mod delta;
 mod driver;
+mod link_speed;
 mod piece_layout;
 mod quarantine;
 mod random;
@@ -27,6 +30,7 @@ mod session;
 
 pub use bandwidth_limits::{BandwidthLimits, CrossRegionPolicy, Rates};
 pub use codec::{CodecError, HolderStatus, MAX_BLOB_SIZE, MAX_REQUEST_LEAVES};
+pub use delta::{DeltaFailure, DeltaOffer, DeltaPlan, DeltaRequest, DeltaSegment, Rebuilder, UnreadSegment};
 pub use driver::{
     Connect, Fetch, FetchError, FetchProgress, Fetches, Origin, PieceCheck, Reader, Sink, SinkError,
 };
@@ -34,6 +38,8 @@ pub use piece_layout::{LEAF_SIZE, LeafSet, MAX_PIECE_SIZE, PieceLayout};
 pub use serve::{BlobProvider, BlobServer, MIN_RATE, ServeLimits, ServedBlob};
 pub use session::{DropReason, ExpectedContent, FetchFailure, HolderCandidate, PeerLocality, meeting_points};
 
+#[cfg(test)]
+mod delta_test;
 #[cfg(test)]
 mod driver_test;
 #[cfg(test)]

@@ -36,7 +36,7 @@ impl TokenBucket {
         self.rate.store(rate.map_or(0, NonZeroU64::get), Ordering::Relaxed);
     }
 
-    fn rate(&self) -> Option<NonZeroU64> {
+    pub(super) fn rate(&self) -> Option<NonZeroU64> {
         NonZeroU64::new(self.rate.load(Ordering::Relaxed))
     }
 

@@ -4,6 +4,7 @@
 //! can only name digests and leaves, never paths or addresses. Every byte is checked by the blob store right before it
 //! is sent.
 
+mod delta;
 mod limits;
 mod recently_sent;
 mod slots;
@@ -20,7 +21,8 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::time::timeout;
 
 use super::bandwidth_limits::{BandwidthLimits, max_responses};
-use super::codec::{self, CodecError, HolderStatus, PieceRequest, Request, ResponseHeader};
+use super::codec::{self, AnyRequest, CodecError, HolderStatus, PieceRequest, Request, ResponseHeader};
+use super::delta::DeltaRequest;
 use super::piece_layout::{LEAF_SIZE, LeafSet, PieceLayout};
 use super::session::PeerLocality;
 use crate::metrics::Counter;
@@ -90,7 +92,7 @@ impl<S: BlobProvider> BlobServer<S> {
         &self.source
     }
 
-    /// Returns the bytes of piece lists and leaves that were sent to nodes of this locality.
+    /// Returns the bytes of piece lists, leaves and deltas that were sent to nodes of this locality.
     pub fn sent_bytes(&self, locality: PeerLocality) -> u64 {
         self.sent[locality as usize].get()
     }
@@ -105,8 +107,9 @@ impl<S: BlobProvider> BlobServer<S> {
         self.recently_sent.status(blob, None).requesters
     }
 
-    /// Serves the requests of one stream, one after the other, until the other side closes it. The transport has
-    /// authenticated the requesting node.
+    /// Serves the requests of one stream, one after the other, until the other side closes it or requests a delta.
+    /// The caller answers that request with [`BlobServer::send_delta`]. The transport has authenticated the requesting
+    /// node.
     ///
     /// # Errors
     /// The stream failed, or the other side violated the protocol. Cancel safe: the other side sees the stream close.
@@ -115,12 +118,12 @@ impl<S: BlobProvider> BlobServer<S> {
         mut stream: impl AsyncRead + AsyncWrite + Unpin + Send,
         requester: NodeId,
         locality: PeerLocality,
-    ) -> Result<(), CodecError> {
+    ) -> Result<Option<DeltaRequest>, CodecError> {
         // Kept open for further requests about the same blob.
         let mut last_copy: Option<(BlobCopy, S::Blob)> = None;
         loop {
             let request = match timeout(self.limits.idle_timeout, codec::read_request(&mut stream)).await {
-                Err(_) | Ok(Ok(None)) => return Ok(()),
+                Err(_) | Ok(Ok(None)) => return Ok(None),
                 Ok(Ok(Some(request))) => request,
                 Ok(Err(error)) => {
                     if !matches!(error, CodecError::Io(_)) {
@@ -130,8 +133,13 @@ impl<S: BlobProvider> BlobServer<S> {
                 }
             };
             if !self.bandwidth.may_send_to(locality) {
-                return Ok(self.write_header(&mut stream, &ResponseHeader::Refused).await?);
+                self.write_header(&mut stream, &ResponseHeader::Refused).await?;
+                return Ok(None);
             }
+            let request = match request {
+                AnyRequest::Pieces(request) => request,
+                AnyRequest::Delta(request) => return Ok(Some(request)),
+            };
             let copy = match last_copy.take() {
                 Some((blob, copy)) if blob == request.blob && !copy.has_ended() => Some(copy),
                 _ => self.source.open(&request.blob, requester).await,

@@ -236,7 +236,13 @@ pub(crate) struct NetState {
     pub(crate) opened: AtomicU64,
     pub(crate) dropped: Mutex<BTreeMap<NodeId, DropReason>>,
     pub(crate) named: Mutex<BTreeSet<NodeId>>,
+    /// For the next fetch.
+    pub(crate) delta_plan: Mutex<Option<DeltaPlan>>,
+    /// `None`: the holders are of a release without deltas.
+    pub(crate) offer_delta: Mutex<Option<OfferDelta>>,
 }
+
+type OfferDelta = Box<dyn Fn(NodeId, DeltaRequest) -> DeltaOffer + Send>;
 
 impl TestNet {
     pub(crate) fn add(&self, node: u64, locality: PeerLocality, source: TestSource) {
@@ -282,13 +288,19 @@ impl Connect for TestNet {
         let (locality, server) = server.ok_or(io::Error::from(io::ErrorKind::ConnectionRefused))?;
         self.0.opened.fetch_add(1, Ordering::Relaxed);
         let (near, far) = tokio::io::duplex(64 * 1024);
-        let far = if server.source().behaviour == TestBehaviour::Trickle {
+        let mut far = if server.source().behaviour == TestBehaviour::Trickle {
             trickle(far, &self.0.tasks)
         } else {
             far
         };
+        let net = Arc::downgrade(&self.0);
         self.0.tasks.lock().spawn(async move {
-            _ = server.serve(far, id(99), locality).await;
+            let Ok(Some(request)) = server.serve(&mut far, id(99), locality).await else { return };
+            let offer = net.upgrade().and_then(|net| Some(net.offer_delta.lock().as_ref()?(holder, request)));
+            _ = match offer {
+                Some(offer) => server.send_delta(far, offer, locality).await,
+                None => codec::write_response_header(&mut far, &codec::ResponseHeader::Refused).await,
+            };
         });
         Ok(near)
     }
@@ -302,6 +314,14 @@ impl Connect for TestNet {
             expected: ExpectedContent::Unknown,
         };
         servers.iter().map(found).collect()
+    }
+
+    fn locality(&self, node: NodeId) -> PeerLocality {
+        self.0.servers.lock().get(&node).map_or(PeerLocality::OtherRegion, |(locality, _)| *locality)
+    }
+
+    async fn plan_delta(&self, _: &BlobCopy, _: bool) -> Option<DeltaPlan> {
+        self.0.delta_plan.lock().take()
     }
 
     fn holder_dropped(&self, _: &BlobCopy, holder: NodeId, reason: DropReason) {

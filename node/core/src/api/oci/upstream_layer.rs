@@ -1,9 +1,10 @@
 //! Layers of cached images that are missing here: clients get them while they are fetched from upstream.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::body::Body;
-use axum::http::{StatusCode, header};
+use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::Response;
 use futures::{StreamExt as _, TryStreamExt as _};
 use proto::digest::Digest;
@@ -18,6 +19,10 @@ use super::request::OciRequest;
 use super::upstream::{client_error, forward_to_fetcher, may_import, missing_permission};
 use crate::registry::upstream::{HELD_BACK_SIZE, LayerImport};
 
+/// Time for which an edge waits for a layer to be stored, before it gets the layer whole. containerd gives up a
+/// response that has not begun after 30 s, and the first bytes of a delta may take 8 s more.
+const MAX_WAIT_FOR_DELTA: Duration = Duration::from_secs(18);
+
 /// Returns a layer that is missing here while it is being fetched. `None`: upstream does not have it, or it is complete
 /// now.
 pub(super) async fn layer(
@@ -31,11 +36,13 @@ pub(super) async fn layer(
     if !may_import(request, name)? {
         return Err(missing_permission(request, name));
     }
-    if registry.edge.is_some()
-        && !head
-        && let Some(response) = keep_at_edge(request, name, digest).await?
-    {
-        return Ok(Some(response));
+    if registry.edge.is_some() && !head {
+        if is_stored_for_delta(request, name, digest).await? {
+            return Ok(None);
+        }
+        if let Some(response) = keep_at_edge(request, name, digest).await? {
+            return Ok(Some(response));
+        }
     }
     if let Some(response) = forward_to_fetcher(request, name, request.parts).await? {
         return Ok(Some(response));
@@ -65,6 +72,35 @@ pub(super) async fn layer(
         Err(error) if error.is_storage_failure() => pass_on(request, name, &upstream, digest, head).await,
         Err(error) => Err(client_error(&error)),
     }
+}
+
+/// If this edge would get the layer as a delta, waits until the node that fetches it has stored it: a delta needs the
+/// whole layer. Returns whether the edge can now fetch it like any other.
+async fn is_stored_for_delta(
+    request: &OciRequest<'_>,
+    name: &RepositoryName,
+    digest: Digest,
+) -> OciResult<bool> {
+    let (registry, repository) = (&request.state.registry, request.repository(name));
+    let Some(fetcher) = registry.fetching_node(&repository)? else { return Ok(false) };
+    if registry.upstreams.running_import(&repository, digest).is_some()
+        || !registry.copies.fetches.connect().expects_delta(&repository, digest, fetcher).await
+    {
+        return Ok(false);
+    }
+    // The last byte comes when the layer is stored.
+    let mut parts = request.parts.clone();
+    parts.headers.remove(header::IF_RANGE);
+    parts.headers.insert(header::RANGE, HeaderValue::from_static("bytes=-1"));
+    let last_byte = async {
+        let response = forward_to_fetcher(request, name, &parts).await?;
+        if let Some(response) = response.filter(|response| response.status() == StatusCode::PARTIAL_CONTENT) {
+            _ = axum::body::to_bytes(response.into_body(), 1).await;
+        }
+        OciResult::Ok(())
+    };
+    tokio::time::timeout(MAX_WAIT_FOR_DELTA, last_byte).await.unwrap_or(Ok(()))?;
+    Ok(registry.find_blob(&repository, &digest).await?.is_some())
 }
 
 /// Requests the whole layer from the node that fetches it, and keeps it. All clients of this edge share that request.

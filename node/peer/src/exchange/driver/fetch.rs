@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
+use bytes::Bytes;
 use parking_lot::Mutex;
 use proto::blob::BlobCopy;
 use proto::digest::Digest;
@@ -14,8 +15,8 @@ use tokio::time::timeout;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
-use super::error::FetchError;
-use super::interface::{Connect, Sink};
+use super::error::{FetchError, SinkError};
+use super::interface::{Connect, PieceCheck, Sink};
 use super::memory_gauge::MemoryGauge;
 use super::origins::Origins;
 use super::readers::{MAX_WAIT, Readers};
@@ -72,7 +73,7 @@ pub(super) struct FetchState<S> {
     pub(super) is_awaited: AtomicBool,
     pub(super) sink: S,
     pub(super) stored: Mutex<LeafSet>,
-    /// Notified when a leaf was stored.
+    /// Notified when a leaf or the piece list was stored.
     pub(super) arrived: watch::Sender<()>,
     pub(super) outcome: watch::Sender<Option<Result<(), FetchError>>>,
     pub(super) readers: Mutex<Readers>,
@@ -145,9 +146,20 @@ impl<S: Sink> FetchState<S> {
         self.stored.lock().has(leaf)
     }
 
-    pub(super) fn on_leaf_stored(&self, leaf: u64) {
-        self.stored.lock().insert(leaf);
-        self.arrived.send_replace(());
+    /// Passes a leaf to the sink and, if it is correct, to readers. `slots` limit the leaves that wait for readers.
+    pub(super) async fn store_leaf(
+        &self,
+        leaf: u64,
+        bytes: Bytes,
+        slots: &Arc<Semaphore>,
+    ) -> Result<PieceCheck, SinkError> {
+        let check = self.sink.put_leaf(leaf, bytes.clone()).await?;
+        if check == PieceCheck::Correct {
+            self.readers.lock().offer(leaf, bytes, slots);
+            self.stored.lock().insert(leaf);
+            self.arrived.send_replace(());
+        }
+        Ok(check)
     }
 
     /// Frees leaves that have waited in memory for readers for [`MAX_WAIT`]. Runs until the last handle is dropped,

@@ -8,8 +8,9 @@ use proto::identity::NodeId;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::error::SinkError;
+use crate::exchange::delta::DeltaPlan;
 use crate::exchange::piece_layout::LeafSet;
-use crate::exchange::session::{DropReason, HolderCandidate};
+use crate::exchange::session::{DropReason, HolderCandidate, PeerLocality};
 
 /// Access to the other nodes.
 pub trait Connect: Send + Sync + 'static {
@@ -27,6 +28,13 @@ pub trait Connect: Send + Sync + 'static {
         blob: &BlobCopy,
         named: Vec<NodeId>,
     ) -> impl Future<Output = Vec<HolderCandidate>> + Send;
+
+    /// Returns how near `node` is.
+    fn locality(&self, node: NodeId) -> PeerLocality;
+
+    /// Decides whether a fetch should try a delta. `is_resumed`: it has leaves already. Must be cancel safe.
+    fn plan_delta(&self, blob: &BlobCopy, is_resumed: bool)
+    -> impl Future<Output = Option<DeltaPlan>> + Send;
 
     /// Reports that the fetch stopped using a holder. [`DropReason::Wrong`] counts for the quarantine.
     fn holder_dropped(&self, blob: &BlobCopy, holder: NodeId, reason: DropReason);

@@ -5,6 +5,7 @@
 //! reader. Each running request needs the memory of two leaves: one being received and one being stored. Up to
 //! [`MAX_WAITING_LEAVES`] more wait for readers.
 
+mod delta_task;
 mod error;
 mod fetch;
 mod interface;
@@ -102,6 +103,11 @@ impl<C: Connect, S: Sink> Fetches<C, S> {
         Fetch { guard }
     }
 
+    /// Returns the access to other nodes that the fetches use.
+    pub fn connect(&self) -> &C {
+        &self.manager.connect
+    }
+
     /// Whether a reader is waiting for bytes. Work that can wait should then not start.
     pub fn has_readers(&self) -> bool {
         let has_reader = |guard: Arc<FetchGuard<S>>| {
@@ -133,7 +139,7 @@ impl<C: Connect, S: Sink> Fetches<C, S> {
         self.manager.quarantine.count_quarantined(Instant::now())
     }
 
-    /// Returns the bytes of piece lists and leaves that nodes of this locality sent, correct or not.
+    /// Returns the bytes of piece lists, leaves and deltas that nodes of this locality sent, correct or not.
     pub fn received_bytes(&self, locality: PeerLocality) -> u64 {
         self.manager.received[locality as usize].get()
     }

@@ -17,8 +17,10 @@ const BLOB_CAPACITY: NonZeroUsize = NonZeroUsize::new(1000).expect("not zero");
 pub struct Origin {
     pub holder: NodeId,
     pub locality: PeerLocality,
-    /// Bytes of correct leaves.
+    /// Bytes of correct leaves, or of the delta.
     pub bytes: u64,
+    /// The base of the delta, and the bytes that were rebuilt. `None`: the node sent leaves.
+    pub delta: Option<(Digest, u64)>,
 }
 
 /// The nodes that sent each blob. When full, evicts the blob whose last fetch is the oldest.
@@ -42,12 +44,19 @@ impl Origins {
 
     /// Adds bytes that `holder` sent, if the fetch is still recorded.
     pub(super) fn add(&self, digest: Digest, holder: NodeId, locality: PeerLocality, bytes: u64) {
+        self.add_origin(digest, Origin { holder, locality, bytes, delta: None });
+    }
+
+    /// Like [`Origins::add`], also for a delta.
+    pub(super) fn add_origin(&self, digest: Digest, new: Origin) {
         let mut blobs = self.0.lock();
         let Some(origins) = blobs.peek_mut(&digest) else { return };
-        match origins.iter_mut().find(|origin| origin.holder == holder) {
-            Some(origin) => origin.bytes += bytes,
-            None => origins.push(Origin { holder, locality, bytes }),
-        }
+        let source = |origin: &Origin| (origin.holder, origin.delta.map(|(base, _)| base));
+        let Some(known) = origins.iter_mut().find(|origin| source(origin) == source(&new)) else {
+            return origins.push(new);
+        };
+        known.bytes += new.bytes;
+        known.delta = known.delta.zip(new.delta).map(|((base, before), (_, more))| (base, before + more));
     }
 
     /// Returns the senders of a blob; empty if it was not fetched recently.

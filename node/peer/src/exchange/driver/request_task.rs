@@ -193,6 +193,7 @@ impl<C: Connect, S: Sink> RequestTask<C, S> {
         let _memory = self.state.memory.hold(length);
         let list = self.read(response, length).await?;
         check_piece(self.state.sink.put_list(list).await)?;
+        self.state.arrived.send_replace(());
         self.report(FetchEvent::ListStored(self.id)).await;
         Ok(())
     }
@@ -204,10 +205,10 @@ impl<C: Connect, S: Sink> RequestTask<C, S> {
     ) -> Result<(), RequestError> {
         let length = self.state.layout.bytes(&(leaf..leaf + 1));
         let _memory = self.state.memory.hold(length);
+        let started = Instant::now();
         let bytes = self.read(response, length).await?;
-        check_piece(self.state.sink.put_leaf(leaf, bytes.clone()).await)?;
-        self.state.readers.lock().offer(leaf, bytes, &self.manager.leaf_slots);
-        self.state.on_leaf_stored(leaf);
+        self.manager.bandwidth.speeds[self.locality as usize].lock().add(length, started, Instant::now());
+        check_piece(self.state.store_leaf(leaf, bytes, &self.manager.leaf_slots).await)?;
         self.manager.origins.add(self.state.blob.digest, self.holder, self.locality, length);
         self.report(FetchEvent::LeafStored(self.id, leaf)).await;
         Ok(())

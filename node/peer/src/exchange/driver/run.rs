@@ -9,6 +9,7 @@ use tokio::sync::mpsc;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, MissedTickBehavior};
 
+use super::delta_task::DeltaTask;
 use super::error::FetchError;
 use super::fetch::{FetchGuard, FetchManager, FetchState};
 use super::interface::{Connect, Sink};
@@ -77,6 +78,8 @@ struct Run<'a, C: Connect, S: Sink> {
     request_tasks: JoinSet<()>,
     running: HashMap<FetchRequestId, AbortHandle>,
     searches: JoinSet<Vec<HolderCandidate>>,
+    /// Set until the session has decided on it.
+    delta: Option<DeltaTask<C, S>>,
     events: mpsc::Sender<RequestEvent>,
     received_events: mpsc::Receiver<RequestEvent>,
 }
@@ -97,12 +100,14 @@ impl<'a, C: Connect, S: Sink> Run<'a, C, S> {
             request_tasks: JoinSet::new(),
             running: HashMap::new(),
             searches: JoinSet::new(),
+            delta: None,
             events,
             received_events,
         }
     }
 
     async fn until_done(mut self) -> Result<(), FetchError> {
+        self.plan_delta().await;
         let mut tick = tokio::time::interval(TICK_INTERVAL);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
@@ -127,9 +132,23 @@ impl<'a, C: Connect, S: Sink> Run<'a, C, S> {
                     }
                     FetchAction::DropHolder(holder, reason) => self.drop_holder(holder, reason),
                     FetchAction::FindHolders(named_nodes) => self.start_search(named_nodes),
+                    FetchAction::StartDelta(neighbour) => {
+                        self.delta.take().map(|task| self.request_tasks.spawn(task.run(neighbour)));
+                    }
+                    FetchAction::DropDelta => self.delta = None,
                 }
             }
         }
+    }
+
+    async fn plan_delta(&mut self) {
+        let is_resumed = self.state.has(0);
+        let Some(plan) = self.manager.connect.plan_delta(&self.state.blob, is_resumed).await else { return };
+        let Some(sender) = plan.senders.first() else { return };
+        self.session.expect_delta(plan.far, sender.locality);
+        let fetch = (Arc::clone(self.state), Arc::clone(&self.manager));
+        self.delta = Some(DeltaTask::new(fetch, self.events.clone(), plan));
+        self.started = Instant::now();
     }
 
     fn on_request_event(&mut self, event: FetchEvent) -> FetchEvent {

@@ -113,7 +113,7 @@ impl Session {
         }
     }
 
-    fn count_leaf_requests(&self) -> usize {
+    pub(super) fn count_leaf_requests(&self) -> usize {
         self.requests.values().filter(|request| matches!(request.part, PieceRequest::Leaves(_))).count()
     }
 
@@ -135,8 +135,11 @@ impl Session {
             return;
         }
         let order = self.random.next();
-        let has_room =
-            |holder: &Holder| self.may_request(holder) && holder.leaf_requests < holder.pipeline(&layout);
+        let has_room = |holder: &Holder| {
+            self.may_request(holder)
+                && !self.is_held_back(holder)
+                && holder.leaf_requests < holder.pipeline(&layout)
+        };
         let ready =
             self.holders.iter().filter(|(_, holder)| has_room(holder) && holder.nothing_until <= self.now);
         let rank = |node: NodeId, holder: &Holder, requests| {

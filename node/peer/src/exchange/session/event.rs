@@ -30,6 +30,12 @@ pub(in crate::exchange) enum FetchEvent {
     /// The sink checked and stored this leaf.
     LeafStored(FetchRequestId, u64),
     RequestEnded(FetchRequestId, RequestOutcome),
+    /// The sink checked and stored a leaf that was rebuilt from a delta.
+    LeafRebuilt(u64),
+    /// The sender of the delta is still at work.
+    DeltaProgress,
+    /// No more leaves will be rebuilt.
+    DeltaEnded,
     /// Time passed.
     Tick,
 }
@@ -67,6 +73,10 @@ pub(in crate::exchange) enum FetchAction {
     DropHolder(NodeId, DropReason),
     /// Search for holders. Other holders named these nodes. The result is a [`FetchEvent::HoldersFound`].
     FindHolders(Vec<NodeId>),
+    /// Ask for the expected delta; first this node, which has the whole blob and is nearer than the planned senders.
+    StartDelta(Option<HolderCandidate>),
+    /// The expected delta is not needed.
+    DropDelta,
     /// All leaves are stored.
     Done,
     Failed(FetchFailure),

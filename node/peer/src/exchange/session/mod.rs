@@ -8,6 +8,7 @@
 //! receives nothing for [`STARVATION_TIMEOUT`] fails.
 
 mod choose;
+mod delta;
 mod event;
 mod find;
 mod holder;
@@ -29,6 +30,7 @@ use super::piece_layout::{LeafSet, PieceLayout};
 use super::random::{Random, mix};
 
 use choose::ENOUGH_REQUESTS;
+use delta::DeltaWait;
 use holder::Holder;
 use leaf_map::LeafMap;
 use ranking::Ranking;
@@ -80,6 +82,8 @@ pub(super) struct Session {
     random: Random,
     map: LeafMap,
     has_list: bool,
+    /// Set until the delta has ended, if one is expected.
+    delta: Option<DeltaWait>,
     holders: BTreeMap<NodeId, Holder>,
     requests: BTreeMap<FetchRequestId, FetchRequest>,
     next_request: FetchRequestId,
@@ -128,6 +132,7 @@ impl Session {
             random: Random::new(seed),
             map: LeafMap::new(layout, stored),
             has_list: has_list || !layout.has_list(),
+            delta: None,
             holders: BTreeMap::new(),
             requests: BTreeMap::new(),
             next_request: 0,
@@ -182,7 +187,13 @@ impl Session {
             FetchEvent::WaitedForSlot(id) => self.on_slot_wait(id),
             FetchEvent::Progress(id, bytes) => self.on_progress(id, bytes),
             FetchEvent::PieceReceived(id) => self.on_piece_received(id),
-            FetchEvent::LeafStored(id, leaf) => self.on_leaf_stored(id, leaf),
+            FetchEvent::LeafStored(id, leaf) => self.on_leaf_stored(Some(id), leaf),
+            FetchEvent::LeafRebuilt(leaf) => self.on_leaf_stored(None, leaf),
+            FetchEvent::DeltaProgress => {
+                self.progress_at = now;
+                false
+            }
+            FetchEvent::DeltaEnded => self.on_delta_ended(),
             FetchEvent::RequestEnded(id, outcome) => self.on_request_ended(id, outcome),
             FetchEvent::Tick => {
                 self.drop_silent_holders();
@@ -204,6 +215,7 @@ impl Session {
             return self.fill();
         }
         self.is_impatient |= self.now.saturating_sub(self.progress_at) >= REGION_TIMEOUT;
+        self.decide_on_delta();
         if self.is_small() {
             self.request_hedged(&PieceRequest::Whole);
         } else {
@@ -232,8 +244,9 @@ impl Session {
         self.is_over = true;
     }
 
+    /// Whether the blob is requested as a whole.
     fn is_small(&self) -> bool {
-        self.map.layout.size() < SMALL_BLOB_SIZE
+        self.map.layout.size() < SMALL_BLOB_SIZE && self.delta.is_none()
     }
 }
 

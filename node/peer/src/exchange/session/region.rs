@@ -108,11 +108,15 @@ impl Session {
         let (mut nodes, size) = (self.sharing_nodes(), self.map.layout.size());
         // All releases must give these nodes the same order, or two of them would take the same share.
         nodes.sort_unstable_by_key(|node| (mix(size ^ mix(node.get())), *node));
-        let is_unknown = |holder: &Holder| is_near(holder) && holder.known == KnownLeaves::Nothing;
-        let is_meeting = self.now < MEETING_TIME
-            && (self.is_searching || !self.named_nodes.is_empty() || self.holders.values().any(is_unknown));
-        let index = nodes.iter().position(|node| *node == self.node).filter(|_| !is_meeting);
+        let index = nodes.iter().position(|node| *node == self.node).filter(|_| !self.is_meeting());
         self.region_share.share = index.map(|index| (index as u64, nodes.len() as u64));
+    }
+
+    /// Whether the fetch is new, and still waits to learn what the other nodes of its region have.
+    pub(super) fn is_meeting(&self) -> bool {
+        let is_unknown = |holder: &Holder| is_near(holder) && holder.known == KnownLeaves::Nothing;
+        self.now < MEETING_TIME
+            && (self.is_searching || !self.named_nodes.is_empty() || self.holders.values().any(is_unknown))
     }
 
     /// If `holder` has the whole blob and is in another region, returns all such holders, without those that are late

@@ -128,13 +128,14 @@ impl Session {
         false
     }
 
-    pub(super) fn on_leaf_stored(&mut self, id: FetchRequestId, leaf: u64) -> bool {
-        let has_duplicates = self.map.count_requests(leaf) > 1;
+    /// `id` is `None` for a leaf that was rebuilt from a delta.
+    pub(super) fn on_leaf_stored(&mut self, id: Option<FetchRequestId>, leaf: u64) -> bool {
+        let has_duplicates = self.map.count_requests(leaf) > u8::from(id.is_some());
         self.map.store(leaf);
         self.progress_at = self.now;
         self.leaf_interval = (self.leaf_interval * 7 + self.now.saturating_sub(self.leaf_at)) / 8;
         self.leaf_at = self.now;
-        if let Some(request) = self.requests.get_mut(&id) {
+        if let Some(request) = id.and_then(|id| self.requests.get_mut(&id)) {
             request.is_storing = false;
             request.progress_at = self.now;
             request.bytes = 0;
@@ -148,7 +149,7 @@ impl Session {
         }
         if has_duplicates {
             let useless = self.requests.iter().filter(|(other, request)| {
-                **other != id
+                Some(**other) != id
                     && !request.rest.is_empty()
                     && request.rest.clone().all(|leaf| self.map.has(leaf))
             });

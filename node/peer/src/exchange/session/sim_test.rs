@@ -315,6 +315,7 @@ impl Sim {
 
     fn execute(&mut self, node: usize, session: &Session, action: FetchAction) {
         match action {
+            FetchAction::StartDelta(_) | FetchAction::DropDelta => panic!("no delta is expected"),
             FetchAction::Request { id: request, holder, part } => {
                 self.check_ask(node, session, holder, &part);
                 let to = index(holder);
