@@ -3,8 +3,8 @@
 //!
 //! The file is a tar archive in the form of an OCI image layout (image-spec, image-layout.md), with the statement as an
 //! additional file. The files are in the order that the statement lists. The blobs and images that a manifest contains
-//! come before it, so that a reader can push while it reads. Blobs that an earlier bundle contains can be left out;
-//! manifests cannot.
+//! come before it, so that a reader can push while it reads. Blobs that an earlier bundle contains can be left out,
+//! and be the bases of deltas for other blobs; manifests cannot.
 //!
 //! Statements are untrusted input: [`Statement::read`] refuses inconsistent ones.
 
@@ -21,6 +21,8 @@ use crate::text::consists_of;
 /// Media type of a statement. It keeps a document that was signed with the same key for another purpose from being used
 /// as a statement.
 pub const BUNDLE_TYPE: &str = "application/vnd.shoal.bundle.v1+json";
+/// Media type of a statement with deltas. Releases without deltas refuse it with a clear error.
+pub const DELTA_BUNDLE_TYPE: &str = "application/vnd.shoal.bundle.v2+json";
 /// Maximum size of a statement, and of the image layout's `index.json`, in bytes.
 pub const MAX_STATEMENT_BYTES: usize = 64 << 20;
 /// Maximum number of manifests and blobs in a bundle.
@@ -56,7 +58,7 @@ pub enum BundleError {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Statement {
-    /// [`BUNDLE_TYPE`].
+    /// [`BUNDLE_TYPE`] or [`DELTA_BUNDLE_TYPE`].
     pub media_type: String,
     /// Time of creation, milliseconds since 1970.
     pub created_ms: u64,
@@ -114,6 +116,25 @@ pub struct BundledContent {
     /// Id of the earlier bundle that contains the bytes. `None`: this bundle contains them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub earlier: Option<Digest>,
+    /// Present: this bundle contains a delta in place of the blob.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub delta: Option<BundledDelta>,
+}
+
+/// A delta in the format of the crate `delta`, from a blob of an earlier bundle. It has no nested objects: older
+/// releases would refuse these as too deep before they notice the newer format.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct BundledDelta {
+    /// Of the delta itself.
+    pub digest: Digest,
+    pub size: u64,
+    pub base_digest: Digest,
+    pub base_size: u64,
+    /// Repository that has the base.
+    pub base_of: RepositoryName,
+    /// Id of the earlier bundle that contains the base.
+    pub earlier: Digest,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -137,7 +158,7 @@ impl Statement {
         }
         strict_json::check(bytes, MAX_DEPTH)?;
         let kind: MediaTypeOnly = serde_json::from_slice(bytes)?;
-        if kind.media_type != BUNDLE_TYPE {
+        if kind.media_type != BUNDLE_TYPE && kind.media_type != DELTA_BUNDLE_TYPE {
             return Err(BundleError::UnsupportedFormat);
         }
         let statement: Self = serde_json::from_slice(bytes)?;
@@ -174,7 +195,12 @@ impl Statement {
         let mut contents: BTreeMap<Digest, &BundledContent> = BTreeMap::new();
         let mut bytes = 0_u64;
         for content in &self.contents {
-            bytes = bytes.saturating_add(content.size);
+            let base_size = content.delta.as_ref().map_or(0, |delta| delta.base_size);
+            bytes = bytes.saturating_add(content.size).saturating_add(base_size);
+            ensure(
+                content.delta.is_none() || self.media_type == DELTA_BUNDLE_TYPE,
+                "its format has no deltas",
+            )?;
             ensure(bytes <= MAX_TOTAL_BYTES, "the contents are too large")?;
             ensure(content.is_consistent(&earlier), "an entry is neither a valid manifest nor a valid blob")?;
             ensure(contents.insert(content.digest, content).is_none(), "a digest is listed twice")?;
@@ -191,7 +217,20 @@ impl Statement {
     }
 }
 
+impl BundledDelta {
+    pub fn base(&self) -> SizedDigest {
+        SizedDigest { digest: self.base_digest, size: self.base_size }
+    }
+}
+
 impl BundledContent {
+    /// Returns what the archive contains for this content: its delta, or the content itself.
+    pub fn file(&self) -> SizedDigest {
+        let (digest, size) =
+            self.delta.as_ref().map_or((self.digest, self.size), |delta| (delta.digest, delta.size));
+        SizedDigest { digest, size }
+    }
+
     fn is_consistent(&self, earlier: &BTreeSet<Digest>) -> bool {
         let is_manifest = !self.manifest_of.is_empty();
         let kind = self.media_type.as_deref().and_then(Kind::of_media_type);
@@ -199,7 +238,17 @@ impl BundledContent {
         // Manifests are small, and always in this bundle.
         let is_complete = !is_manifest || (self.size <= MAX_MANIFEST_BYTES as u64 && self.earlier.is_none());
         let is_needed = is_manifest || !self.blob_of.is_empty();
-        has_type && is_complete && is_needed && self.earlier.is_none_or(|id| earlier.contains(&id))
+        let has_valid_delta = self.delta.as_ref().is_none_or(|delta| {
+            !is_manifest
+                && self.earlier.is_none()
+                && delta.size < self.size
+                && earlier.contains(&delta.earlier)
+        });
+        has_type
+            && is_complete
+            && is_needed
+            && has_valid_delta
+            && self.earlier.is_none_or(|id| earlier.contains(&id))
     }
 }
 

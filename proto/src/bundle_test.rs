@@ -14,6 +14,7 @@ fn statement() -> Statement {
         manifest_of: BTreeSet::new(),
         blob_of: BTreeSet::from([app.clone()]),
         earlier: None,
+        delta: None,
     };
     Statement {
         media_type: BUNDLE_TYPE.to_owned(),
@@ -107,5 +108,33 @@ fn hostile_documents_are_refused() {
     }
     for end in 0..good.len() {
         assert!(Statement::read(&good.as_bytes()[..end]).is_err(), "cut at {end}");
+    }
+}
+
+#[test]
+fn a_delta_needs_the_newer_format_an_earlier_bundle_and_to_be_smaller_than_its_blob() {
+    let with_delta = |content: usize, media_type: &str, size, earlier| {
+        let mut statement = statement();
+        statement.contents[content].delta = Some(BundledDelta {
+            digest: digest("delta"),
+            size,
+            base_digest: digest("base"),
+            base_size: 10,
+            base_of: "team/app".parse().unwrap(),
+            earlier: digest(earlier),
+        });
+        Statement { media_type: media_type.to_owned(), ..statement }
+    };
+    let valid = with_delta(1, DELTA_BUNDLE_TYPE, 9, "before");
+    assert_eq!(Statement::read(&valid.write().unwrap()).unwrap(), valid);
+    assert_eq!(valid.contents[1].file(), SizedDigest { digest: digest("delta"), size: 9 });
+    for invalid in [
+        with_delta(1, BUNDLE_TYPE, 9, "before"),
+        with_delta(1, DELTA_BUNDLE_TYPE, 10, "before"),
+        with_delta(1, DELTA_BUNDLE_TYPE, 9, "unknown"),
+        with_delta(0, DELTA_BUNDLE_TYPE, 9, "before"),
+        with_delta(2, DELTA_BUNDLE_TYPE, 9, "before"),
+    ] {
+        assert!(matches!(invalid.write(), Err(BundleError::Inconsistent(_))), "{invalid:?}");
     }
 }

@@ -29,6 +29,7 @@ fn statement(index: &[u8]) -> Statement {
         manifest_of: BTreeSet::new(),
         blob_of: BTreeSet::new(),
         earlier: None,
+        delta: None,
     };
     let media_type = Some("application/vnd.oci.image.manifest.v1+json".to_owned());
     Statement {

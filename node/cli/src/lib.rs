@@ -18,6 +18,7 @@ mod context;
 mod credentials;
 mod error;
 mod help;
+mod layer_delta;
 mod options;
 mod output;
 mod progress;

@@ -143,7 +143,7 @@ impl Bundle {
         let mut at = self.index_at + length(INDEX_FILE, self.statement.index)?;
         let mut entries = Vec::new();
         for content in self.statement.included_contents() {
-            let part = SizedDigest { digest: content.digest, size: content.size };
+            let part = content.file();
             entries.push(BundleEntry { at, part });
             at += length(&entry_name(&part.digest), part)?;
         }

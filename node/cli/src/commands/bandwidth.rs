@@ -1,7 +1,10 @@
-//! `shoal bandwidth`: shows the bandwidth limits of a node, and how much of its monthly budget is used.
+//! `shoal bandwidth`: shows the bandwidth limits of a node, how much of its monthly budget is used, and what deltas
+//! have saved.
 
-use proto::admin::bandwidth::{AllowedTransfers, BandwidthStatus};
+use proto::admin::bandwidth::{AllowedTransfers, BandwidthStatus, DeltaStatus};
+use proto::deltas::DeltaBytes;
 
+use super::blob::locality_name;
 use crate::CommonArgs;
 use crate::client::ClientError;
 use crate::output::{bytes, format_time, pairs};
@@ -38,12 +41,29 @@ fn table(status: &BandwidthStatus) -> String {
             ("resets", format_time(budget.until_ms)),
         ]),
     }
+    if let Some(DeltaStatus { mode, links, savings }) = &status.deltas {
+        let links: Vec<_> = links.iter().map(|link| locality_name(*link)).collect();
+        let links = if links.is_empty() {
+            "no link".to_owned()
+        } else {
+            format!("these links: {}", links.join(", "))
+        };
+        let saved = |deltas: DeltaBytes| {
+            deltas.describe(bytes).map_or("none".to_owned(), |text| text + " since the start")
+        };
+        rows.extend([
+            ("deltas", format!("{mode}; now for {links}")),
+            ("received", saved(savings.received)),
+            ("sent", saved(savings.sent)),
+        ]);
+    }
     pairs(rows)
 }
 
 #[cfg(test)]
 mod tests {
     use proto::admin::bandwidth::BandwidthBudget;
+    use proto::deltas::{DeltaMode, DeltaSavings};
 
     use super::*;
 
@@ -57,11 +77,18 @@ mod tests {
             until_ms: 1000,
         };
         let (zone_rate, region_rate, wide_area_rate) = (None, None, None);
-        let shown = table(&BandwidthStatus { zone_rate, region_rate, wide_area_rate, budget: Some(budget) });
+        let mut savings = DeltaSavings::default();
+        savings.received.add(3, 90);
+        let (budget, deltas) =
+            (Some(budget), Some(DeltaStatus { mode: DeltaMode::Auto, links: Vec::new(), savings }));
+        let shown = table(&BandwidthStatus { zone_rate, region_rate, wide_area_rate, budget, deltas });
         for line in [
             "left            2 B",
             "allowed now     only transfers for waiting clients and running pushes",
             "resets          1970-01-01T00:00:01Z",
+            "received        3 B in place of 90 B since the start",
+            "sent            none",
+            "deltas          auto; now for no link",
         ] {
             assert!(shown.lines().any(|found| found == line), "{shown}");
         }

@@ -1,6 +1,7 @@
 //! `shoal bundle`: exports images to a signed file and imports them, for sites without a network connection.
 
 mod collect;
+mod deltas;
 mod export;
 mod import;
 mod show;
@@ -16,7 +17,7 @@ use crate::client::ClientError;
 use crate::output::render;
 use crate::signing::{self, TrustedKey};
 use crate::{CommonArgs, OutputArgs};
-use collect::ImageReference;
+pub(super) use collect::ImageReference;
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
@@ -62,6 +63,10 @@ pub struct ExportArgs {
     /// be given several times
     #[arg(long, value_name = "FILE")]
     since: Vec<PathBuf>,
+    /// Write changed layers as their differences from layers of the --since bundles, which this registry must still
+    /// have. Needs room in TMPDIR for the deltas and four layers
+    #[arg(long, requires = "since")]
+    deltas: bool,
     /// Private key (PEM) for the signature, made by `shoal bundle key` or openssl: ECDSA on P-256 or Ed25519
     #[arg(long, value_name = "FILE")]
     sign: Option<PathBuf>,

@@ -3,6 +3,7 @@
 mod delete;
 mod history;
 mod list;
+mod update_cost;
 
 use clap::Subcommand;
 use proto::admin::holder::{BlobSources, PullSources, SourceNode};
@@ -19,6 +20,7 @@ use crate::output::{bytes, columns, format_time, join_or_dash, render};
 use delete::DeleteArgs;
 use history::HistoryArgs;
 use list::ListArgs;
+use update_cost::UpdateCostArgs;
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
@@ -66,6 +68,9 @@ pub enum Command {
     },
     /// Show from which nodes the node at --url fetched each layer of an image, and which it would use now
     ExplainPull(TargetArgs),
+    /// Show how many bytes cross a slow link when a site with the image OLD pulls NEW. Downloads the changed layers,
+    /// and computes their deltas here
+    UpdateCost(UpdateCostArgs),
     /// List deleted images that can be restored
     Trash(RepositoryArgs),
     /// Restore a deleted image with those of its tags that are not in use. `undo` does the same
@@ -165,9 +170,21 @@ fn sbom(target: TargetArgs, format: &str, attach: bool) -> Result<String, Client
 fn explain_pull(target: TargetArgs) -> Result<String, ClientError> {
     let TargetArgs { target: image, args } = target;
     let sources = |sources: &[SourceNode]| {
-        let one = |source: &SourceNode| match source.bytes {
-            0 => format!("{} ({})", source.id, locality_name(source.locality)),
-            given => format!("{} from {} ({})", bytes(given), source.id, locality_name(source.locality)),
+        let one = |source: &SourceNode| {
+            let node = format!("{} ({})", source.id, locality_name(source.locality));
+            match (source.bytes, &source.delta) {
+                (0, None) => node,
+                (0, Some(delta)) => {
+                    format!(
+                        "{node}, asked for a delta from {}",
+                        delta.base.chars().take(19).collect::<String>()
+                    )
+                }
+                (given, None) => format!("{} from {node}", bytes(given)),
+                (given, Some(delta)) => {
+                    format!("{} as a delta of {} from {node}", bytes(delta.rebuilt_bytes), bytes(given))
+                }
+            }
         };
         sources.iter().map(one).collect::<Vec<_>>().join(", ")
     };
@@ -199,6 +216,7 @@ pub(crate) fn run(command: Command) -> Result<String, ClientError> {
         Command::Protect { target, days } => protect(target, days),
         Command::Unprotect(target) => protect(target, Some(0)),
         Command::ExplainPull(target) => explain_pull(target),
+        Command::UpdateCost(args) => update_cost::run(&args),
         Command::Sbom { target, format, attach } => sbom(target, &format, attach),
         Command::Copy(args) => copy(args, false),
         Command::Move(args) => copy(args, true),

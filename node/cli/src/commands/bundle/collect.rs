@@ -1,6 +1,7 @@
 //! Collects everything that belongs to an image: its manifests ([`manifests_of_image`]) and their blobs.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::fmt;
 use std::str::FromStr;
 
 use proto::bundle::{BundleError, BundledContent, BundledImage, MAX_CONTENTS};
@@ -16,14 +17,30 @@ use crate::registry::Registry;
 /// Image as the user typed it, such as `team/app:v1`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ImageReference {
-    pub(super) repository: RepositoryName,
-    pub(super) reference: Reference,
+    pub(crate) repository: RepositoryName,
+    pub(crate) reference: Reference,
+}
+
+impl ImageReference {
+    pub(crate) fn not_found(&self) -> ClientError {
+        ClientError::refused(format!("{self} was not found"))
+    }
+}
+
+impl fmt::Display for ImageReference {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let separator = if matches!(self.reference, Reference::Tag(_)) { ':' } else { '@' };
+        write!(f, "{}{separator}{}", self.repository, self.reference)
+    }
 }
 
 impl FromStr for ImageReference {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
+        if let Some((host, name)) = text.split_once('/').filter(|(host, _)| host.contains(':')) {
+            return Err(format!("write the image as {name}, and give {host} with --url"));
+        }
         let name_error = |error: NameError| error.to_string();
         let (repository, reference) = match text.split_once('@') {
             Some((repository, digest)) => (
@@ -206,6 +223,7 @@ impl<'a> ImageCollector<'a> {
                 manifest_of: BTreeSet::new(),
                 blob_of: BTreeSet::new(),
                 earlier: None,
+                delta: None,
             });
         }
         Ok(&mut self.contents[position])

@@ -17,6 +17,7 @@ use proto::referrer::is_fallback_tag;
 use serde_json::{Value, json};
 
 use super::collect::{ImageCollector, ImageReference};
+use super::deltas::{DeltaFiles, Manifests, add_manifests};
 use super::{ExportArgs, show};
 use crate::atomic_file::write_atomically;
 use crate::bundle_file::{BundleFileError, BundleWriter, UnverifiedBundle};
@@ -34,10 +35,12 @@ struct EarlierBundles {
     /// The bundle that has each blob.
     contents: HashMap<Digest, EarlierBundle>,
     tags: HashMap<(RepositoryName, Tag), BTreeSet<Digest>>,
+    manifests: Manifests,
 }
 
 impl EarlierBundles {
     fn add(&mut self, statement: Statement, known: EarlierBundle) {
+        add_manifests(&mut self.manifests, &statement);
         let earlier: BTreeMap<_, _> =
             statement.earlier.iter().map(|earlier| (earlier.id, *earlier)).collect();
         // Bytes that the target registry has only as a manifest cannot be used as a blob there.
@@ -91,10 +94,14 @@ pub(super) fn run(export: &ExportArgs) -> Result<String, ClientError> {
         earlier: Vec::new(),
     };
     before.apply_to(&mut statement);
+    let bundle_of = |blob: &Digest| before.contents.get(blob).copied();
+    let deltas =
+        export.deltas.then(|| DeltaFiles::compute(&registry, &mut statement, &before.manifests, bundle_of));
+    let deltas = deltas.transpose()?;
     let bytes = statement.write()?;
     let signature = key.as_ref().map(|key| key.sign(&bytes)).transpose()?.unwrap_or_default();
 
-    write(&export.file, &registry, &statement, [&bytes, signature.as_bytes(), &index])?;
+    write(&export.file, (&registry, deltas.as_ref()), &statement, [&bytes, signature.as_bytes(), &index])?;
     let signed =
         export.sign.as_ref().map_or("by nobody".to_owned(), |path| format!("with {}", path.display()));
     let absent = collected.absent.into_iter().collect();
@@ -152,10 +159,7 @@ fn collect<'a>(registry: &'a Registry, export: &ExportArgs) -> Result<ImageColle
     let mut collector = ImageCollector::new(registry);
     for image in &export.images {
         if !collector.add_image(image.clone())? {
-            let ImageReference { repository, reference } = image;
-            let separator = if matches!(reference, Reference::Tag(_)) { ':' } else { '@' };
-            let message = format!("{repository}{separator}{reference} was not found");
-            return Err(ClientError::refused(message));
+            return Err(image.not_found());
         }
     }
     let not_found = |name: &dyn Display| ClientError::refused(format!("repository {name} was not found"));
@@ -221,18 +225,18 @@ fn index(collected: &ImageCollector<'_>, host: &str) -> Vec<u8> {
 
 fn write(
     path: &Path,
-    registry: &Registry,
+    (registry, deltas): (&Registry, Option<&DeltaFiles>),
     statement: &Statement,
     [bytes, signature, index]: [&[u8]; 3],
 ) -> Result<(), ClientError> {
     let failed = |source| ClientError::from(BundleFileError::Io { path: path.to_owned(), source });
-    let size = statement.included_contents().map(|content| content.size).sum();
+    let size = statement.included_contents().map(|content| content.file().size).sum();
     let mut progress = TransferProgress::new(Some(size));
     write_atomically(path, failed, |file| {
         let out = BufWriter::with_capacity(WRITE_BUFFER_SIZE, file);
         let mut writer = BundleWriter::start(out, bytes, signature, index).map_err(failed)?;
         for content in statement.included_contents() {
-            let part = SizedDigest { digest: content.digest, size: content.size };
+            let part = content.file();
             let broken = |problem: &str| ClientError::incomplete(&part.digest, problem);
             let written = match (content.manifest_of.first(), content.blob_of.first()) {
                 (Some(name), _) => {
@@ -240,7 +244,12 @@ fn write(
                     let found = found.ok_or_else(|| broken("it was deleted during the export"))?;
                     writer.write_content(part, found.bytes.as_slice())
                 }
-                (None, Some(name)) => writer.write_content(part, registry.blob(name, part)),
+                (None, Some(name)) => match deltas.filter(|_| content.delta.is_some()) {
+                    Some(deltas) => {
+                        deltas.read(&content.digest).and_then(|delta| writer.write_content(part, delta))
+                    }
+                    None => writer.write_content(part, registry.blob(name, part)),
+                },
                 (None, None) => Ok(()),
             };
             written.map_err(|error| match error.downcast::<ClientError>() {

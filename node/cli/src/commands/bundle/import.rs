@@ -6,7 +6,7 @@
 use std::collections::{HashMap, HashSet};
 use std::io::{self, Read};
 
-use proto::bundle::{BundledContent, BundledImage};
+use proto::bundle::{BundledContent, BundledImage, SizedDigest};
 use proto::digest::{Algorithm, Digest};
 use proto::manifest::{MAX_MANIFEST_BYTES, OCI_INDEX};
 use proto::name::{Reference, RepositoryName, Tag};
@@ -17,8 +17,9 @@ use serde::Serialize;
 use super::ImportArgs;
 use super::show::{RequiredBundle, name};
 use super::tag_outcome::{TagOutcome, find_digest, move_tag};
-use crate::bundle_file::{Bundle, BundleEntry, BundleFileError, ContentCheck};
+use crate::bundle_file::{Bundle, BundleEntry, BundleFileError, ContentCheck, VerifyingReader};
 use crate::client::ClientError;
+use crate::layer_delta::{RemoteBlob, client_error};
 use crate::output::{bytes, columns, pairs, print, render};
 use crate::progress::TransferProgress;
 use crate::registry::{MAX_ATTEMPTS, Registry, StoredManifest, UploadStart, sleep_before_retry};
@@ -48,6 +49,7 @@ pub(super) fn run(import: &ImportArgs) -> Result<String, ClientError> {
     let registry = Registry::open(&import.options.connection)?;
     let mut bundle_import =
         BundleImport { registry: &registry, bundle: &bundle, imported: ImportReport::default() };
+    bundle_import.require_bases()?;
     bundle_import.require_earlier_blobs()?;
 
     let mut progress = TransferProgress::new(Some(entries.iter().map(|entry| entry.part.size).sum()));
@@ -59,7 +61,7 @@ pub(super) fn run(import: &ImportArgs) -> Result<String, ClientError> {
         if !is_blob_and_manifest(content) {
             bundle_import.push_manifests(content, entry)?;
         }
-        progress.add(content.size);
+        progress.add(entry.part.size);
     }
     // Manifests that are also layers of another image may come before their own blobs in the file, so push them last.
     for (content, entry) in contents().filter(|(content, _)| is_blob_and_manifest(content)) {
@@ -111,6 +113,33 @@ struct BundleImport<'a> {
 }
 
 impl BundleImport<'_> {
+    /// Checks that the bases of all deltas that are needed can be downloaded. Changes nothing.
+    fn require_bases(&self) -> Result<(), ClientError> {
+        let (mut missing, mut first) = (HashSet::new(), None);
+        for content in &self.bundle.statement.contents {
+            let Some(delta) = &content.delta else { continue };
+            let (base, base_of) = (delta.base(), &delta.base_of);
+            let sizes = content.blob_of.iter().map(|name| self.registry.blob_size(name, &content.digest));
+            if sizes.collect::<Result<Vec<_>, _>>()?.iter().all(Option::is_some) {
+                continue;
+            }
+            if self.registry.blob_size(base_of, &base.digest)? == Some(base.size) {
+                // A gate or a missing permission shows only in a download.
+                self.registry.blob(base_of, base).read(&mut [0]).map_err(client_error)?;
+            } else {
+                missing.insert(base.digest);
+                first.get_or_insert(format!("{base_of}@{}", base.digest));
+            }
+        }
+        let Some(first) = first else { return Ok(()) };
+        let needs = RequiredBundle::of(&self.bundle.statement, |digest| missing.contains(digest));
+        let needs: Vec<String> = needs.iter().map(ToString::to_string).collect();
+        Err(ClientError::refused(format!(
+            "nothing was imported: its deltas need {}, such as {first}; import that first, or export without --deltas",
+            needs.join(" and ")
+        )))
+    }
+
     /// Checks that the registry has all blobs of earlier bundles, and mounts them from other repositories if needed.
     /// Sends no blob.
     fn require_earlier_blobs(&mut self) -> Result<(), ClientError> {
@@ -149,7 +178,7 @@ impl BundleImport<'_> {
             if self.registry.blob_size(name, &content.digest)?.is_some() {
                 self.imported.kept += 1;
             } else {
-                self.push_blob(name, entry)?;
+                self.push_blob(name, content, entry)?;
             }
         }
         Ok(())
@@ -205,30 +234,76 @@ impl BundleImport<'_> {
         Ok(())
     }
 
-    fn push_blob(&mut self, name: &RepositoryName, entry: BundleEntry) -> Result<(), ClientError> {
+    fn push_blob(
+        &mut self,
+        name: &RepositoryName,
+        content: &BundledContent,
+        entry: BundleEntry,
+    ) -> Result<(), ClientError> {
+        let blob = SizedDigest { digest: content.digest, size: content.size };
+        let mut base =
+            content.delta.as_ref().map(|delta| RemoteBlob::new(self.registry, &delta.base_of, delta.base()));
         let mut tries = 0;
         loop {
-            let UploadStart::Upload(session) = self.registry.start_upload(name, &entry.part.digest)? else {
+            let UploadStart::Upload(session) = self.registry.start_upload(name, &blob.digest)? else {
                 self.imported.mounted += 1;
                 return Ok(());
             };
-            let mut from = self.bundle.read(entry)?;
-            let sent = self.registry.upload(&session, entry.part, &mut from);
-            // The registry refuses wrong bytes too, but only this check can tell that the file is damaged.
-            if self.map_read_error(entry, from.check())? == ContentCheck::Mismatch {
-                return Err(self.bundle.damaged(&entry.part.digest.to_string()).into());
-            }
+            let sent = match &mut base {
+                Some(base) => self.upload_rebuilt(&session, blob, (base, entry))?,
+                None => self.upload_whole(&session, entry)?,
+            };
             tries += 1;
             match sent {
                 Ok(()) => {
                     self.imported.sent += 1;
-                    self.imported.sent_bytes += entry.part.size;
+                    self.imported.sent_bytes += blob.size;
                     return Ok(());
                 }
                 Err(ClientError::Unreachable { .. }) if tries < MAX_ATTEMPTS => sleep_before_retry(tries - 1),
                 Err(error) => return Err(error),
             }
         }
+    }
+
+    /// The outer error is about the bundle, the inner one about the registry.
+    fn upload_whole(
+        &self,
+        session: &str,
+        entry: BundleEntry,
+    ) -> Result<Result<(), ClientError>, ClientError> {
+        let mut from = self.bundle.read(entry)?;
+        let sent = self.registry.upload(session, entry.part, &mut from);
+        // The registry refuses wrong bytes too, but only this check can tell that the file is damaged.
+        if self.map_read_error(entry, from.check())? == ContentCheck::Mismatch {
+            return Err(self.bundle.damaged(&entry.part.digest.to_string()).into());
+        }
+        Ok(sent)
+    }
+
+    /// Like [`Self::upload_whole`], for the blob that the delta `entry` makes of `base`.
+    fn upload_rebuilt(
+        &self,
+        session: &str,
+        blob: SizedDigest,
+        (base, entry): (&mut RemoteBlob<'_>, BundleEntry),
+    ) -> Result<Result<(), ClientError>, ClientError> {
+        // Only bytes that the signature covers are applied.
+        if self.map_read_error(entry, self.bundle.read(entry)?.check_rest())? != ContentCheck::Valid {
+            return Err(self.bundle.damaged(&entry.part.digest.to_string()).into());
+        }
+        let base = base.file().map_err(client_error)?;
+        let mut from = VerifyingReader::new(delta::apply(base, self.bundle.read(entry)?, blob.size), blob);
+        let sent = self.registry.upload(session, blob, &mut from);
+        let problem = match from.check() {
+            Ok(ContentCheck::Valid | ContentCheck::Incomplete) => return Ok(sent),
+            Ok(ContentCheck::Mismatch) => "its delta gives other bytes".to_owned(),
+            Err(error) => error.to_string(),
+        };
+        Err(ClientError::refused(format!(
+            "{} cannot be rebuilt: {problem}; export without --deltas",
+            blob.digest
+        )))
     }
 
     /// Reads a manifest from the bundle and checks it.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use proto::bundle::{BundledImage, EarlierBundle, Statement};
+use proto::deltas::DeltaBytes;
 use proto::digest::Digest;
 use serde::Serialize;
 
@@ -17,8 +18,9 @@ struct Summary {
     signed: String,
     manifests: usize,
     blobs: usize,
-    /// Size of all manifests and blobs.
+    /// Size of all manifests, blobs and deltas.
     bytes: u64,
+    deltas: DeltaBytes,
     images: Vec<Row>,
     /// Earlier bundles that must be imported first.
     needs: Vec<RequiredBundle>,
@@ -34,7 +36,7 @@ struct Row {
     since: &'static str,
 }
 
-/// Blobs that this bundle leaves out, and the earlier bundle that has them.
+/// Blobs that this bundle leaves out or needs as bases of deltas, and the earlier bundle that has them.
 #[derive(Serialize)]
 pub(super) struct RequiredBundle {
     id: Digest,
@@ -54,10 +56,16 @@ impl RequiredBundle {
         };
         let mut needs: BTreeMap<_, _> =
             statement.earlier.iter().map(|earlier| (earlier.id, need(earlier))).collect();
-        for content in statement.contents.iter().filter(|content| missing(&content.digest)) {
-            if let Some(need) = content.earlier.and_then(|id| needs.get_mut(&id)) {
+        let needed = statement.contents.iter().filter_map(|content| match &content.delta {
+            Some(delta) => Some((delta.base_digest, (delta.base_size, delta.earlier))),
+            None => Some((content.digest, (content.size, content.earlier?))),
+        });
+        for (size, id) in
+            needed.filter(|(digest, _)| missing(digest)).collect::<BTreeMap<_, _>>().into_values()
+        {
+            if let Some(need) = needs.get_mut(&id) {
                 need.blobs += 1;
-                need.bytes += content.size;
+                need.bytes += size;
             }
         }
         needs.into_values().filter(|need| need.blobs > 0).collect()
@@ -103,6 +111,9 @@ pub(super) fn summary(
     let manifests = statement.included_contents().filter(|content| !content.manifest_of.is_empty()).count();
     let row =
         |image: &BundledImage| Row { image: name(image), digest: image.digest, since: change_since(image) };
+    let mut deltas = DeltaBytes::default();
+    let with_delta = statement.contents.iter().filter(|content| content.delta.is_some());
+    with_delta.for_each(|content| deltas.add(content.file().size, content.size));
     let summary = Summary {
         id,
         created_ms: statement.created_ms,
@@ -110,7 +121,8 @@ pub(super) fn summary(
         signed,
         manifests,
         blobs: statement.included_contents().count() - manifests,
-        bytes: statement.included_contents().map(|content| content.size).sum(),
+        bytes: statement.included_contents().map(|content| content.file().size).sum(),
+        deltas,
         images: statement.images.iter().map(row).collect(),
         needs: RequiredBundle::of(statement, |_| true),
         absent,
@@ -125,6 +137,7 @@ pub(super) fn summary(
             ("blobs", summary.blobs.to_string()),
             ("size", bytes(summary.bytes)),
         ];
+        rows.extend(summary.deltas.describe(bytes).map(|text| ("deltas", text)));
         rows.extend(summary.needs.iter().map(|need| ("needs", need.to_string())));
         rows.extend(summary.absent.iter().map(|name| ("missing", name.clone())));
         let images = summary.images.iter();
