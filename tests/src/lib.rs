@@ -38,6 +38,7 @@ pub mod server;
 pub mod shared;
 pub mod signing_client;
 pub mod tls;
+pub mod update;
 pub mod usage;
 pub mod volume;
 pub mod wait;

@@ -24,32 +24,32 @@ use crate::setup;
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Two clusters without a connection, and a directory for files that users carry between them.
-struct Sites {
-    here: Server,
-    there: Server,
+pub(crate) struct Sites {
+    pub(crate) here: Server,
+    pub(crate) there: Server,
     /// Sandbox whose clients use `here`.
     sandbox: Sandbox,
 }
 
 impl Sites {
-    fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let (here, sandbox) = setup();
         let there = Server::start(ServerOptions::default());
         Self { here, there, sandbox }
     }
 
-    fn file(&self, name: &str) -> String {
+    pub(crate) fn file(&self, name: &str) -> String {
         self.sandbox.path_text(name)
     }
 
     /// Runs `shoal bundle` against one of the sites.
-    fn run(&self, site: &Server, arguments: &[&str]) -> Value {
+    pub(crate) fn run(&self, site: &Server, arguments: &[&str]) -> Value {
         let done = run_shoal(site, &[&["bundle"], arguments, &["-o", "json"]].concat());
         assert!(done.status.success(), "{arguments:?}: {}", String::from_utf8_lossy(&done.stderr));
         serde_json::from_slice(&done.stdout).expect("a document")
     }
 
-    fn refused(&self, site: &Server, arguments: &[&str]) -> String {
+    pub(crate) fn refused(&self, site: &Server, arguments: &[&str]) -> String {
         let done = run_shoal(site, &[&["bundle"], arguments].concat());
         assert_eq!(done.status.code(), Some(1), "{arguments:?}");
         String::from_utf8_lossy(&done.stderr).into_owned()

@@ -12,6 +12,7 @@ mod console;
 mod cosign;
 mod crane;
 mod ctr;
+mod deltas;
 mod docker;
 mod helm;
 mod mirrors;

@@ -10,6 +10,8 @@ mod backup_schedule;
 mod cache;
 mod collection;
 mod damage;
+mod delta_faults;
+mod deltas;
 mod divergence;
 mod edge;
 mod failure;

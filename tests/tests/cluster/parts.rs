@@ -28,8 +28,20 @@ fn request_status_with(
     node: &PeerAddress,
     server: &Server,
     bytes: &[u8],
-    (size, root): (u64, [u8; 32]),
+    copy: (u64, [u8; 32]),
 ) -> wire::Status {
+    let header = request_blob(thief, node, server, bytes, (copy, wire::request::What::Have(wire::Have {})));
+    wire::Header::decode(header.as_slice()).expect("a header").status()
+}
+
+/// Sends a request about a blob, and returns the first frame of the response.
+pub(crate) fn request_blob(
+    thief: &MaliciousPeer,
+    node: &PeerAddress,
+    server: &Server,
+    bytes: &[u8],
+    ((size, root), what): ((u64, [u8; 32]), wire::request::What),
+) -> Vec<u8> {
     let file = blob_file(&server.data_dir(), &sha256(bytes)).expect("a copy");
     let generation = file.extension().and_then(|text| text.to_str()?.parse::<UploadId>().ok());
     let request = wire::Request {
@@ -38,7 +50,7 @@ fn request_status_with(
         generation: generation.expect("a generation").to_bytes().to_vec(),
         size,
         pieces_root: root.to_vec(),
-        what: Some(wire::request::What::Have(wire::Have {})),
+        what: Some(what),
     };
     let message = request.encode_to_vec();
     let mut stream = thief.open(node, Protocol::Blob).expect("a stream");
@@ -48,7 +60,7 @@ fn request_status_with(
         stream.flush().await.expect("sent");
         let mut header = vec![0; stream.read_u32().await.expect("a header") as usize];
         stream.read_exact(&mut header).await.expect("a header");
-        wire::Header::decode(header.as_slice()).expect("a header").status()
+        header
     })
 }
 

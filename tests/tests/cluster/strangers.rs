@@ -414,7 +414,7 @@ async fn answer_wrongly(mut stream: ByteStream, lie: Lie) -> anyhow::Result<()> 
                 end.min(request.size) - asked.first * LEAF_SIZE
             }
             Some(blob::request::What::Whole(_)) => list + request.size,
-            Some(blob::request::What::Have(_)) | None => 0,
+            Some(blob::request::What::Have(_) | blob::request::What::Delta(_)) | None => 0,
         };
         let announced = if lie == Lie::Long { length + 1 } else { length };
         let holding = blob::Holding { complete: true, ..blob::Holding::default() };

@@ -19,6 +19,7 @@ use crate::content::{CACHE_QUOTA_BYTES, Content, public_key};
 use crate::invariants::{Decision, Invariants};
 use crate::model::{Model, Refusal, SIGNED_UPSTREAM, UPSTREAM_TAGS};
 use crate::step::{Call, FULL_NODES, Image, Node, Operation, Reference, Repo, Right, Step, Tag, User};
+use crate::update::Update;
 use crate::world::{Link, World};
 
 /// Longest time for which a cache sends no requests after an outage. After a short one it is ten seconds.
@@ -30,6 +31,8 @@ pub(crate) struct Case<'a> {
     content: Content,
     alice: Login,
     upstream: Link,
+    /// Set between the two steps of an update.
+    update: Option<Update>,
     /// Decisions that are not yet checked against the audit logs, which the nodes write with a delay.
     decisions: Vec<Decision>,
     started_ms: u128,
@@ -52,6 +55,7 @@ impl<'a> Case<'a> {
             started_ms: world.now().duration_since(UNIX_EPOCH)?.as_millis(),
             world,
             model: Model::new(),
+            update: None,
             content,
             alice: Login { name, password, key: SigningClient::new(&key) },
             upstream,
@@ -181,6 +185,12 @@ impl<'a> Case<'a> {
                 self.set_gate(repo, repo != Repo::Cache && self.model.repository(repo).has_gate)
             }
             Step::NameEdge => crate::edge_names::reach_every_node(self.world),
+            Step::BeginUpdate(node) => {
+                Update::begin(self.world, node).map(|update| self.update = Some(update))
+            }
+            Step::FinishUpdate(node) => {
+                self.update.take().map_or(Ok(()), |update| update.finish(self.world, node))
+            }
             Step::CollectGarbage => self.world.run_job("collection"),
             Step::AdvanceClock => self.world.advance_clock(),
             Step::Restart(node) => {

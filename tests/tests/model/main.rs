@@ -24,6 +24,7 @@ mod edge_names;
 mod invariants;
 mod model;
 mod step;
+mod update;
 mod world;
 
 use std::env;

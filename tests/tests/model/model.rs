@@ -384,6 +384,8 @@ impl Model {
             | Step::CollectGarbage
             | Step::Advise(..)
             | Step::NameEdge
+            | Step::BeginUpdate(_)
+            | Step::FinishUpdate(_)
             | Step::Restart(_) => {}
         }
     }

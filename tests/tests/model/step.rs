@@ -210,6 +210,10 @@ pub(crate) enum Step {
     Advise(Repo, Tag),
     /// Allows the edge another name in its certificate.
     NameEdge,
+    /// Pushes a large image to the node, and pulls it at the edge.
+    BeginUpdate(Node),
+    /// Pushes the next version of that image to the node, which must reach the edge as a delta.
+    FinishUpdate(Node),
 }
 
 /// What most steps of a case are about. Steps of all kinds in equal shares would rarely build on each other.
@@ -244,8 +248,16 @@ pub(crate) fn steps(theme: Theme) -> impl Strategy<Value = Vec<Step>> {
         cut_after_pull(theme),
         advisory(theme),
         named_edge,
+        update(theme),
     )
-        .prop_map(|parts| <[Vec<Step>; 6]>::from(parts).concat())
+        .prop_map(|parts| <[Vec<Step>; 7]>::from(parts).concat())
+}
+
+/// Sends two versions of an image to the edge, with any two steps between.
+fn update(theme: Theme) -> impl Strategy<Value = Vec<Step>> {
+    (node(), step(theme), step(theme), node()).prop_map(|(first, one, other, second)| {
+        vec![Step::BeginUpdate(first), one, other, Step::FinishUpdate(second)]
+    })
 }
 
 /// Publishes an advisory, with any step after it. It takes seconds, so a case has only one.

@@ -64,7 +64,7 @@ impl World {
             options.arguments.extend(["--outgoing-networks", "127.0.0.0/8"].map(str::to_owned));
             use_clock(options);
         });
-        let mut edge = cluster.join_edge(&["--stale-tags"]);
+        let mut edge = cluster.join_edge(&["--stale-tags", "--deltas", "always"]);
         if clock == Clock::Movable {
             use_clock(edge.options_mut());
             edge.restart();
@@ -125,6 +125,10 @@ impl World {
         };
         let key = login.key.clone().with_clock_ahead(self.clock_ahead);
         Session::new(server.host(), Login { key, ..login.clone() }, self.timeout)
+    }
+
+    pub(crate) fn edge(&self) -> &Server {
+        &self.edge
     }
 
     pub(crate) fn root_login(&self) -> &Login {
