@@ -24,6 +24,8 @@ pub struct Usage {
     pub rss_peak: u64,
     /// Resident memory at the end, in bytes.
     pub rss_after: u64,
+    /// Resident memory without file-backed pages at the start, in bytes.
+    pub anonymous_before: u64,
     /// Highest resident memory without file-backed pages, such as mapped blobs, in bytes.
     pub anonymous_peak: u64,
 }
@@ -42,7 +44,8 @@ impl ResourceMonitor {
         let family = process_tree(pid);
         let ticks = total(&family, cpu_ticks);
         let rss = total(&family, |pid| status_bytes(pid, "VmRSS:"));
-        let mut usage = Usage { rss_before: rss, rss_peak: rss, ..Usage::default() };
+        let anonymous_before = total(&family, |pid| status_bytes(pid, "RssAnon:"));
+        let mut usage = Usage { rss_before: rss, rss_peak: rss, anonymous_before, ..Usage::default() };
         let sampler = spawn(move || {
             loop {
                 usage.rss_after = total(&family, |pid| status_bytes(pid, "VmRSS:"));

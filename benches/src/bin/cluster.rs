@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use anyhow::Context;
 use benches::cluster::table::table;
 use benches::cluster::{
-    Bench, Scale, SwarmSize, collection, edges, failover, far, growth, lists, machines, operations,
+    Bench, Scale, SwarmSize, collection, deltas, edges, failover, far, growth, lists, machines, operations,
     report_progress, swarm, swarms, transfer, writes,
 };
 use benches::size::parse_size;
@@ -39,6 +39,9 @@ struct Options {
     /// Directory for data that needs no disk, such as that of the swarms, in memory
     #[arg(long, default_value = "/dev/shm")]
     memory: PathBuf,
+    /// Directory with the pairs of images for the section `deltas`, which benches/pairs builds
+    #[arg(long, default_value = "target/bench/pairs")]
+    pairs: PathBuf,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -75,6 +78,8 @@ enum Section {
     Regions,
     /// An edge behind a slow, lossy link (needs root)
     Far,
+    /// Updates of real images over a slow link, compared with distribution as a cache (needs root and benches/pairs)
+    Deltas,
 }
 
 #[tokio::main]
@@ -112,8 +117,13 @@ async fn run(options: Options) -> anyhow::Result<()> {
             scale.swarms = crowds;
         }
         scale.stored = options.stored.unwrap_or(scale.stored);
-        let bench =
-            Bench { shoal: shoal.clone(), disk: disk.path().into(), memory: memory.path().into(), scale };
+        let bench = Bench {
+            shoal: shoal.clone(),
+            disk: disk.path().into(),
+            memory: memory.path().into(),
+            pairs: options.pairs.clone(),
+            scale,
+        };
         report_progress(&format!("{section:?} …"))?;
         let measured = match section {
             Section::Writes => writes::measure(&bench).await,
@@ -132,6 +142,7 @@ async fn run(options: Options) -> anyhow::Result<()> {
             Section::Swarms => swarms::measure(&bench).await,
             Section::Regions => swarm::measure_regions(&bench).await,
             Section::Far => far::measure(&bench).await,
+            Section::Deltas => deltas::measure(&bench).await,
         };
         match measured {
             Ok((measured, said)) => {

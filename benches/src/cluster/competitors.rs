@@ -110,11 +110,28 @@ async fn measure_registry(
 
 /// Starts distribution with its data in `dir`. Returns a client in the same place.
 pub(super) async fn start_registry(dir: &Path, place: &NodePlacement) -> anyhow::Result<(Process, Client)> {
+    start_distribution(dir, place, "").await
+}
+
+/// Like [`start_registry`], as a pull-through cache of the registry at `upstream`.
+pub(super) async fn start_cache(
+    dir: &Path,
+    place: &NodePlacement,
+    upstream: &str,
+) -> anyhow::Result<(Process, Client)> {
+    start_distribution(dir, place, &format!("proxy: {{remoteurl: \"{upstream}\"}}\n")).await
+}
+
+async fn start_distribution(
+    dir: &Path,
+    place: &NodePlacement,
+    settings: &str,
+) -> anyhow::Result<(Process, Client)> {
     std::fs::create_dir_all(dir)?;
     let config = dir.join("config.yml");
     let storage = format!("storage: {{filesystem: {{rootdirectory: {}}}}}", dir.display());
     let http = format!("http: {{addr: \"{}:{REGISTRY_PORT}\"}}", place.address);
-    std::fs::write(&config, format!("version: 0.1\nlog: {{level: error}}\n{storage}\n{http}\n"))?;
+    std::fs::write(&config, format!("version: 0.1\nlog: {{level: error}}\n{storage}\n{http}\n{settings}"))?;
     let (program, mut arguments) = place.command_prefix(REGISTRY);
     arguments.extend(["serve".to_owned(), config.display().to_string()]);
     let server = Process::start(&program, arguments, &[], dir.join("log"))?;

@@ -6,6 +6,7 @@
 pub mod clients;
 pub mod collection;
 mod competitors;
+pub mod deltas;
 pub mod edges;
 pub mod etcd;
 pub mod failover;
@@ -70,6 +71,10 @@ pub struct Scale {
     pub far_blob: u64,
     /// Number of images that are pushed while that link is down.
     pub far_images: u64,
+    /// Pairs of images with a larger layer are left out, in bytes.
+    pub largest_pair: u64,
+    /// Sizes of the layers whose deltas are measured for memory, in bytes.
+    pub delta_layers: [u64; 2],
 }
 
 /// Size of one swarm.
@@ -119,6 +124,8 @@ impl Scale {
         region_blob: 500 << 20,
         far_blob: 200 << 20,
         far_images: 5000,
+        largest_pair: u64::MAX,
+        delta_layers: [200 << 20, 2 << 30],
     };
     /// Sizes for a quick test, too small for reliable figures.
     pub const QUICK: Self = Self {
@@ -137,6 +144,8 @@ impl Scale {
         region_blob: 4 << 20,
         far_blob: 5 << 20,
         far_images: 100,
+        largest_pair: 4 << 20,
+        delta_layers: [2 << 20, 20 << 20],
     };
 }
 
@@ -149,6 +158,8 @@ pub struct Bench {
     pub disk: PathBuf,
     /// Directory in memory, for nodes that share one machine but would have separate disks.
     pub memory: PathBuf,
+    /// Directory with the pairs of images that `benches/pairs` builds.
+    pub pairs: PathBuf,
     pub scale: Scale,
 }
 

@@ -35,13 +35,23 @@ pub struct NodePlacement {
     pub low_priority: bool,
     /// File from which `libfaketime` reads the clock of the node. `None`: the clock of the machine.
     pub clock: Option<PathBuf>,
+    /// Value of `--deltas`. `None`: the default.
+    pub deltas: Option<&'static str>,
 }
 
 impl NodePlacement {
     /// Creates a place on loopback, in its own zone.
     pub fn local(index: usize) -> Self {
         let (region, zone) = ("local".to_owned(), format!("z{index}"));
-        Self { namespace: None, address: Ipv4Addr::LOCALHOST, region, zone, low_priority: false, clock: None }
+        Self {
+            namespace: None,
+            address: Ipv4Addr::LOCALHOST,
+            region,
+            zone,
+            low_priority: false,
+            clock: None,
+            deltas: None,
+        }
     }
 
     /// Returns the program and the first arguments that start `program` in this place.
@@ -147,6 +157,9 @@ impl Cluster {
         give("--peer-listen", format!("{}:{peer}", place.address));
         give("--region", place.region.clone());
         give("--zone", place.zone.clone());
+        if let Some(deltas) = place.deltas {
+            give("--deltas", deltas.to_owned());
+        }
         match token {
             Some(token) => give("--join", token.to_owned()),
             None => give("--root-password-file", text(&self.password)),
