@@ -16,7 +16,7 @@ use crate::bundles::Sites;
 use crate::cosign::{REFERRERS_MODE, prepare, sign, verify_arguments};
 use crate::ctr::{Containerd, credentials};
 use crate::docker::{Docker, log_in};
-use crate::setup;
+use crate::{podman, setup};
 
 /// Returns the digest of an image, and its only layer.
 fn image_at(node: &Server, repository: &str, tag: &str) -> (String, Vec<u8>) {
@@ -31,6 +31,7 @@ fn the_layers_of_all_common_compressors_are_rebuilt_exactly_from_small_deltas() 
     let (server, sandbox) = setup();
     let _docker = Docker::start(&sandbox);
     log_in(&sandbox);
+    podman::log_in(&sandbox);
     let (tar, mut application) = (sandbox.path_text("layer.tar"), Application::new(3));
     let write_layers = |application: &Application, tag: &str| {
         fs::write(&tar, application.tar()).expect("a file");
@@ -39,7 +40,7 @@ fn the_layers_of_all_common_compressors_are_rebuilt_exactly_from_small_deltas() 
         sandbox.run("docker", &["import", &tar, &docker]);
         sandbox.run("docker", &["push", &docker]);
         sandbox.run("podman", &["import", &tar, &podman]);
-        sandbox.run("podman", &["push", "--tls-verify=false", "--creds", &credentials(&sandbox), &podman]);
+        sandbox.run("podman", &["push", "--tls-verify=false", &podman]);
         sandbox.run("crane", &["append", "--oci-empty-base", "-f", &tar, "-t", &crane]);
         let pushed = ["docker", "podman", "crane"].map(|name| (name, image_at(&server, name, tag).1));
         let compressed =
@@ -69,6 +70,7 @@ fn docker_containerd_and_podman_pull_updates_at_an_edge_and_cosign_verifies_them
     let _daemons = (Docker::start(&centre), Docker::start(&site), Containerd::start(&site));
     log_in(&centre);
     log_in(&site);
+    podman::log_in(&site);
     prepare(&centre);
     fs::copy(centre.path("work/cosign.pub"), site.path("work/cosign.pub")).expect("a key");
     let (tar, user, mut application) =
@@ -77,7 +79,7 @@ fn docker_containerd_and_podman_pull_updates_at_an_edge_and_cosign_verifies_them
         ("docker", &["pull"]),
         ("docker", &["pull"]),
         ("ctr", &["images", "pull", "--plain-http", "--user", &user]),
-        ("podman", &["pull", "--tls-verify=false", "--creds", &user]),
+        ("podman", &["pull", "--tls-verify=false"]),
     ];
     for (version, (client, arguments)) in pulls.into_iter().enumerate() {
         fs::write(&tar, application.change().tar()).expect("a file");

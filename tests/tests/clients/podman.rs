@@ -6,7 +6,7 @@ use tests::sandbox::Sandbox;
 
 use crate::{setup, stranger, write_build_context};
 
-fn log_in(sandbox: &Sandbox) {
+pub(crate) fn log_in(sandbox: &Sandbox) {
     let arguments = ["login", "--tls-verify=false", "-u", sandbox.user(), "--password-stdin", sandbox.host()];
     sandbox.log_in("podman", &arguments).assert_success();
 }

@@ -15,7 +15,6 @@ use proto::wire::exchange as wire;
 use proto::wire::exchange::delta_message::What;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
-use super::delta::DeltaRequest;
 use super::piece_layout::{LeafSet, PieceLayout};
 use crate::frame::{self, FIRST_REFUSAL};
 
@@ -62,6 +61,18 @@ pub(super) enum PieceRequest {
 pub(super) struct Request {
     pub(super) blob: BlobCopy,
     pub(super) part: PieceRequest,
+}
+
+/// A request for a blob as its difference from a base.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DeltaRequest {
+    pub blob: BlobCopy,
+    /// Blobs that the requesting node has, the most likely first: 1 to [`MAX_BASES`].
+    pub bases: Vec<Digest>,
+    /// Segments that end at or before this byte of the blob are not needed.
+    pub offset: u64,
+    /// Whether the response must not name a neighbour.
+    pub is_direct: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -6,23 +6,10 @@ use std::ops::Range;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
-use proto::blob::BlobCopy;
 use proto::digest::Digest;
 use proto::identity::NodeId;
 
 use super::session::{HolderCandidate, PeerLocality};
-
-/// A request for a blob as its difference from a base.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct DeltaRequest {
-    pub blob: BlobCopy,
-    /// Blobs that the requesting node has, the most likely first: 1 to [`proto::deltas::MAX_BASES`].
-    pub bases: Vec<Digest>,
-    /// Segments that end at or before this byte of the blob are not needed.
-    pub offset: u64,
-    /// Whether the response must not name a neighbour.
-    pub is_direct: bool,
-}
 
 /// A part of a delta that can be applied by itself.
 #[derive(Clone, Debug)]
@@ -34,7 +21,7 @@ pub struct DeltaSegment {
 /// Reads a segment. It takes memory only when it is awaited.
 pub type UnreadSegment = BoxFuture<'static, io::Result<DeltaSegment>>;
 
-/// The response to a [`DeltaRequest`].
+/// The response to a [`super::DeltaRequest`].
 pub enum DeltaOffer {
     /// Another node may have a delta.
     Unavailable,
@@ -71,8 +58,8 @@ pub enum DeltaFailure {
     Unavailable,
     #[error("the sender of the delta stopped")]
     Broken,
-    #[error("the delta or its base cannot be used")]
-    Unusable(#[source] io::Error),
+    #[error("the delta or its base cannot be used: {0}")]
+    Unusable(io::Error),
     #[error("the delta gave bytes that do not belong to the blob")]
     Wrong,
 }

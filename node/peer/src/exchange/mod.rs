@@ -29,8 +29,8 @@ mod serve;
 mod session;
 
 pub use bandwidth_limits::{BandwidthLimits, CrossRegionPolicy, Rates};
-pub use codec::{CodecError, HolderStatus, MAX_BLOB_SIZE, MAX_REQUEST_LEAVES};
-pub use delta::{DeltaFailure, DeltaOffer, DeltaPlan, DeltaRequest, DeltaSegment, Rebuilder, UnreadSegment};
+pub use codec::{CodecError, DeltaRequest, HolderStatus, MAX_BLOB_SIZE, MAX_REQUEST_LEAVES};
+pub use delta::{DeltaFailure, DeltaOffer, DeltaPlan, DeltaSegment, Rebuilder, UnreadSegment};
 pub use driver::{
     Connect, Fetch, FetchError, FetchProgress, Fetches, Origin, PieceCheck, Reader, Sink, SinkError,
 };

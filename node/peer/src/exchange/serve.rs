@@ -21,8 +21,9 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::time::timeout;
 
 use super::bandwidth_limits::{BandwidthLimits, max_responses};
-use super::codec::{self, AnyRequest, CodecError, HolderStatus, PieceRequest, Request, ResponseHeader};
-use super::delta::DeltaRequest;
+use super::codec::{
+    self, AnyRequest, CodecError, DeltaRequest, HolderStatus, PieceRequest, Request, ResponseHeader,
+};
 use super::piece_layout::{LEAF_SIZE, LeafSet, PieceLayout};
 use super::session::PeerLocality;
 use crate::metrics::Counter;

@@ -18,7 +18,6 @@ use tokio_util::sync::CancellationToken;
 use super::DeltaMetrics;
 use super::blob_file::BlobFile;
 use super::cache::DeltaWriter;
-use crate::telemetry::log::error_chain;
 
 pub(super) struct StoreRebuilder {
     blob: BlobCopy,
@@ -90,8 +89,7 @@ impl Rebuilder for StoreRebuilder {
             Err(failure) => {
                 self.has_failed = true;
                 self.metrics.failures.inc();
-                let reason = error_chain(&failure);
-                tracing::warn!(%digest, reason, "cannot use a delta: fetching the rest of the layer whole");
+                tracing::warn!(%digest, reason = %failure, "cannot use a delta: fetching the rest of the layer whole");
             }
         }
     }

@@ -15,8 +15,8 @@ use super::fetch::{FetchManager, FetchState};
 use super::interface::{Connect, PieceCheck, Sink};
 use super::origins::Origin;
 use super::request_task::RequestEvent;
-use crate::exchange::codec::{self, DeltaMessage};
-use crate::exchange::delta::{DeltaFailure, DeltaPlan, DeltaRequest, DeltaSegment};
+use crate::exchange::codec::{self, DeltaMessage, DeltaRequest};
+use crate::exchange::delta::{DeltaFailure, DeltaPlan, DeltaSegment};
 use crate::exchange::piece_layout::LEAF_SIZE;
 use crate::exchange::session::{FetchEvent, HolderCandidate, MIN_PROGRESS, PeerLocality};
 
