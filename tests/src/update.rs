@@ -29,7 +29,8 @@ impl Application {
 
     /// Makes the next version, in which one more file has other content and another length.
     pub fn change(&mut self) -> &Self {
-        let index = self.version % self.files.len();
+        // In steps that spread many changes over the layer.
+        let index = self.version * 37 % self.files.len();
         self.files[index] = text().split_off(1000 + self.version);
         self.version += 1;
         self

@@ -12,7 +12,7 @@ use tests::content::sha256;
 use tests::malicious_peer::{MaliciousPeer, peer_address};
 use tests::registry::Image;
 use tests::update::Application;
-use tests::volume::flip_bit;
+use tests::volume::{FileSystem, Volume, flip_bit};
 use tests::{Server, wait_until};
 
 use crate::deltas::{FAR_EDGE, REPOSITORY, assert_comes_as_delta, pull_and_keep, rebuilt, received};
@@ -112,4 +112,47 @@ fn a_limited_edge_gets_no_delta_from_a_layer_of_another_repository() {
     };
     assert!(is_offered(&old, &new));
     assert!(!is_offered(&secret, &new) && !is_offered(&old, &secret));
+}
+
+#[test]
+fn a_delta_continues_when_its_sender_has_restarted() {
+    let mut cluster = Cluster::start(1);
+    let edge = cluster.join_edge(&FAR_EDGE);
+    let mut application = Application::new(8);
+    pull_and_keep(&edge, &application.push(&cluster.nodes[0].root(), REPOSITORY));
+    // A delta of several segments, which takes some seconds at the rate below.
+    (0..120).for_each(|_| _ = application.change());
+    let new = application.push(&cluster.nodes[0].root(), REPOSITORY);
+    cluster.nodes[0].options_mut().arguments.extend(["--wide-area-rate", "256KiB"].map(str::to_owned));
+    cluster.nodes[0].restart();
+    let before = received(&edge);
+    // Unlike a client, a prefetch rule tries again if the restart takes long.
+    assert!(cluster.run_shoal(&["prefetch", "set", "team/app:v121", "--edges"]).status.success());
+    wait_until("the first segment", CLUSTER_TIMEOUT, || rebuilt(&edge) > 0);
+    cluster.nodes[0].kill();
+    assert!(rebuilt(&edge) < new.layer.len() as u64, "the transfer was interrupted");
+    cluster.nodes[0].restart();
+    wait_until("the layer", CLUSTER_TIMEOUT, || blob_file(&edge.data_dir(), &sha256(&new.layer)).is_some());
+    edge.root().assert_pulls(&new);
+    let bytes = received(&edge) - before;
+    assert!(bytes < new.layer.len() as u64 / 2, "{bytes} bytes: {}", edge.log());
+}
+
+#[test]
+#[ignore = "needs root: tests/run"]
+fn a_sender_with_a_nearly_full_disk_deletes_its_deltas_and_sends_layers_whole() {
+    let volume = Volume::new(FileSystem::Ext4, 256);
+    let mut cluster = Cluster::start_with(1, |_, options| options.data = Some(volume.path().join("data")));
+    let edges = ["one", "two"].map(|region| cluster.join_edge(&["--region", region, "--deltas", "always"]));
+    let node = &cluster.nodes[0];
+    let [_, new] = prepare(node, &edges.each_ref());
+    assert_comes_as_delta(&edges[0], &new, || edges[0].root().assert_pulls(&new));
+    assert!(node.metric("shoal_delta_cache_bytes") > 0);
+
+    // Above the reserve for the metadata, but below the room that is kept for pushes.
+    volume.fill(20 << 20);
+    wait_until("the deltas to be deleted", CLUSTER_TIMEOUT, || node.metric("shoal_delta_cache_bytes") == 0);
+    edges[1].root().assert_pulls(&new);
+    assert_eq!((rebuilt(&edges[1]), node.metric("shoal_delta_cache_bytes")), (0, 0));
+    assert!(node.log().contains("cannot compute a delta"), "{}", node.log());
 }
