@@ -3,19 +3,19 @@
 
 use std::cmp::Ordering;
 
-use advisories::Order;
+use advisories::VersionOrder;
 use libfuzzer_sys::fuzz_target;
 
-const ORDERS: [Order; 9] = [
-    Order::Dpkg,
-    Order::Apk,
-    Order::Rpm,
-    Order::Pep440,
-    Order::Semver,
-    Order::NuGet,
-    Order::Maven,
-    Order::Gem,
-    Order::Composer,
+const ORDERS: [VersionOrder; 9] = [
+    VersionOrder::Dpkg,
+    VersionOrder::Apk,
+    VersionOrder::Rpm,
+    VersionOrder::Pep440,
+    VersionOrder::Semver,
+    VersionOrder::NuGet,
+    VersionOrder::Maven,
+    VersionOrder::Gem,
+    VersionOrder::Composer,
 ];
 
 fuzz_target!(|bytes: &[u8]| {
