@@ -71,7 +71,7 @@ pub(crate) fn parse_document_registry(key: &[u8]) -> Option<RegistryId> {
     parse_registry_part(key.strip_prefix(REGISTRY_DOCUMENTS)?)
 }
 
-/// Returns the registry with whose [`registry_part`] these bytes begin.
+/// Returns the registry with whose [`super::registry_part`] these bytes begin.
 pub(crate) fn parse_registry_part(bytes: &[u8]) -> Option<RegistryId> {
     let mut parts = bytes.split(|byte| *byte == 0).map(std::str::from_utf8);
     Some(RegistryId { account: parts.next()?.ok()?.parse().ok()?, region: parts.next()?.ok()?.parse().ok()? })
