@@ -75,6 +75,16 @@ fn destination(region: &str, account: &str) -> Value {
     json!({ "region": region, "registryId": account })
 }
 
+/// Lets the other account's registry policy allow the replication.
+fn allow_replication(ground: &Fixture) {
+    let policy = json!({ "Version": "2012-10-17", "Statement": [{
+        "Sid": "in", "Effect": "Allow", "Principal": { "AWS": "arn:aws:iam::000000000000:root" },
+        "Action": ["ecr:ReplicateImage", "ecr:CreateRepository"],
+        "Resource": format!("arn:aws:ecr:us-east-1:{OTHER}:repository/*"),
+    }] });
+    ground.call(&ground.other, "PutRegistryPolicy", &json!({ "policyText": policy.to_string() }));
+}
+
 #[test]
 fn images_go_one_hop_where_the_rules_say_and_so_do_their_deletions() {
     let mut ground = Fixture::new();
@@ -112,13 +122,7 @@ fn images_go_one_hop_where_the_rules_say_and_so_do_their_deletions() {
         .send_until_available()
         .assert_error(404, "MANIFEST_UNKNOWN");
 
-    // Now the other account's registry policy allows the replication.
-    let policy = json!({ "Version": "2012-10-17", "Statement": [{
-        "Sid": "in", "Effect": "Allow", "Principal": { "AWS": "arn:aws:iam::000000000000:root" },
-        "Action": ["ecr:ReplicateImage", "ecr:CreateRepository"],
-        "Resource": format!("arn:aws:ecr:us-east-1:{OTHER}:repository/*"),
-    }] });
-    ground.call(&ground.other, "PutRegistryPolicy", &json!({ "policyText": policy.to_string() }));
+    allow_replication(&ground);
     let next = root.push_image("production/app", "v1");
     let both = [("eu-west-1", "COMPLETE", None), ("us-east-1", "COMPLETE", None)];
     ground.wait_for_statuses("production/app", &next.digest, &both);
@@ -178,6 +182,20 @@ fn a_replication_that_keeps_another_sbom_is_reported_as_failed() {
         app.manifest
     );
     assert_eq!(europe.get(format!("/v2/prod/app/manifests/{tag}")).send().body, theirs);
+}
+
+#[test]
+fn an_image_that_is_replicated_after_a_failure_gets_all_its_tags() {
+    let ground = Fixture::new();
+    let root = ground.node().root();
+    ground.replicate(&ground.own, &json!([{ "destinations": [destination("us-east-1", OTHER)] }]));
+    let app = root.push_image("prod/app", "v1");
+    ground.wait_for_statuses("prod/app", &app.digest, &[("us-east-1", "FAILED", Some("AccessDenied"))]);
+    allow_replication(&ground);
+    root.put_image("prod/app", "stable", &app.manifest);
+    ground.wait_for_statuses("prod/app", &app.digest, &[("us-east-1", "COMPLETE", None)]);
+    let there = ground.call(&ground.other, "DescribeImages", &json!({ "repositoryName": "prod/app" }));
+    assert_eq!(there["imageDetails"][0]["imageTags"], json!(["stable", "v1"]), "{there}");
 }
 
 #[test]

@@ -152,6 +152,10 @@ impl<A: Admission> Replication<'_, A> {
         };
         if let Some(image) = manifests.last_mut() {
             let reader = self.registry.metadata.read_local()?;
+            // A failed copy may have left out other tags, and this one clears its status.
+            let replicas = state::image::replicas(&reader, from, &digest)?;
+            let has_failed = replicas.iter().any(|(to, last)| to == self.target && last.failure.is_some());
+            let tags = if has_failed { &TagSelection::All } else { tags };
             image.tags = tokio::task::block_in_place(|| tags_pointing_to(&reader, from, &digest, tags))?;
         }
         let (scenario, immutable_tags, by) = (Scenario::Replication, ImmutableTags::Skip, self.author());
