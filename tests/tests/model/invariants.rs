@@ -133,11 +133,16 @@ impl Invariants<'_> {
         let replica = Oci::new(&root, self.content, repo).in_region(REPLICA_REGION);
         for (tag, held) in self.model.held(repo) {
             let manifest = self.content.image(held.image);
-            self.world.eventually(&format!("the replication of {held:?}"), || {
+            // An outage that begins before the cache has all parts fails the replication until a backfill.
+            let may_fail = repo == Repo::Cache && self.model.cache.had_outage;
+            let status = self.world.eventually(&format!("the replication of {held:?}"), || {
                 let status = Ecr::new(&root, self.content, repo).replication_status(&manifest.digest)?;
-                ensure!(status == "COMPLETE", "its status is {status}");
-                Ok(())
+                ensure!(status == "COMPLETE" || (may_fail && status == "FAILED"), "its status is {status}");
+                Ok(status)
             })?;
+            if status == "FAILED" {
+                continue;
+            }
             replica
                 .pull_by_digest(manifest, held.extent)
                 .with_context(|| format!("{held:?} is reported complete"))?;

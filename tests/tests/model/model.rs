@@ -92,6 +92,8 @@ struct Trashed {
 pub(crate) struct Cache {
     pub(crate) upstream: BTreeMap<Tag, Image>,
     pub(crate) is_cut_off: bool,
+    /// The upstream registry has been cut off in this case.
+    pub(crate) had_outage: bool,
     /// What each tag last served with its layers.
     pub(crate) served: BTreeMap<Tag, Held>,
     /// Images that a tag has named upstream since it last served one. The cache may have any of them.
@@ -132,6 +134,7 @@ impl Model {
         let cache = Cache {
             upstream: UPSTREAM_TAGS.into(),
             is_cut_off: false,
+            had_outage: false,
             served: BTreeMap::new(),
             candidates: UPSTREAM_TAGS.map(|(tag, image)| (tag, [image].into())).into(),
             may_evict: false,
@@ -365,7 +368,7 @@ impl Model {
                 self.cache.upstream.insert(tag, image);
                 self.cache.candidates.entry(tag).or_default().insert(image);
             }
-            Step::CutUpstream => self.cache.is_cut_off = true,
+            Step::CutUpstream => (self.cache.is_cut_off, self.cache.had_outage) = (true, true),
             Step::ReconnectUpstream => self.cache.is_cut_off = false,
             Step::Prefetch(repo, tag) => {
                 let image = self.tags(repo)[&tag];
