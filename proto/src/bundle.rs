@@ -126,7 +126,7 @@ pub struct BundledContent {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct BundledDelta {
-    /// Of the delta itself.
+    /// Digest of the delta itself.
     pub digest: Digest,
     pub size: u64,
     pub base_digest: Digest,

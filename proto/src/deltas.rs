@@ -28,12 +28,12 @@ const FAST_LINK: u64 = 8 << 20;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum DeltaMode {
-    /// It asks for them on slow links and on links with a budget.
+    /// Ask for deltas on slow links and on links with a budget.
     #[default]
     Auto,
-    /// It also asks for them on fast links.
+    /// Also ask for deltas on fast links.
     Always,
-    /// It neither asks for them nor sends them.
+    /// Neither ask for deltas nor send them.
     Never,
 }
 

@@ -21,7 +21,7 @@ pub(crate) fn lowest(bits: u64, count: u32) -> u64 {
     bits & ((1 << count) - 1)
 }
 
-/// Writes into a buffer of a fixed size. What does not fit is counted and lost.
+/// Writes into a buffer of a fixed size. Excess bits are counted and dropped.
 pub(crate) struct BitWriter<'a> {
     /// Has [`BitWriter::SLACK`] bytes more than can be filled.
     buffer: &'a mut [u8],

@@ -1,7 +1,7 @@
 //! Computes the difference between two blobs, and rebuilds the exact bytes of the *target* from it and the *base*.
 //!
 //! A small change in a gzip file changes nearly all bytes after it, because they are Huffman codes at other bit
-//! positions. So blobs are compared as *tokens*: the deflate stream with only its Huffman coding undone. Whatever is
+//! positions. So blobs are compared as *tokens*: the deflate stream with only its Huffman coding undone. Data that is
 //! not gzip is compared as it is.
 //!
 //! A delta consists of [`Segment`]s. Each rebuilds a few MiB of the target from the parts of the base that resemble

@@ -104,7 +104,7 @@ struct Target {
     size: u64,
     spacing: u64,
     regions: Vec<Region>,
-    /// Of all regions, sorted.
+    /// Sorted samples of all regions.
     samples: Vec<u32>,
 }
 

@@ -13,7 +13,7 @@ pub(crate) struct Span {
     /// Bits of the blob.
     pub(crate) start: u64,
     pub(crate) end: u64,
-    /// What comes at `start`.
+    /// The part of the blob at `start`.
     pub(crate) first: Next,
 }
 

@@ -16,7 +16,7 @@ const MAX_TEXT_SIZE: usize = 4096;
 /// Checksum and length at the end of a member, in bytes.
 const TRAILER_SIZE: usize = 8;
 
-/// What comes next in a blob.
+/// The next part of a blob.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Next {
     Member,

@@ -19,7 +19,7 @@ use super::*;
 const SEGMENT: u64 = 1_000_000;
 const SIZE: u64 = 4 * SEGMENT;
 
-/// What a sender does for one request.
+/// Behaviour of a sender for one request.
 #[derive(Clone, Copy)]
 enum Reply {
     All,

@@ -236,7 +236,7 @@ pub(crate) struct NetState {
     pub(crate) opened: AtomicU64,
     pub(crate) dropped: Mutex<BTreeMap<NodeId, DropReason>>,
     pub(crate) named: Mutex<BTreeSet<NodeId>>,
-    /// For the next fetch.
+    /// Plan for the next fetch.
     pub(crate) delta_plan: Mutex<Option<DeltaPlan>>,
     /// `None`: the holders are of a release without deltas.
     pub(crate) offer_delta: Mutex<Option<OfferDelta>>,

@@ -31,7 +31,7 @@ pub(super) fn add_manifests(manifests: &mut Manifests, statement: &Statement) {
 /// The computed deltas, in one temporary file. The statement needs their digests, and comes before them.
 pub(super) struct DeltaFiles {
     file: File,
-    /// By the digest of the layer.
+    /// Offset of each delta, by the digest of its layer.
     offsets: HashMap<Digest, u64>,
 }
 

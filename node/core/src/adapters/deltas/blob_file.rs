@@ -6,7 +6,7 @@ use blobs::Reader;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
-/// For blocking threads only.
+/// Use it only on blocking threads.
 #[derive(Clone)]
 pub(super) struct BlobFile {
     reader: Reader,

@@ -1,4 +1,4 @@
-//! Gets a delta from another node, and stores the leaves that it rebuilds. Whatever goes wrong here only ends the
+//! Gets a delta from another node, and stores the leaves that it rebuilds. A failure here only ends the
 //! delta: the session then requests the missing leaves.
 
 use std::collections::VecDeque;
@@ -24,7 +24,7 @@ use crate::exchange::session::{FetchEvent, HolderCandidate, MIN_PROGRESS, PeerLo
 /// leaves, because the alternative is the whole blob over the same link.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time that all senders together may spend without a segment: this much, and a second for each [`SLOWEST_DIFF`] bytes.
-const BASE_PATIENCE: Duration = Duration::from_secs(60);
+const BASE_TIMEOUT: Duration = Duration::from_secs(60);
 const SLOWEST_DIFF: u64 = 1 << 20;
 /// Time after the last segment during which the senders are asked again, and the pause between two rounds. It covers
 /// the restart of a sender, and ends before the fetch starves.
@@ -42,7 +42,7 @@ pub(super) struct DeltaTask<C: Connect, S: Sink> {
     offset: u64,
     /// Rebuilt bytes before `offset` that are not a whole leaf yet.
     partial_leaf: BytesMut,
-    patience: Duration,
+    wait_left: Duration,
     /// Time of the last segment.
     received_at: Option<Instant>,
 }
@@ -64,7 +64,7 @@ impl<C: Connect, S: Sink> DeltaTask<C, S> {
         plan: DeltaPlan,
     ) -> Self {
         let first_missing = (0..state.layout.leaves()).take_while(|leaf| state.has(*leaf)).count() as u64;
-        let patience = BASE_PATIENCE + Duration::from_secs(state.blob.size / SLOWEST_DIFF);
+        let wait_left = BASE_TIMEOUT + Duration::from_secs(state.blob.size / SLOWEST_DIFF);
         Self {
             state,
             manager,
@@ -72,7 +72,7 @@ impl<C: Connect, S: Sink> DeltaTask<C, S> {
             plan,
             offset: first_missing * LEAF_SIZE,
             partial_leaf: BytesMut::new(),
-            patience,
+            wait_left,
             received_at: None,
         }
     }
@@ -125,10 +125,10 @@ impl<C: Connect, S: Sink> DeltaTask<C, S> {
         loop {
             let asked = Instant::now();
             let message = in_time(codec::read_delta_message(&mut stream)).await?;
-            self.patience = self.patience.saturating_sub(asked.elapsed());
+            self.wait_left = self.wait_left.saturating_sub(asked.elapsed());
             self.report(FetchEvent::DeltaProgress).await;
             match message {
-                DeltaMessage::Waiting if self.patience.is_zero() => {
+                DeltaMessage::Waiting if self.wait_left.is_zero() => {
                     return Err(Interruption::Failed(DeltaFailure::Broken));
                 }
                 DeltaMessage::Waiting => {}
