@@ -27,6 +27,7 @@ mod node_health;
 mod node_role;
 pub mod outbox;
 pub mod prefetch;
+pub mod providers;
 pub mod quota;
 pub mod repositories;
 pub mod scan;

@@ -3,6 +3,8 @@
 //!
 //! This module defines the conditions of a gate and their limits. It does not check images.
 
+pub mod words;
+
 use std::collections::BTreeSet;
 use std::str::FromStr;
 

@@ -12,6 +12,7 @@ use serde_json::{Map, Value, json};
 
 use crate::identity::AccountId;
 use crate::policy::action::ActionName;
+use crate::settings::matches_wildcards;
 use crate::text::{consists_of, text_type};
 
 /// Right on repositories. Each right includes the weaker ones.
@@ -61,6 +62,11 @@ impl Right {
         let listed =
             [Self::Pull, Self::Push].into_iter().find(|right| right.actions().contains(&action.as_str()));
         listed.or((action.service() == "ecr").then_some(Self::Admin))
+    }
+
+    /// Returns every action that the right allows.
+    pub fn allowed_actions(self) -> impl Iterator<Item = ActionName> {
+        ActionName::all_of_ecr().filter(move |action| Self::weakest_with(action) <= Some(self))
     }
 
     fn actions(self) -> Vec<&'static str> {
@@ -120,6 +126,17 @@ impl FromStr for GrantPattern {
         Ok(Self(text.to_owned()))
     }
 }
+
+impl GrantPattern {
+    /// Whether every name that the pattern `other` matches also matches this one.
+    pub fn includes(&self, other: &str) -> bool {
+        // Only a `*` of this pattern can match a `*` of the other.
+        matches_wildcards(&self.0, other)
+    }
+}
+
+/// Name of the policy of a user, group or role that holds its grants.
+pub const GRANTS_POLICY: &str = "grants";
 
 /// Right on some repositories of an account, in all its regions, such as `pull team/*`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, Display, JsonSchema)]
@@ -197,6 +214,14 @@ impl Grant {
         }
         let text = if document.statements.is_empty() { String::new() } else { document.write() };
         Ok(is_changed.then_some(text))
+    }
+
+    /// Returns the grants in the policy of a user or robot token, if it has no other statements.
+    pub fn only_ones_in(policy: &str) -> Option<Vec<Self>> {
+        let grants = Self::all_in(policy, None);
+        let rest =
+            grants.iter().try_fold(policy.to_owned(), |rest, grant| grant.remove_from(&rest, None).ok()?);
+        rest?.is_empty().then_some(grants)
     }
 
     /// Returns the grants in a policy. Other statements of the policy may allow or deny more.

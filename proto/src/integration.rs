@@ -120,6 +120,9 @@ pub struct Webhook {
     pub kinds: BTreeSet<String>,
     #[serde(default)]
     pub format: EventFormat,
+    /// Value of the header `Authorization`. It is stored encrypted and never shown again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub authorization: Option<String>,
 }
 
 refuse_arrays!(ImageFilter, Export, Scanner, Webhook);
@@ -132,6 +135,8 @@ pub enum EventFormat {
     CloudEvents,
     /// Format in which Amazon ECR sends events to EventBridge.
     EventBridge,
+    /// One sentence as `{"text": …}`, for incoming webhooks of Slack, Mattermost and Rocket.Chat.
+    Slack,
 }
 
 #[cfg(test)]

@@ -14,6 +14,8 @@ mod error;
 mod pattern;
 mod read;
 mod rule_conflicts;
+pub mod simple_rules;
+pub mod words;
 
 use crate::name::Tag;
 pub use error::LifecyclePolicyError;

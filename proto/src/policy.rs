@@ -22,6 +22,7 @@ pub use error::{PolicyError, StatementError};
 pub use warning::Warning;
 
 use crate::identity::RegistryId;
+use crate::oidc::ProviderName;
 use crate::policy::action::ActionPattern;
 use crate::policy::condition::Condition;
 use crate::policy::key::ConditionKey;
@@ -158,6 +159,20 @@ impl<T> Element<T> {
             Self::Only(entries) => entries.iter().any(matches),
             Self::AllBut(entries) => !entries.iter().any(matches),
         }
+    }
+}
+
+impl Element<PrincipalName> {
+    /// Returns the providers that `Principal` names.
+    pub fn providers(&self) -> impl Iterator<Item = &ProviderName> {
+        let names = match self {
+            Self::Only(names) => names.as_slice(),
+            Self::AllBut(_) => &[],
+        };
+        names.iter().filter_map(|name| match name {
+            PrincipalName::Federated(_, provider) => Some(provider),
+            _ => None,
+        })
     }
 }
 

@@ -15,6 +15,7 @@ use ureq::tls::{RootCerts, TlsConfig};
 
 use crate::error::ClientError;
 use crate::server_url::ServerUrl;
+use crate::text_file::read_text;
 use crate::tls::{self, KeyVerifier};
 
 /// Longest time for one request whose response is not streamed.
@@ -54,8 +55,8 @@ fn node_config() -> ureq::config::Config {
 /// Returns an HTTP client for nodes. With `ca_file`, it trusts only the certificates in that file.
 pub(crate) fn agent(ca_file: Option<&Path>) -> Result<Agent, ClientError> {
     let Some(path) = ca_file else { return Ok(node_config().into()) };
-    let pem = std::fs::read(path).map_err(|source| ClientError::File { path: path.to_owned(), source })?;
-    let certificates = CertificateDer::pem_slice_iter(&pem).collect::<Result<_, _>>();
+    let pem = read_text(path)?;
+    let certificates = CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<_, _>>();
     certificates.ok().and_then(agent_trusting).ok_or_else(|| ClientError::NoCertificate(path.to_owned()))
 }
 

@@ -6,6 +6,8 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
+use crate::platform::sync_folder;
+
 /// An unfinished file that was not written to for this long is a leftover of a killed command.
 const MAX_IDLE_TIME: Duration = Duration::from_secs(24 * 3600);
 /// Unfinished files are named `FILE.shoal-XXXXXX.new`, so that the cleanup never removes a file of the user.
@@ -29,7 +31,7 @@ pub(crate) fn write_atomically<E>(
     fill(unfinished.as_file_mut())?;
     unfinished.as_file().sync_all().map_err(&failed)?;
     unfinished.persist(path).map_err(|refused| failed(refused.error))?;
-    File::open(dir).and_then(|dir| dir.sync_all()).map_err(&failed)
+    sync_folder(dir).map_err(&failed)
 }
 
 /// Removes old unfinished files whose names begin with `start`.

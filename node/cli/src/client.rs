@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use proto::admin::ErrorBody;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde_json::Value;
 use ureq::http::{Method, Request, Response, StatusCode};
 use ureq::{Agent, Body, SendBody};
 
@@ -191,6 +192,18 @@ impl Client {
             self.agent.get(format!("{}/v2/", self.url)).header("authorization", self.credentials.header());
         let request = request.config().timeout_global(Some(LOGIN_TIMEOUT)).build();
         request.call().map_err(|source| self.unreachable(source))
+    }
+
+    /// Gets a document that needs no login, or posts `form`. Returns the body whatever the status is, or null if it is no
+    /// JSON.
+    pub(crate) fn without_login(&self, path: &str, form: Option<&str>) -> Result<Value, ClientError> {
+        let url = format!("{}{path}", self.url);
+        let response = match form {
+            Some(form) => self.agent.post(url).content_type("application/x-www-form-urlencoded").send(form),
+            None => self.agent.get(url).call(),
+        };
+        let body = self.read_body(response.map_err(|source| self.unreachable(source))?)?;
+        Ok(serde_json::from_slice(&body).unwrap_or_default())
     }
 
     /// Sends a request to the registry API. `target` is the path with the query. The caller checks the status of the

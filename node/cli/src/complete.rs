@@ -124,6 +124,10 @@ pub(crate) fn credential() -> ArgValueCompleter {
     completer(|_| entries("credentials", "credentials", "name"))
 }
 
+pub(crate) fn provider() -> ArgValueCompleter {
+    completer(|_| entries("providers", "providers", "name"))
+}
+
 /// Completes the pattern of a gate.
 pub(crate) fn gate() -> ArgValueCompleter {
     completer(|_| entries("gates", "gates", "pattern"))

@@ -9,7 +9,7 @@ use proto::cluster_key::ClusterKey;
 use crate::context::{Context, Contexts, Password};
 use crate::error::ClientError;
 use crate::server_url::{ServerUrl, ServerUrlError};
-use crate::text_file::read_password;
+use crate::text_file::{read_file, read_login_password};
 
 /// Address on which `shoal serve` listens by default.
 const DEFAULT_URL: &str = "http://127.0.0.1:5000";
@@ -44,25 +44,28 @@ pub(crate) struct ConnectionArgs {
 impl ConnectionArgs {
     /// Fills in arguments that were not given from environment variables.
     pub(crate) fn with_environment(self) -> Result<Self, ClientError> {
-        let urls: Result<Vec<ServerUrl>, ServerUrlError> = match environment_variable("SHOAL_URL") {
+        let urls: Result<Vec<ServerUrl>, ServerUrlError> = match environment_variable("SHOAL_URL")? {
             Some(text) if self.urls.is_empty() => text.split(',').map(str::parse::<ServerUrl>).collect(),
             _ => Ok(self.urls),
         };
-        let path = |name| environment_variable(name).map(PathBuf::from);
+        let path = |name| environment_variable(name).map(|value| value.map(PathBuf::from));
         Ok(Self {
             urls: urls.map_err(|error| ClientError::refused(format!("SHOAL_URL: {error}")))?,
-            user: self.user.or_else(|| environment_variable("SHOAL_USER")),
-            password_file: self.password_file.or_else(|| path("SHOAL_PASSWORD_FILE")),
+            user: self.user.or(environment_variable("SHOAL_USER")?),
+            password_file: self.password_file.or(path("SHOAL_PASSWORD_FILE")?),
             cluster_key_file: self.cluster_key_file,
-            ca_file: self.ca_file.or_else(|| path("SHOAL_CA_FILE")),
+            ca_file: self.ca_file.or(path("SHOAL_CA_FILE")?),
             timeout: self.timeout,
         })
     }
 }
 
 /// Reads an environment variable. An empty value counts as unset.
-pub(crate) fn environment_variable(name: &str) -> Option<String> {
-    std::env::var(name).ok().filter(|value| !value.is_empty())
+pub(crate) fn environment_variable(name: &str) -> Result<Option<String>, ClientError> {
+    let Some(value) = std::env::var_os(name).filter(|value| !value.is_empty()) else { return Ok(None) };
+    let not_text =
+        |_| ClientError::refused(format!("the variable {name} is not UTF-8: set it again, or unset it"));
+    value.into_string().map(Some).map_err(not_text)
 }
 
 /// Reads the password in a file, and remembers it: some commands connect several times, but standard input and pipes
@@ -74,13 +77,13 @@ fn read_password_once(path: &Path) -> Result<String, ClientError> {
     {
         return Ok(password.clone());
     }
-    let password = read_password(path)?;
+    let password = read_login_password(path)?;
     let _ = FIRST.set((path.to_owned(), password.clone()));
     Ok(password)
 }
 
 fn read_cluster_key(path: &Path) -> Result<ClusterKey, ClientError> {
-    let text = std::fs::read_to_string(path);
+    let text = read_file(path);
     // The path may be the key itself, so the message does not repeat it.
     let text = text.map_err(|error| {
         ClientError::refused(format!(
@@ -108,10 +111,10 @@ impl Connection {
         let access = &access.clone().with_environment()?;
         let given = match &access.password_file {
             Some(path) => Some(read_password_once(path)?),
-            None => environment_variable("SHOAL_PASSWORD"),
+            None => environment_variable("SHOAL_PASSWORD")?,
         };
         let contexts = Contexts::load()?;
-        let named = environment_variable("SHOAL_CONTEXT");
+        let named = environment_variable("SHOAL_CONTEXT")?;
         let context = match (&access.urls[..], &named) {
             ([], Some(name)) => Some(contexts.named(name)?),
             ([], None) => contexts.current(),
@@ -120,10 +123,8 @@ impl Connection {
         // `shoal serve` reads `SHOAL_CLUSTER_KEY_FILE` too, so it may not be meant for this command. An explicit user
         // or password therefore comes first.
         let is_user_given = given.is_some() || access.user.is_some();
-        let key_file = access.cluster_key_file.clone().or_else(|| {
-            let path = environment_variable("SHOAL_CLUSTER_KEY_FILE").filter(|_| !is_user_given);
-            path.map(PathBuf::from)
-        });
+        let named_file = environment_variable("SHOAL_CLUSTER_KEY_FILE")?.filter(|_| !is_user_given);
+        let key_file = access.cluster_key_file.clone().or(named_file.map(PathBuf::from));
         match key_file {
             Some(path) => {
                 let cluster_key = Some(read_cluster_key(&path)?);
@@ -181,6 +182,7 @@ mod tests {
             urls: vec![url("https://a.example"), url("https://b.example")],
             user: "alice".to_owned(),
             password: password("saved"),
+            by_browser: false,
             ca_file: Some("/ca.pem".into()),
         }
     }

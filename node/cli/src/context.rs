@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, Read as _, Write as _};
-use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
 use crate::atomic_file::write_atomically;
+use crate::platform::{config_home, open_private_folder};
 use crate::server_url::ServerUrl;
 
 /// Version of the file format.
@@ -25,6 +25,9 @@ pub(crate) struct Context {
     /// Absent after `shoal logout`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) password: Option<Password>,
+    /// Whether the user signs in with a browser. The password is then a sign-in token.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) by_browser: bool,
     /// Certificates to trust, if no public authority signed the servers' certificates.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) ca_file: Option<PathBuf>,
@@ -170,20 +173,13 @@ impl Contexts {
     }
 }
 
-/// Returns the folder for the settings of this user's programs (XDG Base Directory Specification).
-pub(crate) fn config_home() -> Option<PathBuf> {
-    let absolute = |name| std::env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
-    absolute("XDG_CONFIG_HOME").or_else(|| Some(absolute("HOME")?.join(".config")))
-}
-
 fn contexts_path() -> Result<PathBuf, ContextError> {
     Ok(config_home().ok_or(ContextError::NoDirectory)?.join("shoal").join("contexts.json"))
 }
 
 /// Creates the directory if it does not exist, and locks it until the returned file is closed.
 fn lock_directory(directory: &Path) -> io::Result<fs::File> {
-    fs::DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
-    let lock = fs::File::open(directory)?;
+    let lock = open_private_folder(directory)?;
     // Some network file systems cannot lock directories. There, commands that run at the same time can undo each other.
     let _ = lock.lock();
     Ok(lock)
@@ -207,6 +203,7 @@ mod tests {
             urls: vec![url.parse().expect("a URL")],
             user: "alice".to_owned(),
             password: Some(Password("secret".to_owned())),
+            by_browser: false,
             ca_file: None,
         };
         let contexts = [("here", "http://127.0.0.1:5000"), ("there", "https://registry.example")];

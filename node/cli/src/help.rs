@@ -17,7 +17,10 @@ const COMPLETION_VARIABLE: &str = "SHOAL_COMPLETE";
 const GROUPS: [(&str, &str); 6] = [
     ("Start", "serve trust login logout context status completions"),
     ("Images", "repo image lifecycle gc cache scan vulndb gate usage quota events"),
-    ("Access", "grant revoke who-can robot user group role policy access-key account audit"),
+    (
+        "Access",
+        "grant revoke grants who-can robot user group role provider kubelet-credentials policy access-key account audit",
+    ),
     ("Other registries and sites", "credential export bundle prefetch edge host-name webhook scanner"),
     (
         "Cluster",
@@ -55,7 +58,7 @@ pub fn with_help(mut program: clap::Command) -> clap::Command {
         text += &format!("{title}:\n");
         for command in names.split(' ').filter_map(|name| program.find_subcommand(name)) {
             let about = command.get_about().map(ToString::to_string).unwrap_or_default();
-            text += &format!("  {:<16}{about}\n", command.get_name());
+            text += &format!("  {:<15} {about}\n", command.get_name());
         }
         text.push('\n');
     }
@@ -73,7 +76,13 @@ fn add_examples(command: &mut clap::Command, path: &str) {
             let rest = line.strip_prefix(path.as_str());
             rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(' '))
         };
-        let examples: Vec<&str> = EXAMPLES.lines().filter(is_of_command).collect();
+        // The client for laptops lacks some subcommands.
+        let exists = |line: &&str| {
+            let next =
+                line[path.len()..].split(' ').nth(1).filter(|_| subcommand.is_subcommand_required_set());
+            next.is_none_or(|name| subcommand.find_subcommand(name).is_some())
+        };
+        let examples: Vec<&str> = EXAMPLES.lines().filter(is_of_command).filter(exists).collect();
         let text = match examples[..] {
             [] => continue,
             [example] if !subcommand.has_subcommands() => format!("{EXAMPLE}{example}"),

@@ -21,12 +21,12 @@ mod help;
 mod layer_delta;
 mod options;
 mod output;
+mod platform;
 mod progress;
 mod query;
 mod registry;
 mod server_url;
 mod signing;
-mod size;
 mod text_file;
 mod tls;
 mod trust_store;
@@ -37,6 +37,7 @@ use std::process::ExitCode;
 
 use client::ClientError;
 use proto::backup::SavedManifest;
+use proto::size;
 
 pub use backup_file::{BackupCounts, BackupFileError, BackupReader};
 pub use commands::Command;

@@ -3,14 +3,14 @@
 //! Keys are PEM files, as openssl and cosign use them. Signatures are compatible with `cosign sign-blob` and `openssl
 //! dgst -sha256 -sign`.
 
-use std::fs::{File, OpenOptions};
-use std::io::{self, Read, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::fs::File;
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use proto::public_key::{self, PublicKey, Scheme, p256_pem};
+use proto::text_file;
 use ring::rand::SystemRandom;
 use ring::signature::{
     ECDSA_P256_SHA256_ASN1, ECDSA_P256_SHA256_ASN1_SIGNING, ED25519, EcdsaKeyPair, Ed25519KeyPair,
@@ -53,9 +53,9 @@ pub(crate) struct TrustedKey {
 }
 
 fn read(path: &Path) -> Result<String, KeyError> {
-    let mut text = String::new();
-    let read = File::open(path).and_then(|file| file.take(MAX_FILE).read_to_string(&mut text));
-    read.map(|_| text).map_err(|source| KeyError::Io { path: path.to_owned(), source })
+    File::open(path)
+        .and_then(|file| text_file::read(file, MAX_FILE))
+        .map_err(|source| KeyError::Io { path: path.to_owned(), source })
 }
 
 impl SigningKey {
@@ -131,7 +131,7 @@ pub(crate) fn create_key_pair(path: &Path) -> Result<PathBuf, KeyError> {
 
 /// Creates a file. Never replaces an existing one, which may be the only copy of another key.
 fn write_new(path: &Path, mode: u32, text: &str) -> Result<(), KeyError> {
-    let file = OpenOptions::new().write(true).create_new(true).mode(mode).open(path);
+    let file = crate::platform::create_new(path, mode);
     let written = file.and_then(|mut file| file.write_all(text.as_bytes()).and_then(|()| file.sync_all()));
     written.map_err(|source| KeyError::Io { path: path.to_owned(), source })
 }

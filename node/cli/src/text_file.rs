@@ -1,35 +1,54 @@
-//! Reads the text files that options name.
+//! Reads the text files that options name, with [`proto::text_file`]. `-` is standard input.
 
-use std::io::Read as _;
+use std::fs::File;
+use std::io::{self, Read};
 use std::path::Path;
+
+use proto::text_file::{self, MAX_SIZE};
 
 use crate::error::ClientError;
 
-/// Largest policy or password file in bytes. Nodes accept less.
-const MAX_FILE: u64 = 64 << 10;
+/// Largest password file in bytes. Nodes accept less.
+const MAX_PASSWORD_FILE: u64 = 64 << 10;
 
-/// Reads a text file; `-` is standard input.
+fn open(path: &Path) -> io::Result<Box<dyn Read>> {
+    Ok(if path == Path::new("-") { Box::new(io::stdin().lock()) } else { Box::new(File::open(path)?) })
+}
+
+/// Like [`read_text`], for callers that must not show the path.
+pub(crate) fn read_file(path: &Path) -> io::Result<String> {
+    text_file::read(open(path)?, MAX_SIZE)
+}
+
 pub(crate) fn read_text(path: &Path) -> Result<String, ClientError> {
-    let failed = |source| ClientError::File { path: path.to_owned(), source };
-    let mut text = String::new();
-    let length = if path == Path::new("-") {
-        std::io::stdin().lock().take(MAX_FILE + 1).read_to_string(&mut text)
-    } else {
-        std::fs::File::open(path).and_then(|file| file.take(MAX_FILE + 1).read_to_string(&mut text))
-    };
-    if length.map_err(failed)? as u64 > MAX_FILE {
-        return Err(failed(std::io::Error::other(format!("it is longer than {MAX_FILE} bytes"))));
-    }
+    read_file(path).map_err(|source| ClientError::File { path: path.to_owned(), source })
+}
+
+/// Reads a JSON document, and checks its syntax.
+pub(crate) fn read_json(path: &Path) -> Result<String, ClientError> {
+    let text = read_text(path)?;
+    text_file::check_json(&text)
+        .map_err(|error| ClientError::refused(format!("{}: {error}", path.display())))?;
     Ok(text)
 }
 
-/// Reads a password, the only line of a file. Errors do not repeat the path, because users may type the password in its
-/// place.
+/// Reads a new password or a secret, the only line of a file. Errors do not repeat the path, because users may type the
+/// password in its place.
 pub(crate) fn read_password(path: &Path) -> Result<String, ClientError> {
-    match read_text(path) {
-        Ok(text) if text.trim().is_empty() => Err(ClientError::refused("the password is empty")),
-        Ok(text) => Ok(text.trim_end_matches(['\r', '\n']).to_owned()),
-        Err(ClientError::File { source, .. }) => Err(ClientError::PasswordFile { source }),
-        Err(error) => Err(error),
+    read_login_password(path).map(|password| text_file::without_mark(&password).to_owned())
+}
+
+/// Like [`read_password`], for a login at a node: see [`text_file::read_with_mark`].
+pub(crate) fn read_login_password(path: &Path) -> Result<String, ClientError> {
+    let text = open(path).and_then(|file| text_file::read_with_mark(file, MAX_PASSWORD_FILE));
+    let text = text.map_err(|source| match source.kind() {
+        io::ErrorKind::InvalidData => {
+            ClientError::refused(format!("the password file cannot be read: {source}"))
+        }
+        _ => ClientError::PasswordFile { source },
+    })?;
+    if text_file::without_mark(&text).trim().is_empty() {
+        return Err(ClientError::refused("the password is empty"));
     }
+    Ok(text.trim_end_matches(['\r', '\n']).to_owned())
 }

@@ -3,7 +3,7 @@
 
 use std::path::PathBuf;
 
-use crate::context::config_home;
+use crate::platform::config_home;
 use crate::server_url::ServerUrl;
 
 /// Clients read every file that ends in `.crt`. A name of our own leaves the user's `ca.crt` alone.
@@ -19,7 +19,7 @@ pub(crate) fn hosts(url: &ServerUrl) -> Vec<String> {
 /// Returns the places for the authority of `host`: that for all users, then that for this user. `folder` is the
 /// program's name in paths.
 pub(crate) fn paths(folder: &str, host: &str) -> Vec<PathBuf> {
-    let roots = [Some(PathBuf::from("/etc")), config_home()];
+    let roots = [cfg!(unix).then(|| PathBuf::from("/etc")), config_home()];
     roots
         .into_iter()
         .flatten()

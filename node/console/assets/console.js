@@ -1,4 +1,4 @@
-// Everything works without this script except copy buttons, live updates and local times.
+// Everything works without this script except copy buttons, live updates, local times and "select all".
 "use strict";
 
 const REFRESH_MS = 5000;
@@ -80,6 +80,29 @@ async function refreshForever() {
   }
 }
 
+// The same as `quote` in commands.rs.
+function quote(text) {
+  return /^[\w.\/:@+=,%-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
+}
+
+// Keeps the command below a form equal to its fields, as `argument` in settings/form.rs writes it.
+function updateCommand(form) {
+  const values = new FormData(form);
+  for (const part of form.querySelectorAll("[data-field]")) {
+    const { field, argument, missing, words } = part.dataset;
+    const value = (values.get(field) ?? "").trim() || missing;
+    const all = (words === undefined ? [value] : value.split(/[\s,]/)).filter((word) => word && argument);
+    part.textContent = all.map((word) => ` ${argument.replace("{}", () => quote(word))}`).join("");
+  }
+}
+
+document.addEventListener("input", ({ target }) => {
+  if (target.matches(".select-all")) {
+    for (const box of target.form.querySelectorAll("[name=image]")) box.checked = target.checked;
+  } else if (target.form) {
+    updateCommand(target.form);
+  }
+});
 document.documentElement.classList.add("has-script");
 document.addEventListener("click", (event) => {
   const button = event.target.closest("button.copy");

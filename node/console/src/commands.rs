@@ -3,6 +3,8 @@
 
 use proto::host::is_loopback;
 
+use crate::frame::Frame;
+
 /// Address of a registry, as `scheme://host`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RegistryAddress {
@@ -32,6 +34,15 @@ impl RegistryAddress {
         format!("docker login {} --username {}", quote(&self.host), quote(user))
     }
 
+    /// Returns the command with which the signed-in user logs docker in.
+    pub(crate) fn own_login(&self, frame: &Frame) -> Option<String> {
+        if frame.is_of_provider {
+            let scheme = if self.is_https { "https" } else { "http" };
+            return Some(format!("shoal login {}", quote(&format!("{scheme}://{}", self.host))));
+        }
+        frame.user.as_deref().map(|user| self.login(user))
+    }
+
     /// Returns the commands that push a local image.
     pub fn push(&self, image: &str) -> [String; 2] {
         let target = quote(&format!("{}/{image}", self.host));
@@ -39,8 +50,8 @@ impl RegistryAddress {
         [format!("docker tag {} {target}", quote(local)), format!("docker push {target}")]
     }
 
-    pub(crate) fn first_push(&self, user: Option<&str>, image: &str) -> FirstPush {
-        let commands = user.map(|user| self.login(user)).into_iter().chain(self.push(image)).collect();
+    pub(crate) fn first_push(&self, frame: &Frame, image: &str) -> FirstPush {
+        let commands = self.own_login(frame).into_iter().chain(self.push(image)).collect();
         FirstPush { commands, docker_setting: self.docker_setting() }
     }
 

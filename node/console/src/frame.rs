@@ -9,14 +9,16 @@ pub enum Section {
     Repositories,
     Events,
     Cluster,
+    Settings,
     Access,
 }
 
 /// Links in the header, in this order.
-const NAVIGATION: [(Section, &str, &str); 4] = [
+const NAVIGATION: [(Section, &str, &str); 5] = [
     (Section::Repositories, "Repositories", "/repositories"),
     (Section::Events, "Events", "/events"),
     (Section::Cluster, "Cluster", "/cluster"),
+    (Section::Settings, "Settings", "/settings"),
     (Section::Access, "Access", "/access"),
 ];
 
@@ -25,6 +27,8 @@ const NAVIGATION: [(Section, &str, &str); 4] = [
 pub struct Frame {
     /// Name of the signed-in user.
     pub user: Option<String>,
+    /// Whether the user signed in through a provider, and so has no password for docker.
+    pub is_of_provider: bool,
     /// Value of the hidden field `token`, which every form that changes something needs.
     pub form_token: String,
     pub section: Section,

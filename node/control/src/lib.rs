@@ -49,6 +49,7 @@ use node_core::auth::actor::Actor;
 use node_core::auth::authorizer::Authorizer;
 use node_core::auth::client_info::ClientInfo;
 use node_core::auth::{Authenticator, Identity};
+use node_core::http::public_url::PublicUrl;
 use node_core::registry::Registry;
 use node_core::telemetry::audit::AuditLog;
 use node_core::telemetry::metrics::Metrics;
@@ -83,6 +84,8 @@ pub struct NodeServices {
     pub readiness: Arc<ReadinessMonitor>,
     pub problems: Arc<ProblemMonitor>,
     pub cluster_id: [u8; 16],
+    /// Address of the registry for clients, if the operator has set one.
+    pub public_url: Option<PublicUrl>,
     /// Address at which other nodes reach this one, for join tokens.
     pub own_address: PeerAddress,
     /// `None`: the node serves plain HTTP.
@@ -160,6 +163,11 @@ impl Control {
         self.registry.edge.is_some()
     }
 
+    /// Returns the leader, as far as this node knows.
+    pub fn leader(&self) -> Option<proto::identity::NodeId> {
+        self.metadata.leader()
+    }
+
     /// Whether this node has no contact to a majority of the voters, so that its metadata may be old.
     pub async fn is_cut_off(&self) -> bool {
         const MAX_EDGE_AGE: Duration = Duration::from_secs(10);
@@ -235,6 +243,16 @@ impl Control {
             Response::ImageRefused(refusal) => Ok(Err(refusal)),
             _ => Err(UNEXPECTED_RESPONSE),
         }
+    }
+
+    /// Fails unless all nodes support this format level.
+    async fn require_level(&self, level: u32) -> Result<()> {
+        if cluster_core::state::node::level(&self.metadata.read().await?)? >= level {
+            return Ok(());
+        }
+        Err(Error::conflict(
+            "some nodes run an older release: `shoal status` shows which ones to update first",
+        ))
     }
 
     fn refuse_on_edge(&self) -> Result<()> {

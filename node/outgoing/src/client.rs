@@ -8,7 +8,7 @@ use std::time::{Duration, Instant, SystemTime};
 use bytes::{Bytes, BytesMut};
 use reqwest::header::{self, HeaderMap, HeaderValue};
 use reqwest::redirect::Policy;
-use reqwest::{Body, Method, RequestBuilder, StatusCode, Url};
+use reqwest::{Body, Certificate, Method, RequestBuilder, StatusCode, Url};
 
 use crate::networks::AllowedNetworks;
 use crate::proxies::{Proxies, ProxyError};
@@ -45,6 +45,8 @@ pub enum OutgoingError {
     ProxyFailed(#[source] reqwest::Error),
     #[error(transparent)]
     InvalidProxy(#[from] ProxyError),
+    #[error("the authority's file has no valid certificate (PEM)")]
+    NoCertificate,
     #[error("the server redirects more than {MAX_REDIRECTS} times")]
     TooManyRedirects,
     /// Response body larger than the caller's limit, in bytes.
@@ -80,6 +82,23 @@ impl Client {
     /// # Errors
     /// Fails if the system trusts no certificate authority, or if a variable names no valid proxy.
     pub fn new(networks: AllowedNetworks) -> Result<Self, OutgoingError> {
+        Self::with_authorities(networks, &[])
+    }
+
+    /// Returns a client that also trusts the certificates in `pem`. Reads the system's certificates, and so blocks.
+    ///
+    /// # Errors
+    /// Fails if `pem` has no valid certificate.
+    pub fn also_trusting(&self, pem: &str) -> Result<Self, OutgoingError> {
+        let authorities = Certificate::from_pem_bundle(pem.as_bytes()).unwrap_or_default();
+        let client = Self::with_authorities(self.networks.clone(), &authorities).ok();
+        client.filter(|_| !authorities.is_empty()).ok_or(OutgoingError::NoCertificate)
+    }
+
+    fn with_authorities(
+        networks: AllowedNetworks,
+        authorities: &[Certificate],
+    ) -> Result<Self, OutgoingError> {
         // An error means that another provider is already installed, which works as well.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let proxies = Proxies::from_environment()?;
@@ -91,6 +110,7 @@ impl Client {
                 .default_headers(HeaderMap::from_iter([encoding.clone()]))
                 .redirect(Policy::none())
                 .referer(false)
+                .tls_certs_merge(authorities.iter().cloned())
                 .connect_timeout(CONNECT_TIMEOUT)
                 .dns_resolver(Arc::new(Resolver { networks: networks.clone(), proxies: proxies.clone() }))
         };

@@ -1,4 +1,4 @@
-//! Requests to servers outside the cluster: other registries, scanners and webhooks.
+//! Requests to servers outside the cluster: other registries, scanners, webhooks and identity providers.
 //!
 //! This crate limits what such requests can do: which addresses they reach, which redirects they follow, how much they
 //! read, and which hosts receive credentials. It is the only crate that uses `reqwest`. It knows nothing of this
@@ -11,6 +11,7 @@ mod ecr_token;
 mod failure;
 mod fallback_index;
 mod inspect;
+mod issuer;
 mod login;
 mod networks;
 mod proxies;
@@ -26,6 +27,7 @@ pub use client::{Client, HttpResponse, OutgoingError};
 pub use ecr_token::ecr_endpoint;
 pub use failure::ConnectionFailure;
 pub use inspect::PresentManifest;
+pub use issuer::{CodeExchange, IssuedTokens, IssuerClient, IssuerError};
 pub use login::Login;
 pub use networks::AllowedNetworks;
 pub use proxies::ProxyError;

@@ -26,7 +26,7 @@ impl NewClusterKey {
     /// Prints the key or keys. Blocks.
     pub(crate) fn run(self) -> Result<()> {
         if let Some(file) = self.derive_from {
-            let text = std::fs::read_to_string(&file)
+            let text = crate::config::file::read_text(&file)
                 .with_context(|| format!("{} cannot be read", file.display()))?;
             let key: ClusterKey = text.parse().with_context(|| format!("{}", file.display()))?;
             let metrics =

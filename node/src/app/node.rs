@@ -13,7 +13,9 @@ use node_core::api::oci::{self, OciState};
 use node_core::auth::Authenticator;
 use node_core::auth::authorizer::Authorizer;
 use node_core::auth::node_key::NodeKey;
+use node_core::auth::provider_keys::ProviderKeys;
 use node_core::auth::token::Tokens;
+use node_core::auth::web_identity::WebIdentities;
 use node_core::http::server;
 use node_core::registry::edge::Edge;
 use node_core::registry::prefetch::PinnedBlobsCache;
@@ -31,6 +33,7 @@ use crate::api::admin::{self, AdminState};
 use crate::api::console::{self, ConsoleState};
 use crate::api::ecr::{self, EcrServices};
 use crate::config::Config;
+use control::access::providers::key_refresh::ProviderKeyRefresh;
 use control::caches::pending_tags::PendingTags;
 use control::caches::prefetch::UpstreamPrefetch;
 use control::caches::upstream_images::UpstreamImageEviction;
@@ -110,11 +113,10 @@ impl Node {
         let pins = PinnedBlobsCache::default();
         let region_loss_bytes = Arc::new(AtomicU64::new(0));
         let tokens = Tokens::new(key, cluster.cluster_id, cluster.registry.clone());
-        let authenticator = Authenticator::new(metadata.clone(), tokens, config.cluster_key_file.clone());
         let access_settings = access_settings(config, cluster);
         let authorizer = Arc::new(Authorizer::new(access_settings.clone(), audit.clone()));
         let observed = ObservedJobs {
-            clock: authenticator.tokens.clock.clone(),
+            clock: tokens.clock.clone(),
             certificate: certificate.clone(),
             bandwidth: bandwidth.clone(),
             scrub: scrub.clone(),
@@ -124,6 +126,18 @@ impl Node {
         };
         let read_metrics = metrics_reader(parts, &registry, &holders, observed);
         let metrics = Arc::new(Metrics::new(&cluster.cluster_id, runner.metrics(), read_metrics));
+        let sign_on = &metrics.requests.sign_on;
+        let provider_keys = ProviderKeys::new(
+            metadata.clone(),
+            tokens.providers.clone(),
+            registry.outbound.client.clone(),
+            edge.is_some(),
+            sign_on.key_reads.clone(),
+        );
+        let web_identities =
+            WebIdentities::new(provider_keys, authorizer.clone(), sign_on.provider_tokens.clone());
+        let authenticator =
+            Authenticator::new(metadata.clone(), tokens, web_identities, config.cluster_key_file.clone());
         let cluster_clock = authenticator.tokens.clock.clone();
         let problems = Arc::new(ProblemMonitor::new(
             registry.clone(),
@@ -142,6 +156,7 @@ impl Node {
             readiness: readiness.clone(),
             problems: problems.clone(),
             cluster_id: cluster.cluster_id,
+            public_url: config.hosts.public_url.clone(),
             own_address: own_address.clone(),
             certificate: certificate.clone(),
             audit: audit.clone(),
@@ -169,10 +184,12 @@ impl Node {
             cluster_key_file: config.cluster_key_file.clone(),
             forwarder: forwarder.clone(),
         });
+        let console = Arc::new(ConsoleState::new(control.clone(), config.hosts.clone(), forwarder.clone()));
         // The node also handles requests that other nodes forward.
-        request_forwarder::serve(peers, client_routes(None).merge(admin::forwarded_routes(admin.clone())));
+        let forwarded =
+            admin::forwarded_routes(admin.clone()).merge(console::forwarded_routes(console.clone()));
+        request_forwarder::serve(peers, client_routes(None).merge(forwarded));
         let delivery = outbox::delivery(config, parts, edge.as_ref(), &forwarder);
-        let console = Arc::new(ConsoleState::new(control.clone(), config.hosts.clone()));
         let router = client_routes(Some(forwarder))
             .merge(console::router(console))
             .merge(admin::router(admin))
@@ -191,6 +208,7 @@ impl Node {
         runner.start(JobScheduler::new(metadata.clone()));
         runner.start(Membership::new(metadata.clone()));
         runner.start(WebhookUrlEncryption { registry: registry.clone() });
+        runner.start(ProviderKeyRefresh::new(control.clone()));
         runner.start(AdvisoryLoader(registry.clone()));
         runner.start(ProblemCheck(problems));
         runner.start(ReadinessCheck::new(readiness.clone()));

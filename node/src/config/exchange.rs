@@ -69,7 +69,8 @@ impl FromStr for HourlyRateText {
     fn from_str(text: &str) -> Result<Self, ()> {
         let (mut default_rate, mut hours) = (None, Vec::new());
         for part in text.split(',').map(str::trim) {
-            match part.split_once(char::is_whitespace) {
+            // A rate may have a space too, as in `10 MiB`. Only hours have a colon.
+            match part.split_once(char::is_whitespace).filter(|(hours, _)| hours.contains(':')) {
                 Some((window, rate)) => {
                     hours.push((window.parse().map_err(|_| ())?, parse_rate(rate.trim())?));
                 }

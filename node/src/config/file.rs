@@ -2,10 +2,24 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::fs::File;
+use std::io;
 use std::path::Path;
 
-/// Maximum size of the configuration file in bytes.
-const MAX_FILE_SIZE: u64 = 1 << 20;
+use proto::text_file::{self, Syntax, SyntaxError};
+
+/// Settings whose value is a list. Flags and variables separate its entries by commas.
+const LISTS: [&str; 9] = [
+    "trusted_proxies",
+    "host_names",
+    "tls_names",
+    "peer_addresses",
+    "peers",
+    "outgoing_networks",
+    "site_rate",
+    "region_rate",
+    "wide_area_rate",
+];
 
 /// Text of a setting, and its origin for messages.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,17 +37,15 @@ impl fmt::Display for Value {
 /// All settings that have a value.
 pub(super) type Values = BTreeMap<&'static str, Value>;
 
+/// Reads a file that a user has written. Blocks.
+pub(crate) fn read_text(path: &Path) -> io::Result<String> {
+    text_file::read(File::open(path)?, text_file::MAX_SIZE)
+}
+
 /// Reads the settings with these names. Other names in the file are mistakes. Blocks.
 pub(super) fn read(path: &Path, names: &[&'static str], mistakes: &mut Vec<String>) -> Values {
     let shown = path.display();
-    let text = match std::fs::metadata(path) {
-        Ok(meta) if meta.len() > MAX_FILE_SIZE => {
-            mistakes.push(format!("{shown}: larger than {MAX_FILE_SIZE} bytes, which is the limit"));
-            return Values::new();
-        }
-        _ => std::fs::read_to_string(path),
-    };
-    let text = match text {
+    let text = match read_text(path) {
         Ok(text) => text,
         Err(error) => {
             mistakes.push(format!("{shown}: cannot be read: {error}"));
@@ -46,7 +58,9 @@ pub(super) fn read(path: &Path, names: &[&'static str], mistakes: &mut Vec<Strin
             .filter_map(|(key, value)| setting(path, names, (key.as_str(), value), mistakes))
             .collect(),
         Err(error) => {
-            mistakes.push(format!("{shown}: not TOML: {}", error.to_string().trim_end()));
+            let offset = error.span().map_or(0, |span| span.start);
+            mistakes
+                .push(format!("{shown}: {}", SyntaxError::new(&text, Syntax::Toml, offset, error.message())));
             Values::new()
         }
     }
@@ -69,6 +83,14 @@ fn setting(
         toml::Value::String(text) => text.clone(),
         toml::Value::Boolean(on) => on.to_string(),
         toml::Value::Integer(number) => number.to_string(),
+        toml::Value::Array(entries) if LISTS.contains(&name) => {
+            let Some(entries) = entries.iter().map(toml::Value::as_str).collect::<Option<Vec<_>>>() else {
+                mistakes.push(format!("{origin}: expected a list of texts, each in quotes"));
+                return None;
+            };
+            // An empty list counts as unset, like an empty variable.
+            Some(entries.join(",")).filter(|text| !text.is_empty())?
+        }
         other => {
             mistakes
                 .push(format!("{origin}: expected a text, a number or true/false, not {}", other.type_str()));

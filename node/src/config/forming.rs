@@ -15,7 +15,7 @@ const HOST_NAME_FILE: &str = "/proc/sys/kernel/hostname";
 pub(super) fn cluster_key_file(values: &Values, mistakes: &mut Vec<String>) -> Option<PathBuf> {
     let value = values.get("cluster_key_file")?;
     let file = Path::new(&value.text);
-    match std::fs::read_to_string(file) {
+    match super::file::read_text(file) {
         Ok(text) => {
             if let Err(error) = text.parse::<ClusterKey>() {
                 mistakes.push(format!("{}: {}: {error}", value.origin, file.display()));

@@ -6,7 +6,7 @@
 
 mod edge;
 mod exchange;
-mod file;
+pub(crate) mod file;
 mod forming;
 mod outgoing;
 pub(crate) mod password_file;
@@ -109,7 +109,7 @@ impl Config {
     /// Joins and checks all sources. Reads the configuration file and the password file. Blocks.
     pub(crate) fn load(flags: &Flags) -> Result<Self, Mistakes> {
         let mut mistakes = Vec::new();
-        let values = source::collect(flags, |name| std::env::var(name).ok(), &mut mistakes);
+        let values = source::collect(flags, |name| std::env::var_os(name), &mut mistakes);
         let config = settings::resolve(&values, &mut mistakes);
         match config {
             Some(config) if mistakes.is_empty() => Ok(config),

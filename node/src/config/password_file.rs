@@ -18,7 +18,7 @@ pub(crate) const MAX_LENGTH: usize = 1024;
 /// # Errors
 /// Message that explains the problem with the file or the password.
 pub(crate) fn read(file: &Path) -> Result<Secret, String> {
-    let text = std::fs::read_to_string(file).map_err(|error| unreadable(file, &error))?;
+    let text = super::file::read_text(file).map_err(|error| unreadable(file, &error))?;
     check(text.trim_end_matches(['\r', '\n'])).map_err(|reason| format!("{}: {reason}", file.display()))
 }
 

@@ -16,7 +16,7 @@ struct Line {
 
 fn load(args: &[&str], env: &[(&str, &str)]) -> Result<Config, Vec<String>> {
     let flags = Line::parse_from(std::iter::once(&"shoal").chain(args)).flags;
-    let env = |name: &str| env.iter().find(|(key, _)| *key == name).map(|(_, value)| (*value).to_owned());
+    let env = |name: &str| env.iter().find(|(key, _)| *key == name).map(|(_, value)| value.into());
     let mut mistakes = Vec::new();
     let config = resolve(&source::collect(&flags, env, &mut mistakes), &mut mistakes);
     match config {
@@ -159,8 +159,11 @@ fn sizes_have_units_and_nonsense_is_refused() {
     assert!(audit("1KiB").is_err() && audit("none").is_err());
     let cache = |text: &str| load(&[], &[("SHOAL_CACHE_SIZE", text)]).map(|config| config.cache_size);
     assert_eq!(load(&[], &[]).expect("accepted").cache_size, None);
-    assert_eq!(["0", "10GiB"].map(|text| cache(text).ok()), [0, 10 << 30].map(|size| Some(Some(size))));
-    for text in ["fast", "1MB", "-1", "1.5MiB", "99999999999TiB", "MiB"] {
+    assert_eq!(
+        ["0", "10 GiB", "1.5TiB"].map(|text| cache(text).ok()),
+        [0, 10 << 30, 3 << 39].map(|size| Some(Some(size)))
+    );
+    for text in ["fast", "1M", "-1", "1,5MiB", "99999999999TiB", "MiB"] {
         assert_eq!(rate(text).expect_err("refused").len(), 1, "{text}");
         assert_eq!(cache(text).expect_err("refused").len(), 1, "{text}");
     }

@@ -1,5 +1,6 @@
 //! Collects the settings from flags, environment and file, with the origin of each.
 
+use std::ffi::OsString;
 use std::path::Path;
 
 use super::file;
@@ -263,16 +264,20 @@ impl Flags {
 /// Joins flags, environment and the configuration file that `--config` or `SHOAL_CONFIG` names.
 pub(super) fn collect(
     flags: &Flags,
-    env: impl Fn(&str) -> Option<String>,
+    env: impl Fn(&str) -> Option<OsString>,
     mistakes: &mut Vec<String>,
 ) -> Values {
     let mut values = Values::new();
     for (name, flag) in flags.settings() {
         let variable = format!("SHOAL_{}", name.to_uppercase());
-        let value = match (flag, env(&variable)) {
+        let value = match (flag, env(&variable).map(OsString::into_string)) {
             (Some(text), _) => Value { text: text.clone(), origin: format!("--{}", name.replace('_', "-")) },
             // An empty variable counts as unset, because Compose files and systemd units set variables without a value.
-            (None, Some(text)) if !text.is_empty() => Value { text, origin: variable },
+            (None, Some(Ok(text))) if !text.is_empty() => Value { text, origin: variable },
+            (None, Some(Err(_))) => {
+                mistakes.push(format!("the variable {variable} is not UTF-8: set it again, or unset it"));
+                continue;
+            }
             (None, _) => continue,
         };
         values.insert(name, value);

@@ -176,8 +176,8 @@ fn dns_command(values: &Values, mistakes: &mut Vec<String>) -> Option<PathBuf> {
 /// Messages contain neither the text of the file nor its name, which may be the key itself.
 fn external_account(values: &Values, mistakes: &mut Vec<String>) -> Option<ExternalAccount> {
     let value = values.get("acme_eab_file")?;
-    let text =
-        std::fs::read_to_string(&value.text).map_err(|error| format!("the file cannot be read: {error}"));
+    let text = super::file::read_text(value.text.as_ref())
+        .map_err(|error| format!("the file cannot be read: {error}"));
     let account = text.and_then(|text| text.parse().map_err(str::to_owned));
     account.map_err(|reason| mistakes.push(format!("{}: {reason}", value.origin))).ok()
 }

@@ -41,24 +41,13 @@ impl<T: FromStr> FromStr for CloudLabel<T> {
     }
 }
 
-/// Size in bytes: a whole number, optionally with KiB, MiB, GiB or TiB.
+/// Size in bytes, as [`proto::size::parse`] reads it.
 pub(super) struct Size(pub(super) u64);
 
 impl FromStr for Size {
     type Err = ();
 
     fn from_str(text: &str) -> Result<Self, ()> {
-        let digits = text.find(|character: char| !character.is_ascii_digit()).unwrap_or(text.len());
-        let (number, unit) = text.split_at(digits);
-        let shift = match unit {
-            "" => 0,
-            "KiB" => 10,
-            "MiB" => 20,
-            "GiB" => 30,
-            "TiB" => 40,
-            _ => return Err(()),
-        };
-        let number: u64 = number.parse().map_err(|_| ())?;
-        number.checked_mul(1 << shift).map(Self).ok_or(())
+        proto::size::parse(text).map(Self).map_err(drop)
     }
 }

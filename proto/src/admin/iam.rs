@@ -8,13 +8,19 @@ mod response;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::oidc::ProviderName;
+
 pub use response::{
     AccessKey, AccessKeyInfo, AccessKeys, AccountInfo, Accounts, Done, Entities, Entity, EntityInfo,
-    NewAccount, NewRootPassword, PolicyText, RobotToken, RobotTokenInfo, RobotTokens, SimulationResult,
+    NewAccount, NewRootPassword, PersonInfo, PolicyText, RobotToken, RobotTokenInfo, RobotTokens,
+    SimulationResult,
 };
 
 pub use entity::{IamEntityKind, IamEntityRef};
-pub use grant::{AllowedPrincipal, AllowedPrincipals, GrantRequest, GrantTarget, RobotGrant, WhoCanRequest};
+pub use grant::{
+    AllowedPrincipal, AllowedPrincipals, GrantInfo, GrantRequest, GrantTarget, Grants, RobotGrant,
+    WhoCanRequest, WorkloadGrant, WorkloadRole,
+};
 
 /// Request body of `POST /api/v1/iam`. If an optional `user` is absent, the call applies to the caller, which is the
 /// account's root or a user.
@@ -52,6 +58,18 @@ pub enum IamCall {
     },
     /// Revokes all bearer and authorization tokens of a user. Response: [`Done`].
     RevokeSessions { user: Option<String> },
+    /// Disables a user, or enables it again. A disabled user keeps everything, but none of its passwords, keys and
+    /// tokens work. Response: [`Done`].
+    SetUserDisabled { user: String, is_disabled: bool },
+    /// Connects a user with a person at a provider, who signs in as this user from then on. Response: [`Done`].
+    LinkUser {
+        user: String,
+        provider: ProviderName,
+        /// The person's claim `sub`.
+        subject: String,
+    },
+    /// Gives a user, group or role all permissions in its account, or takes them back. Response: [`Done`].
+    SetAdministrator { entity: IamEntityRef, is_administrator: bool },
     /// Adds a user to a group, whose policies then apply to the user. Response: [`Done`].
     AddUserToGroup { user: String, group: String },
     /// Removes a user from a group. Response: [`Done`].
@@ -107,12 +125,22 @@ pub enum IamCall {
     },
     /// Lists robot tokens. Response: [`RobotTokens`].
     ListRobotTokens { user: Option<String> },
+    /// Lists the robot tokens that the caller may manage: all of the account, or else the caller's own and those that
+    /// are limited to repositories which the caller administers. Response: [`RobotTokens`].
+    ListManagedRobotTokens {},
     /// Revokes a robot token permanently. `id` may also be a name that only one token of the user has. Response: [`Done`].
     RevokeRobotToken { user: Option<String>, id: String },
     /// Grants a right on repositories, as a statement in an ordinary policy. Response: [`Done`].
     Grant(GrantRequest),
     /// Revokes a right that [`Self::Grant`] gave. Response: [`Done`].
     RevokeGrant(GrantRequest),
+    /// Grants a right to a CI job or a pod, and creates its role and provider if needed. Response: [`WorkloadRole`].
+    GrantWorkload(WorkloadGrant),
+    /// Revokes a right that [`Self::GrantWorkload`] gave, and deletes the role with its last one. Response: [`Done`].
+    RevokeWorkloadGrant(WorkloadGrant),
+    /// Lists the grants of users, groups and roles: all, or those on repositories that the caller administers.
+    /// Response: [`Grants`].
+    ListGrants {},
     /// Lists the principals that have a right on a repository. Response: [`AllowedPrincipals`].
     WhoCan(WhoCanRequest),
     /// Evaluates the current policies for a hypothetical request. Response: [`SimulationResult`].
@@ -130,7 +158,8 @@ pub enum IamCall {
 }
 
 impl IamCall {
-    /// Names the object of the call for logs: a policy, an access key, a robot token or a group member.
+    /// Names the object of the call for logs: a policy, an access key, a robot token, a group member or
+    /// the repositories of a grant.
     pub fn detail(&self) -> Option<&str> {
         match self {
             Self::AddUserToGroup { user, .. } | Self::RemoveUserFromGroup { user, .. } => Some(user),
@@ -141,6 +170,15 @@ impl IamCall {
             | Self::DeleteAccessKey { id, .. }
             | Self::RevokeRobotToken { id, .. } => Some(id),
             Self::CreateRobotToken { name, .. } => Some(name),
+            Self::Grant(request) | Self::RevokeGrant(request) => Some(request.repositories.as_str()),
+            Self::GrantWorkload(grant) | Self::RevokeWorkloadGrant(grant) => {
+                Some(grant.repositories.as_str())
+            }
+            Self::LinkUser { subject, .. } => Some(subject),
+            Self::SetUserDisabled { is_disabled, .. } => {
+                Some(if *is_disabled { "disable" } else { "enable" })
+            }
+            Self::SetAdministrator { .. } => Some("administrator"),
             _ => None,
         }
     }

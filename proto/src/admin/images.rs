@@ -79,6 +79,12 @@ pub struct ImageInfo {
     /// `findings` may be too low: a part of the image, or a platform of an index, was not compared with advisories.
     #[serde(default)]
     pub partly_scanned: bool,
+    /// Whether a signature is attached. `GET /api/v1/gates/check` says whether a trusted key made it.
+    #[serde(default)]
+    pub has_signature: bool,
+    /// Whether a bill of materials is attached.
+    #[serde(default)]
+    pub has_sbom: bool,
     /// An archived image cannot be pulled until it is restored.
     pub archived: bool,
     /// The image cannot be deleted before this time. `u64::MAX`: the protection has no end.
@@ -110,6 +116,20 @@ pub struct ImageDetails {
     pub attached: Vec<AttachedArtifact>,
     /// Digests of at most 100 indexes that name this image. It cannot be deleted before them.
     pub indexes: Vec<String>,
+    /// Only for Helm charts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub chart: Option<HelmChart>,
+}
+
+/// Texts of a Helm chart. They are not checked.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct HelmChart {
+    pub name: String,
+    pub version: String,
+    pub app_version: Option<String>,
+    pub description: Option<String>,
+    /// Text of `values.yaml`. Absent: the chart has none, or it is too large.
+    pub values: Option<String>,
 }
 
 /// Image of an index.
@@ -154,6 +174,35 @@ pub struct AttachedArtifact {
     pub digest: String,
     /// Such as `application/spdx+json`.
     pub artifact_type: Option<String>,
+}
+
+/// Purpose of an attached artifact.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, derive_more::Display)]
+pub enum ArtifactKind {
+    #[display("SBOM")]
+    Sbom,
+    #[display("VEX statement")]
+    Vex,
+    #[display("attestation")]
+    Attestation,
+    #[display("signature")]
+    Signature,
+}
+
+impl ArtifactKind {
+    /// Tells the purpose from the type of an artifact.
+    pub fn of(artifact_type: &str) -> Option<Self> {
+        let kinds = [
+            ("spdx", Self::Sbom),
+            ("cyclonedx", Self::Sbom),
+            ("openvex", Self::Vex),
+            ("in-toto", Self::Attestation),
+            ("sigstore", Self::Signature),
+            ("cosign", Self::Signature),
+            ("notary", Self::Signature),
+        ];
+        kinds.into_iter().find(|(part, _)| artifact_type.contains(part)).map(|(_, kind)| kind)
+    }
 }
 
 /// Parameters of `DELETE /api/v1/images`. If `image` names a tag, the tag is deleted, and with its last tag the image.

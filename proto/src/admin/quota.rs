@@ -7,6 +7,19 @@ use serde::{Deserialize, Serialize};
 pub struct Quotas {
     pub registry: String,
     pub quotas: Vec<QuotaInfo>,
+    /// In the list of a whole registry: the limits that were set for repositories and prefixes.
+    #[serde(default)]
+    pub of_repositories: Vec<RepositoryQuota>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RepositoryQuota {
+    /// A repository, or a prefix such as `team/*`.
+    pub repositories: String,
+    pub name: String,
+    pub limit: u64,
+    /// Bytes that count against a quota on stored bytes.
+    pub used: Option<u64>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

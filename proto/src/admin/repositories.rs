@@ -36,6 +36,10 @@ pub struct RepositoryInfo {
     pub name: String,
     /// Number of images that can be pulled, including the images of an index.
     pub images: u64,
+    /// Number of images as lists show them: an index with its platforms and attached artifacts is one. Absent: the
+    /// response has too many such parts to count them all.
+    #[serde(default)]
+    pub whole_images: Option<u64>,
     /// Size of the layers and configurations of all images. A layer that several images share is counted once.
     pub size_bytes: u64,
     pub created_ms: u64,
@@ -52,6 +56,13 @@ pub struct RepositoryInfo {
     pub protected_until_ms: Option<u64>,
 }
 
+impl RepositoryInfo {
+    /// Returns the number of images that people are told, and the words that must stand before it.
+    pub fn image_count(&self) -> (&'static str, u64) {
+        self.whole_images.map_or(("at most ", self.images), |count| ("", count))
+    }
+}
+
 /// Body of `POST /api/v1/repositories`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -59,6 +70,16 @@ pub struct NewRepository {
     pub registry: Option<String>,
     pub name: String,
     #[serde(default)]
+    pub tag_mutability: TagMutability,
+}
+
+/// Body of `POST /api/v1/repositories/tag-mutability`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct TagMutabilityRequest {
+    pub registry: Option<String>,
+    pub name: String,
+    /// Replaces the setting with its exceptions.
     pub tag_mutability: TagMutability,
 }
 

@@ -55,6 +55,11 @@ const READ_PREFIXES: [&str; 7] =
 const TOKEN_ACTION: &str = "GetAuthorizationToken";
 
 impl ActionName {
+    /// Returns all actions of the service `ecr`.
+    pub fn all_of_ecr() -> impl Iterator<Item = Self> {
+        ECR.iter().map(|name| Self { text: format!("ecr:{name}"), colon: "ecr".len() })
+    }
+
     /// Returns whether the action changes nothing, judged by its name.
     pub fn is_read_only(&self) -> bool {
         let name = &self.text[self.colon + 1..];

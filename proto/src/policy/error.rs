@@ -59,6 +59,16 @@ pub enum StatementError {
     /// IAM accepts only letters and digits in a statement id.
     #[error("Statement IDs (SID) must be alpha-numeric.")]
     Sid,
+    #[error("a Federated principal is written arn:aws:iam::ACCOUNT:oidc-provider/NAME")]
+    Provider,
+    /// Everybody can get a token with any audience from a shared issuer such as GitHub.
+    #[error(
+        "a statement that trusts {0} must demand a value of a claim other than aud, such as \
+         \"StringEquals\": {{\"{0}:sub\": …}}"
+    )]
+    NoClaim(String),
+    #[error("ForAllValues is also true for a token without the claim: use ForAnyValue, or no prefix")]
+    ForAllClaims,
     #[error(transparent)]
     Principal(#[from] ArnError),
     #[error(transparent)]

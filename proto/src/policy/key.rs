@@ -6,6 +6,8 @@
 use std::fmt;
 use std::str::FromStr;
 
+use crate::oidc::ProviderName;
+
 /// Maximum length of a tag's key in characters (ECR API, TagKey).
 pub const MAX_TAG_KEY_LENGTH: usize = 128;
 
@@ -51,7 +53,7 @@ pub enum ConditionKey {
     SourceIp,
     /// `aws:SourceOrgID`: the organization of the account for which a service acts.
     SourceOrgId,
-    /// `aws:TagKeys`: keys of the tags in the request. The only condition key that can have several values.
+    /// `aws:TagKeys`: keys of the tags in the request.
     TagKeys,
     /// `aws:userid`: the `UserId` that STS's `GetCallerIdentity` returns, or `anonymous`.
     UserId,
@@ -71,6 +73,8 @@ pub enum ConditionKey {
     ResourceTag(String),
     /// `aws:RequestTag/…`: a tag in the request.
     RequestTag(String),
+    /// `PROVIDER:CLAIM`: a claim of a provider token. Only in statements of trust policies that name the provider.
+    Claim(ProviderName, String),
 }
 
 /// All condition keys with a fixed name.
@@ -141,7 +145,7 @@ const UNSUPPORTED: [(&str, &str); 26] = [
 impl ConditionKey {
     /// Returns whether a request can have several values for the key.
     pub fn has_many_values(&self) -> bool {
-        matches!(self, Self::TagKeys)
+        matches!(self, Self::TagKeys | Self::Claim(..))
     }
 
     /// Returns whether the key is an extension of ECR's language.
@@ -175,6 +179,7 @@ impl fmt::Display for ConditionKey {
         match self {
             Self::ResourceTag(tag) => write!(f, "aws:ResourceTag/{tag}"),
             Self::RequestTag(tag) => write!(f, "aws:RequestTag/{tag}"),
+            Self::Claim(provider, claim) => write!(f, "{provider}:{claim}"),
             named => {
                 let name = NAMED.iter().find(|(key, _)| key == named).map_or("", |(_, name)| name);
                 f.write_str(name)

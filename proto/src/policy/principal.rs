@@ -1,9 +1,11 @@
 //! Principals in policy statements.
 //!
-//! Parses the entries of `Principal` and `NotPrincipal`: everyone, accounts, users, roles, sessions and services. The
-//! only wildcard is `*` alone, which includes anonymous callers.
+//! Parses the entries of `Principal` and `NotPrincipal`: everyone, accounts, users, roles, sessions, services and
+//! providers. The only wildcard is `*` alone, which includes anonymous callers.
 
 use crate::arn::{ArnError, PrincipalArn};
+use crate::identity::AccountId;
+use crate::oidc::ProviderName;
 use crate::text::{consists_of, text_type};
 
 /// Entry of `Principal` or `NotPrincipal`.
@@ -15,6 +17,8 @@ pub enum PrincipalName {
     Aws(PrincipalArn),
     /// `{"Service": …}`
     Service(ServiceName),
+    /// `{"Federated": …}`: holders of a token of this provider. Only in trust policies.
+    Federated(AccountId, ProviderName),
 }
 
 text_type! {
@@ -36,9 +40,15 @@ impl PrincipalName {
             ("AWS", "*") => Ok(Self::Everyone),
             ("AWS", text) => text.parse().map(Self::Aws),
             ("Service", text) => text.parse().map(Self::Service),
-            // `Federated` and `CanonicalUser` principals do not exist in Shoal.
+            // `CanonicalUser` principals do not exist in Shoal.
             _ => Err(ArnError::Principal),
         }
+    }
+
+    /// Parses an entry of the list under `Federated`.
+    pub(super) fn parse_provider(text: &str) -> Option<Self> {
+        let (account, name) = text.strip_prefix("arn:aws:iam::")?.split_once(":oidc-provider/")?;
+        Some(Self::Federated(account.parse().ok()?, name.parse().ok()?))
     }
 }
 

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use serde_json::{Map, Value};
 
 use crate::policy::action::ActionPattern;
-use crate::policy::condition::{Condition, ConditionError, Variables};
+use crate::policy::condition::{Comparison, Condition, ConditionError, Quantifier, Variables};
 use crate::policy::error::{PolicyError, StatementError};
 use crate::policy::key::ConditionKey;
 use crate::policy::pattern::{ArnPattern, Syntax};
@@ -120,7 +120,7 @@ impl StatementParser {
         if let Some(unknown) = members.keys().find(|name| !MEMBERS.contains(&name.as_str())) {
             return Err(StatementError::Member(shorten(unknown)));
         }
-        Ok(Statement {
+        let statement = Statement {
             sid: self.sid(members)?,
             effect: match members.get("Effect").map(Value::as_str) {
                 Some(Some("Allow")) => Effect::Allow,
@@ -132,7 +132,9 @@ impl StatementParser {
             actions: self.actions(members)?,
             resources: self.resources(members)?,
             conditions: self.conditions(members)?.into_iter().collect::<Result<_, _>>()?,
-        })
+        };
+        check_trusted_claims(&statement)?;
+        Ok(statement)
     }
 
     /// Returns a `Deny` statement that matches every request.
@@ -185,7 +187,11 @@ impl StatementParser {
         let mut names = Vec::new();
         for (kind, list) in lists {
             for text in texts(list, "Principal")? {
-                names.push(PrincipalName::parse(kind, text)?);
+                names.push(if self.kind == PolicyKind::Trust && kind == "Federated" {
+                    PrincipalName::parse_provider(text).ok_or(StatementError::Provider)?
+                } else {
+                    PrincipalName::parse(kind, text)?
+                });
             }
         }
         if names.is_empty() { Err(StatementError::Empty("Principal")) } else { Ok(element(names)) }
@@ -222,19 +228,28 @@ impl StatementParser {
     ) -> Result<Vec<Result<Condition, StatementError>>, StatementError> {
         let Some(operators) = members.get("Condition") else { return Ok(Vec::new()) };
         let operators = operators.as_object().ok_or(StatementError::Type("Condition"))?;
+        let principals = self.principals(members).unwrap_or(Element::all());
         let mut conditions = Vec::new();
         for (operator, keys) in operators {
             let Some(keys) = keys.as_object() else {
                 conditions.push(Err(StatementError::Type("Condition")));
                 continue;
             };
-            conditions.extend(keys.iter().map(|(key, values)| self.condition(operator, key, values)));
+            let condition = |(key, values): (&String, _)| {
+                let key = claim_key(&principals, key).map_or_else(|| key.parse(), Ok);
+                self.condition(operator, key.map_err(ConditionError::from)?, values)
+            };
+            conditions.extend(keys.iter().map(condition));
         }
         Ok(conditions)
     }
 
-    fn condition(&self, operator: &str, key: &str, values: &Value) -> Result<Condition, StatementError> {
-        let key: ConditionKey = key.parse().map_err(ConditionError::from)?;
+    fn condition(
+        &self,
+        operator: &str,
+        key: ConditionKey,
+        values: &Value,
+    ) -> Result<Condition, StatementError> {
         if key.is_extension() && self.extensions == Extensions::Refused {
             return Err(ConditionError::Extension(key).into());
         }
@@ -251,6 +266,46 @@ impl StatementParser {
         let values: Vec<String> = values.iter().map(text).collect::<Result<_, _>>()?;
         Ok(Condition::parse(operator, key, &values, self.variables)?)
     }
+}
+
+/// Reads `key` as a claim of a provider among `principals`.
+fn claim_key(principals: &Element<PrincipalName>, key: &str) -> Option<ConditionKey> {
+    let claims = principals.providers().filter_map(|provider| {
+        let claim =
+            key.strip_prefix(provider.as_str())?.strip_prefix(':').filter(|claim| !claim.is_empty())?;
+        Some((provider, claim))
+    });
+    // Names can contain colons, so one can be the beginning of another.
+    let (provider, claim) = claims.min_by_key(|(_, claim)| claim.len())?;
+    Some(ConditionKey::Claim(provider.clone(), claim.to_owned()))
+}
+
+/// Refuses an Allow that every token of a provider would match (IAM user guide, "Identity-provider controls").
+fn check_trusted_claims(statement: &Statement) -> Result<(), StatementError> {
+    if statement.effect == Effect::Deny {
+        return Ok(());
+    }
+    let on_claims =
+        || statement.conditions.iter().filter(|condition| matches!(condition.key, ConditionKey::Claim(..)));
+    if on_claims().any(|condition| condition.operator.quantifier == Quantifier::All) {
+        return Err(StatementError::ForAllClaims);
+    }
+    for provider in statement.principals.providers() {
+        let demands_value = |condition: &Condition| {
+            let is_open = condition.is_met_without_value()
+                || condition.operator.negated
+                || matches!(condition.comparison, Comparison::Absent(_))
+                // Only a pattern such as `*` matches this text.
+                || condition.comparison.matches("\u{1}\u{2}", &|_| None);
+            let is_common = |claim: &str| ["aud", "iss"].contains(&claim.trim_start_matches('/'));
+            !is_open
+                && matches!(&condition.key, ConditionKey::Claim(of, claim) if of == provider && !is_common(claim))
+        };
+        if !on_claims().any(demands_value) {
+            return Err(StatementError::NoClaim(provider.to_string()));
+        }
+    }
+    Ok(())
 }
 
 /// Returns the value of an element in its plain or negated form, with the constructor for that form.

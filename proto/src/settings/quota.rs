@@ -72,6 +72,17 @@ impl Quota {
         matches!(self, Self::Images | Self::Tags | Self::LayerBytes | Self::RepositoryBytes)
     }
 
+    /// Returns whether the quota can be set for a prefix such as `team/*`. [`Self::Bytes`] then limits these
+    /// repositories together, and the others limit each of them.
+    pub fn is_of_prefix(self) -> bool {
+        self == Self::Bytes || self.is_of_repository()
+    }
+
+    /// Returns whether the limit is a size.
+    pub fn is_size(self) -> bool {
+        matches!(self, Self::LayerBytes | Self::RepositoryBytes | Self::Bytes)
+    }
+
     /// Returns the default. The values are those of Amazon ECR, except that request rates are unlimited, and that an
     /// image may have more tags, because CI may tag an unchanged image at each commit. AWS documents no number for
     /// creation templates.

@@ -27,6 +27,7 @@ pub struct Permission {
     context: Context,
     detail: Option<String>,
     has_proved_password: bool,
+    is_delegated: bool,
 }
 
 impl Permission {
@@ -57,6 +58,7 @@ impl Permission {
             context: Context::default(),
             detail: None,
             has_proved_password: false,
+            is_delegated: false,
         }
     }
 
@@ -78,6 +80,12 @@ impl Permission {
     /// own user, the request needs no Allow.
     pub fn with_proved_password(self) -> Self {
         Self { has_proved_password: true, ..self }
+    }
+
+    /// Marks a request that concerns only repositories which the caller administers, such as a grant on them. It needs
+    /// no Allow, but a Deny applies.
+    pub fn with_delegation(self) -> Self {
+        Self { is_delegated: true, ..self }
     }
 
     /// Adds condition keys from the request, such as its resource tags.
@@ -171,6 +179,8 @@ pub enum ConditionRefusal {
     /// Nodes of older releases would deny requests whether or not they meet the condition.
     #[error("aws:ResourceAccount and aws:ResourceOrgID can be used once all nodes run this release")]
     NotSupportedYet,
+    #[error("Federated principals can be used once all nodes run this release")]
+    NoProvidersYet,
 }
 
 impl AccessSettings {
@@ -203,6 +213,10 @@ impl AccessSettings {
             && has_any([ConditionKey::ResourceAccount, ConditionKey::ResourceOrgId])
         {
             return Err(ConditionRefusal::NotSupportedYet);
+        }
+        let names_provider = statements().any(|statement| statement.principals.providers().next().is_some());
+        if cluster_level < format_level::SIGN_ON && names_provider {
+            return Err(ConditionRefusal::NoProvidersYet);
         }
         Ok(())
     }
@@ -251,6 +265,9 @@ pub fn decide<'p>(request: &Request<'_>, settings: &AccessSettings, policies: &P
         Decision::Deny(DenyReason::Explicit(_)) => decision,
         Decision::Deny(DenyReason::NoAllow) if is_own_password(request) => {
             Decision::Allow(AllowReason::OwnPassword)
+        }
+        Decision::Deny(DenyReason::NoAllow) if request.permission.is_delegated => {
+            Decision::Allow(AllowReason::Delegated)
         }
         Decision::Deny(_) if settings.allows_anonymous(request.permission) => {
             Decision::Allow(AllowReason::AnonymousPull)

@@ -102,24 +102,7 @@ impl Command {
                 _ => format_level::OLDEST,
             },
             Self::Job(command) if command.job == Job::Vulndb => format_level::ADVISORY_UPDATES,
-            Self::Repository(command) if command.document_kind() == Some(RegistryDocument::Vulndb) => {
-                format_level::ADVISORY_UPDATES
-            }
-            Self::Repository(command) if command.document_kind() == Some(RegistryDocument::Certificate) => {
-                format_level::CERTIFICATES
-            }
             Self::Job(command) if command.job == Job::Backup => format_level::SCHEDULED_BACKUPS,
-            Self::Repository(command) if command.document_kind() == Some(RegistryDocument::Backup) => {
-                format_level::SCHEDULED_BACKUPS
-            }
-            Self::Repository(command)
-                if command.document_kind() == Some(RegistryDocument::LifecyclePattern) =>
-            {
-                format_level::LIFECYCLE_PATTERNS
-            }
-            Self::Repository(command) if command.document_kind() == Some(RegistryDocument::Exported) => {
-                format_level::EXPORT_RECORDS
-            }
             Self::Job(command) => match command.change {
                 JobChange::Wake => format_level::EXPORT_RECORDS,
                 JobChange::RequestUrgent | JobChange::ReportFreedBytes { .. } => {
@@ -129,6 +112,9 @@ impl Command {
             },
             Self::Principal(command) => match **command {
                 PrincipalCommand::ReplacePolicy { .. } => format_level::CONDITIONAL_POLICIES,
+                PrincipalCommand::SignIn(_)
+                | PrincipalCommand::LinkUser { .. }
+                | PrincipalCommand::SetUserDisabled { .. } => format_level::SIGN_ON,
                 _ => format_level::OLDEST,
             },
             Self::Repository(command) => match **command {
@@ -136,7 +122,12 @@ impl Command {
                 RepositoryCommand::PutRegistryDocument(ref put) if put.deletes_policy() => {
                     format_level::CONDITIONAL_POLICY_DELETION
                 }
-                _ => format_level::OLDEST,
+                RepositoryCommand::PutRegistryDocument(ref put)
+                    if put.kind == RegistryDocument::Quota && put.id.as_str().ends_with('*') =>
+                {
+                    format_level::PREFIX_QUOTAS
+                }
+                _ => command.document_kind().map_or(format_level::OLDEST, RegistryDocument::first_level),
             },
             Self::Node(command) => match **command {
                 NodeCommand::SetName { .. } => format_level::NODE_NAMES,
@@ -165,7 +156,9 @@ impl Command {
                     &[format_level::LATE_LAYERS, format_level::LATE_LAYER_EVENTS]
                 }
                 ImageCommand::LinkBlob { .. } => &[format_level::LATE_LAYERS],
-                ImageCommand::Put(_) => &[format_level::LATE_LAYERS, format_level::IMAGE_USE],
+                ImageCommand::Put(_) => {
+                    &[format_level::LATE_LAYERS, format_level::IMAGE_USE, format_level::PREFIX_QUOTAS]
+                }
                 ImageCommand::DeleteTag { digest: Some(_), .. } => {
                     &[format_level::CONDITIONAL_UNTAGGING, format_level::IMAGE_USE]
                 }
@@ -179,6 +172,17 @@ impl Command {
             Self::Repository(command) if matches!(**command, RepositoryCommand::Create(_)) => {
                 &[format_level::LIFECYCLE_PATTERNS]
             }
+            Self::Principal(command) => match **command {
+                // Their limits are higher, and older releases would drop the new fields of a user that they change.
+                PrincipalCommand::CreateUser(_)
+                | PrincipalCommand::SetMembership(_)
+                | PrincipalCommand::SetLogin(_)
+                | PrincipalCommand::Delete { .. }
+                | PrincipalCommand::PutPolicy { .. }
+                | PrincipalCommand::DeletePolicy { .. }
+                | PrincipalCommand::ReplacePolicy { .. } => &[format_level::SIGN_ON],
+                _ => &[],
+            },
             // Older releases would serve clients at once. `cluster_level` is ignored, because it is always the oldest
             // level before the first node has joined.
             Self::InitCluster(init) if init.is_incomplete => return format_level::INCOMPLETE_CLUSTERS,

@@ -4,9 +4,12 @@
 //! command checks only sizes and counts ([`super::Limit`]). Repeating a creation with the same contents succeeds and
 //! changes nothing.
 
+use std::collections::BTreeSet;
+
 use proto::arn::EntityName;
 use proto::credential::{AccessKeyId, PolicyName};
 use proto::identity::AccountId;
+use proto::oidc::ProviderName;
 
 use crate::record::{EncryptedSecret, Entity, KeyState, Owner, Redacted};
 
@@ -49,6 +52,26 @@ pub struct CreateUser {
     pub name: EntityName,
     /// Password for the console, as a PHC string.
     pub password_hash: Option<Redacted<String>>,
+}
+
+/// Person at a provider. Issuer and subject identify them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PersonId {
+    pub provider: ProviderName,
+    pub issuer: String,
+    pub subject: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SignIn {
+    pub account: AccountId,
+    pub person: PersonId,
+    /// Path and name of the user, if the person has none yet. A name that is taken gets a number.
+    pub name: EntityName,
+    /// Groups that the provider decides on. The user's other groups stay.
+    pub linked_groups: BTreeSet<EntityName>,
+    /// Linked groups in which the person is. At least one must exist.
+    pub groups: BTreeSet<EntityName>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -126,6 +149,13 @@ pub enum PrincipalCommand {
     SetLogin(SetLogin),
     /// Creates a user without policies, groups or keys.
     CreateUser(CreateUser),
+    /// Creates or updates the user of a person whom a provider has identified. A disabled user stays as it is. Needs
+    /// level [`SIGN_ON`](crate::format_level::SIGN_ON), like the next two.
+    SignIn(SignIn),
+    /// Lets a person sign in as an existing user, in place of any other person, whose tokens become invalid.
+    LinkUser { account: AccountId, user: EntityName, person: PersonId },
+    /// Disables a user and invalidates its tokens, or enables it again.
+    SetUserDisabled { account: AccountId, user: EntityName, is_disabled: bool },
     /// Creates a group without members or policies.
     CreateGroup { account: AccountId, name: EntityName },
     /// Adds a user to a group or removes it.
@@ -185,6 +215,11 @@ impl PrincipalCommand {
             Self::CreateAccount(create) => create.name.len() + create.root_password_hash.0.len(),
             Self::SetLogin(SetLogin { password: PasswordChange::Set(hash), .. }) => hash.0.len(),
             Self::CreateUser(create) => password(&create.password_hash),
+            Self::SignIn(SignIn { person, linked_groups, groups, .. }) => {
+                let names: usize = linked_groups.iter().chain(groups).map(|group| group.as_str().len()).sum();
+                person.issuer.len() + person.subject.len() + names
+            }
+            Self::LinkUser { person, .. } => person.issuer.len() + person.subject.len(),
             Self::CreateRole(create) => create.trust_policy.len(),
             Self::UpdateRole(update) => len(&update.trust_policy),
             Self::PutPolicy { text, .. } => text.len(),

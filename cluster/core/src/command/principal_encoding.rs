@@ -5,7 +5,7 @@ use wire::principal_command::Kind;
 
 use super::principal::{
     CreateAccessKey, CreateAccount, CreateRobotToken, CreateRole, CreateUser, Deletion, Membership,
-    PasswordChange, PrincipalCommand, SetLogin, SetMembership, TokenChange, UpdateRole,
+    PasswordChange, PersonId, PrincipalCommand, SetLogin, SetMembership, SignIn, TokenChange, UpdateRole,
 };
 use crate::codec::{WireError, WireField, choice, message, oneof, pair, required};
 use crate::record::{Entity, Owner, Redacted};
@@ -14,6 +14,10 @@ oneof!(PrincipalCommand = Kind in PrincipalCommand {
     CreateAccount(create) = CreateAccount(create),
     SetLogin(set) = SetLogin(set),
     CreateUser(create) = CreateUser(create),
+    SignIn(sign_in) = SignIn(sign_in),
+    LinkUser { account, user, person } = LinkUser(wire::LinkUser { account, user, person }),
+    SetUserDisabled { account, user, is_disabled } =
+        SetUserDisabled(wire::SetUserDisabled { account, user, is_disabled }),
     CreateGroup { account, name } = CreateGroup(wire::CreateGroup { account, name }),
     SetMembership(set) = SetMembership(set),
     CreateRole(create) = CreateRole(create),
@@ -46,6 +50,8 @@ oneof!(PrincipalCommand = Kind in PrincipalCommand {
 });
 message!(CreateAccount = CreateAccount { account, name, root_password_hash });
 message!(CreateUser = CreateUser { account, name, password_hash });
+message!(PersonId = PersonId { provider, issuer, subject });
+message!(SignIn = SignIn { account, person, name, linked_groups, groups });
 message!(SetMembership = SetMembership { account, user, group; membership = is_member });
 message!(CreateRole = CreateRole { account, name, trust_policy, max_session_seconds });
 message!(UpdateRole = UpdateRole { account, name, trust_policy, max_session_seconds; tokens = revokes_tokens });

@@ -1,5 +1,7 @@
 //! Reasons for refusing commands about principals, and the limits of accounts and principals.
 
+use crate::format_level;
+
 /// Kind of resource that a refusal names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ResourceKind {
@@ -66,15 +68,25 @@ pub enum Limit {
 pub const MIN_SESSION_SECONDS: u32 = 900;
 
 impl Limit {
+    /// Returns the highest value that a log entry of this level allows.
+    pub(crate) fn max_value_at(self, entry_level: u32) -> u32 {
+        match self {
+            Self::Users if entry_level < format_level::SIGN_ON => 5_000,
+            Self::GroupsOfUser if entry_level < format_level::SIGN_ON => 10,
+            _ => self.max_value(),
+        }
+    }
+
     /// Returns the highest allowed value.
     pub fn max_value(self) -> u32 {
         match self {
             Self::Text => 512,
+            Self::Users => 100_000,
+            Self::GroupsOfUser => 50,
             // As in IAM's quotas.
-            Self::Users => 5_000,
             Self::Groups => 300,
             Self::Roles => 1_000,
-            Self::GroupsOfUser | Self::Policies => 10,
+            Self::Policies => 10,
             // IAM's quota for all inline policies of a role. Those for a user (2 048) and a group (5 120) are lower,
             // but they leave out managed policies, which Shoal does not have.
             Self::PolicyBytes => 10_240,

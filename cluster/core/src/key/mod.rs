@@ -43,6 +43,7 @@
 //! R           account role                                          record Role
 //! P           account kind (U, G, R) entity 0 name of the policy    record Policy
 //! g           account group 0 user                                  empty: the user is in the group
+//! 4           account, SHA-256 of issuer 0 subject                  record UserOfPerson
 //! K           id of an access key                                   record AccessKey
 //! A           account [user] 0 id of an access key                  empty: the user, or else root, owns the key
 //! S           id of a robot token, 16 bytes                         record RobotToken

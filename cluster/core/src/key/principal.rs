@@ -3,6 +3,7 @@
 
 use proto::arn::EntityName;
 use proto::credential::{AccessKeyId, PolicyName};
+use proto::digest::{Algorithm, Digest};
 use proto::identity::AccountId;
 
 use crate::record::{Entity, EntityKind, Owner};
@@ -46,11 +47,14 @@ pub(crate) fn entity(account: &AccountId, entity_kind: EntityKind, unique_name: 
     [&entities(account, entity_kind), unique_name.as_bytes()].concat()
 }
 
+/// Prefix of every [`policy`] key of all users, groups or roles of an account.
+pub(crate) fn policies_of_kind(account: &AccountId, entity_kind: EntityKind) -> Vec<u8> {
+    [b"P", account.as_str().as_bytes(), entity_prefix(entity_kind)].concat()
+}
+
 /// Prefix of every [`policy`] key of a user, group or role.
 pub(crate) fn policies(entity: &Entity) -> Vec<u8> {
-    let unique_name = entity.name.unique_name();
-    [b"P", entity.account.as_str().as_bytes(), entity_prefix(entity.kind), unique_name.as_bytes(), b"\0"]
-        .concat()
+    [&policies_of_kind(&entity.account, entity.kind), entity.name.unique_name().as_bytes(), b"\0"].concat()
 }
 
 pub(crate) fn policy(entity: &Entity, name: &PolicyName) -> Vec<u8> {
@@ -64,6 +68,12 @@ pub(crate) fn members(account: &AccountId, group: &EntityName) -> Vec<u8> {
 
 pub(crate) fn member(account: &AccountId, group: &EntityName, user: &EntityName) -> Vec<u8> {
     [&members(account, group), user.unique_name().as_bytes()].concat()
+}
+
+pub(crate) fn user_of_person(account: &AccountId, issuer: &str, subject: &str) -> Vec<u8> {
+    // An issuer has no zero byte.
+    let hash = Digest::of(Algorithm::Sha256, format!("{issuer}\0{subject}").as_bytes());
+    [b"4", account.as_str().as_bytes(), hash.hash()].concat()
 }
 
 /// Prefix of every [`access_key`] key.

@@ -50,8 +50,8 @@ pub(crate) fn scope(key: &[u8]) -> KeyScope<'_> {
 }
 
 /// Whether all edges get the registry's documents of this kind. Edges need the documents that decide on requests. They
-/// get no documents with secrets, and none that only jobs read. The exception is
-/// the certificate authority, whose key is encrypted: an edge must notice when it is replaced.
+/// get no documents with secrets, and none that only jobs read. The exceptions have encrypted secrets: the
+/// certificate authority, whose replacement an edge must notice, and providers, whose keys it needs without a link.
 fn is_for_all_nodes(document: Option<u8>) -> bool {
     use RegistryDocument::{
         Backfill, Backup, Credential, DeadLetter, Export, Exported, Scanner, SigningKey, Vulndb, Webhook,

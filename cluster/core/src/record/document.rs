@@ -5,6 +5,7 @@ use proto::wire::record as wire;
 
 use super::record;
 use crate::codec::wire_field;
+use crate::format_level;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DocumentRecord {
@@ -74,10 +75,13 @@ pub enum RegistryDocument {
     /// The cluster's own certificate authority, or an account or order at an ACME server. Only in the cluster's default
     /// registry, since [`crate::format_level::CERTIFICATES`].
     Certificate,
+    /// OpenID Connect provider of the account, one for each name. Only in the account's registry of the default region,
+    /// since [`crate::format_level::SIGN_ON`].
+    Provider,
 }
 
 impl RegistryDocument {
-    pub const ALL: [Self; 24] = [
+    pub const ALL: [Self; 25] = [
         Self::Policy,
         Self::Replication,
         Self::Scanning,
@@ -102,11 +106,25 @@ impl RegistryDocument {
         Self::Exported,
         Self::Vulndb,
         Self::Certificate,
+        Self::Provider,
     ];
 
     /// Returns the number of the kind in keys and messages.
     pub(crate) fn number(self) -> u8 {
         self as u8
+    }
+
+    /// Returns the first format level with this kind.
+    pub(crate) fn first_level(self) -> u32 {
+        match self {
+            Self::Backup => format_level::SCHEDULED_BACKUPS,
+            Self::LifecyclePattern => format_level::LIFECYCLE_PATTERNS,
+            Self::Exported => format_level::EXPORT_RECORDS,
+            Self::Vulndb => format_level::ADVISORY_UPDATES,
+            Self::Certificate => format_level::CERTIFICATES,
+            Self::Provider => format_level::SIGN_ON,
+            _ => format_level::OLDEST,
+        }
     }
 
     /// Returns the quota for the number of documents of this kind in a registry, if the kind has one.

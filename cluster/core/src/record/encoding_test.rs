@@ -203,6 +203,8 @@ fn records_of_principals_keep_their_bytes() {
         password_hash: Some(Redacted("h".into())),
         tokens_valid_from_index: 5,
         groups: vec!["g".parse().unwrap(), "t/h".parse().unwrap()],
+        is_disabled: false,
+        person: None,
     };
     check(&user, "010a0d0a03742f41100118022003280412016818052201672203742f68");
     check(

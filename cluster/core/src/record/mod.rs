@@ -42,7 +42,8 @@ pub use node::{
     LayoutRecord, MAX_LABELS, MAX_RELEASE_LENGTH, NodeKind, NodeRecord, NodeState, REPLICAS, VoterPin,
 };
 pub use principal::{
-    AccountRecord, Entity, EntityHead, EntityKind, GroupRecord, Owner, PolicyRecord, RoleRecord, UserRecord,
+    AccountRecord, Entity, EntityHead, EntityKind, GroupRecord, Owner, Person, PolicyRecord, RoleRecord,
+    UserOfPersonRecord, UserRecord,
 };
 pub use proto::lifecycle::StorageClass;
 pub use redacted::Redacted;

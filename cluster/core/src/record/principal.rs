@@ -2,6 +2,7 @@
 
 use proto::arn::{Arn, EntityName};
 use proto::identity::AccountId;
+use proto::oidc::ProviderName;
 use proto::wire::record as wire;
 
 use super::{Redacted, record};
@@ -130,6 +131,26 @@ pub struct UserRecord {
     pub tokens_valid_from_index: u64,
     /// Groups of the user: sorted, without duplicates.
     pub groups: Vec<EntityName>,
+    /// A disabled user keeps everything, but cannot use any of it.
+    pub is_disabled: bool,
+    pub person: Option<Person>,
+}
+
+/// Person at a provider who signs in as a user.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Person {
+    pub provider: ProviderName,
+    /// Issuer and subject identify the person (OpenID Connect Core §5.7).
+    pub issuer: String,
+    pub subject: String,
+    /// Log time of the last sign-in, or of the link to the user.
+    pub signed_in_ms: u64,
+}
+
+/// User as whom a person signs in.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct UserOfPersonRecord {
+    pub name: EntityName,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -158,7 +179,9 @@ record!(
     AccountRecord = Account { name, created_ms, tokens_valid_from_index, users, groups, roles, robot_tokens }
 );
 message!(EntityHead = Entity { name, created_ms, changed_index, policies, policy_bytes });
-record!(UserRecord = User { password_hash, tokens_valid_from_index, groups; head = entity });
+record!(UserRecord = User { password_hash, tokens_valid_from_index, groups, is_disabled, person; head = entity });
+message!(Person = Person { provider, issuer, subject, signed_in_ms });
+record!(UserOfPersonRecord = UserOfPerson { name });
 record!(GroupRecord = Group { ; head = entity });
 record!(RoleRecord = Role {
     trust_policy, max_session_seconds, tokens_valid_from_index; head = entity

@@ -49,7 +49,7 @@ pub(super) struct PasswordFilter {
 }
 
 /// Pattern of the edge, with the policies of its resources.
-struct PatternPolicies {
+pub(super) struct PatternPolicies {
     pattern: RepositoryPattern,
     registry: Option<Policy>,
     /// Names and policies of the matching repositories that have one.
@@ -113,7 +113,7 @@ impl PasswordFilter {
 }
 
 impl PatternPolicies {
-    fn read<V: View>(view: &V, pattern: &RepositoryPattern) -> StateResult<Self, V> {
+    pub(super) fn read<V: View>(view: &V, pattern: &RepositoryPattern) -> StateResult<Self, V> {
         let parse = |document: DocumentRecord, kind| Policy::parse_stored(document.text.as_bytes(), kind);
         let registry = read(view, &registry_policy_key(pattern.registry()))?;
         let prefix =
@@ -132,6 +132,11 @@ impl PatternPolicies {
             registry: registry.map(|document| parse(document, PolicyKind::Registry)),
             repositories: repositories.into_iter().flatten().collect(),
         })
+    }
+
+    /// Returns the policies of the registry and of the matching repositories.
+    pub(super) fn all(&self) -> impl Iterator<Item = &Policy> {
+        self.registry.iter().chain(self.repositories.iter().map(|(_, policy)| policy))
     }
 
     /// Returns whether the caller could pull, push or delete in a repository that matches.
@@ -156,7 +161,7 @@ impl PatternPolicies {
     }
 }
 
-fn identity_policies<V: View>(view: &V, caller: &Caller) -> StateResult<Vec<Policy>, V> {
+pub(super) fn identity_policies<V: View>(view: &V, caller: &Caller) -> StateResult<Vec<Policy>, V> {
     let mut texts = Vec::new();
     for source in principal_info(view, caller)?.unwrap_or_default().sources {
         texts.extend(policies(view, &source.entity)?);

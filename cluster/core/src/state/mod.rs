@@ -12,6 +12,7 @@ mod change_index;
 pub mod cluster;
 pub mod collection;
 pub mod copies;
+pub mod delegation;
 pub mod document;
 pub mod edge_passwords;
 pub mod event;

@@ -1,4 +1,7 @@
-//! Quotas: the limit that an operator has set for a repository, else for its registry, else the default.
+//! Quotas: the limit that an operator has set for a repository, else for the longest prefix of its name, else for
+//! its registry, else the default.
+
+use std::iter::once;
 
 use proto::identity::RegistryId;
 use proto::name::RepositoryName;
@@ -45,15 +48,53 @@ fn configured_repository_limit<V: View>(
     id: &RepositoryId,
     quota: Quota,
 ) -> StateResult<Option<u64>, V> {
-    match configured_limit(view, &id.registry, &repository_quota_id(quota, &id.name))? {
-        Some(limit) => Ok(Some(limit)),
-        None => configured_limit(view, &id.registry, quota.as_str()),
-    }
+    first_configured(view, &id.registry, quota, once(id.name.to_string()).chain(prefixes(&id.name)))
 }
 
-/// Returns the id of the document that sets a quota for one repository.
-pub fn repository_quota_id(quota: Quota, name: &RepositoryName) -> String {
-    format!("{quota}/{name}")
+/// Returns the limit that applies to the repositories below `name`, unless they have a more specific one.
+pub fn prefix_limit<V: View>(
+    view: &V,
+    registry: &RegistryId,
+    name: &RepositoryName,
+    quota: Quota,
+) -> StateResult<u64, V> {
+    let scopes = once(format!("{name}/*")).chain(prefixes(name));
+    limit_or_default(view, quota, first_configured(view, registry, quota, scopes)?)
+}
+
+/// Returns the limit of the first of `scopes` that has one, else that of the registry.
+fn first_configured<V: View>(
+    view: &V,
+    registry: &RegistryId,
+    quota: Quota,
+    scopes: impl Iterator<Item = String>,
+) -> StateResult<Option<u64>, V> {
+    for scope in scopes {
+        if let Some(limit) = configured_limit(view, registry, &quota_id(quota, &scope))? {
+            return Ok(Some(limit));
+        }
+    }
+    configured_limit(view, registry, quota.as_str())
+}
+
+/// Returns the prefixes of a name, the longest first: `a/b/*` and `a/*` for `a/b/c`.
+fn prefixes(name: &RepositoryName) -> impl Iterator<Item = String> {
+    name.as_str().rmatch_indices('/').map(|(slash, _)| format!("{}/*", &name.as_str()[..slash]))
+}
+
+/// Returns the prefixes of a repository that have a quota on their total size, each with that limit.
+pub fn prefix_limits<V: View>(view: &V, id: &RepositoryId) -> StateResult<Vec<(String, u64)>, V> {
+    let mut limits = Vec::new();
+    for prefix in prefixes(&id.name) {
+        let limit = configured_limit(view, &id.registry, &quota_id(Quota::Bytes, &prefix))?;
+        limits.extend(limit.map(|limit| (prefix, limit)));
+    }
+    Ok(limits)
+}
+
+/// Returns the id of the document that sets a quota for one repository, or for a prefix such as `team/*`.
+pub fn quota_id(quota: Quota, repositories: &str) -> String {
+    format!("{quota}/{repositories}")
 }
 
 /// Returns the limit in a document. Invalid numbers are ignored, since texts are validated before they are stored.

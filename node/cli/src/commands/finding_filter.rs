@@ -79,8 +79,8 @@ impl HiddenFindings {
     /// Formats the number of findings: `3 findings`, or `0 of 20 findings`.
     pub(super) fn summary(&self, shown: usize) -> String {
         match self.without_fix + self.less_severe.values().sum::<usize>() {
-            0 => format!("{shown} findings"),
-            hidden => format!("{shown} of {} findings", shown + hidden),
+            0 => crate::output::count(shown as u64, "finding"),
+            hidden => format!("{shown} of {}", crate::output::count((shown + hidden) as u64, "finding")),
         }
     }
 

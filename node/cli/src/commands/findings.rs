@@ -243,7 +243,7 @@ mod tests {
         let filter = FindingFilter { severity: Some(Severity::Critical), ..FindingFilter::default() };
         let hidden = filter.apply(&mut result);
         let text = show(&result, &hidden);
-        assert!(text.starts_with("0 of 1 findings in ") && text.contains("\nnot shown: 1 HIGH\n"), "{text}");
+        assert!(text.starts_with("0 of 1 finding in ") && text.contains("\nnot shown: 1 HIGH\n"), "{text}");
     }
 
     #[test]

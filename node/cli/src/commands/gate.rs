@@ -20,6 +20,7 @@ use super::finding_filter::severity;
 use super::registry_args::RegistryArgs;
 use crate::client::ClientError;
 use crate::output::{render, warn};
+use crate::text_file::{read_json, read_text};
 use table::{list, show};
 
 #[derive(Debug, Subcommand)]
@@ -194,10 +195,7 @@ impl KeyFile {
     fn read(self) -> Result<TrustedKey, ClientError> {
         let Self { path, from, until } = self;
         let name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
-        match std::fs::read_to_string(&path) {
-            Ok(pem) => Ok(TrustedKey { name, pem, from, until }),
-            Err(source) => Err(ClientError::File { path, source }),
-        }
+        Ok(TrustedKey { name, pem: read_text(&path)?, from, until })
     }
 }
 
@@ -226,14 +224,11 @@ impl SetArgs {
             issuer: issuer.clone(),
             subject: subject.clone(),
         };
-        let read = |path: &PathBuf| {
-            std::fs::read_to_string(path).map_err(|source| ClientError::File { path: path.clone(), source })
-        };
         let condition = SignatureCondition {
             needed: self.signatures,
             keys: self.keys.iter().cloned().map(KeyFile::read).collect::<Result<_, _>>()?,
             identities: self.subjects.iter().zip(self.issuers.iter().cycle()).map(identity).collect(),
-            trusted_root: self.trusted_root.as_ref().map(read).transpose()?,
+            trusted_root: self.trusted_root.as_deref().map(read_json).transpose()?,
         };
         Ok((!self.keys.is_empty() || !self.subjects.is_empty()).then_some(condition))
     }

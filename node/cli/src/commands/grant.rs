@@ -1,22 +1,29 @@
-//! `shoal grant`, `shoal revoke` and `shoal who-can`: manage access to repositories without IAM policy documents.
+//! `shoal grant`, `shoal revoke`, `shoal grants` and `shoal who-can`: manage access to repositories without IAM policy documents.
+
+mod workflow;
 
 use proto::admin::iam::{
-    AllowedPrincipal, AllowedPrincipals, GrantRequest, GrantTarget, IamCall, WhoCanRequest,
+    AllowedPrincipal, AllowedPrincipals, GrantInfo, GrantRequest, GrantTarget, Grants, IamCall,
+    WhoCanRequest, WorkloadGrant, WorkloadRole,
 };
 use proto::grant::{GrantPattern, Right};
 use proto::identity::AccountId;
 use proto::name::RepositoryName;
+use proto::oidc::ProviderName;
+use proto::oidc::workload::{Workload, WorkloadRequest, is_workload};
 
 use super::iam::AccountArgs;
 use crate::client::ClientError;
-use crate::output::{columns, render};
+use crate::output::{columns, render, warn};
 
 /// Arguments of `shoal grant` and `shoal revoke`.
 #[derive(Debug, clap::Args)]
 pub struct GrantArgs {
-    /// A user such as alice, or group/NAME, role/NAME, or the 12 digits of another account
-    #[arg(value_name = "NAME", add = crate::complete::grant_target())]
-    to: GrantTarget,
+    /// A user such as alice, or group/NAME, role/NAME, or the 12 digits of another account. Or a CI job or pod
+    /// that logs in without a secret: github:OWNER/REPOSITORY, gitlab:GROUP/PROJECT,
+    /// kubernetes:PROVIDER:NAMESPACE/SERVICE-ACCOUNT
+    #[arg(value_name = "NAME", value_parser = target, add = crate::complete::grant_target())]
+    to: Target,
     /// pull, push (which includes pull) or admin (which includes both and deleting)
     #[arg(value_name = "RIGHT", add = crate::complete::right())]
     right: Right,
@@ -26,8 +33,40 @@ pub struct GrantArgs {
     /// Account that owns the repositories [default: the account of NAME]
     #[arg(long, value_name = "ACCOUNT", add = crate::complete::account())]
     owner: Option<AccountId>,
+    /// GitHub and GitLab: only jobs of this branch
+    #[arg(long, value_name = "NAME")]
+    branch: Option<String>,
+    /// GitHub and GitLab: only jobs that deploy to this environment
+    #[arg(long, value_name = "NAME")]
+    environment: Option<String>,
+    /// GitLab: only jobs of protected branches and tags
+    #[arg(long)]
+    protected: bool,
+    /// Provider of a GitHub or GitLab that you host yourself [default: the provider named
+    /// token.actions.githubusercontent.com or gitlab.com]
+    #[arg(long, value_name = "PROVIDER", add = crate::complete::provider())]
+    provider: Option<ProviderName>,
     #[command(flatten)]
     account: AccountArgs,
+}
+
+#[derive(Clone, Debug)]
+enum Target {
+    Principal(GrantTarget),
+    Workload(String),
+}
+
+fn target(text: &str) -> Result<Target, String> {
+    if !is_workload(text) {
+        return text.parse().map(Target::Principal).map_err(|error| error.to_string());
+    }
+    let request = WorkloadRequest { name: text.to_owned(), ..WorkloadRequest::default() };
+    Workload::new(&request).map(|_| Target::Workload(request.name)).map_err(|error| error.to_string())
+}
+
+enum Request {
+    Principal(GrantRequest),
+    Workload(WorkloadGrant),
 }
 
 /// Arguments of `shoal who-can`.
@@ -44,23 +83,71 @@ pub struct WhoCanArgs {
 }
 
 pub(crate) fn grant(args: GrantArgs) -> Result<String, ClientError> {
-    let message = format!("{} can {} {} from now on", args.to, verb(args.right), args.repositories);
-    args.account.change(&IamCall::Grant(request(&args)), &message)
+    let (name, request) = request(&args)?;
+    let message = format!("{name} can {} {} from now on", verb(args.right), args.repositories);
+    let request = match request {
+        Request::Principal(request) => return args.account.change(&IamCall::Grant(request), &message),
+        Request::Workload(request) => request,
+    };
+    let role: WorkloadRole = args.account.call(&IamCall::GrantWorkload(request))?;
+    role.warning.iter().for_each(|warning| warn(&format!("warning: {warning}")));
+    let own_url = args.account.connection()?.urls[0].to_string();
+    Ok(render(args.account.options.output, &role, |role| {
+        format!(
+            "# {message}, as role/{}\n{}",
+            role.role,
+            workflow::lines(role, role.url.as_ref().unwrap_or(&own_url))
+        )
+    }))
 }
 
 pub(crate) fn revoke(args: GrantArgs) -> Result<String, ClientError> {
+    let (name, request) = request(&args)?;
     let message = format!(
-        "the right to {} {} is taken from {}; `shoal who-can` shows who still has it",
+        "the right to {} {} is taken from {name}; `shoal who-can` shows who still has it",
         verb(args.right),
         args.repositories,
-        args.to
     );
-    args.account.change(&IamCall::RevokeGrant(request(&args)), &message)
+    let call = match request {
+        Request::Principal(request) => IamCall::RevokeGrant(request),
+        Request::Workload(request) => IamCall::RevokeWorkloadGrant(request),
+    };
+    args.account.change(&call, &message)
 }
 
-fn request(args: &GrantArgs) -> GrantRequest {
-    let GrantArgs { to, right, repositories, owner, .. } = args;
-    GrantRequest { to: to.clone(), right: *right, repositories: repositories.clone(), owner: owner.clone() }
+/// Returns the name of the target, and the request.
+fn request(args: &GrantArgs) -> Result<(String, Request), ClientError> {
+    let (right, repositories, owner) = (args.right, args.repositories.clone(), args.owner.clone());
+    let (branch, environment, provider) =
+        (args.branch.clone(), args.environment.clone(), args.provider.clone());
+    let conditions =
+        WorkloadRequest { name: String::new(), branch, environment, protected: args.protected, provider };
+    match &args.to {
+        Target::Principal(_) if conditions != WorkloadRequest::default() => Err(ClientError::refused(
+            "--branch, --environment, --protected and --provider are only for github: and gitlab:",
+        )),
+        Target::Principal(to) => Ok((
+            to.to_string(),
+            Request::Principal(GrantRequest { to: to.clone(), right, repositories, owner }),
+        )),
+        Target::Workload(_) if owner.is_some() => Err(ClientError::refused(
+            "a workload gets permissions in its own account: use --account instead of --owner",
+        )),
+        Target::Workload(name) => {
+            let workload = WorkloadRequest { name: name.clone(), ..conditions };
+            Ok((name.clone(), Request::Workload(WorkloadGrant { workload, right, repositories })))
+        }
+    }
+}
+
+pub(crate) fn list(account: &AccountArgs) -> Result<String, ClientError> {
+    account.show(&IamCall::ListGrants {}, |list: &Grants| {
+        let row = |GrantInfo { to, grant }: &GrantInfo| {
+            vec![grant.repositories.to_string(), grant.right.to_string(), to.to_string()]
+        };
+        let more = if list.more { "and more: `shoal who-can` shows those of one repository\n" } else { "" };
+        columns(&["REPOSITORIES", "RIGHT", "NAME"], list.grants.iter().map(row)) + more
+    })
 }
 
 fn verb(right: Right) -> &'static str {

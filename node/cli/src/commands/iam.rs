@@ -1,5 +1,7 @@
 //! Arguments and functions that the commands about accounts and principals share.
 
+use std::collections::BTreeMap;
+
 use proto::admin::iam::{Done, IamCall, IamEntityKind, IamEntityRef};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -8,6 +10,7 @@ use crate::CommonArgs;
 use crate::client::ClientError;
 use crate::connection::Connection;
 use crate::output::render;
+use crate::query::with_query;
 
 /// Arguments for the account and the connection.
 #[derive(Debug, clap::Args)]
@@ -41,11 +44,13 @@ pub(crate) fn parse_principal(text: &str) -> Result<IamEntityRef, String> {
 
 impl AccountArgs {
     pub(crate) fn call<T: DeserializeOwned>(&self, call: &IamCall) -> Result<T, ClientError> {
-        let path = match &self.account {
-            Some(account) => format!("iam?account={account}"),
-            None => "iam".to_owned(),
-        };
-        self.options.client()?.post(&path, call)
+        self.options.client()?.post(&self.path("iam", &[]), call)
+    }
+
+    /// Returns a path of the admin API with these parameters and the account.
+    pub(crate) fn path(&self, path: &str, parameters: &[(&str, &str)]) -> String {
+        let account = self.account.as_deref().map(|account| ("account", account));
+        with_query(path, &parameters.iter().copied().chain(account).collect::<BTreeMap<_, _>>())
     }
 
     /// Like [`Self::call`], but formats the response, with `table` for people.

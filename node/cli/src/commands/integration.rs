@@ -1,6 +1,8 @@
 //! `shoal webhook`, `shoal export` and `shoal scanner`: manage integrations with other servers. Webhooks receive
 //! events, exports copy images to other registries, and scanners check images.
 
+use std::path::PathBuf;
+
 use clap::Subcommand;
 use proto::admin::integration::{
     CreateIntegration, DeadLetter, DeadLetters, Integration, IntegrationCreated, IntegrationList,
@@ -14,6 +16,7 @@ use super::registry_args::RegistryArgs;
 use crate::client::ClientError;
 use crate::confirm::Confirmation;
 use crate::output::{columns, format_time, or_dash, pairs, render};
+use crate::text_file::read_password;
 
 /// Subcommands that all kinds of integration have.
 #[derive(Debug, Subcommand)]
@@ -82,6 +85,12 @@ pub struct WebhookSettings {
     /// Send events in the format that Amazon ECR uses for EventBridge, instead of CloudEvents
     #[arg(long)]
     eventbridge: bool,
+    /// Send one sentence for each event, as the incoming webhooks of Slack and Mattermost take it
+    #[arg(long, conflicts_with = "eventbridge")]
+    slack: bool,
+    /// File with the value of the header Authorization, such as: Bearer TOKEN; - is standard input
+    #[arg(long, value_name = "FILE")]
+    authorization: Option<PathBuf>,
 }
 
 #[derive(Debug, clap::Args)]
@@ -120,7 +129,7 @@ pub struct ScannerSettings {
 pub(crate) trait IntegrationKind: clap::Args {
     type Settings: Serialize + DeserializeOwned;
     const PATH: &str;
-    fn settings(self, selection: ImageFilter) -> Self::Settings;
+    fn settings(self, selection: ImageFilter) -> Result<Self::Settings, ClientError>;
     /// Returns the URL of the other server.
     fn url(settings: &Self::Settings) -> &str;
 }
@@ -129,9 +138,20 @@ impl IntegrationKind for WebhookSettings {
     type Settings = Webhook;
     const PATH: &str = "webhooks";
 
-    fn settings(self, selection: ImageFilter) -> Webhook {
-        let format = if self.eventbridge { EventFormat::EventBridge } else { EventFormat::CloudEvents };
-        Webhook { url: self.target, selection, kinds: self.kinds.into_iter().collect(), format }
+    fn settings(self, selection: ImageFilter) -> Result<Webhook, ClientError> {
+        let format = match self {
+            Self { eventbridge: true, .. } => EventFormat::EventBridge,
+            Self { slack: true, .. } => EventFormat::Slack,
+            _ => EventFormat::CloudEvents,
+        };
+        let authorization = self.authorization.as_deref().map(read_password).transpose()?;
+        Ok(Webhook {
+            url: self.target,
+            selection,
+            kinds: self.kinds.into_iter().collect(),
+            format,
+            authorization,
+        })
     }
 
     fn url(settings: &Webhook) -> &str {
@@ -143,9 +163,9 @@ impl IntegrationKind for ExportSettings {
     type Settings = Export;
     const PATH: &str = "exports";
 
-    fn settings(self, selection: ImageFilter) -> Export {
+    fn settings(self, selection: ImageFilter) -> Result<Export, ClientError> {
         let Self { target: url, prefix, credential, rate, deletes } = self;
-        Export { url, prefix, selection, credential, rate: rate.unwrap_or(0), deletes }
+        Ok(Export { url, prefix, selection, credential, rate: rate.unwrap_or(0), deletes })
     }
 
     fn url(settings: &Export) -> &str {
@@ -157,9 +177,9 @@ impl IntegrationKind for ScannerSettings {
     type Settings = Scanner;
     const PATH: &str = "scanners";
 
-    fn settings(self, selection: ImageFilter) -> Scanner {
+    fn settings(self, selection: ImageFilter) -> Result<Scanner, ClientError> {
         let Self { target: url, pulls_from: registry, credential } = self;
-        Scanner { url, registry, selection, credential }
+        Ok(Scanner { url, registry, selection, credential })
     }
 
     fn url(settings: &Scanner) -> &str {
@@ -174,7 +194,7 @@ pub(crate) fn run<T: IntegrationKind>(command: Command<T>) -> Result<String, Cli
         Command::Set { name, settings, selected, args } => {
             let ImageFilterArgs { repositories, except_repositories, tags, except_tags } = selected;
             let selection = ImageFilter { repositories, except_repositories, tags, except_tags };
-            let settings = settings.settings(selection);
+            let settings = settings.settings(selection)?;
             let request = CreateIntegration { registry: args.registry(), name, settings };
             args.options.post(path, &request, |created: &IntegrationCreated| {
                 let secret = created.secret.clone().map(|secret| ("secret", secret));

@@ -73,7 +73,7 @@ fn export_commands(key: &AccessKey, url: &str) -> String {
     let url = url.replace('\'', "%27");
     format!(
         "export AWS_ACCESS_KEY_ID='{id}'\nexport AWS_SECRET_ACCESS_KEY='{secret}'\n\
-         export AWS_ENDPOINT_URL_ECR='{url}'\n"
+         export AWS_ENDPOINT_URL_ECR='{url}'\nexport AWS_ENDPOINT_URL_STS='{url}'\n"
     )
 }
 

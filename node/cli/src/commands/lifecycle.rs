@@ -3,7 +3,6 @@
 mod patterns;
 mod plan;
 mod rules;
-mod words;
 
 use std::collections::BTreeMap;
 
@@ -17,8 +16,8 @@ use crate::client::{Client, ClientError};
 use crate::confirm::Confirmation;
 use crate::output::{format_time, render, warn};
 use plan::{Effect, confirm, effects_table, plan, plan_rules, plan_table};
-use rules::RuleArgs;
-use words::{describe_document, show_replaced};
+use proto::lifecycle::words::describe_document;
+use rules::{RuleArgs, show_replaced};
 
 #[derive(Debug, Subcommand)]
 pub enum Command {

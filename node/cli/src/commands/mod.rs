@@ -25,6 +25,7 @@ pub(crate) mod image;
 pub(crate) mod integration;
 pub(crate) mod job;
 pub(crate) mod key;
+pub(crate) mod kubelet;
 pub(crate) mod layout;
 pub(crate) mod lifecycle;
 pub(crate) mod login;
@@ -34,6 +35,7 @@ mod outbox;
 pub(crate) mod policy;
 pub(crate) mod prefetch;
 pub(crate) mod principal;
+pub(crate) mod provider;
 pub(crate) mod quota;
 pub(crate) mod registry_args;
 pub(crate) mod replace;
@@ -98,10 +100,12 @@ pub enum Command {
     /// Create and list accounts, each with its own registries and users
     #[command(subcommand)]
     Account(account::Command),
-    /// Allow a user, group or role to pull from repositories, push to them or administer them
+    /// Allow a user, group, role or CI job to pull from repositories, push to them or administer them
     Grant(grant::GrantArgs),
     /// Remove rights that `shoal grant` gave
     Revoke(grant::GrantArgs),
+    /// List the grants on all repositories, or on those that you administer
+    Grants(iam::AccountArgs),
     /// Show who can pull from a repository, push to it or administer it
     WhoCan(grant::WhoCanArgs),
     /// Create, show and delete users; manage passwords, groups and sessions
@@ -113,6 +117,11 @@ pub enum Command {
     /// Create, show, change and delete roles
     #[command(subcommand)]
     Role(role::Command),
+    /// Let people sign in through OpenID Connect, and machines log in without a secret
+    #[command(subcommand)]
+    Provider(provider::Command),
+    /// Answer the kubelet's request for a pod's login, as its credential provider
+    KubeletCredentials(kubelet::KubeletArgs),
     /// Show and edit the IAM policies that all rights are made of
     #[command(subcommand)]
     Policy(policy::Command),
@@ -149,10 +158,10 @@ pub enum Command {
     Scanner(integration::Command<integration::ScannerSettings>),
     /// Show how much is stored and pulled, and its cost
     Usage(usage::Command),
-    /// Limit how much a registry or repository can store
+    /// Limit how much a registry, a team or a repository can store
     #[command(subcommand)]
     Quota(quota::Command),
-    /// List, show, create and delete repositories
+    /// List, show, create, change and delete repositories
     #[command(subcommand)]
     Repo(repo::Command),
     /// Cache the images of other registries, such as Docker Hub
@@ -221,6 +230,9 @@ pub(crate) fn run(command: Command) -> Result<String, ClientError> {
         Command::Account(command) => account::run(command),
         Command::Grant(args) => grant::grant(args),
         Command::Revoke(args) => grant::revoke(args),
+        Command::Grants(args) => grant::list(&args),
+        Command::Provider(command) => provider::run(command),
+        Command::KubeletCredentials(args) => kubelet::run(&args),
         Command::WhoCan(args) => grant::who_can(args),
         Command::User(command) => user::run(command),
         Command::Group(command) => group::run(command),

@@ -1,6 +1,6 @@
 //! Shows a node as text.
 
-use proto::admin::{Node, NodeKind, NodeState, RunningFetch, VotePin};
+use proto::admin::{Node, NodeKind, NodeState, RaftRole, RunningFetch, VotePin};
 use proto::identity::NodeName;
 
 use crate::output::{api_name, bytes, join_or_dash, or_dash, pairs};
@@ -69,7 +69,7 @@ fn copies(node: &Node) -> String {
 }
 
 pub(crate) fn shown_role(node: &Node) -> String {
-    let role = api_name(node.role);
+    let role = role_name(node.kind, node.role);
     match node.pin {
         None => role,
         Some(VotePin::Always) => format!("{role} (pinned)"),
@@ -79,4 +79,12 @@ pub(crate) fn shown_role(node: &Node) -> String {
 
 pub(crate) fn shown_state(kind: NodeKind, state: NodeState) -> String {
     if kind == NodeKind::Edge { "edge".to_owned() } else { api_name(state) }
+}
+
+/// Returns the node's role as tables show it. The API calls an edge a learner, as Raft does.
+pub(crate) fn role_name(kind: NodeKind, role: RaftRole) -> String {
+    match (kind, role) {
+        (NodeKind::Edge, RaftRole::Learner) => "edge".to_owned(),
+        (_, role) => api_name(role),
+    }
 }

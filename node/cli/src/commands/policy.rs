@@ -9,7 +9,7 @@ use super::iam::{AccountArgs, parse_principal};
 use crate::client::ClientError;
 use crate::confirm::Confirmation;
 use crate::output::{pairs, render};
-use crate::text_file::read_text;
+use crate::text_file::read_json;
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
@@ -80,7 +80,7 @@ pub(crate) fn run(command: Command) -> Result<String, ClientError> {
     match command {
         Command::Put { policy: PolicyArgs { policy, of, account }, file } => {
             let message = format!("policy {policy} is attached\n");
-            let document = read_text(&file)?;
+            let document = read_json(&file)?;
             account.show(&IamCall::PutPolicy { entity: of, policy, document }, |put: &PolicyText| {
                 let warnings = put.warnings.iter().map(|warning| format!("warning: {warning}\n"));
                 message + &warnings.collect::<String>()

@@ -1,6 +1,6 @@
 //! Functions that `shoal user`, `group` and `role` share: show, list and delete.
 
-use proto::admin::iam::{Entities, Entity, EntityInfo, IamCall, IamEntityKind, IamEntityRef};
+use proto::admin::iam::{Entities, Entity, EntityInfo, IamCall, IamEntityKind, IamEntityRef, PersonInfo};
 
 use super::iam::AccountArgs;
 use crate::client::ClientError;
@@ -35,6 +35,29 @@ pub struct DeleteArgs {
     name: PrincipalArgs,
 }
 
+#[derive(Debug, clap::Args)]
+pub struct AdminArgs {
+    /// Take these permissions back. Grants and other policies stay
+    #[arg(long)]
+    remove: bool,
+    #[command(flatten)]
+    name: PrincipalArgs,
+}
+
+pub(crate) fn set_administrator(kind: IamEntityKind, args: AdminArgs) -> Result<String, ClientError> {
+    let AdminArgs { remove, name: PrincipalArgs { name, account } } = args;
+    let message = match (kind, remove) {
+        (IamEntityKind::Group, false) => format!("the users of group {name} are administrators"),
+        (IamEntityKind::Group, true) => format!("group {name} no longer makes its users administrators"),
+        (_, false) => format!("{kind} {name} is an administrator"),
+        (_, true) => format!("{kind} {name} is no longer an administrator, unless a group makes it one"),
+    };
+    account.change(
+        &IamCall::SetAdministrator { entity: IamEntityRef { kind, name }, is_administrator: !remove },
+        &message,
+    )
+}
+
 pub(crate) fn delete(kind: IamEntityKind, args: DeleteArgs) -> Result<String, ClientError> {
     let DeleteArgs { force, confirmation, name: PrincipalArgs { name, account } } = args;
     confirmation.ask_if_terminal(&format!("Delete {kind} {name} for good?"))?;
@@ -55,6 +78,14 @@ fn table(entity: &Entity) -> String {
         ("created", format_time(entity.created_ms)),
         ("policies", entity.policies.join(", ")),
     ];
+    rows.extend(entity.is_administrator.then(|| ("administrator", "yes".to_owned())));
+    rows.extend(entity.is_disabled.then(|| ("disabled", "yes".to_owned())));
+    if let Some(PersonInfo { provider, subject, signed_in_ms }) = &entity.person {
+        rows.extend([
+            ("signs in through", format!("{provider}, as {subject}")),
+            ("last sign-in", format_time(*signed_in_ms)),
+        ]);
+    }
     if !entity.grants.is_empty() {
         let grants = entity.grants.iter().map(ToString::to_string);
         rows.push(("can", grants.collect::<Vec<_>>().join(", ")));
@@ -79,8 +110,12 @@ pub(crate) fn list(kind: IamEntityKind, account: &AccountArgs) -> Result<String,
         all.more = next.more && !next.entities.is_empty();
         all.entities.extend(next.entities);
     }
-    let row =
-        |entity: &EntityInfo| vec![entity.name.clone(), format_time(entity.created_ms), entity.arn.clone()];
-    let table = |all: &Entities| columns(&["NAME", "CREATED", "ARN"], all.entities.iter().map(row));
+    let row = |entity: &EntityInfo| {
+        let notes = [(entity.is_administrator, "administrator"), (entity.is_disabled, "disabled")];
+        let notes: Vec<&str> =
+            notes.into_iter().filter_map(|(applies, note)| applies.then_some(note)).collect();
+        vec![entity.name.clone(), format_time(entity.created_ms), entity.arn.clone(), notes.join(", ")]
+    };
+    let table = |all: &Entities| columns(&["NAME", "CREATED", "ARN", "NOTE"], all.entities.iter().map(row));
     Ok(render(account.options.output, &all, table))
 }

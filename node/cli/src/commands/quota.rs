@@ -1,13 +1,13 @@
-//! `shoal quota`: limits how much a registry or repository can store.
+//! `shoal quota`: limits how much a registry, a team or a repository can store.
 
 use clap::Subcommand;
-use proto::admin::quota::{NewQuota, QuotaInfo, Quotas};
+use proto::admin::quota::{NewQuota, QuotaInfo, Quotas, RepositoryQuota};
 use proto::name::RepositoryName;
 use proto::settings::Quota;
 
 use super::registry_args::RegistryArgs;
 use crate::client::ClientError;
-use crate::output::columns;
+use crate::output::{columns, or_dash};
 use crate::size;
 
 #[derive(Debug, Subcommand)]
@@ -38,11 +38,17 @@ pub enum Command {
 /// Registry or repository that the quotas limit.
 #[derive(Debug, clap::Args)]
 pub struct ScopeArgs {
-    /// Only for this repository of the registry
-    #[arg(long, value_name = "NAME", add = crate::complete::repository())]
-    repository: Option<RepositoryName>,
+    /// Only for this repository, or for a prefix such as 'team/*'. For a prefix, the quota bytes limits all its
+    /// repositories together
+    #[arg(long, value_name = "NAME", value_parser = repositories, add = crate::complete::repository())]
+    repository: Option<String>,
     #[command(flatten)]
     args: RegistryArgs,
+}
+
+fn repositories(text: &str) -> Result<String, String> {
+    let name = text.strip_suffix("/*").unwrap_or(text).parse::<RepositoryName>();
+    name.map(|_| text.to_owned()).map_err(|error| format!("{error}; a prefix is written 'team/*'"))
 }
 
 impl ScopeArgs {
@@ -70,5 +76,15 @@ pub(crate) fn run(command: Command) -> Result<String, ClientError> {
 fn show(quotas: &Quotas) -> String {
     let limit = |limit: u64| if limit < Quota::UNLIMITED { limit.to_string() } else { "none".to_owned() };
     let row = |quota: &QuotaInfo| vec![quota.name.clone(), limit(quota.limit), limit(quota.default)];
-    columns(&["QUOTA", "LIMIT", "DEFAULT"], quotas.quotas.iter().map(row))
+    let table = columns(&["QUOTA", "LIMIT", "DEFAULT"], quotas.quotas.iter().map(row));
+    if quotas.of_repositories.is_empty() {
+        return table;
+    }
+    let row = |quota: &RepositoryQuota| {
+        vec![quota.repositories.clone(), quota.name.clone(), limit(quota.limit), or_dash(quota.used)]
+    };
+    format!(
+        "{table}\n{}",
+        columns(&["REPOSITORIES", "QUOTA", "LIMIT", "USED"], quotas.of_repositories.iter().map(row))
+    )
 }

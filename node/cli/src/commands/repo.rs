@@ -2,14 +2,15 @@
 
 use clap::Subcommand;
 use proto::admin::repositories::{
-    NewRepository, RepositoryDeletion, RepositoryDeletionQuery, RepositoryInfo, TwoRegions, TwoRegionsRequest,
+    NewRepository, RepositoryDeletion, RepositoryDeletionQuery, RepositoryInfo, TagMutabilityRequest,
+    TwoRegions, TwoRegionsRequest,
 };
 use proto::settings::TagMutability;
 
 use super::registry_args::{RegistryArgs, RepositoryArgs};
 use crate::client::{Client, ClientError};
 use crate::confirm::Confirmation;
-use crate::output::{bytes, columns, format_time, or_dash, pairs, render};
+use crate::output::{bytes, columns, count, format_time, or_dash, pairs, render};
 use crate::query::with_query;
 
 #[derive(Debug, Subcommand)]
@@ -34,6 +35,18 @@ pub enum Command {
         /// Refuse pushes that would move a tag to another image
         #[arg(long)]
         immutable_tags: bool,
+    },
+    /// Make the tags of a repository immutable, or let them move again
+    #[command(group(clap::ArgGroup::new("tags").required(true)))]
+    Update {
+        #[command(flatten)]
+        repository: RepositoryArgs,
+        /// Refuse pushes that would move a tag to another image
+        #[arg(long, group = "tags")]
+        immutable_tags: bool,
+        /// Let pushes move tags
+        #[arg(long, group = "tags")]
+        mutable_tags: bool,
     },
     /// Keep a copy of each blob in a second region, so that no image is lost with a region
     TwoRegions {
@@ -76,6 +89,17 @@ pub(crate) fn run(command: Command) -> Result<String, ClientError> {
             let message = |created: &RepositoryInfo| format!("{} is created\n", created.name);
             args.options.post("repositories", &new, message)
         }
+        Command::Update { repository: RepositoryArgs { repository: name, args }, immutable_tags, .. } => {
+            let (tag_mutability, words) = if immutable_tags {
+                (TagMutability::Immutable, "cannot")
+            } else {
+                (TagMutability::Mutable, "can")
+            };
+            let request = TagMutabilityRequest { registry: args.registry(), name, tag_mutability };
+            let message =
+                |changed: &RepositoryInfo| format!("the tags of {} {words} move from now on\n", changed.name);
+            args.options.post("repositories/tag-mutability", &request, message)
+        }
         Command::TwoRegions { repository: RepositoryArgs { repository: name, args }, off, dry_run } => {
             let request = TwoRegionsRequest { registry: args.registry(), name, is_on: !off, dry_run };
             let done: TwoRegions = args.client()?.post_until_done("repositories/two-regions", &request)?;
@@ -97,9 +121,9 @@ fn two_regions(done: &TwoRegions, dry_run: bool) -> String {
              a node with another --region joins\n"
         );
     }
-    let size = bytes(*bytes_to_copy);
+    let (blobs, size) = (count(*blobs_to_copy, "blob"), bytes(*bytes_to_copy));
     format!(
-        "the blobs of {name} {will} have copies in two regions\n{blobs_to_copy} blobs, {size}, {are} sent to another \
+        "the blobs of {name} {will} have copies in two regions\n{blobs}, {size}, {are} sent to another \
          region now, and each new blob once after its push\n"
     )
 }
@@ -115,7 +139,7 @@ fn delete(repository: RepositoryArgs, confirmation: Confirmation) -> Result<Stri
     if plan.images > 0 {
         let question = format!(
             "{name} has {}, {}. They cannot be restored. Delete the repository?",
-            count_images(plan.images),
+            count(plan.images, "image"),
             bytes(plan.freed.bytes)
         );
         confirmation.ask(&question)?;
@@ -126,13 +150,14 @@ fn delete(repository: RepositoryArgs, confirmation: Confirmation) -> Result<Stri
         0 => format!("{name} is deleted\n"),
         images => {
             let (space, time) = (bytes(done.freed.bytes), format_time(done.freed.by_ms));
-            format!("{name} is deleted, with {}. This frees {space} by {time}\n", count_images(images))
+            format!("{name} is deleted, with {}. This frees {space} by {time}\n", count(images, "image"))
         }
     }))
 }
 
-fn count_images(count: u64) -> String {
-    if count == 1 { "1 image".to_owned() } else { format!("{count} images") }
+fn images(repository: &RepositoryInfo) -> String {
+    let (bound, count) = repository.image_count();
+    format!("{bound}{count}")
 }
 
 fn table(repositories: &[RepositoryInfo]) -> String {
@@ -140,8 +165,8 @@ fn table(repositories: &[RepositoryInfo]) -> String {
         return "there is no such repository that you may see: a push creates one\n".to_owned();
     }
     let row = |repository: &RepositoryInfo| {
-        let RepositoryInfo { name, images, size_bytes, last_push_ms, .. } = repository;
-        vec![name.clone(), images.to_string(), bytes(*size_bytes), or_dash(last_push_ms.map(format_time))]
+        let RepositoryInfo { name, size_bytes, last_push_ms, .. } = repository;
+        vec![name.clone(), images(repository), bytes(*size_bytes), or_dash(last_push_ms.map(format_time))]
     };
     columns(&["NAME", "IMAGES", "SIZE", "LAST PUSH"], repositories.iter().map(row))
 }
@@ -156,7 +181,7 @@ fn describe(repository: &RepositoryInfo) -> String {
     pairs([
         ("Name", repository.name.clone()),
         ("Registry", repository.registry.clone()),
-        ("Images", repository.images.to_string()),
+        ("Images", images(repository)),
         ("Size", bytes(repository.size_bytes)),
         ("Created", format_time(repository.created_ms)),
         ("Last push", or_dash(repository.last_push_ms.map(format_time))),

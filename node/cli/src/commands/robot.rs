@@ -14,7 +14,7 @@ use super::iam::OwnerArgs;
 use crate::client::ClientError;
 use crate::confirm::Confirmation;
 use crate::output::{columns, format_time, pairs, render, warn};
-use crate::text_file::read_text;
+use crate::text_file::read_json;
 use crate::yaml::to_yaml;
 
 #[derive(Debug, Subcommand)]
@@ -22,7 +22,13 @@ pub enum Command {
     /// Create a token for a machine and print its `docker login` command; the password is not shown again
     Create(Box<CreateArgs>),
     /// List the tokens, without their passwords
-    List(OwnerArgs),
+    List {
+        /// Also list those of other users that you may manage
+        #[arg(long, conflicts_with = "of")]
+        all: bool,
+        #[command(flatten)]
+        owner: OwnerArgs,
+    },
     /// Revoke a token. Clients that logged in with it are denied from now on
     Revoke {
         /// Name or id of the token, as `shoal robot list` shows it
@@ -69,8 +75,10 @@ pub struct CreateArgs {
 pub(crate) fn run(command: Command) -> Result<String, ClientError> {
     match command {
         Command::Create(args) => create(*args),
-        Command::List(OwnerArgs { of: user, account }) => {
-            account.show(&IamCall::ListRobotTokens { user }, list)
+        Command::List { all, owner: OwnerArgs { of: user, account } } => {
+            let call =
+                if all { IamCall::ListManagedRobotTokens {} } else { IamCall::ListRobotTokens { user } };
+            account.show(&call, |tokens| list(tokens, all))
         }
         Command::Revoke { id, confirmation, owner: OwnerArgs { of: user, account } } => {
             confirmation.ask_if_terminal(&format!("Revoke token {id} for good?"))?;
@@ -83,7 +91,7 @@ pub(crate) fn run(command: Command) -> Result<String, ClientError> {
 fn create(args: CreateArgs) -> Result<String, ClientError> {
     let CreateArgs { name, pull, push, admin, policy, until, ttl, pull_secret: hosts, owner } = args;
     let OwnerArgs { of: user, account } = owner;
-    let policy = policy.as_deref().map(read_text).transpose()?;
+    let policy = policy.as_deref().map(read_json).transpose()?;
     let ttl_seconds = match until {
         Some(day) => Some(seconds_until_end_of(day)?),
         None => ttl.map(|ttl| ttl.as_secs()),
@@ -97,7 +105,7 @@ fn create(args: CreateArgs) -> Result<String, ClientError> {
     if policy.is_none() && grants.is_empty() {
         let owner = user.clone().unwrap_or_else(|| connection.user.clone());
         warn(&format!(
-            "warning: this token has all rights of {owner} on images; limit it with --pull or --push"
+            "warning: this token has all permissions of {owner} on images; limit it with --pull or --push"
         ));
     }
     let call = IamCall::CreateRobotToken { user, name: name.clone(), policy, grants, ttl_seconds };
@@ -127,20 +135,24 @@ fn show(token: &RobotToken, host: &str) -> String {
     ])
 }
 
-fn list(tokens: &RobotTokens) -> String {
+fn list(tokens: &RobotTokens, shows_users: bool) -> String {
     let row = |token: &RobotTokenInfo| {
         let ends = match token.expires_ms {
             None => "never".to_owned(),
             Some(_) if token.is_expired => "expired".to_owned(),
             Some(ms) => format_time(ms),
         };
-        vec![token.id.clone(), token.name.clone(), format_time(token.created_ms), ends, rights(token)]
+        let mut row =
+            vec![token.id.clone(), token.name.clone(), format_time(token.created_ms), ends, rights(token)];
+        row.extend(shows_users.then(|| token.user.clone().unwrap_or_else(|| "root".to_owned())));
+        row
     };
-    columns(&["ID", "NAME", "CREATED", "EXPIRES", "CAN"], tokens.tokens.iter().map(row))
+    let titles = ["ID", "NAME", "CREATED", "EXPIRES", "CAN", "USER"];
+    columns(&titles[..titles.len() - usize::from(!shows_users)], tokens.tokens.iter().map(row))
 }
 
 fn rights(token: &RobotTokenInfo) -> String {
-    let Some(policy) = &token.policy else { return "all rights of its user".to_owned() };
+    let Some(policy) = &token.policy else { return "all permissions of its user".to_owned() };
     let grants: Vec<String> = Grant::all_in(policy, None).iter().map(ToString::to_string).collect();
     if grants.is_empty() { "see its policy".to_owned() } else { grants.join(", ") }
 }

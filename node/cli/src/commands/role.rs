@@ -9,7 +9,7 @@ use proto::admin::iam::{IamCall, IamEntityKind};
 use super::iam::AccountArgs;
 use super::principal::{self, DeleteArgs, PrincipalArgs};
 use crate::client::ClientError;
-use crate::text_file::read_text;
+use crate::text_file::read_json;
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
@@ -47,14 +47,14 @@ pub(crate) fn run(command: Command) -> Result<String, ClientError> {
     match command {
         Command::Create { trust, max_session, name: PrincipalArgs { name, account } } => {
             let message = format!("role {name} is created");
-            let (trust_policy, max_session_seconds) = (read_text(&trust)?, seconds(max_session));
+            let (trust_policy, max_session_seconds) = (read_json(&trust)?, seconds(max_session));
             account.change(&IamCall::CreateRole { name, trust_policy, max_session_seconds }, &message)
         }
         Command::List(account) => principal::list(IamEntityKind::Role, &account),
         Command::Show(args) => principal::show(IamEntityKind::Role, args),
         Command::Update { trust, max_session, name: PrincipalArgs { name, account } } => {
             let message = format!("role {name} is changed");
-            let trust_policy = trust.as_deref().map(read_text).transpose()?;
+            let trust_policy = trust.as_deref().map(read_json).transpose()?;
             let max_session_seconds = max_session.map(seconds);
             account.change(&IamCall::UpdateRole { name, trust_policy, max_session_seconds }, &message)
         }

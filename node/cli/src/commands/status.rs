@@ -7,7 +7,7 @@ use proto::admin::{ClusterProblem, NodeHealth, RegionLoss, Status};
 use crate::WatchArgs;
 use crate::client::ClientError;
 use crate::commands::node_view::shown_state;
-use crate::output::{api_name, bytes, columns, format_time, or_dash, pairs, print, render};
+use crate::output::{bytes, columns, format_time, or_dash, pairs, print, render};
 use crate::progress::Countdown;
 
 #[derive(Debug, clap::Args)]
@@ -156,7 +156,7 @@ fn row(node: &NodeHealth) -> Vec<String> {
     vec![
         node.id.clone(),
         or_dash(node.name.as_ref()),
-        api_name(node.role),
+        super::node_view::role_name(node.kind, node.role),
         shown_state(node.kind, node.state),
         node.region.clone(),
         node.zone.clone(),

@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::io::{self, Write as _};
-use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use base64::Engine as _;
@@ -15,6 +14,7 @@ use crate::agent::{agent_trusting, fetch_chain};
 use crate::atomic_file::write_atomically;
 use crate::client::ClientError;
 use crate::output::{columns, render};
+use crate::platform::{set_mode, share_file};
 use crate::server_url::ServerUrl;
 use crate::{OutputArgs, trust_store};
 
@@ -144,10 +144,10 @@ fn write_readable(path: &Path, text: &str) -> io::Result<()> {
     let missing: Vec<&Path> = path.ancestors().skip(1).take_while(|folder| !folder.exists()).collect();
     for folder in missing.into_iter().rev() {
         fs::create_dir(folder)?;
-        fs::set_permissions(folder, fs::Permissions::from_mode(0o755))?;
+        set_mode(folder, 0o755)?;
     }
     write_atomically(path, std::convert::identity, |file| {
-        file.set_permissions(fs::Permissions::from_mode(0o644))?;
+        share_file(file)?;
         file.write_all(text.as_bytes())
     })
 }

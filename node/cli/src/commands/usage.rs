@@ -12,6 +12,7 @@ use crate::CommonArgs;
 use crate::client::ClientError;
 use crate::output::{bytes, columns, render};
 use crate::query::with_query;
+use crate::text_file::read_json;
 
 const GIB: f64 = (1_u64 << 30) as f64;
 const DAYS_PER_MONTH: f64 = 30.0;
@@ -107,8 +108,7 @@ fn read(file: &std::path::Path) -> Result<Prices, ClientError> {
     let refused = |reason: &dyn std::fmt::Display| {
         ClientError::refused(format!("{} is not a price file: {reason}", file.display()))
     };
-    let text = std::fs::read(file).map_err(|error| refused(&error))?;
-    serde_json::from_slice(&text).map_err(|error| refused(&error))
+    serde_json::from_str(&read_json(file)?).map_err(|error| refused(&error))
 }
 
 fn grouped(usage: &Usage, by: Grouping) -> Vec<UsageRow> {

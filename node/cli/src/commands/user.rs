@@ -5,12 +5,13 @@ use std::path::PathBuf;
 
 use clap::Subcommand;
 use proto::admin::iam::{Done, IamCall, IamEntityKind};
+use proto::oidc::ProviderName;
 use ring::rand::{SecureRandom as _, SystemRandom};
 use serde::Serialize;
 
 use super::iam::AccountArgs;
 use super::login::ask_password;
-use super::principal::{self, DeleteArgs, PrincipalArgs};
+use super::principal::{self, AdminArgs, DeleteArgs, PrincipalArgs};
 use crate::client::ClientError;
 use crate::connection::Connection;
 use crate::context::{Context, ContextError, Contexts, Password};
@@ -42,6 +43,23 @@ pub enum Command {
     },
     /// End all sessions of a user: its tokens become invalid.
     Logout(UserArgs),
+    /// Make a user an administrator, who may do everything in the account
+    Admin(AdminArgs),
+    /// Disable a user: its password, sign-ins, access keys and robot tokens stop working, but nothing is deleted
+    Disable(PrincipalArgs),
+    /// Enable a disabled user again
+    Enable(PrincipalArgs),
+    /// Let a person at a provider sign in as an existing user
+    Link {
+        #[command(flatten)]
+        name: PrincipalArgs,
+        /// Name of the provider
+        #[arg(value_name = "PROVIDER", add = crate::complete::provider())]
+        provider: ProviderName,
+        /// The person's claim `sub`, as the page of a refused sign-in or `shoal user show` has it
+        #[arg(value_name = "SUB")]
+        subject: String,
+    },
     /// Add a user to a group, whose policies then apply to it.
     Join {
         #[command(flatten)]
@@ -164,6 +182,13 @@ pub(crate) fn run(command: Command) -> Result<String, ClientError> {
             let UserArgs { name: user, account } = whose;
             account.change(&IamCall::RevokeSessions { user }, &message)
         }
+        Command::Admin(args) => principal::set_administrator(IamEntityKind::User, args),
+        Command::Disable(args) => set_disabled(args, true),
+        Command::Enable(args) => set_disabled(args, false),
+        Command::Link { name: PrincipalArgs { name: user, account }, provider, subject } => {
+            let message = format!("{subject} at {provider} signs in as user {user} from now on");
+            account.change(&IamCall::LinkUser { user, provider, subject }, &message)
+        }
         Command::Join { name: PrincipalArgs { name: user, account }, group } => {
             let message = format!("user {user} is in group {group}");
             account.change(&IamCall::AddUserToGroup { user, group }, &message)
@@ -174,6 +199,14 @@ pub(crate) fn run(command: Command) -> Result<String, ClientError> {
         }
         Command::Delete(args) => principal::delete(IamEntityKind::User, args),
     }
+}
+
+fn set_disabled(
+    PrincipalArgs { name: user, account }: PrincipalArgs,
+    is_disabled: bool,
+) -> Result<String, ClientError> {
+    let message = format!("user {user} is {}", if is_disabled { "disabled" } else { "enabled" });
+    account.change(&IamCall::SetUserDisabled { user, is_disabled }, &message)
 }
 
 /// Stores the new password in the logins that have the old one of this connection.

@@ -19,17 +19,21 @@ mod overview;
 mod paging;
 mod repositories;
 mod repository;
+pub mod settings;
+mod severity;
 mod sign_in;
+mod totals;
 mod usage;
 
-pub use access::{
-    AccessCheck, AccessFacts, AccessPage, CHECKED_ACTIONS, NEW_TOKEN, NewTokenPage, REVOKE_TOKEN,
-};
+pub use access::{AccessCheck, AccessFacts, AccessPage, CHECKED_ACTIONS};
 pub use change::ChangePage;
 pub use cluster::ClusterPage;
 pub use events::{EventFilter, EventsPage};
 pub use history::HistoryPage;
-pub use image::{ChangeKind, FindingsPage, ImageFacts, ImagePage, ImageRights, ListedPackage, PackagesPage};
+pub use image::{
+    ChangeKind, DELETE_IMAGES, FindingFilter, FindingsPage, ImageFacts, ImagePage, ImageRights,
+    ListedPackage, PackagesPage, findings_csv,
+};
 pub use image_search::ImageSearchPage;
 pub use job::JobPage;
 pub use jobs::{JobSearchPage, JobsPage};
@@ -40,6 +44,7 @@ pub use operation::Operation;
 pub use overview::{OverviewFacts, OverviewPage};
 pub use paging::PAGE_SIZE;
 pub use repositories::{RepositoriesPage, RepositoryFilter, RepositoryListRights};
-pub use repository::{ImageFilter, RepositoryPage};
-pub use sign_in::SignInPage;
+pub use repository::{ImageFilter, RepositoryPage, RepositoryPermissions};
+pub use sign_in::{AuthorizePage, SignInPage};
+pub use totals::FindingTotals;
 pub use usage::UsagePage;

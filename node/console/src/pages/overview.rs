@@ -2,11 +2,14 @@
 
 use askama::Template;
 use proto::admin::event::EventInfo;
+use proto::admin::repositories::RepositoryList;
+use proto::admin::usage::Usage;
 use proto::admin::{ClusterProblem, Status};
 
 use super::fetch::node_name;
 use super::image::TextLink;
 use super::repository::worst_findings;
+use super::totals::{self, FindingTotals, Tile};
 use crate::commands::{FirstPush, RegistryAddress};
 use crate::frame::Frame;
 use crate::text::{DisplayTime, author, short_digest, shorten};
@@ -20,6 +23,7 @@ pub struct OverviewPage {
     frame: Frame,
     state: ServiceState,
     problems: Vec<ProblemRow>,
+    tiles: Vec<Tile>,
     first_push: FirstPush,
     changes: Option<Vec<ChangeRow>>,
     all_events: String,
@@ -33,6 +37,11 @@ pub struct OverviewFacts<'a> {
     pub status: Option<&'a Status>,
     /// The newest first. `None`: the user may not see them.
     pub events: Option<&'a [EventInfo]>,
+    /// The last 30 days. `None`: the user may not see them.
+    pub usage: Option<&'a Usage>,
+    /// Repositories of a user who may not see the usage.
+    pub repositories: Option<&'a RepositoryList>,
+    pub findings: Option<&'a FindingTotals>,
     pub address: &'a RegistryAddress,
     pub now_ms: u64,
 }
@@ -67,11 +76,17 @@ pub(super) struct ChangeRow {
 
 impl OverviewPage {
     pub fn new(frame: Frame, facts: &OverviewFacts<'_>) -> Self {
-        let OverviewFacts { obstacles, status, events, address, now_ms } = facts;
+        let OverviewFacts { obstacles, status, events, usage, repositories, findings, address, now_ms } =
+            facts;
+        let mut tiles: Vec<Tile> = usage.iter().flat_map(|usage| totals::of_usage(&frame, usage)).collect();
+        let repositories = repositories.filter(|list| !list.repositories.is_empty());
+        tiles.extend(repositories.map(|list| totals::of_repositories(&frame, list)));
+        tiles.extend(findings.map(|findings| totals::of_findings(&frame, findings)));
         Self {
             state: ServiceState::new(obstacles, *status),
             problems: status.map(|status| problem_rows(&frame, status, *now_ms)).unwrap_or_default(),
-            first_push: address.first_push(frame.user.as_deref(), "team/app:v1"),
+            tiles,
+            first_push: address.first_push(&frame, "team/app:v1"),
             changes: events
                 .map(|events| events.iter().map(|event| change_row(&frame, event, *now_ms)).collect()),
             all_events: frame.link("/events", &[]),
@@ -92,10 +107,8 @@ impl ServiceState {
             _ if !obstacles.is_empty() => {
                 (false, "This node is not ready for all requests.".to_owned(), obstacles)
             }
-            Some(status) => {
-                (true, format!("Everyone can push and pull. {}", tolerated_failures(status)), obstacles)
-            }
-            None => (true, "This node is ready.".to_owned(), obstacles),
+            Some(status) => (true, format!("Healthy. {}", tolerated_failures(status)), obstacles),
+            None => (true, "Healthy.".to_owned(), obstacles),
         };
         Self {
             is_good,
@@ -164,7 +177,12 @@ pub(super) fn change_row(frame: &Frame, event: &EventInfo, now_ms: u64) -> Chang
         place: shorten(&format!("{}{tag}", event.repository)),
         address: frame.link(&format!("/repositories/{}", event.repository), parameters),
         text,
-        author: author(&event.actor),
+        // The cluster records a scan, whoever has asked for it.
+        author: if event.kind == "image.scanned" && event.actor.is_empty() {
+            "scanner".to_owned()
+        } else {
+            author(&event.actor)
+        },
     }
 }
 
@@ -174,7 +192,16 @@ mod tests {
 
     fn page(obstacles: &[String], events: Option<&[EventInfo]>) -> String {
         let address = RegistryAddress::new("http://registry.example:5000");
-        let facts = OverviewFacts { obstacles, status: None, events, address: &address, now_ms: 60_000 };
+        let facts = OverviewFacts {
+            obstacles,
+            status: None,
+            events,
+            usage: None,
+            repositories: None,
+            findings: None,
+            address: &address,
+            now_ms: 60_000,
+        };
         let frame = Frame { user: Some("build".to_owned()), ..Frame::default() };
         OverviewPage::new(frame, &facts).render().expect("a page")
     }
@@ -183,7 +210,7 @@ mod tests {
     fn a_new_user_sees_how_to_push() {
         let html = page(&[], Some(&[]));
         for text in [
-            "This node is ready.",
+            "Healthy.",
             "docker login registry.example:5000 --username build",
             "docker push registry.example:5000/team/app:v1",
             "insecure-registries",
@@ -191,7 +218,7 @@ mod tests {
         ] {
             assert!(html.contains(text), "{text}: {html}");
         }
-        assert!(!page(&["the disk is full".to_owned()], None).contains("is ready."));
+        assert!(!page(&["the disk is full".to_owned()], None).contains("Healthy"));
     }
 
     #[test]

@@ -59,7 +59,7 @@ struct RepositoryRow {
 
 impl RepositoryFilter {
     fn link(&self, frame: &Frame) -> String {
-        let place = if self.is_anywhere { "anywhere" } else { "" };
+        let place = if self.is_anywhere { "" } else { "start" };
         frame.link(PATH, &[("q", self.text.as_str()), ("match", place), ("after", self.after.as_str())])
     }
 }
@@ -77,7 +77,7 @@ impl RepositoriesPage {
         let row = |info: &RepositoryInfo| RepositoryRow {
             name: shorten(&info.name),
             address: frame.link(&format!("{PATH}/{}", info.name), &[]),
-            images: number(info.images),
+            images: format!("{}{}", info.image_count().0, number(info.image_count().1)),
             size: size(info.size_bytes),
             share: Bar::new(
                 "Size in comparison with the largest repository on this page".to_owned(),
@@ -90,7 +90,8 @@ impl RepositoriesPage {
         let next = |next: &String| RepositoryFilter { after: next.clone(), ..start.clone() }.link(&frame);
         let next = list.next.as_ref().map(next);
         // A search anywhere in the names has a time limit, so it can end before the page is full.
-        let is_unfinished = filter.is_anywhere && list.repositories.len() < PAGE_SIZE;
+        let is_unfinished =
+            filter.is_anywhere && !filter.text.is_empty() && list.repositories.len() < PAGE_SIZE;
         let (search_on, next) = if is_unfinished { (next, None) } else { (None, next) };
         let paging = Paging { first: start.link(&frame), next, is_later: !filter.after.is_empty() };
         let can_widen = !filter.text.is_empty() && !filter.is_anywhere;
@@ -104,7 +105,7 @@ impl RepositoriesPage {
             everything: frame.link(PATH, &[]),
             anywhere: can_widen.then(|| RepositoryFilter { is_anywhere: true, ..start }.link(&frame)),
             rows: list.repositories.iter().map(row).collect(),
-            first_push: address.first_push(frame.user.as_deref(), "team/app:v1"),
+            first_push: address.first_push(&frame, "team/app:v1"),
             links: links.map(|(_, name, path)| (name, frame.link(path, &[]))).collect(),
             filter,
             paging,
@@ -130,6 +131,7 @@ mod tests {
             registry: "000000000000/local".to_owned(),
             name: (*name).to_owned(),
             images: 1234,
+            whole_images: None,
             size_bytes: 5 << 20,
             created_ms: 0,
             last_push_ms: Some(0),
@@ -167,7 +169,7 @@ mod tests {
     fn a_search_in_the_middle_of_names_goes_on_where_it_ended() {
         let filter = RepositoryFilter { text: "app".to_owned(), is_anywhere: true, after: String::new() };
         let html = filtered_page(&[], filter.clone(), Some("b/x"));
-        for text in ["match=anywhere", "after=b/x", "Search on", "No name so far"] {
+        for text in ["q=app&#38;after=b/x", "Search on", "No name so far"] {
             assert!(html.contains(text), "{text}: {html}");
         }
         let html = filtered_page(&[], filter, None);

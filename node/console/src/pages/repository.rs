@@ -8,6 +8,8 @@ use proto::admin::repositories::RepositoryInfo;
 use proto::finding::Severity;
 
 use super::paging::Paging;
+use super::settings::Topic;
+use super::severity::{SeverityBadge, badges};
 use crate::commands::{FirstPush, RegistryAddress};
 use crate::frame::Frame;
 use crate::text::{DisplayTime, author, count, short_digest, shorten, size};
@@ -23,6 +25,9 @@ pub struct RepositoryPage {
     summary: String,
     repositories: String,
     history: String,
+    /// Address of the repository's row in the settings.
+    retention: Option<String>,
+    may_delete: bool,
     path: String,
     prefix: String,
     /// Names and values of the other parameters, which stay when the user enters another prefix.
@@ -47,6 +52,12 @@ pub struct ImageFilter {
     pub after: String,
 }
 
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RepositoryPermissions {
+    pub may_delete: bool,
+    pub may_configure: bool,
+}
+
 struct Choice {
     name: &'static str,
     address: String,
@@ -64,8 +75,13 @@ struct ImageRow {
     pushed: DisplayTime,
     author: String,
     last_pull: Option<DisplayTime>,
-    findings: String,
-    pull: String,
+    digest: String,
+    short_digest: String,
+    findings: Vec<SeverityBadge>,
+    /// Says that there are no findings, or why there may be more.
+    scan_state: &'static str,
+    has_signature: bool,
+    has_sbom: bool,
     is_archived: bool,
 }
 
@@ -88,6 +104,7 @@ impl RepositoryPage {
         repository: &RepositoryInfo,
         list: &ImageList,
         filter: &ImageFilter,
+        permissions: RepositoryPermissions,
         address: &RegistryAddress,
         now_ms: u64,
     ) -> Self {
@@ -117,13 +134,22 @@ impl RepositoryPage {
         let fields = filter.choices().map(|(name, value)| (name, value.to_owned()));
         let fields = fields.into_iter().chain([("registry", frame.registry.clone())]);
         let rows = list.images.iter().map(|image| {
-            image_row(&frame, &repository.name, &with_searched_tags_first(image, filter), address, now_ms)
+            image_row(&frame, &repository.name, &with_searched_tags_first(image, filter), now_ms)
         });
         Self {
             name: shorten(&repository.name),
-            summary: format!("{}, {}", count(repository.images, "image"), size(repository.size_bytes)),
+            summary: format!(
+                "{}{}, {}",
+                repository.image_count().0,
+                count(repository.image_count().1, "image"),
+                size(repository.size_bytes)
+            ),
             repositories: frame.link("/repositories", &[]),
             history: frame.link(&path, &[("view", "history")]),
+            retention: permissions
+                .may_configure
+                .then(|| Topic::Retention.link(&frame, &[("q", &repository.name)])),
+            may_delete: permissions.may_delete,
             prefix: filter.tag_prefix.clone(),
             kept_fields: fields.filter(|(_, value)| !value.is_empty()).collect(),
             choices: [orders, shown],
@@ -131,7 +157,7 @@ impl RepositoryPage {
             has_images: repository.images > 0,
             show_all_link: ImageFilter { shows_untagged: true, ..ImageFilter::default() }.link(&frame, &path),
             rows: rows.collect(),
-            first_push: address.first_push(frame.user.as_deref(), &format!("{}:v1", repository.name)),
+            first_push: address.first_push(&frame, &format!("{}:v1", repository.name)),
             paging,
             path,
             frame,
@@ -139,27 +165,22 @@ impl RepositoryPage {
     }
 }
 
-/// Moves the tags that match the search to the front, because a row's name and pull command use the first tag.
+/// Moves the tags that match the search to the front, because a row is named after its first tag.
 fn with_searched_tags_first(image: &ImageInfo, filter: &ImageFilter) -> ImageInfo {
     let mut image = image.clone();
     image.tags.sort_by_key(|tag| !tag.starts_with(&filter.tag_prefix));
     image
 }
 
-fn image_row(
-    frame: &Frame,
-    repository: &str,
-    image: &ImageInfo,
-    address: &RegistryAddress,
-    now_ms: u64,
-) -> ImageRow {
+fn image_row(frame: &Frame, repository: &str, image: &ImageInfo, now_ms: u64) -> ImageRow {
     let reference = match image.tags.first() {
         Some(tag) => format!("{repository}:{tag}"),
         None => format!("{repository}@{}", image.digest),
     };
     let platforms: Vec<String> = image.platforms.iter().map(|platform| platform_name(platform)).collect();
+    let findings = image.findings.as_ref().map(badges).unwrap_or_default();
     ImageRow {
-        name: image.tags.first().map_or_else(|| short_digest(&image.digest), |tag| shorten(tag)),
+        name: image.tags.first().map_or_else(|| "untagged".to_owned(), |tag| shorten(tag)),
         address: frame.link(&format!("/repositories/{reference}"), &[]),
         more_tags: image.tags.iter().skip(1).take(MAX_TAGS).map(|tag| shorten(tag)).collect(),
         has_hidden_tags: image.tags.len() > 1 + MAX_TAGS,
@@ -168,8 +189,17 @@ fn image_row(
         pushed: DisplayTime::new(image.pushed_ms, now_ms),
         author: image.pushed_by.as_deref().map(author).unwrap_or_default(),
         last_pull: image.last_pulled_ms.map(|pulled_ms| DisplayTime::new(pulled_ms, now_ms)),
-        findings: finding_counts(image),
-        pull: address.pull(&reference, image.artifact_type.as_deref()),
+        digest: image.digest.clone(),
+        short_digest: short_digest(&image.digest),
+        scan_state: match &image.findings {
+            None => "not scanned",
+            Some(_) if image.partly_scanned => "partly scanned",
+            Some(_) if findings.is_empty() => "none known",
+            Some(_) => "",
+        },
+        findings,
+        has_signature: image.has_signature,
+        has_sbom: image.has_sbom,
         is_archived: image.archived,
     }
 }
@@ -221,6 +251,8 @@ mod tests {
                 (Severity::Critical, 0),
             ])),
             archived: false,
+            has_signature: true,
+            has_sbom: false,
             protected_until_ms: None,
         }
     }
@@ -230,6 +262,7 @@ mod tests {
             registry: String::new(),
             name: "team/app".to_owned(),
             images: images.len() as u64,
+            whole_images: None,
             size_bytes: 0,
             created_ms: 0,
             last_push_ms: None,
@@ -240,31 +273,43 @@ mod tests {
         };
         let list = ImageList { images, next: Some("7.x".to_owned()) };
         let address = RegistryAddress::new("https://registry.example");
-        RepositoryPage::new(Frame::default(), &repository, &list, filter, &address, 0)
-            .render()
-            .expect("a page")
+        RepositoryPage::new(
+            Frame::default(),
+            &repository,
+            &list,
+            filter,
+            RepositoryPermissions::default(),
+            &address,
+            0,
+        )
+        .render()
+        .expect("a page")
     }
 
     #[test]
-    fn each_row_copies_a_pull_command_with_the_tag() {
+    fn each_row_has_digest_findings_and_marks() {
         let html = page(vec![image(&["latest", "v7"]), image(&[])], &ImageFilter::default());
         for text in [
-            "docker pull registry.example/team/app:latest<",
-            "docker pull registry.example/team/app@sha256:aaa",
+            r#"href="/repositories/team/app:latest""#,
+            r#"href="/repositories/team/app@sha256:aaa"#,
+            ">sha256:aaaaaaaaaaaa<",
+            ">signed<",
             "amd64 arm64",
-            "1 high, 7 low",
+            r#"bad">1 high<"#,
+            ">7 low<",
             "2 images",
         ] {
             assert!(html.contains(text), "{text}: {html}");
         }
+        assert!(!html.contains("SBOM") && !html.contains("checkbox"));
         assert!(!html.contains("<b>"), "names of users are escaped");
     }
 
     #[test]
-    fn a_search_copies_the_searched_tag() {
+    fn a_search_names_a_row_after_the_searched_tag() {
         let filter = ImageFilter { tag_prefix: "v7".to_owned(), ..ImageFilter::default() };
         let html = page(vec![image(&["latest", "v7"])], &filter);
-        assert!(html.contains("docker pull registry.example/team/app:v7<"), "{html}");
+        assert!(html.contains(r#"team/app:v7">v7<"#), "{html}");
     }
 
     #[test]

@@ -1,28 +1,27 @@
 //! Sessions of people in a browser.
 
-use std::net::IpAddr;
-
 use cluster_core::command::PrincipalCommand;
+use node_core::auth::client_info::ClientInfo;
 use node_core::auth::console_session::ConsoleSession;
 use node_core::auth::login::login;
 use node_core::auth::{AuthError, AuthMethod, Identity, Secret};
 use node_core::telemetry::log::error_chain;
 use proto::identity::RegistryId;
 
-use crate::{Control, Result};
+use crate::{Control, Error, Result};
 
 /// Returns the user and the token of a new session. Only a user's own password starts one.
 pub async fn start(
     control: &Control,
     registry: &RegistryId,
-    address: IpAddr,
+    client: ClientInfo,
     user: &str,
     password: &Secret,
 ) -> Result<(Identity, String), AuthError> {
     let authenticator = &control.node.authenticator;
     // The index is read first, so that a change of the password during the check also ends this session.
     let index = control.metadata.applied_index();
-    let identity = authenticator.log_in(user, password, address, registry).await?;
+    let identity = authenticator.log_in(user, password, client, registry).await?;
     if identity.auth_method != AuthMethod::Password {
         return Err(AuthError::Invalid);
     }
@@ -36,12 +35,18 @@ pub async fn start(
 }
 
 /// Returns the session of a token. `None`: it is invalid, has expired or was ended.
-pub fn find(control: &Control, token: &str) -> Result<Option<ConsoleSession>> {
-    match control.node.authenticator.tokens.verify_console_session(&control.metadata.read_local()?, token) {
+pub async fn find(control: &Control, token: &str) -> Result<Option<ConsoleSession>> {
+    match control.node.authenticator.verify_console_session(token).await {
         Ok(session) => Ok(Some(session)),
         Err(AuthError::Unavailable(error)) => Err(error.into()),
         Err(_) => Ok(None),
     }
+}
+
+/// Returns a code with which the `shoal login` that knows the verifier of `challenge` becomes the user of `session`.
+pub fn command_code(control: &Control, session: &ConsoleSession, challenge: &str) -> Result<String> {
+    let code = control.node.authenticator.tokens.issue_code(session, challenge.to_owned());
+    code.map_err(|_| Error::Unavailable("a code cannot be issued now"))
 }
 
 /// Ends a session at all nodes. An edge cannot store that in the cluster, but no other node accepts its tokens.

@@ -5,11 +5,12 @@
 
 use crate::Control;
 use std::num::NonZeroUsize;
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use cluster::{Metadata, ReadError};
 use cluster_core::access::Caller;
-use cluster_core::record::KeyState;
+use cluster_core::record::{AccessKeyRecord, KeyState};
 use cluster_core::state;
 use lru::LruCache;
 use parking_lot::Mutex;
@@ -19,6 +20,8 @@ use proto::sigv4::{self, Scope, SecretKey, SigV4Error, SignedRequest, SigningKey
 
 use super::temporary_credentials::{self, Session};
 use node_core::adapters::secrets::{SecretStore, SecretsError};
+use node_core::auth::provider::{ProviderCache, ProviderSession};
+use node_core::auth::{AuthMethod, Identity};
 use node_core::telemetry::log::now_ms;
 
 /// Maximum difference between a client's clock and this node's.
@@ -45,6 +48,8 @@ pub struct Signer {
     pub key: Option<AccessKeyId>,
     /// Expiry of the session. `None`: a long-term key signed the request.
     pub ends_ms: Option<u64>,
+    /// The provider through which the session began.
+    pub provider: Option<ProviderSession>,
     /// Applied log index, read before the signer was identified. Credentials that are issued to the signer get this
     /// index, so a later revocation makes them invalid.
     pub index: u64,
@@ -52,7 +57,17 @@ pub struct Signer {
     pub scope: Scope,
 }
 
+impl Signer {
+    pub fn identity(&self) -> Identity {
+        Identity {
+            provider: self.provider.clone(),
+            ..Identity::of(self.caller.clone(), AuthMethod::Signature)
+        }
+    }
+}
+
 pub struct SignatureVerifier {
+    providers: Arc<ProviderCache>,
     metadata: Metadata,
     secrets: SecretStore,
     signing_keys: Mutex<LruCache<(sigv4::AccessKeyId, Scope), SigningKey>>,
@@ -64,7 +79,8 @@ impl SignatureVerifier {
     pub fn new(control: &Control) -> Result<Self, SigV4Error> {
         let (metadata, secrets) = (control.metadata.clone(), control.registry.outbound.secrets.clone());
         let signing_keys = Mutex::new(LruCache::sparse(SIGNING_KEY_CAPACITY));
-        Ok(Self { metadata, secrets, signing_keys, dummy_secret: "nobody".parse()? })
+        let providers = control.node.authenticator.tokens.providers.clone();
+        Ok(Self { providers, metadata, secrets, signing_keys, dummy_secret: "nobody".parse()? })
     }
 
     /// Refuses a request with an unknown access key or session, before its body is read.
@@ -107,9 +123,7 @@ impl SignatureVerifier {
     ) -> Result<Option<(Signer, SigningKey)>, SignatureError> {
         let Ok(id) = signed.key_id().as_str().parse::<AccessKeyId>() else { return Ok(None) };
         let index = self.metadata.applied_index();
-        let record = state::principal::access_key::access_key(&self.metadata.read_local()?, &id)
-            .map_err(ReadError::from)?;
-        let Some(record) = record.filter(|record| record.state == KeyState::Active) else { return Ok(None) };
+        let Some(record) = self.active_key(&id)? else { return Ok(None) };
         let signing_key = match self.cached_key(signed) {
             Some(cached) => cached,
             None => {
@@ -119,7 +133,18 @@ impl SignatureVerifier {
             }
         };
         let (caller, scope) = (record.owner.into(), signed.scope().clone());
-        Ok(Some((Signer { caller, key: Some(id), ends_ms: None, index, scope }, signing_key)))
+        Ok(Some((Signer { caller, key: Some(id), ends_ms: None, provider: None, index, scope }, signing_key)))
+    }
+
+    /// Returns an access key, unless it or its user is disabled, or the user has not signed in for too long.
+    fn active_key(&self, id: &AccessKeyId) -> Result<Option<AccessKeyRecord>, ReadError> {
+        let reader = self.metadata.read_local()?;
+        let record = state::principal::access_key::access_key(&reader, id)?;
+        let Some(record) = record.filter(|record| record.state == KeyState::Active) else { return Ok(None) };
+        match state::principal::user::credentials_end_ms(&reader, &record.owner)? {
+            Some(end_ms) if end_ms < state::log_time(&reader)? => Ok(None),
+            _ => Ok(Some(record)),
+        }
     }
 
     /// Like [`Self::find_key`], for sessions, even if they have expired.
@@ -131,14 +156,14 @@ impl SignatureVerifier {
         let session = temporary_credentials::decrypt(&self.secrets, signed.key_id().as_str(), token).await;
         let Some(session) = session else { return Ok(None) };
         let index = self.metadata.applied_index();
-        if !session.is_valid(&self.metadata.read_local()?).map_err(ReadError::from)? {
+        if !session.is_valid(&self.metadata.read_local()?, &self.providers).map_err(ReadError::from)? {
             return Ok(None);
         }
         let signing_key =
             self.cached_key(signed).unwrap_or_else(|| SigningKey::derive(&session.secret, signed.scope()));
-        let Session { caller, key, ends_ms, .. } = session;
+        let Session { caller, key, ends_ms, provider, .. } = session;
         let scope = signed.scope().clone();
-        Ok(Some((Signer { caller, key, ends_ms: Some(ends_ms), index, scope }, signing_key)))
+        Ok(Some((Signer { caller, key, ends_ms: Some(ends_ms), provider, index, scope }, signing_key)))
     }
 
     fn cached_key(&self, signed: &SignedRequest) -> Option<SigningKey> {

@@ -5,6 +5,8 @@ use cluster_core::record::{Entity, EntityKind};
 use cluster_core::state::principal::principal_info::principal_info;
 use cluster_core::state::principal::role;
 use node_core::auth::actor::Actor;
+use node_core::auth::client_info::ClientInfo;
+use node_core::auth::web_identity::{AssumedRole, RoleRequest, WebIdentityError};
 use proto::arn::{EntityName, SessionName};
 use proto::identity::AccountId;
 use proto::policy::action::ActionName;
@@ -22,6 +24,9 @@ const MAX_CHAINED_ROLE_SECONDS: u64 = 3600;
 const MAX_USER_SECONDS: u64 = 129_600;
 const DEFAULT_USER_SECONDS: u64 = 43_200;
 const MAX_ROOT_SECONDS: u64 = 3600;
+
+/// Longest provider token, in bytes (STS API, `WebIdentityToken`).
+const MAX_WEB_IDENTITY_TOKEN_SIZE: usize = 20_000;
 
 pub struct AssumeRole {
     pub account: AccountId,
@@ -71,8 +76,53 @@ pub async fn assume_role(control: &Control, actor: &Actor, request: AssumeRole) 
     let seconds = duration(seconds, DEFAULT_ROLE_SECONDS, max_seconds)?;
     let (caller, secrets) =
         (Caller::Session { account, role, name: session }, &control.registry.outbound.secrets);
-    let credentials = temporary_credentials::issue(secrets, &caller, None, seconds, index).await?;
+    let credentials = temporary_credentials::issue(
+        secrets,
+        &caller,
+        (None, actor.identity().provider.clone()),
+        seconds,
+        index,
+    )
+    .await?;
     Ok(RoleSession { user_id: caller.user_id(record.head.created_ms), caller, credentials })
+}
+
+/// Checks a provider token. Also returns the log index for [`web_identity_session`].
+pub async fn check_web_identity(
+    control: &Control,
+    client: ClientInfo,
+    request: &AssumeRole,
+    token: &str,
+) -> Result<(AssumedRole, u64), WebIdentityError> {
+    let (authenticator, index) = (&control.node.authenticator, control.metadata.applied_index());
+    let request = RoleRequest {
+        account: &request.account,
+        role: request.role.as_str(),
+        session: request.session.as_str().split_once('/').map(|(_, session)| session),
+        token,
+        max_size: MAX_WEB_IDENTITY_TOKEN_SIZE,
+        client,
+        now_s: authenticator.tokens.now_s(),
+    };
+    Ok((authenticator.web_identities.assume(request).await?, index))
+}
+
+/// Returns temporary credentials for a provider token that was accepted.
+pub async fn web_identity_session(
+    control: &Control,
+    assumed: &AssumedRole,
+    seconds: Option<u64>,
+    index: u64,
+) -> Result<RoleSession> {
+    let seconds = assumed
+        .session_seconds(seconds)
+        .map_err(|range| Error::Invalid(format!("DurationSeconds must be {range}")))?;
+    catch_up(control).await?;
+    let (caller, origin) = (assumed.caller.clone(), (None, Some(assumed.provider.new_session())));
+    let credentials =
+        temporary_credentials::issue(&control.registry.outbound.secrets, &caller, origin, seconds, index)
+            .await?;
+    Ok(RoleSession { user_id: caller.user_id(assumed.role.head.created_ms), caller, credentials })
 }
 
 /// Returns temporary credentials of the caller, which scripts can use instead of the long-term key of `signer`. If
@@ -91,7 +141,8 @@ pub async fn session_token(
     let (seconds, secrets) =
         (duration(seconds, DEFAULT_USER_SECONDS, max_seconds)?, &control.registry.outbound.secrets);
     let credentials =
-        temporary_credentials::issue(secrets, caller, signer.key.as_ref(), seconds, signer.index).await?;
+        temporary_credentials::issue(secrets, caller, (signer.key.as_ref(), None), seconds, signer.index)
+            .await?;
     let action = "sts:GetSessionToken".parse().map_err(Error::invalid)?;
     let account = caller.account().cloned().ok_or(Error::LoginNeeded)?;
     let permission = Permission::for_operation(action, Resource::Account(account));

@@ -2,14 +2,14 @@
 //!
 //! A session token contains its principal, the secret access key and the end of the session. It is encrypted with the
 //! cluster's encryption key, so that every full node can read it and no node has to store it. A session also ends if
-//! its principal is deleted, if that principal's tokens are revoked, or if the access key that created the session is
-//! disabled.
+//! its principal is deleted, if that principal's tokens are revoked, if the access key that created the session is
+//! disabled, or with the sessions of the provider through which it began.
 
 use base64::Engine as _;
-use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use base64::engine::general_purpose::STANDARD;
 use cluster::StateReader;
 use cluster_core::access::Caller;
-use cluster_core::record::{EncryptedSecret, KeyState, Redacted};
+use cluster_core::record::KeyState;
 use cluster_core::state::StateResult;
 use cluster_core::state::principal::{access_key, principal_info};
 use proto::arn::{EntityName, PrincipalArn};
@@ -18,6 +18,7 @@ use proto::sigv4::SecretKey;
 use serde::{Deserialize, Serialize};
 
 use node_core::adapters::secrets::{SecretStore, SecretsError};
+use node_core::auth::provider::{ProviderCache, ProviderSession};
 use node_core::telemetry::log::now_ms;
 
 /// Prefix of the ids of temporary access keys. Ids of long-term keys begin with `AKIA`.
@@ -47,6 +48,8 @@ struct TokenContent {
     ends_ms: u64,
     /// Long-term access key that created the session of a user or root.
     key: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    provider: Option<ProviderSession>,
 }
 
 /// Decrypted session token.
@@ -55,10 +58,11 @@ pub(super) struct Session {
     pub(super) secret: SecretKey,
     pub(super) ends_ms: u64,
     pub(super) key: Option<AccessKeyId>,
+    pub(super) provider: Option<ProviderSession>,
     index: u64,
 }
 
-/// Creates temporary credentials for `caller`. They end after `seconds`, or when `key` is disabled. `index` is an
+/// Creates temporary credentials for `caller`. They end after `seconds`, or with `key` or `provider`. `index` is an
 /// applied log index that was read before `caller` was identified.
 ///
 /// # Errors
@@ -66,7 +70,7 @@ pub(super) struct Session {
 pub(super) async fn issue(
     secrets: &SecretStore,
     caller: &Caller,
-    key: Option<&AccessKeyId>,
+    (key, provider): (Option<&AccessKeyId>, Option<ProviderSession>),
     seconds: u64,
     index: u64,
 ) -> Result<Credentials, SecretsError> {
@@ -88,11 +92,11 @@ pub(super) async fn issue(
         index,
         ends_ms,
         key: key.map(ToString::to_string),
+        provider,
     };
     // Serializing texts and numbers cannot fail.
     let content = serde_json::to_vec(&content).unwrap_or_default();
-    let EncryptedSecret { bytes, key_number } = secrets.seal(&key_id, &content).await?;
-    let token = URL_SAFE_NO_PAD.encode([key_number.to_be_bytes().as_slice(), &bytes.0].concat());
+    let token = secrets.seal_as_text(&key_id, &content).await?;
     Ok(Credentials { key_id, secret, token, ends_ms })
 }
 
@@ -101,14 +105,7 @@ pub(super) async fn decrypt(secrets: &SecretStore, key_id: &str, token: &str) ->
     if !key_id.starts_with(KEY_ID_PREFIX) || token.len() > MAX_TOKEN_LENGTH {
         return None;
     }
-    let token = URL_SAFE_NO_PAD.decode(token).ok()?;
-    let (key_number, bytes) = token.split_first_chunk()?;
-    let key_number = u32::from_be_bytes(*key_number);
-    if !secrets.has_key(key_number).await {
-        return None;
-    }
-    let encrypted = EncryptedSecret { bytes: Redacted(bytes.to_vec()), key_number };
-    read(&secrets.unseal(key_id, &encrypted).await.ok()?)
+    read(&secrets.unseal_text(key_id, token).await?)
 }
 
 fn read(content: &[u8]) -> Option<Session> {
@@ -123,7 +120,7 @@ fn read(content: &[u8]) -> Option<Session> {
     };
     let key = content.key.map(|key| key.parse()).transpose().ok()?;
     let (secret, ends_ms, index) = (content.secret.parse().ok()?, content.ends_ms, content.index);
-    Some(Session { caller, secret, ends_ms, key, index })
+    Some(Session { caller, secret, ends_ms, key, provider: content.provider, index })
 }
 
 impl Session {
@@ -132,7 +129,11 @@ impl Session {
     ///
     /// # Errors
     /// Fails if the state cannot be read.
-    pub(super) fn is_valid(&self, reader: &StateReader) -> StateResult<bool, StateReader> {
+    pub(super) fn is_valid(
+        &self,
+        reader: &StateReader,
+        providers: &ProviderCache,
+    ) -> StateResult<bool, StateReader> {
         let principal = principal_info::principal_info(reader, &self.caller)?;
         let is_caller_valid = principal.is_some_and(|info| self.index >= info.tokens_valid_from_index);
         let is_key_active = match &self.key {
@@ -140,7 +141,9 @@ impl Session {
             Some(key) => access_key::access_key(reader, key)?
                 .is_some_and(|record| record.state == KeyState::Active && self.caller == record.owner.into()),
         };
-        Ok(is_caller_valid && is_key_active)
+        let is_current =
+            self.provider.as_ref().map_or(Ok(true), |session| providers.is_current(reader, session))?;
+        Ok(is_caller_valid && is_key_active && is_current)
     }
 }
 
@@ -156,6 +159,7 @@ mod tests {
             index: 1,
             ends_ms: 2000,
             key: None,
+            provider: None,
         };
         serde_json::to_vec(&content).expect("a document")
     }

@@ -11,6 +11,7 @@ use proto::digest::Digest;
 use proto::manifest::Manifest;
 use serde::{Deserialize, Deserializer};
 
+use super::helm_chart;
 use super::info::ImageReader;
 use crate::names::{AuthorizedImage, find_image};
 use crate::{Control, Error, Result};
@@ -37,6 +38,8 @@ pub async fn show(control: &Control, actor: &Actor, query: ImageQuery) -> Result
             details.configuration = Some(raw.into());
         }
     }
+    let may_read_layers = actor.may(Ecr::GetDownloadUrlForLayer, &repository)?;
+    details.chart = helm_chart::read(control, &repository, &manifest, may_read_layers).await;
     Ok(details)
 }
 
@@ -86,6 +89,7 @@ fn from_state(
         images: platform_images,
         layers: layers.collect(),
         configuration: None,
+        chart: None,
         attached: attached.collect(),
         indexes: indexes.iter().map(ToString::to_string).collect(),
     };

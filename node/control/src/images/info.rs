@@ -7,7 +7,7 @@ use cluster_core::key::RepositoryId;
 use cluster_core::record::{EndedScan, ScanState, StorageClass};
 use cluster_core::state::image::Image;
 use cluster_core::state::{self, StateResult};
-use proto::admin::images::ImageInfo;
+use proto::admin::images::{ArtifactKind, ImageInfo};
 use proto::digest::Digest;
 use proto::finding::Severity;
 use proto::name::Tag;
@@ -19,6 +19,8 @@ use node_core::registry::scan::{PlatformImage, counts_by_severity, named_images}
 
 /// Maximum number of platforms that are shown for an index.
 const MAX_PLATFORMS: usize = 100;
+/// Maximum number of attached artifacts that are read for each image of a list.
+const MAX_ATTACHED: usize = 32;
 /// Maximum size of an index whose platforms are read for a list. Indexes of usual builders have some KiB.
 const MAX_INDEX_BYTES: u64 = 256 << 10;
 
@@ -57,6 +59,13 @@ impl ImageReader<'_> {
                 }
             }
         }
+        let attached =
+            state::referrer::referrers(self.reader, self.repository, digest, None, None, MAX_ATTACHED)?.items;
+        let has_attached = |kind| {
+            attached.iter().any(|(_, record)| {
+                ArtifactKind::of(record.artifact_type.as_deref().unwrap_or_default()) == Some(kind)
+            })
+        };
         Ok(ImageInfo {
             digest: digest.to_string(),
             tags: tag_names(tags),
@@ -72,9 +81,19 @@ impl ImageReader<'_> {
             last_pulled_ms: state.last_pull_ms,
             findings: worst_findings(&scans),
             partly_scanned: is_partly_scanned(&scans),
+            has_signature: has_attached(ArtifactKind::Signature) || self.has_cosign_tag(digest, "sig")?,
+            has_sbom: has_attached(ArtifactKind::Sbom) || self.has_cosign_tag(digest, "sbom")?,
             archived: state.class == StorageClass::Archived,
             protected_until_ms: state.protected_until_ms,
         })
+    }
+
+    /// Whether an artifact is attached by a tag such as `sha256-….sig`, as cosign did before version 3.
+    fn has_cosign_tag(&self, digest: &Digest, ending: &str) -> StateResult<bool, StateReader> {
+        let Ok(tag) = format!("{}-{}.{ending}", digest.algorithm().name(), digest.hex()).parse() else {
+            return Ok(false);
+        };
+        Ok(state::tag::tag(self.reader, self.repository, &tag)?.is_some())
     }
 
     /// Returns the images of an index with their platforms. A platform that cannot be parsed is replaced by an empty

@@ -4,6 +4,7 @@
 pub mod batch;
 pub mod deletion;
 pub mod details;
+mod helm_chart;
 pub mod history;
 mod info;
 pub mod layers;

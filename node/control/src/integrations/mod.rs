@@ -10,6 +10,7 @@ mod settings;
 pub(crate) mod signer;
 pub(crate) mod signing;
 pub mod signing_rules;
+mod slack;
 pub(crate) mod webhook;
 pub mod webhook_urls;
 

@@ -3,6 +3,7 @@
 //! Requests are signed as Standard Webhooks 1.0 specifies. An event keeps its id when it is sent again, so that
 //! receivers can recognise repeated ones.
 
+use super::slack;
 use crate::job_run::error::JobError;
 use std::time::Duration;
 
@@ -60,6 +61,7 @@ pub(crate) struct WebhookReceiver {
     pub(crate) webhook: Webhook,
     secret: hmac::Key,
     url: Url,
+    authorization: Option<String>,
     /// First bytes of the cluster's id, in hexadecimal. They distinguish the event ids of different clusters.
     cluster: String,
 }
@@ -73,6 +75,9 @@ pub struct StoredWebhook {
     /// [`cluster_core::format_level::ENCRYPTED_WEBHOOK_URLS`], and `webhook` has the URL.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) encrypted_url: Option<StoredCredential>,
+    /// Value of the header `Authorization`. `webhook` never has it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) authorization: Option<StoredCredential>,
 }
 
 impl StoredWebhook {
@@ -107,6 +112,10 @@ fn url_id(name: &DocumentId) -> Result<DocumentId, RegistryError> {
     format!("webhook-url/{name}").parse().map_err(|_| RegistryError::Unexpected)
 }
 
+pub(crate) fn authorization_id(name: &DocumentId) -> Result<DocumentId, OutboundError> {
+    format!("webhook-authorization/{name}").parse().map_err(|_| OutboundError::Settings)
+}
+
 /// Returns the id of the webhook's secret.
 pub(crate) fn secret_id(name: &DocumentId) -> Result<DocumentId, OutboundError> {
     format!("webhook/{name}").parse().map_err(|_| OutboundError::Settings)
@@ -129,14 +138,22 @@ impl WebhookReceiver {
         let mut stored: StoredWebhook =
             serde_json::from_str(&found.text).map_err(|_| OutboundError::Settings)?;
         stored.decrypt_url(&registry.outbound.secrets, registry_id, name).await?;
-        let StoredWebhook { webhook, secret, .. } = stored;
+        let StoredWebhook { webhook, secret, authorization, .. } = stored;
+        let authorization = match authorization {
+            Some(sealed) => Some(
+                credential::login(&registry.outbound.secrets, registry_id, &authorization_id(name)?, sealed)
+                    .await?
+                    .password,
+            ),
+            None => None,
+        };
         let url = webhook.url.parse().map_err(|_| OutboundError::Settings)?;
         let login =
             credential::login(&registry.outbound.secrets, registry_id, &secret_id(name)?, secret).await?;
         let secret = login.password.strip_prefix("whsec_").and_then(|text| STANDARD.decode(text).ok());
         let secret = hmac::Key::new(hmac::HMAC_SHA256, &secret.ok_or(OutboundError::Settings)?);
         let cluster = cluster.unwrap_or_default()[..4].iter().map(|byte| format!("{byte:02x}")).collect();
-        Ok(Some(Self { webhook, secret, url, cluster }))
+        Ok(Some(Self { webhook, secret, url, authorization, cluster }))
     }
 
     /// Whether the webhook selects this event.
@@ -165,7 +182,9 @@ impl WebhookReceiver {
             repository: "test".to_owned(),
             ..EventInfo::default()
         };
-        self.send(registry, &event, now_ms).await
+        // Receivers drop an id that they have seen. The 1 sets it apart from the ids of events.
+        let number = getrandom::u64().unwrap_or(now_ms) >> 16;
+        self.post(registry, format!("{}-0001-8000-8000-{number:012x}", self.cluster), &event, now_ms).await
     }
 
     /// Sends an event. If the future is dropped, the event may have been sent or not.
@@ -176,10 +195,20 @@ impl WebhookReceiver {
         now_ms: u64,
     ) -> Result<(), WebhookError> {
         // The id is a UUID of version 8 (RFC 9562 §5.8), which readers of Amazon's events expect.
-        let id = format!("{}-0000-8000-8000-{:012x}", self.cluster, event.id);
+        self.post(registry, format!("{}-0000-8000-8000-{:012x}", self.cluster, event.id), event, now_ms).await
+    }
+
+    async fn post(
+        &self,
+        registry: &Registry,
+        id: String,
+        event: &EventInfo,
+        now_ms: u64,
+    ) -> Result<(), WebhookError> {
         let (media_type, body) = match self.webhook.format {
             EventFormat::CloudEvents => ("application/cloudevents+json", cloud_event(&id, event)),
             EventFormat::EventBridge => ("application/json", event_bridge(&id, event)),
+            EventFormat::Slack => ("application/json", slack::message(event)),
         };
         let (body, seconds) = (body.to_string(), now_ms / 1000);
         let signed = hmac::sign(&self.secret, format!("{id}.{seconds}.{body}").as_bytes());
@@ -189,8 +218,9 @@ impl WebhookReceiver {
             (HeaderName::from_static("webhook-timestamp"), seconds.to_string()),
             (HeaderName::from_static("webhook-signature"), format!("v1,{}", STANDARD.encode(signed))),
         ];
+        let authorization = self.authorization.clone().map(|value| (header::AUTHORIZATION, value));
         let value = |(name, text): (HeaderName, String)| Some((name, HeaderValue::from_str(&text).ok()?));
-        let headers: HeaderMap = headers.into_iter().filter_map(value).collect();
+        let headers: HeaderMap = headers.into_iter().chain(authorization).filter_map(value).collect();
         let sent = registry.outbound.client()?.upload(Method::POST, &self.url, headers, body);
         let response =
             tokio::time::timeout(RESPONSE_TIMEOUT, sent).await.map_err(|_| OutgoingError::TooSlow)??;

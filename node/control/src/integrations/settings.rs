@@ -10,7 +10,7 @@ use node_core::auth::actor::Actor;
 use outgoing::{Login, Url};
 use proto::admin::event::EVENT_KINDS;
 use proto::identity::RegistryId;
-use proto::integration::{Export, Scanner, Webhook};
+use proto::integration::{EventFormat, Export, Scanner, Webhook};
 use proto::name::RepositoryName;
 use proto::settings::DocumentId;
 use schemars::JsonSchema;
@@ -18,7 +18,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::exporter::Exporter;
-use super::receiver::{StoredWebhook, WebhookReceiver, secret_id};
+use super::receiver::{StoredWebhook, WebhookReceiver, authorization_id, secret_id};
 use super::scanner::Adapter;
 use crate::random::random;
 use crate::{Control, Error, Result};
@@ -28,6 +28,7 @@ use node_core::telemetry::log::now_ms;
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 const SECRET_BYTES: usize = 32;
+const MAX_HEADER_SIZE: usize = 8 << 10;
 
 /// Registry and name of an integration.
 type IntegrationId<'a> = (&'a RegistryId, &'a DocumentId);
@@ -96,6 +97,15 @@ impl IntegrationSettings for Webhook {
         if self.kinds.iter().any(|kind| !EVENT_KINDS.contains(&kind.as_str())) {
             return Err(Error::Invalid(format!("the kinds of events are: {}", EVENT_KINDS.join(", "))));
         }
+        let is_header = |value: &String| {
+            (1..=MAX_HEADER_SIZE).contains(&value.len())
+                && value.bytes().all(|byte| byte == b' ' || byte.is_ascii_graphic())
+        };
+        if !self.authorization.iter().all(is_header) {
+            return Err(Error::invalid(
+                "the value of Authorization is one line of up to 8 KiB, such as: Bearer TOKEN",
+            ));
+        }
         Ok(())
     }
 
@@ -110,17 +120,30 @@ impl IntegrationSettings for Webhook {
     }
 
     async fn store(
-        self,
+        mut self,
         control: &Control,
         actor: &Actor,
         (registry, name): IntegrationId<'_>,
     ) -> Result<Option<String>> {
         let secrets = &control.registry.outbound.secrets;
+        if self.authorization.is_some() || self.format == EventFormat::Slack {
+            control.require_level(format_level::WEBHOOK_OPTIONS).await?;
+        }
+        let authorization = match self.authorization.take() {
+            Some(password) => {
+                let (id, login) = (
+                    authorization_id(name).map_err(Error::invalid)?,
+                    Login { user: String::new(), password, realm: None },
+                );
+                Some(credential::seal(secrets, (registry, &id), None, &login).await?)
+            }
+            None => None,
+        };
         let password = format!("whsec_{}", STANDARD.encode(random::<SECRET_BYTES>()?));
         let login = Login { user: String::new(), password, realm: None };
         let id = secret_id(name).map_err(Error::invalid)?;
         let secret = credential::seal(secrets, (registry, &id), None, &login).await?;
-        let mut new = StoredWebhook { webhook: self, secret, encrypted_url: None };
+        let mut new = StoredWebhook { webhook: self, secret, encrypted_url: None, authorization };
         if state::node::level(&control.metadata.read_local()?)? >= format_level::ENCRYPTED_WEBHOOK_URLS {
             new.encrypt_url(secrets, registry, name).await?;
         }

@@ -14,6 +14,7 @@ use proto::admin::integration::DeadLetter;
 use proto::digest::Digest;
 use proto::identity::RegistryId;
 use proto::integration::EventFormat;
+use proto::name::Tag;
 use proto::settings::DocumentId;
 
 use super::receiver::{WebhookError, WebhookReceiver, is_covered_by};
@@ -29,6 +30,8 @@ use node_core::telemetry::log::now_ms;
 /// Later events wait for it until then.
 const MAX_FAILED_RUNS: u32 = 8;
 const MAX_CONCURRENT_REPOSITORIES: usize = 8;
+/// Events before and after a push or deletion among which its tags are searched.
+const MAX_TAG_EVENTS: usize = 100;
 
 /// Processes the events of a registry until there are no more for a while.
 pub(crate) async fn run(
@@ -91,6 +94,7 @@ impl EventSender<'_> {
                 info.tags = self.tags(&event.repository, digest).map_err(with_number)?;
             }
             if self.receiver.selects(&event, &info.kind)
+                && self.has_selected_tag(number, &event).map_err(with_number)?
                 && !self.is_repeated(number, &event).map_err(with_number)?
             {
                 self.send_event(info).await.map_err(with_number)?;
@@ -105,8 +109,43 @@ impl EventSender<'_> {
         Ok(tags.iter().map(ToString::to_string).collect())
     }
 
-    /// Returns whether the event before or after this one reports the same change for a tag, and is sent too. Only the
-    /// EventBridge format leaves out such events.
+    /// Returns whether the webhook's patterns of tags select the image of an event. The tags of a push or a deletion are
+    /// those that changed with it, since the image may have others by now.
+    fn has_selected_tag(&self, number: u64, event: &EventRecord) -> Result<bool, JobError> {
+        let selection = &self.receiver.webhook.selection;
+        if selection.tags.is_empty() && selection.except_tags.is_empty() {
+            return Ok(true);
+        }
+        let reader = self.registry.metadata.read_local()?;
+        let tags: Vec<Tag> = match &event.change {
+            Change::RepositoryCreated | Change::RepositoryDeleted | Change::TagMoved { .. } => {
+                return Ok(true);
+            }
+            Change::ImagePushed(_) | Change::ImageDeleted(_) => {
+                let after = number.saturating_sub(MAX_TAG_EVENTS as u64 + 1);
+                let nearby = state::event::events(&reader, after, 2 * MAX_TAG_EVENTS + 1, |_| true)?.items;
+                let tag = |(_, other): (u64, EventRecord)| match &other.change {
+                    Change::TagMoved { tag, .. } if is_covered_by(event, &other) => Some(tag.clone()),
+                    _ => None,
+                };
+                nearby.into_iter().filter_map(tag).collect()
+            }
+            Change::ImageArchived(digest)
+            | Change::ImageRestored(digest)
+            | Change::ImagePulled(digest)
+            | Change::ImageScanned(digest, _) => {
+                state::tag::tags_of_manifest(&reader, &event.repository, digest)?
+            }
+        };
+        Ok(if tags.is_empty() {
+            !selection.requires_tags()
+        } else {
+            tags.iter().any(|tag| selection.matches_tag(tag))
+        })
+    }
+
+    /// Returns whether the event before or after this one reports the same change for a tag, and is sent too. Only
+    /// CloudEvents have both.
     fn is_repeated(&self, number: u64, event: &EventRecord) -> Result<bool, JobError> {
         if self.receiver.webhook.format == EventFormat::CloudEvents {
             return Ok(false);

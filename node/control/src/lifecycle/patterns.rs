@@ -1,19 +1,23 @@
 //! Lifecycle policies that new repositories get, by patterns of their names. They need the
-//! rights for creation templates, which can do the same. Existing repositories are never changed here.
+//! rights for creation templates, which can do the same, or `admin` on the pattern. Existing repositories are never changed here.
 
 use super::policies::check_new;
+use crate::access::delegation::Delegation;
 use crate::documents::{Document, Stored, stored_as_text};
 use crate::{Control, Error, Result};
+use cluster_core::format_level;
 use cluster_core::record::RegistryDocument;
-use cluster_core::{format_level, state};
 use node_core::auth::actor::Actor;
 use proto::admin::lifecycle_policy::{LifecyclePatterns, NewLifecyclePolicy};
 use proto::ecr::OperationName as Ecr;
+use proto::grant::Right;
 use proto::identity::RegistryId;
 use proto::repository_pattern::RepositoryPattern;
 use proto::settings::DocumentId;
 use schemars::JsonSchema;
 use serde::Deserialize;
+
+const READ_ACTION: Ecr = Ecr::DescribeRepositoryCreationTemplates;
 
 /// A lifecycle policy. Its name is the pattern.
 struct PatternPolicy(String);
@@ -34,26 +38,20 @@ pub struct PatternQuery {
     pub repository: Option<String>,
 }
 
+/// Callers without the permission for the registry see the patterns that they administer.
 pub async fn list(control: &Control, actor: &Actor, query: PatternQuery) -> Result<LifecyclePatterns> {
-    let registry = control.authorize_registry(
-        actor,
-        query.registry.as_deref(),
-        Ecr::DescribeRepositoryCreationTemplates,
-    )?;
+    let registry = control.registry_id(query.registry.as_deref())?;
+    let is_delegated = Delegation::of(control, actor, &registry.account)?.is_any();
+    actor.require_unless_delegated(READ_ACTION, &registry, is_delegated)?;
     patterns(control, actor, &registry).await
 }
 
-pub async fn set(control: &Control, actor: &Actor, request: NewLifecyclePolicy) -> Result<LifecyclePatterns> {
-    let new = request;
-    let registry =
-        control.authorize_registry(actor, new.registry.as_deref(), Ecr::CreateRepositoryCreationTemplate)?;
+pub async fn set(control: &Control, actor: &Actor, new: NewLifecyclePolicy) -> Result<LifecyclePatterns> {
+    let registry = control.registry_id(new.registry.as_deref())?;
+    authorize(control, actor, Ecr::CreateRepositoryCreationTemplate, &registry, &new.repository)?;
     RepositoryPattern::of(registry.clone(), &new.repository).map_err(Error::invalid)?;
     let id: DocumentId = new.repository.parse().map_err(Error::invalid)?;
-    if state::node::level(&control.metadata.read().await?)? < format_level::LIFECYCLE_PATTERNS {
-        return Err(Error::conflict(
-            "some nodes run an older release: `shoal status` shows which ones to update first",
-        ));
-    }
+    control.require_level(format_level::LIFECYCLE_PATTERNS).await?;
     check_new(control, actor, &registry, None, &new.policy)?;
     control.documents(actor, &registry).put(&id, PatternPolicy(new.policy)).await?;
     patterns(control, actor, &registry).await
@@ -61,11 +59,9 @@ pub async fn set(control: &Control, actor: &Actor, request: NewLifecyclePolicy) 
 
 /// Succeeds if there is no such pattern.
 pub async fn remove(control: &Control, actor: &Actor, query: PatternQuery) -> Result<LifecyclePatterns> {
-    let registry = control.authorize_registry(
-        actor,
-        query.registry.as_deref(),
-        Ecr::DeleteRepositoryCreationTemplate,
-    )?;
+    let registry = control.registry_id(query.registry.as_deref())?;
+    let action = Ecr::DeleteRepositoryCreationTemplate;
+    authorize(control, actor, action, &registry, query.repository.as_deref().unwrap_or_default())?;
     let pattern =
         query.repository.ok_or_else(|| Error::invalid("name the pattern, as in repository=team/*"))?;
     let id: DocumentId = pattern.parse().map_err(Error::invalid)?;
@@ -77,8 +73,25 @@ pub async fn remove(control: &Control, actor: &Actor, query: PatternQuery) -> Re
     patterns(control, actor, &registry).await
 }
 
+fn authorize(
+    control: &Control,
+    actor: &Actor,
+    action: Ecr,
+    registry: &RegistryId,
+    pattern: &str,
+) -> Result<()> {
+    let delegation = Delegation::of(control, actor, &registry.account)?;
+    let is_delegated =
+        pattern.parse().map_or(Ok(false), |pattern| delegation.may_give(Right::Admin, &pattern))?;
+    delegation.require(action, registry, is_delegated)
+}
+
 async fn patterns(control: &Control, actor: &Actor, registry: &RegistryId) -> Result<LifecyclePatterns> {
-    let stored = control.documents(actor, registry).list::<PatternPolicy>().await?;
+    let mut stored = control.documents(actor, registry).list::<PatternPolicy>().await?;
+    if !actor.may(READ_ACTION, registry)? {
+        let delegation = Delegation::of(control, actor, &registry.account)?;
+        stored.retain(|stored| delegation.covers(stored.id.as_str()));
+    }
     Ok(LifecyclePatterns {
         patterns: stored.into_iter().map(|Stored { id, value, .. }| (id.to_string(), value.0)).collect(),
         accepts_usage_options: control.registry.accepts_usage_options(registry)?,

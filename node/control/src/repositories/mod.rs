@@ -26,7 +26,7 @@ use cluster_core::state::repository::NameSearch;
 use cluster_core::state::{self, StateResult};
 use proto::admin::repositories::{
     FreedSpace, NewRepository, RepositoryDeletion, RepositoryDeletionQuery, RepositoryInfo, RepositoryList,
-    RepositoryListQuery,
+    RepositoryListQuery, TagMutabilityRequest,
 };
 use proto::scanning::{Frequency, ScanRules};
 use proto::settings::Mutability;
@@ -42,6 +42,8 @@ use proto::ecr::OperationName as Ecr;
 /// Longest time for which one request searches names.
 const MAX_SEARCH_TIME: Duration = Duration::from_millis(200);
 const NAMES_PER_CLOCK_READ: u32 = 256;
+/// Most platforms and attached artifacts that one request reads to count whole images.
+const MAX_COUNTED_PARTS: usize = 10_000;
 /// Tags that are read at once before a forced deletion.
 const TAGS_PER_CHECK: usize = 1000;
 
@@ -59,9 +61,10 @@ pub async fn list(control: &Control, actor: &Actor, query: RepositoryListQuery) 
         let (names, next) = visible_names(&reader, actor, &registry, search)?;
         let rules = state::image::scan_rules(&reader, &registry)?;
         let mut repositories = Vec::with_capacity(names.len());
+        let mut budget = MAX_COUNTED_PARTS;
         for name in names {
             let repository = RepositoryId { registry: registry.clone(), name };
-            repositories.extend(repository_info_with_rules(&reader, &repository, &rules)?);
+            repositories.extend(repository_info_with_rules(&reader, &repository, &rules, &mut budget)?);
         }
         Ok(RepositoryList { repositories, next })
     })
@@ -104,20 +107,24 @@ fn repository_info(
     reader: &StateReader,
     id: &RepositoryId,
 ) -> StateResult<Option<RepositoryInfo>, StateReader> {
-    repository_info_with_rules(reader, id, &state::image::scan_rules(reader, &id.registry)?)
+    let mut budget = MAX_COUNTED_PARTS;
+    repository_info_with_rules(reader, id, &state::image::scan_rules(reader, &id.registry)?, &mut budget)
 }
 
-/// Like [`repository_info`]. `rules` are those of the repository's registry.
+/// Like [`repository_info`]. `rules` are those of the repository's registry. `budget` is what is left of
+/// [`MAX_COUNTED_PARTS`].
 fn repository_info_with_rules(
     reader: &StateReader,
     id: &RepositoryId,
     rules: &ScanRules,
+    budget: &mut usize,
 ) -> StateResult<Option<RepositoryInfo>, StateReader> {
     let Some(record) = state::repository::repository(reader, id)? else { return Ok(None) };
     Ok(Some(RepositoryInfo {
         registry: id.registry.to_string(),
         name: id.name.to_string(),
         images: state::image::image_count(reader, id)?,
+        whole_images: state::image::whole_images(reader, id, budget)?,
         size_bytes: state::usage::repository_bytes(reader, id)?,
         created_ms: record.created_ms,
         last_push_ms: last_push_ms(reader, id)?,
@@ -138,6 +145,17 @@ pub async fn create(control: &Control, actor: &Actor, request: NewRepository) ->
     let mutability = Mutability::new(request.tag_mutability, Vec::new()).map_err(Error::invalid)?;
     let settings = RepositorySettings { mutability, ..RepositorySettings::default() };
     create_with_settings(control, actor, &repository, settings).await?;
+    repository_info(&control.metadata.read().await?, &repository)?.ok_or(Error::NoRepository)
+}
+
+pub async fn set_tag_mutability(
+    control: &Control,
+    actor: &Actor,
+    request: TagMutabilityRequest,
+) -> Result<RepositoryInfo> {
+    let repository = control.repository(request.registry.as_deref(), &request.name)?;
+    let mutability = Mutability::new(request.tag_mutability, Vec::new()).map_err(Error::invalid)?;
+    settings::set_mutability(control, actor, &repository, mutability).await?;
     repository_info(&control.metadata.read().await?, &repository)?.ok_or(Error::NoRepository)
 }
 

@@ -1,13 +1,16 @@
-//! Limits of a registry or a repository. Only for callers that may manage the cluster.
+//! Limits of a registry, of the repositories with a prefix, or of one repository. Only for callers that may manage the
+//! cluster.
 
-use crate::documents::{Document, stored_as_json};
+use crate::documents::{Document, Stored, stored_as_json};
 use crate::{Control, Error, Result};
+use cluster::StateReader;
 use cluster_core::access::Action;
+use cluster_core::format_level;
 use cluster_core::key::RepositoryId;
 use cluster_core::record::RegistryDocument;
-use cluster_core::state::quota;
+use cluster_core::state::{quota, usage};
 use node_core::auth::actor::Actor;
-use proto::admin::quota::{NewQuota, QuotaInfo, Quotas};
+use proto::admin::quota::{NewQuota, QuotaInfo, Quotas, RepositoryQuota};
 use proto::identity::RegistryId;
 use proto::name::RepositoryName;
 use proto::settings::Quota;
@@ -19,7 +22,7 @@ use serde::{Deserialize, Serialize};
 pub struct QuotaQuery {
     /// Registry as `account/region`. By default, the default registry.
     pub registry: Option<String>,
-    /// Repository of the registry. By default, the whole registry.
+    /// Repository of the registry, or a prefix such as `team/*`. By default, the whole registry.
     pub repository: Option<String>,
 }
 
@@ -33,51 +36,121 @@ impl Document for QuotaLimit {
     stored_as_json!();
 }
 
-/// Registry, and optionally one of its repositories.
-type QuotaOwner = (RegistryId, Option<RepositoryName>);
+enum Scope {
+    Registry,
+    Repository(RepositoryName),
+    /// The repositories whose names begin with this name and a slash.
+    Prefix(RepositoryName),
+}
 
-impl QuotaQuery {
-    fn owner(self, control: &Control) -> Result<QuotaOwner> {
-        let name = self.repository.map(|name| name.parse().map_err(Error::invalid)).transpose()?;
-        Ok((control.registry_id(self.registry.as_deref())?, name))
+impl Scope {
+    fn parse(text: Option<&str>) -> Result<Self> {
+        let Some(text) = text else { return Ok(Self::Registry) };
+        let name = text.strip_suffix("/*");
+        if name.unwrap_or(text).contains('*') {
+            return Err(Error::invalid(
+                "a quota is for one repository, or for a prefix that ends with /*, such as team/*",
+            ));
+        }
+        let parsed = name.unwrap_or(text).parse().map_err(Error::invalid)?;
+        Ok(if name.is_some() { Self::Prefix(parsed) } else { Self::Repository(parsed) })
+    }
+
+    fn has(&self, quota: Quota) -> bool {
+        match self {
+            Self::Registry => true,
+            Self::Repository(_) => quota.is_of_repository(),
+            Self::Prefix(_) => quota.is_of_prefix(),
+        }
+    }
+
+    fn document_id(&self, quota: Quota) -> String {
+        match self {
+            Self::Registry => quota.to_string(),
+            Self::Repository(name) => quota::quota_id(quota, name.as_str()),
+            Self::Prefix(name) => quota::quota_id(quota, &format!("{name}/*")),
+        }
+    }
+
+    fn limit(&self, reader: &StateReader, registry: &RegistryId, quota: Quota) -> Result<u64> {
+        Ok(match self {
+            Self::Registry => quota::limit(reader, registry, quota)?,
+            Self::Repository(name) => quota::repository_limit(
+                reader,
+                &RepositoryId { registry: registry.clone(), name: name.clone() },
+                quota,
+            )?,
+            Self::Prefix(name) => quota::prefix_limit(reader, registry, name, quota)?,
+        })
     }
 }
 
 pub async fn list(control: &Control, actor: &Actor, query: QuotaQuery) -> Result<Quotas> {
     actor.require_on_cluster(Action::ManageCluster)?;
-    list_quotas(control, &query.owner(control)?).await
+    let (registry, scope) =
+        (control.registry_id(query.registry.as_deref())?, Scope::parse(query.repository.as_deref())?);
+    list_quotas(control, actor, &registry, &scope).await
 }
 
 /// Sets a quota, or restores its default.
 pub async fn set(control: &Control, actor: &Actor, query: QuotaQuery, request: NewQuota) -> Result<Quotas> {
     actor.require_on_cluster(Action::ManageCluster)?;
-    let owner = query.owner(control)?;
+    let (registry, scope) =
+        (control.registry_id(query.registry.as_deref())?, Scope::parse(query.repository.as_deref())?);
     let quota: Quota = request.name.parse().map_err(Error::invalid)?;
-    let id = match &owner.1 {
-        Some(_) if !quota.is_of_repository() => {
-            return Err(Error::Invalid(format!("{quota} is a quota of registries only")));
-        }
-        Some(name) => quota::repository_quota_id(quota, name),
-        None => quota.to_string(),
-    };
-    let (documents, id) = (control.documents(actor, &owner.0), id.parse().map_err(Error::invalid)?);
+    if !scope.has(quota) {
+        let advice = if quota == Quota::Bytes {
+            ", and of prefixes such as team/*: for one repository, set bytes-per-repository"
+        } else {
+            " only"
+        };
+        return Err(Error::Invalid(format!("{quota} is a quota of registries{advice}")));
+    }
+    if matches!(scope, Scope::Prefix(_)) {
+        control.require_level(format_level::PREFIX_QUOTAS).await?;
+    }
+    let (documents, id) =
+        (control.documents(actor, &registry), scope.document_id(quota).parse().map_err(Error::invalid)?);
     match request.limit {
         Some(limit) => drop(documents.put(&id, QuotaLimit(limit)).await?),
         None => drop(documents.delete::<QuotaLimit>(&id).await?),
     }
-    list_quotas(control, &owner).await
+    list_quotas(control, actor, &registry, &scope).await
 }
 
-async fn list_quotas(control: &Control, (registry, name): &QuotaOwner) -> Result<Quotas> {
+async fn list_quotas(
+    control: &Control,
+    actor: &Actor,
+    registry: &RegistryId,
+    scope: &Scope,
+) -> Result<Quotas> {
+    let stored = if matches!(scope, Scope::Registry) {
+        control.documents(actor, registry).list().await?
+    } else {
+        Vec::new()
+    };
     let reader = control.metadata.read().await?;
-    let id = name.clone().map(|name| RepositoryId { registry: registry.clone(), name });
     let mut quotas = Vec::new();
-    for quota in Quota::ALL.into_iter().filter(|quota| id.is_none() || quota.is_of_repository()) {
-        let limit = match &id {
-            Some(id) => quota::repository_limit(&reader, id, quota)?,
-            None => quota::limit(&reader, registry, quota)?,
-        };
+    for quota in Quota::ALL.into_iter().filter(|quota| scope.has(*quota)) {
+        let limit = scope.limit(&reader, registry, quota)?;
         quotas.push(QuotaInfo { name: quota.to_string(), limit, default: quota.default_limit() });
     }
-    Ok(Quotas { registry: registry.to_string(), quotas })
+    let mut of_repositories = Vec::new();
+    for Stored { id, value: QuotaLimit(limit), .. } in stored {
+        let Some((name, repositories)) = id.as_str().split_once('/') else { continue };
+        let used = match (name.parse(), repositories.parse()) {
+            (Ok(Quota::Bytes), _) => Some(usage::prefix_bytes(&reader, registry, repositories)?),
+            (Ok(Quota::RepositoryBytes), Ok(name)) => {
+                Some(usage::repository_bytes(&reader, &RepositoryId { registry: registry.clone(), name })?)
+            }
+            _ => None,
+        };
+        of_repositories.push(RepositoryQuota {
+            repositories: repositories.to_owned(),
+            name: name.to_owned(),
+            limit,
+            used,
+        });
+    }
+    Ok(Quotas { registry: registry.to_string(), quotas, of_repositories })
 }

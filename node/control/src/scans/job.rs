@@ -41,7 +41,10 @@ pub(crate) async fn scan(
         }
     };
     let summary = match scan.reason.as_str() {
-        "" => format!("{} findings", scan.counts.iter().sum::<u32>()),
+        "" => match scan.counts.iter().sum::<u32>() {
+            1 => "1 finding".to_owned(),
+            count => format!("{count} findings"),
+        },
         reason => reason.to_owned(),
     };
     let advisories = scan.advisories_digest;

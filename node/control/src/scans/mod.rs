@@ -26,7 +26,8 @@ use proto::digest::Digest;
 use proto::finding::Severity;
 
 use crate::error::UNEXPECTED_RESPONSE;
-use crate::names::{AuthorizedImage, PageQuery, find_image, tag_names};
+pub use crate::names::PageQuery;
+use crate::names::{AuthorizedImage, find_image, tag_names};
 use crate::{Control, Error, Result};
 use base_image::base_layers;
 use node_core::auth::actor::Actor;
@@ -53,7 +54,7 @@ pub async fn list(control: &Control, actor: &Actor, query: PageQuery) -> Result<
     // The list includes images of all accounts.
     actor.require_on_cluster(Action::ReadAudit)?;
     let after = parse_position(query.after.as_deref())?;
-    let reader = control.metadata.read().await?;
+    let reader = control.read().await?;
     let page = state::image::scans(&reader, after.as_ref(), PAGE_SIZE)?;
     let last = page.items.last().filter(|_| page.more);
     let next = last.map(|(repository, digest, _)| format!("{repository}@{digest}"));

@@ -8,7 +8,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use cluster::{Metadata, ReadError};
+use cluster_core::record::Redacted;
 use cluster_core::record::{EncryptedSecret, NodeKind};
 use cluster_core::state;
 use futures::future::join_all;
@@ -218,6 +221,23 @@ impl SecretStore {
     pub async fn seal(&self, owner: &str, secret: &[u8]) -> Result<EncryptedSecret, SecretsError> {
         self.ensure_shared_key().await?;
         Ok(self.keyring.seal(owner, secret)?)
+    }
+
+    /// Encrypts something as a text for a header, a cookie or a document.
+    pub async fn seal_as_text(&self, owner: &str, content: &[u8]) -> Result<String, SecretsError> {
+        let EncryptedSecret { bytes, key_number } = self.seal(owner, content).await?;
+        Ok(URL_SAFE_NO_PAD.encode([key_number.to_be_bytes().as_slice(), &bytes.0].concat()))
+    }
+
+    /// Decrypts a text of [`Self::seal_as_text`]. `None`: it was changed, or made for another owner.
+    pub async fn unseal_text(&self, owner: &str, text: &str) -> Option<Vec<u8>> {
+        let bytes = URL_SAFE_NO_PAD.decode(text).ok()?;
+        let (key_number, bytes) = bytes.split_first_chunk()?;
+        let key_number = u32::from_be_bytes(*key_number);
+        if !self.has_key(key_number).await {
+            return None;
+        }
+        self.unseal(owner, &EncryptedSecret { bytes: Redacted(bytes.to_vec()), key_number }).await.ok()
     }
 
     /// Whether this node has the key of that number. An unknown key is requested from other nodes, at most once a

@@ -46,7 +46,7 @@ pub struct Refusal {
 impl Refusal {
     /// Remedy for a request that no policy allows.
     pub const GRANT: &str =
-        "`shoal audit --denied` shows the missing action and why, `shoal grant` gives rights";
+        "`shoal audit --denied` shows the missing action and why, `shoal grant` gives permissions";
     /// Remedy for wrong passwords that slow down other clients.
     pub const TRUST_PROXY: &str =
         "if this address is that of a proxy, set --trusted-proxies, so that its clients are told apart";

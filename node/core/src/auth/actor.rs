@@ -162,6 +162,18 @@ impl Actor {
         self.authorize(&if has_password { permission.with_proved_password() } else { permission })
     }
 
+    /// Like [`Self::require`], but needs no Allow if `is_delegated`: the request concerns only repositories that the
+    /// caller administers.
+    pub fn require_unless_delegated(
+        &self,
+        action: impl Into<PolicyAction>,
+        resource: impl Into<Resource>,
+        is_delegated: bool,
+    ) -> Result<(), AccessError> {
+        let permission = self.permission(action.into(), resource.into())?;
+        self.authorize(&if is_delegated { permission.with_delegation() } else { permission })
+    }
+
     /// Like [`Self::require`], for the cluster as a whole.
     pub fn require_on_cluster(&self, action: Action) -> Result<(), AccessError> {
         self.require(action, self.authorizer.default_registry())

@@ -6,12 +6,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use cluster_core::access::policy::{AttachedPolicy, Tags};
+use cluster_core::access::policy::{AttachedPolicy, Tags, WebIdentity, evaluate_web_identity};
 use cluster_core::access::{
     AccessSettings, Caller, Context, Decision, DenyReason, Permission, Policies, Request, Resource, decide,
     denies_tags,
 };
-use cluster_core::record::EntityKind;
+use cluster_core::record::{Entity, EntityKind};
 use cluster_core::state::principal::{policy, principal_info};
 use cluster_core::state::{self, StateResult};
 use cluster_core::view::View;
@@ -43,6 +43,17 @@ pub enum AccessResult {
 
 /// Maximum length of a detail in the audit log, in characters.
 const MAX_DETAIL_LENGTH: usize = 256;
+
+/// Decision on a provider token or a person, for the audit log.
+pub struct LoginRecord {
+    /// ARN of the user or session, or of the provider if there is none.
+    pub principal: String,
+    pub action: &'static str,
+    pub resource: String,
+    pub detail: String,
+    pub is_allowed: bool,
+    pub reason: String,
+}
 
 /// Authorizes requests.
 pub struct Authorizer {
@@ -106,6 +117,40 @@ impl Authorizer {
     ) {
         let identity = Identity::of(caller.clone(), AuthMethod::Anonymous);
         self.record_identity(&identity, client, permission, is_allowed, reason);
+    }
+
+    pub fn record_login(&self, client: ClientInfo, record: LoginRecord) {
+        let LoginRecord { principal, action, resource, detail, is_allowed, reason } = record;
+        self.audit.record(&AuditEntry {
+            time_ms: log::now_ms(),
+            principal,
+            robot: None,
+            robot_id: None,
+            source: client.address.to_string(),
+            action: action.to_owned(),
+            resource,
+            tag: None,
+            detail: Some(detail),
+            is_allowed,
+            reason,
+            request_id: client.request_id.to_string(),
+        });
+    }
+
+    /// Returns whether the trust policy of `role` accepts a provider token, and why.
+    pub(super) fn trusts<V: View>(
+        &self,
+        view: &V,
+        role: &Entity,
+        identity: WebIdentity<'_>,
+        client: ClientInfo,
+    ) -> StateResult<(bool, String), V> {
+        let parsed = self.policies.of_role(view, role)?;
+        let decision = match parsed.as_ref().and_then(|parsed| parsed.single()) {
+            Some(trust) => evaluate_web_identity(identity, client.context(Context::default()), trust),
+            None => Decision::Deny(DenyReason::NotTrusted),
+        };
+        Ok((decision.is_allowed(), decision.to_string()))
     }
 
     fn record_identity(
@@ -201,7 +246,7 @@ impl Authorizer {
         let kind = permission.resource().registry().map_or(PolicyKind::Repository, PolicyKind::of_repository);
         policies.repository =
             Some(Arc::new(ParsedPolicies::parse(vec![(String::new(), policy.to_owned())], kind)));
-        let context = || client.context(permission);
+        let context = || client.context(permission.context().clone());
         Ok(self.decide_with(identity, &policies, context, permission, |decision| decision.is_allowed()))
     }
 
@@ -217,7 +262,7 @@ impl Authorizer {
         let Some(policies) = self.collect_policies(view, identity, permission.resource())? else {
             return Ok(AccessResult::LoginNeeded);
         };
-        let context = || client.context(permission);
+        let context = || client.context(permission.context().clone());
         let is_allowed = self.decide_with(identity, &policies, context, permission, |decision| {
             on_decision(decision);
             decision.is_allowed()
@@ -243,7 +288,7 @@ impl Authorizer {
         permission: &Permission,
         tags: Tags<'_>,
     ) -> StateResult<bool, V> {
-        let context = || client.context(permission);
+        let context = || client.context(permission.context().clone());
         let is_denied =
             self.collect_policies(view, identity, permission.resource())?.is_none_or(|policies| {
                 policies.with_request(identity, context, permission, |request, policies| {

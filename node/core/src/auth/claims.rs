@@ -11,6 +11,7 @@ use proto::arn::PrincipalArn;
 use serde::{Deserialize, Serialize};
 
 use super::identity::{AuthMethod, Identity};
+use super::provider::ProviderSession;
 use super::robot;
 use super::scope::Grant;
 
@@ -47,10 +48,24 @@ pub(super) struct Claims {
     /// In access tokens: whether the token was issued to a third-party scanner.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) scans: bool,
+    /// The provider through which the session of this token began.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) provider: Option<ProviderSession>,
+    /// In codes for `shoal login`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) command: Option<CommandLogin>,
     /// Log index that the issuing node had applied before it checked the login. Tokens of old releases have 0 and
     /// become invalid with the first change of their principal's login.
     #[serde(default)]
     pub(super) index: u64,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct CommandLogin {
+    /// PKCE challenge of the command.
+    pub(super) challenge: String,
+    /// End of the sign-in token that the command gets, in seconds since 1970.
+    pub(super) expires_s: u64,
 }
 
 impl Claims {

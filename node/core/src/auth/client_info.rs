@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use cluster_core::access::{Context, Permission};
+use cluster_core::access::Context;
 use proto::policy::key::ConditionKey;
 
 use crate::telemetry::request_id::RequestId;
@@ -18,9 +18,9 @@ pub struct ClientInfo {
 }
 
 impl ClientInfo {
-    /// Returns the values that conditions of policies can test, except those that follow from the principal.
-    pub(super) fn context(self, permission: &Permission) -> Context {
-        let (mut context, now) = (permission.context().clone(), SystemTime::now());
+    /// Adds the values of the time and the connection to the condition keys of a request.
+    pub(super) fn context(self, mut context: Context) -> Context {
+        let now = SystemTime::now();
         let seconds = now.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
         context.insert(ConditionKey::CurrentTime, humantime::format_rfc3339_seconds(now).to_string());
         context.insert(ConditionKey::EpochTime, seconds.to_string());

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use proto::cluster_key::ClusterKey;
+use proto::text_file;
 
 use super::error::AuthError;
 
@@ -11,7 +12,7 @@ use super::error::AuthError;
 /// # Errors
 /// Message that names the file.
 pub async fn read_key(file: &Path) -> Result<ClusterKey, String> {
-    let text = tokio::fs::read_to_string(file).await;
+    let text = tokio::fs::read(file).await.and_then(|bytes| text_file::read(&bytes[..], text_file::MAX_SIZE));
     let text = text.map_err(|error| format!("{} cannot be read: {error}", file.display()))?;
     text.parse().map_err(|error| format!("{}: {error}", file.display()))
 }

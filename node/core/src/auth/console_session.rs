@@ -1,15 +1,18 @@
 //! Session tokens of the web console. Browsers keep them in a cookie. Every node accepts them and none stores them.
 
 use cluster::StateReader;
+use cluster_core::access::Caller;
 use cluster_core::state::principal::revoked;
 use cluster_core::state::principal::robot_token::TokenId;
 
+use super::Authenticator;
 use super::claims::Claims;
 use super::error::AuthError;
 use super::identity::{AuthMethod, Identity};
 use super::login::{self, Login};
+use super::provider::ProviderSession;
 use super::robot;
-use super::token::{LEEWAY_SECONDS, TokenError, Tokens, caller_of, fingerprint};
+use super::token::{LEEWAY_SECONDS, TokenError, Tokens, fingerprint};
 
 /// Audience of these tokens. No other API accepts them.
 const AUDIENCE: &str = "shoal-console";
@@ -24,6 +27,8 @@ pub struct ConsoleSession {
     pub id: TokenId,
     /// Time from which no node accepts the token, in milliseconds since 1970.
     pub ends_ms: u64,
+    /// See [`Tokens::issue`].
+    pub(super) index: u64,
 }
 
 impl Tokens {
@@ -35,21 +40,40 @@ impl Tokens {
         self.sign(&Claims { password, index, ..claims })
     }
 
-    /// Verifies the token of a session, unless it was revoked.
-    pub fn verify_console_session(
+    /// Issues the token of a session that began at a provider.
+    pub fn issue_provider_session(
         &self,
-        reader: &StateReader,
-        token: &str,
-    ) -> Result<ConsoleSession, AuthError> {
-        let claims = self.verify_claims(reader, token, AUDIENCE)?;
+        caller: &Caller,
+        provider: ProviderSession,
+        seconds: u64,
+        index: u64,
+    ) -> Result<String, TokenError> {
+        self.sign(&Claims { provider: Some(provider), index, ..self.new_claims(caller, AUDIENCE, seconds)? })
+    }
+
+    /// Returns the session of a verified token, unless it was revoked.
+    fn console_session(&self, reader: &StateReader, claims: &Claims) -> Result<ConsoleSession, AuthError> {
         let id = robot::parse_id(&claims.jti).ok_or(AuthError::ForeignToken)?;
         if revoked::is_revoked(reader, &id)? {
             return Err(AuthError::NoLongerValid);
         }
-        let login = login::login(reader, caller_of(reader, &claims)?)?;
-        let login = login.filter(|login| claims.password == Some(fingerprint(&login.password_hash)));
-        let caller = login.ok_or(AuthError::NoLongerValid)?.caller;
+        let mut identity = self.signed_in(reader, claims)?;
+        if claims.provider.is_none() {
+            let login = login::login(reader, identity.caller.clone())?;
+            if login.is_none_or(|login| claims.password != Some(fingerprint(&login.password_hash))) {
+                return Err(AuthError::NoLongerValid);
+            }
+            identity.auth_method = AuthMethod::Password;
+        }
         let ends_ms = claims.exp.saturating_add(LEEWAY_SECONDS).saturating_mul(1000);
-        Ok(ConsoleSession { identity: Identity::of(caller, AuthMethod::Password), id, ends_ms })
+        Ok(ConsoleSession { identity, id, ends_ms, index: claims.index })
+    }
+}
+
+impl Authenticator {
+    /// Verifies the token of a session, unless it was revoked.
+    pub async fn verify_console_session(&self, token: &str) -> Result<ConsoleSession, AuthError> {
+        let claims = self.tokens.verify_claims(&self.metadata.read_local()?, token, AUDIENCE)?;
+        self.tokens.console_session(&self.state_of(&claims).await?, &claims)
     }
 }

@@ -1,11 +1,13 @@
-//! Parses Basic credentials. The user name tells which kind of password or token comes with it.
+//! Parses Basic credentials. The user name, or else the form of the password, tells which kind of password or
+//! token it is.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use cluster_core::state::principal::robot_token::TokenId;
+use proto::oidc::is_sign_in_token;
 
-use super::robot;
 use super::secret::Secret;
+use super::{login, robot};
 
 /// User name of authorization tokens, which `aws ecr get-login-password` prints.
 pub const AWS_USER: &str = "AWS";
@@ -21,21 +23,26 @@ pub(super) enum PasswordKind {
     RobotToken(TokenId),
     AuthorizationToken,
     RefreshToken,
+    SignInToken,
+    /// A provider token, with the user name `role/NAME`.
+    ProviderToken,
 }
 
 impl PasswordKind {
-    /// Returns the kind of password that belongs to a user name.
-    pub(super) fn of(user: &str) -> Self {
+    /// Returns the kind of password without checking it.
+    pub(super) fn of(user: &str, password: &str) -> Self {
         match user {
             AWS_USER => Self::AuthorizationToken,
             REFRESH_TOKEN_USER => Self::RefreshToken,
+            _ if is_sign_in_token(password) => Self::SignInToken,
+            _ if login::role_of(user).is_some() => Self::ProviderToken,
             _ => robot::id_from_user_name(user).map_or(Self::User, Self::RobotToken),
         }
     }
 }
 
 /// Parses Basic credentials (RFC 7617) into user name and password.
-pub(super) fn parse_basic(credentials: &str) -> Option<(String, Secret)> {
+pub(crate) fn parse_basic(credentials: &str) -> Option<(String, Secret)> {
     let decoded = String::from_utf8(STANDARD.decode(credentials.trim()).ok()?).ok()?;
     let (user, password) = decoded.split_once(':')?;
     (!user.is_empty() && !password.is_empty()).then(|| (user.to_owned(), Secret::new(password.to_owned())))
@@ -59,7 +66,11 @@ mod tests {
             ("AKIAIOSFODNN7EXAMPLE", PasswordKind::User),
             ("", PasswordKind::User),
         ] {
-            assert_eq!(PasswordKind::of(user), kind, "{user}");
+            assert_eq!(PasswordKind::of(user, "shoal_2026"), kind, "{user}");
+        }
+        for user in ["role/ci", "000000000001/role/ci"] {
+            assert_eq!(PasswordKind::of(user, "eyJ.a.b"), PasswordKind::ProviderToken);
+            assert_eq!(PasswordKind::of(user, "shoal_eyJ.a.b"), PasswordKind::SignInToken);
         }
     }
 }

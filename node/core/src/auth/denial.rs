@@ -23,6 +23,8 @@ pub enum DenialCause {
     ExplicitDeny,
     /// A policy denies the action for tags that the operation does not name, but would reach.
     DeniedTags,
+    /// The caller administers these repositories, but the request goes beyond them or beyond its own permissions.
+    NotDelegated(String),
     Other,
 }
 
@@ -50,12 +52,15 @@ impl fmt::Display for Denial {
         write!(f, "the action {} is not allowed", self.action)?;
         match &self.cause {
             DenialCause::MissingGrant(command) => write!(f, "; an administrator allows it with `{command}`"),
-            DenialCause::RobotLimit => {
-                f.write_str(" by the robot token's own rights; `shoal robot create` makes a token with more")
-            }
+            DenialCause::RobotLimit => f.write_str(
+                " by the robot token's own permissions; `shoal robot create` makes a token with more",
+            ),
             DenialCause::ExplicitDeny => f.write_str("; a policy denies it, which no grant overrides"),
             DenialCause::DeniedTags => {
                 f.write_str("; a policy denies it for some tags, which this could remove")
+            }
+            DenialCause::NotDelegated(patterns) => {
+                write!(f, "; you can manage only {patterns}, and give only what no policy denies to you")
             }
             DenialCause::Other => Ok(()),
         }

@@ -3,6 +3,9 @@
 use cluster::{ReadError, StorageError};
 use cluster_core::state::StateError;
 
+use super::provider_keys::SignatureError;
+use super::web_identity::WebIdentityError;
+
 /// Reasons why credentials were rejected. Clients show these texts to their users.
 #[derive(Debug, thiserror::Error)]
 pub enum AuthError {
@@ -25,6 +28,26 @@ pub enum AuthError {
     /// The clock of the node that issued the token is ahead of this node's.
     #[error("the token is dated in the future: set the clocks of all nodes, for example by NTP")]
     FromFuture,
+    /// The password is right.
+    #[error("this user is disabled: an administrator enables it with `shoal user enable`")]
+    Disabled,
+    #[error("the token belongs to {0}: log in with that user name")]
+    OtherUser(String),
+    #[error("the code is wrong, or older than a minute: run `shoal login` again")]
+    InvalidCode,
+    #[error("a role needs an OIDC token or a sign-in token as its password")]
+    NoToken,
+    /// An error at the login is better than one at the push after a long build.
+    #[error(
+        "the token is valid for only {0} s, which may not last until the push: exchange it at /token with \
+         grant_type=urn:ietf:params:oauth:grant-type:token-exchange, as `shoal grant` shows"
+    )]
+    ShortLived(u64),
+    #[error(transparent)]
+    ProviderToken(Box<WebIdentityError>),
+    /// A provider token cannot be judged, since its key is new and the provider is down.
+    #[error("{0}")]
+    ProviderDown(String),
     /// Too many wrong passwords for this user from this address.
     #[error("too many wrong passwords: try again in a few seconds")]
     Throttled,
@@ -36,5 +59,17 @@ pub enum AuthError {
 impl From<StateError<StorageError>> for AuthError {
     fn from(error: StateError<StorageError>) -> Self {
         Self::Unavailable(error.into())
+    }
+}
+
+impl From<WebIdentityError> for AuthError {
+    fn from(error: WebIdentityError) -> Self {
+        match error {
+            WebIdentityError::Signature(SignatureError::Unavailable(error)) => Self::Unavailable(error),
+            WebIdentityError::Signature(SignatureError::Unreachable(_)) => {
+                Self::ProviderDown(error.to_string())
+            }
+            error => Self::ProviderToken(Box::new(error)),
+        }
     }
 }

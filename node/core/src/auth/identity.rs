@@ -3,7 +3,10 @@
 use cluster_core::access::{Action, Caller, Permission};
 use cluster_core::state::principal::robot_token::TokenId;
 use proto::credential::AccessKeyId;
+use proto::identity::AccountId;
+use proto::oidc::ROLE_PREFIX;
 
+use super::provider::ProviderSession;
 use super::scope::Grant;
 
 /// Name of the root user of each account.
@@ -17,6 +20,8 @@ pub enum AuthMethod {
     Password,
     /// A signature with an access key or the cluster key.
     Signature,
+    /// A sign-in token, a provider token, or a session of the console that began at a provider.
+    SignIn,
     /// A short-lived access or authorization token.
     Token,
     /// The token of a third-party scanner. It can pull images that gates refuse, and its pulls are not counted.
@@ -32,21 +37,23 @@ pub struct Identity {
     pub auth_method: AuthMethod,
     /// Scopes of the bearer token. `None`: the request has no bearer token and so no limit beyond the policies.
     pub grants: Option<Vec<Grant>>,
-    /// The authorization token that the caller used, if any. Tokens issued for it expire with it.
+    /// The authorization token that the caller used, if any. Tokens issued for it are revoked with it.
     pub authorization: Option<AuthorizationToken>,
+    /// The provider through which the session began, if any. Tokens issued for it end with its sessions.
+    pub provider: Option<ProviderSession>,
+    /// Expiry of the credential in seconds since 1970. Tokens issued for it expire no later.
+    pub expires_s: Option<u64>,
     /// ARN of the robot token that the caller used, if any. Policies know only `caller`.
     pub robot_arn: Option<String>,
 }
 
-/// An authorization token. Access tokens issued for it expire no later than it does.
+/// An authorization token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AuthorizationToken {
     /// Id by which the token can be revoked.
     pub(super) id: TokenId,
     /// The lasting access key with which the token was requested. Roles have none.
     pub(super) key: Option<AccessKeyId>,
-    /// Expiry, in seconds since 1970.
-    pub(super) expires_s: u64,
 }
 
 impl Identity {
@@ -55,6 +62,8 @@ impl Identity {
         auth_method: AuthMethod::Anonymous,
         grants: None,
         authorization: None,
+        provider: None,
+        expires_s: None,
         robot_arn: None,
     };
 
@@ -73,6 +82,21 @@ impl Identity {
         self.name().rsplit(':').next().unwrap_or_default().to_owned()
     }
 
+    /// Returns the user name with which the caller logs in to a registry of the account `default`: `root`, `alice` or
+    /// `role/ci`, and for another account `ACCOUNT/alice`.
+    pub fn login_name(&self, default: &AccountId) -> String {
+        let name = match &self.caller {
+            Caller::Root(_) => ROOT_USER.to_owned(),
+            Caller::User(_, name) => name.name().to_owned(),
+            Caller::Session { role, .. } => format!("{ROLE_PREFIX}{}", role.name()),
+            other => return other.to_string(),
+        };
+        match self.caller.account() {
+            Some(account) if account != default => format!("{account}/{name}"),
+            _ => name,
+        }
+    }
+
     /// Whether the scopes of the token, if there is one, include `permission`.
     pub(crate) fn covers(&self, permission: &Permission) -> bool {
         let Some(grants) = &self.grants else { return true };
@@ -81,5 +105,25 @@ impl Identity {
             let resource = permission.resource();
             action == Action::Connect || grants.iter().any(|grant| grant.covers(action, resource))
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn callers_know_the_name_with_which_they_log_in() {
+        let [own, other] = ["000000000001", "000000000002"].map(|text| text.parse::<AccountId>().unwrap());
+        let user = |account: &AccountId| Caller::User(account.clone(), "dev/alice".parse().unwrap());
+        let (role, name) = ("ci/deploy".parse().unwrap(), "deploy/7".parse().unwrap());
+        for (caller, name) in [
+            (user(&own), "alice"),
+            (user(&other), "000000000002/alice"),
+            (Caller::Root(own.clone()), "root"),
+            (Caller::Session { account: other.clone(), role, name }, "000000000002/role/deploy"),
+        ] {
+            assert_eq!(Identity::of(caller, AuthMethod::SignIn).login_name(&own), name);
+        }
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! `root` and users of the registry's account are written by their names alone, those of any account as
 //! `<account>/<name>`. Names are case-sensitive and have no path. `AWS` and names that begin with `robot$` stand for
-//! tokens; a user with such a name must write the account too.
+//! tokens; a user with such a name must write the account too. `role/NAME` stands for a role.
 
 use std::fmt;
 
@@ -11,6 +11,7 @@ use cluster_core::state::principal::user;
 use cluster_core::state::{self, StateResult};
 use cluster_core::view::View;
 use proto::identity::AccountId;
+use proto::oidc::ROLE_PREFIX;
 
 use super::identity::ROOT_USER;
 
@@ -55,6 +56,13 @@ impl fmt::Display for LoginName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}/{}", self.account, self.name)
     }
+}
+
+/// Returns the account, if it is given, and the name of the role in `[ACCOUNT/]role/NAME`.
+pub fn role_of(user: &str) -> Option<(Option<AccountId>, &str)> {
+    let parts = user.split_once('/').and_then(|(account, name)| Some((account.parse().ok()?, name)));
+    let (account, name) = parts.map_or((None, user), |(account, name)| (Some(account), name));
+    Some((account, name.strip_prefix(ROLE_PREFIX)?))
 }
 
 /// Returns `caller` with the current password hash, or `None` if it does not exist or has no password.

@@ -20,33 +20,44 @@ pub mod login;
 pub mod node_key;
 pub mod password;
 mod policies;
+pub mod provider;
+pub mod provider_keys;
 pub mod robot;
 mod scanner;
 pub mod scope;
 mod secret;
+mod sign_in_token;
 #[cfg(test)]
 mod test_state;
 pub mod throttle;
 pub mod token;
 mod visible;
+pub mod web_identity;
 
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::http::{HeaderMap, header};
-use cluster::Metadata;
+use cluster::{Metadata, StateReader};
 use cluster_core::access::Caller;
 use cluster_core::state;
 use cluster_core::state::edge_passwords::WITHHELD;
+use cluster_core::state::principal::principal_info::principal_info;
 use cluster_core::state::principal::robot_token::TokenId;
 use proto::cluster_key::OPERATOR_PREFIX;
 use proto::credential::AccessKeyId;
 use proto::identity::{AccountId, RegistryId};
+use proto::oidc::token::{MAX_TOKEN_SIZE, TokenError};
+use proto::text_file::without_mark;
 use tracing::Span;
 
+use claims::Claims;
+use client_info::ClientInfo;
 pub use credential::AWS_USER;
-use credential::{PasswordKind, parse_basic};
+use credential::PasswordKind;
+pub(crate) use credential::parse_basic;
 pub use denial::{Denial, DenialCause};
 pub use error::AuthError;
 pub use identity::{AuthMethod, AuthorizationToken, Identity, ROOT_USER};
@@ -55,9 +66,14 @@ use password::Passwords;
 pub use secret::Secret;
 use throttle::Throttle;
 use token::Tokens;
+use web_identity::{AssumedRole, RoleRequest, WebIdentities, WebIdentityError};
 
 /// Longest `Authorization` header that is read, in bytes.
-const MAX_AUTHORIZATION_BYTES: usize = 16 << 10;
+const MAX_AUTHORIZATION_BYTES: usize = 24 << 10;
+/// Shortest lifetime of a provider token that serves as a password, in seconds.
+const MIN_PASSWORD_SECONDS: u64 = 600;
+/// Longest wait for the log entries that the issuer of a token had applied.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Checks credentials against the replicated state.
 pub struct Authenticator {
@@ -66,22 +82,29 @@ pub struct Authenticator {
     throttle: Throttle,
     /// Issues and verifies bearer tokens.
     pub tokens: Tokens,
+    /// Checks provider tokens.
+    pub web_identities: WebIdentities,
     /// File with the cluster key, with which operators can log in.
     cluster_key_file: Option<PathBuf>,
 }
 
 impl Authenticator {
-    pub fn new(metadata: Metadata, tokens: Tokens, cluster_key_file: Option<PathBuf>) -> Arc<Self> {
+    pub fn new(
+        metadata: Metadata,
+        tokens: Tokens,
+        web_identities: WebIdentities,
+        cluster_key_file: Option<PathBuf>,
+    ) -> Arc<Self> {
         let (passwords, throttle) = (Passwords::new(), Throttle::default());
-        Arc::new(Self { metadata, passwords, throttle, tokens, cluster_key_file })
+        Arc::new(Self { metadata, passwords, throttle, tokens, web_identities, cluster_key_file })
     }
 
-    /// Returns the identity of a request with these headers from `address` to `registry`. Without `Authorization` it is
+    /// Returns the identity of a request with these headers from `client` to `registry`. Without `Authorization` it is
     /// anonymous.
     pub async fn authenticate(
         &self,
         headers: &HeaderMap,
-        address: IpAddr,
+        client: ClientInfo,
         registry: &RegistryId,
     ) -> Result<Identity, AuthError> {
         let mut values = headers.get_all(header::AUTHORIZATION).iter();
@@ -95,7 +118,7 @@ impl Authenticator {
         let (scheme, credentials) = value.split_once(' ').ok_or(AuthError::Invalid)?;
         if scheme.eq_ignore_ascii_case("basic") {
             let (user, password) = parse_basic(credentials).ok_or(AuthError::Invalid)?;
-            self.log_in(&user, &password, address, registry).await
+            self.log_in(&user, &password, client, registry).await
         } else if !scheme.eq_ignore_ascii_case("bearer") {
             Err(AuthError::Invalid)
         } else if credentials.trim().starts_with(OPERATOR_PREFIX) {
@@ -111,10 +134,10 @@ impl Authenticator {
         &self,
         user: &str,
         password: &Secret,
-        address: IpAddr,
+        client: ClientInfo,
         registry: &RegistryId,
     ) -> Result<Identity, AuthError> {
-        let identity = self.check_login(user, password, address, registry).await;
+        let identity = self.check_login(user, password, client, registry).await;
         if identity.is_err() {
             Span::current().record("user", throttle::shorten(user));
         }
@@ -125,11 +148,25 @@ impl Authenticator {
         &self,
         user: &str,
         password: &Secret,
-        address: IpAddr,
+        client: ClientInfo,
         registry: &RegistryId,
     ) -> Result<Identity, AuthError> {
-        match PasswordKind::of(user) {
-            PasswordKind::User => self.log_in_user(user, password, address, &registry.account).await,
+        // Clients send the byte order mark of a password file.
+        let (as_sent, password) = (password, &Secret::new(without_mark(password.expose()).to_owned()));
+        match PasswordKind::of(user, password.expose()) {
+            PasswordKind::User => {
+                match self.log_in_user(user, password, client.address, &registry.account).await {
+                    // Earlier releases stored the mark as a part of the password.
+                    Err(AuthError::Invalid | AuthError::InvalidAtEdge)
+                        if as_sent.expose() != password.expose() =>
+                    {
+                        self.log_in_user(user, as_sent, client.address, &registry.account).await
+                    }
+                    result => result,
+                }
+            }
+            PasswordKind::SignInToken => self.log_in_with_token(user, password, &registry.account).await,
+            PasswordKind::ProviderToken => self.log_in_role(user, password, client, &registry.account).await,
             // Tokens are too random to be guessed: checking them is neither slow nor throttled.
             PasswordKind::RobotToken(id) => self.log_in_robot(id, password),
             PasswordKind::AuthorizationToken => self.tokens.verify_authorization(
@@ -157,11 +194,76 @@ impl Authenticator {
         let is_correct =
             self.is_correct_password(&name.to_string(), password, login.as_ref(), address).await?;
         match login.filter(|_| is_correct) {
+            Some(login) if principal_info(&self.metadata.read_local()?, &login.caller)?.is_none() => {
+                Err(AuthError::Disabled)
+            }
             Some(login) => Ok(Identity::of(login.caller, AuthMethod::Password)),
             None if user.parse::<AccessKeyId>().is_ok() => Err(AuthError::AccessKey),
             None if self.is_limited_edge()? => Err(AuthError::InvalidAtEdge),
             None => Err(AuthError::Invalid),
         }
+    }
+
+    async fn log_in_with_token(
+        &self,
+        user: &str,
+        token: &Secret,
+        account: &AccountId,
+    ) -> Result<Identity, AuthError> {
+        let claims = self.tokens.sign_in_claims(&self.metadata.read_local()?, token.expose())?;
+        let identity = self.tokens.signed_in(&self.state_of(&claims).await?, &claims)?;
+        let name = identity.login_name(account);
+        let is_own = LoginName::parse(user, account) == LoginName::parse(&name, account);
+        if is_own { Ok(identity) } else { Err(AuthError::OtherUser(name)) }
+    }
+
+    /// Checks a code of `shoal login` with its PKCE verifier. Also returns the log index for the sign-in token.
+    pub async fn redeem_code(&self, code: &str, verifier: &str) -> Result<(Identity, u64), AuthError> {
+        let claims = self.tokens.code_claims(&self.metadata.read_local()?, code, verifier)?;
+        Ok((self.tokens.signed_in(&self.state_of(&claims).await?, &claims)?, claims.index))
+    }
+
+    /// Returns a state that is as new as the one from which a verified token was issued, if this node gets it in time.
+    /// The request after a sign-in may reach a node that does not know the new user or its groups yet.
+    async fn state_of(&self, claims: &Claims) -> Result<StateReader, AuthError> {
+        if claims.index > self.metadata.applied_index() {
+            let _ = self.metadata.wait_for_index(claims.index, CATCH_UP_TIMEOUT).await;
+        }
+        Ok(self.metadata.read_local()?)
+    }
+
+    async fn log_in_role(
+        &self,
+        user: &str,
+        token: &Secret,
+        client: ClientInfo,
+        default: &AccountId,
+    ) -> Result<Identity, AuthError> {
+        let assumed = match self.assume_role(user, token, client, default).await {
+            Err(WebIdentityError::Token(TokenError::NoJwt)) => return Err(AuthError::NoToken),
+            assumed => assumed?,
+        };
+        match assumed.token.lifetime_s(self.tokens.now_s()) {
+            seconds @ ..MIN_PASSWORD_SECONDS => Err(AuthError::ShortLived(seconds)),
+            _ => Ok(assumed.identity(assumed.token.expires_s)),
+        }
+    }
+
+    /// Checks a provider token for the role `[ACCOUNT/]role/NAME` or `NAME`.
+    pub async fn assume_role(
+        &self,
+        role: &str,
+        token: &Secret,
+        client: ClientInfo,
+        default: &AccountId,
+    ) -> Result<AssumedRole, WebIdentityError> {
+        let (account, role) = login::role_of(role).unwrap_or((None, role));
+        let (account, token, now_s) =
+            (account.as_ref().unwrap_or(default), token.expose(), self.tokens.now_s());
+        let request =
+            RoleRequest { account, role, session: None, token, max_size: MAX_TOKEN_SIZE, client, now_s };
+        // Boxed, because every request awaits this function's caller, and would contain the large future.
+        Box::pin(self.web_identities.assume(request)).await
     }
 
     fn is_limited_edge(&self) -> Result<bool, AuthError> {

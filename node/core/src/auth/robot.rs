@@ -8,6 +8,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use cluster_core::record::{Owner, RobotTokenRecord};
 use cluster_core::state::principal::robot_token::{self, TokenId};
+use cluster_core::state::principal::user;
 use cluster_core::state::{self, StateResult};
 use cluster_core::view::View;
 use proto::digest::{Algorithm, Digest};
@@ -69,9 +70,9 @@ pub(super) fn valid_token<V: View>(view: &V, id: &TokenId) -> StateResult<Option
     Ok(Some(record).filter(|_| !has_expired))
 }
 
-/// Whether the token has expired by log time.
+/// Whether the token has expired by log time, or its user is disabled or has not signed in for too long.
 pub(super) fn has_expired<V: View>(view: &V, record: &RobotTokenRecord) -> StateResult<bool, V> {
-    match record.expires_ms {
+    match record.expires_ms.into_iter().chain(user::credentials_end_ms(view, &record.owner)?).min() {
         Some(until_ms) => Ok(until_ms < state::log_time(view)?),
         None => Ok(false),
     }

@@ -24,6 +24,7 @@ use super::cluster_clock::ClusterClock;
 use super::error::AuthError;
 use super::identity::{AuthMethod, AuthorizationToken, Identity};
 use super::node_key::NodeKey;
+use super::provider::ProviderCache;
 use super::scope::Grant;
 use super::{login, robot};
 use crate::telemetry::log::now_ms;
@@ -63,6 +64,7 @@ pub struct Tokens {
     /// Registry of access tokens that name none, which old releases issued.
     default_registry: RegistryId,
     pub clock: Arc<ClusterClock>,
+    pub providers: Arc<ProviderCache>,
     /// Signer and claims of the tokens that were verified last, by the token's digest.
     verified: Mutex<LruCache<Digest, (NodeId, Arc<Claims>)>>,
 }
@@ -74,6 +76,7 @@ impl Tokens {
             node: key.node(),
             key: EncodingKey::from_ed_der(key.pkcs8()),
             issuer: format!("shoal:{:032x}", u128::from_be_bytes(cluster_id)),
+            providers: Arc::new(ProviderCache::new(default.region.clone())),
             default_registry: default,
             clock: Arc::default(),
             verified: Mutex::new(LruCache::sparse(VERIFIED_CAPACITY)),
@@ -96,12 +99,17 @@ impl Tokens {
             _ => None,
         };
         let credential = identity.authorization.as_ref();
-        let left = credential.map_or(u64::MAX, |token| token.expires_s.saturating_sub(self.now_s()));
+        let left = self.seconds_left(identity).unwrap_or(u64::MAX);
         let claims = self.new_claims(&identity.caller, SERVICE, ACCESS_SECONDS.min(left))?;
         let authorization = credential.map(|token| robot::format_id(token.id));
         let key = credential.and_then(|token| token.key.as_ref()).map(ToString::to_string);
-        let registry = Some(registry.to_string());
-        self.sign(&Claims { access, registry, robot, authorization, key, index, ..claims })
+        let (registry, provider) = (Some(registry.to_string()), identity.provider.clone());
+        self.sign(&Claims { access, registry, robot, authorization, key, provider, index, ..claims })
+    }
+
+    /// Returns the time until the credential of `identity` expires, if it does.
+    pub fn seconds_left(&self, identity: &Identity) -> Option<u64> {
+        identity.expires_s.map(|expires_s| expires_s.saturating_sub(self.now_s()))
     }
 
     /// Issues a refresh token. It becomes invalid when the principal's password changes.
@@ -121,7 +129,7 @@ impl Tokens {
     /// revoked with the lasting access key `key`.
     pub fn issue_authorization(
         &self,
-        caller: &Caller,
+        identity: &Identity,
         (key, session_ends_ms): (Option<&AccessKeyId>, Option<u64>),
         region: &Region,
         index: u64,
@@ -130,8 +138,9 @@ impl Tokens {
         let seconds = AUTHORIZATION_SECONDS.min(left);
         let ends_ms = (self.now_s() + seconds) * 1000;
         let (region, key) = (Some(region.to_string()), key.map(ToString::to_string));
-        let claims = self.new_claims(caller, AUTHORIZATION_AUDIENCE, seconds)?;
-        Ok((self.sign(&Claims { region, key, index, ..claims })?, ends_ms))
+        let claims = self.new_claims(&identity.caller, AUTHORIZATION_AUDIENCE, seconds)?;
+        let provider = identity.provider.clone();
+        Ok((self.sign(&Claims { region, key, provider, index, ..claims })?, ends_ms))
     }
 
     /// Verifies an authorization token and returns its owner. Fails if the token, its access key or all tokens of the
@@ -146,14 +155,19 @@ impl Tokens {
         if claims.region.as_deref() != Some(region.as_str()) {
             return Err(AuthError::ForeignToken);
         }
-        let caller = caller_of(reader, &claims)?;
+        let caller = self.caller_of(reader, &claims)?;
         let id = robot::parse_id(&claims.jti).ok_or(AuthError::ForeignToken)?;
         if !claims.is_valid_authorization(reader, &caller, &id)? {
             return Err(AuthError::NoLongerValid);
         }
         let key = claims.key.as_deref().and_then(|key| key.parse().ok());
-        let authorization = Some(AuthorizationToken { id, key, expires_s: claims.exp });
-        Ok(Identity { authorization, ..Identity::of(caller, AuthMethod::Token) })
+        let (authorization, provider) = (Some(AuthorizationToken { id, key }), claims.provider.clone());
+        Ok(Identity {
+            authorization,
+            provider,
+            expires_s: Some(claims.exp),
+            ..Identity::of(caller, AuthMethod::Token)
+        })
     }
 
     pub(super) fn sign(&self, claims: &Claims) -> Result<String, TokenError> {
@@ -195,7 +209,7 @@ impl Tokens {
         if issued_for != registry.to_string() {
             return Err(AuthError::ForeignToken);
         }
-        let caller = caller_of(reader, &claims)?;
+        let caller = self.caller_of(reader, &claims)?;
         let identity = claims.identity(reader, caller)?.ok_or(AuthError::NoLongerValid)?;
         Ok(Identity { grants: Some(claims.access.clone()), ..identity })
     }
@@ -203,7 +217,7 @@ impl Tokens {
     /// Verifies a refresh token and returns its owner, if the owner's password has not changed since.
     pub fn verify_refresh(&self, reader: &StateReader, token: &str) -> Result<Identity, AuthError> {
         let claims = self.verify_claims(reader, token, REFRESH_AUDIENCE)?;
-        let caller = caller_of(reader, &claims)?;
+        let caller = self.caller_of(reader, &claims)?;
         let login = login::login(reader, caller)?;
         let login = login.filter(|login| claims.password == Some(fingerprint(&login.password_hash)));
         Ok(Identity::of(login.ok_or(AuthError::NoLongerValid)?.caller, AuthMethod::Password))
@@ -260,15 +274,25 @@ impl Tokens {
         decoded.map(|decoded| (signer, decoded.claims)).map_err(|_| AuthError::ForeignToken)
     }
 
+    /// Returns the principal of a verified token, unless the principal or the provider has ended its sessions.
+    pub(super) fn caller_of(&self, reader: &StateReader, claims: &Claims) -> Result<Caller, AuthError> {
+        if let Some(session) = &claims.provider
+            && !self.providers.is_current(reader, session)?
+        {
+            return Err(AuthError::NoLongerValid);
+        }
+        claims.caller(reader)?.ok_or(AuthError::NoLongerValid)
+    }
+
     /// The cluster's time in seconds since 1970.
-    fn now_s(&self) -> u64 {
+    pub fn now_s(&self) -> u64 {
         self.clock.now_ms() / 1000
     }
 }
 
 /// Returns the node that the token's header names. `None` also if the header has `crit`, which lists extensions that
-/// must be understood (RFC 7515 §4.1.11): this release knows none, and `jsonwebtoken` ignores the member.
-fn signer(token: &str) -> Option<NodeId> {
+/// must be understood (RFC 7515 §4.1.11): this release knows none.
+pub(super) fn signer(token: &str) -> Option<NodeId> {
     let header = URL_SAFE_NO_PAD.decode(token.split('.').next()?).ok()?;
     let header: serde_json::Map<String, serde_json::Value> = serde_json::from_slice(&header).ok()?;
     if header.contains_key("crit") {
@@ -285,10 +309,6 @@ fn check_times(claims: &Claims, now_s: u64) -> Result<(), AuthError> {
     }
     let valid_from_s = claims.nbf.max(claims.iat);
     if valid_from_s <= now_s + LEEWAY_SECONDS { Ok(()) } else { Err(AuthError::FromFuture) }
-}
-
-pub(super) fn caller_of(reader: &StateReader, claims: &Claims) -> Result<Caller, AuthError> {
-    claims.caller(reader)?.ok_or(AuthError::NoLongerValid)
 }
 
 /// Returns a text that identifies a password without revealing it.

@@ -3,12 +3,15 @@
 //! Files with a certificate are checked every [`RELOAD_INTERVAL`]. If the new pair cannot be used, an error is logged and the old one
 //! stays.
 
+use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
 
 use cluster_core::node_report::CertificateReport;
 use parking_lot::RwLock;
+use proto::text_file;
+use rustls::pki_types::pem;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::{ClientHello, ResolvesServerCert};
@@ -181,13 +184,17 @@ fn load_certified_key(cert: &Path, key: &Path) -> Result<CertifiedKey, TlsError>
         let path = path.to_owned();
         move |source| TlsError::File { path, what, source }
     };
-    let chain = CertificateDer::pem_file_iter(cert)
-        .and_then(Iterator::collect::<Result<Vec<_>, _>>)
+    let read = |path| {
+        File::open(path).and_then(|file| text_file::read(file, text_file::MAX_SIZE)).map_err(pem::Error::Io)
+    };
+    let chain = read(cert)
+        .and_then(|text| CertificateDer::pem_slice_iter(text.as_bytes()).collect::<Result<Vec<_>, _>>())
         .map_err(wrong(cert, "a certificate chain (PEM)"))?;
     if chain.is_empty() {
         return Err(TlsError::Empty(cert.to_owned()));
     }
-    let secret = PrivateKeyDer::from_pem_file(key).map_err(wrong(key, "a private key (PEM)"))?;
+    let secret = read(key).and_then(|text| PrivateKeyDer::from_pem_slice(text.as_bytes()));
+    let secret = secret.map_err(wrong(key, "a private key (PEM)"))?;
     CertifiedKey::from_der(chain, secret, &rustls::crypto::ring::default_provider())
         .map_err(|source| TlsError::Mismatch { cert: cert.to_owned(), key: key.to_owned(), source })
 }

@@ -45,15 +45,26 @@ impl ExceededQuota {
             }
             None => state::quota::limit(reader, registry, quota)?,
         };
-        let mut command = format!("shoal quota set {quota} LIMIT");
-        if state::cluster::cluster(reader)?.is_none_or(|cluster| cluster.registry != *registry) {
-            command.push_str(&format!(" --registry {registry}"));
-        }
-        if let Some(name) = repository {
-            command.push_str(&format!(" --repository {name}"));
-        }
+        let command = raising_command(reader, registry, quota, repository.map(ToString::to_string))?;
         Ok(Self { quota, used, allowed, command, trash: String::new() })
     }
+}
+
+/// `repositories` is a word for a shell.
+fn raising_command(
+    reader: &StateReader,
+    registry: &RegistryId,
+    quota: Quota,
+    repositories: Option<String>,
+) -> Result<String, StateError<StorageError>> {
+    let mut command = format!("shoal quota set {quota} LIMIT");
+    if state::cluster::cluster(reader)?.is_none_or(|cluster| cluster.registry != *registry) {
+        command.push_str(&format!(" --registry {registry}"));
+    }
+    if let Some(repositories) = repositories {
+        command.push_str(&format!(" --repository {repositories}"));
+    }
+    Ok(command)
 }
 
 impl Registry {
@@ -78,6 +89,13 @@ impl Registry {
         };
         let name = Some(&repository.name);
         let mut exceeded = ExceededQuota::new(&reader, &repository.registry, name, quota, used)?;
+        if quota == Quota::Bytes
+            && let Some(prefix) = state::usage::fullest_prefix(&reader, repository)?
+        {
+            (exceeded.used, exceeded.allowed) = (prefix.used, prefix.limit);
+            let pattern = Some(format!("'{}'", prefix.pattern));
+            exceeded.command = raising_command(&reader, &repository.registry, quota, pattern)?;
+        }
         let has_trash = !state::image::trash(&reader, repository, None, 1)?.items.is_empty();
         // The trash of any repository counts for the registry.
         if quota == Quota::Bytes || (quota == Quota::RepositoryBytes && has_trash) {

@@ -45,6 +45,45 @@ pub struct ConnectionMetrics {
     pub sent: Arc<SentBytes>,
 }
 
+#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct ResultLabels {
+    result: &'static str,
+}
+
+/// Counts events by how they ended.
+#[derive(Clone, Debug, Default)]
+pub struct Results(Family<ResultLabels, Counter>);
+
+impl Results {
+    pub fn count(&self, result: &'static str) {
+        self.0.get_or_create(&ResultLabels { result }).inc();
+    }
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct SignOnMetrics {
+    /// Sign-ins of people through a provider.
+    pub sign_ins: Results,
+    pub provider_tokens: Results,
+    pub key_reads: Results,
+}
+
+impl SignOnMetrics {
+    fn register(&self, registry: &mut Registry) {
+        registry.register(
+            "provider_sign_ins",
+            "Sign-ins of people through a provider",
+            self.sign_ins.0.clone(),
+        );
+        registry.register(
+            "provider_tokens",
+            "Tokens of machines that were checked",
+            self.provider_tokens.0.clone(),
+        );
+        registry.register("provider_key_reads", "Reads of the keys of providers", self.key_reads.0.clone());
+    }
+}
+
 #[derive(Clone, Debug)]
 pub struct RequestMetrics {
     pub total: Family<RequestLabels, Counter>,
@@ -58,6 +97,7 @@ pub struct RequestMetrics {
     pub refused_logins: Counter,
     /// Requests to a mirror that were refused for lack of a login or a permission.
     pub mirror_refusals: Counter,
+    pub sign_on: SignOnMetrics,
 }
 
 impl RequestMetrics {
@@ -181,7 +221,7 @@ impl Metrics {
         let mut registry = Registry::with_prefix("shoal");
         let cluster = Info::new(vec![("id", format!("{:032x}", u128::from_be_bytes(*cluster_id)))]);
         registry.register("cluster", "Id of the cluster that this node belongs to", cluster);
-        let connections = ConnectionMetrics::default();
+        let (connections, jobs) = (ConnectionMetrics::default(), JobMetrics::default());
         let requests = RequestMetrics {
             total: Family::default(),
             duration: Family::new_with_constructor(duration_histogram),
@@ -189,6 +229,7 @@ impl Metrics {
             request_bytes: Family::default(),
             refused_logins: Counter::default(),
             mirror_refusals: Counter::default(),
+            sign_on: SignOnMetrics::default(),
         };
         registry.register("http_connections_opened", "Connections accepted", connections.opened.clone());
         registry.register("http_connections_open", "Open connections", connections.open.clone());
@@ -219,7 +260,7 @@ impl Metrics {
         registry.register("logins_refused", "Rejected passwords and tokens", requests.refused_logins.clone());
         let help = "Pulls through a mirror that were denied, so that the client went to the other registry";
         registry.register("mirror_refusals", help, requests.mirror_refusals.clone());
-        let jobs = JobMetrics::default();
+        requests.sign_on.register(&mut registry);
         registry.register("job_runs", "Job runs that ended on this node", jobs.runs.clone());
         registry.register(
             "job_items",

@@ -9,11 +9,12 @@ use axum::extract::rejection::JsonRejection;
 use axum::extract::{FromRequestParts, Query};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, Uri};
+use cluster_core::access::Caller;
 use control::{Control, Error, Result};
 use node_core::adapters::request_forwarder::RequestForwarder;
 use node_core::api::observe::record_user;
 use node_core::auth::actor::Actor;
-use node_core::auth::{AuthError, AuthMethod};
+use node_core::auth::{AuthError, AuthMethod, Identity};
 use node_core::http::server::RequestContext;
 use serde::de::DeserializeOwned;
 
@@ -31,20 +32,25 @@ pub(crate) struct AdminState {
 /// The ways to log in that a route accepts. Tokens for pulls and pushes are in none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Logins {
-    /// A password or a signature.
+    /// A password, a signature or the sign-in token of a user.
     People,
-    /// Also robot tokens, for what a pipeline needs to know about its images.
+    /// Also robot tokens and the tokens of roles, for what a pipeline needs to know about its images.
     PeopleAndRobots,
 }
 
 impl Logins {
-    fn accept(self, method: AuthMethod) -> bool {
-        matches!(
-            (self, method),
-            (_, AuthMethod::Password | AuthMethod::Signature)
-                | (Self::PeopleAndRobots, AuthMethod::RobotToken(_))
-        )
+    fn accept(self, identity: &Identity) -> bool {
+        match identity.auth_method {
+            AuthMethod::Password | AuthMethod::Signature => true,
+            _ if is_machine(identity) => self == Self::PeopleAndRobots,
+            method => method == AuthMethod::SignIn,
+        }
     }
+}
+
+fn is_machine(identity: &Identity) -> bool {
+    let method = (identity.auth_method, &identity.caller);
+    matches!(method, (AuthMethod::RobotToken(_), _) | (AuthMethod::SignIn, Caller::Session { .. }))
 }
 
 /// Request with the node's state, and the credentials of the caller.
@@ -100,18 +106,35 @@ impl AdminRequest {
     }
 
     pub(super) async fn actor_of(&self, logins: Logins) -> Result<Actor> {
-        let (control, address) = (&self.control, self.connection.remote.ip());
+        let (control, client) = (&self.control, (&self.connection).into());
         let authenticator = &control.node().authenticator;
-        match authenticator.authenticate(&self.headers, address, control.default_registry()).await {
-            Ok(identity) if logins.accept(identity.auth_method) => {
+        match authenticator.authenticate(&self.headers, client, control.default_registry()).await {
+            Ok(identity) if logins.accept(&identity) => {
                 record_user(&identity.name());
-                let actor = control.actor(identity, (&self.connection).into());
-                Ok(actor.with_target(Some(self.target.clone())))
+                Ok(control.actor(identity, client).with_target(Some(self.target.clone())))
             }
-            Ok(identity) if matches!(identity.auth_method, AuthMethod::RobotToken(_)) => Err(Error::LoginRefused(
- "a robot token can only pull, push, and run `shoal scan show` and `shoal gate check`: log in as a user".to_owned())),
- Err(AuthError::Unavailable(_)) => Err(Error::Unavailable("logins cannot be checked now")),
-            Err(error @ AuthError::InvalidAtEdge) => Err(Error::LoginRefused(error.to_string())),
+            Ok(identity) if is_machine(&identity) => {
+                let token = if identity.auth_method == AuthMethod::SignIn {
+                    "the token of a role"
+                } else {
+                    "a robot token"
+                };
+                Err(Error::LoginRefused(format!(
+                    "{token} can only pull, push, and run `shoal scan show` and `shoal gate check`: log in as a user"
+                )))
+            }
+            Err(AuthError::Unavailable(_) | AuthError::ProviderDown(_)) => {
+                Err(Error::Unavailable("logins cannot be checked now"))
+            }
+            Err(
+                error @ (AuthError::InvalidAtEdge
+                | AuthError::Disabled
+                | AuthError::NoLongerValid
+                | AuthError::OtherUser(_)
+                | AuthError::NoToken
+                | AuthError::ShortLived(_)
+                | AuthError::ProviderToken(_)),
+            ) => Err(Error::LoginRefused(error.to_string())),
             Err(AuthError::Throttled) => Err(Error::Throttled),
             Ok(_) | Err(_) => Err(Error::LoginNeeded),
         }

@@ -3,27 +3,30 @@
 use std::sync::{Arc, OnceLock};
 
 use axum::body::Body;
-use axum::extract::{DefaultBodyLimit, Request};
+use axum::extract::{DefaultBodyLimit, Request, State};
 use axum::http::header;
 use axum::middleware::{self, Next};
 use axum::response::Response;
 use axum::routing::{MethodFilter, delete, get, post};
-use axum::{BoxError, Router};
+use axum::{BoxError, Json, Router};
 use bytes::Bytes;
+use control::access::providers::sign_in;
 use futures::{Stream, StreamExt as _};
 use node_core::api::body::{BodyError, with_min_speed};
 use node_core::api::observe::log_request;
 use proto::admin::certificate::PROOF_PATH;
+use proto::admin::providers::{SIGN_IN_OPTIONS_PATH, SignInOptions};
 
 use super::openapi::{self, Content, DescribedRoute};
+use super::problem::AdminResult;
 use super::request::AdminState;
 use super::{certificate_proof, harbor_scanner, health, leadership, routes, support, uploads};
 
 /// Maximum size of a request's document in bytes.
 const MAX_DOCUMENT_SIZE: usize = 64 << 10;
 
-/// Returns all routes. `/healthz`, `/readyz`, the proof of the certificate and the description of the API need no login, because they name neither
-/// nodes nor images. All others need a permission.
+/// Returns all routes. `/healthz`, `/readyz`, the proof of the certificate, the ways to sign in and the description of
+/// the API need no login, because they name neither nodes nor images. All others need a permission.
 pub(crate) fn router(admin: Arc<AdminState>) -> Router {
     let mut with_documents = Router::new()
         .route("/healthz", get(health::alive))
@@ -31,6 +34,7 @@ pub(crate) fn router(admin: Arc<AdminState>) -> Router {
         .route("/readyz/started", get(health::started))
         .route("/readyz/pulls", get(health::ready_for_pulls))
         .route(PROOF_PATH, get(certificate_proof::prove))
+        .route(SIGN_IN_OPTIONS_PATH, get(sign_in_options))
         .route("/metrics", get(health::metrics))
         .route("/scanner/api/v1/metadata", get(harbor_scanner::metadata))
         .route("/scanner/api/v1/scan", post(harbor_scanner::scan))
@@ -74,6 +78,10 @@ pub(crate) fn forwarded_routes(admin: Arc<AdminState>) -> Router {
         .route("/api/v1/uploads", get(uploads::list))
         .route("/api/v1/uploads/{id}", delete(uploads::cancel))
         .with_state(admin)
+}
+
+async fn sign_in_options(State(admin): State<Arc<AdminState>>) -> AdminResult<Json<SignInOptions>> {
+    Ok(Json(sign_in::options(&admin.control, &admin.control.default_registry().account)?))
 }
 
 /// Passes `body` on, but fails if it is a JSON array: serde would read the elements as the members of an object.

@@ -1,7 +1,7 @@
 //! The routes below `/api/v1`. The router and the OpenAPI document are both made from this table.
 
 use axum::http::Method;
-use control::access::{accounts, audit, iam, secrets};
+use control::access::{accounts, audit, iam, providers, secrets};
 use control::backup::schedule_changes;
 use control::caches::host_names;
 use control::edges::{prefetch_rules, queued_pushes};
@@ -39,6 +39,7 @@ pub(super) fn by_topic() -> Vec<(&'static str, Vec<Route>)> {
         ("scans", scan_routes()),
         ("gates", gate_routes()),
         ("access", access_routes()),
+        ("providers", provider_routes()),
         ("nodes", node_routes()),
         ("jobs", job_routes()),
         ("storage", storage_routes()),
@@ -79,6 +80,11 @@ fn repository_routes() -> Vec<Route> {
             "/repositories/two-regions",
             "Keep copies of a repository's blobs in two regions",
             call(regions::set_two_regions, Body),
+        ),
+        post(
+            "/repositories/tag-mutability",
+            "Make the tags of a repository mutable or immutable",
+            call(repositories::set_tag_mutability, Body),
         ),
         get("/quotas", "List the quotas of a registry or repository", call(quotas::list, Query)),
         post("/quotas", "Set a quota, or restore its default", call(quotas::set, (Query, Body))),
@@ -216,6 +222,26 @@ fn access_routes() -> Vec<Route> {
         get("/audit", "Read this node's audit log", call(audit::list, Query)),
         get("/secrets", "List the keys that encrypt secrets", call(secrets::list, ())),
         post("/secrets", "Encrypt secrets with a new key", call(secrets::rotate, ())),
+    ]
+}
+
+fn provider_routes() -> Vec<Route> {
+    vec![
+        get("/providers", "List OpenID Connect providers", call(providers::list, Query)),
+        post("/providers", "Create a provider", call(providers::create, (Query, Body))),
+        post(
+            "/providers/update",
+            "Change the settings of a provider",
+            call(providers::update, (Query, Body)),
+        ),
+        post("/providers/refresh", "Read a provider's keys now", call(providers::refresh, (Query, Body))),
+        post("/providers/logout", "End all sessions of a provider", call(providers::logout, (Query, Body))),
+        post(
+            "/providers/links",
+            "Link a group to a claim, or end the link",
+            call(providers::links::set, (Query, Body)),
+        ),
+        delete("/providers", "Delete a provider", call(providers::delete, Query)),
     ]
 }
 

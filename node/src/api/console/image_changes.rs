@@ -118,7 +118,12 @@ pub(super) async fn change(
 }
 
 /// Deletes an image. If `current` is not empty, the image must have this digest.
-async fn delete(request: &PageRequest, image: &str, current: &str, dry_run: bool) -> Result<ImageDeletion> {
+pub(super) async fn delete(
+    request: &PageRequest,
+    image: &str,
+    current: &str,
+    dry_run: bool,
+) -> Result<ImageDeletion> {
     let query = ImageDeletionQuery {
         registry: request.registry_name(),
         image: image.to_owned(),

@@ -2,16 +2,19 @@
 //! with `?view=packages` its packages.
 
 use ::console::frame::Section;
-use ::console::pages::{FindingsPage, ImageFacts, ImagePage, ImageRights, ListedPackage, PackagesPage};
+use ::console::pages::{
+    FindingFilter, FindingsPage, ImageFacts, ImagePage, ImageRights, ListedPackage, PackagesPage,
+    findings_csv,
+};
 use ::console::render;
-use axum::http::StatusCode;
-use axum::response::Response;
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse as _, Response};
 use control::scans::{self, sbom};
 use control::{Error, Result};
 use control::{gates, images};
 use node_core::telemetry::log::now_ms;
 use proto::admin::images::{ImageDetails, ImageQuery, PlatformImage};
-use proto::admin::scan::{SbomFormat, SbomRequest, ScanRequest};
+use proto::admin::scan::{SbomFormat, SbomRequest, ScanRequest, ScanResult};
 use proto::ecr::OperationName as Ecr;
 use serde_json::Value;
 
@@ -58,11 +61,48 @@ pub(super) async fn findings(request: &PageRequest, image: &ImageName) -> Result
         Err(Error::NotFound(scans::NOT_SCANNED)) => None,
         Err(error) => return Err(error),
     };
-    let start = request.query.get("after").parse().unwrap_or_default();
+    let query = &request.query;
+    let filter = FindingFilter {
+        text: query.get("q").trim().to_owned(),
+        severity: query.get("severity").to_owned(),
+        only_fixable: !query.get("fixable").is_empty(),
+        start: query.get("after").parse().unwrap_or_default(),
+    };
+    if query.get("format") == "csv" {
+        return export(request, image, result.ok_or(Error::NotFound(scans::NOT_SCANNED))?, &filter).await;
+    }
     let rights = rights(request, image)?;
     let frame = request.frame(Section::Repositories);
-    let page = FindingsPage::new(frame, &image.to_string(), result.as_ref(), start, rights, now_ms());
+    let page = FindingsPage::new(frame, &image.to_string(), result.as_ref(), filter, rights, now_ms());
     Ok(reply::html(StatusCode::OK, render(&page)))
+}
+
+/// Returns the matching findings as a file; for an index, those of all its platforms.
+async fn export(
+    request: &PageRequest,
+    image: &ImageName,
+    result: ScanResult,
+    filter: &FindingFilter,
+) -> Result<Response> {
+    let mut reports = vec![(String::new(), result.report.filter(|_| result.images.is_empty()))];
+    let mut platforms = result.images;
+    platforms.retain(|platform| platform.scan.ended_ms.is_some());
+    for platform in platforms {
+        let name = format!("{}@{}", image.repository, platform.scan.digest);
+        let result = scans::findings(request.control(), &request.actor, scan_request(request, &name)).await?;
+        reports.push((platform.platform, result.report));
+    }
+    let findings = reports.iter().flat_map(|(platform, report)| {
+        report.iter().flat_map(|report| &report.findings).map(|finding| (platform.as_str(), finding))
+    });
+    let text = findings_csv(findings.filter(|(_, finding)| filter.matches(finding)));
+    let name = image.to_string().replace(|c: char| !c.is_ascii_alphanumeric() && c != '.', "-");
+    let disposition = format!("attachment; filename=\"findings-{name}.csv\"");
+    Ok((
+        [(header::CONTENT_TYPE, "text/csv; charset=utf-8"), (header::CONTENT_DISPOSITION, &disposition)],
+        text,
+    )
+        .into_response())
 }
 
 pub(super) async fn packages(request: &PageRequest, image: &ImageName) -> Result<Response> {

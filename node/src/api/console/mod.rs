@@ -3,14 +3,16 @@
 //!
 //! A new page needs a path in [`router`], a variant in `route`, a module here that is named after what it shows, and a
 //! struct and a template in the crate `console`. A new form that changes something needs a variant in `route`, and a
-//! line in `submission`.
+//! line in `submission`; one in the settings needs only an entry in the forms of its topic, and a call.
 
 mod access;
+mod authorize;
 mod cluster;
 mod events;
 mod form;
 mod history;
 mod image_changes;
+mod image_deletions;
 mod image_name;
 mod image_search;
 mod images;
@@ -19,15 +21,18 @@ mod new_repository;
 mod nodes;
 mod operation;
 mod overview;
+mod provider_sign_in;
 mod reply;
+mod report_cache;
 mod repositories;
 mod request;
 mod route;
 mod session;
+mod settings;
 mod sign_in;
 mod submission;
+mod topic_access;
 mod usage;
-mod usage_cache;
 
 use control::Result;
 use std::sync::Arc;
@@ -38,13 +43,16 @@ use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
-use axum::routing::get;
+use axum::routing::{get, post};
 
 use node_core::api::observe::log_request;
 use request::{PageRequest, Visitor};
 use route::Route;
 
 pub(crate) use request::ConsoleState;
+
+/// Names of providers can contain `/`.
+const PROVIDER_PATH: &str = "/sign-in/{*provider}";
 
 /// Returns the routes of the console. `POST /` belongs to Amazon ECR's API.
 pub(crate) fn router(state: Arc<ConsoleState>) -> Router {
@@ -60,13 +68,25 @@ pub(crate) fn router(state: Arc<ConsoleState>) -> Router {
         .route("/events", get(show))
         .route("/usage", get(show))
         .route("/findings", get(show))
-        .route("/access", get(show).post(submission::submit))
+        .route("/access", get(show))
+        .route("/settings", get(show))
+        .route("/settings/{topic}", get(show).post(submission::submit))
+        .route("/authorize", get(show).post(submission::submit))
         .route("/new-repository", get(show).post(submission::submit))
         .route("/sign-in", get(sign_in::show).post(sign_in::submit))
+        .route(PROVIDER_PATH, get(provider_sign_in::step))
         .route("/sign-out", get(show).post(submission::submit))
         .route("/assets/{*file}", get(reply::asset))
         .layer(middleware::map_response(reply::with_security_headers))
         .layer(middleware::from_fn(log))
+        .with_state(state)
+}
+
+/// Returns the routes of requests that edges forward to this node.
+pub(crate) fn forwarded_routes(state: Arc<ConsoleState>) -> Router {
+    Router::new()
+        .route(PROVIDER_PATH, get(provider_sign_in::step))
+        .route("/authorize", post(submission::submit))
         .with_state(state)
 }
 
@@ -110,8 +130,12 @@ async fn page(request: &PageRequest, route: &Route) -> Result<Response> {
         Route::Events => events::show(request).await,
         Route::Usage => usage::show(request).await,
         Route::ImageSearch => image_search::show(request).await,
-        Route::Access | Route::NewToken => access::show(request).await,
-        Route::RevokeToken => access::confirm_revocation(request).await,
+        Route::Access => access::show(request),
+        Route::Settings => Ok(settings::open_first(request)),
+        Route::Topic(topic) => settings::list(request, *topic).await,
+        Route::TopicChange(topic, form) => settings::show_form(request, *topic, form).await,
+        Route::Authorize => authorize::ask(request),
+        Route::DeleteImages(name) => image_deletions::confirm(request, name).await,
         Route::NewRepository => Ok(new_repository::show(request)),
         Route::History(name) => history::show(request, name).await,
         Route::Image(image) => images::show(request, image).await,

@@ -1,21 +1,26 @@
-//! `/`: the state of the cluster, problems with their remedies, how to push, and the last changes.
+//! `/`: the state of the cluster, problems with their remedies, totals, how to push, and the last changes.
 
 use ::console::frame::Section;
-use ::console::pages::{OverviewFacts, OverviewPage};
+use ::console::pages::{FindingTotals, OverviewFacts, OverviewPage};
 use ::console::render;
 use axum::http::StatusCode;
 use axum::response::Response;
 use cluster_core::access::Action;
 use control::Result;
-use control::events;
 use control::nodes::status::obstacles;
+use control::{events, repositories, scans};
 use node_core::telemetry::log::now_ms;
+use proto::admin::repositories::{RepositoryList, RepositoryListQuery};
 
 use super::reply;
 use super::request::PageRequest;
 
 /// Number of changes on the page.
 const CHANGES: usize = 8;
+/// Most repositories whose sizes are added up for a user who may not see the usage.
+const MAX_REPOSITORIES: usize = 200;
+/// Most pages of 500 scans that are counted.
+const MAX_SCAN_PAGES: usize = 20;
 
 pub(super) async fn show(request: &PageRequest) -> Result<Response> {
     let may_see_status = request.actor.may_on_cluster(Action::ReadMetrics)?;
@@ -30,7 +35,18 @@ pub(super) async fn show(request: &PageRequest) -> Result<Response> {
         Some(obstacles) => obstacles,
         None => obstacles(request.control()).await,
     };
+    // The page must show the problems of a cluster that cannot compute these figures.
+    let usage = if may_see_status { request.usage(None, None).await.ok() } else { None };
+    let repositories = if may_see_status { None } else { own_repositories(request).await.ok() };
+    let findings = if events.is_some() && obstacles.is_empty() {
+        request.state.findings.get(request.registry.clone(), count_findings(request)).await.ok()
+    } else {
+        None
+    };
     let facts = OverviewFacts {
+        usage: usage.as_deref(),
+        repositories: repositories.as_ref(),
+        findings: findings.as_deref(),
         obstacles: &obstacles,
         status: status.as_deref(),
         events: events.as_deref(),
@@ -40,4 +56,29 @@ pub(super) async fn show(request: &PageRequest) -> Result<Response> {
     let frame = request.frame_with_status(Section::Overview, facts.status)?;
     let page = OverviewPage::new(frame, &facts);
     Ok(reply::html(StatusCode::OK, render(&page)))
+}
+
+async fn own_repositories(request: &PageRequest) -> Result<RepositoryList> {
+    let query = RepositoryListQuery {
+        registry: request.registry_name(),
+        prefix: None,
+        contains: None,
+        after: None,
+        limit: Some(MAX_REPOSITORIES),
+    };
+    repositories::list(request.control(), &request.actor, query).await
+}
+
+async fn count_findings(request: &PageRequest) -> Result<FindingTotals> {
+    let (mut totals, mut after, registry) = (FindingTotals::default(), None, request.registry.to_string());
+    for _ in 0..MAX_SCAN_PAGES {
+        let page = scans::list(request.control(), &request.actor, scans::PageQuery { after }).await?;
+        page.scans.iter().filter(|scan| scan.registry == registry).for_each(|scan| totals.add(scan));
+        after = page.next;
+        if after.is_none() {
+            break;
+        }
+    }
+    totals.is_partial = after.is_some();
+    Ok(totals)
 }

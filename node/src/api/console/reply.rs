@@ -18,19 +18,26 @@ use node_core::api::observe::Refusal;
 
 /// Headers of all responses. Pages load only the console's own files, and no other site can show them in a frame.
 const SECURITY_HEADERS: [(HeaderName, &str); 3] = [
-    (
-        header::CONTENT_SECURITY_POLICY,
-        "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
-         form-action 'self'; frame-ancestors 'none'; base-uri 'none'",
-    ),
+    (header::CONTENT_SECURITY_POLICY, CONTENT_POLICY),
     (header::REFERRER_POLICY, "same-origin"),
     (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
 ];
+const CONTENT_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
+         form-action 'self'; frame-ancestors 'none'; base-uri 'none'";
+
+/// Lets the forms of a page lead to `origin`. Chromium applies `form-action` to redirects too.
+pub(super) fn with_form_target(mut page: Response, origin: &str) -> Response {
+    let policy = CONTENT_POLICY.replace("form-action 'self'", &format!("form-action 'self' {origin}"));
+    if let Ok(policy) = HeaderValue::from_str(&policy) {
+        page.headers_mut().insert(header::CONTENT_SECURITY_POLICY, policy);
+    }
+    page
+}
 
 pub(super) async fn with_security_headers(mut response: Response) -> Response {
     let headers = response.headers_mut();
     for (name, value) in SECURITY_HEADERS {
-        headers.insert(name, HeaderValue::from_static(value));
+        headers.entry(name).or_insert(HeaderValue::from_static(value));
     }
     headers.entry(header::CACHE_CONTROL).or_insert(HeaderValue::from_static("no-store"));
     response
@@ -86,7 +93,7 @@ fn denied(frame: Frame, missing: &MissingPermission) -> Response {
             policy_test(caller, &denial.action, resource),
         ),
     };
-    let text = format!("You need the right {} on {resource}. {hint}:", denial.action);
+    let text = format!("You need the permission {} on {resource}. {hint}:", denial.action);
     let page = MessagePage { frame, title: "Not allowed".to_owned(), text, command: Some(command) };
     message(StatusCode::FORBIDDEN, page, Some(Refusal::GRANT))
 }
@@ -96,11 +103,20 @@ pub(super) fn policy_test(caller: &Caller, action: &str, resource: &str) -> Stri
     format!("shoal policy test --principal {caller} --action {action} --resource {}", quote(resource))
 }
 
-/// Returns a page, and attaches its text to the response for the request log.
 fn message(status: StatusCode, page: MessagePage, remedy: Option<&'static str>) -> Response {
-    let mut response = html(status, render(&page));
+    refusal(status, render(&page), page.text, remedy)
+}
+
+/// Returns a page, and attaches `reason` to the response for the request log.
+pub(super) fn refusal(
+    status: StatusCode,
+    page: Result<String, fmt::Error>,
+    reason: String,
+    remedy: Option<&'static str>,
+) -> Response {
+    let mut response = html(status, page);
     let code = status.canonical_reason().unwrap_or_default();
-    response.extensions_mut().insert(Refusal { code, reason: page.text.into(), remedy });
+    response.extensions_mut().insert(Refusal { code, reason: reason.into(), remedy });
     response
 }
 

@@ -1,8 +1,10 @@
 //! `/repositories` and `/repositories/NAME`.
 
 use ::console::frame::Section;
+use ::console::pages::settings::Topic;
 use ::console::pages::{
     ImageFilter, PAGE_SIZE, RepositoriesPage, RepositoryFilter, RepositoryListRights, RepositoryPage,
+    RepositoryPermissions,
 };
 use ::console::render;
 use axum::http::StatusCode;
@@ -26,7 +28,7 @@ pub(super) async fn list(request: &PageRequest) -> Result<Response> {
     }
     let filter = RepositoryFilter {
         text: query.get("q").to_owned(),
-        is_anywhere: query.get("match") == "anywhere",
+        is_anywhere: query.get("match") != "start",
         after: query.get("after").to_owned(),
     };
     let text = (!filter.text.is_empty()).then(|| filter.text.clone());
@@ -71,6 +73,12 @@ pub(super) async fn show(request: &PageRequest, name: &RepositoryName) -> Result
     let images = images::list::list(request.control(), &request.actor, query).await?;
     let repository = repositories::describe(request.control(), &request.actor, &request.repository(name))?;
     let frame = request.frame(Section::Repositories);
-    let page = RepositoryPage::new(frame, &repository, &images, &filter, &request.address, now_ms());
+    let permissions = RepositoryPermissions {
+        may_delete: request.may_change(Ecr::BatchDeleteImage, &request.repository(name))?,
+        may_configure: request.may_change(Ecr::PutLifecyclePolicy, &request.repository(name))?
+            && request.may_open(Topic::Retention)?,
+    };
+    let page =
+        RepositoryPage::new(frame, &repository, &images, &filter, permissions, &request.address, now_ms());
     Ok(reply::html(StatusCode::OK, render(&page)))
 }

@@ -15,35 +15,51 @@ use std::sync::Arc;
 
 use ::console::commands::RegistryAddress;
 use ::console::frame::{Frame, Section};
+use ::console::pages::FindingTotals;
+use ::console::pages::settings::Topic;
 use ::console::text::DisplayTime;
+use axum::body::Body;
 use axum::http::HeaderMap;
 use axum::http::request::Parts;
-use cluster_core::access::{Action, Caller, Resource};
+use cluster_core::access::{Action, Resource};
+use control::repositories::usage::{self, UsageQuery};
+use node_core::adapters::request_forwarder::RequestForwarder;
 use node_core::api::observe::record_user;
-use node_core::auth::ROOT_USER;
 use node_core::http::forwarded::is_https;
 use node_core::http::registry_host::{Hosts, RequestOrigin, request_host};
 use node_core::http::server::RequestContext;
 use node_core::telemetry::log::now_ms;
 use proto::admin::Status;
-use proto::identity::{AccountId, RegistryId};
+use proto::admin::usage::Usage;
+use proto::identity::RegistryId;
 
 use super::form::{Parameters, is_same_origin};
+use super::report_cache::ReportCache;
 use super::session::{Cookie, Session};
-use super::usage_cache::UsageCache;
+use super::topic_access;
 
 /// State that all pages share.
 pub(crate) struct ConsoleState {
     pub(super) control: Control,
     hosts: Hosts,
     status: RecentResult<Arc<Status>>,
-    pub(super) usage: UsageCache,
+    usage: ReportCache<UsageQuery, Usage>,
+    pub(super) findings: ReportCache<RegistryId, FindingTotals>,
+    /// Lets an edge pass sign-ins to the leader.
+    forwarder: RequestForwarder,
 }
 
 impl ConsoleState {
-    pub(crate) fn new(control: Control, hosts: Hosts) -> Self {
+    pub(crate) fn new(control: Control, hosts: Hosts, forwarder: RequestForwarder) -> Self {
         let control = control.with_freshness(Freshness::BestAvailable);
-        Self { control, hosts, status: RecentResult::default(), usage: UsageCache::default() }
+        Self {
+            control,
+            hosts,
+            status: RecentResult::default(),
+            usage: ReportCache::default(),
+            findings: ReportCache::default(),
+            forwarder,
+        }
     }
 }
 
@@ -88,12 +104,17 @@ impl Visitor {
     pub(super) async fn sign_in_with_cookie(self, headers: &HeaderMap) -> Result<Option<PageRequest>> {
         let Some(token) = self.cookie.read(headers).map(str::to_owned) else { return Ok(None) };
         let control = self.control();
-        let Some(details) = sessions::find(control, &token)? else { return Ok(None) };
+        let Some(details) = sessions::find(control, &token).await? else { return Ok(None) };
         record_user(&details.identity.caller);
         let actor = control.actor(details.identity.clone(), (&self.connection).into());
         let actor = actor.with_target(Some(self.target.clone()));
         let notice = if control.is_cut_off().await { Some(self.age_notice()?) } else { None };
         Ok(Some(PageRequest { visitor: self, session: Session { token, details }, actor, notice }))
+    }
+
+    /// Forwards the request. `None`: the leader cannot be reached.
+    pub(super) async fn ask_leader(&self, parts: &Parts, body: Body) -> Option<Response> {
+        self.state.forwarder.forward(self.control().leader()?, parts, &self.connection, body).await.ok()
     }
 
     /// Says how old the data of this node is.
@@ -151,12 +172,31 @@ impl PageRequest {
         Ok(!self.control().is_edge() && self.actor.may(action, resource)?)
     }
 
+    pub(super) fn may_open(&self, topic: Topic) -> Result<bool> {
+        topic_access::may_list(self.control(), &self.actor, &self.registry, topic)
+    }
+
+    pub(super) fn open_topics(&self) -> impl Iterator<Item = Topic> {
+        // If the permissions cannot be read, the page behind the link says why.
+        Topic::ALL.into_iter().filter(|topic| !matches!(self.may_open(*topic), Ok(false)))
+    }
+
     /// Returns the sections that the user may not open.
     fn closed_sections(&self) -> Vec<Section> {
         let sections = [(Section::Events, Action::ReadAudit), (Section::Cluster, Action::ReadMetrics)];
         // If the rights cannot be read, the page behind the link says why.
         let is_closed = |action| matches!(self.actor.may_on_cluster(action), Ok(false));
-        sections.into_iter().filter(|(_, action)| is_closed(*action)).map(|(section, _)| section).collect()
+        let closed =
+            sections.into_iter().filter(|(_, action)| is_closed(*action)).map(|(section, _)| section);
+        closed.chain(self.open_topics().next().is_none().then_some(Section::Settings)).collect()
+    }
+
+    /// Returns the usage of the page's registry. The default is the last 30 days.
+    pub(super) async fn usage(&self, from: Option<String>, to: Option<String>) -> Result<Arc<Usage>> {
+        // The cache has reports of other users, too.
+        self.actor.require_on_cluster(Action::ReadMetrics)?;
+        let query = UsageQuery { from, to, registry: self.registry_name() };
+        self.state.usage.get(query.clone(), usage::show(self.control(), &self.actor, query)).await
     }
 
     /// Returns the status of the cluster, which all pages share for a moment.
@@ -175,7 +215,8 @@ impl PageRequest {
         let default = self.control().default_registry();
         let is_default = self.registry == *default && self.query.get("registry").is_empty();
         Frame {
-            user: Some(login_name(self.actor.caller(), &self.registry.account)),
+            user: Some(self.actor.identity().login_name(&self.registry.account)),
+            is_of_provider: self.actor.identity().provider.is_some(),
             form_token: self.session.form_token(),
             section,
             closed_sections: self.closed_sections(),
@@ -203,34 +244,5 @@ impl PageRequest {
             return Ok(());
         }
         Err(Error::Invalid("the form is not from this session: open the page again".to_owned()))
-    }
-}
-
-/// Returns the name with which the caller logs in to a registry of the account `default`. For a user of another
-/// account, that is `account/name`.
-fn login_name(caller: &Caller, default: &AccountId) -> String {
-    let name = match caller {
-        Caller::User(_, name) => name.name().to_owned(),
-        Caller::Root(_) => ROOT_USER.to_owned(),
-        other => return other.to_string(),
-    };
-    match caller.account() {
-        Some(account) if account != default => format!("{account}/{name}"),
-        _ => name,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn users_see_the_name_with_which_they_log_in() {
-        let account = |text: &str| text.parse::<AccountId>().expect("an account");
-        let (own, other) = (account("000000000001"), account("000000000002"));
-        let user = |account: &AccountId| Caller::User(account.clone(), "dev/alice".parse().expect("a name"));
-        assert_eq!(login_name(&user(&own), &own), "alice");
-        assert_eq!(login_name(&user(&other), &own), "000000000002/alice");
-        assert_eq!(login_name(&Caller::Root(own.clone()), &own), "root");
     }
 }

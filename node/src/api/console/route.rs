@@ -2,7 +2,8 @@
 //! contain `/`.
 
 use ::console::frame::Frame;
-use ::console::pages::{ChangeKind, NEW_TOKEN, Operation, REVOKE_TOKEN};
+use ::console::pages::settings::{Form, Topic};
+use ::console::pages::{ChangeKind, DELETE_IMAGES, Operation};
 use cluster_core::record::Job;
 use percent_encoding::percent_decode_str;
 use proto::identity::NodeId;
@@ -21,6 +22,7 @@ pub(super) enum Route {
     Repositories,
     Repository(RepositoryName),
     History(RepositoryName),
+    DeleteImages(RepositoryName),
     Image(ImageName),
     Findings(ImageName),
     Packages(ImageName),
@@ -36,8 +38,11 @@ pub(super) enum Route {
     Usage,
     ImageSearch,
     Access,
-    NewToken,
-    RevokeToken,
+    Settings,
+    Topic(Topic),
+    TopicChange(Topic, &'static Form),
+    /// Asks whether `shoal login` may act as the user.
+    Authorize,
     NewRepository,
     SignOut,
 }
@@ -54,8 +59,13 @@ impl Route {
             "/usage" => Some(Self::Usage),
             "/findings" => Some(Self::ImageSearch),
             "/access" => Some(Self::Access),
+            "/settings" | "/settings/" => Some(Self::Settings),
+            "/authorize" => Some(Self::Authorize),
             "/new-repository" => Some(Self::NewRepository),
             "/sign-out" => Some(Self::SignOut),
+            _ if path.starts_with("/settings/") => {
+                Topic::parse(path.strip_prefix("/settings/")?).map(Self::Topic)
+            }
             _ if path.starts_with("/nodes/") => Some(Self::Node(path.strip_prefix("/nodes/")?.parse().ok()?)),
             _ if path.starts_with("/jobs/") => {
                 let name = percent_decode_str(path.strip_prefix("/jobs/")?).decode_utf8().ok()?;
@@ -77,6 +87,7 @@ impl Route {
         };
         let selected = match &self {
             Self::Repository(name) if view == "history" => Some(Self::History(name.clone())),
+            Self::Repository(name) if change == DELETE_IMAGES => Some(Self::DeleteImages(name.clone())),
             Self::Image(image) if view == "findings" => Some(Self::Findings(image.clone())),
             Self::Image(image) if view == "packages" => Some(Self::Packages(image.clone())),
             Self::Image(image) => {
@@ -84,8 +95,7 @@ impl Route {
             }
             Self::Node(node) => operation(true).map(|operation| Self::NodeChange(*node, operation)),
             Self::Job(job) => operation(false).map(|operation| Self::JobChange(job.clone(), operation)),
-            Self::Access if change == NEW_TOKEN => Some(Self::NewToken),
-            Self::Access if change == REVOKE_TOKEN => Some(Self::RevokeToken),
+            Self::Topic(topic) => topic.form(change).map(|form| Self::TopicChange(*topic, form)),
             _ => None,
         };
         selected.unwrap_or(self)
@@ -93,7 +103,7 @@ impl Route {
 }
 
 /// Returns the address of the page that the search field leads to: findings of a vulnerability, an image, or the
-/// repositories whose names begin with the text.
+/// repositories whose names contain the text.
 pub(super) fn search_target(query: &Parameters, frame: &Frame) -> String {
     let text = query.get("q").trim();
     let is_vulnerability =
@@ -160,7 +170,8 @@ mod tests {
         assert!(matches!(page("/nodes/a1", "do=drain"), Route::NodeChange(_, Operation::Drain)));
         assert!(matches!(page("/nodes/a1", "do=pause"), Route::Node(_)));
         assert_eq!(page("/jobs/collection", "do=run"), Route::JobChange(Job::Collection, Operation::Run));
-        assert_eq!(page("/access", "do=revoke-token"), Route::RevokeToken);
+        assert!(matches!(page("/settings/robots", "do=revoke"), Route::TopicChange(Topic::Robots, _)));
+        assert_eq!(page("/settings/audit", "do=revoke"), Route::Topic(Topic::Audit));
     }
 
     #[test]

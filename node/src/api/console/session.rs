@@ -33,6 +33,11 @@ impl Cookie {
         Self { name: format!("{prefix}shoal-{id:08x}"), is_https }
     }
 
+    /// Returns the cookie that keeps the state of a sign-in while the browser is at a provider.
+    pub(super) fn of_sign_in(&self) -> Self {
+        Self { name: format!("{}-sign-in", self.name), is_https: self.is_https }
+    }
+
     pub(super) fn read<'a>(&self, headers: &'a HeaderMap) -> Option<&'a str> {
         let all = headers.get_all(header::COOKIE).into_iter().filter_map(|value| value.to_str().ok());
         let mut pairs = all.flat_map(|value| value.split(';')).filter_map(|pair| pair.trim().split_once('='));

@@ -4,14 +4,16 @@ use control::{Error, Result};
 use std::sync::Arc;
 
 use ::console::frame::Frame;
+use ::console::link::link;
 use ::console::pages::SignInPage;
 use ::console::render;
 use axum::extract::{Request, State};
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use control::access::providers::sign_in;
 use control::access::sessions;
 use node_core::api::body::read_all;
-use node_core::api::observe::{Refusal, record_user};
+use node_core::api::observe::record_user;
 use node_core::auth::console_session::SESSION_SECONDS;
 use node_core::auth::{AuthError, Secret};
 
@@ -30,17 +32,28 @@ pub(super) async fn show(State(state): State<Arc<ConsoleState>>, request: Reques
     let Some(visitor) = Visitor::new(state, &parts) else {
         return StatusCode::BAD_REQUEST.into_response();
     };
-    form_page(StatusCode::OK, visitor.query.get("to"), "", None)
+    if visitor.query.find("code_challenge").is_some() {
+        // `shoal login` has opened the page. That one leads back here if nobody is signed in.
+        return reply::redirect(&format!("/authorize?{}", parts.uri.query().unwrap_or_default()));
+    }
+    reply::html(StatusCode::OK, render(&form_page(&visitor, visitor.query.get("to"), "")))
 }
 
-fn form_page(status: StatusCode, destination: &str, user: &str, problem: Option<String>) -> Response {
-    let page = SignInPage {
-        frame: Frame::default(),
-        destination: safe_destination(destination).to_owned(),
+pub(super) fn form_page(visitor: &Visitor, destination: &str, user: &str) -> SignInPage {
+    let destination = safe_destination(destination);
+    // The password form must work even if the providers cannot be read.
+    let options = sign_in::options(visitor.control(), &visitor.registry.account).unwrap_or_default();
+    let is_default = visitor.registry.account == visitor.control().default_registry().account;
+    let registry = if is_default { String::new() } else { visitor.registry.to_string() };
+    let parameters = [("to", if destination == "/" { "" } else { destination }), ("registry", &registry)];
+    let providers =
+        options.providers.iter().map(|option| (option.name.to_string(), link(&option.url, &parameters)));
+    SignInPage {
+        destination: destination.to_owned(),
         user: user.to_owned(),
-        problem,
-    };
-    reply::html(status, render(&page))
+        providers: providers.collect(),
+        ..SignInPage::default()
+    }
 }
 
 /// `POST /sign-in`: starts a session and goes on to the page that the user wanted.
@@ -54,8 +67,8 @@ pub(super) async fn submit(State(state): State<Arc<ConsoleState>>, request: Requ
         _ => return reply::error(Frame::default(), invalid_form_error()),
     };
     let (user, destination) = (form.get("user").trim(), form.get("to"));
-    let (password, address) = (Secret::new(form.get("password").to_owned()), visitor.connection.remote.ip());
-    match sessions::start(visitor.control(), &visitor.registry, address, user, &password).await {
+    let (password, client) = (Secret::new(form.get("password").to_owned()), (&visitor.connection).into());
+    match sessions::start(visitor.control(), &visitor.registry, client, user, &password).await {
         Ok((identity, token)) => {
             record_user(&identity.caller);
             let cookie = visitor.cookie.store(&token, SESSION_SECONDS);
@@ -69,11 +82,9 @@ pub(super) async fn submit(State(state): State<Arc<ConsoleState>>, request: Requ
                 // Not 401: browsers would expect a challenge.
                 _ => StatusCode::FORBIDDEN,
             };
-            let text = error.to_string();
-            let code = status.canonical_reason().unwrap_or_default();
-            let mut response = form_page(status, destination, user, Some(text.clone()));
-            response.extensions_mut().insert(Refusal { code, reason: text.into(), remedy: None });
-            response
+            let page =
+                SignInPage { problem: Some(error.to_string()), ..form_page(&visitor, destination, user) };
+            reply::refusal(status, render(&page), error.to_string(), None)
         }
     }
 }
@@ -91,9 +102,9 @@ pub(super) async fn sign_out(request: &PageRequest) -> Result<Response> {
     Ok(with_cookie(response, &request.cookie.store("", 0)))
 }
 
-fn with_cookie(mut response: Response, cookie: &str) -> Response {
+pub(super) fn with_cookie(mut response: Response, cookie: &str) -> Response {
     if let Ok(cookie) = HeaderValue::from_str(cookie) {
-        response.headers_mut().insert(header::SET_COOKIE, cookie);
+        response.headers_mut().append(header::SET_COOKIE, cookie);
     }
     response
 }

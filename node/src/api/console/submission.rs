@@ -14,7 +14,7 @@ use super::form::Parameters;
 use super::request::{ConsoleState, PageRequest, Visitor};
 use super::route::Route;
 use super::sign_in::{self, MAX_FORM};
-use super::{access, image_changes, jobs, new_repository, nodes, reply};
+use super::{authorize, image_changes, image_deletions, jobs, new_repository, nodes, reply, settings};
 
 /// Makes the change for a signed-in user, if a page of the same session sent the form.
 pub(super) async fn submit(State(state): State<Arc<ConsoleState>>, request: Request) -> Response {
@@ -29,13 +29,20 @@ pub(super) async fn submit(State(state): State<Arc<ConsoleState>>, request: Requ
         Err(error) => return reply::error(Frame::default(), error),
     };
     // A form that is too large or incomplete counts as empty: `check_form` refuses it, because its token is missing.
-    let form = read_all(body, MAX_FORM).await.map(|form| Parameters::parse(&form)).unwrap_or_default();
+    let body = read_all(body, MAX_FORM).await.unwrap_or_default();
+    let form = Parameters::parse(&body);
     if let Err(error) = request.check_form(&parts.headers, &form) {
         return reply::error(request.frame(Section::Overview), error);
     }
     let Some(route) = Route::parse(parts.uri.path()).map(|route| route.with_parameters(&form)) else {
         return reply::not_found(request.frame(Section::Overview));
     };
+    if route == Route::Authorize
+        && authorize::is_for_leader(&request)
+        && let Some(response) = request.ask_leader(&parts, body.into()).await
+    {
+        return response;
+    }
     // Boxed, because this future is large, and every future that awaits it would contain it.
     let result = Box::pin(change(&request, &route, &form)).await;
     request.respond(result)
@@ -47,8 +54,9 @@ async fn change(request: &PageRequest, route: &Route, form: &Parameters) -> Resu
         Route::ImageChange(image, kind) => image_changes::change(request, image, *kind, form).await,
         Route::NodeChange(node, operation) => nodes::change(request, *node, *operation).await,
         Route::JobChange(job, operation) => jobs::change(request, job, *operation).await,
-        Route::NewToken => access::create_token(request, form).await,
-        Route::RevokeToken => access::revoke_token(request, form).await,
+        Route::DeleteImages(name) => image_deletions::delete(request, name, form).await,
+        Route::TopicChange(topic, change) => settings::submit(request, *topic, change, form).await,
+        Route::Authorize => authorize::answer(request, form),
         Route::SignOut => sign_in::sign_out(request).await,
         _ => Err(Error::NotFound("there is no such change")),
     }

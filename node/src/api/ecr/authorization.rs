@@ -36,7 +36,7 @@ pub(super) fn token(call: &EcrRequest<'_>) -> EcrResult<Output> {
     let tokens = &call.state.api.authenticator.tokens;
     let credentials = (call.key.as_ref(), call.ends_ms);
     let (password, expires_ms) = tokens
-        .issue_authorization(call.actor.caller(), credentials, &call.registry.region, call.index)
+        .issue_authorization(call.actor.identity(), credentials, &call.registry.region, call.index)
         .map_err(server_failure)?;
     let token = STANDARD.encode(format!("{AWS_USER}:{password}"));
     let entry =

@@ -45,7 +45,6 @@ use bytes::Bytes;
 use control::Control;
 use control::access::signature::{SignatureError, SignatureVerifier, Signer};
 use failure::{EcrResult, server_failure, sigv4_failure};
-use node_core::auth::{AuthMethod, Identity};
 use proto::digest::{Algorithm, Digest};
 use proto::ecr::{Exception, Failure, Input, Model, Operation, OperationName, Output, Service};
 use proto::identity::{AccountId, RegistryId};
@@ -147,7 +146,8 @@ async fn handle(ecr: &EcrState, parts: &Parts, body: Body, operation: Operation)
         }
         BodyError::Broken(_) | BodyError::Slow => Failure::serialization("the body is incomplete"),
     })?;
-    let Signer { caller, key, ends_ms, index, scope } = verify_signature(ecr, &signed, body.clone()).await?;
+    let signer = verify_signature(ecr, &signed, body.clone()).await?;
+    let (identity, Signer { caller, key, ends_ms, index, scope, .. }) = (signer.identity(), signer);
     record_user(&caller);
     // Public registries belong to no region that a signature could name.
     if scope.service.as_str() != operation.service().as_str() || scope.region.is_public() {
@@ -176,7 +176,7 @@ async fn handle(ecr: &EcrState, parts: &Parts, body: Body, operation: Operation)
     };
     let control = &ecr.services.control;
     let actor = control
-        .actor(Identity::of(caller, AuthMethod::Signature), connection.into())
+        .actor(identity, connection.into())
         .with_ecr_request(operation.service(), request::condition_values(operation, &input));
     let mut call = EcrRequest {
         state: ecr,

@@ -1,4 +1,5 @@
-//! STS: GetCallerIdentity, AssumeRole, GetSessionToken (STS API, 2011-06-15), which AWS SDKs and Terraform call first.
+//! STS: GetCallerIdentity, AssumeRole, AssumeRoleWithWebIdentity and GetSessionToken (STS API, 2011-06-15), which AWS
+//! SDKs and Terraform call first.
 //!
 //! STS uses the query protocol, with a form as the request and XML as the response. Path and signatures are those of
 //! the ECR API.
@@ -21,7 +22,6 @@ use proto::sigv4::{self, SigV4Error};
 use super::{EcrState, with_signed_request};
 use node_core::api::body::read_all;
 use node_core::api::observe::record_user;
-use node_core::auth::{AuthMethod, Identity};
 use node_core::http::server::RequestContext;
 pub(super) use query::is_query;
 use query::{Form, StsError, element, render};
@@ -29,6 +29,10 @@ use query::{Form, StsError, element, render};
 /// Maximum size of a form in bytes.
 const MAX_FORM_SIZE: usize = 64 << 10;
 const VERSION: &str = "2011-06-15";
+/// Version of IAM's API, which has the same path and protocol.
+const IAM_VERSION: &str = "2010-05-08";
+const IAM_IS_UNSUPPORTED: &str = "IAM's API is not supported: manage users, groups, roles and policies with the \
+                                  commands `shoal user`, `shoal group`, `shoal role` and `shoal policy`";
 
 pub(super) async fn handle_request(ecr: &EcrState, parts: &Parts, body: Body) -> Response {
     let context = parts.extensions.get::<RequestContext>();
@@ -38,14 +42,22 @@ pub(super) async fn handle_request(ecr: &EcrState, parts: &Parts, body: Body) ->
 
 async fn handle(ecr: &EcrState, parts: &Parts, body: Body) -> Result<(&'static str, String), StsError> {
     let connection = parts.extensions.get::<RequestContext>().ok_or_else(StsError::server)?;
-    let signed = with_signed_request(parts, sigv4::SignedRequest::parse).inspect_err(|_| {
-        ecr.api.metrics.refused_logins.inc();
-    })?;
     let body: Bytes = read_all(body, MAX_FORM_SIZE)
         .await
         .map_err(|_| StsError::invalid("the form is too long or incomplete"))?;
+    let (control, form) = (&ecr.services.control, Form::parse(&body));
+    let action = form.get("Action").filter(|_| form.get("Version") == Some(VERSION));
+    if form.get("Version") == Some(IAM_VERSION) {
+        return Err(StsError(StatusCode::BAD_REQUEST, "UnsupportedOperation", IAM_IS_UNSUPPORTED.to_owned()));
+    }
+    // The token takes the place of a signature.
+    if action == Some("AssumeRoleWithWebIdentity") {
+        return Ok(("AssumeRoleWithWebIdentity", assume_role_with_token(control, connection, &form).await?));
+    }
+    let signed = with_signed_request(parts, sigv4::SignedRequest::parse).inspect_err(|_| {
+        ecr.api.metrics.refused_logins.inc();
+    })?;
     let hash = Digest::of(Algorithm::Sha256, &body);
-    let control = &ecr.services.control;
     sts::catch_up(control).await?;
     let signer = ecr.services.signatures.verify(&signed, &hash).await.inspect_err(|error| {
         if matches!(error, SignatureError::Refused(_)) {
@@ -56,10 +68,8 @@ async fn handle(ecr: &EcrState, parts: &Parts, body: Body) -> Result<(&'static s
     if signer.scope.service.as_str() != "sts" {
         return Err(SigV4Error::Invalid(sigv4::Invalid::Scope).into());
     }
-    let form = Form::parse(&body);
-    let is_ours = form.get("Version") == Some(VERSION);
-    let actor = control.actor(Identity::of(signer.caller.clone(), AuthMethod::Signature), connection.into());
-    match form.get("Action").filter(|_| is_ours) {
+    let actor = control.actor(signer.identity(), connection.into());
+    match action {
         Some("GetCallerIdentity") => Ok(("GetCallerIdentity", caller_identity(control, &actor)?)),
         Some("AssumeRole") => Ok(("AssumeRole", assume_role(control, &actor, &form).await?)),
         Some("GetSessionToken") => {
@@ -81,7 +91,7 @@ fn caller_identity(control: &Control, actor: &Actor) -> Result<String, StsError>
         .concat())
 }
 
-async fn assume_role(control: &Control, actor: &Actor, form: &Form) -> Result<String, StsError> {
+fn role_request(form: &Form) -> Result<AssumeRole, StsError> {
     form.refuse_session_restrictions()?;
     let arn = form.required("RoleArn")?;
     let Ok(PrincipalArn::Role(account, name)) = arn.parse() else {
@@ -91,16 +101,41 @@ async fn assume_role(control: &Control, actor: &Actor, form: &Form) -> Result<St
     let session_name = SessionName::new(&name, session).ok().filter(|_| session.len() >= 2);
     let session_name = session_name
         .ok_or_else(|| StsError::invalid("RoleSessionName must have 2 to 64 letters, digits and +=,.@_-"))?;
-    let request = AssumeRole { account, role: name, session: session_name, seconds: form.seconds() };
-    let RoleSession { caller, user_id, credentials } =
-        sts::assume_role(control, actor, request).await.map_err(|error| match error {
-            Error::Denied(_) | Error::LoginNeeded | Error::LoginRefused(_) => {
-                StsError::denied(actor.caller(), "sts:AssumeRole", arn)
-            }
-            error => error.into(),
-        })?;
-    let user = [element("AssumedRoleId", &user_id), element("Arn", &caller.to_string())].concat();
-    Ok(format!("<AssumedRoleUser>{user}</AssumedRoleUser>{}", credentials_xml(&credentials)))
+    Ok(AssumeRole { account, role: name, session: session_name, seconds: form.seconds() })
+}
+
+async fn assume_role(control: &Control, actor: &Actor, form: &Form) -> Result<String, StsError> {
+    let (request, arn) = (role_request(form)?, form.required("RoleArn")?);
+    let session = sts::assume_role(control, actor, request).await.map_err(|error| match error {
+        Error::Denied(_) | Error::LoginNeeded | Error::LoginRefused(_) => {
+            StsError::denied(actor.caller(), "sts:AssumeRole", arn)
+        }
+        error => error.into(),
+    })?;
+    Ok(session_xml(&session))
+}
+
+async fn assume_role_with_token(
+    control: &Control,
+    connection: &RequestContext,
+    form: &Form,
+) -> Result<String, StsError> {
+    let (request, token) = (role_request(form)?, form.required("WebIdentityToken")?);
+    let (assumed, index) = sts::check_web_identity(control, connection.into(), &request, token).await?;
+    record_user(&assumed.caller);
+    let session = sts::web_identity_session(control, &assumed, request.seconds, index).await?;
+    let parts = [
+        session_xml(&session),
+        element("SubjectFromWebIdentityToken", &assumed.token.subject),
+        element("Audience", &assumed.audience),
+        element("Provider", &assumed.provider.name.arn(&request.account)),
+    ];
+    Ok(parts.concat())
+}
+
+fn session_xml(RoleSession { caller, user_id, credentials }: &RoleSession) -> String {
+    let user = [element("AssumedRoleId", user_id), element("Arn", &caller.to_string())].concat();
+    format!("<AssumedRoleUser>{user}</AssumedRoleUser>{}", credentials_xml(credentials))
 }
 
 fn credentials_xml(credentials: &Credentials) -> String {

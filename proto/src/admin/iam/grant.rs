@@ -8,10 +8,11 @@ use serde::{Deserialize, Serialize};
 
 use super::entity::{IamEntityKind, IamEntityRef};
 use crate::arn::EntityName;
-use crate::grant::{GrantPattern, Right};
+use crate::grant::{Grant, GrantPattern, Right};
 use crate::identity::AccountId;
 use crate::json_object::refuse_arrays;
 use crate::name::RepositoryName;
+use crate::oidc::workload::{Platform, WorkloadRequest};
 use crate::text::serialize_as_text;
 
 /// Receiver of a right: `alice`, `group/dev`, `role/deploy`, or another account such as `111122223333`.
@@ -26,7 +27,7 @@ pub enum GrantTarget {
 serialize_as_text!(GrantTarget);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("rights are given to a user, group/NAME, role/NAME or an account of 12 digits")]
+#[error("permissions are given to a user, group/NAME, role/NAME or an account of 12 digits")]
 pub struct GrantTargetError;
 
 impl FromStr for GrantTarget {
@@ -58,6 +59,44 @@ pub struct GrantRequest {
     /// Account that owns the repositories. Absent: the caller's account.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub owner: Option<AccountId>,
+}
+
+/// Request to grant a right to a workload, or to revoke it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct WorkloadGrant {
+    pub workload: WorkloadRequest,
+    pub right: Right,
+    pub repositories: GrantPattern,
+}
+
+/// Values with which a workload logs in.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct WorkloadRole {
+    pub platform: Platform,
+    pub provider: String,
+    pub role: String,
+    pub role_arn: String,
+    /// Value of `aud` that the workload must request.
+    pub audience: String,
+    /// The nodes' `public_url`.
+    pub url: Option<String>,
+    pub warning: Option<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct GrantInfo {
+    pub to: IamEntityRef,
+    #[serde(flatten)]
+    pub grant: Grant,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Grants {
+    /// Sorted by repositories; at most 10,000.
+    pub grants: Vec<GrantInfo>,
+    /// Whether some were left out.
+    pub more: bool,
 }
 
 /// Right of a robot token on repositories of its user's account.

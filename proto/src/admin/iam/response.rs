@@ -36,6 +36,23 @@ pub struct Entity {
     /// Roles only: maximum duration of a session.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_session_seconds: Option<u32>,
+    #[serde(default)]
+    pub is_administrator: bool,
+    #[serde(default)]
+    pub is_disabled: bool,
+    /// Users only: who signs in as this user through a provider.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub person: Option<PersonInfo>,
+}
+
+/// Person at a provider.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct PersonInfo {
+    pub provider: String,
+    /// The claim `sub`.
+    pub subject: String,
+    /// Time of the last sign-in. The user's robot tokens and access keys stop 90 days after it.
+    pub signed_in_ms: u64,
 }
 
 /// User, group or role in a list.
@@ -44,6 +61,16 @@ pub struct EntityInfo {
     pub name: String,
     pub arn: String,
     pub created_ms: u64,
+    /// Whether it was made an administrator itself. A user can also be one through a group.
+    #[serde(default)]
+    pub is_administrator: bool,
+    #[serde(default)]
+    pub is_disabled: bool,
+    /// Users only: their groups.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub groups: Vec<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub person: Option<PersonInfo>,
 }
 
 /// Page of users, groups or roles, sorted by name without the path.
@@ -107,14 +134,18 @@ pub struct RobotTokenInfo {
     /// Display name.
     pub name: String,
     pub created_ms: u64,
-    /// Absent: the token does not expire.
+    /// Absent: the token does not expire. If its user signs in through a provider, this is at most 90 days after the
+    /// last sign-in.
     pub expires_ms: Option<u64>,
     pub is_expired: bool,
+    /// User with whose permissions the token acts; absent: root.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub user: Option<String>,
     /// Policy document that restricts the token.
     pub policy: Option<String>,
 }
 
-/// All robot tokens of a user, sorted by id; at most 100.
+/// Robot tokens, sorted by user and id. A user has at most 100.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RobotTokens {
     pub tokens: Vec<RobotTokenInfo>,

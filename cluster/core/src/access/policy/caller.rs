@@ -115,6 +115,7 @@ impl Caller {
                 matches!(self, Self::Service(name) if name == service).then_some(PrincipalMatch::Name)
             }
             PrincipalName::Aws(arn) => self.matched_by_arn(arn),
+            PrincipalName::Federated(..) => None,
         }
     }
 

@@ -14,11 +14,13 @@ mod decision;
 pub(crate) mod possible;
 mod statement;
 mod tag_denial;
+mod web_identity;
 
 pub use caller::Caller;
 pub use context::Context;
 pub use decision::{AllowReason, Decision, DenyReason, PolicyOrigin, Ruling};
 pub use tag_denial::{Tags, denies_tags};
+pub use web_identity::{WebIdentity, evaluate_web_identity};
 
 use std::cell::OnceCell;
 

@@ -25,6 +25,13 @@ pub(crate) enum Resources<'a> {
     Others([&'a str; 6]),
 }
 
+/// Share of the resources that a statement must match.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Reach {
+    Some,
+    All,
+}
+
 /// Requests of one caller to resources of one account.
 pub(crate) struct PossibleRequests<'a> {
     caller: &'a Caller,
@@ -66,6 +73,25 @@ impl<'a> PossibleRequests<'a> {
         is_allowed && policies.all(|policy| grantee(policy, Effect::Deny).is_none())
     }
 
+    /// Returns whether a Deny that is meant for the caller could match a request for one of the resources. A Deny of a
+    /// resource's policy for everyone is not meant for the caller.
+    pub(crate) fn could_deny(
+        &self,
+        action: &ActionName,
+        resources: Resources<'_>,
+        resource_policies: &[&Policy],
+    ) -> bool {
+        let is_personal = |statement: &&Statement| match_principals(&Caller::Anonymous, statement).is_none();
+        let of_resources = resource_policies.iter().flat_map(|policy| &policy.statements).filter(is_personal);
+        let own = self.identity_policies.iter().flat_map(|policy| &policy.statements);
+        own.chain(of_resources).filter(|statement| statement.effect == Effect::Deny).any(|statement| {
+            match_principals(self.caller, statement).is_some()
+                && statement.actions.matches(|pattern| pattern.matches(action))
+                && self.matches_resources(statement, resources, Reach::Some)
+                && statement.conditions.iter().all(|condition| self.is_met(condition).unwrap_or(true))
+        })
+    }
+
     /// Returns the grantee of an Allow that matches some of the requests, or of a Deny that matches all of them.
     fn grantee(
         &self,
@@ -76,15 +102,15 @@ impl<'a> PossibleRequests<'a> {
         let grantee = match_principals(self.caller, statement)?;
         let allows = statement.effect == Effect::Allow;
         let is_match = statement.actions.matches(|pattern| pattern.matches(action))
-            && self.matches_resources(statement, resources)
+            && self.matches_resources(statement, resources, if allows { Reach::Some } else { Reach::All })
             && statement.conditions.iter().all(|condition| self.is_met(condition).unwrap_or(allows));
         is_match.then_some(grantee)
     }
 
-    fn matches_resources(&self, statement: &Statement, resources: Resources<'_>) -> bool {
+    fn matches_resources(&self, statement: &Statement, resources: Resources<'_>, reach: Reach) -> bool {
         let lookup = |key: &_| self.context.variable(key);
         // `NotResource` matches some resources unless an entry has all of them, and all unless an entry has some.
-        let needs_all = (statement.effect == Effect::Deny) == matches!(statement.resources, Element::Only(_));
+        let needs_all = (reach == Reach::All) == matches!(statement.resources, Element::Only(_));
         statement.resources.matches(|pattern| match resources {
             Resources::Account => pattern.matches(None, &lookup),
             Resources::Matching(arns) | Resources::Others(arns) if needs_all => {

@@ -7,8 +7,9 @@ use std::collections::BTreeSet;
 use proto::digest::Digest;
 use proto::settings::Quota;
 
+use super::super::page::first_keys;
 use super::super::records::{StateError, StateResult, read, write};
-use super::super::{blob, quota, usage};
+use super::super::{blob, manifest, quota, tag, usage};
 use super::lookup::{image, state};
 use crate::command::PutManifest;
 use crate::key::{self, RepositoryId};
@@ -41,6 +42,38 @@ pub(super) fn change_and_count<V: ViewMut>(
 pub(super) fn active_images<V: View>(view: &V, id: &RepositoryId) -> StateResult<u64, V> {
     let record: Option<CountRecord> = read(view, &key::image_count(id))?;
     Ok(record.unwrap_or_default().count)
+}
+
+/// Returns the number of images without their parts: the platforms of an index and attached artifacts count only if they
+/// have a tag. Reads rows for each part, and takes their number from `budget`. `None`: the budget is too small.
+pub fn whole_images<V: View>(view: &V, id: &RepositoryId, budget: &mut usize) -> StateResult<Option<u64>, V> {
+    let [children, referrers] = key::parts(id);
+    let mut parts = BTreeSet::new();
+    for (prefix, is_of_index) in [(children, true), (referrers, false)] {
+        let keys = first_keys(view, &prefix, &key::prefix_end(&prefix), *budget + 1)?;
+        let Some(rest) = budget.checked_sub(keys.len()) else {
+            *budget = 0;
+            return Ok(None);
+        };
+        *budget = rest;
+        for (first, second) in keys.iter().filter_map(|key| key::parse_digests(&key[prefix.len()..])) {
+            if is_of_index {
+                parts.insert(first);
+            } else if manifest::manifest(view, id, &first)?.is_some() {
+                parts.insert(second);
+            }
+        }
+    }
+    let mut count = active_images(view, id)?;
+    for digest in &parts {
+        if let Some(record) = manifest::manifest(view, id, digest)?
+            && is_counted(view, id, digest, &record)?
+            && tag::first_tag_of_manifest(view, id, digest, "")?.is_none()
+        {
+            count = count.saturating_sub(1);
+        }
+    }
+    Ok(Some(count))
 }
 
 fn is_counted<V: View>(

@@ -32,6 +32,7 @@ use crate::key::RepositoryId;
 use crate::record::ImageState;
 use crate::view::{View, ViewMut};
 
+pub use count::whole_images;
 pub use last_use::last_use_ms;
 pub use list::{
     ImageCursor, ImageEntry, ImagePage, ListedImage, NameCursor, NamePage, UpstreamImage, images, names,

@@ -38,6 +38,16 @@ pub(super) fn check_capacity(present: usize, limit: Limit) -> Result<(), Princip
     check_limit(present.saturating_add(1), limit)
 }
 
+/// Like [`check_capacity`], for a limit that depends on the level of the log entry.
+pub(super) fn check_capacity_at(
+    present: usize,
+    limit: Limit,
+    context: ApplyContext,
+) -> Result<(), PrincipalRefusal> {
+    let fits = present < limit.max_value_at(context.entry_level) as usize;
+    if fits { Ok(()) } else { Err(PrincipalRefusal::LimitExceeded(limit)) }
+}
+
 /// Returns the value of `tokens_valid_from_index` after a command.
 pub(super) fn tokens_valid_from(recorded_index: u64, tokens: TokenChange, context: ApplyContext) -> u64 {
     match tokens {

@@ -5,9 +5,9 @@ use proto::arn::EntityName;
 use proto::identity::AccountId;
 
 use super::super::page::{Page, delete_rows, page};
-use super::super::records::{StateResult, read, write};
+use super::super::records::{ApplyContext, StateResult, read, write};
 use super::account;
-use super::check::{CommandResult, check_capacity};
+use super::check::{CommandResult, check_capacity_at};
 use crate::command::principal::Deletion;
 use crate::command::{Limit, PrincipalRefusal, ResourceKind};
 use crate::key;
@@ -50,6 +50,7 @@ entity_record!(RoleRecord, Role, Roles);
 /// Creates a user, group or role. Succeeds without a change if one of the same name exists for which `is_same` is true.
 pub(super) fn create<R: EntityRecord, V: ViewMut>(
     view: &mut V,
+    context: ApplyContext,
     id: &AccountId,
     record: &R,
     is_same: impl FnOnce(&R) -> bool,
@@ -61,7 +62,7 @@ pub(super) fn create<R: EntityRecord, V: ViewMut>(
         return if is_same { Ok(()) } else { Err(PrincipalRefusal::Exists(R::RESOURCE_KIND).into()) };
     }
     let count = account::entity_count(&mut account, R::KIND);
-    check_capacity(*count as usize, R::LIMIT)?;
+    check_capacity_at(*count as usize, R::LIMIT, context)?;
     *count += 1;
     write(view, key::account(id), &account);
     put(view, id, record);

@@ -7,7 +7,7 @@ use proto::identity::AccountId;
 
 use super::super::page::{Page, has_at_least, page};
 use super::super::records::{ApplyContext, StateResult, inconsistent};
-use super::check::{CommandResult, check_capacity};
+use super::check::{CommandResult, check_capacity_at};
 use super::{entity, user};
 use crate::command::principal::{Deletion, Membership, SetMembership};
 use crate::command::{Limit, PrincipalRefusal, ResourceKind};
@@ -22,7 +22,7 @@ pub(super) fn create<V: ViewMut>(
     name: EntityName,
 ) -> CommandResult<(), V> {
     let record = GroupRecord { head: EntityHead::new(name, context.now_ms, context.index) };
-    entity::create(view, account, &record, |_| true)
+    entity::create(view, context, account, &record, |_| true)
 }
 
 pub(super) fn set_membership<V: ViewMut>(
@@ -37,7 +37,7 @@ pub(super) fn set_membership<V: ViewMut>(
     match (record.groups.binary_search(&group), membership) {
         (Ok(_), Membership::Member) | (Err(_), Membership::None) => return Ok(()),
         (Err(index), Membership::Member) => {
-            check_capacity(record.groups.len(), Limit::GroupsOfUser)?;
+            check_capacity_at(record.groups.len(), Limit::GroupsOfUser, context)?;
             record.groups.insert(index, group);
             view.put(row, Vec::new());
         }

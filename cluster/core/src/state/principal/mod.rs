@@ -10,6 +10,7 @@ pub mod account;
 mod check;
 mod entity;
 pub mod group;
+pub mod person;
 pub mod policy;
 pub mod principal_info;
 pub mod revoked;
@@ -45,6 +46,11 @@ fn run<V: ViewMut>(view: &mut V, context: ApplyContext, command: PrincipalComman
             Some(user) => user::set_login(view, context, user, &set),
         },
         C::CreateUser(create) => user::create(view, context, create),
+        C::SignIn(sign_in) => person::sign_in(view, context, sign_in),
+        C::LinkUser { account, user, person } => person::link(view, context, &account, &user, person),
+        C::SetUserDisabled { account, user, is_disabled } => {
+            user::set_disabled(view, context, &account, &user, is_disabled)
+        }
         C::CreateGroup { account, name } => group::create(view, context, &account, name),
         C::SetMembership(set) => group::set_membership(view, context, set),
         C::CreateRole(create) => role::create(view, context, create),

@@ -1,6 +1,7 @@
 //! Policies of users, groups and roles.
 
 use proto::credential::PolicyName;
+use proto::identity::AccountId;
 
 use super::super::page::all_rows;
 use super::super::records::{ApplyContext, StateResult, read, write};
@@ -111,4 +112,38 @@ pub fn policy<V: View>(view: &V, entity: &Entity, name: &PolicyName) -> StateRes
 /// Returns all policies of a user, group or role, ordered by name: at most [`Limit::Policies`].
 pub fn policies<V: View>(view: &V, entity: &Entity) -> StateResult<Vec<(PolicyName, String)>, V> {
     all_rows(view, &key::policies(entity), |row| Ok((row.parse()?, row.record::<PolicyRecord, _>()?.text)))
+}
+
+/// Returns the users, groups and roles of an account that have a policy of this name, each with the policy's text.
+pub fn policies_named<V: View>(
+    view: &V,
+    account: &AccountId,
+    name: &str,
+) -> StateResult<Vec<(Entity, String)>, V> {
+    let mut found = Vec::new();
+    for kind in [EntityKind::User, EntityKind::Group, EntityKind::Role] {
+        let rows = all_rows(view, &key::policies_of_kind(account, kind), |row| {
+            let (owner, policy) =
+                row.check(std::str::from_utf8(row.id).ok().and_then(|id| id.split_once('\0')))?;
+            if policy != name {
+                return Ok(None);
+            }
+            Ok(Some((owner.to_owned(), row.record::<PolicyRecord, _>()?.text)))
+        })?;
+        for (owner, text) in rows.into_iter().flatten() {
+            let head = match kind {
+                EntityKind::User => {
+                    entity::by_name::<UserRecord, V>(view, account, &owner)?.map(|user| user.head)
+                }
+                EntityKind::Group => {
+                    entity::by_name::<GroupRecord, V>(view, account, &owner)?.map(|group| group.head)
+                }
+                EntityKind::Role => {
+                    entity::by_name::<RoleRecord, V>(view, account, &owner)?.map(|role| role.head)
+                }
+            };
+            found.extend(head.map(|head| (Entity { account: account.clone(), kind, name: head.name }, text)));
+        }
+    }
+    Ok(found)
 }

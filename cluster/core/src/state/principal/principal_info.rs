@@ -44,7 +44,8 @@ impl PrincipalInfo {
     }
 }
 
-/// Returns the policies and token validity of a caller; `None` if the principal does not exist any more.
+/// Returns the policies and token validity of a caller; `None` if the principal does not exist any more, or is
+/// disabled.
 pub fn principal_info<V: View>(view: &V, caller: &Caller) -> StateResult<Option<PrincipalInfo>, V> {
     let mut created_ms = 0;
     let (sources, tokens_valid_from_index) = match caller {
@@ -54,7 +55,8 @@ pub fn principal_info<V: View>(view: &V, caller: &Caller) -> StateResult<Option<
             (Vec::new(), record.tokens_valid_from_index)
         }
         Caller::User(id, name) => {
-            let Some(record) = entity::find::<UserRecord, V>(view, id, name)? else { return Ok(None) };
+            let record = entity::find::<UserRecord, V>(view, id, name)?;
+            let Some(record) = record.filter(|record| !record.is_disabled) else { return Ok(None) };
             created_ms = record.head.created_ms;
             let mut sources = vec![PolicySource::new(id, EntityKind::User, record.head)];
             for group in &record.groups {

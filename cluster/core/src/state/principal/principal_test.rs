@@ -444,20 +444,20 @@ fn a_revoked_authorization_is_known_until_it_expires_by_itself() {
 }
 
 #[test]
-fn an_account_and_a_user_hold_as_many_as_iam_allows() {
+fn an_account_and_a_user_hold_as_many_as_their_limits_allow() {
     let mut cluster = TestCluster::new();
     cluster.done(create_user("alice", None));
-    for number in 0..10 {
+    for number in 0..50 {
         cluster.done(create_group(&format!("g{number}")));
         cluster.done(membership("alice", &format!("g{number}"), Membership::Member));
     }
-    cluster.done(create_group("g10"));
-    cluster.refused(membership("alice", "g10", Membership::Member), limit(Limit::GroupsOfUser));
+    cluster.done(create_group("g50"));
+    cluster.refused(membership("alice", "g50", Membership::Member), limit(Limit::GroupsOfUser));
     cluster.done(create_role("r0", "{}", 900));
     // Sets the counts to their limits, as if all the others existed.
     let key = crate::key::account(&default_account());
     let mut record = account::account(&cluster.view, &default_account()).unwrap().unwrap();
-    (record.users, record.groups, record.roles, record.robot_tokens) = (5_000, 300, 1_000, 10_000);
+    (record.users, record.groups, record.roles, record.robot_tokens) = (100_000, 300, 1_000, 10_000);
     cluster.view.put(key, record.encode());
     let commands = [
         (create_user("more", None), Limit::Users),

@@ -27,7 +27,7 @@ pub(super) fn create<V: ViewMut>(
         // Sessions of a deleted role with the same name are invalid.
         tokens_valid_from_index: context.index,
     };
-    entity::create(view, &account, &record, |existing| {
+    entity::create(view, context, &account, &record, |existing| {
         (&existing.trust_policy, existing.max_session_seconds) == (&record.trust_policy, max_session_seconds)
     })
 }

@@ -13,6 +13,10 @@ use crate::key;
 use crate::record::{Entity, EntityHead, Owner, Redacted, UserRecord};
 use crate::view::{View, ViewMut};
 
+/// Time after a person's last sign-in for which their robot tokens and access keys work: 90 days. The provider does not
+/// tell when somebody has left.
+pub const CREDENTIALS_LAST_MS: u64 = 90 * 24 * 3600 * 1000;
+
 pub(super) fn create<V: ViewMut>(
     view: &mut V,
     context: ApplyContext,
@@ -20,14 +24,38 @@ pub(super) fn create<V: ViewMut>(
 ) -> CommandResult<(), V> {
     let CreateUser { account, name, password_hash } = create;
     check_password_hash(password_hash.as_ref())?;
-    let record = UserRecord {
+    let record = UserRecord { password_hash, ..new_record(context, name) };
+    entity::create(view, context, &account, &record, |existing| {
+        existing.password_hash == record.password_hash
+    })
+}
+
+pub(super) fn new_record(context: ApplyContext, name: EntityName) -> UserRecord {
+    UserRecord {
         head: EntityHead::new(name, context.now_ms, context.index),
-        password_hash,
+        password_hash: None,
         // Tokens of a deleted user with the same name are invalid.
         tokens_valid_from_index: context.index,
         groups: Vec::new(),
-    };
-    entity::create(view, &account, &record, |existing| existing.password_hash == record.password_hash)
+        is_disabled: false,
+        person: None,
+    }
+}
+
+pub(super) fn set_disabled<V: ViewMut>(
+    view: &mut V,
+    context: ApplyContext,
+    account: &AccountId,
+    name: &EntityName,
+    is_disabled: bool,
+) -> CommandResult<(), V> {
+    let mut record: UserRecord = entity::existing(view, account, name)?;
+    if record.is_disabled != is_disabled {
+        record.is_disabled = is_disabled;
+        record.tokens_valid_from_index = context.index;
+        entity::put(view, account, &record);
+    }
+    Ok(())
 }
 
 fn check_password_hash(hash: Option<&Redacted<String>>) -> Result<(), PrincipalRefusal> {
@@ -82,7 +110,27 @@ pub(super) fn delete<V: ViewMut>(view: &mut V, entity: &Entity, deletion: Deleti
     for group in &record.groups {
         view.delete(key::member(account, group, name));
     }
+    unlink_person(view, account, &record);
     entity::remove::<UserRecord, V>(view, entity)
+}
+
+/// Deletes the row by which the person finds this user.
+pub(super) fn unlink_person(view: &mut impl ViewMut, account: &AccountId, record: &UserRecord) {
+    if let Some(person) = &record.person {
+        view.delete(key::user_of_person(account, &person.issuer, &person.subject));
+    }
+}
+
+/// Returns the log time after which the owner's robot tokens and access keys stop. `None`: there is no such time. It is
+/// 0 for a disabled user.
+pub fn credentials_end_ms<V: View>(view: &V, owner: &Owner) -> StateResult<Option<u64>, V> {
+    let Owner::User(account, name) = owner else { return Ok(None) };
+    Ok(match user(view, account, name)? {
+        Some(UserRecord { is_disabled: false, person, .. }) => {
+            person.map(|person| person.signed_in_ms.saturating_add(CREDENTIALS_LAST_MS))
+        }
+        _ => Some(0),
+    })
 }
 
 /// Returns the user with exactly this path and name.

@@ -141,6 +141,13 @@ pub fn repository_bytes<V: View>(view: &V, id: &RepositoryId) -> StateResult<u64
     Ok(size_record(view, id)?.map_or(0, |record| record.bytes))
 }
 
+/// Returns the size of the repositories with a prefix such as `team/*`. Reads one row for each.
+pub fn prefix_bytes<V: View>(view: &V, registry: &RegistryId, pattern: &str) -> StateResult<u64, V> {
+    let prefix = [&key::bytes_of_repositories(registry), pattern.trim_end_matches('*').as_bytes()].concat();
+    let sizes = all_rows(view, &prefix, |row| Ok(row.record::<RepositoryBytesRecord, _>()?.bytes))?;
+    Ok(sizes.into_iter().fold(0, u64::saturating_add))
+}
+
 /// Returns the size of all images of the registry.
 pub fn registry_bytes<V: View>(view: &V, registry: &RegistryId) -> StateResult<RegistryBytesRecord, V> {
     Ok(read(view, &key::registry_bytes(registry))?.unwrap_or_default())

@@ -17,7 +17,7 @@ use crate::client::ClientError;
 use crate::error::reason;
 use crate::output::{columns, render};
 use crate::server_url::ServerUrl;
-use crate::text_file::read_password;
+use crate::text_file::read_login_password;
 use crate::trust_store;
 
 /// A request that is authorized like a pull, but for which the node asks no other registry.
@@ -146,7 +146,7 @@ pub(super) fn run(command: Command) -> Result<String, ClientError> {
 fn install(args: &InstallArgs) -> Result<(), ClientError> {
     let authorization = match (&args.login, &args.secret) {
         (Some(login), Some(secret)) => {
-            Some(format!("Basic {}", STANDARD.encode(format!("{login}:{}", read_password(secret)?))))
+            Some(format!("Basic {}", STANDARD.encode(format!("{login}:{}", read_login_password(secret)?))))
         }
         _ => None,
     };

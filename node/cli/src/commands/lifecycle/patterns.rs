@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use proto::admin::lifecycle_policy::{LifecyclePatterns, NewLifecyclePolicy};
 use proto::settings::matches_wildcards;
 
-use super::rules::{Dialect, RuleArgs};
-use super::words::show_replaced;
+use super::rules::{Dialect, RuleArgs, show_replaced};
 use crate::client::{Client, ClientError};
 use crate::commands::registry_args::RegistryArgs;
 use crate::output::warn;

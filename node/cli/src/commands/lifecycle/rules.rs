@@ -1,13 +1,15 @@
-//! Builds a lifecycle policy in Amazon ECR's format from the flags of a command.
+//! The flags that give the rules of a lifecycle policy.
 
 use std::path::PathBuf;
 use std::sync::Once;
 
-use serde_json::{Value, json};
+pub(super) use proto::lifecycle::simple_rules::Dialect;
+use proto::lifecycle::simple_rules::{SimpleRules, parse_days};
+use proto::lifecycle::words::describe_document;
 
 use crate::client::ClientError;
 use crate::output::warn;
-use crate::text_file::read_text;
+use crate::text_file::read_json;
 
 /// Rules for old images, given by flags or by a policy document.
 #[derive(Debug, Default, clap::Args)]
@@ -35,24 +37,6 @@ pub struct RuleArgs {
     policy: Option<PathBuf>,
 }
 
-/// Options that the rules from flags may use.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Dialect {
-    /// For strict registries, and for clusters with older releases.
-    Basic,
-    Usage,
-}
-
-/// Parses a time such as `7d` or `2w` into days, the only unit of lifecycle policies.
-fn parse_days(text: &str) -> Result<u32, String> {
-    let (number, factor) = match text.strip_suffix('w') {
-        Some(weeks) => (weeks, 7),
-        None => (text.strip_suffix('d').unwrap_or_default(), 1),
-    };
-    let days = number.parse().ok().and_then(|number: u32| number.checked_mul(factor));
-    days.filter(|days| *days > 0).ok_or_else(|| "write days or weeks, at least one day: 7d, 2w".to_owned())
-}
-
 impl RuleArgs {
     /// Returns the policy in `dialect`, given its `basic` form. A file is not read again: it may be standard input.
     pub(super) fn in_dialect(&self, basic: Option<&str>, dialect: Dialect) -> Option<String> {
@@ -72,9 +56,9 @@ impl RuleArgs {
     /// Returns the text of the policy in [`Dialect::Basic`], or `None` if no flag was given.
     pub(super) fn policy(&self) -> Result<Option<String>, ClientError> {
         if let Some(path) = &self.policy {
-            return read_text(path).map(Some);
+            return read_json(path).map(Some);
         }
-        if !self.tags.is_empty() && self.keep_last.is_none() && self.expire_unpulled_after.is_none() {
+        if self.simple().has_unused_tags() {
             let message =
                 "--tags needs --keep-last or --expire-unpulled-after: these set when the images are deleted";
             return Err(ClientError::refused(message));
@@ -82,135 +66,20 @@ impl RuleArgs {
         Ok(self.document(Dialect::Basic))
     }
 
+    fn simple(&self) -> SimpleRules {
+        let Self { keep_last, untagged_after, expire_unpulled_after, .. } = *self;
+        SimpleRules { keep_last, untagged_after, expire_unpulled_after, tags: self.tags.clone() }
+    }
+
     fn document(&self, dialect: Dialect) -> Option<String> {
-        let numbered = self.rules(dialect).into_iter().enumerate().map(|(place, (mut selection, kind))| {
-            let mut action = json!({"type": kind});
-            let deletes_by_tag =
-                !self.tags.is_empty() && kind == "expire" && selection["tagStatus"] == "tagged";
-            if deletes_by_tag && dialect == Dialect::Usage {
-                action["otherTags"] = json!("keep");
-            }
-            if dialect == Dialect::Usage && selection["countType"] == "imageCountMoreThan" {
-                selection["countBy"] = json!("lastUse");
-            }
-            json!({"rulePriority": place + 1, "selection": selection, "action": action})
-        });
-        let rules: Vec<Value> = numbered.collect();
-        (!rules.is_empty()).then(|| format!("{:#}", json!({"rules": rules})))
-    }
-
-    /// Returns pairs of selection and action. The first rule that selects an image applies, so rules for untagged
-    /// images come first, and rules that keep images come before rules that delete them.
-    fn rules(&self, dialect: Dialect) -> Vec<(Value, &'static str)> {
-        let mut rules = Vec::new();
-        match (self.untagged_after, self.keep_last) {
-            (Some(days), _) => {
-                let since = if dialect == Dialect::Basic { "sinceImagePushed" } else { "sinceImageUntagged" };
-                let count = json!({"countType": since, "countUnit": "days", "countNumber": days});
-                rules.push((merged(json!({"tagStatus": "untagged"}), count), "expire"));
-            }
-            // Without this rule, an image would stay forever after its only tag moved to another image. Untagged images
-            // are counted apart from tagged ones. Otherwise the platform images of an index, which have no tags, would
-            // count towards `--keep-last`.
-            (None, Some(number)) if self.tags.is_empty() && self.expire_unpulled_after.is_none() => {
-                rules.push((merged(json!({"tagStatus": "untagged"}), more_than(number)), "expire"));
-            }
-            _ => {}
-        }
-        let unpulled = self.expire_unpulled_after.map(|days| {
-            let count = json!({"countType": "sinceImagePulled", "countUnit": "days", "countNumber": days});
-            let images = if self.tags.is_empty() { json!({"tagStatus": "any"}) } else { self.tagged() };
-            (merged(images, count), "expire")
-        });
-        if let Some(number) = self.keep_last {
-            let action = if unpulled.is_some() { "retain" } else { "expire" };
-            rules.push((merged(self.tagged(), more_than(number)), action));
-        }
-        rules.extend(unpulled);
-        rules
-    }
-
-    /// Selects tagged images, or those with a tag that matches `tags`.
-    fn tagged(&self) -> Value {
-        match &self.tags[..] {
-            [] => json!({"tagStatus": "tagged", "tagPatternList": ["*"]}),
-            [one] => json!({"tagStatus": "tagged", "tagPatternList": [one]}),
-            // ECR's `tagPatternList` selects only images that match all patterns.
-            several => json!({"tagStatus": "tagged", "anyTagPatternList": several}),
-        }
+        self.simple().document(dialect)
     }
 }
 
-fn more_than(number: u32) -> Value {
-    json!({"countType": "imageCountMoreThan", "countNumber": number})
-}
-
-fn merged(mut one: Value, other: Value) -> Value {
-    if let (Some(members), Value::Object(more)) = (one.as_object_mut(), other) {
-        members.extend(more);
-    }
-    one
-}
-
-#[cfg(test)]
-mod tests {
-    use proto::lifecycle::LifecyclePolicy;
-    use proto::policy::Extensions;
-
-    use super::super::words::describe;
-    use super::*;
-
-    fn words(args: &RuleArgs) -> Vec<String> {
-        let text = args.document(Dialect::Usage).expect("rules");
-        let policy = LifecyclePolicy::parse(&text, Extensions::Allowed).expect("a valid policy");
-        policy.rules().iter().map(describe).collect()
-    }
-
-    #[test]
-    fn flags_become_the_rules_that_they_name() {
-        let keep_ten = RuleArgs { keep_last: Some(10), ..RuleArgs::default() };
-        let expected = [
-            "Of the images without a tag, keep the 10 that were pushed last and delete the others.",
-            "Of the images with a tag, keep the 10 that were pushed last and delete the others.",
-        ]
-        .map(|rule| format!("{rule} Repeated pushes count too, and in caches pulls."));
-        assert_eq!(words(&keep_ten), expected);
-        let all = RuleArgs {
-            keep_last: Some(5),
-            untagged_after: Some(7),
-            expire_unpulled_after: Some(90),
-            ..RuleArgs::default()
-        };
-        let expected = [
-            "Delete images without a tag once they have had none for 7 days.",
-            "Keep the 5 images with a tag that were pushed last. Repeated pushes count too, and in caches pulls.",
-            "Delete images that nobody pulled for 90 days.",
-        ];
-        assert_eq!(words(&all), expected);
-        let tags = vec!["pr-*".to_owned(), "nightly-*".to_owned()];
-        let expected =
-            ["Delete images with a tag like pr-* or nightly-* that nobody pulled for 14 days. An image \
-             with other tags loses only these."];
-        assert_eq!(
-            words(&RuleArgs { expire_unpulled_after: Some(14), tags, ..RuleArgs::default() }),
-            expected
-        );
-    }
-
-    #[test]
-    fn the_frequent_flags_need_nothing_that_ecr_does_not_know() {
-        for tags in [vec![], vec!["pr-*".to_owned()]] {
-            let args = RuleArgs { keep_last: Some(10), untagged_after: Some(7), tags, ..RuleArgs::default() };
-            let text = args.policy().expect("a policy").expect("rules");
-            LifecyclePolicy::parse(&text, Extensions::Refused).expect("a policy of Amazon ECR");
-        }
-    }
-
-    #[test]
-    fn times_are_whole_days() {
-        assert_eq!(["7d", "2w"].map(parse_days), [Ok(7), Ok(14)]);
-        for wrong in ["", "7", "0d", "d", "12h", "-1d", "99999999999d", "4294967295w"] {
-            assert!(parse_days(wrong).is_err(), "{wrong}");
-        }
+/// Shows on standard error the rules that a repository or pattern loses by getting the policy `new`.
+pub(super) fn show_replaced(name: &str, before: Option<&str>, new: &str) {
+    if let Some(before) = before.filter(|before| *before != new) {
+        warn(&format!("the new policy replaces these rules of {name}:"));
+        describe_document(before).lines().for_each(warn);
     }
 }

@@ -47,6 +47,10 @@ impl ChangeKind {
         }
     }
 
+    fn button(self) -> &'static str {
+        if self == Self::Unprotect { "End protection" } else { self.verb() }
+    }
+
     /// Returns the `shoal` command for the change.
     fn command(self) -> &'static str {
         match self {
@@ -101,7 +105,7 @@ impl ChangePage {
             }
             _ => Vec::new(),
         };
-        let form = change_form(&frame, name, kind, "Do it");
+        let form = change_form(&frame, name, kind, kind.button());
         Self::question(frame, name, kind, facts, form)
     }
 
@@ -139,7 +143,7 @@ impl ChangePage {
         if !name.contains('@') {
             facts.push(TAG_CONDITION.to_owned());
         }
-        let mut form = change_form(&frame, name, ChangeKind::Delete, "Do it");
+        let mut form = change_form(&frame, name, ChangeKind::Delete, "Delete");
         form.fields.push(("current", planned.digest.clone()));
         form.typed = Self::is_final(planned).then(|| name.to_owned());
         Self::question(frame, name, ChangeKind::Delete, facts, form)
@@ -170,7 +174,7 @@ impl ChangePage {
         };
         let facts =
             vec![format!("The tag {now}. It will name {}.", short_digest(to)), TAG_CONDITION.to_owned()];
-        let form = put_back_form(&frame, name, (to, current), "Do it");
+        let form = put_back_form(&frame, name, (to, current), "Put back");
         Self::question(frame, name, ChangeKind::PutBack, facts, form)
     }
 

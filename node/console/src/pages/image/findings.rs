@@ -10,6 +10,7 @@ use super::rights::ImageRights;
 use crate::frame::Frame;
 use crate::link::is_web_address;
 use crate::pages::paging::{PAGE_SIZE, Paging};
+use crate::pages::severity;
 use crate::text::{DisplayTime, count, shorten};
 
 /// Status of a scan that waits or runs.
@@ -35,6 +36,50 @@ pub struct FindingsPage {
     /// Whether the page links to the list of packages.
     has_packages: bool,
     paging: Paging,
+    filter: FindingFilter,
+    /// Says how many findings match. `None`: the page has none to filter.
+    matching: Option<String>,
+    /// Address of the findings as a file. `None`: there is no result.
+    export: Option<String>,
+}
+
+/// Parameters in the address of the page.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct FindingFilter {
+    /// Text in the name of the vulnerability or the package, in any case.
+    pub text: String,
+    /// Lowest severity, such as `high`. Empty: all.
+    pub severity: String,
+    pub only_fixable: bool,
+    /// Number of matching findings on earlier pages.
+    pub start: usize,
+}
+
+impl FindingFilter {
+    const SEVERITIES: [Severity; 4] = [Severity::Critical, Severity::High, Severity::Medium, Severity::Low];
+
+    pub fn matches(&self, finding: &Finding) -> bool {
+        let lowest = Self::SEVERITIES.into_iter().find(|severity| severity.word() == self.severity);
+        let text = self.text.to_lowercase();
+        finding.severity >= lowest.unwrap_or_default()
+            && (!self.only_fixable || finding.fixed_version.is_some())
+            && (finding.has_id(&self.text)
+                || [&finding.name, &finding.package].iter().any(|name| name.to_lowercase().contains(&text)))
+    }
+
+    fn link(&self, frame: &Frame, path: &str, last: (&str, &str)) -> String {
+        let fixable = if self.only_fixable { "on" } else { "" };
+        frame.link(
+            path,
+            &[
+                ("view", "findings"),
+                ("q", &self.text),
+                ("severity", &self.severity),
+                ("fixable", fixable),
+                last,
+            ],
+        )
+    }
 }
 
 struct PlatformRow {
@@ -45,7 +90,8 @@ struct PlatformRow {
 
 struct FindingRow {
     severity: String,
-    is_severe: bool,
+    /// Class of its badge. A finding that does not count has no colour.
+    class: &'static str,
     name: String,
     /// Address of an advisory.
     advisory: Option<String>,
@@ -56,22 +102,26 @@ struct FindingRow {
 }
 
 impl FindingsPage {
-    /// Shows the findings from number `start` on. `result` is `None` if the image was never scanned.
+    /// Shows the findings that match. `result` is `None` if the image was never scanned.
     pub fn new(
         frame: Frame,
         name: &str,
         result: Option<&ScanResult>,
-        start: usize,
+        filter: FindingFilter,
         rights: ImageRights,
         now_ms: u64,
     ) -> Self {
         let place = ImagePlace::new(&frame, name);
         let scan = result.map(|result| &result.scan);
         let report = result.and_then(|result| result.report.as_ref());
-        let findings = report.map(|report| report.findings.as_slice()).unwrap_or_default();
-        let end = start.saturating_add(PAGE_SIZE);
-        let next = (end < findings.len())
-            .then(|| frame.link(&place.path, &[("view", "findings"), ("after", &end.to_string())]));
+        let all = report.map(|report| report.findings.as_slice()).unwrap_or_default();
+        let findings: Vec<&Finding> = all.iter().filter(|finding| filter.matches(finding)).collect();
+        let (start, end) = (filter.start, filter.start.saturating_add(PAGE_SIZE));
+        let next =
+            (end < findings.len()).then(|| filter.link(&frame, &place.path, ("after", &end.to_string())));
+        let total = count(all.len() as u64, "finding");
+        let matching =
+            if findings.len() < all.len() { format!("{} of {total}", findings.len()) } else { total };
         let platform = |scan: &PlatformScan| PlatformRow {
             name: shorten(&scan.platform),
             address: frame.link(
@@ -87,10 +137,19 @@ impl FindingsPage {
             is_running: scan.is_some_and(|scan| scan.status == IN_PROGRESS),
             scan: rights.may_scan.then(|| ChangeKind::Scan.name()),
             platforms: result.iter().flat_map(|result| &result.images).map(platform).collect(),
-            rows: findings.iter().skip(start).take(PAGE_SIZE).map(finding_row).collect(),
+            rows: findings.into_iter().skip(start).take(PAGE_SIZE).map(finding_row).collect(),
             gaps: report.map(|report| gaps(&report.coverage)).unwrap_or_default(),
             has_packages: rights.may_read_layers && report.is_some(),
-            paging: Paging { first: place.findings.clone(), next, is_later: start > 0 },
+            paging: Paging {
+                first: filter.link(&frame, &place.path, ("after", "")),
+                next,
+                is_later: start > 0,
+            },
+            matching: (!all.is_empty()).then_some(matching),
+            export: scan
+                .and_then(|scan| scan.ended_ms)
+                .map(|_| filter.link(&frame, &place.path, ("format", "csv"))),
+            filter,
             place,
             frame,
         }
@@ -122,7 +181,7 @@ fn finding_row(finding: &Finding) -> FindingRow {
     let uncertain = finding.is_uncertain.then(|| "may be about another version stream".to_owned());
     FindingRow {
         severity: finding.severity.word(),
-        is_severe: finding.severity >= Severity::High && finding.is_counted(),
+        class: if finding.is_counted() { severity::class(finding.severity) } else { "" },
         name: shorten(&finding.name),
         advisory: finding.references.iter().find(|address| is_web_address(address)).cloned(),
         title: shorten(finding.title.as_ref().unwrap_or(&finding.description)),

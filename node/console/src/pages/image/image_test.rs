@@ -40,9 +40,18 @@ fn details(text: &str) -> ImageDetails {
             last_pulled_ms: None,
             findings: Some(BTreeMap::from([(Severity::High, 1)])),
             archived: false,
+            has_signature: false,
+            has_sbom: false,
             protected_until_ms: None,
         },
         images: Vec::new(),
+        chart: Some(HelmChart {
+            name: text.to_owned(),
+            version: text.to_owned(),
+            app_version: Some(text.to_owned()),
+            description: Some(text.to_owned()),
+            values: Some(HOSTILE.to_owned()),
+        }),
         layers: vec![LayerInfo {
             digest: digest("b"),
             media_type: text.to_owned(),
@@ -187,9 +196,16 @@ fn an_index_links_to_its_platforms() {
 #[test]
 fn findings_come_in_pages_and_link_only_to_web_addresses() {
     let findings = |result: Option<&ScanResult>, start| {
-        FindingsPage::new(frame(), "team/app:v7", result, start, ImageRights::default(), NOW_MS)
-            .render()
-            .expect("a page")
+        FindingsPage::new(
+            frame(),
+            "team/app:v7",
+            result,
+            FindingFilter { start, ..FindingFilter::default() },
+            ImageRights::default(),
+            NOW_MS,
+        )
+        .render()
+        .expect("a page")
     };
     let html = findings(Some(&scan(HOSTILE)), 0);
     assert_plain(&html);

@@ -2,6 +2,8 @@
 
 mod change;
 mod configuration;
+mod deletions;
+mod export;
 mod findings;
 mod layers;
 mod packages;
@@ -10,7 +12,7 @@ mod rights;
 
 use askama::Template;
 use proto::admin::gate::GateCheck;
-use proto::admin::images::{ImageDetails, ImageInfo, PlatformImage};
+use proto::admin::images::{ArtifactKind, HelmChart, ImageDetails, ImageInfo, PlatformImage};
 use proto::admin::scan::ScanResult;
 
 use super::repository::finding_counts;
@@ -19,7 +21,9 @@ use crate::frame::Frame;
 use crate::text::{DisplayTime, author, short_digest, shorten, size, visible};
 pub use change::ChangeKind;
 use configuration::Configuration;
-pub use findings::FindingsPage;
+pub use deletions::DELETE_IMAGES;
+pub use export::findings_csv;
+pub use findings::{FindingFilter, FindingsPage};
 use layers::Layers;
 pub use packages::{ListedPackage, PackagesPage};
 use place::ImagePlace;
@@ -50,6 +54,7 @@ pub struct ImagePage {
     signers: String,
     attached: Vec<TextLink>,
     indexes: Vec<TextLink>,
+    chart: Option<HelmChart>,
     configuration: Option<Configuration>,
     layers: Option<Layers>,
     findings: String,
@@ -126,6 +131,7 @@ impl ImagePage {
             signers: gate.map(|gate| shorten(&gate.signers.join(", "))).unwrap_or_default(),
             attached: attached.collect(),
             indexes: details.indexes.iter().map(|digest| by_digest(short_digest(digest), digest)).collect(),
+            chart: details.chart.as_ref().map(visible_chart),
             configuration: shown.configuration.as_ref().map(Configuration::new),
             layers: (!shown.layers.is_empty()).then(|| Layers::new(&shown.layers)),
             findings: findings_of_platform(image, &shown.image, scan),
@@ -140,6 +146,16 @@ impl ImagePage {
             place,
             frame,
         }
+    }
+}
+
+fn visible_chart(chart: &HelmChart) -> HelmChart {
+    HelmChart {
+        name: shorten(&chart.name),
+        version: shorten(&chart.version),
+        app_version: chart.app_version.as_deref().map(shorten),
+        description: chart.description.as_deref().map(shorten),
+        values: chart.values.as_ref().map(|values| values.lines().map(|line| visible(line) + "\n").collect()),
     }
 }
 
@@ -196,17 +212,7 @@ fn platform_links(
 
 /// Says what an attached artifact is.
 fn artifact_name(kind: &str) -> String {
-    const NAMES: [(&str, &str); 7] = [
-        ("spdx", "SBOM"),
-        ("cyclonedx", "SBOM"),
-        ("openvex", "VEX statement"),
-        ("in-toto", "attestation"),
-        ("sigstore", "signature"),
-        ("cosign", "signature"),
-        ("notary", "signature"),
-    ];
-    let name = NAMES.iter().find(|(part, _)| kind.contains(part)).map(|(_, name)| *name);
-    match name {
+    match ArtifactKind::of(kind) {
         Some(name) => format!("{name} ({})", shorten(kind)),
         None if kind.is_empty() => "artifact of unknown type".to_owned(),
         None => shorten(kind),

@@ -3,13 +3,15 @@
 use cluster_core::access::Resource;
 use cluster_core::command::PrincipalCommand;
 use cluster_core::command::principal::{CreateRole, Deletion, TokenChange, UpdateRole};
-use cluster_core::record::{Entity, EntityHead, EntityKind};
+use cluster_core::record::{Entity, EntityHead, EntityKind, Person, UserRecord};
 use cluster_core::state::Page;
 use cluster_core::state::principal::{group, policy, role, user};
-use proto::admin::iam::{self, Entities, EntityInfo, IamEntityKind, IamEntityRef};
+use proto::admin::iam::{self, Entities, EntityInfo, IamEntityKind, IamEntityRef, PersonInfo};
 use proto::grant::Grant;
 
-use super::{Error, IamRequest, IamResponse, PAGE_SIZE, action_name, kind_of, respond};
+use super::administrator::is_administrator;
+use super::{Error, IamRequest, IamResponse, PAGE_SIZE, Result, action_name, kind_of, respond};
+use crate::access::providers::links;
 
 pub(super) async fn create_group(iam: &IamRequest<'_>, name: &str) -> IamResponse {
     let Entity { account, name, .. } = iam.authorize_entity("iam:CreateGroup", EntityKind::Group, name)?;
@@ -56,7 +58,12 @@ pub(super) async fn delete(
 ) -> IamResponse {
     let entity = iam.authorize_entity(&format!("iam:Delete{}", action_name(kind)), kind_of(kind), name)?;
     let deletion = if force { Deletion::Forced } else { Deletion::IfEmpty };
-    iam.change(PrincipalCommand::Delete { entity, deletion }).await
+    let deleted = iam.change(PrincipalCommand::Delete { entity: entity.clone(), deletion }).await?;
+    if entity.kind == EntityKind::Group {
+        // Otherwise a later group of this name would get the linked people.
+        links::remove_all(iam.control, &iam.actor, &entity).await?;
+    }
+    Ok(deleted)
 }
 
 pub(super) async fn get(iam: &IamRequest<'_>, entity_ref: &IamEntityRef) -> IamResponse {
@@ -77,6 +84,9 @@ pub(super) async fn get(iam: &IamRequest<'_>, entity_ref: &IamEntityRef) -> IamR
         has_password: None,
         trust_policy: None,
         max_session_seconds: None,
+        is_administrator: is_administrator(&reader, &entity)?,
+        is_disabled: false,
+        person: None,
     };
     match entity.kind {
         EntityKind::User => {
@@ -84,6 +94,8 @@ pub(super) async fn get(iam: &IamRequest<'_>, entity_ref: &IamEntityRef) -> IamR
             entity_document.created_ms = record.head.created_ms;
             entity_document.members = record.groups.iter().map(ToString::to_string).collect();
             entity_document.has_password = Some(record.password_hash.is_some());
+            entity_document.is_disabled = record.is_disabled;
+            entity_document.person = record.person.map(person_info);
         }
         EntityKind::Group => {
             let record = group::group(&reader, &entity.account, &entity.name)?.ok_or_else(not_found)?;
@@ -106,20 +118,46 @@ pub(super) async fn get(iam: &IamRequest<'_>, entity_ref: &IamEntityRef) -> IamR
 pub(super) async fn list(iam: &IamRequest<'_>, kind: IamEntityKind, after: Option<&str>) -> IamResponse {
     iam.check_permission(&format!("iam:List{}s", action_name(kind)), Resource::Account(iam.account.clone()))?;
     let (reader, account) = (iam.control.metadata.read().await?, &iam.account);
-    let (heads, more) = match kind {
-        IamEntityKind::User => heads(user::users(&reader, account, after, PAGE_SIZE)?, |user| user.head),
-        IamEntityKind::Group => heads(group::groups(&reader, account, after, PAGE_SIZE)?, |group| group.head),
-        IamEntityKind::Role => heads(role::roles(&reader, account, after, PAGE_SIZE)?, |role| role.head),
+    let info = |head: EntityHead| {
+        let entity = Entity { account: account.clone(), kind: kind_of(kind), name: head.name };
+        Ok(EntityInfo {
+            name: entity.name.to_string(),
+            arn: entity.arn().to_string(),
+            created_ms: head.created_ms,
+            is_administrator: head.policies > 0 && is_administrator(&reader, &entity)?,
+            is_disabled: false,
+            groups: Vec::new(),
+            person: None,
+        })
     };
-    let to_info = |head: EntityHead| {
-        let entity = Entity { account: iam.account.clone(), kind: kind_of(kind), name: head.name };
-        let (arn, name) = (entity.arn().to_string(), entity.name.to_string());
-        EntityInfo { arn, name, created_ms: head.created_ms }
+    let user_info = |user: UserRecord| {
+        let groups = user.groups.iter().map(ToString::to_string).collect();
+        Ok(EntityInfo {
+            is_disabled: user.is_disabled,
+            groups,
+            person: user.person.map(person_info),
+            ..info(user.head)?
+        })
     };
-    respond(&Entities { entities: heads.into_iter().map(to_info).collect(), more })
+    match kind {
+        IamEntityKind::User => entities(user::users(&reader, account, after, PAGE_SIZE)?, user_info),
+        IamEntityKind::Group => {
+            entities(group::groups(&reader, account, after, PAGE_SIZE)?, |group| info(group.head))
+        }
+        IamEntityKind::Role => {
+            entities(role::roles(&reader, account, after, PAGE_SIZE)?, |role| info(role.head))
+        }
+    }
 }
 
-/// Returns the heads of the records in a page, and whether more records follow.
-fn heads<T>(page: Page<T>, head: fn(T) -> EntityHead) -> (Vec<EntityHead>, bool) {
-    (page.items.into_iter().map(head).collect(), page.more)
+fn entities<T>(page: Page<T>, info: impl Fn(T) -> Result<EntityInfo>) -> IamResponse {
+    respond(&Entities { entities: page.items.into_iter().map(info).collect::<Result<_>>()?, more: page.more })
+}
+
+fn person_info(person: Person) -> PersonInfo {
+    PersonInfo {
+        provider: person.provider.to_string(),
+        subject: person.subject,
+        signed_in_ms: person.signed_in_ms,
+    }
 }

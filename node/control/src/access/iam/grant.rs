@@ -1,26 +1,26 @@
 //! Grants and revokes rights on repositories. A grant is a statement in an ordinary policy, so one access decision
 //! covers grants and policies (`proto::grant`).
 
-use cluster_core::access::Resource;
+use cluster_core::access::{Caller, Resource};
 use cluster_core::command::repository::{PutRegistryDocument, RepositoryCommand, RepositoryRefusal};
 use cluster_core::command::{Command, PrincipalCommand, PrincipalRefusal, Response};
 use cluster_core::format_level::{CONDITIONAL_POLICIES, CONDITIONAL_POLICY_DELETION};
-use cluster_core::record::{Entity, RegistryDocument};
+use cluster_core::record::{Entity, EntityKind, RegistryDocument};
 use cluster_core::state;
 use cluster_core::state::principal::{account, policy};
-use proto::admin::iam::{GrantRequest, GrantTarget, IamEntityRef};
+use proto::admin::iam::{GrantInfo, GrantRequest, GrantTarget, Grants, IamEntityKind, IamEntityRef};
 use proto::credential::PolicyName;
-use proto::grant::Grant;
+use proto::grant::{GRANTS_POLICY, Grant};
 use proto::identity::{AccountId, RegistryId};
 use proto::settings::DocumentId;
 
-use super::{Error, IamRequest, IamResponse, action_name, kind_of, respond_done};
+use super::{Error, IamRequest, IamResponse, action_name, kind_of, named, respond, respond_done};
 use crate::Result;
 use crate::documents::if_unchanged;
 use crate::error::UNEXPECTED_RESPONSE;
 
-/// Name of the policy of a user, group or role that holds its grants.
-const GRANTS_POLICY: &str = "grants";
+/// Maximum number of grants in a list.
+const MAX_LISTED: usize = 10_000;
 /// Maximum attempts to change a policy that other requests change too. In each round, one of the requests succeeds.
 const MAX_ATTEMPTS: usize = 20;
 
@@ -34,9 +34,12 @@ pub(super) async fn change(iam: &IamRequest<'_>, request: GrantRequest, change: 
     let GrantRequest { to, right, repositories, owner } = request;
     let grant = Grant { right, repositories, owner: owner.unwrap_or_else(|| iam.account.clone()) };
     match to {
-        GrantTarget::Entity(principal) => change_entity_policy(iam, &principal, &grant, change).await,
+        GrantTarget::Entity(principal) => {
+            let entity = authorize(iam, &principal, &grant, change)?;
+            change_entity_policy(iam, &entity, &grant, change).await
+        }
         GrantTarget::Account(_) if grant.owner != iam.account => {
-            Err(Error::invalid("an account can grant rights only on its own repositories"))
+            Err(Error::invalid("an account can grant permissions only on its own repositories"))
         }
         GrantTarget::Account(account) => change_registry_policy(iam, &account, &grant, change).await,
     }
@@ -83,19 +86,78 @@ fn not_granted(policy: Option<&str>, grantee: Option<&AccountId>) -> Error {
     ))
 }
 
-async fn change_entity_policy(
+/// Whether the caller may give or take `grant` because it administers the repositories.
+pub(super) fn is_delegated(iam: &IamRequest<'_>, grant: &Grant) -> Result<bool> {
+    Ok(grant.owner == iam.account && iam.delegation()?.may_give(grant.right, &grant.repositories)?)
+}
+
+/// Returns the principal. Fails unless the caller may change its policies, or administers the repositories.
+pub(super) fn authorize(
     iam: &IamRequest<'_>,
     principal: &IamEntityRef,
     grant: &Grant,
     change: Change,
-) -> IamResponse {
+) -> Result<Entity> {
     let verb = if change == Change::Grant { "Put" } else { "Delete" };
-    let action = format!("iam:{verb}{}Policy", action_name(principal.kind));
-    let entity = iam.authorize_entity(&action, kind_of(principal.kind), &principal.name)?;
+    let action = named(&format!("iam:{verb}{}Policy", action_name(principal.kind)))?;
+    let entity = iam.entity(kind_of(principal.kind), &principal.name)?;
+    // A grant to herself would outlast the membership in the group from which a team lead has her permission.
+    let is_own = matches!(iam.actor.caller(), Caller::User(_, name) if entity.kind == EntityKind::User && name.name().eq_ignore_ascii_case(entity.name.name()));
+    if is_own
+        && change == Change::Grant
+        && is_delegated(iam, grant)?
+        && !iam.actor.may(action.clone(), Resource::Entity(entity.clone()))?
+    {
+        return Err(Error::conflict("you have this permission already, and cannot grant it to yourself"));
+    }
+    iam.delegation()?.require(action, Resource::Entity(entity.clone()), is_delegated(iam, grant)?)?;
+    Ok(entity)
+}
+
+/// Lists all grants to a caller that may read all policies, and else those on the repositories that it administers.
+pub(super) async fn list(iam: &IamRequest<'_>) -> IamResponse {
+    let (action, account) =
+        (named("iam:GetAccountAuthorizationDetails")?, Resource::Account(iam.account.clone()));
+    let (delegation, sees_all) = (iam.delegation()?, iam.actor.may(action.clone(), account.clone())?);
+    delegation.require(action, account, delegation.is_any())?;
+    let reader = iam.control.read().await?;
+    let mut grants = Vec::new();
+    for (entity, text) in
+        tokio::task::block_in_place(|| policy::policies_named(&reader, &iam.account, GRANTS_POLICY))?
+    {
+        let kind = match entity.kind {
+            EntityKind::User => IamEntityKind::User,
+            EntityKind::Group => IamEntityKind::Group,
+            EntityKind::Role => IamEntityKind::Role,
+        };
+        let shown =
+            Grant::all_in(&text, None).into_iter().filter(|grant| sees_all || delegation.covers_grant(grant));
+        grants.extend(
+            shown.map(|grant| GrantInfo { to: IamEntityRef { kind, name: entity.name.to_string() }, grant }),
+        );
+    }
+    grants.sort_by(|a, b| a.grant.repositories.cmp(&b.grant.repositories));
+    let more = grants.len() > MAX_LISTED;
+    grants.truncate(MAX_LISTED);
+    respond(&Grants { grants, more })
+}
+
+pub(super) async fn change_entity_policy(
+    iam: &IamRequest<'_>,
+    entity: &Entity,
+    grant: &Grant,
+    change: Change,
+) -> IamResponse {
     let name: PolicyName = GRANTS_POLICY.parse().map_err(Error::invalid)?;
     for attempt in 0..MAX_ATTEMPTS {
-        let (before, can_compare) = read(iam, &entity, &name).await?;
+        let (before, can_compare) = read(iam, entity, &name).await?;
         let Some(text) = changed_policy(before.as_deref(), grant, None, change)? else {
+            // The error would list the principal's grants on the repositories of other teams.
+            if attempt == 0 && change == Change::Revoke && is_delegated(iam, grant)? {
+                return Err(Error::conflict(
+                    "there is no such grant: `shoal grants` lists the existing ones",
+                ));
+            }
             return unchanged(attempt, change, before.as_deref(), None);
         };
         let (entity, name, text) = (entity.clone(), name.clone(), (!text.is_empty()).then_some(text));
@@ -112,7 +174,7 @@ async fn change_entity_policy(
             _ => return Err(UNEXPECTED_RESPONSE),
         }
     }
-    Err(Error::conflict("other requests change the same rights: try again"))
+    Err(Error::conflict("other requests change the same permissions: try again"))
 }
 
 /// Returns a policy, and whether all nodes support [`PrincipalCommand::ReplacePolicy`].
@@ -166,7 +228,7 @@ async fn change_registry_policy(
             _ => return Err(UNEXPECTED_RESPONSE),
         }
     }
-    Err(Error::conflict("other requests change the same rights: try again"))
+    Err(Error::conflict("other requests change the same permissions: try again"))
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! Users, groups, roles, their policies and credentials (`proto::admin::iam`). Handlers get a principal
 //! only through [`IamRequest`], which checks the caller's permission.
 
+mod administrator;
 mod entity;
 mod grant;
 mod key;
@@ -9,7 +10,10 @@ mod robot;
 mod simulate;
 mod user;
 mod who_can;
+mod workload;
 
+pub use super::account_query::AccountQuery;
+use super::delegation::Delegation;
 use crate::{Control, Error, Result};
 use cluster::StateReader;
 use cluster_core::access::{Caller, Resource};
@@ -18,19 +22,12 @@ use cluster_core::record::{Entity, EntityKind, Owner};
 use cluster_core::state::principal::{group, role, user as user_state};
 use node_core::auth::actor::Actor;
 use proto::admin::iam::{Done, IamCall, IamEntityKind};
+use proto::arn::EntityName;
 use proto::identity::AccountId;
 use proto::policy::action::ActionName;
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 const PAGE_SIZE: usize = 1000;
-
-#[derive(Debug, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub struct AccountQuery {
-    /// 12 digits. By default, the caller's account.
-    pub account: Option<String>,
-}
 
 /// IAM request with its caller and account.
 struct IamRequest<'a> {
@@ -44,11 +41,7 @@ struct IamRequest<'a> {
 type IamResponse = Result<serde_json::Value>;
 
 pub async fn call(control: &Control, actor: &Actor, query: AccountQuery, call: IamCall) -> IamResponse {
-    let caller_account = actor.caller().account().ok_or(Error::LoginNeeded)?;
-    let account = match query.account {
-        Some(text) => text.parse().map_err(Error::invalid)?,
-        None => caller_account.clone(),
-    };
+    let account = query.account_or_own(actor)?;
     let actor = actor.clone().with_target(call.detail().map(str::to_owned));
     dispatch(&IamRequest { control, actor, account }, call).await
 }
@@ -66,6 +59,11 @@ async fn dispatch(iam: &IamRequest<'_>, call: IamCall) -> IamResponse {
         }
         C::UpdateLoginProfile { user, password } => user::set_password(iam, user.as_deref(), password).await,
         C::RevokeSessions { user } => user::revoke_sessions(iam, user.as_deref()).await,
+        C::SetUserDisabled { user, is_disabled } => user::set_disabled(iam, &user, is_disabled).await,
+        C::LinkUser { user, provider, subject } => user::link(iam, &user, &provider, subject).await,
+        C::SetAdministrator { entity, is_administrator } => {
+            administrator::set(iam, &entity, is_administrator).await
+        }
         C::AddUserToGroup { user, group } => user::add_to_group(iam, &user, &group).await,
         C::RemoveUserFromGroup { user, group } => user::remove_from_group(iam, &user, &group).await,
         C::Get(entity) => entity::get(iam, &entity).await,
@@ -79,13 +77,17 @@ async fn dispatch(iam: &IamRequest<'_>, call: IamCall) -> IamResponse {
         C::UpdateAccessKey { user, id, is_active } => key::set(iam, user.as_deref(), &id, is_active).await,
         C::DeleteAccessKey { user, id } => key::delete(iam, user.as_deref(), &id).await,
         C::CreateRobotToken { user, name, policy, grants, ttl_seconds } => {
-            let policy = robot::policy(iam, policy, grants)?;
-            robot::create(iam, user.as_deref(), name, policy, ttl_seconds).await
+            let owner = robot::authorize_creation(iam, user.as_deref(), &grants)?;
+            robot::create(iam, owner, name, robot::policy(iam, policy, grants)?, ttl_seconds).await
         }
+        C::ListManagedRobotTokens {} => robot::list_managed(iam).await,
         C::ListRobotTokens { user } => robot::list(iam, user.as_deref()).await,
         C::RevokeRobotToken { user, id } => robot::revoke(iam, user.as_deref(), &id).await,
         C::Grant(request) => grant::change(iam, request, grant::Change::Grant).await,
         C::RevokeGrant(request) => grant::change(iam, request, grant::Change::Revoke).await,
+        C::GrantWorkload(request) => workload::grant(iam, request).await,
+        C::RevokeWorkloadGrant(request) => workload::revoke(iam, request).await,
+        C::ListGrants {} => grant::list(iam).await,
         C::WhoCan(request) => who_can::list(iam, request).await,
         C::Simulate { principal, action, resource, context } => {
             simulate::simulate(iam, &principal, &action, &resource, context).await
@@ -96,14 +98,30 @@ async fn dispatch(iam: &IamRequest<'_>, call: IamCall) -> IamResponse {
 impl IamRequest<'_> {
     /// Fails unless the caller has the permission for `action`, which includes the service, such as `iam:GetUser`.
     fn check_permission(&self, action: &str, resource: Resource) -> Result<()> {
-        let action: ActionName = action.parse().map_err(Error::invalid)?;
-        Ok(self.actor.require(action, resource)?)
+        Ok(self.actor.require(named(action)?, resource)?)
+    }
+
+    fn delegation(&self) -> Result<Delegation<'_>> {
+        Delegation::of(self.control, &self.actor, &self.account)
+    }
+
+    /// Parses the name of a principal. The user of a person can be named without its path, as at a login.
+    fn entity(&self, kind: EntityKind, name: &str) -> Result<Entity> {
+        let mut name: EntityName = name.parse().map_err(Error::invalid)?;
+        if kind == EntityKind::User
+            && let Some(user) =
+                user_state::user_by_name(&self.control.metadata.read_local()?, &self.account, name.as_str())?
+            && user.person.is_some()
+            && user.head.name.name() == name.as_str()
+        {
+            name = user.head.name;
+        }
+        Ok(Entity { account: self.account.clone(), kind, name })
     }
 
     /// Returns the named principal. Fails unless the caller may run `action` on it.
     fn authorize_entity(&self, action: &str, kind: EntityKind, name: &str) -> Result<Entity> {
-        let name = name.parse().map_err(Error::invalid)?;
-        let entity = Entity { account: self.account.clone(), kind, name };
+        let entity = self.entity(kind, name)?;
         self.check_permission(action, Resource::Entity(entity.clone()))?;
         Ok(entity)
     }
@@ -111,7 +129,7 @@ impl IamRequest<'_> {
     /// Returns the owner of credentials: the named user, or else the caller itself.
     fn owner(&self, user: Option<&str>) -> Result<Owner> {
         Ok(match (user, self.actor.caller()) {
-            (Some(name), _) => Owner::User(self.account.clone(), name.parse().map_err(Error::invalid)?),
+            (Some(name), _) => Owner::User(self.account.clone(), self.entity(EntityKind::User, name)?.name),
             (None, Caller::User(account, name)) if *account == self.account => {
                 Owner::User(account.clone(), name.clone())
             }
@@ -152,6 +170,10 @@ impl IamRequest<'_> {
         self.control.change_principal(command).await?;
         respond_done()
     }
+}
+
+fn named(action: &str) -> Result<ActionName> {
+    action.parse().map_err(Error::invalid)
 }
 
 fn kind_of(kind: IamEntityKind) -> EntityKind {

@@ -1,16 +1,28 @@
 //! Users: passwords, sessions and groups.
 
+use cluster_core::access::{Caller, Resource};
 use cluster_core::command::PrincipalCommand;
 use cluster_core::command::principal::{
-    CreateUser, Membership, PasswordChange, SetLogin, SetMembership, TokenChange,
+    CreateUser, Membership, PasswordChange, PersonId, SetLogin, SetMembership, TokenChange,
 };
-use cluster_core::record::{EntityKind, Owner};
+use cluster_core::format_level;
+use cluster_core::record::{Entity, EntityKind, Owner};
+use cluster_core::state::principal::person;
+use proto::oidc::ProviderName;
 
 use super::{Error, IamRequest, IamResponse};
-use crate::access::accounts;
+use crate::access::{accounts, providers};
+
+/// Maximum length of the claim `sub` in bytes (OpenID Connect Core §2).
+const MAX_SUBJECT_SIZE: usize = 255;
 
 pub(super) async fn create(iam: &IamRequest<'_>, name: &str, password: Option<String>) -> IamResponse {
-    let user = iam.authorize_entity("iam:CreateUser", EntityKind::User, name)?;
+    let user = Entity {
+        account: iam.account.clone(),
+        kind: EntityKind::User,
+        name: name.parse().map_err(Error::invalid)?,
+    };
+    iam.check_permission("iam:CreateUser", Resource::Entity(user.clone()))?;
     let password_hash = match password {
         Some(password) => Some(accounts::hash_password(iam.control, password).await?),
         None => None,
@@ -46,6 +58,42 @@ async fn set_login(iam: &IamRequest<'_>, owner: Owner, password: PasswordChange)
     iam.change(PrincipalCommand::SetLogin(command)).await
 }
 
+pub(super) async fn set_disabled(iam: &IamRequest<'_>, user: &str, is_disabled: bool) -> IamResponse {
+    let Entity { account, name, .. } = iam.authorize_entity("iam:UpdateUser", EntityKind::User, user)?;
+    if *iam.actor.caller() == Caller::User(account.clone(), name.clone()) && is_disabled {
+        return Err(Error::conflict(
+            "you would lock yourself out: ask another administrator to disable your user",
+        ));
+    }
+    iam.control.require_level(format_level::SIGN_ON).await?;
+    iam.change(PrincipalCommand::SetUserDisabled { account, user: name, is_disabled }).await
+}
+
+/// Needs the permission to set the user's password, since the person can act as the user afterwards.
+pub(super) async fn link(
+    iam: &IamRequest<'_>,
+    user: &str,
+    provider: &ProviderName,
+    subject: String,
+) -> IamResponse {
+    let Entity { account, name, .. } =
+        iam.authorize_entity("iam:UpdateLoginProfile", EntityKind::User, user)?;
+    if !(1..=MAX_SUBJECT_SIZE).contains(&subject.len()) {
+        return Err(Error::invalid(
+            "give the person's claim `sub`, of 1 to 255 bytes: a refused sign-in shows it",
+        ));
+    }
+    let provider = providers::for_people(iam.control, &account, provider).await?;
+    let issuer = provider.stored.issuer.clone();
+    let known = person::user_of_person(&iam.control.metadata.read().await?, &account, &issuer, &subject)?;
+    if let Some(other) = known.filter(|other| other.head.name != name) {
+        let other = other.head.name;
+        return Err(Error::Conflict(format!("this person signs in as {other}: delete that user first")));
+    }
+    let person = PersonId { provider: provider.name.clone(), issuer, subject };
+    iam.change(PrincipalCommand::LinkUser { account, user: name, person }).await
+}
+
 pub(super) async fn add_to_group(iam: &IamRequest<'_>, user: &str, group: &str) -> IamResponse {
     set_membership(iam, "iam:AddUserToGroup", (user, group), Membership::Member).await
 }
@@ -62,7 +110,7 @@ async fn set_membership(
     membership: Membership,
 ) -> IamResponse {
     let group = iam.authorize_entity(action, EntityKind::Group, group)?;
-    let user = user.parse().map_err(Error::invalid)?;
+    let user = iam.entity(EntityKind::User, user)?.name;
     let command = SetMembership { account: group.account, user, group: group.name, membership };
     iam.change(PrincipalCommand::SetMembership(command)).await
 }

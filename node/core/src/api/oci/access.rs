@@ -20,18 +20,21 @@ use crate::http::registry_host::RequestOrigin;
 /// Returns the identity of the caller if it may do `operation`.
 pub(super) async fn authorize(request: &OciRequest<'_>, operation: &Operation) -> OciResult<Identity> {
     let OciRequest { state: api, parts, connection, registry_id, .. } = request;
-    let address = connection.remote.ip();
-    let identity = match api.authenticator.authenticate(&parts.headers, address, registry_id).await {
-        Ok(identity) => identity,
-        Err(error @ (AuthError::Throttled | AuthError::Unavailable(_))) => return Err(error.into()),
-        Err(error) => {
-            api.metrics.refused_logins.inc();
-            let refusal = challenge(request, operation, Some(("invalid_token", error.to_string())));
-            // Clients replace an expired token by themselves.
-            let is_expired = matches!(error, AuthError::NoLongerValid) && has_bearer_token(&parts.headers);
-            return Err(if is_expired { refusal.routine() } else { refusal });
-        }
-    };
+    let identity =
+        match api.authenticator.authenticate(&parts.headers, (*connection).into(), registry_id).await {
+            Ok(identity) => identity,
+            Err(error @ (AuthError::Throttled | AuthError::Unavailable(_) | AuthError::ProviderDown(_))) => {
+                return Err(error.into());
+            }
+            Err(error) => {
+                api.metrics.refused_logins.inc();
+                let refusal = challenge(request, operation, Some(("invalid_token", error.to_string())));
+                // Clients replace an expired token by themselves.
+                let is_expired =
+                    matches!(error, AuthError::NoLongerValid) && has_bearer_token(&parts.headers);
+                return Err(if is_expired { refusal.routine() } else { refusal });
+            }
+        };
     check_access(request, operation, &identity).inspect_err(|_| record_user(&identity.name()))?;
     Ok(identity)
 }
@@ -243,6 +246,7 @@ impl From<AuthError> for OciError {
                 .header(header::RETRY_AFTER, "2")
                 .remedy(Refusal::TRUST_PROXY),
             AuthError::Unavailable(error) => error.into(),
+            AuthError::ProviderDown(message) => OciError::unavailable(message),
             _ => Self::new(Code::Unauthorized, error.to_string()),
         }
     }

@@ -158,7 +158,7 @@ impl OciError {
     }
 
     /// Creates a 503 response that allows a retry.
-    pub(super) fn unavailable(message: &'static str) -> Self {
+    pub(super) fn unavailable(message: impl Into<Cow<'static, str>>) -> Self {
         Self::new(Code::Unavailable, message).header(header::RETRY_AFTER, RETRY_AFTER_SECONDS)
     }
 

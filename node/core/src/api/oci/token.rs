@@ -5,23 +5,25 @@ use std::time::SystemTime;
 
 use axum::body::{Body, Bytes};
 use axum::http::request::Parts;
-use axum::http::{Method, StatusCode, header};
+use axum::http::{Method, header};
 use axum::response::Response;
 use cluster::{ReadError, StateReader};
 use cluster_core::access::{Action, Caller, Verb};
 use proto::name::RepositoryName;
+use proto::oidc::TOKEN_EXCHANGE;
 use serde_json::json;
 
 use super::error::{Code, OciError, OciResult};
 use super::query::Query;
 use super::request::{OciRequest, OciState};
-use super::{mirror, reply};
+use super::token_reply::{not_issued, refuse, token_response};
+use super::{mirror, sign_in};
 use crate::api::body::read_all;
 use crate::auth::authorizer::AccessResult;
 use crate::auth::login::{self, Login};
 use crate::auth::scope::Grant;
 use crate::auth::token::ACCESS_SECONDS;
-use crate::auth::{AuthError, AuthMethod, Identity, Secret};
+use crate::auth::{AuthError, AuthMethod, Identity, Secret, parse_basic};
 
 /// Largest form, in bytes.
 const MAX_FORM: usize = 64 << 10;
@@ -48,9 +50,19 @@ pub(super) async fn handle(api: &OciState, parts: &Parts, body: Body) -> OciResu
 /// edge only.
 async fn issued_by_leader(request: &OciRequest<'_>, body: &Bytes) -> Option<Response> {
     let OciRequest { state: api, parts, connection, .. } = request;
-    api.registry.edge.as_ref()?;
+    api.registry.edge.as_ref().filter(|_| !has_own_token(request, body))?;
     let leader = api.registry.metadata.leader()?;
     api.forwarder.as_ref()?.forward(leader, parts, connection, Body::from(body.clone())).await.ok()
+}
+
+/// Whether the request has a sign-in token or code that this node issued. If it is an edge, the leader would refuse it.
+fn has_own_token(request: &OciRequest<'_>, body: &[u8]) -> bool {
+    let header = request.parts.headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
+    let basic = header.and_then(|value| parse_basic(value.split_once(' ')?.1));
+    let form = Query::parse(std::str::from_utf8(body).ok());
+    let tokens =
+        [basic.as_ref().map(|(_, password)| password.expose()), form.get("password"), form.get("code")];
+    tokens.into_iter().flatten().any(|token| request.state.authenticator.tokens.is_own(token))
 }
 
 /// Issues a token for Basic credentials, or an anonymous token without them. Wrong credentials are an error.
@@ -58,7 +70,7 @@ async fn issued_by_leader(request: &OciRequest<'_>, body: &Bytes) -> Option<Resp
 /// send this parameter.
 async fn get(request: &OciRequest<'_>) -> OciResult {
     let OciRequest { state: api, parts, connection, registry_id, .. } = request;
-    let known = api.authenticator.authenticate(&parts.headers, connection.remote.ip(), registry_id).await;
+    let known = api.authenticator.authenticate(&parts.headers, (*connection).into(), registry_id).await;
     let query = Query::parse(parts.uri.query());
     let identity = match mirror::ignore_foreign_login(request, known) {
         Ok(_)
@@ -93,13 +105,19 @@ async fn post(request: &OciRequest<'_>, form: &[u8]) -> OciResult {
         Some("password") => {
             let password = Secret::new(form.get("password").unwrap_or_default().to_owned());
             let user = form.get("username").unwrap_or_default();
-            api.authenticator.log_in(user, &password, connection.remote.ip(), registry_id).await
+            api.authenticator.log_in(user, &password, (*connection).into(), registry_id).await
         }
         Some("refresh_token") => {
             let reader = api.registry.metadata.read_local()?;
             api.authenticator.tokens.verify_refresh(&reader, form.get("refresh_token").unwrap_or_default())
         }
-        _ => return Err(OciError::bad_request("grant_type must be password or refresh_token")),
+        Some(TOKEN_EXCHANGE) => return sign_in::exchange(request, &form).await,
+        Some("authorization_code") => return sign_in::redeem(request, &form).await,
+        _ => {
+            let message =
+                format!("grant_type must be password, refresh_token, authorization_code or {TOKEN_EXCHANGE}");
+            return Err(OciError::bad_request(message));
+        }
     };
     let identity = mirror::ignore_foreign_login(request, identity).map_err(|error| refuse(api, error))?;
     let client = form.get("client_id").unwrap_or_default();
@@ -107,11 +125,6 @@ async fn post(request: &OciRequest<'_>, form: &[u8]) -> OciResult {
         form.get("access_type") == Some("offline") && !CLIENTS_WITHOUT_REFRESH_TOKEN.contains(&client);
     let kind = if gets_refresh_token { IssuedTokens::WithRefresh } else { IssuedTokens::AccessOnly };
     issue(request, &identity, &form, kind)
-}
-
-fn refuse(api: &OciState, error: AuthError) -> OciError {
-    api.metrics.refused_logins.inc();
-    error.into()
 }
 
 /// Kinds of tokens that a client gets.
@@ -133,16 +146,12 @@ fn issue(
     let grants = allowed_grants(request, &reader, identity, parameters)?;
     let scope: Vec<String> = grants.iter().map(Grant::to_scope).collect();
     let tokens = &api.authenticator.tokens;
-    let failed = |error| {
-        tracing::error!(reason = %crate::telemetry::log::error_chain(&error), "cannot issue a token");
-        OciError::unavailable("tokens cannot be issued at the moment")
-    };
     let token =
-        tokens.issue(identity, &request.registry_id, grants, request.applied_index).map_err(failed)?;
+        tokens.issue(identity, &request.registry_id, grants, request.applied_index).map_err(not_issued)?;
     let mut document = json!({
         "token": token,
         "access_token": token,
-        "expires_in": ACCESS_SECONDS,
+        "expires_in": tokens.seconds_left(identity).map_or(ACCESS_SECONDS, |left| left.min(ACCESS_SECONDS)),
         "issued_at": humantime::format_rfc3339_seconds(SystemTime::now()).to_string(),
         "scope": scope.join(" "),
     });
@@ -151,13 +160,11 @@ fn issue(
         let login = login::login(&reader, identity.caller.clone()).map_err(ReadError::from)?;
         if let Some(Login { caller, password_hash }) = login {
             let token =
-                tokens.issue_refresh(&caller, &password_hash, request.applied_index).map_err(failed)?;
+                tokens.issue_refresh(&caller, &password_hash, request.applied_index).map_err(not_issued)?;
             document["refresh_token"] = token.into();
         }
     }
-    let mut response = reply::json(StatusCode::OK, document.to_string());
-    reply::append_header(&mut response, header::CACHE_CONTROL, "no-store");
-    Ok(response)
+    Ok(token_response(&document))
 }
 
 /// Returns the requested scopes that are allowed. A verb such as `push` is granted if any of its actions is allowed.

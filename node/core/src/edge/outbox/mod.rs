@@ -22,6 +22,7 @@ use cluster::Metadata;
 use cluster_core::state;
 use proto::identity::NodeId;
 use proto::name::Reference;
+use proto::text_file;
 
 use crate::adapters::request_forwarder::RequestForwarder;
 use crate::registry::edge::{Audience, Edge, ReadConsistency, RequestKind};
@@ -208,8 +209,8 @@ impl OutboxDelivery {
     }
 
     async fn authorization(&self) -> Result<HeaderValue, DeliveryError> {
-        let text =
-            tokio::fs::read_to_string(self.login.as_ref().ok_or(DeliveryError::MissingCredentials)?).await;
+        let bytes = tokio::fs::read(self.login.as_ref().ok_or(DeliveryError::MissingCredentials)?).await;
+        let text = bytes.and_then(|bytes| text_file::read(&bytes[..], text_file::MAX_SIZE));
         let text = text.map_err(DeliveryError::UnreadableCredentials)?;
         let credentials = text.trim();
         if credentials.len() > MAX_CREDENTIALS_SIZE || !credentials.contains(':') {

@@ -13,7 +13,7 @@ use cluster_core::state::{self, StateResult};
 use cluster_core::view::View;
 use proto::digest::Digest;
 use proto::name::Reference;
-use proto::settings::Quota;
+use proto::settings::{Quota, matches_wildcards};
 
 use super::parents::manifests_above;
 use super::{PullThroughCache, author};
@@ -59,8 +59,13 @@ impl PullThroughCache {
         let images = tokio::task::spawn_blocking(move || longest_unused_first(&reader)).await;
         let mut images = images.map_err(|_| RegistryError::Unexpected)??.into_iter();
         while let Some(quota) = exceeded()? {
+            let prefix = state::usage::fullest_prefix(&registry.metadata.read_local()?, repository)?;
+            let pattern = prefix.as_ref().map_or("*", |prefix| prefix.pattern.as_str());
             let counts = |image: &UpstreamImage| match quota {
-                Quota::Bytes => image.repository.registry == repository.registry,
+                Quota::Bytes => {
+                    image.repository.registry == repository.registry
+                        && matches_wildcards(pattern, image.repository.name.as_str())
+                }
                 _ => image.repository == *repository,
             };
             let Some(image) = images.find(counts) else { return Ok(Some(quota)) };
@@ -112,6 +117,7 @@ fn exceeded_quota(
 /// Whether so many bytes would not even fit into an empty registry.
 fn is_too_large(reader: &StateReader, repository: &RepositoryId, bytes: u64) -> Result<bool> {
     Ok(bytes > state::quota::repository_limit(reader, repository, Quota::RepositoryBytes)?
+        || state::quota::prefix_limits(reader, repository)?.iter().any(|(_, limit)| bytes > *limit)
         || bytes > state::quota::limit(reader, &repository.registry, Quota::Bytes)?)
 }
 

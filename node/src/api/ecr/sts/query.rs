@@ -5,12 +5,15 @@ use axum::http::request::Parts;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::Response;
 use cluster_core::access::Caller;
+use proto::oidc::token::TokenError;
 use proto::sigv4::SigV4Error;
 
 use control::Error;
 use control::access::signature::SignatureError;
 use node_core::adapters::secrets::SecretsError;
 use node_core::api::observe::Refusal;
+use node_core::auth::provider_keys::SignatureError as KeyError;
+use node_core::auth::web_identity::WebIdentityError;
 use node_core::telemetry::log::error_chain;
 
 const NAMESPACE: &str = "https://sts.amazonaws.com/doc/2011-06-15/";
@@ -77,6 +80,30 @@ impl From<SignatureError> for StsError {
     }
 }
 
+impl From<WebIdentityError> for StsError {
+    fn from(error: WebIdentityError) -> Self {
+        // Tools look for the words with which Amazon's messages begin.
+        let (code, start) = match &error {
+            WebIdentityError::Signature(KeyError::Unavailable(_)) => return Self::unavailable(error),
+            WebIdentityError::NotTrusted { .. } => {
+                let message = format!("Not authorized to perform sts:AssumeRoleWithWebIdentity: {error}");
+                return Self(StatusCode::FORBIDDEN, "AccessDenied", message);
+            }
+            WebIdentityError::UnknownIssuer(issuer) => {
+                let message = format!("No OpenIDConnect provider found in your account for {issuer}");
+                return Self(StatusCode::BAD_REQUEST, "InvalidIdentityToken", message);
+            }
+            WebIdentityError::Signature(KeyError::Unreachable(_)) => ("IDPCommunicationError", ""),
+            WebIdentityError::Token(TokenError::Expired { .. }) => ("ExpiredTokenException", ""),
+            WebIdentityError::Token(TokenError::Audience { .. }) => {
+                ("InvalidIdentityToken", "Incorrect token audience: ")
+            }
+            WebIdentityError::Token(_) | WebIdentityError::Signature(_) => ("InvalidIdentityToken", ""),
+        };
+        Self(StatusCode::BAD_REQUEST, code, format!("{start}{error}"))
+    }
+}
+
 /// Returns whether the request uses the query protocol.
 pub(in crate::api::ecr) fn is_query(parts: &Parts) -> bool {
     let kind =
@@ -120,8 +147,8 @@ impl Form {
     /// Refuses parameters that would restrict the session. They are not supported, and ignoring them would grant too
     /// much.
     pub(super) fn refuse_session_restrictions(&self) -> Result<(), StsError> {
-        const RESTRICTIONS: [&str; 6] =
-            ["Policy", "PolicyArns.", "Tags.", "SourceIdentity", "SerialNumber", "TokenCode"];
+        const RESTRICTIONS: [&str; 7] =
+            ["Policy", "PolicyArns.", "ProviderId", "Tags.", "SourceIdentity", "SerialNumber", "TokenCode"];
         let found = self.0.iter().find(|(name, _)| RESTRICTIONS.iter().any(|known| name.starts_with(known)));
         match found {
             Some((name, _)) => Err(StsError::invalid(format!("{name} is not supported"))),

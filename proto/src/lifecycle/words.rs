@@ -1,11 +1,7 @@
 //! Describes lifecycle policies in English sentences.
 
-use proto::lifecycle::{
-    Action, Count, LifecyclePolicy, MAX_NUMBER, Rule, Selection, StorageClass, TagStatus,
-};
-use proto::policy::Extensions;
-
-use crate::output::warn;
+use super::{Action, Count, LifecyclePolicy, MAX_NUMBER, Rule, Selection, StorageClass, TagStatus};
+use crate::policy::Extensions;
 
 /// Describes each rule on its own line.
 fn describe_policy(policy: &LifecyclePolicy) -> String {
@@ -19,20 +15,12 @@ fn describe_policy(policy: &LifecyclePolicy) -> String {
 }
 
 /// Like [`describe_policy`], for a stored document. One of a later release is shown as it is.
-pub(super) fn describe_document(text: &str) -> String {
+pub fn describe_document(text: &str) -> String {
     LifecyclePolicy::parse(text, Extensions::Allowed)
         .map_or_else(|_| format!("{text}\n"), |policy| describe_policy(&policy))
 }
 
-/// Shows on standard error the rules that a repository or pattern loses by getting the policy `new`.
-pub(super) fn show_replaced(name: &str, before: Option<&str>, new: &str) {
-    if let Some(before) = before.filter(|before| *before != new) {
-        warn(&format!("the new policy replaces these rules of {name}:"));
-        describe_document(before).lines().for_each(warn);
-    }
-}
-
-pub(super) fn describe(rule: &Rule) -> String {
+pub fn describe(rule: &Rule) -> String {
     let mut text = main_sentence(rule);
     if rule.selection.counts_use {
         text += " Repeated pushes count too, and in caches pulls.";

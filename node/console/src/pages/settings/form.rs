@@ -1,0 +1,197 @@
+//! Forms of the settings. Each field knows its argument, so that a form can show the command that does the same.
+
+use crate::commands::quote;
+use crate::text::shorten;
+
+#[derive(Debug, PartialEq, Eq)]
+pub struct Form {
+    /// Value of the parameter and field `do`.
+    pub name: &'static str,
+    /// `{field}` stands for the value of a field.
+    pub(super) title: &'static str,
+    pub(super) text: &'static str,
+    /// The command without the arguments of the fields, which follow in their order.
+    pub(super) command: &'static str,
+    pub(super) fields: &'static [Field],
+    pub(super) button: &'static str,
+    /// Message above the list after the change.
+    pub(super) done: &'static str,
+    /// Whether the list has a button for the form. Other forms are reached from a row.
+    pub(super) is_offered: bool,
+    pub(super) is_destructive: bool,
+    /// Whether the change can be saved only after its preview.
+    pub(super) has_preview: bool,
+}
+
+/// Defaults of a form that is reached from a row.
+pub(super) const OF_ROW: Form = Form {
+    name: "",
+    title: "",
+    text: "",
+    command: "",
+    fields: &[],
+    button: "Save",
+    done: "Saved.",
+    is_offered: false,
+    is_destructive: false,
+    has_preview: false,
+};
+pub(super) const OFFERED: Form = Form { is_offered: true, ..OF_ROW };
+pub(super) const DELETION: Form =
+    Form { name: "delete", button: "Delete", done: "Deleted.", is_destructive: true, ..OF_ROW };
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Input {
+    /// One line, with the `type` of HTML's `input`.
+    Line(&'static str),
+    /// Words that spaces or commas separate. The command repeats the argument for each.
+    Words,
+    Area,
+    /// Values with their texts.
+    Select(&'static [(&'static str, &'static str)]),
+    Checkbox,
+    Hidden,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Field {
+    pub(super) name: &'static str,
+    pub(super) label: &'static str,
+    pub(super) input: Input,
+    /// Part of the command if the field has a value, for which `{}` stands.
+    pub(super) argument: &'static str,
+    pub(super) hint: &'static str,
+    pub(super) example: &'static str,
+    pub(super) default: &'static str,
+    pub(super) is_required: bool,
+}
+
+/// Returns an optional line of text whose value is a positional argument.
+pub(super) const fn field(name: &'static str, label: &'static str) -> Field {
+    let input = Input::Line("text");
+    Field { name, label, input, argument: "{}", hint: "", example: "", default: "", is_required: false }
+}
+
+/// Returns a field whose value comes from the address of the form.
+pub(super) const fn hidden(name: &'static str) -> Field {
+    field(name, "").input(Input::Hidden)
+}
+
+impl Field {
+    pub(super) const fn input(self, input: Input) -> Self {
+        Self { input, ..self }
+    }
+
+    pub(super) const fn argument(self, argument: &'static str) -> Self {
+        Self { argument, ..self }
+    }
+
+    pub(super) const fn hint(self, hint: &'static str) -> Self {
+        Self { hint, ..self }
+    }
+
+    pub(super) const fn example(self, example: &'static str) -> Self {
+        Self { example, ..self }
+    }
+
+    pub(super) const fn preset(self, default: &'static str) -> Self {
+        Self { default, ..self }
+    }
+
+    pub(super) const fn required(self) -> Self {
+        Self { is_required: true, ..self }
+    }
+
+    pub(super) fn is_secret(&self) -> bool {
+        self.input == Input::Line("password")
+    }
+}
+
+/// A field with its value.
+pub(super) struct FilledField {
+    pub(super) field: &'static Field,
+    value: String,
+}
+
+impl FilledField {
+    /// Returns the value for the page. A password is never sent back.
+    pub(super) fn shown(&self) -> &str {
+        if self.field.is_secret() { "" } else { &self.value }
+    }
+
+    /// Returns the word that stands in the command for a missing value.
+    pub(super) fn placeholder(&self) -> String {
+        if self.field.is_required { self.field.name.to_uppercase() } else { String::new() }
+    }
+
+    /// Returns the field's part of the command, with a space before it. `console.js` does the same while the user types.
+    pub(super) fn argument(&self) -> String {
+        let values = match (self.field.input, self.value.as_str()) {
+            (_, "") => vec![self.placeholder()],
+            (Input::Words, text) => words(text),
+            (_, text) => vec![text.to_owned()],
+        };
+        let values = values.iter().filter(|value| !value.is_empty() && !self.field.argument.is_empty());
+        values.map(|value| format!(" {}", self.field.argument.replace("{}", &quote(value)))).collect()
+    }
+}
+
+fn words(text: &str) -> Vec<String> {
+    let words = text.split(|c: char| c == ',' || c.is_whitespace());
+    words.filter(|word| !word.is_empty()).map(str::to_owned).collect()
+}
+
+/// A form with the values of a request.
+pub struct FilledForm {
+    pub form: &'static Form,
+    pub(super) fields: Vec<FilledField>,
+}
+
+impl Form {
+    /// `find` returns the value of a parameter, if the request has it. Missing ones get their defaults.
+    pub fn fill<'a>(&'static self, find: impl Fn(&str) -> Option<&'a str>) -> FilledForm {
+        let fill = |field: &'static Field| {
+            let value = find(field.name).unwrap_or(field.default);
+            FilledField {
+                field,
+                value: if field.is_secret() { value } else { value.trim() }.replace("\r\n", "\n"),
+            }
+        };
+        FilledForm { form: self, fields: self.fields.iter().map(fill).collect() }
+    }
+}
+
+impl FilledForm {
+    /// Returns the value of a field. Empty: it has none.
+    pub fn get(&self, name: &str) -> &str {
+        self.fields.iter().find(|filled| filled.field.name == name).map_or("", |filled| &filled.value)
+    }
+
+    pub fn optional(&self, name: &str) -> Option<String> {
+        Some(self.get(name)).filter(|value| !value.is_empty()).map(str::to_owned)
+    }
+
+    pub fn words(&self, name: &str) -> Vec<String> {
+        words(self.get(name))
+    }
+
+    pub fn is_checked(&self, name: &str) -> bool {
+        !self.get(name).is_empty()
+    }
+
+    pub fn label(&self, name: &str) -> &'static str {
+        let field = self.form.fields.iter().find(|field| field.name == name);
+        field.map_or("", |field| if field.label.is_empty() { field.name } else { field.label })
+    }
+
+    pub fn command(&self) -> String {
+        self.fields.iter().fold(self.form.command.to_owned(), |command, filled| command + &filled.argument())
+    }
+
+    pub(super) fn title(&self) -> String {
+        let insert = |title: String, filled: &FilledField| {
+            title.replace(&format!("{{{}}}", filled.field.name), &shorten(filled.shown()))
+        };
+        self.fields.iter().fold(self.form.title.to_owned(), insert)
+    }
+}

@@ -1,0 +1,172 @@
+//! Lifecycle policies with their preview, and whether tags can move.
+
+use proto::admin::lifecycle::LifecyclePlan;
+use proto::admin::lifecycle_policy::{LifecyclePatterns, LifecyclePolicyInfo};
+use proto::lifecycle::words::describe_document;
+use proto::settings::TagMutability;
+
+use super::form::{DELETION, Form, Input, OF_ROW, OFFERED, field, hidden};
+use super::members::REPOSITORIES;
+use super::table::{Cell, Row, Table, action};
+use super::{Listing, Preview, TopicTexts};
+use crate::pages::PAGE_SIZE;
+use crate::text::{count, number, short_digest, size};
+
+const NUMBER: Input = Input::Line("number");
+
+pub(super) static TEXTS: TopicTexts = TopicTexts {
+    name: "retention",
+    title: "Retention",
+    introduction: "Lifecycle rules delete old images. Deleted images can be restored from the trash for a while.",
+    is_of_registry: true,
+    forms: &[
+        Form {
+            name: "set",
+            title: "Set rules",
+            text: "These rules replace the present ones. With a pattern, later repositories get them too.",
+            command: "shoal lifecycle set",
+            fields: &[
+                REPOSITORIES,
+                field("keep", "Number of newest images to keep").input(NUMBER).argument("--keep-last {}"),
+                field("untagged", "Days until untagged images are deleted")
+                    .input(NUMBER)
+                    .argument("--untagged-after {}d"),
+                field("unpulled", "Days without a pull or push until images are deleted")
+                    .input(NUMBER)
+                    .argument("--expire-unpulled-after {}d"),
+                field("tags", "Only for tags like")
+                    .input(Input::Words)
+                    .argument("--tags {}")
+                    .hint("Such as pr-*. Empty: all tags."),
+                field("all", "Allow the rules to delete all images")
+                    .input(Input::Checkbox)
+                    .argument("--allow-delete-all"),
+            ],
+            button: "Save rules",
+            done: "The rules are saved. Their first run begins in 10 minutes.",
+            has_preview: true,
+            ..OFFERED
+        },
+        Form {
+            title: "Delete the rules of {repositories}?",
+            text: "No more images are deleted there. A pattern includes its existing repositories.",
+            command: "shoal lifecycle remove",
+            fields: &[hidden("repositories")],
+            done: "The rules are deleted.",
+            ..DELETION
+        },
+        Form {
+            name: "tags",
+            title: "Tags of {repository}",
+            command: "shoal repo update",
+            fields: &[
+                hidden("repository"),
+                field("tags", "Tags").preset("immutable").argument("--{}-tags").input(Input::Select(&[
+                    ("mutable", "Mutable: a push can move a tag to another image"),
+                    ("immutable", "Immutable: a push of an existing tag is refused"),
+                ])),
+            ],
+            ..OF_ROW
+        },
+    ],
+};
+
+fn rules(policy: Option<&str>) -> Cell {
+    policy.map_or_else(
+        || Cell::text("Keeps everything"),
+        |policy| Cell::lines(describe_document(policy).lines()),
+    )
+}
+
+pub fn listing(
+    patterns: &LifecyclePatterns,
+    repositories: &[(LifecyclePolicyInfo, TagMutability)],
+) -> Listing {
+    let actions = |name: &str, has_rules: bool| {
+        let values = [("repositories", name)];
+        [action("Set rules", "set", &values)]
+            .into_iter()
+            .chain(has_rules.then(|| action("Delete rules", "delete", &values)))
+    };
+    let of_pattern = |(pattern, policy): (&String, &String)| Row {
+        cells: vec![Cell::code(pattern), rules(Some(policy))],
+        actions: actions(pattern, true).collect(),
+    };
+    let of_repository = |(info, tags): &(LifecyclePolicyInfo, TagMutability)| {
+        let is_immutable = *tags == TagMutability::Immutable;
+        let current = if is_immutable { "immutable" } else { "mutable" };
+        let tags = action("Tags", "tags", &[("repository", &info.repository), ("tags", current)]);
+        Row {
+            cells: vec![
+                Cell::marked(&info.repository, &[(is_immutable, "accent", "immutable tags")]),
+                rules(info.policy.as_deref()),
+            ],
+            actions: actions(&info.repository, info.policy.is_some()).chain([tags]).collect(),
+        }
+    };
+    let later = patterns.patterns.iter().map(of_pattern).collect();
+    let existing = repositories.iter().map(of_repository).collect();
+    let tables = vec![
+        Table { title: "New repositories", columns: &["Pattern", "Rules"], rows: later, empty: "" },
+        Table {
+            title: "Repositories",
+            columns: &["Repository", "Rules"],
+            rows: existing,
+            empty: "There are no repositories yet.",
+        },
+    ];
+    Listing::new("shoal lifecycle show '*'", tables)
+}
+
+/// Shows what `policy` would do now. `plans` has one entry for each repository.
+pub fn preview(policy: &str, plans: &[(String, LifecyclePlan)], now_ms: u64) -> Preview {
+    let sum = |value: fn(&LifecyclePlan) -> u64| plans.iter().map(|(_, plan)| value(plan)).sum::<u64>();
+    let mut summary = vec![match plans {
+        [] => "No repository has such a name yet.".to_owned(),
+        _ => format!(
+            "The first run would delete {} of {} and free {}.",
+            number(sum(|plan| plan.expire)),
+            count(sum(|plan| plan.images), "image"),
+            size(sum(|plan| plan.freed_bytes))
+        ),
+    }];
+    summary.extend(describe_document(policy).lines().map(|line| line.trim().to_owned()));
+    if plans.iter().any(|(_, plan)| !plan.accepts_usage_options) {
+        summary.push(
+            "This registry is strict: ages count from the first push, and images go with all their tags."
+                .to_owned(),
+        );
+    }
+    let decisions =
+        plans.iter().flat_map(|(name, plan)| plan.decisions.iter().map(move |decision| (name, decision)));
+    let rows = decisions.filter(|(_, decision)| decision.action != "keep").take(PAGE_SIZE).map(
+        |(name, decision)| {
+            let image = match &decision.tags[..] {
+                [] => format!("{name}@{}", short_digest(&decision.digest)),
+                tags => format!("{name}:{}", tags.join(", ")),
+            };
+            let change = match decision.action.as_str() {
+                "expire" => Cell::badge("bad", "deleted"),
+                "untag" => Cell::badge("warning", "loses tags"),
+                _ => Cell::badge("warning", "archived"),
+            };
+            let cells = vec![
+                Cell::text(image),
+                change,
+                Cell::time(decision.pushed_ms, now_ms),
+                Cell::text(&decision.reason),
+            ];
+            Row { cells, actions: Vec::new() }
+        },
+    );
+    let rows: Vec<Row> = rows.collect();
+    if sum(|plan| plan.expire + plan.archive + plan.untag) > rows.len() as u64 {
+        summary.push(format!(
+            "The table has the first {PAGE_SIZE}. The command shoal lifecycle preview lists all."
+        ));
+    }
+    Preview {
+        summary,
+        tables: vec![Table { title: "", columns: &["Image", "Change", "Pushed", "Reason"], rows, empty: "" }],
+    }
+}

@@ -1,0 +1,173 @@
+//! The figures at the top of the overview: storage, pulls and findings.
+
+use std::collections::BTreeMap;
+
+use proto::admin::repositories::RepositoryList;
+use proto::admin::scan::ScanInfo;
+use proto::admin::usage::{Usage, UsageRow};
+use proto::finding::Severity;
+
+use super::severity::{SeverityBadge, badges};
+use crate::chart::Bar;
+use crate::columns::Columns;
+use crate::frame::Frame;
+use crate::text::{count, number, shorten, size};
+
+/// Number of the largest repositories that a bar tells apart.
+const LARGEST: usize = 3;
+
+/// Scanned images by their most severe finding.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct FindingTotals {
+    by_worst: BTreeMap<Severity, u32>,
+    scanned: u32,
+    /// Whether there were too many scans to count all.
+    pub is_partial: bool,
+}
+
+impl FindingTotals {
+    pub fn add(&mut self, scan: &ScanInfo) {
+        let worst = scan.counts.iter().rev().find(|(_, count)| **count > 0);
+        if let Some((severity, _)) = worst {
+            *self.by_worst.entry(*severity).or_default() += 1;
+        }
+        self.scanned += u32::from(worst.is_some() || scan.status == "COMPLETE");
+    }
+}
+
+/// One figure, for `overview.html`.
+#[derive(Default)]
+pub(super) struct Tile {
+    pub(super) name: &'static str,
+    pub(super) address: String,
+    pub(super) figure: String,
+    pub(super) note: String,
+    pub(super) drawing: Option<Columns>,
+    pub(super) bar: Option<Bar>,
+    /// Texts for the parts of the bar.
+    pub(super) legend: Vec<String>,
+    pub(super) badges: Vec<SeverityBadge>,
+}
+
+pub(super) fn of_usage(frame: &Frame, usage: &Usage) -> [Tile; 2] {
+    let tile = |name, figure, note: &str, value: fn(&UsageRow) -> u64, write: fn(u64) -> String| {
+        let columns =
+            usage.days.iter().map(|day| (format!("{}: {}", day.name, write(value(day))), value(day)));
+        let drawing = Some(Columns::new(format!("{name} by day. The usage page has the figures."), columns));
+        Tile {
+            name,
+            address: frame.link("/usage", &[]),
+            figure,
+            note: note.to_owned(),
+            drawing,
+            ..Tile::default()
+        }
+    };
+    let stored = usage.registries.iter().map(|registry| registry.unique_bytes).sum();
+    let pulls = usage.days.iter().map(|day| day.pulls).sum();
+    [
+        tile("Storage", size(stored), "shared layers count once", |day| day.byte_days, size),
+        tile(
+            "Pulls",
+            number(pulls),
+            &format!("in {}", count(usage.days.len() as u64, "day")),
+            |day| day.pulls,
+            number,
+        ),
+    ]
+}
+
+/// Returns the storage for a user who sees only some repositories.
+pub(super) fn of_repositories(frame: &Frame, list: &RepositoryList) -> Tile {
+    let mut all: Vec<_> = list.repositories.iter().collect();
+    all.sort_by_key(|info| std::cmp::Reverse(info.size_bytes));
+    let total: u64 = all.iter().map(|info| info.size_bytes).sum();
+    let parts = all
+        .iter()
+        .take(LARGEST)
+        .map(|info| (format!("{}: {}", shorten(&info.name), size(info.size_bytes)), info.size_bytes));
+    let which = match (list.next.is_some(), all.len()) {
+        (true, count) => format!("the first {} of your repositories", number(count as u64)),
+        (false, 1) => "your repository".to_owned(),
+        (false, count) => format!("your {} repositories", number(count as u64)),
+    };
+    Tile {
+        name: "Storage",
+        address: frame.link("/repositories", &[]),
+        figure: size(total),
+        note: format!("in {which}"),
+        bar: Some(Bar::new("The largest repositories".to_owned(), total, parts.clone())),
+        legend: parts.map(|(text, _)| text).collect(),
+        ..Tile::default()
+    }
+}
+
+pub(super) fn of_findings(frame: &Frame, totals: &FindingTotals) -> Tile {
+    let (name, address) = ("Findings", frame.link("/findings", &[]));
+    if totals.scanned == 0 {
+        let note = "Switch them on with: shoal scan enable".to_owned();
+        return Tile { name, address, figure: "No scans yet".to_owned(), note, ..Tile::default() };
+    }
+    let severe: u32 = totals.by_worst.range(Severity::High..).map(|(_, images)| images).sum();
+    let scanned = count(totals.scanned.into(), "scanned image");
+    let parts = totals
+        .by_worst
+        .iter()
+        .rev()
+        .map(|(severity, images)| (format!("{images} {}", severity.word()), u64::from(*images)));
+    let mut bar = Bar::new("Images by their most severe finding".to_owned(), totals.scanned.into(), parts);
+    for (part, severity) in bar.parts.iter_mut().zip(totals.by_worst.keys().rev()) {
+        part.color = super::severity::color(*severity);
+    }
+    Tile {
+        name,
+        address,
+        figure: number(severe.into()),
+        note: format!(
+            "of {}{scanned} with high or critical findings",
+            if totals.is_partial { "the first " } else { "" }
+        ),
+        bar: Some(bar),
+        badges: badges(&totals.by_worst),
+        ..Tile::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_image_counts_once_with_its_worst_finding() {
+        let mut totals = FindingTotals::default();
+        for (status, counts) in [
+            ("COMPLETE", vec![(Severity::Critical, 2), (Severity::High, 9)]),
+            ("COMPLETE", vec![(Severity::Critical, 0), (Severity::Low, 1)]),
+            ("COMPLETE", vec![]),
+            ("FAILED", vec![]),
+        ] {
+            let (registry, repository, digest, tags, index_tags, description) = Default::default();
+            let (status, counts) = (status.to_owned(), counts.into_iter().collect());
+            totals.add(&ScanInfo {
+                registry,
+                repository,
+                digest,
+                tags,
+                index_tags,
+                status,
+                description,
+                ended_ms: None,
+                counts,
+            });
+        }
+        let tile = of_findings(&Frame::default(), &totals);
+        assert_eq!(
+            format!("{} {}", tile.figure, tile.note),
+            "1 of 3 scanned images with high or critical findings"
+        );
+        assert_eq!(
+            tile.badges.iter().map(|badge| badge.text.as_str()).collect::<Vec<_>>(),
+            ["1 critical", "1 low"]
+        );
+    }
+}

@@ -1,0 +1,146 @@
+//! `/settings/TOPIC`: lists and forms. Each form calls the operation that its command calls, which checks the
+//! permissions. So a form that is sent directly can do no more than the command.
+
+mod audit;
+mod caches;
+mod gates;
+mod groups;
+mod members;
+mod quotas;
+mod retention;
+mod robots;
+mod users;
+mod webhooks;
+
+use std::fmt::Display;
+use std::str::FromStr;
+
+use ::console::frame::Section;
+use ::console::pages::settings::{
+    FilledForm, Form, FormPage, ListPage, ListQuery, Listing, Outcome, OutcomePage, Preview, SettingsFrame,
+    Topic,
+};
+use ::console::render;
+use axum::http::StatusCode;
+use axum::response::Response;
+use control::access::iam::{self, AccountQuery};
+use control::{Error, Result};
+use proto::admin::iam::{Done, IamCall};
+use serde::de::DeserializeOwned;
+
+use super::form::Parameters;
+use super::reply;
+use super::request::PageRequest;
+use crate::api::status_code::status_code;
+
+const NO_SUCH_CHANGE: Error = Error::NotFound("there is no such change");
+const OWN_ACCOUNT: AccountQuery = AccountQuery { account: None };
+
+/// Result of a form.
+enum Change {
+    /// The browser returns to the list.
+    Done,
+    Show(Outcome),
+    /// Nothing has changed yet.
+    Preview(Preview),
+}
+
+fn frame(request: &PageRequest, topic: Topic) -> SettingsFrame {
+    SettingsFrame {
+        frame: request.frame(Section::Settings),
+        topic,
+        open_topics: request.open_topics().collect(),
+    }
+}
+
+/// `GET /settings`.
+pub(super) fn open_first(request: &PageRequest) -> Response {
+    let topic = request.open_topics().next().unwrap_or(Topic::Members);
+    reply::redirect(&topic.link(&request.frame(Section::Settings), &[]))
+}
+
+pub(super) async fn list(request: &PageRequest, topic: Topic) -> Result<Response> {
+    let parameters = &request.query;
+    let kept = if topic == Topic::Audit { &audit::PARAMETERS[..] } else { &[] };
+    let query = ListQuery {
+        text: parameters.get("q").trim().to_owned(),
+        start: parameters.get("after").parse::<u16>().unwrap_or_default().into(),
+        done: parameters.get("done").to_owned(),
+        kept: kept.iter().map(|name| (*name, parameters.get(name).to_owned())).collect(),
+    };
+    let listing: Listing = match topic {
+        Topic::Members => members::list(request).await,
+        Topic::Robots => robots::list(request).await,
+        Topic::Retention => retention::list(request, &query).await,
+        Topic::Users => users::list(request, &query).await,
+        Topic::Groups => groups::list(request, &query).await,
+        Topic::Gates => gates::list(request).await,
+        Topic::Caches => caches::list(request).await,
+        Topic::Webhooks => webhooks::list(request).await,
+        Topic::Quotas => quotas::list(request).await,
+        Topic::Audit => audit::list(request, &query).await,
+    }?;
+    Ok(reply::html(StatusCode::OK, render(&ListPage::new(frame(request, topic), listing, query))))
+}
+
+/// Shows a form with the values in its address.
+pub(super) async fn show_form(request: &PageRequest, topic: Topic, form: &'static Form) -> Result<Response> {
+    if !request.may_open(topic)? {
+        // Fails, and names the missing permission.
+        return list(request, topic).await;
+    }
+    let page = FormPage::new(frame(request, topic), form.fill(|name| request.query.find(name)), None, None);
+    Ok(reply::html(StatusCode::OK, render(&page)))
+}
+
+pub(super) async fn submit(
+    request: &PageRequest,
+    topic: Topic,
+    form: &'static Form,
+    sent: &Parameters,
+) -> Result<Response> {
+    let form = form.fill(|name| sent.find(name));
+    let result = match topic {
+        Topic::Members => members::change(request, &form).await,
+        Topic::Robots => robots::change(request, &form).await,
+        Topic::Retention => retention::change(request, &form, sent.get("previewed") == form.command()).await,
+        Topic::Users => users::change(request, &form).await,
+        Topic::Groups => groups::change(request, &form).await,
+        Topic::Gates => gates::change(request, &form).await,
+        Topic::Caches => caches::change(request, &form).await,
+        Topic::Webhooks => webhooks::change(request, &form).await,
+        Topic::Quotas => quotas::change(request, &form).await,
+        Topic::Audit => Err(NO_SUCH_CHANGE),
+    };
+    let frame = frame(request, topic);
+    Ok(match result {
+        Ok(Change::Done) => reply::redirect(&topic.link(&frame.frame, &[("done", form.form.name)])),
+        Ok(Change::Show(outcome)) => reply::html(StatusCode::OK, render(&OutcomePage::new(frame, outcome))),
+        Ok(Change::Preview(preview)) => {
+            reply::html(StatusCode::OK, render(&FormPage::new(frame, form, None, Some(preview))))
+        }
+        Err(error) => {
+            let page = FormPage::new(frame, form, Some(error.to_string()), None);
+            reply::refusal(status_code(&error), render(&page), error.to_string(), None)
+        }
+    })
+}
+
+/// Parses a field. The error names its label.
+fn parse<T: FromStr<Err: Display>>(form: &FilledForm, name: &str) -> Result<T> {
+    form.get(name).parse().map_err(|error| Error::Invalid(format!("{}: {error}", form.label(name))))
+}
+
+fn parse_optional<T: FromStr<Err: Display>>(form: &FilledForm, name: &str) -> Result<Option<T>> {
+    form.optional(name).map(|_| parse(form, name)).transpose()
+}
+
+/// Runs an operation on the user's own account.
+async fn call<T: DeserializeOwned>(request: &PageRequest, call: IamCall) -> Result<T> {
+    let response = iam::call(request.control(), &request.actor, OWN_ACCOUNT, call).await?;
+    serde_json::from_value(response).map_err(|_| Error::Unavailable("the response cannot be read"))
+}
+
+async fn change_account(request: &PageRequest, change: IamCall) -> Result<Change> {
+    call(request, change).await.map(|Done {}| Change::Done)
+}

@@ -1,0 +1,34 @@
+//! `/settings/robots`.
+
+use ::console::pages::settings::{FilledForm, Listing, robots};
+use control::Result;
+use node_core::telemetry::log::now_ms;
+use proto::admin::iam::{IamCall, RobotGrant, RobotTokens};
+
+use super::{Change, PageRequest, call, change_account, parse, parse_optional};
+
+const DAY_SECONDS: u64 = 24 * 60 * 60;
+
+pub(super) async fn list(request: &PageRequest) -> Result<Listing> {
+    let RobotTokens { tokens } = call(request, IamCall::ListManagedRobotTokens {}).await?;
+    Ok(robots::listing(&tokens, now_ms()))
+}
+
+pub(super) async fn change(request: &PageRequest, form: &FilledForm) -> Result<Change> {
+    if form.form.name == "revoke" {
+        let (user, id) = (form.optional("user"), form.get("id").to_owned());
+        return change_account(request, IamCall::RevokeRobotToken { user, id }).await;
+    }
+    let create = IamCall::CreateRobotToken {
+        user: None,
+        name: form.get("name").to_owned(),
+        policy: None,
+        grants: vec![RobotGrant {
+            right: parse(form, "permission")?,
+            repositories: parse(form, "repositories")?,
+        }],
+        ttl_seconds: parse_optional(form, "days")?.map(|days: u64| days.saturating_mul(DAY_SECONDS)),
+    };
+    let token = call(request, create).await?;
+    Ok(Change::Show(robots::created(form.get("name"), &token, &request.address, now_ms())))
+}

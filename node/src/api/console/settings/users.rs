@@ -1,0 +1,57 @@
+//! `/settings/users`.
+
+use ::console::pages::settings::{FilledForm, ListQuery, Listing, users};
+use control::{Error, Result};
+use node_core::telemetry::log::now_ms;
+use proto::admin::iam::{Entities, EntityInfo, IamCall, IamEntityKind, IamEntityRef};
+
+use super::{Change, NO_SUCH_CHANGE, PageRequest, call, change_account};
+
+const KIND: IamEntityKind = IamEntityKind::User;
+
+/// Returns as many users or groups as the page needs. The filter looks at their names and groups.
+pub(super) async fn entities(
+    request: &PageRequest,
+    kind: IamEntityKind,
+    query: &ListQuery,
+) -> Result<Vec<EntityInfo>> {
+    let (mut found, mut after) = (Vec::new(), None);
+    loop {
+        let Entities { entities, more } = call(request, IamCall::List { kind, after }).await?;
+        after = entities.last().and_then(|last| last.name.rsplit('/').next()).map(str::to_owned);
+        found.extend(
+            entities
+                .into_iter()
+                .filter(|entity| query.matches(&entity.name) || query.matches(&entity.groups.join(", "))),
+        );
+        if !more || found.len() >= query.needed_rows() {
+            found.truncate(query.needed_rows());
+            return Ok(found);
+        }
+    }
+}
+
+pub(super) async fn list(request: &PageRequest, query: &ListQuery) -> Result<Listing> {
+    Ok(users::listing(&entities(request, KIND, query).await?, now_ms()))
+}
+
+pub(super) async fn change(request: &PageRequest, form: &FilledForm) -> Result<Change> {
+    let (name, password) = (form.get("name").to_owned(), form.optional("password"));
+    let call = match form.form.name {
+        "create" => IamCall::CreateUser { name, password },
+        // The call would remove the password.
+        "password" if password.is_none() => return Err(Error::invalid("enter the new password")),
+        "password" => IamCall::UpdateLoginProfile { user: Some(name), password },
+        change @ ("promote" | "demote") => IamCall::SetAdministrator {
+            entity: IamEntityRef { kind: KIND, name },
+            is_administrator: change == "promote",
+        },
+        change @ ("disable" | "enable") => {
+            IamCall::SetUserDisabled { user: name, is_disabled: change == "disable" }
+        }
+        "logout" => IamCall::RevokeSessions { user: Some(name) },
+        "delete" => IamCall::Delete { kind: KIND, name, force: true },
+        _ => return Err(NO_SUCH_CHANGE),
+    };
+    change_account(request, call).await
+}

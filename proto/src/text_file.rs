@@ -1,0 +1,206 @@
+//! The one reader for files that users write: settings, policies, passwords, keys and certificates.
+//!
+//! It takes what editors and shells save: UTF-8 with or without a byte order mark, UTF-16, and CRLF. Messages never
+//! repeat the content, which may be a secret. The caller opens the file, and adds its name to messages.
+
+use std::io::{self, Read};
+
+use serde::de::IgnoredAny;
+
+/// Character with which some editors begin a file.
+pub const BYTE_ORDER_MARK: char = '\u{feff}';
+
+/// Usual limit for the size of a file, in bytes.
+pub const MAX_SIZE: u64 = 1 << 20;
+
+/// First bytes of files that are no plain text.
+const BINARY_KINDS: [(&[u8], &str); 6] = [
+    (b"PK\x03\x04", "a ZIP archive or an Office document"),
+    (b"%PDF-", "a PDF document"),
+    (b"{\\rtf", "an RTF document"),
+    (b"\x1f\x8b", "compressed with gzip"),
+    (b"\x30\x82", "in the binary format DER or PKCS#12"),
+    (b"\xff\xfe\0\0", "in UTF-32"),
+];
+
+fn invalid(message: String) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, message)
+}
+
+/// Reads at most `max_bytes` and returns the text, with `\n` at the end of lines.
+pub fn read(file: impl Read, max_bytes: u64) -> io::Result<String> {
+    read_with_mark(file, max_bytes).map(|text| without_mark(&text).to_owned())
+}
+
+/// Like [`read`], but keeps the byte order mark of UTF-8. For logins: a password that was set from such a file by an
+/// earlier release has the mark, and nodes accept both forms.
+pub fn read_with_mark(file: impl Read, max_bytes: u64) -> io::Result<String> {
+    let mut bytes = Vec::new();
+    if file.take(max_bytes + 1).read_to_end(&mut bytes)? as u64 > max_bytes {
+        return Err(invalid(format!("it is longer than {max_bytes} bytes")));
+    }
+    Ok(decode(bytes)?.replace("\r\n", "\n"))
+}
+
+pub fn without_mark(text: &str) -> &str {
+    text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(text)
+}
+
+fn decode(bytes: Vec<u8>) -> io::Result<String> {
+    if let Some((_, kind)) = BINARY_KINDS.iter().find(|(start, _)| bytes.starts_with(start)) {
+        return Err(invalid(format!("it is {kind}: save it as plain text")));
+    }
+    match bytes[..] {
+        [0xff, 0xfe, ..] => from_utf16(&bytes[2..], u16::from_le_bytes),
+        [0xfe, 0xff, ..] => from_utf16(&bytes[2..], u16::from_be_bytes),
+        // Without a mark, UTF-16 shows by the zero byte in each ASCII character.
+        [1..=127, 0, 1..=255, 0, ..] => from_utf16(&bytes, u16::from_le_bytes),
+        [0, 1..=127, 0, 1..=255, ..] => from_utf16(&bytes, u16::from_be_bytes),
+        _ => String::from_utf8(bytes).map_err(|error| {
+            let valid = &error.as_bytes()[..error.utf8_error().valid_up_to()];
+            let line = 1 + valid.iter().filter(|byte| **byte == b'\n').count();
+            invalid(format!("line {line} is not UTF-8: save the file as UTF-8"))
+        }),
+    }
+}
+
+fn from_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> io::Result<String> {
+    let (pairs, rest) = bytes.as_chunks();
+    let text = char::decode_utf16(pairs.iter().map(|pair| unit(*pair))).collect::<Result<String, _>>();
+    let text = text.ok().filter(|_| rest.is_empty());
+    text.ok_or_else(|| {
+        invalid("it begins as UTF-16, but does not go on so: save the file as UTF-8".to_owned())
+    })
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, derive_more::Display)]
+pub enum Syntax {
+    #[display("JSON")]
+    Json,
+    #[display("TOML")]
+    Toml,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("line {line}: {cause}")]
+pub struct SyntaxError {
+    pub line: usize,
+    pub cause: String,
+}
+
+impl SyntaxError {
+    /// Explains why a parser stopped at the byte `offset` of `text`. `message` is the parser's own reason.
+    pub fn new(text: &str, expected: Syntax, offset: usize, message: &str) -> Self {
+        let offset = text.floor_char_boundary(offset);
+        let line_at = |offset: usize| 1 + text[..offset].matches('\n').count();
+        let (before, rest) = text.split_at(offset);
+        let line = text.lines().nth(line_at(offset) - 1).unwrap_or_default();
+        let comma = before.trim_end().strip_suffix(',').filter(|_| rest.starts_with(['}', ']']));
+        let (offset, cause) = match (kind_of(text), comma) {
+            (Some(kind), _) if kind != expected.to_string() => {
+                (offset, format!("this is {kind}, but {expected} is needed"))
+            }
+            _ if text.trim().is_empty() => (0, "the file is empty".to_owned()),
+            (_, Some(before)) => (before.len(), "remove the trailing comma".to_owned()),
+            _ if line.contains(['“', '”', '„', '‘', '’']) => {
+                (offset, "replace the curly quotes by straight ones: \"".to_owned())
+            }
+            _ if line.contains('\u{a0}') => {
+                (offset, "replace the no-break spaces by ordinary ones".to_owned())
+            }
+            _ if expected == Syntax::Json && rest.starts_with('\'') => {
+                (offset, "JSON needs double quotes".to_owned())
+            }
+            _ if expected == Syntax::Json && rest.starts_with(['/', '#']) => {
+                (offset, "JSON has no comments".to_owned())
+            }
+            _ => (offset, format!("not {expected}: {message}")),
+        };
+        Self { line: line_at(offset), cause }
+    }
+}
+
+/// Guesses the format of a text from its first line that is no comment.
+fn kind_of(text: &str) -> Option<&'static str> {
+    let line = text.lines().map(str::trim).find(|line| !line.is_empty() && !line.starts_with('#'))?;
+    let after_key = line.trim_start_matches(|c: char| c.is_ascii_alphanumeric() || "_-.".contains(c));
+    let has_key = after_key.len() < line.len();
+    match line.as_bytes()[0] {
+        _ if line.starts_with("-----BEGIN") => Some("a key or certificate (PEM)"),
+        b'{' => Some("JSON"),
+        b'<' => Some("HTML or XML"),
+        _ if line == "---" || has_key && (after_key == ":" || after_key.starts_with(": ")) => Some("YAML"),
+        _ if has_key && after_key.trim_start().starts_with('=') => Some("TOML"),
+        _ => None,
+    }
+}
+
+/// Checks the syntax of a JSON document.
+pub fn check_json(text: &str) -> Result<(), SyntaxError> {
+    serde_json::from_str::<IgnoredAny>(text).map(drop).map_err(|error| {
+        let start: usize =
+            text.split_inclusive('\n').take(error.line().saturating_sub(1)).map(str::len).sum();
+        let message = error.to_string();
+        let reason = message.split(" at line ").next().unwrap_or_default();
+        SyntaxError::new(text, Syntax::Json, start + error.column().saturating_sub(1), reason)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn utf16(text: &str, bytes: fn(u16) -> [u8; 2]) -> Vec<u8> {
+        text.encode_utf16().flat_map(bytes).collect()
+    }
+
+    #[test]
+    fn every_way_to_save_a_text_gives_the_same_text() {
+        for saved in [
+            "grüß\nb\n".as_bytes().to_vec(),
+            "\u{feff}grüß\r\nb\r\n".as_bytes().to_vec(),
+            utf16("\u{feff}grüß\r\nb\r\n", u16::to_le_bytes),
+            utf16("\u{feff}grüß\nb\n", u16::to_be_bytes),
+            utf16("grüß\r\nb\r\n", u16::to_le_bytes),
+            utf16("grüß\nb\n", u16::to_be_bytes),
+        ] {
+            assert_eq!(read(&saved[..], 100).unwrap(), "grüß\nb\n", "{saved:?}");
+        }
+        assert_eq!(read_with_mark("\u{feff}a\r\n".as_bytes(), 100).unwrap(), "\u{feff}a\n");
+    }
+
+    #[test]
+    fn other_files_are_refused_with_the_cause() {
+        for (saved, cause) in [
+            (&b"a\ngr\xfc\xdf"[..], "line 2 is not UTF-8"),
+            (b"PK\x03\x04", "ZIP archive"),
+            (b"{\\rtf1", "RTF"),
+            (b"\xff\xfea\0b", "UTF-16"),
+            (b"0123456789", "longer than 9 bytes"),
+        ] {
+            let error = read(saved, 9).unwrap_err().to_string();
+            assert!(error.contains(cause), "{error}");
+        }
+    }
+
+    #[test]
+    fn a_syntax_error_names_line_and_cause() {
+        assert_eq!(check_json("{\"a\": [\"“x”\"]}\n"), Ok(()));
+        for (text, message) in [
+            ("{\"a\": 1,\n\n}", "line 1: remove the trailing comma"),
+            ("{\n\"a\": [1,]}", "line 2: remove the trailing comma"),
+            ("{\n“a”: 1}", "line 2: replace the curly quotes"),
+            ("{\n\u{a0}\"a\": 1}", "line 2: replace the no-break spaces"),
+            ("{\n'a': 1}", "line 2: JSON needs double quotes"),
+            ("{\n// a\n}", "line 2: JSON has no comments"),
+            ("Version: 2012-10-17\n", "line 1: this is YAML, but JSON is needed"),
+            ("-----BEGIN KEY-----\n", "line 1: this is a key or certificate (PEM), but JSON"),
+            ("{\"a\": 1\n\"b\": 2}", "line 2: not JSON: expected `,` or `}`"),
+            ("{\"a\": \"ä", "line 1: not JSON: EOF"),
+            ("\n", "line 1: the file is empty"),
+        ] {
+            let error = check_json(text).unwrap_err().to_string();
+            assert!(error.starts_with(message), "{text}: {error}");
+        }
+    }
+}
