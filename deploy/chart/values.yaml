@@ -141,6 +141,12 @@ extraVolumeMounts: []
 fullnameOverride: ""
 clusterDomain: cluster.local
 
+# Lets kubelets pull with the tokens of their pods' service accounts. See docs/sign-on.md for the kubelet's plugin.
+kubeletCredentials:
+  enabled: false
+  # One of the provider's audiences. Default: the host of the public URL.
+  audience: ""
+
 # An edge on every machine, through which containerd pulls.
 edge:
   enabled: false
