@@ -3,7 +3,9 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::ServerOptions;
+use crate::cluster::CLUSTER_TIMEOUT;
+use crate::http::Client;
+use crate::{Server, ServerOptions, wait_until};
 
 /// Makes the node read its time from `file`, which [`set`] writes.
 pub fn use_clock_file(options: &mut ServerOptions, file: &Path) {
@@ -43,4 +45,13 @@ pub fn set(file: &Path, clock: &str) {
     let next = file.with_extension("next");
     fs::write(&next, format!("{clock}\n")).expect("a file for the clock");
     fs::rename(&next, file).expect("a file for the clock");
+}
+
+/// Moves the clock of a single node ahead by more than the lifetime of a bearer token. Waits until tokens go by the new
+/// time, which takes a change of the state and up to a second.
+pub fn advance(node: &Server, file: &Path, clock: &str) {
+    let earlier = Client::bearer(node.host(), &node.root().token(&[]));
+    set(file, clock);
+    node.root().push_image("clock", "v1");
+    wait_until("the new time", CLUSTER_TIMEOUT, || earlier.get("/v2/").send().status == 401);
 }

@@ -17,6 +17,7 @@ pub mod file_search;
 pub mod fsync;
 pub mod history;
 pub mod http;
+pub mod issuer;
 pub mod journal;
 pub mod layout;
 pub mod load;

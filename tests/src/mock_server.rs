@@ -1,6 +1,6 @@
 //! An HTTP server whose responses the test writes: valid, late, wrong or none.
 
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::io::{BufRead, BufReader, Read as _, Write};
 use std::net::{IpAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 use std::thread;
@@ -78,7 +78,7 @@ impl MockServer {
     }
 }
 
-fn read(stream: &TcpStream) -> std::io::Result<ReceivedRequest> {
+pub(crate) fn read(stream: impl std::io::Read) -> std::io::Result<ReceivedRequest> {
     let mut reader = BufReader::new(stream);
     let mut line = String::new();
     reader.read_line(&mut line)?;
@@ -99,7 +99,7 @@ fn read(stream: &TcpStream) -> std::io::Result<ReceivedRequest> {
 
 /// Writes a complete response with these headers.
 pub fn respond(
-    stream: &mut TcpStream,
+    stream: &mut impl Write,
     status: &str,
     headers: &[(&str, &str)],
     body: &[u8],

@@ -307,6 +307,11 @@ pub fn shoal_binary() -> PathBuf {
     path
 }
 
+/// Returns the client for laptops, which is built next to [`shoal_binary`].
+pub fn client_binary() -> PathBuf {
+    shoal_binary().with_file_name("shoal-client")
+}
+
 /// Returns the root directory of the workspace.
 pub fn workspace() -> PathBuf {
     let package = Path::new(env!("CARGO_MANIFEST_DIR"));

@@ -29,14 +29,14 @@ pub struct SigningClient {
 }
 
 impl SigningClient {
-    /// `key` is the output of `shoal access-key create --output json`.
+    /// `key` is the output of `shoal access-key create --output json`. Temporary credentials also have a `token`.
     pub fn new(key: &Value) -> Self {
         let text = |name: &str| key[name].as_str().unwrap_or_default();
         Self {
             signer: Signer {
                 key_id: text("id").parse().expect("an id"),
                 secret: text("secret").parse().expect("a secret"),
-                token: None,
+                token: key["token"].as_str().map(|token| token.parse().expect("a token")),
                 region: REGION.parse().expect("a region"),
                 service: Service::Ecr.as_str().parse().expect("a service"),
             },

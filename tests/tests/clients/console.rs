@@ -31,7 +31,7 @@ fn the_commands_of_the_console_log_in_push_and_pull() {
         }
         let image = format!("{host}/team/app:v1");
         sandbox.run("docker", &["rmi", &image]);
-        paste(&server, &sandbox, (host, "/repositories/team/app"), "docker pull");
+        paste(&server, &sandbox, (host, "/repositories/team/app:v1"), "docker pull");
         assert_eq!(sandbox.run("docker", &["run", "--rm", "--network", "none", &image]), GREETING);
     }
 

@@ -23,6 +23,7 @@ mod podman;
 mod proxy;
 mod regctl;
 mod registries;
+mod sign_on;
 mod skopeo;
 mod trust;
 mod whole_image;

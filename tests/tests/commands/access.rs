@@ -118,7 +118,7 @@ fn a_ci_job_pushes_to_one_repository_until_a_day() {
     let listed = root.run_ok(&["robot", "list"]);
     assert!(listed.contains("push team/app"), "{listed}");
     let (_, said) = create(&[]);
-    assert!(said.contains("all rights of root"), "{said}");
+    assert!(said.contains("all permissions of root"), "{said}");
     // Without quotes, a shell would replace the part after `$`.
     let shown = root.run_ok(&["robot", "create", "ci", "--pull", "team/app"]);
     let login = format!("docker login {} --username 'robot$", node.host());
@@ -179,7 +179,10 @@ fn a_robot_has_its_own_name_and_reads_the_results_of_its_repositories() {
         assert!(shown.contains("robot/root/nightly"), "{command:?}: {shown}");
     }
     let denied = robot.get("/v2/other/app/manifests/v1").send().text();
-    assert!(denied.contains("robot/root/nightly may not pull") && denied.contains("own rights"), "{denied}");
+    assert!(
+        denied.contains("robot/root/nightly may not pull") && denied.contains("own permissions"),
+        "{denied}"
+    );
 
     let status = String::from_utf8_lossy(&root.run(&["status"]).stdout).into_owned();
     assert!(status.contains("robot token nightly of 000000000000/root expires"), "{status}");

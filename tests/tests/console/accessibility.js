@@ -6,10 +6,10 @@ const path = require("path");
 
 // The dark colours change nothing but contrasts, and a tablet nothing but widths.
 const VIEWS = [
-  { colorScheme: "light", width: 1280, rules: undefined },
+  { colorScheme: "light", width: 1440, rules: undefined },
   { colorScheme: "light", width: 768, rules: ["scrollable-region-focusable"] },
   { colorScheme: "light", width: 360, rules: undefined },
-  { colorScheme: "dark", width: 1280, rules: ["color-contrast"] },
+  { colorScheme: "dark", width: 1440, rules: ["color-contrast"] },
   { colorScheme: "dark", width: 360, rules: ["color-contrast"] },
 ];
 const MAX_BYTES = 40 << 10;

@@ -73,7 +73,7 @@ fn changes_need_the_hidden_field_of_the_session() {
     let cookie = sign_in(node().user(), node().password());
     let (client, name) = (node().anonymous(), unique_repository("form"));
     let fields = [("name", name.as_str())];
-    for path in ["/new-repository", "/access"] {
+    for path in ["/new-repository", "/settings/robots", "/authorize"] {
         submit(&client, path, &cookie, &fields).assert_status(400);
         submit(&client, path, "", &fields).assert_status(303);
     }
@@ -97,7 +97,7 @@ fn a_user_without_rights_sees_no_repository_and_no_button_that_fails() {
     let access = get("/access?action=ecr:PutImage&repository=team/app", &cookie);
     access.assert_status(200);
     assert!(access.text().contains("No, you may not push images"));
-    assert!(!access.text().contains("New robot token"), "there is no button that fails");
+    assert!(!access.text().contains("/settings"), "there is no link that fails");
 }
 
 #[test]

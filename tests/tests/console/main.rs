@@ -8,11 +8,13 @@ mod deletions;
 mod guards;
 mod image_lists;
 mod pages;
+mod providers;
 mod sessions;
+mod settings;
 
 use std::sync::LazyLock;
 
-use tests::console::sign_in_at;
+use tests::console::{form_token_at, sign_in_at};
 use tests::raw::HttpResponse;
 use tests::{Server, ServerOptions, shared};
 
@@ -34,7 +36,5 @@ fn sign_in(user: &str, password: &str) -> String {
 
 /// Returns the value of the hidden field in the form that signs out.
 fn form_token(cookie: &str) -> String {
-    let page = get("/repositories", cookie).text();
-    let rest = page.split(r#"name="token" value=""#).nth(1).expect("a form");
-    rest.split('"').next().unwrap_or_default().to_owned()
+    form_token_at(&node().anonymous(), cookie)
 }

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
-use serde_json::json;
+use serde_json::{Value, json};
 use tests::cluster::run_shoal;
 use tests::console::sign_in_at;
 use tests::content;
@@ -26,11 +26,16 @@ fn folder() -> PathBuf {
 
 /// Runs all scripts of a folder at each of the nodes, which are of one cluster.
 pub(crate) fn run_scripts(scripts: &str, nodes: &[&Server], repository: &str) {
-    let facts = json!({
+    run_in_browser(json!({
         "urls": nodes.iter().map(|node| node.url()).collect::<Vec<_>>(), "scripts": scripts,
         "user": nodes[0].user(), "password": nodes[0].password(), "repository": repository,
-        "chromium": program_path("chromium"), "screenshots": workspace().join("target/console"),
-    });
+    }));
+}
+
+/// `facts` has the folder of the `scripts`, the `urls` at which each runs, and all else that they need to know.
+pub(crate) fn run_in_browser(mut facts: Value) {
+    facts["chromium"] = json!(program_path("chromium"));
+    facts["screenshots"] = json!(workspace().join("target/console"));
     let mut node_js = Command::new("node");
     node_js.arg(folder().join("run.js")).env("NODE_PATH", built_clients().with_file_name("node_modules"));
     let result = run_command(&mut node_js, facts.to_string().as_bytes(), TIMEOUT);
@@ -113,5 +118,11 @@ fn the_packages_of_a_scanned_image_are_listed() {
     assert!(!listed.contains("<b>"), "{listed}");
     let image = page("").assert_status(200).text();
     assert!(image.contains("partly scanned") && image.contains("All packages"), "{image}");
+    let all = page("findings&format=csv").assert_status(200).text();
+    assert!(all.contains(r#""urllib3","'1.24.1""#), "{all}");
+    assert_eq!(page("findings&format=csv&q=no-such-package").text().lines().count(), 1);
+    assert!(page("findings&q=no-such-package").text().contains("0 of "));
+    let overview = server.anonymous().get("/").header("cookie", &cookie).send().text();
+    assert!(overview.contains("of 1 scanned image") && !overview.contains("unknown"), "{overview}");
     run_scripts("scan_scripts", &[&server], "team/app");
 }

@@ -1,7 +1,8 @@
 // Runs all scripts of a folder in one browser, at one or more nodes. Reads what they need to know as JSON from standard input.
 //
 // A script exports one function, which gets a page and these facts. It fails if it throws, or if a page logs an error,
-// violates the Content-Security-Policy or requests anything from another host.
+// violates the Content-Security-Policy or requests anything from another host. Pages of identity providers may do
+// all that.
 "use strict";
 
 const fs = require("fs");
@@ -11,20 +12,24 @@ const { chromium } = require("playwright-core");
 const TIMEOUT_MS = 10000;
 
 async function runScript(browser, facts, file) {
-  const context = await browser.newContext({ baseURL: facts.url, viewport: { width: 1280, height: 800 } });
-  context.setDefaultTimeout(TIMEOUT_MS);
+  const viewport = { width: 1280, height: 800 };
+  const context = await browser.newContext({ baseURL: facts.url, viewport, ignoreHTTPSErrors: facts.visitsProviders });
+  // Keycloak loads its code at the first request for each page.
+  context.setDefaultTimeout(facts.visitsProviders ? 9 * TIMEOUT_MS : TIMEOUT_MS);
   // The Content-Security-Policy blocks script tags.
   await context.addInitScript({ path: require.resolve("axe-core/axe.min.js") });
   const page = await context.newPage();
   const problems = [];
   // Chromium logs each response with an error code, such as that of a wrong password.
   const isExpected = (text) => text.startsWith("Failed to load resource: the server responded with a status of 4");
+  const isOwn = (url) => new URL(url).origin === new URL(facts.url).origin;
+  const report = (problem) => (!facts.visitsProviders || isOwn(page.url())) && problems.push(problem);
   page.on("console", (message) => {
-    if (message.type() === "error" && !isExpected(message.text())) problems.push(message.text());
+    if (message.type() === "error" && !isExpected(message.text())) report(message.text());
   });
-  page.on("pageerror", (error) => problems.push(String(error)));
+  page.on("pageerror", (error) => report(String(error)));
   page.on("request", (request) => {
-    if (new URL(request.url()).origin !== new URL(facts.url).origin) problems.push(`request to ${request.url()}`);
+    if (!facts.visitsProviders && !isOwn(request.url())) report(`request to ${request.url()}`);
   });
   try {
     await require(file)(page, facts);

@@ -256,7 +256,7 @@ fn principals_are_managed_as_policies_allow() {
         (&["user", "show", "nobody"], "no such principal"),
         (&["user", "password", "nobody", "--remove"], "no such user"),
         (&["user", "create", "ALICE"], "exists already"),
-        (&["role", "create", "ci", "--trust", "/dev/null"], "no policy"),
+        (&["role", "create", "ci", "--trust", "/dev/null"], "the file is empty"),
         (&["robot", "revoke", "0"], "no such robot token"),
         (&["key", "delete", "AKIAAAAAAAAAAAAAAAAA"], "no such access key"),
         (&["policy", "test", "--principal", "x", "--action", PULL], "an ARN is"),

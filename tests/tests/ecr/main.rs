@@ -9,6 +9,7 @@ mod deletion;
 mod every_api;
 mod hosts;
 mod lifecycle;
+mod opentofu;
 mod registry;
 mod replication;
 mod usage;

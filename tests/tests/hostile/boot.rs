@@ -100,7 +100,7 @@ fn a_configuration_of_ten_gigabytes_is_not_read() {
     let place = directory_with_password();
     let file = fs::File::create(place.path().join("config.toml")).expect("a file");
     file.set_len(10 << 30).expect("a length");
-    assert_refused(&place, "--config {}/config.toml --data-dir {}/data", &["config.toml", "larger"]);
+    assert_refused(&place, "--config {}/config.toml --data-dir {}/data", &["config.toml", "longer than"]);
 }
 
 #[test]

@@ -131,7 +131,10 @@ impl<'a> Case<'a> {
         ensure!(allowed.contains(&outcome), "the model allows only {allowed:?}");
 
         let (before, actor) = (self.model.clone(), login.arn());
-        self.decisions.extend(Decision::of(&self.content, call, &outcome, &actor, session.request_ids()));
+        // A refused login is no decision.
+        if user == User::Root || !self.model.is_disabled {
+            self.decisions.extend(Decision::of(&self.content, call, &outcome, &actor, session.request_ids()));
+        }
         self.model.apply_call(call, &outcome);
         let Some((repo, last_event)) = operation.target().zip(last_event) else { return Ok(()) };
         self.world.settle()?;
@@ -152,6 +155,10 @@ impl<'a> Case<'a> {
                 self.change_right("Grant", right)
             }
             Step::DenyRelease(is_on) => self.deny_release(is_on),
+            Step::Disable(is_on) => self.set(
+                "iam",
+                &json!({"call": "SetUserDisabled", "user": self.alice.name, "is_disabled": is_on}),
+            ),
             Step::Gate(repo, is_on) => self.set_gate(repo, is_on),
             Step::Quota(repo, is_on) => {
                 let limit = is_on.then_some(if repo == Repo::Cache { CACHE_QUOTA_BYTES } else { 1 });

@@ -100,6 +100,12 @@ impl Invariants<'_> {
     pub(crate) fn edge_has_prefetched(&self, repo: Repo, tag: Tag, image: Image) -> Result<()> {
         self.edge_stores(repo, Held { image, extent: Extent::Whole })?;
         let (root, name) = (self.world.root(), self.content.image_name(repo, Reference::Tag(tag)));
+        // The edge may have the image by another tag, before a cache has asked upstream for this one.
+        self.world.eventually("the tag to name the image", || {
+            let stored = Admin(&root).get(&format!("images/show?image={name}"))?;
+            ensure!(stored["digest"] == self.content.image(image).digest, "{stored}");
+            Ok(())
+        })?;
         self.world.eventually("the prefetch to be reported as complete", || {
             let progress = Admin(&root).get(&format!("prefetches/progress?images={name}"))?;
             ensure!(

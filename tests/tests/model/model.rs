@@ -55,6 +55,7 @@ pub(crate) struct Model {
     /// Right of Alice.
     pub(crate) right: Option<Right>,
     pub(crate) is_release_denied: bool,
+    pub(crate) is_disabled: bool,
     /// How much the edge has served or prefetched of each image.
     at_edge: BTreeMap<(Repo, Image), Extent>,
 }
@@ -140,7 +141,15 @@ impl Model {
             may_evict: false,
         };
         let (team, prod, at_edge) = Default::default();
-        Self { team, prod, cache, right: Some(Right::Admin), is_release_denied: false, at_edge }
+        Self {
+            team,
+            prod,
+            cache,
+            right: Some(Right::Admin),
+            is_release_denied: false,
+            is_disabled: false,
+            at_edge,
+        }
     }
 
     /// Whether the step has a defined and new effect now. Other steps are skipped.
@@ -161,6 +170,7 @@ impl Model {
             },
             Step::Grant(right) => right != self.right,
             Step::DenyRelease(is_on) => is_on != self.is_release_denied,
+            Step::Disable(is_on) => is_on != self.is_disabled,
             Step::Gate(repo, is_on) => is_on != self.repository(repo).has_gate,
             Step::CutUpstream => !self.cache.is_cut_off && !self.cache.served.is_empty(),
             Step::ReconnectUpstream => self.cache.is_cut_off,
@@ -212,6 +222,10 @@ impl Model {
 
     fn obstacles(&self, call: Call) -> Obstacles {
         let mut obstacles = Obstacles::default();
+        if call.user == User::Alice && self.is_disabled {
+            obstacles.must(Refusal::Denied, true);
+            return obstacles;
+        }
         if !self.has_right(call.user, needed_right(call.operation)) {
             // Nothing else may show, not even whether the image exists, except to a client that reads it first.
             if let Operation::Retag(repo, tag, _) = call.operation
@@ -353,6 +367,7 @@ impl Model {
         match step {
             Step::Grant(right) => self.right = right,
             Step::DenyRelease(is_on) => self.is_release_denied = is_on,
+            Step::Disable(is_on) => self.is_disabled = is_on,
             Step::Gate(repo, is_on) => {
                 self.repository_mut(repo).has_gate = is_on;
                 // The edge fetches a signature only when a gate needs it for a pull.

@@ -87,6 +87,8 @@ pub(crate) enum Api {
     Oci,
     /// The OCI API with a bearer token.
     OciToken,
+    /// The OCI API with the sign-in token of `shoal login`.
+    OciSignIn,
     Ecr,
     /// The API of the command `shoal`.
     Admin,
@@ -129,9 +131,11 @@ pub(crate) enum Operation {
 impl Operation {
     /// Returns the APIs that offer the operation.
     fn apis(self) -> &'static [Api] {
-        use Api::{Admin, Console, Ecr, Oci, OciToken};
+        use Api::{Admin, Console, Ecr, Oci, OciSignIn, OciToken};
         match self {
-            Self::Push(..) | Self::Pull(..) | Self::Sign(..) => &[Oci, OciToken, Ecr],
+            // A sign-in token of an edge is only for pulls.
+            Self::Pull(..) => &[Oci, OciToken, OciSignIn, Ecr],
+            Self::Push(..) | Self::Sign(..) => &[Oci, OciToken, Ecr],
             Self::ListTags(Repo::Cache) => &[Oci, OciToken],
             Self::Retag(..) | Self::ListTags(_) => &[Oci, OciToken, Ecr, Admin],
             Self::Delete(..) => &[Oci, OciToken, Ecr, Admin, Console],
@@ -185,6 +189,8 @@ pub(crate) enum Step {
     Grant(Option<Right>),
     /// Denies Alice every action on the tag `release`, or ends that.
     DenyRelease(bool),
+    /// Disables Alice, or enables her again.
+    Disable(bool),
     /// Sets or removes a gate that demands a signature.
     Gate(Repo, bool),
     /// Sets or removes a quota of bytes. It leaves a cache room for its largest image, and other repositories none.
@@ -303,6 +309,7 @@ fn step(theme: Theme) -> impl Strategy<Value = Step> {
         theme.weight([160, 100, 160]) => call(operation(theme), user),
         theme.weight([2, 2, 14]) => right.prop_map(Step::Grant),
         theme.weight([1, 1, 14]) => mostly().prop_map(Step::DenyRelease),
+        theme.weight([1, 1, 6]) => prop::bool::weighted(0.4).prop_map(Step::Disable),
         theme.weight([6, 2, 4]) => (pushed_repo(), mostly()).prop_map(|(repo, is_on)| Step::Gate(repo, is_on)),
         theme.weight([5, 3, 1]) => (stored_repo(theme), any::<bool>()).prop_map(|(repo, is_on)| Step::Quota(repo, is_on)),
         theme.weight([1, 16, 1]) => (tag(), image()).prop_map(|(tag, image)| Step::Publish(tag, image)),

@@ -11,7 +11,7 @@ function pages(facts, isEdge) {
   // An edge changes nothing.
   if (!isEdge) history["Can I go back?"] = "Put back…";
   const overview = {
-    "Can everyone push and pull, and what may fail?": /Everyone can push and pull\. .* fail/,
+    "Is the cluster healthy, and what may fail?": /Healthy\. .* fail/,
     "How do I log in and push?": /^docker push /,
   };
   const details = {

@@ -1,4 +1,4 @@
-// "Is my image there, and how do I pull it?" takes one click from the overview. The server sends the whole list: the
+// "Is my image there, and how do I pull it?" takes two clicks from the overview. The server sends the whole list: the
 // browser does not ask for each image.
 "use strict";
 
@@ -23,10 +23,12 @@ module.exports = async (page, facts) => {
   const pages = requests.filter((url) => !url.includes("/assets/"));
   assert.strictEqual(pages.length, 1, requests.join(" "));
   const command = `docker pull ${host}/${facts.repository}:v2`;
-  assert.strictEqual(await row.locator(".command code").textContent(), command);
+  await row.getByRole("link", { name: "v2" }).click();
+  const pull = page.locator(".command").first();
+  assert.strictEqual(await pull.locator("code").textContent(), command);
   await page.context().grantPermissions(["clipboard-read", "clipboard-write"]);
-  await row.getByRole("button", { name: "Copy" }).click();
+  await pull.getByRole("button", { name: "Copy" }).click();
   // The button gives up the focus after the copy, so that the page goes on updating itself.
-  await row.locator("button.copy:not(:focus)").waitFor();
+  await pull.locator("button.copy:not(:focus)").waitFor();
   assert.strictEqual(await page.evaluate(() => navigator.clipboard.readText()), command);
 };

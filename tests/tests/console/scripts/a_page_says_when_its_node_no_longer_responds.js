@@ -7,7 +7,7 @@ module.exports = async (page, facts) => {
   await page.clock.install();
   await page.goto("/cluster");
   await signIn(page, facts);
-  await page.getByText("Everyone can push and pull.").waitFor();
+  await page.getByText("Healthy.").waitFor();
   const notice = page.getByText("Not updated since");
   // Each call lets the time between two updates pass, until the notice has this state.
   const updateUntil = async (isVisible) => {

@@ -24,7 +24,7 @@ module.exports = async (page, facts) => {
   await checkPage(page, facts, "history", `/repositories/${facts.repository}?view=history`);
   await checkPage(page, facts, "no-history", `/repositories/${facts.repository}?view=history&tag=none`);
   await checkPage(page, facts, "empty", "/repositories?q=no-such-name");
-  await checkPage(page, facts, "name-search", "/repositories?q=no-such-name&match=anywhere");
+  await checkPage(page, facts, "name-search", "/repositories?q=no-such-name&match=start");
   await checkPage(page, facts, "new-repository", "/new-repository");
   await checkPage(page, facts, "events", "/events");
   await checkPage(page, facts, "usage", "/usage");

@@ -24,7 +24,7 @@ module.exports = async (page, facts) => {
   await page.getByText("can be restored until").waitFor();
   await page.getByRole("link", { name: "Cancel" }).click();
   await page.getByRole("link", { name: "Delete…" }).click();
-  await page.getByRole("button", { name: "Do it" }).click();
+  await page.getByRole("button", { name: "Delete" }).click();
   await page.getByRole("heading", { name: "is deleted" }).waitFor();
   await checkOpenPage(page, facts, "deleted");
   await page.getByRole("button", { name: "Undo" }).click();

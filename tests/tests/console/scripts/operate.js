@@ -13,7 +13,7 @@ module.exports = async (page, facts) => {
   await page.goto("/");
   await signIn(page, facts);
   await page.getByRole("link", { name: "Cluster", exact: true }).click();
-  await page.getByText("Everyone can push and pull.").waitFor();
+  await page.getByText("Healthy.").waitFor();
   await page.getByRole("row").filter({ hasText: "this node" }).getByRole("link").click();
   await change(page, "Drain", "no other node could store the blobs");
   await page.goto("/jobs");

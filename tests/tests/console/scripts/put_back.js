@@ -21,11 +21,11 @@ module.exports = async (page, facts) => {
   await other.goto(page.url());
   const wanted = new URL(page.url()).searchParams.get("to");
   assert.notStrictEqual(await pulledDigest(page, facts), wanted);
-  await page.getByRole("button", { name: "Do it" }).click();
+  await page.getByRole("button", { name: "Put back" }).click();
   await page.getByRole("heading", { name: "Done" }).waitFor();
   assert.strictEqual(await pulledDigest(page, facts), wanted);
 
-  await other.getByRole("button", { name: "Do it" }).click();
+  await other.getByRole("button", { name: "Put back" }).click();
   await other.getByText("nothing was changed").waitFor();
   await page.getByRole("button", { name: "Undo" }).click();
   await page.getByRole("heading", { name: "Done" }).waitFor();

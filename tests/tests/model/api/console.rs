@@ -1,12 +1,21 @@
 //! Driver of the web console.
 
-use tests::console::submit;
+use tests::console::{form_token_at, submit};
 use tests::http::Client;
+use tests::issuer::last_cookie;
 
 use super::{Session, accepted};
 use crate::content::Content;
-use crate::model::{Answer, Outcome};
+use crate::model::{Answer, Outcome, Refusal};
 use crate::step::{Operation, Reference};
+
+/// Returns the cookie of a new session.
+pub(super) fn sign_in(session: &Session) -> Result<String, Refusal> {
+    let login = [("user", &*session.login.name), ("password", &*session.login.password)];
+    let signed_in =
+        accepted(session.send(|| submit(&Client::anonymous(&session.host), "/sign-in", "", &login)))?;
+    Ok(last_cookie(&signed_in))
+}
 
 pub(super) fn call(session: &Session, content: &Content, operation: Operation) -> Outcome {
     let (change, repo, reference) = match operation {
@@ -16,15 +25,8 @@ pub(super) fn call(session: &Session, content: &Content, operation: Operation) -
         Operation::Unprotect(repo, tag) => ("unprotect", repo, Reference::Tag(tag)),
         _ => unreachable!("the console does not offer {operation:?}"),
     };
-    let browser = Client::anonymous(&session.host);
-    let login = [("user", &*session.login.name), ("password", &*session.login.password)];
-    let signed_in = accepted(session.send(|| submit(&browser, "/sign-in", "", &login)))?;
-    let cookie =
-        signed_in.header("set-cookie").and_then(|cookie| cookie.split(';').next()).unwrap_or_default();
-    // Every page has the token of the session's forms, also one that denies access.
-    let page = browser.get("/access").header("cookie", cookie).send_until_available().text();
-    let token = page.split_once(r#"name="token" value=""#).and_then(|(_, rest)| rest.split('"').next());
-    let form = [("do", change), ("token", token.unwrap_or_default())];
+    let (browser, cookie) = (Client::anonymous(&session.host), &sign_in(session)?);
+    let form = [("do", change), ("token", &form_token_at(&browser, cookie))];
     let path = format!("/repositories/{}", content.image_name(repo, reference));
     accepted(session.send(|| submit(&browser, &path, cookie, &form))).map(|_| Answer::Done)
 }

@@ -129,7 +129,7 @@ pub(crate) fn send(
         _ if says("gate ") => Refusal::Gate,
         _ if says("quota") => Refusal::Quota,
         _ if says("protected") => Refusal::Protected,
-        "AccessDeniedException" => Refusal::Denied,
+        "AccessDeniedException" | "UnrecognizedClientException" => Refusal::Denied,
         "ImageNotFound"
         | "ImageNotFoundException"
         | "RepositoryNotFoundException"

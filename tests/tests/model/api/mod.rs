@@ -66,6 +66,7 @@ impl Session {
         match api {
             Api::Oci => oci::call(self, content, operation, oci::Authentication::Password),
             Api::OciToken => oci::call(self, content, operation, oci::Authentication::Token),
+            Api::OciSignIn => oci::call(self, content, operation, oci::Authentication::SignIn),
             Api::Ecr => ecr::call(self, content, operation),
             Api::Admin => admin::call(self, content, operation),
             Api::Console => console::call(self, content, operation),

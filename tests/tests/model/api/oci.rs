@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use tests::console::sign_in_token;
 use tests::content::sha256;
 use tests::http::{Client, Request};
 use tests::raw::HttpResponse;
@@ -17,6 +18,7 @@ use crate::step::{Operation, Repo};
 pub(super) enum Authentication {
     Password,
     Token,
+    SignIn,
 }
 
 pub(super) fn call(
@@ -27,7 +29,15 @@ pub(super) fn call(
 ) -> Outcome {
     let open = |repo, actions| {
         let repository = Oci::new(session, content, repo);
-        if how == Authentication::Token { repository.with_token(actions) } else { Ok(repository) }
+        match how {
+            Authentication::Password => Ok(repository),
+            Authentication::Token => repository.with_token(actions),
+            Authentication::SignIn => {
+                let token =
+                    sign_in_token(&Client::anonymous(&session.host), &super::console::sign_in(session)?);
+                Ok(repository.with_client(Client::basic(&session.host, &session.login.name, &token)))
+            }
+        }
     };
     match operation {
         Operation::Pull(repo, ..) => open(repo, "pull")?.transfer(content, operation),
