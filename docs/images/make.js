@@ -54,6 +54,16 @@ async function pushExamples() {
     layers[2] = randomBytes((2100 + 40 * version) << 10);
     await pushImage("team/app", [`v${version}`, "latest"], layers);
   }
+  const call = (body) => send("POST", "/api/v1/iam", JSON.stringify(body), "application/json");
+  await call({ call: "CreateGroup", name: "dev" });
+  for (const name of ["alice", "bob"]) await call({ call: "CreateUser", name });
+  for (const [to, right, repositories] of [
+    ["alice", "admin", "team/*"],
+    ["group/dev", "push", "team/*"],
+    ["bob", "pull", "team/app"],
+  ]) {
+    await call({ call: "Grant", to, right, repositories });
+  }
 }
 
 async function main() {
@@ -69,6 +79,7 @@ async function main() {
     ["overview", "/"],
     ["image", "/repositories/team/app:v7"],
     ["cluster", "/cluster"],
+    ["members", "/settings/members"],
   ]) {
     await page.goto(address);
     await page.screenshot({ path: path.join(__dirname, `console-${name}.png`), fullPage: name === "image" });
