@@ -22,8 +22,18 @@ use crate::pages::run_in_browser;
 /// Keycloak needs half a minute on two idle processors.
 const START_TIMEOUT: Duration = Duration::from_secs(300);
 
+/// A running provider. Dropping it stops it with SIGTERM, because Keycloak outlives its script if that is killed.
+struct Provider(Daemon);
+
+impl Drop for Provider {
+    fn drop(&mut self) {
+        // On an error, dropping the `Daemon` kills it.
+        let _ = self.0.stop(START_TIMEOUT);
+    }
+}
+
 /// Starts Keycloak with the certificate in `folder`. Also returns its issuer.
-fn start_keycloak(folder: &Path) -> (Daemon, String) {
+fn start_keycloak(folder: &Path) -> (Provider, String) {
     let (home, port) = (built_clients().with_file_name("providers").join("keycloak"), free_port());
     fs::create_dir_all(home.join("data/import")).expect("Keycloak: run tests/install first");
     fs::write(home.join("data/import/main-realm.json"), include_str!("keycloak_realm.json")).expect("a file");
@@ -39,12 +49,12 @@ fn start_keycloak(folder: &Path) -> (Daemon, String) {
     command.env("JAVA_OPTS_APPEND", "-XX:TieredStopAtLevel=1");
     let log = folder.join("keycloak.log");
     (
-        Daemon::spawn(&mut command, &log, &log).expect("Keycloak starts"),
+        Provider(Daemon::spawn(&mut command, &log, &log).expect("Keycloak starts")),
         format!("https://127.0.0.1:{port}/realms/main"),
     )
 }
 
-fn start_oidc_provider(folder: &Path, redirect_uri: &str) -> (Daemon, String) {
+fn start_oidc_provider(folder: &Path, redirect_uri: &str) -> (Provider, String) {
     let (mut command, port, log) =
         (Command::new("node"), free_port().to_string(), folder.join("oidc-provider.log"));
     command.arg(workspace().join("tests/oidc-provider/serve.js")).args([
@@ -56,7 +66,10 @@ fn start_oidc_provider(folder: &Path, redirect_uri: &str) -> (Daemon, String) {
     command
         .current_dir(folder)
         .env("NODE_PATH", built_clients().with_file_name("providers").join("node_modules"));
-    (Daemon::spawn(&mut command, &log, &log).expect("Node.js starts"), format!("https://127.0.0.1:{port}"))
+    (
+        Provider(Daemon::spawn(&mut command, &log, &log).expect("Node.js starts")),
+        format!("https://127.0.0.1:{port}"),
+    )
 }
 
 #[test]
@@ -75,7 +88,7 @@ fn chromium_signs_in_through_two_providers_while_each_request_goes_to_another_no
     shoal(&["group", "create", "dev"]);
     shoal(&["grant", "group/dev", "pull", "team/*"]);
     node.root().push_image("team/app", "v1");
-    for (name, (daemon, issuer)) in [("keycloak", &keycloak), ("other", &other)] {
+    for (name, (Provider(daemon), issuer)) in [("keycloak", &keycloak), ("other", &other)] {
         let command = ["provider", "create", name, "--issuer", issuer, "--issuer-ca-file", &authority];
         let client = ["--client-id", "shoal", "--client-secret", &secret, "--public-url", &url];
         wait_for(name, START_TIMEOUT, || {
