@@ -1,6 +1,7 @@
 //! Chromium signs in through Keycloak and through oidc-provider, at a cluster behind a load balancer.
 
 use std::fs;
+use std::net::TcpStream;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
@@ -91,8 +92,12 @@ fn chromium_signs_in_through_two_providers_while_each_request_goes_to_another_no
     for (name, (Provider(daemon), issuer)) in [("keycloak", &keycloak), ("other", &other)] {
         let command = ["provider", "create", name, "--issuer", issuer, "--issuer-ca-file", &authority];
         let client = ["--client-id", "shoal", "--client-secret", &secret, "--public-url", &url];
+        // Starting a command for each attempt would slow down the provider's start.
+        let host = issuer.split('/').nth(2).expect("a host");
         wait_for(name, START_TIMEOUT, || {
-            std::thread::sleep(Duration::from_secs(1));
+            TcpStream::connect(host).map_err(|error| format!("{error}\n{}", daemon.tail()))
+        });
+        wait_for(name, START_TIMEOUT, || {
             let output = run_shoal(node, &[&command[..], &client].concat());
             if output.status.success() {
                 Ok(())

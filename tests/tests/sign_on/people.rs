@@ -1,9 +1,11 @@
 //! Sign-ins of people: their users and groups, and the page for each problem.
 
 use serde_json::{Value, json};
+use tests::cluster::CLUSTER_TIMEOUT;
 use tests::console::{form_token_at, sign_in_at, sign_in_token, submit};
 use tests::http::Client;
 use tests::issuer::{BegunSignIn, Issuer, allow_loopback, changed, last_cookie, now_s};
+use tests::wait::wait_for;
 use tests::{Server, ServerOptions, clock};
 
 use crate::{assert_says, configure, setup, shoal};
@@ -119,8 +121,11 @@ fn while_the_provider_is_down_only_new_sign_ins_fail() {
     let alice = log_in(&node, &issuer, &person("1", "alice", "dev"), "alice");
     issuer.state.lock().is_down = true;
     // A node remembers for a second that the provider has answered.
-    std::thread::sleep(std::time::Duration::from_millis(1100));
-    let page = node.anonymous().get("/sign-in/corp").send();
+    let page = wait_for("the outage to show", CLUSTER_TIMEOUT, || {
+        Some(node.anonymous().get("/sign-in/corp").send())
+            .filter(|page| page.status != 303)
+            .ok_or("a redirect")
+    });
     assert_says(&page, 503, "cannot be reached");
     assert_says(&page, 503, r#"type="password""#);
     sign_in_at(&node.anonymous(), node.user(), node.password());
