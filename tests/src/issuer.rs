@@ -91,7 +91,7 @@ impl SigningKey {
     }
 }
 
-/// What the issuer answers. Tests may change it at any time.
+/// Answers of the issuer. Tests may change them at any time.
 #[derive(Debug)]
 pub struct IssuerState {
     pub key: SigningKey,

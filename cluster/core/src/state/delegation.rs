@@ -15,7 +15,7 @@ use crate::view::View;
 
 /// Returns the patterns on which a user has the grant `admin` in its own account, itself or through a group.
 ///
-/// Hand-written policies do not count, so that `ecr:*` means what it means at AWS. Neither do roles: a job could
+/// Hand-written policies are ignored, so that `ecr:*` means the same as at AWS. So are roles: a job could
 /// otherwise give a lasting permission to whoever controls it.
 pub fn administered<V: View>(view: &V, caller: &Caller) -> StateResult<Vec<GrantPattern>, V> {
     let Caller::User(account, _) = caller else { return Ok(Vec::new()) };

@@ -17,7 +17,7 @@ pub struct SignInPage {
     pub user: String,
     /// Why the earlier attempt failed.
     pub problem: Option<String>,
-    /// What the provider said about a person who was not let in.
+    /// Claims of a person who was not let in.
     pub claims: Option<String>,
     /// Command with which an administrator lets that person in.
     pub command: Option<String>,

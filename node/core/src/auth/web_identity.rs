@@ -30,8 +30,8 @@ use crate::telemetry::metrics::Results;
 
 /// Number of accepted tokens that are remembered, so that their signatures are verified once.
 const ACCEPTED_CAPACITY: NonZeroUsize = NonZeroUsize::new(1024).expect("not zero");
-/// Most entries in the audit log in a second for the refused tokens of one provider. Everybody can get a valid token
-/// from a shared issuer.
+/// Maximum number of audit entries per second for the refused tokens of one provider. Everybody can get a valid
+/// token from a shared issuer.
 const MAX_REFUSALS_A_SECOND: u32 = 10;
 /// Shortest session, and the default, in seconds (STS API).
 const MIN_SESSION_SECONDS: u64 = 900;

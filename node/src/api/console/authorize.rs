@@ -16,7 +16,7 @@ use super::request::PageRequest;
 /// Length of a SHA-256 hash in base64url.
 const CHALLENGE_SIZE: usize = 43;
 
-/// What the command has put in the address of the page.
+/// Parameters that `shoal login` puts in the address of the page.
 struct CommandRequest<'a> {
     challenge: &'a str,
     /// Origin at which the command listens. `None`: the user pastes the code.

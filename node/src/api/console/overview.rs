@@ -17,9 +17,9 @@ use super::request::PageRequest;
 
 /// Number of changes on the page.
 const CHANGES: usize = 8;
-/// Most repositories whose sizes are added up for a user who may not see the usage.
+/// Maximum number of repositories whose sizes are added up for a user who may not see the usage.
 const MAX_REPOSITORIES: usize = 200;
-/// Most pages of 500 scans that are counted.
+/// Maximum number of pages of 500 scans that are counted.
 const MAX_SCAN_PAGES: usize = 20;
 
 pub(super) async fn show(request: &PageRequest) -> Result<Response> {

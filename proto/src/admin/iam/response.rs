@@ -40,7 +40,7 @@ pub struct Entity {
     pub is_administrator: bool,
     #[serde(default)]
     pub is_disabled: bool,
-    /// Users only: who signs in as this user through a provider.
+    /// Users only: the person who signs in as this user through a provider.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub person: Option<PersonInfo>,
 }

@@ -44,8 +44,8 @@ pub(super) fn active_images<V: View>(view: &V, id: &RepositoryId) -> StateResult
     Ok(record.unwrap_or_default().count)
 }
 
-/// Returns the number of images without their parts: the platforms of an index and attached artifacts count only if they
-/// have a tag. Reads rows for each part, and takes their number from `budget`. `None`: the budget is too small.
+/// Returns the number of images, leaving out the platforms of an index and attached artifacts unless they have a
+/// tag. Reads rows for each part, and takes their number from `budget`. `None`: the budget is too small.
 pub fn whole_images<V: View>(view: &V, id: &RepositoryId, budget: &mut usize) -> StateResult<Option<u64>, V> {
     let [children, referrers] = key::parts(id);
     let mut parts = BTreeSet::new();

@@ -14,7 +14,7 @@ use crate::record::{Entity, EntityHead, Owner, Redacted, UserRecord};
 use crate::view::{View, ViewMut};
 
 /// Time after a person's last sign-in for which their robot tokens and access keys work: 90 days. The provider does not
-/// tell when somebody has left.
+/// report that a person has left.
 pub const CREDENTIALS_LAST_MS: u64 = 90 * 24 * 3600 * 1000;
 
 pub(super) fn create<V: ViewMut>(

@@ -90,7 +90,7 @@ struct PlatformRow {
 
 struct FindingRow {
     severity: String,
-    /// Class of its badge. A finding that does not count has no colour.
+    /// Class of its badge. Findings that the totals leave out have no colour.
     class: &'static str,
     name: String,
     /// Address of an advisory.

@@ -1,4 +1,4 @@
-//! Who may pull, push and administer which repositories.
+//! Grants on repositories.
 
 use proto::admin::iam::{GrantInfo, Grants, IamEntityKind};
 use proto::grant::Right;

@@ -147,7 +147,7 @@ impl ListQuery {
     }
 }
 
-/// What a topic shows.
+/// Content of a topic's list page.
 #[derive(Default)]
 pub struct Listing {
     /// The last one is divided into pages.
@@ -233,12 +233,12 @@ pub struct FormPage {
     frame: Frame,
     settings: SettingsFrame,
     form: FilledForm,
-    /// Why the form was refused.
+    /// Error of the last attempt.
     problem: Option<String>,
     preview: Option<Preview>,
 }
 
-/// What a form would change. The page shows it before the change can be saved.
+/// Effect of a form. The page shows it before the change can be saved.
 pub struct Preview {
     pub summary: Vec<String>,
     pub tables: Vec<Table>,

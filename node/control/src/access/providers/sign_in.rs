@@ -89,7 +89,7 @@ struct Flow {
     began_s: u64,
 }
 
-pub struct Begun {
+pub struct ProviderRedirect {
     /// Address of the provider's sign-in page.
     pub redirect: String,
     /// Text that the browser must bring to [`finish`].
@@ -148,7 +148,7 @@ pub async fn begin(
     account: &AccountId,
     name: &ProviderName,
     destination: &str,
-) -> Result<Begun, SignInError> {
+) -> Result<ProviderRedirect, SignInError> {
     counted(control, name, redirect(control, account, name, destination).await)
 }
 
@@ -157,7 +157,7 @@ async fn redirect(
     account: &AccountId,
     name: &ProviderName,
     destination: &str,
-) -> Result<Begun, SignInError> {
+) -> Result<ProviderRedirect, SignInError> {
     let provider = for_people(control, account, name).await?;
     let (client, endpoints) = client_and_endpoints(&provider)?;
     // Otherwise the browser would show its own error, far from the password form.
@@ -196,7 +196,7 @@ async fn redirect(
     let content = serde_json::to_vec(&flow).map_err(Error::invalid)?;
     let flow =
         control.registry.outbound.secrets.seal_as_text(ENCRYPTED_FOR, &content).await.map_err(Error::from)?;
-    Ok(Begun { redirect: url.into(), flow })
+    Ok(ProviderRedirect { redirect: url.into(), flow })
 }
 
 /// Checks the provider's answer, creates or updates the user, and starts a session.

@@ -11,7 +11,7 @@ use super::PageRequest;
 
 /// Parameters that narrow the list.
 pub(super) const PARAMETERS: [&str; 2] = ["since", "result"];
-/// Most pages of the log that one request reads. Each has up to 1 MiB.
+/// Maximum number of pages of the log that one request reads. Each has up to 1 MiB.
 const MAX_PAGES: usize = 256;
 const HOUR_MS: u64 = 3_600_000;
 

@@ -15,9 +15,9 @@ use proto::settings::{TagMutability, matches_wildcards};
 
 use super::{Change, PageRequest, parse, parse_optional};
 
-/// Most repositories that one form changes. Each needs a plan for the preview.
+/// Maximum number of repositories that one form changes. Each needs a plan for the preview.
 const MAX_CHANGED: usize = 200;
-/// Most pages of 1000 repositories that one request reads.
+/// Maximum number of pages of 1000 repositories that one request reads.
 const MAX_PAGES: usize = 100;
 
 /// Returns up to `limit` repositories that the user sees, that begin with `prefix`, and that `is_wanted`.
