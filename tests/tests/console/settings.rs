@@ -132,6 +132,26 @@ fn start_node() -> Server {
 }
 
 #[test]
+fn forms_sent_to_the_access_page_create_and_revoke_robots() {
+    let node = start_node();
+    let root = Browser::new(&node, node.user(), node.password());
+    let token = form_token_at(&node.anonymous(), &root.cookie);
+    let send = |query: &str| {
+        let all = [&fields(query)[..], &[("token", &token)]].concat();
+        submit(&node.anonymous(), "/access", &root.cookie, &all)
+    };
+    send("do=new-token&name=builder&right=push&repositories=team/app").assert_status(200);
+    let rows = root.rows("robots");
+    assert!(rows.contains("builder") && rows.contains("push"), "{rows}");
+    let page = root.get("/settings/robots").text();
+    let link = page.split("do=revoke").nth(1).and_then(|rest| rest.split("id=").nth(1));
+    let id = link.and_then(|rest| rest.split(['&', '"']).next()).expect("a link that revokes the robot");
+    send(&format!("do=revoke-token&id={id}")).assert_status(303);
+    assert!(!root.rows("robots").contains("builder"));
+    send("do=create&name=other").assert_status(404);
+}
+
+#[test]
 fn each_form_and_its_command_make_the_same_change() {
     let (nodes, folder) = ([start_node(), start_node()], tempfile::tempdir().expect("a folder"));
     let [by_form, by_command] = nodes.each_ref().map(|node| Browser::new(node, node.user(), node.password()));

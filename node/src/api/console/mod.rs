@@ -68,7 +68,7 @@ pub(crate) fn router(state: Arc<ConsoleState>) -> Router {
         .route("/events", get(show))
         .route("/usage", get(show))
         .route("/findings", get(show))
-        .route("/access", get(show))
+        .route("/access", get(show).post(submission::submit))
         .route("/settings", get(show))
         .route("/settings/{topic}", get(show).post(submission::submit))
         .route("/authorize", get(show).post(submission::submit))

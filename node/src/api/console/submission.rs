@@ -34,7 +34,11 @@ pub(super) async fn submit(State(state): State<Arc<ConsoleState>>, request: Requ
     if let Err(error) = request.check_form(&parts.headers, &form) {
         return reply::error(request.frame(Section::Overview), error);
     }
-    let Some(route) = Route::parse(parts.uri.path()).map(|route| route.with_parameters(&form)) else {
+    let (path, form) = match parts.uri.path() {
+        "/access" => ("/settings/robots", robot_form(&form)),
+        path => (path, form),
+    };
+    let Some(route) = Route::parse(path).map(|route| route.with_parameters(&form)) else {
         return reply::not_found(request.frame(Section::Overview));
     };
     if route == Route::Authorize
@@ -46,6 +50,19 @@ pub(super) async fn submit(State(state): State<Arc<ConsoleState>>, request: Requ
     // Boxed, because this future is large, and every future that awaits it would contain it.
     let result = Box::pin(change(&request, &route, &form)).await;
     request.respond(result)
+}
+
+/// Translates a form sent to `/access`, where scripts create and revoke robots with other field names.
+fn robot_form(sent: &Parameters) -> Parameters {
+    let change = match sent.get("do") {
+        "new-token" => "create",
+        "revoke-token" => "revoke",
+        _ => "",
+    };
+    let mut form = form_urlencoded::Serializer::new(String::new());
+    form.extend_pairs([("do", change), ("permission", sent.get("right"))]);
+    form.extend_pairs(["id", "name", "repositories", "days"].map(|name| (name, sent.get(name))));
+    Parameters::parse(form.finish().as_bytes())
 }
 
 async fn change(request: &PageRequest, route: &Route, form: &Parameters) -> Result<Response> {
