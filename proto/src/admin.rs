@@ -18,6 +18,7 @@ pub mod holder;
 pub mod iam;
 pub mod image;
 pub mod images;
+pub mod imports;
 pub mod integration;
 pub mod job;
 mod layout;

@@ -45,7 +45,12 @@ impl ImageFilter {
     }
 
     pub fn matches_repository(&self, name: &RepositoryName) -> bool {
-        matches_patterns(&self.repositories, &self.except_repositories, name.as_str())
+        self.matches_repository_text(name.as_str())
+    }
+
+    /// Like [`Self::matches_repository`], for a name of another registry, which may be invalid here.
+    pub fn matches_repository_text(&self, name: &str) -> bool {
+        matches_patterns(&self.repositories, &self.except_repositories, name)
     }
 
     pub fn matches_tag(&self, tag: &Tag) -> bool {

@@ -24,6 +24,7 @@ pub mod grant;
 pub mod host;
 pub mod identity;
 pub mod image_manifests;
+pub mod import;
 pub mod integration;
 pub mod join;
 mod json_object;

@@ -1,10 +1,12 @@
 //! Pull-through caches: maps the names of repositories to those in the upstream registry, and back.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde::Deserialize;
 
 use crate::digest::Digest;
+use crate::import::Import;
 use crate::name::RepositoryName;
 use crate::settings::{CreationTemplate, DocumentId, ROOT, matches_wildcards};
 use crate::text::consists_of;
@@ -43,6 +45,16 @@ pub struct Upstream {
     /// Whether the cache must not fetch the repository: its upstream name matches a pattern that the rule denies, or
     /// none of those that the rule allows.
     pub is_excluded: bool,
+    /// Set if the registry is the source of an import, instead of being cached.
+    pub import: Option<UpstreamImport>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct UpstreamImport {
+    pub name: DocumentId,
+    pub settings: Arc<Import>,
+    /// Whether [`Import::rate`] applies. It does not when a client waits.
+    pub is_rate_limited: bool,
 }
 
 /// What a cache makes of the name that a client of a mirror sends.
@@ -188,6 +200,7 @@ impl Upstream {
             credential,
             tag_ttl,
             is_excluded,
+            import: None,
         }))
     }
 

@@ -27,7 +27,7 @@ const MAX_LIFETIME: Duration = Duration::from_secs(3600);
 /// Maximum number of cached tokens.
 const MAX_TOKENS: usize = 10_000;
 /// Reason why a password is not sent to a token server on an unknown host.
-const OTHER_TOKEN_SERVER: &str =
+pub(crate) const OTHER_TOKEN_SERVER: &str =
     "its token server has another host name: name that host with `shoal credential set ... --realm HOST`";
 /// Reason why no request is sent to a token server without TLS.
 const INSECURE_TOKEN_SERVER: &str =
@@ -95,7 +95,7 @@ impl RegistryClient {
     /// login.
     async fn basic_authorization(&self) -> Result<Option<(String, Duration)>, RemoteError> {
         let Some(login) = &self.login else { return Ok(None) };
-        match EcrAccessKey::new(&self.base, login)? {
+        match EcrAccessKey::new(&self.base, login, self.ecr_region.as_ref())? {
             None => Ok(Some((login.basic(), MAX_LIFETIME))),
             Some(key) => {
                 let (authorization, lifetime) = key.authorization(&self.client).await?;
@@ -152,7 +152,7 @@ impl RegistryClient {
     }
 
     /// Checks whether `realm` is a token server of this registry.
-    fn is_token_server(&self, realm: &Url) -> bool {
+    pub(crate) fn is_token_server(&self, realm: &Url) -> bool {
         let host = |url: &Url| url.host_str().unwrap_or_default().to_owned();
         let (own, other) = (host(&self.base), host(realm));
         let is_known = TOKEN_SERVERS.contains(&(&own, &other));

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use bytes::{Bytes, BytesMut};
+use proto::import::IMPORT_HEADER;
 use reqwest::header::{self, HeaderMap, HeaderValue};
 use reqwest::redirect::Policy;
 use reqwest::{Body, Certificate, Method, RequestBuilder, StatusCode, Url};
@@ -73,6 +74,8 @@ pub struct Client {
     networks: AllowedNetworks,
     proxies: Proxies,
     pub(crate) tag_locks: TagLocks,
+    /// Value of [`IMPORT_HEADER`] in all requests.
+    import_mark: Option<HeaderValue>,
 }
 
 impl Client {
@@ -82,7 +85,7 @@ impl Client {
     /// # Errors
     /// Fails if the system trusts no certificate authority, or if a variable names no valid proxy.
     pub fn new(networks: AllowedNetworks) -> Result<Self, OutgoingError> {
-        Self::with_authorities(networks, &[])
+        Self::build(networks, &[], None)
     }
 
     /// Returns a client that also trusts the certificates in `pem`. Reads the system's certificates, and so blocks.
@@ -91,13 +94,36 @@ impl Client {
     /// Fails if `pem` has no valid certificate.
     pub fn also_trusting(&self, pem: &str) -> Result<Self, OutgoingError> {
         let authorities = Certificate::from_pem_bundle(pem.as_bytes()).unwrap_or_default();
-        let client = Self::with_authorities(self.networks.clone(), &authorities).ok();
+        let client = Self::build(self.networks.clone(), &authorities, None).ok();
         client.filter(|_| !authorities.is_empty()).ok_or(OutgoingError::NoCertificate)
     }
 
-    fn with_authorities(
+    /// Returns a client that connects to `address` instead of resolving `host`. Blocks like [`Self::also_trusting`].
+    ///
+    /// # Errors
+    /// As [`Self::new`]. Also fails if a proxy would resolve the host.
+    pub fn pinning(&self, url: &Url, address: IpAddr) -> Result<Self, OutgoingError> {
+        let Some(host) = url.domain() else {
+            return Err(forbidden_url(url, "an address can be pinned only for a host name"));
+        };
+        if self.proxies.is_proxied(url) {
+            return Err(forbidden_url(
+                url,
+                "a proxy would ignore the pinned address: add the host to NO_PROXY",
+            ));
+        }
+        Self::build(self.networks.clone(), &[], Some((host.to_owned(), address)))
+    }
+
+    /// Marks all requests as those of an import into the cluster that `mark` stands for.
+    pub fn with_import_mark(self, mark: &str) -> Self {
+        Self { import_mark: mark.parse().ok(), ..self }
+    }
+
+    fn build(
         networks: AllowedNetworks,
         authorities: &[Certificate],
+        pinned: Option<(String, IpAddr)>,
     ) -> Result<Self, OutgoingError> {
         // An error means that another provider is already installed, which works as well.
         let _ = rustls::crypto::ring::default_provider().install_default();
@@ -112,10 +138,14 @@ impl Client {
                 .referer(false)
                 .tls_certs_merge(authorities.iter().cloned())
                 .connect_timeout(CONNECT_TIMEOUT)
-                .dns_resolver(Arc::new(Resolver { networks: networks.clone(), proxies: proxies.clone() }))
+                .dns_resolver(Arc::new(Resolver {
+                    networks: networks.clone(),
+                    proxies: proxies.clone(),
+                    pinned: pinned.clone(),
+                }))
         };
         let (http, uploads) = (builder().read_timeout(READ_TIMEOUT).build()?, builder().build()?);
-        Ok(Self { http, uploads, networks, proxies, tag_locks: TagLocks::default() })
+        Ok(Self { http, uploads, networks, proxies, tag_locks: TagLocks::default(), import_mark: None })
     }
 
     /// Sends a request without a body. Follows redirects of `GET` and `HEAD`, but sends `Authorization` and `Cookie`
@@ -172,6 +202,8 @@ impl Client {
     /// Checks the URL and sends the request. Follows no redirects.
     async fn send_once(&self, url: &Url, request: RequestBuilder) -> Result<HttpResponse, OutgoingError> {
         self.check(url).await?;
+        let request =
+            self.import_mark.iter().fold(request, |request, mark| request.header(IMPORT_HEADER, mark));
         match request.send().await {
             Ok(response) => Ok(HttpResponse { response, started: Instant::now(), received: 0, skipped: 0 }),
             Err(error) if error.is_connect() && self.proxies.is_proxied(url) => {

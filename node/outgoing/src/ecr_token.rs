@@ -10,7 +10,7 @@ use proto::sigv4::{Request, Signer};
 use reqwest::header::{self, HeaderMap, HeaderName, HeaderValue};
 use reqwest::{Method, StatusCode, Url};
 use serde::Deserialize;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::client::Client;
 use crate::login::Login;
@@ -20,10 +20,11 @@ use crate::remote::{RESPONSE_TIMEOUT, RemoteError, WRONG_ACCESS_KEY, check_statu
 const PASSWORD_USER: &str = "AWS";
 /// Maximum lifetime of a password, by the ECR API.
 const MAX_LIFETIME: Duration = Duration::from_secs(12 * 3600);
-/// Maximum size of the response, in bytes.
-const MAX_RESPONSE_SIZE: usize = 64 << 10;
+/// Maximum size of a response, in bytes. A page has up to 1,000 images.
+const MAX_RESPONSE_SIZE: usize = 16 << 20;
+const MISSING_PERMISSION: &str =
+    "the access key lacks a permission: give it AmazonEC2ContainerRegistryReadOnly";
 const CONTENT_TYPE: &str = "application/x-amz-json-1.1";
-const EMPTY_INPUT: &str = "{}";
 /// Domains of registries with IPv4 only, which are also those of the API (botocore, `endpoints.json`).
 const DOMAINS: [&str; 7] = [
     "amazonaws.com",
@@ -75,10 +76,16 @@ pub(crate) struct EcrAccessKey {
 
 impl EcrAccessKey {
     /// Returns the access key in `login`. `None`: the registry at `base` is not Amazon ECR, or the login has a
-    /// password.
-    pub(crate) fn new(base: &Url, login: &Login) -> Result<Option<Self>, RemoteError> {
+    /// password. With `own_region`, the registry itself offers the API.
+    pub(crate) fn new(
+        base: &Url,
+        login: &Login,
+        own_region: Option<&Region>,
+    ) -> Result<Option<Self>, RemoteError> {
         let host = base.host_str().unwrap_or_default();
-        let (service, found) = if host == PUBLIC.0 {
+        let (service, found) = if let Some(region) = own_region {
+            (Service::Ecr, Some((region.clone(), base.to_string())))
+        } else if host == PUBLIC.0 {
             (Service::EcrPublic, "us-east-1".parse().ok().map(|region| (region, PUBLIC.1.to_owned())))
         } else {
             (Service::Ecr, ecr_endpoint(host))
@@ -101,12 +108,12 @@ impl EcrAccessKey {
 
     /// Requests a password. Returns the value of `Authorization` with it, and its remaining lifetime.
     pub(crate) async fn authorization(&self, client: &Client) -> Result<(String, Duration), RemoteError> {
-        let response = client.upload(Method::POST, &self.endpoint, self.headers()?, EMPTY_INPUT).await?;
-        if matches!(response.status(), StatusCode::BAD_REQUEST | StatusCode::FORBIDDEN) {
-            return Err(RemoteError::Denied(WRONG_ACCESS_KEY));
-        }
-        let body = check_status(response)?.read(MAX_RESPONSE_SIZE, RESPONSE_TIMEOUT).await?;
-        let response: Value = serde_json::from_slice(&body).map_err(|_| invalid_response())?;
+        let response = match self.call(client, "GetAuthorizationToken", &json!({})).await {
+            Err(RemoteError::Denied(_) | RemoteError::NotFound) => {
+                return Err(RemoteError::Denied(WRONG_ACCESS_KEY));
+            }
+            response => response?,
+        };
         // The API of private registries sends a list with one token.
         let data = &response["authorizationData"];
         let issued = IssuedToken::deserialize(data.get(0).unwrap_or(data)).map_err(|_| invalid_response())?;
@@ -116,14 +123,39 @@ impl EcrAccessKey {
         Ok((format!("Basic {}", issued.authorization_token), lifetime))
     }
 
-    /// Returns the headers of the signed request.
-    fn headers(&self) -> Result<HeaderMap, RemoteError> {
-        let target = format!("{}.GetAuthorizationToken", self.service.target_prefix());
+    /// Calls an operation of the API. [`RemoteError::NotFound`]: the repository or policy does not exist.
+    pub(crate) async fn call(
+        &self,
+        client: &Client,
+        operation: &str,
+        input: &Value,
+    ) -> Result<Value, RemoteError> {
+        let input = input.to_string();
+        let response =
+            client.upload(Method::POST, &self.endpoint, self.headers(operation, &input)?, input).await?;
+        let is_refused = matches!(response.status(), StatusCode::BAD_REQUEST | StatusCode::FORBIDDEN);
+        let response = if is_refused { response } else { check_status(response)? };
+        let body = response.read(MAX_RESPONSE_SIZE, RESPONSE_TIMEOUT).await?;
+        let output: Result<Value, _> = serde_json::from_slice(&body);
+        if !is_refused {
+            return output.map_err(|_| RemoteError::InvalidResponse("Amazon ECR's API sent no JSON"));
+        }
+        let output = output.unwrap_or_default();
+        Err(match output["__type"].as_str().unwrap_or_default() {
+            kind if kind.ends_with("ThrottlingException") => RemoteError::RateLimited(None),
+            kind if kind.ends_with("NotFoundException") => RemoteError::NotFound,
+            _ => RemoteError::Denied(MISSING_PERMISSION),
+        })
+    }
+
+    /// Returns the headers of a signed request.
+    fn headers(&self, operation: &str, input: &str) -> Result<HeaderMap, RemoteError> {
+        let target = format!("{}.{operation}", self.service.target_prefix());
         let host = self.endpoint.authority();
         let signed = [("content-type", CONTENT_TYPE), ("host", host), ("x-amz-target", target.as_str())];
         let bytes = signed.map(|(name, value)| (name, value.as_bytes()));
         let request = Request { method: "POST", path: "/", query: "", headers: &bytes };
-        let body = Digest::of(Algorithm::Sha256, EMPTY_INPUT.as_bytes());
+        let body = Digest::of(Algorithm::Sha256, input.as_bytes());
         let signature = self.signer.sign(&request, &body, SystemTime::now().into());
         let signature =
             signature.map_err(|_| RemoteError::Denied("the request for a token cannot be signed"))?;
@@ -172,7 +204,7 @@ mod tests {
     fn only_an_access_key_for_amazon_ecr_is_used_to_request_passwords() {
         let key = |host: &str, user: &str| {
             let url: Url = format!("https://{host}").parse().expect("a URL");
-            EcrAccessKey::new(&url, &login(user)).map(|key| key.map(|key| key.endpoint.to_string()))
+            EcrAccessKey::new(&url, &login(user), None).map(|key| key.map(|key| key.endpoint.to_string()))
         };
         let (ecr, id) = (PRIVATE, "AKIAIOSFODNN7EXAMPLE");
         let endpoint = "https://api.ecr.eu-west-1.amazonaws.com/";
@@ -224,7 +256,7 @@ mod tests {
         let server = std::thread::spawn(move || {
             let (mut stream, _) = listener.accept().expect("a connection");
             let mut request = Vec::new();
-            while !request.ends_with(EMPTY_INPUT.as_bytes()) {
+            while !request.ends_with("{}".as_bytes()) {
                 let mut bytes = [0; 4096];
                 let count = stream.read(&mut bytes).expect("a request");
                 assert!(count > 0, "the request ended early");
@@ -243,7 +275,8 @@ mod tests {
     async fn request(host: &str, response: String) -> (Result<(String, Duration), RemoteError>, String) {
         let (endpoint, server) = serve_once(response);
         let base = format!("https://{host}").parse().expect("a URL");
-        let key = EcrAccessKey::new(&base, &login("AKIAIOSFODNN7EXAMPLE")).expect("a key").expect("of ECR");
+        let key =
+            EcrAccessKey::new(&base, &login("AKIAIOSFODNN7EXAMPLE"), None).expect("a key").expect("of ECR");
         let client = Client::new("127.0.0.1".parse().expect("networks")).expect("a client");
         let issued = EcrAccessKey { endpoint, ..key }.authorization(&client).await;
         (issued, server.join().expect("the server ends"))

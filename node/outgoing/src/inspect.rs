@@ -10,14 +10,13 @@ use reqwest::{Method, StatusCode};
 use serde::Deserialize;
 
 use crate::client::HttpResponse;
-use crate::referrers::next_page;
+use crate::pages::Pages;
 use crate::remote::{
     RESPONSE_TIMEOUT, RegistryAction, RegistryClient, RemoteError, accept_header, check_status,
     content_digest,
 };
 
 const MAX_TAGS: usize = 100_000;
-const MAX_TAG_PAGES: usize = 2000;
 
 #[derive(Clone, Copy, Debug)]
 pub struct PresentManifest {
@@ -95,36 +94,31 @@ impl RegistryClient {
         if tags.is_empty() { Err(RemoteError::NotFound) } else { Ok(tags) }
     }
 
-    async fn list_tags(
+    pub(crate) async fn list_tags(
         &self,
         name: &RepositoryName,
         action: RegistryAction,
     ) -> Result<Vec<Tag>, RemoteError> {
         let incomplete =
             || RemoteError::InvalidResponse("its list of tags is invalid, incomplete or too long");
-        let (mut tags, mut url) = (Vec::new(), self.url(&format!("{name}/tags/list"))?);
-        for page in 0..MAX_TAG_PAGES {
+        let (mut tags, mut pages) = (Vec::new(), Pages::new(self.url(&format!("{name}/tags/list"))?));
+        while let Some(url) = pages.next()? {
             let response = self.request(Method::GET, &url, HeaderMap::new(), name, action).await?;
             if response.status() == StatusCode::NOT_FOUND {
                 // CNCF Distribution does not know a repository that never had a tag.
                 let body = response.read(MAX_MANIFEST_BYTES, RESPONSE_TIMEOUT).await?;
                 let is_unknown = String::from_utf8_lossy(&body).contains("NAME_UNKNOWN");
-                let has_none = page == 0 && (is_unknown || action == RegistryAction::Pull);
+                let has_none = pages.is_first() && (is_unknown || action == RegistryAction::Pull);
                 return if has_none { Ok(tags) } else { Err(incomplete()) };
             }
-            let response = check_status(response)?;
-            let has_more = response.header(header::LINK).is_some_and(|link| link.contains("next"));
-            let next = next_page(&response);
-            let body = response.read(MAX_MANIFEST_BYTES, RESPONSE_TIMEOUT).await?;
-            let list: TagList = serde_json::from_slice(&body).map_err(|_| incomplete())?;
+            let list: TagList = pages.read(response).await?;
             for tag in list.tags.unwrap_or_default() {
                 tags.push(tag.parse().map_err(|_| incomplete())?);
             }
-            if !has_more {
-                return Ok(tags);
+            if tags.len() > MAX_TAGS {
+                return Err(incomplete());
             }
-            url = next.filter(|_| tags.len() < MAX_TAGS).ok_or_else(incomplete)?;
         }
-        Err(incomplete())
+        Ok(tags)
     }
 }

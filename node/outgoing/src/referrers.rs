@@ -5,11 +5,11 @@ use proto::digest::Digest;
 use proto::manifest::{MAX_MANIFEST_BYTES, OCI_INDEX};
 use proto::name::{Reference, RepositoryName, Tag};
 use proto::referrer::{fallback_tag, subject_of_fallback_tag};
+use reqwest::Method;
 use reqwest::header::{self, HeaderMap, HeaderValue};
-use reqwest::{Method, Url};
 use serde::Deserialize;
 
-use crate::client::HttpResponse;
+use crate::pages::next_page;
 use crate::remote::{
     RESPONSE_TIMEOUT, RegistryAction, RegistryClient, RemoteError, RemoteManifest, check_status,
 };
@@ -37,6 +37,35 @@ impl RegistryClient {
         name: &RepositoryName,
         subject: &Digest,
     ) -> Result<Vec<Digest>, RemoteError> {
+        let Some((referrers, is_complete)) = self.listed_referrers(name, subject).await? else {
+            return self.fallback_referrers(name, subject).await;
+        };
+        if !is_complete {
+            tracing::warn!(%subject, "an image has too many referrers in its upstream registry: the last ones are left out");
+        }
+        Ok(referrers)
+    }
+
+    /// Returns all referrers that the referrers API lists, or an error: never a part of them. Empty without that API.
+    pub async fn all_referrers(
+        &self,
+        name: &RepositoryName,
+        subject: &Digest,
+    ) -> Result<Vec<Digest>, RemoteError> {
+        match self.listed_referrers(name, subject).await? {
+            Some((_, false)) => {
+                Err(RemoteError::InvalidResponse("its list of referrers is too long, or endless"))
+            }
+            listed => Ok(listed.map(|(referrers, _)| referrers).unwrap_or_default()),
+        }
+    }
+
+    /// Returns the first referrers, and whether they are all. `None`: the referrers API cannot be used.
+    async fn listed_referrers(
+        &self,
+        name: &RepositoryName,
+        subject: &Digest,
+    ) -> Result<Option<(Vec<Digest>, bool)>, RemoteError> {
         let mut referrers = Vec::new();
         let mut next = Some(self.url(&format!("{name}/referrers/{subject}"))?);
         for page in 0..MAX_PAGES {
@@ -50,9 +79,7 @@ impl RegistryClient {
                     | RemoteError::Inaccessible
                     | RemoteError::Refused(_)
                     | RemoteError::Denied(_),
-                ) if page == 0 => {
-                    return self.fallback_referrers(name, subject).await;
-                }
+                ) if page == 0 => return Ok(None),
                 response => response?,
             };
             next = next_page(&response);
@@ -60,18 +87,16 @@ impl RegistryClient {
             match serde_json::from_slice::<Index>(&body) {
                 Ok(index) => referrers.extend(index.manifests.into_iter().map(|manifest| manifest.digest)),
                 // Some servers answer unknown paths with a web page.
-                Err(_) if page == 0 => return self.fallback_referrers(name, subject).await,
+                Err(_) if page == 0 => return Ok(None),
                 Err(_) => return Err(RemoteError::InvalidResponse("its list of referrers is no index")),
             }
             if referrers.len() >= MAX_REFERRERS {
                 break;
             }
         }
-        if referrers.len() > MAX_REFERRERS || next.is_some() {
-            tracing::warn!(%subject, "an image has too many referrers in its upstream registry: the last ones are left out");
-        }
+        let is_complete = referrers.len() <= MAX_REFERRERS && next.is_none();
         referrers.truncate(MAX_REFERRERS);
-        Ok(referrers)
+        Ok(Some((referrers, is_complete)))
     }
 
     async fn fallback_referrers(
@@ -99,14 +124,6 @@ impl RegistryClient {
             found => Ok(Some(found?).filter(|found| Some(found.digest) != subject)),
         }
     }
-}
-
-/// Returns the URL of the next page, if it is on the same server (RFC 8288).
-pub(crate) fn next_page(response: &HttpResponse) -> Option<Url> {
-    let (target, parameters) = response.header(header::LINK)?.trim().strip_prefix('<')?.split_once('>')?;
-    let is_next = parameters.contains("rel=\"next\"") || parameters.contains("rel=next");
-    let url = response.url().join(target).ok().filter(|_| is_next)?;
-    (url.origin() == response.url().origin()).then_some(url)
 }
 
 #[cfg(test)]

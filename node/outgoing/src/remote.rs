@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use proto::digest::{Algorithm, Digest};
+use proto::identity::Region;
 use proto::manifest::MAX_MANIFEST_BYTES;
 use proto::name::{Reference, RepositoryName};
 use reqwest::header::{self, HeaderMap, HeaderValue};
@@ -25,6 +26,9 @@ pub(crate) const WRONG_LOGIN: &str = "it does not accept the user name or passwo
 /// Reason of [`RemoteError::Denied`] for a wrong access key of Amazon ECR.
 pub(crate) const WRONG_ACCESS_KEY: &str =
     "Amazon ECR does not accept the access key, or it lacks ecr:GetAuthorizationToken";
+/// Reason of [`RemoteError::InvalidResponse`] for a manifest in Docker's first format.
+pub const SCHEMA_1: &str =
+    "the manifest has Docker's obsolete schema 1: pull the image with an old docker, and push it again";
 
 #[derive(Debug, thiserror::Error)]
 pub enum RemoteError {
@@ -54,6 +58,11 @@ pub enum RemoteError {
     /// Response that contradicts the protocol or a digest.
     #[error("invalid response from the registry: {0}")]
     InvalidResponse(&'static str),
+    /// The source of an import has recognized the importing cluster as itself.
+    #[error(
+        "the source's name leads to this cluster: set the import again with --address and the source's IP address"
+    )]
+    OwnCluster,
     /// Layer that this node cannot read. The registry did not cause this error.
     #[error("this node cannot read the layer that it sends: {0}")]
     LocalLayer(&'static str),
@@ -76,6 +85,8 @@ pub struct RegistryClient {
     pub(crate) base: Url,
     pub(crate) login: Option<Login>,
     pub(crate) tokens: TokenCache,
+    /// Set if the registry offers ECR's API at its own address.
+    pub(crate) ecr_region: Option<Region>,
 }
 
 /// Access that a token grants. `Push` includes pulling.
@@ -89,7 +100,16 @@ pub(crate) enum RegistryAction {
 impl RegistryClient {
     /// Creates a client. `base` has no path, such as `https://registry-1.docker.io`.
     pub fn new(client: Client, base: Url, login: Option<Login>) -> Self {
-        Self { client, base, login, tokens: TokenCache::default() }
+        Self { client, base, login, tokens: TokenCache::default(), ecr_region: None }
+    }
+
+    /// With a region, treats the login as an access key for ECR's API at the registry's own address.
+    pub fn with_ecr_region(self, ecr_region: Option<Region>) -> Self {
+        Self { ecr_region, ..self }
+    }
+
+    pub fn has_login(&self) -> bool {
+        self.login.is_some()
     }
 
     /// Returns the registry's host name, with the port if the URL has one.
@@ -126,6 +146,9 @@ impl RegistryClient {
         let response = self.request(Method::GET, &url, accept_header(), name, RegistryAction::Pull).await?;
         let response = check_status(response)?;
         let media_type = response.header(header::CONTENT_TYPE).map(str::to_owned);
+        if media_type.as_deref().is_some_and(is_schema_1) {
+            return Err(RemoteError::InvalidResponse(SCHEMA_1));
+        }
         let stated = content_digest(&response);
         let content = response.read(MAX_MANIFEST_BYTES, RESPONSE_TIMEOUT).await?;
         if stated.is_some_and(|stated| Digest::of(stated.algorithm(), &content) != stated) {
@@ -169,12 +192,22 @@ impl RegistryClient {
         name: &RepositoryName,
         action: RegistryAction,
     ) -> Result<(HttpResponse, Option<String>), RemoteError> {
-        let scope = scope(name, action);
-        let mut authorization = self.cached_authorization(&scope);
+        self.request_with_scope(method, url, headers, &scope(name, action)).await
+    }
+
+    /// Like [`Self::request_logged_in`], for any scope of tokens.
+    pub(crate) async fn request_with_scope(
+        &self,
+        method: Method,
+        url: &Url,
+        headers: HeaderMap,
+        scope: &str,
+    ) -> Result<(HttpResponse, Option<String>), RemoteError> {
+        let mut authorization = self.cached_authorization(scope);
         let authorized = with_authorization(headers.clone(), authorization.clone());
         let mut response = self.client.send(method.clone(), url, authorized).await?;
         if response.status() == StatusCode::UNAUTHORIZED {
-            let renewed = Some(self.log_in(&response, Some(&scope)).await?);
+            let renewed = Some(self.log_in(&response, Some(scope)).await?);
             // A password that was just refused is not sent again.
             if authorization != renewed {
                 authorization = renewed;
@@ -254,6 +287,10 @@ pub(crate) fn scope(name: &RepositoryName, action: RegistryAction) -> String {
     format!("repository:{name}:{actions}")
 }
 
+pub(crate) fn is_schema_1(media_type: &str) -> bool {
+    media_type.starts_with("application/vnd.docker.distribution.manifest.v1")
+}
+
 pub(crate) fn accept_header() -> HeaderMap {
     HeaderMap::from_iter([(header::ACCEPT, HeaderValue::from_static(ACCEPT))])
 }
@@ -280,6 +317,7 @@ pub(crate) fn check_status(response: HttpResponse) -> Result<HttpResponse, Remot
         StatusCode::UNAUTHORIZED => Err(RemoteError::Denied(WRONG_LOGIN)),
         StatusCode::FORBIDDEN => Err(RemoteError::Denied("these credentials are not sufficient")),
         StatusCode::TOO_MANY_REQUESTS => Err(RemoteError::RateLimited(response.retry_after())),
+        StatusCode::LOOP_DETECTED => Err(RemoteError::OwnCluster),
         _ if status.is_client_error() || status == StatusCode::NOT_IMPLEMENTED => {
             Err(RemoteError::Refused(status))
         }

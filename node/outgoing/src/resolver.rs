@@ -1,7 +1,7 @@
 //! Resolves host names for outgoing requests, and leaves out the addresses that may not be reached.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 
@@ -27,13 +27,19 @@ pub(crate) struct PrivateHost;
 pub(crate) struct Resolver {
     pub(crate) networks: AllowedNetworks,
     pub(crate) proxies: Proxies,
+    /// Host name with the address that replaces the answer of DNS.
+    pub(crate) pinned: Option<(String, IpAddr)>,
 }
 
 impl Resolve for Resolver {
     fn resolve(&self, name: Name) -> Resolving {
         let (networks, is_proxy) = (self.networks.clone(), self.proxies.is_proxy(name.as_str()));
+        let pinned =
+            self.pinned.as_ref().filter(|(host, _)| host == name.as_str()).map(|(_, address)| *address);
         Box::pin(async move {
-            let addresses: Vec<SocketAddr> = if is_proxy {
+            let addresses: Vec<SocketAddr> = if let Some(address) = pinned {
+                Vec::from_iter(networks.allows(address).then_some(SocketAddr::new(address, 0)))
+            } else if is_proxy {
                 tokio::net::lookup_host((name.as_str(), 0)).await.map_err(UnknownHost)?.collect()
             } else {
                 allowed_addresses(&networks, name.as_str()).await?

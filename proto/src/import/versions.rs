@@ -1,0 +1,42 @@
+//! Reads tags as semantic versions. Tags often have a leading `v`, or fewer than three numbers.
+
+use semver::{Prerelease, Version, VersionReq};
+
+use crate::name::Tag;
+
+const MAX_RANGE_LENGTH: usize = 256;
+
+pub(super) struct VersionRange {
+    range: VersionReq,
+    /// Whether an ending such as `-alpine` names a variant of the version, instead of a pre-release.
+    has_variants: bool,
+}
+
+impl VersionRange {
+    pub(super) fn parse(text: &str) -> Option<Self> {
+        let range = VersionReq::parse(text).ok().filter(|_| text.len() <= MAX_RANGE_LENGTH)?;
+        Some(Self { range, has_variants: false })
+    }
+
+    pub(super) fn with_variants(self) -> Self {
+        Self { has_variants: true, ..self }
+    }
+
+    /// Returns the version of a tag, if it has one in this range.
+    pub(super) fn version_of(&self, tag: &Tag) -> Option<Version> {
+        let text = tag.as_str().strip_prefix('v').unwrap_or(tag.as_str());
+        let (numbers, ending) = text.split_once('-').unwrap_or((text, ""));
+        let numbers: Vec<u64> =
+            numbers.split('.').map(|number| number.parse().ok()).collect::<Option<_>>()?;
+        let mut version = match numbers[..] {
+            [major] => Version::new(major, 0, 0),
+            [major, minor] => Version::new(major, minor, 0),
+            [major, minor, patch] => Version::new(major, minor, patch),
+            _ => return None,
+        };
+        if !self.has_variants {
+            version.pre = Prerelease::new(ending).ok()?;
+        }
+        self.range.matches(&version).then_some(version)
+    }
+}
