@@ -138,11 +138,7 @@ pub async fn fetch_layer(
     digest: Digest,
 ) -> Result<(), ImageError> {
     let Some(upstream) = allowed_upstream(registry, actor, repository)? else { return Ok(()) };
-    let fetched = match registry.upstreams.import(registry, repository, &upstream, digest).await {
-        Ok(Some(import)) => import.done().await,
-        other => other.map(drop),
-    };
-    match fetched {
+    match registry.upstreams.fetch_layer(registry, repository, &upstream, digest).await {
         Err(source) if !source.is_missing() => {
             Err(ImageError::Upstream { source, has_login: upstream.credential.is_some() })
         }
@@ -157,7 +153,8 @@ fn allowed_upstream(
     repository: &RepositoryId,
 ) -> Result<Option<Upstream>, ImageError> {
     let Some(upstream) = registry.upstream_of(repository)? else { return Ok(None) };
-    Ok(actor.may(PolicyAction::ImportUpstreamImage, repository)?.then_some(upstream))
+    let is_allowed = upstream.import.is_some() || actor.may(PolicyAction::ImportUpstreamImage, repository)?;
+    Ok(is_allowed.then_some(upstream))
 }
 
 async fn resolve_upstream(

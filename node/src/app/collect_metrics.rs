@@ -91,6 +91,7 @@ pub(super) fn metrics_reader(
             event_lag_metrics(&metadata),
             backup_metrics(&metadata).unwrap_or_default(),
             vulndb_metrics(&metadata).unwrap_or_default(),
+            import_metrics(&metadata).unwrap_or_default(),
             peer_metrics(&peers),
             exchange_metrics(&fetches, &server),
             delta_metrics(&fetches.connect().deltas),
@@ -347,6 +348,24 @@ fn event_lag_metrics(metadata: &Metadata) -> Vec<ObservableMetric> {
         ("webhook", "webhook_lag_seconds"),
     ];
     kinds.into_iter().filter_map(lag_metric).collect()
+}
+
+/// Returns no metric without an import. All nodes report the same values.
+fn import_metrics(metadata: &Metadata) -> Option<Vec<ObservableMetric>> {
+    let health = control::imports::health(&metadata.read_local().ok()?, now_ms())?;
+    Some(vec![
+        gauge(
+            "import_pass_age_seconds",
+            "Time since the last pass of the import that is furthest behind",
+            health.pass_age_seconds,
+        ),
+        gauge(
+            "import_refused_images",
+            "Images that the last passes of imports could not copy",
+            health.refused_images,
+        ),
+        gauge("imports_failing", "Imports whose last run failed", health.failing),
+    ])
 }
 
 /// Returns no metric without automatic updates. All nodes report the same values.

@@ -30,6 +30,19 @@ pub struct PutImage {
     pub rules: PushRules,
 }
 
+/// Stores a manifest of an import's source. Moves only the tags that [`crate::plan::import::plan_tag`] lets follow the
+/// source. Times after the log time are replaced by it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ImportImage {
+    pub manifest: PutManifest,
+    /// Name of the import. The command is refused if it no longer exists.
+    pub import: DocumentId,
+    /// Time of the push to the source. `None`: unknown.
+    pub pushed_ms: Option<u64>,
+    /// Time of the last pull from the source. `None`: there was none.
+    pub last_pull_ms: Option<u64>,
+}
+
 /// Name of an image that a command deletes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ImageIdentifier {
@@ -106,6 +119,8 @@ pub enum ImageCommand {
     RecordScan(RecordScan),
     /// Stores a manifest and moves tags to it. An archived image becomes active.
     Put(PutImage),
+    /// Needs level [`IMPORTS`](crate::format_level::IMPORTS).
+    Import(ImportImage),
     /// Removes tags and images by the rules of Amazon ECR's BatchDeleteImage. An image that an index lists is not
     /// deleted.
     Delete { repository: RepositoryId, image: ImageIdentifier },
@@ -164,6 +179,7 @@ impl ImageCommand {
             Self::CommitBlob(commit) => 512 + 24 * commit.copies.len(),
             Self::MountBlob(mount) => 256 * (1 + mount.from.len()),
             Self::Put(put) => put.manifest.estimated_len(),
+            Self::Import(import) => import.manifest.estimated_len(),
             Self::RecordPulls(pulls) => 512 * (1 + pulls.len()),
             Self::RecordTraffic(traffic) => 512 * (1 + traffic.len()),
             Self::DeleteOrArchive(change) => 1024 + 132 * (change.tags.len() + change.only_tags.len()),

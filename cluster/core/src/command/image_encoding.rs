@@ -9,7 +9,8 @@ use wire::condition::Kind as ConditionKind;
 use wire::image_command::Kind;
 
 use super::image::{
-    DeleteOrArchive, ImageCommand, ImageIdentifier, Pull, PushRules, PutImage, RecordReplica, RecordScan,
+    DeleteOrArchive, ImageCommand, ImageIdentifier, ImportImage, Pull, PushRules, PutImage, RecordReplica,
+    RecordScan,
 };
 use super::push::{CommitBlob, Condition, MountBlob, PutManifest};
 use crate::codec::{WireError, WireField, choice, message, oneof, pair};
@@ -24,6 +25,7 @@ oneof!(ImageCommand = Kind in ImageCommand {
     RequestScan { repository, digest } = RequestScan(wire::DeleteManifest { repository, digest }),
     RecordScan(result) = RecordScan(result),
     Put(put) = Put(put),
+    Import(import) = Import(import),
     DeleteManifest { repository, digest } = DeleteManifest(wire::DeleteManifest { repository, digest }),
     DeleteTag { repository, tag, digest } = DeleteTag(wire::DeleteTag { repository, tag, digest }),
     SetStorageClass { repository, digest, target } = SetStorageClass(wire::SetStorageClass {
@@ -99,6 +101,7 @@ oneof!(Condition = ConditionKind in Condition {
     IfNoneMatchAny = IfNoneMatchAny(wire::Nothing {}),
 });
 message!(ManifestOrigin = ManifestOrigin { pushed_by, platform });
+message!(ImportImage = ImportImage { manifest, import, pushed_ms, last_pull_ms });
 message!(Pull = Pull { repository, digest, at_ms });
 message!(RecordReplica = RecordReplica { repository, digest, to, failure, backfill });
 message!(DeleteOrArchive = DeleteOrArchive {

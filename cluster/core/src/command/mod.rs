@@ -95,12 +95,14 @@ impl Command {
                 ImageCommand::DeleteOrArchive(ref change) if !change.only_tags.is_empty() => {
                     format_level::IMAGE_USE
                 }
+                ImageCommand::Import(_) => format_level::IMPORTS,
                 ImageCommand::Put(ref put) if put.manifest.origin.is_some() => format_level::MANIFEST_ORIGINS,
                 ImageCommand::RecordScan(ref result) if result.scan.findings_hash != 0 => {
                     format_level::ADVISORY_UPDATES
                 }
                 _ => format_level::OLDEST,
             },
+            Self::Job(command) if matches!(command.job, Job::Import(..)) => format_level::IMPORTS,
             Self::Job(command) if command.job == Job::Vulndb => format_level::ADVISORY_UPDATES,
             Self::Job(command) if command.job == Job::Backup => format_level::SCHEDULED_BACKUPS,
             Self::Job(command) => match command.change {
@@ -115,6 +117,7 @@ impl Command {
                 PrincipalCommand::SignIn(_)
                 | PrincipalCommand::LinkUser { .. }
                 | PrincipalCommand::SetUserDisabled { .. } => format_level::SIGN_ON,
+                PrincipalCommand::RehashPassword { .. } => format_level::IMPORTS,
                 _ => format_level::OLDEST,
             },
             Self::Repository(command) => match **command {

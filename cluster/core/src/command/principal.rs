@@ -156,6 +156,9 @@ pub enum PrincipalCommand {
     LinkUser { account: AccountId, user: EntityName, person: PersonId },
     /// Disables a user and invalidates its tokens, or enables it again.
     SetUserDisabled { account: AccountId, user: EntityName, is_disabled: bool },
+    /// Replaces the hash of a user's password by another hash of the same password. Does nothing if the stored hash is
+    /// not `before`. Needs level [`IMPORTS`](crate::format_level::IMPORTS).
+    RehashPassword { account: AccountId, user: EntityName, before: Redacted<String>, hash: Redacted<String> },
     /// Creates a group without members or policies.
     CreateGroup { account: AccountId, name: EntityName },
     /// Adds a user to a group or removes it.

@@ -18,6 +18,8 @@ oneof!(PrincipalCommand = Kind in PrincipalCommand {
     LinkUser { account, user, person } = LinkUser(wire::LinkUser { account, user, person }),
     SetUserDisabled { account, user, is_disabled } =
         SetUserDisabled(wire::SetUserDisabled { account, user, is_disabled }),
+    RehashPassword { account, user, before, hash } =
+        RehashPassword(wire::RehashPassword { account, user, before, hash }),
     CreateGroup { account, name } = CreateGroup(wire::CreateGroup { account, name }),
     SetMembership(set) = SetMembership(set),
     CreateRole(create) = CreateRole(create),

@@ -56,6 +56,8 @@ pub enum LifecycleDecision {
     BlockedByIndex { priority: u32, index: Digest },
     /// The image is protected from deletion.
     Protected,
+    /// The image was imported without the time of its push, so no rule can order or age it.
+    Undated,
     /// The image is a referrer and shares the decision of its subject, which may be a referrer itself.
     Referrer { subject: Digest },
     /// No rule selects the image.
@@ -142,6 +144,8 @@ pub fn evaluate(
         .iter()
         .map(|image| (image.state.protected_until_ms > Some(now_ms)).then_some(LifecycleDecision::Protected))
         .collect();
+    // Undated images are not counted either: by the time of their import, they would displace the newest ones.
+    newest_first.retain(|index| !images[*index].state.is_undated);
     for rule in policy.rules() {
         let may_be_referrer = !rule.selection.artifact_types.is_empty();
         let selected = newest_first.iter().copied().filter(|index| {
@@ -155,11 +159,12 @@ pub fn evaluate(
             decisions[index] = decisions[index].or(decision);
         }
     }
-    let decisions = decisions.into_iter().zip(subjects);
+    let decisions = decisions.into_iter().zip(subjects).zip(images);
     decisions
-        .map(|(decision, subject)| match (decision, subject) {
+        .map(|((decision, subject), image)| match (decision, subject) {
             (Some(decision), _) => decision,
             (None, Some(subject)) => LifecycleDecision::Referrer { subject },
+            (None, None) if image.state.is_undated => LifecycleDecision::Undated,
             (None, None) => LifecycleDecision::Unselected,
         })
         .collect()

@@ -6,6 +6,7 @@
 
 pub mod cache;
 pub mod forming;
+pub mod import;
 pub mod jobs;
 pub mod layout;
 pub mod lifecycle;

@@ -78,10 +78,15 @@ pub enum RegistryDocument {
     /// OpenID Connect provider of the account, one for each name. Only in the account's registry of the default region,
     /// since [`crate::format_level::SIGN_ON`].
     Provider,
+    /// Registry outside the cluster whose images are copied here, one for each name. Since
+    /// [`crate::format_level::IMPORTS`], like the next kind.
+    Import,
+    /// Record of an import's work: see [`crate::state::import`].
+    Imported,
 }
 
 impl RegistryDocument {
-    pub const ALL: [Self; 25] = [
+    pub const ALL: [Self; 27] = [
         Self::Policy,
         Self::Replication,
         Self::Scanning,
@@ -107,6 +112,8 @@ impl RegistryDocument {
         Self::Vulndb,
         Self::Certificate,
         Self::Provider,
+        Self::Import,
+        Self::Imported,
     ];
 
     /// Returns the number of the kind in keys and messages.
@@ -123,6 +130,7 @@ impl RegistryDocument {
             Self::Vulndb => format_level::ADVISORY_UPDATES,
             Self::Certificate => format_level::CERTIFICATES,
             Self::Provider => format_level::SIGN_ON,
+            Self::Import | Self::Imported => format_level::IMPORTS,
             _ => format_level::OLDEST,
         }
     }

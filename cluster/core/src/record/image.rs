@@ -30,6 +30,9 @@ pub struct ImageState {
     /// For an image without tags, the time at which it lost the last one. `None`: it never had one, or lost it before
     /// [`crate::format_level::IMAGE_USE`].
     pub untagged_ms: Option<u64>,
+    /// Whether the image was imported without a known time of its push. It is dated by its import, and lifecycle rules
+    /// skip it.
+    pub is_undated: bool,
 }
 
 /// State of an image. Images in their initial state have no such record.
@@ -65,6 +68,7 @@ impl WireField<wire::Image> for ImageRecord {
             tag_bound: self.state.tag_bound,
             pushed_again_ms: self.state.pushed_again_ms,
             untagged_ms: self.state.untagged_ms,
+            is_undated: self.state.is_undated,
         }
     }
 
@@ -79,6 +83,7 @@ impl WireField<wire::Image> for ImageRecord {
             tag_bound: image.tag_bound,
             pushed_again_ms: image.pushed_again_ms,
             untagged_ms: image.untagged_ms,
+            is_undated: image.is_undated,
         };
         Ok(Self { pushed_ms: image.pushed_ms, state })
     }
@@ -129,6 +134,7 @@ mod tests {
             activated_ms: None,
             protected_until_ms: Some(3),
             is_from_upstream: true,
+            is_undated: true,
             ..ImageState::default()
         };
         let image = ImageRecord { pushed_ms: 1, state };

@@ -30,6 +30,9 @@ pub enum Job {
     /// Copies pushed images to a registry outside the cluster.
     #[display("export/{_0}/{_1}")]
     Export(RegistryId, DocumentId),
+    /// Copies the images of a registry outside the cluster.
+    #[display("import/{_0}/{_1}")]
+    Import(RegistryId, DocumentId),
     /// Sends the registry's events to a webhook.
     #[display("webhook/{_0}/{_1}")]
     Webhook(RegistryId, DocumentId),
@@ -68,12 +71,13 @@ pub struct JobDocument<'a> {
 
 impl Job {
     /// All results of [`Job::kind`].
-    pub const KINDS: [&str; 12] = [
+    pub const KINDS: [&str; 13] = [
         "collection",
         "lifecycle",
         "replication",
         "backfill",
         "export",
+        "import",
         "webhook",
         "matching",
         "scan",
@@ -91,6 +95,7 @@ impl Job {
             Self::Replication(..) => "replication",
             Self::Backfill(..) => "backfill",
             Self::Export(..) => "export",
+            Self::Import(..) => "import",
             Self::Webhook(..) => "webhook",
             Self::Matching => "matching",
             Self::Scan(..) => "scan",
@@ -113,6 +118,7 @@ impl Job {
             Self::Lifecycle(repository) | Self::Scan(repository, _) => Some(&repository.registry.account),
             Self::Replication(registry, _)
             | Self::Backfill(registry, _)
+            | Self::Import(registry, _)
             | Self::Export(registry, _)
             | Self::Webhook(registry, _)
             | Self::Scanner(registry, _)
@@ -154,6 +160,7 @@ impl Job {
             Self::Signing(registry) => document(registry, RegistryDocument::Signing, DocumentId::singleton()),
             Self::Backfill(registry, id) => document(registry, RegistryDocument::Backfill, id.clone()),
             Self::Export(registry, id) => document(registry, RegistryDocument::Export, id.clone()),
+            Self::Import(registry, id) => document(registry, RegistryDocument::Import, id.clone()),
             Self::Webhook(registry, id) => document(registry, RegistryDocument::Webhook, id.clone()),
             Self::Scanner(registry, id) => document(registry, RegistryDocument::Scanner, id.clone()),
         }
@@ -170,6 +177,7 @@ impl Job {
             Self::Collection
             | Self::Lifecycle(_)
             | Self::Backfill(..)
+            | Self::Import(..)
             | Self::Matching
             | Self::Scan(..)
             | Self::Backup
@@ -193,6 +201,7 @@ impl FromStr for Job {
                 split_registry(named).map(|(registry, id)| Self::Backfill(registry, id))
             }
             Some(("export", named)) => split_registry(named).map(|(registry, id)| Self::Export(registry, id)),
+            Some(("import", named)) => split_registry(named).map(|(registry, id)| Self::Import(registry, id)),
             Some(("webhook", named)) => {
                 split_registry(named).map(|(registry, id)| Self::Webhook(registry, id))
             }

@@ -9,7 +9,7 @@ use proto::name::Tag;
 use super::page::first_digests;
 use super::records::{ApplyContext, StateResult};
 use super::{event, image, repository, tag};
-use crate::command::image::{ImageCommand, ImageIdentifier};
+use crate::command::image::{ImageCommand, ImageIdentifier, ImportImage, PutImage};
 use crate::command::{Author, Command, RepositoryCommand};
 use crate::key::{self, RepositoryId};
 use crate::record::{Change, StorageClass};
@@ -64,8 +64,9 @@ impl AffectedItems {
         };
         match command {
             Command::Image(command) => match &**command {
-                ImageCommand::Put(put) => {
-                    items(&put.manifest.repository, vec![put.manifest.digest], put.manifest.tags.clone())
+                ImageCommand::Put(PutImage { manifest, .. })
+                | ImageCommand::Import(ImportImage { manifest, .. }) => {
+                    items(&manifest.repository, vec![manifest.digest], manifest.tags.clone())
                 }
                 ImageCommand::Delete { repository, image: ImageIdentifier::Digest(digest) }
                 | ImageCommand::DeleteManifest { repository, digest }

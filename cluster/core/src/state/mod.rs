@@ -20,6 +20,7 @@ pub mod event_consumer;
 pub mod filtered;
 pub mod history;
 pub mod image;
+pub mod import;
 pub mod incomplete_blobs;
 pub mod job;
 pub mod join_token;
@@ -162,6 +163,7 @@ fn apply_to_images<V: ViewMut>(
         }
         ImageCommand::RecordScan(result) => image::scan::record_result(view, context, result),
         ImageCommand::Put(put) => image::put::push(view, context, put),
+        ImageCommand::Import(import) => image::imported::store(view, context, import),
         ImageCommand::Delete { repository, image } => {
             image::delete::delete(view, context, &repository, image)
         }

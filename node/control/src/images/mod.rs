@@ -112,10 +112,12 @@ async fn fetch_from_upstream(
     if registry.is_pushed_here(repository, &image)? {
         return Ok(());
     }
-    match actor.require(PolicyAction::ImportUpstreamImage, repository) {
-        Err(AccessError::Denied(_)) => return Ok(()),
-        authorized => authorized?,
-    };
+    if upstream.import.is_none() {
+        match actor.require(PolicyAction::ImportUpstreamImage, repository) {
+            Err(AccessError::Denied(_)) => return Ok(()),
+            authorized => authorized?,
+        };
+    }
     let fetched = registry.upstreams.fetch_whole_image(registry, repository, &upstream, image).await;
     fetched.map_err(|error| Error::Conflict(advice(&error, upstream.credential.is_some())))
 }

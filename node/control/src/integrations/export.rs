@@ -18,6 +18,7 @@ use futures::stream::FuturesUnordered;
 use proto::admin::event::EventInfo;
 use proto::admin::integration::DeadLetter;
 use proto::identity::RegistryId;
+use proto::import::author_name;
 use proto::integration::ImageFilter;
 use proto::settings::DocumentId;
 use tokio_util::sync::CancellationToken;
@@ -80,6 +81,9 @@ pub(crate) async fn run(
     while let Some(batch) = events.next(progress).await? {
         let Some(exporter) = Exporter::find(registry, registry_id, name).await? else { break };
         run.exporter = exporter;
+        // Images that came from the target are not sent back.
+        let from_target = author_name(&run.exporter.export.url);
+        let batch: Vec<_> = batch.into_iter().filter(|(_, event)| event.actor != from_target).collect();
         let task = |step: Step| {
             let (number, event) = batch.iter().find(|(_, event)| belongs_to(&step, event))?;
             Some(Task {

@@ -3,9 +3,10 @@
 mod deletion;
 mod error;
 mod manifest;
-pub(crate) mod records;
+mod records;
 mod selection;
 mod shared_work;
+mod verification;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -16,8 +16,9 @@ pub mod webhook_urls;
 
 use crate::documents::Stored;
 use cluster::StateReader;
-use cluster_core::record::{Job, Outcome};
+use cluster_core::record::{Job, Outcome, RegistryDocument};
 use cluster_core::state;
+use proto::admin::imports::{PageRequest, Verification};
 use proto::admin::integration::{
     CreateIntegration, DeadLetter, DeadLetters, Integration, IntegrationCreated, IntegrationList,
     IntegrationRef, IntegrationTest,
@@ -26,14 +27,14 @@ use proto::identity::RegistryId;
 use proto::settings::DocumentId;
 use schemars::JsonSchema;
 
-use crate::dead_letter;
 use crate::{Control, Error, Result};
-use exporter::records;
+use crate::{dead_letter, records};
+use exporter::Exporter;
 use node_core::auth::actor::Actor;
 use node_core::telemetry::log::error_chain;
 use proto::ecr::OperationName as Ecr;
 pub use settings::IntegrationSettings;
-pub(crate) use settings::check_credential;
+pub(crate) use settings::{check_credential, check_registry};
 
 const CONFIGURE_ACTION: Ecr = Ecr::PutReplicationConfiguration;
 const MAX_NAME_LENGTH: usize = 64;
@@ -93,7 +94,7 @@ pub async fn set<T: IntegrationSettings>(
     Ok(IntegrationCreated { job: T::JOB(registry, id).to_string(), secret })
 }
 
-fn parse_name(text: &str) -> Result<DocumentId> {
+pub(crate) fn parse_name(text: &str) -> Result<DocumentId> {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
     if !(1..=MAX_NAME_LENGTH).contains(&text.len()) || !text.bytes().all(is_plain) {
         return Err(Error::invalid("a name is 1 to 64 letters, digits, hyphens, underscores and dots"));
@@ -128,7 +129,7 @@ pub async fn remove<T: IntegrationSettings>(
         let _ = dead_letter::remove(&control.metadata, &job, &id).await;
     }
     if let Job::Export(registry, name) = &job {
-        records::remove_all(&control.metadata, registry, name).await?;
+        records::remove_all(&control.metadata, registry, RegistryDocument::Exported, name).await?;
     }
     Ok(IntegrationCreated { job: job.to_string(), secret: None })
 }
@@ -145,6 +146,18 @@ pub async fn test<T: IntegrationSettings>(
         Err(error) => Some(error_chain(&*error)),
     };
     Ok(IntegrationTest { failure })
+}
+
+/// Compares the images that an export selects with those in its target. Changes nothing.
+pub async fn verify_export(control: &Control, actor: &Actor, request: PageRequest) -> Result<Verification> {
+    let (registry, id) =
+        authorize(control, actor, IntegrationRef { registry: request.registry, name: request.name })?;
+    control.refuse_on_edge()?;
+    control.metadata.wait_until_current().await?;
+    let exporter = Exporter::find(&control.registry, &registry, &id).await;
+    let exporter = exporter.map_err(|error| Error::Conflict(error_chain(&error)))?.ok_or(NOT_FOUND)?;
+    exporter.ping().await.map_err(|error| Error::Conflict(error_chain(&error)))?;
+    exporter.verify(&registry, request.after).await
 }
 
 pub async fn dead_letters<T: IntegrationSettings>(

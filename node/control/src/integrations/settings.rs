@@ -231,7 +231,7 @@ impl IntegrationSettings for Scanner {
 }
 
 /// Checks the URL of a registry, which must have no path.
-fn check_registry(text: &str) -> Result<()> {
+pub(crate) fn check_registry(text: &str) -> Result<()> {
     match check_url(text)?.path() {
         "" | "/" => Ok(()),
         _ => Err(Error::invalid("the URL of the registry must have no path")),

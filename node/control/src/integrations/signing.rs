@@ -3,7 +3,9 @@
 
 use super::signer;
 use cluster_core::record::{Change, Job};
+use cluster_core::state;
 use proto::identity::RegistryId;
+use proto::import::AUTHOR_PREFIX;
 
 use super::signer::SigningError;
 use crate::job_run::error::JobError;
@@ -21,6 +23,15 @@ pub(crate) async fn sign(
     while let Some(batch) = events.next(progress).await? {
         for (number, event) in batch {
             let Change::ImagePushed(digest) = event.change else { continue };
+            // A signature would vouch for an image that nobody has pushed here.
+            let manifest =
+                state::manifest::manifest(&registry.metadata.read_local()?, &event.repository, &digest)?;
+            if manifest
+                .and_then(|manifest| manifest.origin)
+                .is_some_and(|origin| origin.pushed_by.starts_with(AUTHOR_PREFIX))
+            {
+                continue;
+            }
             match signer::sign_pushed(registry, &event.repository, &digest).await {
                 // A retry would be refused too, so this image must not hold up the others.
                 Err(SigningError::Refused(reason)) => {

@@ -2,4 +2,5 @@
 
 pub mod clock;
 pub(crate) mod error;
+pub(crate) mod info;
 pub(crate) mod progress;

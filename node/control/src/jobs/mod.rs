@@ -5,13 +5,14 @@ pub mod schedule;
 pub mod work;
 
 use crate::error::UNEXPECTED_RESPONSE;
+use crate::job_run::info::job_document;
 use crate::{Control, Error, Result};
 use cluster_core::access::Action;
 use cluster_core::command::{Command, JobChange, JobCommand, JobRefusal, Response};
-use cluster_core::record::{EndedRun, Job, JobRecord, JobRun, Outcome};
+use cluster_core::record::{Job, JobRecord, Outcome};
 use cluster_core::state;
 use node_core::auth::actor::Actor;
-use proto::admin::job::{EndedJobRun, JobAction, JobInfo, JobRequest, JobRunInfo, JobSummary, Jobs};
+use proto::admin::job::{JobAction, JobInfo, JobRequest, JobSummary, Jobs};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -113,28 +114,4 @@ async fn find(control: &Control, text: &str) -> Result<(Job, JobRecord)> {
     let job: Job = text.parse().map_err(Error::invalid)?;
     let record = state::job::job(&control.read().await?, &job)?;
     record.map(|record| (job, record)).ok_or(NOT_FOUND)
-}
-
-fn job_document(job: &Job, record: JobRecord) -> JobInfo {
-    let ended = |ended: EndedRun| EndedJobRun {
-        run: run_document(&ended.run),
-        ended_ms: ended.ended_ms,
-        outcome: ended.outcome.as_str().to_owned(),
-        summary: ended.summary,
-    };
-    JobInfo {
-        job: job.to_string(),
-        paused: record.is_paused,
-        due_ms: record.due_ms,
-        failures: record.failures,
-        run: record.run.as_ref().map(run_document),
-        ended: record.ended.into_iter().map(ended).collect(),
-    }
-}
-
-fn run_document(run: &JobRun) -> JobRunInfo {
-    let JobRun { number, node, started_ms, lease_until_ms, done, total, freed_bytes, .. } = *run;
-    // Each progress report renews the lease, so the lease's end shows the time of the last report.
-    let elapsed_ms = lease_until_ms.saturating_sub(state::job::LEASE_MS).saturating_sub(started_ms);
-    JobRunInfo { number, node: node.to_string(), started_ms, done, total, elapsed_ms, freed_bytes }
 }

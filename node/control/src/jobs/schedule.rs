@@ -13,6 +13,7 @@ use cluster_core::state;
 use proto::identity::NodeId;
 
 use crate::backup;
+use crate::imports;
 use crate::integrations::export;
 use crate::scans::vulndb;
 use node_core::registry::{RegistryError, propose_all};
@@ -23,7 +24,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Time for which a node that stopped reporting during a job gets no new job, unless all nodes did so. After this time,
 /// the cluster knows whether the node is unreachable.
 const AVOID_TIME: Duration = Duration::from_secs(600);
-/// Time between two searches for exports with images to retry, which read all their dead letters.
+/// Time between two searches for exports with images to retry, which read all their dead letters, and for
+/// imports whose next pass is due.
 const RETRY_POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 pub struct JobScheduler {
@@ -89,6 +91,7 @@ impl JobScheduler {
         if self.retries_polled.elapsed() >= RETRY_POLL_INTERVAL {
             self.retries_polled = Instant::now();
             steps.extend(export::due_retries(&reader, now_ms)?);
+            steps.extend(imports::job::due_passes(&reader, now_ms)?);
         }
         let mut due = state::job::due_jobs(&reader, now_ms, workers.len() * MAX_JOBS_PER_NODE)?;
         // Rotates the accounts and the nodes every 500 ms, because `assign` breaks ties in favour of the first.

@@ -18,6 +18,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::backup;
+use crate::imports;
 use crate::integrations::export;
 use crate::integrations::external_scan;
 use crate::integrations::signing;
@@ -185,6 +186,9 @@ impl Run {
             Job::Replication(from, to) => replication::run(&self.context, (from, to), progress).await,
             Job::Backfill(from, id) => backfill::run(&self.context, from, id, progress).await,
             Job::Export(from, name) => export::run(registry, (from, name), is_requested, progress).await,
+            Job::Import(into, name) => {
+                imports::job::run(registry, (into, name), is_requested, progress).await
+            }
             Job::Matching => matching::match_all(registry, progress).await,
             Job::Vulndb => vulndb::job::run(registry, is_requested, progress).await,
             Job::Backup => backup::run(registry, progress).await,

@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use cluster_core::key::RepositoryId;
 use cluster_core::record::RepositoryDocument;
 use cluster_core::state;
+use cluster_core::state::import::RepositoryRecords;
 use proto::lifecycle::LifecyclePolicy;
 use proto::policy::Extensions;
 
@@ -14,6 +15,7 @@ use crate::job_run::clock::SteadyClock;
 use crate::job_run::error::JobError;
 use crate::job_run::progress::{JobProgress, JobResult};
 use node_core::registry::Registry;
+use node_core::registry::upstream::imports_of;
 
 /// Maximum number of images in one run. The next run continues.
 const MAX_IMAGES: usize = 10_000;
@@ -32,6 +34,14 @@ pub(crate) async fn apply_policy(
     let Some(document) = state::repository::document(&reader, repository, kind)? else {
         return Ok(JobResult::complete("there is no policy"));
     };
+    for import in imports_of(&reader, repository)?.into_iter().filter_map(|source| source.import) {
+        if !RepositoryRecords::new(&import.name, repository).has_first_pass(&reader)? {
+            return Ok(JobResult::complete(format!(
+                "waits until the import {} has copied the repository",
+                import.name
+            )));
+        }
+    }
     let policy = LifecyclePolicy::parse(&document.text, Extensions::Allowed)?;
     // Uses the earlier of this node's clock and the log time, which comes from the leaders. A clock that is ahead would
     // expire images too early.

@@ -174,6 +174,9 @@ fn reason_to_keep(decision: &LifecycleDecision) -> (Option<u32>, String) {
             (Some(*priority), format!("the index {index} contains it, and would have to be deleted first"))
         }
         LifecycleDecision::Protected => (None, "it is protected".to_owned()),
+        LifecycleDecision::Undated => {
+            (None, "it was imported without the time of its push, so rules skip it".to_owned())
+        }
         LifecycleDecision::Referrer { subject } => {
             (None, format!("it refers to {subject} and stays with it"))
         }

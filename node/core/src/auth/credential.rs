@@ -21,6 +21,8 @@ pub(super) enum PasswordKind {
     User,
     /// The secret of the robot token with this id.
     RobotToken(TokenId),
+    /// The secret of a robot that has kept its name from Harbor.
+    AdoptedRobot,
     AuthorizationToken,
     RefreshToken,
     SignInToken,
@@ -36,6 +38,7 @@ impl PasswordKind {
             REFRESH_TOKEN_USER => Self::RefreshToken,
             _ if is_sign_in_token(password) => Self::SignInToken,
             _ if login::role_of(user).is_some() => Self::ProviderToken,
+            _ if robot::is_adoptable(user) => Self::AdoptedRobot,
             _ => robot::id_from_user_name(user).map_or(Self::User, Self::RobotToken),
         }
     }

@@ -42,6 +42,8 @@ use std::time::Duration;
 use axum::http::{HeaderMap, header};
 use cluster::{Metadata, StateReader};
 use cluster_core::access::Caller;
+use cluster_core::command::{Command, PrincipalCommand};
+use cluster_core::record::{NodeKind, Redacted};
 use cluster_core::state;
 use cluster_core::state::edge_passwords::WITHHELD;
 use cluster_core::state::principal::principal_info::principal_info;
@@ -74,6 +76,8 @@ const MAX_AUTHORIZATION_BYTES: usize = 24 << 10;
 const MIN_PASSWORD_SECONDS: u64 = 600;
 /// Longest wait for the log entries that the issuer of a token had applied.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
+/// Time for which a login waits for its new password hash to be stored.
+const REHASH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Checks credentials against the replicated state.
 pub struct Authenticator {
@@ -169,6 +173,10 @@ impl Authenticator {
             PasswordKind::ProviderToken => self.log_in_role(user, password, client, &registry.account).await,
             // Tokens are too random to be guessed: checking them is neither slow nor throttled.
             PasswordKind::RobotToken(id) => self.log_in_robot(id, password),
+            PasswordKind::AdoptedRobot => {
+                let (id, secret) = robot::adopted(&registry.account, user, password.expose());
+                self.log_in_robot(id, &Secret::new(robot::credentials(&secret).0))
+            }
             PasswordKind::AuthorizationToken => self.tokens.verify_authorization(
                 &self.metadata.read_local()?,
                 password.expose(),
@@ -197,10 +205,40 @@ impl Authenticator {
             Some(login) if principal_info(&self.metadata.read_local()?, &login.caller)?.is_none() => {
                 Err(AuthError::Disabled)
             }
-            Some(login) => Ok(Identity::of(login.caller, AuthMethod::Password)),
+            Some(login) => {
+                if password::is_bcrypt(&login.password_hash) {
+                    // Boxed, because every request awaits this function's caller.
+                    Box::pin(self.rehash(&login, password)).await;
+                }
+                Ok(Identity::of(login.caller, AuthMethod::Password))
+            }
             None if user.parse::<AccessKeyId>().is_ok() => Err(AuthError::AccessKey),
             None if self.is_limited_edge()? => Err(AuthError::InvalidAtEdge),
             None => Err(AuthError::Invalid),
+        }
+    }
+
+    /// Replaces an imported hash by one of argon2. The login waits for it, because its tokens and sessions are bound to
+    /// the hash. After a failure, the next login tries again.
+    async fn rehash(&self, login: &Login, password: &Secret) {
+        let Caller::User(account, user) = login.caller.clone() else { return };
+        let own = self
+            .metadata
+            .read_local()
+            .ok()
+            .and_then(|reader| state::node::node(&reader, self.tokens.node).ok()?);
+        if own.is_none_or(|node| node.kind != NodeKind::Full) {
+            return;
+        }
+        let Some(hash) = self.hash(password.clone()).await else { return };
+        let (before, hash) = (Redacted(login.password_hash.clone()), Redacted(hash));
+        let command =
+            Command::Principal(Box::new(PrincipalCommand::RehashPassword { account, user, before, hash }));
+        let store = async {
+            self.metadata.propose(command).await.is_ok() && self.metadata.wait_until_current().await.is_ok()
+        };
+        if tokio::time::timeout(REHASH_TIMEOUT, store).await != Ok(true) {
+            tracing::debug!("cannot replace the imported hash of a password yet");
         }
     }
 

@@ -31,6 +31,8 @@ const REFUSED_CAPACITY: NonZeroUsize = NonZeroUsize::new(1024).expect("not zero"
 const MEMORY_KIB: u32 = 19 * 1024;
 const PASSES: u32 = 2;
 const LANES: u32 = 1;
+/// Highest accepted cost of bcrypt. A check then takes about a second.
+pub const MAX_BCRYPT_COST: u32 = 14;
 /// Hash against which passwords of unknown users are checked, so that they take as long as those of known users. It has
 /// the parameters above, and belongs to no password.
 const UNKNOWN_USER_HASH: &str =
@@ -50,8 +52,17 @@ fn argon2() -> Result<Argon2<'static>, argon2::password_hash::Error> {
     Ok(Argon2::new(Algorithm::Argon2id, Version::V0x13, params))
 }
 
+/// Whether this is a hash from an imported `htpasswd` file, which the user's first login replaces.
+pub fn is_bcrypt(hash: &str) -> bool {
+    hash.starts_with("$2")
+        && hash.parse::<bcrypt::HashParts>().is_ok_and(|parts| parts.get_cost() <= MAX_BCRYPT_COST)
+}
+
 /// Whether `password` has the hash `stored`, a PHC string. Takes [`MEMORY_KIB`], and as long as [`hash`].
 fn matches(password: &Secret, stored: &str) -> bool {
+    if is_bcrypt(stored) {
+        return bcrypt::verify(password.expose(), stored).unwrap_or(false);
+    }
     let Ok(stored) = PasswordHash::new(stored) else { return false };
     // Uses the parameters in `stored` instead of the default ones, and compares in constant time.
     Argon2::default().verify_password(password.expose().as_bytes(), &stored).is_ok()

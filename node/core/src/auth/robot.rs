@@ -12,6 +12,7 @@ use cluster_core::state::principal::user;
 use cluster_core::state::{self, StateResult};
 use cluster_core::view::View;
 use proto::digest::{Algorithm, Digest};
+use proto::identity::AccountId;
 
 use super::identity::{AuthMethod, Identity, ROOT_USER};
 use super::secret::Secret;
@@ -26,6 +27,21 @@ const MAX_NAME_IN_ARN: usize = 64;
 /// Returns the id of the robot token that a user name stands for, if it has that form.
 pub(super) fn id_from_user_name(user: &str) -> Option<TokenId> {
     parse_id(user.strip_prefix(USER_NAME_PREFIX)?)
+}
+
+/// Whether this is the name of one of Harbor's robots, such as `robot$team+ci`.
+pub fn is_adoptable(user: &str) -> bool {
+    user.strip_prefix(USER_NAME_PREFIX).is_some_and(|name| !name.is_empty() && parse_id(name).is_none())
+}
+
+/// Returns the id and the secret of the token that stands for a robot of Harbor. Both follow from its login there, so
+/// that existing pull secrets keep working.
+pub fn adopted(account: &AccountId, name: &str, password: &str) -> (TokenId, [u8; SECRET_SIZE]) {
+    let hash = |text: String| Digest::of(Algorithm::Sha256, text.as_bytes());
+    let (mut id, mut secret) = (TokenId::default(), [0; SECRET_SIZE]);
+    id.copy_from_slice(&hash(format!("{account}/{name}")).hash()[..size_of::<TokenId>()]);
+    secret.copy_from_slice(hash(format!("{name}:{password}")).hash());
+    (id, secret)
 }
 
 /// Parses an id of 32 hexadecimal digits.

@@ -2,15 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use cluster_core::command::image::{ImageCommand, ImageRefusal, PushRules, PutImage};
+use cluster_core::command::image::{ImageCommand, ImageRefusal, ImportImage, PushRules, PutImage};
 use cluster_core::command::{Author, Command, Condition, PutManifest, Response};
 use cluster_core::format_level;
 use cluster_core::key::RepositoryId;
 use cluster_core::record::ManifestOrigin;
 use cluster_core::state;
 use proto::digest::Digest;
+use proto::import::{LastPull, SourceTimes};
 use proto::manifest::Manifest;
 use proto::name::Tag;
+use proto::settings::DocumentId;
 
 use super::Registry;
 use super::error::{RefusableResult, RegistryError, Result};
@@ -101,6 +103,35 @@ impl Registry {
         self.put_result(repository, &digest, self.propose(command).await?)
     }
 
+    /// Stores a manifest from the source of the import `import` in an existing repository. Tags that were pushed or
+    /// deleted here do not move.
+    pub async fn put_imported(
+        &self,
+        repository: &RepositoryId,
+        put: ManifestPut,
+        import: &DocumentId,
+        times: SourceTimes,
+    ) -> RefusableResult<(), ManifestRefusal> {
+        let (by, subject, kind) = (put.by.clone(), put.manifest.subject, put.manifest.artifact_type.clone());
+        let (platform, digest) = (self.platform(repository, &put.manifest).await, put.digest);
+        let manifest =
+            put.into_fields(repository, Some(ManifestOrigin { pushed_by: by.name.clone(), platform }));
+        let last_pull_ms = match times.last_pull {
+            LastPull::Never => None,
+            LastPull::At(time_ms) => Some(time_ms),
+            // Becomes the log time. Otherwise rules about unpulled images would delete those that are in use.
+            LastPull::Unknown => Some(u64::MAX),
+        };
+        let command =
+            ImportImage { manifest, import: import.clone(), pushed_ms: times.pushed_ms, last_pull_ms };
+        let response = self.propose(Command::from(ImageCommand::Import(command)).with_author(by)).await?;
+        let result = self.put_result(repository, &digest, response)?;
+        if result.is_ok() {
+            self.rescan_after_vex_change(repository, kind.as_deref(), subject).await;
+        }
+        Ok(result)
+    }
+
     /// Stores an image by Amazon ECR's rules: the repository must exist, the image must not, and an index needs all of
     /// its images.
     pub async fn put_image(
@@ -178,9 +209,13 @@ impl ManifestPut {
         origin: Option<ManifestOrigin>,
         rules: PushRules,
     ) -> Command {
+        ImageCommand::Put(PutImage { manifest: self.into_fields(repository, origin), rules }).into()
+    }
+
+    fn into_fields(self, repository: &RepositoryId, origin: Option<ManifestOrigin>) -> PutManifest {
         let manifest = self.manifest;
         let (foreign, required): (Vec<_>, Vec<_>) = manifest.blobs.iter().partition(|blob| blob.foreign);
-        let manifest = PutManifest {
+        PutManifest {
             repository: repository.clone(),
             digest: self.digest,
             media_type: manifest.kind.media_type().to_owned(),
@@ -194,7 +229,6 @@ impl ManifestPut {
             annotations: if manifest.subject.is_some() { manifest.annotations } else { BTreeMap::new() },
             tags: self.tags,
             condition: self.condition,
-        };
-        ImageCommand::Put(PutImage { manifest, rules }).into()
+        }
     }
 }

@@ -44,25 +44,33 @@ pub fn images(
         let page = state::repository::repositories(reader, registry, after.as_deref(), PAGE_SIZE)?;
         for name in page.items.iter().filter(|name| is_wanted(name)) {
             let repository = RepositoryId { registry: registry.clone(), name: name.clone() };
-            let mut next = None;
-            loop {
-                let images = state::image::images(reader, &repository, next.as_ref(), PAGE_SIZE)?;
-                for ListedImage { digest, image, .. } in images.items {
-                    if image.state.class == StorageClass::Active {
-                        let tags = state::tag::tags_of_manifest(reader, &repository, &digest)?;
-                        let (repository, tags) = (repository.clone(), tags.into_iter().collect());
-                        wanted.push(TaggedImage { repository, digest, tags });
-                    }
-                }
-                match images.next {
-                    None => break,
-                    following => next = following,
-                }
-            }
+            wanted.append(&mut repository_images(reader, &repository)?);
         }
         if !page.more {
             return Ok(wanted);
         }
         after = page.items.last().map(ToString::to_string);
+    }
+}
+
+/// Returns the images that can be pulled from a repository, the oldest first.
+pub fn repository_images(
+    reader: &StateReader,
+    repository: &RepositoryId,
+) -> StateResult<Vec<TaggedImage>, StateReader> {
+    let (mut wanted, mut next) = (Vec::new(), None);
+    loop {
+        let images = state::image::images(reader, repository, next.as_ref(), PAGE_SIZE)?;
+        for ListedImage { digest, image, .. } in images.items {
+            if image.state.class == StorageClass::Active {
+                let tags = state::tag::tags_of_manifest(reader, repository, &digest)?;
+                let (repository, tags) = (repository.clone(), tags.into_iter().collect());
+                wanted.push(TaggedImage { repository, digest, tags });
+            }
+        }
+        match images.next {
+            None => return Ok(wanted),
+            following => next = following,
+        }
     }
 }

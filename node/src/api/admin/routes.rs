@@ -6,6 +6,7 @@ use control::backup::schedule_changes;
 use control::caches::host_names;
 use control::edges::{prefetch_rules, queued_pushes};
 use control::events::EventsQuery;
+use control::imports;
 use control::integrations::{self, IntegrationSettings};
 use control::lifecycle::{self, patterns, policies};
 use control::nodes::support::SupportQuery;
@@ -46,7 +47,8 @@ pub(super) fn by_topic() -> Vec<(&'static str, Vec<Route>)> {
         ("edges", edge_routes()),
         ("backups", backup_routes()),
         ("webhooks", integration_routes::<Webhook>("/webhooks")),
-        ("exports", integration_routes::<Export>("/exports")),
+        ("imports", import_routes()),
+        ("exports", export_routes()),
         ("scanners", integration_routes::<Scanner>("/scanners")),
     ]
 }
@@ -340,6 +342,29 @@ fn backup_routes() -> Vec<Route> {
         post("/backup/schedule", "Set when and where backups are made", call(schedule_changes::set, Body)),
         delete("/backup/schedule", "End scheduled backups", call(schedule_changes::remove, ())),
     ]
+}
+
+fn import_routes() -> Vec<Route> {
+    vec![
+        get("/imports", "List the imports with their progress", call(imports::list, Query)),
+        post("/imports", "Create or replace an import, and start a pass", call(imports::set, Body)),
+        delete("/imports", "Remove an import, and keep its images", call(imports::remove, Query)),
+        post("/imports/preview", "Show what an import would copy", call(imports::preview, Body)),
+        post("/imports/run", "Start a pass", call(imports::run, Body)),
+        get("/imports/dead", "List the images that could not be copied", call(imports::refused, Query)),
+        post("/imports/verify", "Compare the source with this registry", call(imports::verify, Body)),
+        post("/imports/policies", "Translate the policies of the source", call(imports::policies, Body)),
+    ]
+}
+
+fn export_routes() -> Vec<Route> {
+    let mut routes = integration_routes::<Export>("/exports");
+    routes.push(post(
+        "/exports/verify",
+        "Compare the target with this registry",
+        call(integrations::verify_export, Body),
+    ));
+    routes
 }
 
 fn integration_routes<T: IntegrationSettings>(path: &str) -> Vec<Route> {

@@ -37,7 +37,10 @@ pub(super) fn record_repeated_push<V: ViewMut>(
     id: &RepositoryId,
     digest: &Digest,
 ) -> StateResult<(), V> {
-    record(view, context, id, digest, |state| state.pushed_again_ms = Some(context.now_ms))
+    // An imported image without a date is now known to be as young as this push.
+    record(view, context, id, digest, |state| {
+        (state.pushed_again_ms, state.is_undated) = (Some(context.now_ms), false)
+    })
 }
 
 pub(super) fn record_lost_tag<V: ViewMut>(

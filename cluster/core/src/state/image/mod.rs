@@ -8,6 +8,7 @@
 mod count;
 pub(super) mod delete;
 pub(super) mod delete_or_archive;
+pub(super) mod imported;
 mod last_use;
 pub(super) mod late_layer;
 mod list;

@@ -48,12 +48,6 @@ pub(in crate::state) fn push<V: ViewMut>(
             put.tags = movable_tags;
         }
     }
-    // The image also needs foreign layers that this repository links, and layers that an index lists, as build caches
-    // do.
-    for layer in put.foreign_layers.iter().chain(&put.children) {
-        let linked = blob::linked_blob(view, &id, layer)?;
-        put.blobs.extend(linked.map(|(_, blob)| (*layer, blob.size)));
-    }
     let response = put_manifest(view, context, put)?;
     // A cache also stores an image again when no client pulls it.
     if rules != PushRules::Upstream && matches!(response, Response::ManifestStored { created: false, .. }) {
@@ -103,11 +97,17 @@ fn check_ecr_push<V: View>(view: &V, put: &PutManifest) -> StateResult<Option<Im
     Ok(is_active.then_some(ImageRefusal::AlreadyExists))
 }
 
-fn put_manifest<V: ViewMut>(
+pub(super) fn put_manifest<V: ViewMut>(
     view: &mut V,
     context: ApplyContext,
-    put: PutManifest,
+    mut put: PutManifest,
 ) -> StateResult<Response, V> {
+    // The image also needs foreign layers that this repository links, and layers that an index lists, as build caches
+    // do.
+    for layer in put.foreign_layers.iter().chain(&put.children) {
+        let linked = blob::linked_blob(view, &put.repository, layer)?;
+        put.blobs.extend(linked.map(|(_, blob)| (*layer, blob.size)));
+    }
     let stored = manifest(view, &put.repository, &put.digest)?;
     if let Some(refusal) = check_push(view, &put, stored.is_some())? {
         return Ok(refusal);

@@ -51,6 +51,9 @@ fn run<V: ViewMut>(view: &mut V, context: ApplyContext, command: PrincipalComman
         C::SetUserDisabled { account, user, is_disabled } => {
             user::set_disabled(view, context, &account, &user, is_disabled)
         }
+        C::RehashPassword { account, user, before, hash } => {
+            user::rehash_password(view, &account, &user, &before, hash)
+        }
         C::CreateGroup { account, name } => group::create(view, context, &account, name),
         C::SetMembership(set) => group::set_membership(view, context, set),
         C::CreateRole(create) => role::create(view, context, create),

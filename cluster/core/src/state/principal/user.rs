@@ -83,6 +83,21 @@ pub(super) fn set_login<V: ViewMut>(
     Ok(())
 }
 
+pub(super) fn rehash_password<V: ViewMut>(
+    view: &mut V,
+    account: &AccountId,
+    name: &EntityName,
+    before: &Redacted<String>,
+    hash: Redacted<String>,
+) -> CommandResult<(), V> {
+    check_password_hash(Some(&hash))?;
+    let record: UserRecord = entity::existing(view, account, name)?;
+    if record.password_hash.as_ref() == Some(before) {
+        entity::put(view, account, &UserRecord { password_hash: Some(hash), ..record });
+    }
+    Ok(())
+}
+
 /// Deletes a user. The number of deleted rows is limited by [`Limit::AccessKeys`], [`Limit::RobotTokensOfOwner`],
 /// [`Limit::GroupsOfUser`] and [`Limit::Policies`].
 pub(super) fn delete<V: ViewMut>(view: &mut V, entity: &Entity, deletion: Deletion) -> CommandResult<(), V> {

@@ -2,6 +2,7 @@
 //! only through [`IamRequest`], which checks the caller's permission.
 
 mod administrator;
+pub(crate) mod adoption;
 mod entity;
 mod grant;
 mod key;

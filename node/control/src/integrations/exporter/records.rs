@@ -3,17 +3,16 @@
 //! A record is written after the push. So a crash or an older release can only leave something that is never deleted.
 
 use cluster::Metadata;
-use cluster_core::command::repository::{DocumentCondition, PutRegistryDocument};
-use cluster_core::command::{Command, RepositoryCommand};
+use cluster_core::command::Command;
 use cluster_core::key::RepositoryId;
 use cluster_core::record::RegistryDocument;
 use cluster_core::state;
 use proto::digest::{Algorithm, Digest};
-use proto::identity::RegistryId;
 use proto::integration::Export;
 use proto::name::Reference;
 use proto::settings::DocumentId;
 
+use crate::records;
 use node_core::registry::{BATCH_SIZE, propose_all};
 use node_core::registry::{RegistryError, RegistryResult as Result};
 use node_core::telemetry::log::error_chain;
@@ -59,10 +58,12 @@ impl<'a> ExportRecords<'a> {
     /// Records the names of a manifest. A failure is only logged, so that a cluster with full disks still exports.
     pub(super) async fn add(&self, repository: &RepositoryId, names: &[Reference], digest: &Digest) {
         let put = |name: &Reference| {
-            let (registry, id) = (repository.registry.clone(), self.id(repository, name)?);
-            let (text, condition) = (format!("{}{digest}", self.target), DocumentCondition::Any);
-            let put = PutRegistryDocument { registry, kind: KIND, id, text, condition, jobs: Vec::new() };
-            Ok(Command::Repository(Box::new(RepositoryCommand::PutRegistryDocument(put))))
+            Ok(records::put(
+                &repository.registry,
+                KIND,
+                self.id(repository, name)?,
+                format!("{}{digest}", self.target),
+            ))
         };
         let store = async {
             for names in names.chunks(BATCH_SIZE) {
@@ -82,33 +83,9 @@ impl<'a> ExportRecords<'a> {
         let id = self.id(repository, name)?;
         if state::document::document(&self.metadata.read_local()?, &repository.registry, KIND, &id)?.is_some()
         {
-            self.metadata.propose(deletion(&repository.registry, id)).await?;
+            self.metadata.propose(records::deletion(&repository.registry, KIND, id)).await?;
             self.metadata.wait_until_current().await?;
         }
         Ok(())
     }
-}
-
-/// Deletes the records of an export that was removed.
-pub(crate) async fn remove_all(
-    metadata: &Metadata,
-    registry: &RegistryId,
-    export: &DocumentId,
-) -> Result<()> {
-    let prefix = format!("{export}/");
-    let mut after: DocumentId = prefix.parse().map_err(|_| RegistryError::Unexpected)?;
-    loop {
-        let mut own =
-            state::document::documents(&metadata.read_local()?, registry, KIND, Some(&after), BATCH_SIZE)?
-                .items;
-        own.retain(|(id, _)| id.as_str().starts_with(&prefix));
-        let Some((last, _)) = own.last() else { return Ok(()) };
-        after = last.clone();
-        propose_all(metadata, own.into_iter().map(|(id, _)| deletion(registry, id))).await?;
-    }
-}
-
-fn deletion(registry: &RegistryId, id: DocumentId) -> Command {
-    let delete = RepositoryCommand::DeleteRegistryDocument { registry: registry.clone(), kind: KIND, id };
-    Command::Repository(Box::new(delete))
 }

@@ -171,7 +171,10 @@ pub(super) async fn put(
     let put = ManifestPut { digest, content, manifest, tags: tags.clone(), condition, by };
     let (registry, repository) = (&request.state.registry, request.repository(name));
     let stored = match &registry.outbox {
-        None => registry.put_manifest(&repository, put).await?,
+        None => {
+            Box::pin(registry.fetch_moving_layers(&repository, &put.manifest)).await?;
+            registry.put_manifest(&repository, put).await?
+        }
         Some(outbox) => outbox::put(request, outbox, repository, put).await?,
     };
     stored.map_err(|refusal| refusal_error(name, refusal))?;

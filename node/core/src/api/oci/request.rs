@@ -10,6 +10,7 @@ use cluster_core::access::{AccessSettings, Action, Permission, Resource};
 use cluster_core::command::Author;
 use cluster_core::key::RepositoryId;
 use proto::identity::RegistryId;
+use proto::import::IMPORT_HEADER;
 use proto::name::RepositoryName;
 
 use super::error::{Code, OciError, OciResult};
@@ -21,6 +22,7 @@ use crate::auth::{Authenticator, Identity};
 use crate::http::registry_host::{Hosts, request_host};
 use crate::http::server::RequestContext;
 use crate::registry::Registry;
+use crate::registry::upstream::import_mark;
 use crate::telemetry::metrics::RequestMetrics;
 
 /// State that all handlers share.
@@ -58,6 +60,13 @@ impl<'a> OciRequest<'a> {
         let connection = parts.extensions.get::<RequestContext>().ok_or_else(|| {
             OciError::unavailable("internal error: the connection of the request is unknown")
         })?;
+        // Otherwise an import would wait for its own fetch, and find everything copied.
+        if let Some(mark) = parts.headers.get(IMPORT_HEADER)
+            && *mark == import_mark(&api.registry.metadata.read_local()?)?
+        {
+            let error = OciError::new(Code::Denied, "a registry cannot import from itself");
+            return Err(error.status(StatusCode::LOOP_DETECTED));
+        }
         let named = api.hosts.registry(host(parts)?);
         let registry_id = named.unwrap_or_else(|| api.access_settings.default_registry.clone());
         let applied_index = api.registry.metadata.applied_index();

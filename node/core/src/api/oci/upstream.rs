@@ -62,7 +62,8 @@ pub(super) async fn check_upstream(
 ) -> OciResult<UpstreamCheck> {
     let (registry, repository) = (&request.state.registry, request.repository(name));
     let options = ReadOptions { wants_newest: wants_newest(request), needs_layers: !request.is_head() };
-    let Some(cached) = registry.upstreams.cached_manifest(registry, &repository, reference, options).await?
+    let Some(cached) =
+        registry.upstreams.cached_manifest(registry, &repository, upstream, reference, options).await?
     else {
         return Ok(UpstreamCheck::Current);
     };
@@ -151,6 +152,15 @@ pub(super) fn wants_newest(request: &OciRequest<'_>) -> bool {
 }
 
 pub(super) fn may_import(request: &OciRequest<'_>, name: &RepositoryName) -> OciResult<bool> {
+    // The images of a move belong to this registry already, so the permission to pull them is enough.
+    if request
+        .state
+        .registry
+        .upstream_of(&request.repository(name))?
+        .is_some_and(|upstream| upstream.import.is_some())
+    {
+        return Ok(true);
+    }
     let ((identity, permission), api) = (import_permission(request, name)?, request.state);
     let reader = api.registry.metadata.read_local()?;
     let result = api.authorizer.check(&reader, &identity, request.connection.into(), &permission);
@@ -226,7 +236,7 @@ fn convert_error(error: &UpstreamError) -> OciError {
         UpstreamError::Remote { source: RemoteError::Denied(_), .. }
         | UpstreamError::Paused { pause: Pause { reason: PauseReason::WrongLogin, .. }, .. }
         | UpstreamError::Outbound(_) => gateway(
-            "the upstream registry denied access: check the credential of the pull-through cache rule",
+            "the upstream registry denied access: check the credential of the pull-through cache rule or import",
         ),
         UpstreamError::Refused(ManifestRefusal::OverQuota(exceeded)) => {
             OciError::new(Code::Denied, exceeded.to_string())
@@ -239,6 +249,9 @@ fn convert_error(error: &UpstreamError) -> OciError {
             ..
         }
         | UpstreamError::Refused(_) => gateway("the upstream registry sent content that cannot be stored"),
+        UpstreamError::Remote { source: RemoteError::OwnCluster, .. } => {
+            gateway("the source of the import is this registry itself: see `shoal import list`")
+        }
         UpstreamError::Remote { source: RemoteError::Refused(_), .. } => {
             gateway("the upstream registry refuses the request")
         }

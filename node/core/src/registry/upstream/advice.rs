@@ -12,7 +12,7 @@ pub fn advice(error: &UpstreamError, has_login: bool) -> String {
     match error {
         UpstreamError::Remote { host, source } => remote_advice(host, source, has_login),
         UpstreamError::Outbound(OutboundError::Credential(CredentialError::Missing)) => {
-            "the credential of the cache was deleted: remove the cache and add it again".to_owned()
+            "the credential was deleted: add the cache or set the import again, with a login".to_owned()
         }
         other => error_chain(other).to_string(),
     }
@@ -24,7 +24,9 @@ fn remote_advice(host: &str, error: &RemoteError, has_login: bool) -> String {
         RemoteError::Inaccessible => {
             format!("{host} does not have this image, or its user may not pull it")
         }
-        RemoteError::Denied(reason) if reason.contains("access key") => (*reason).to_owned(),
+        RemoteError::Denied(reason) if reason.contains("access key") || reason.contains("--repository") => {
+            (*reason).to_owned()
+        }
         RemoteError::Denied(reason) if reason.contains("token server") => {
             format!("{host} issues no token: {reason}")
         }
@@ -32,7 +34,7 @@ fn remote_advice(host: &str, error: &RemoteError, has_login: bool) -> String {
             format!("{host} refuses the user name or password, or this user may not pull the image")
         }
         RemoteError::NotFound | RemoteError::Denied(_) => {
-            format!("{host} does not have this image, or wants a login: add the cache with --upstream-user")
+            format!("{host} does not have this image, or wants a login: give one with --upstream-user")
         }
         RemoteError::RateLimited(after) => {
             let after = after.map(|after| format!(" for {} s", after.as_secs())).unwrap_or_default();

@@ -18,7 +18,6 @@ use futures::{Stream, StreamExt as _, TryStreamExt as _};
 use outgoing::HttpResponse;
 use parking_lot::Mutex;
 use proto::digest::{Digest, Hasher};
-use proto::settings::Scenario;
 use proto::upstream::Upstream;
 use tokio::sync::watch;
 
@@ -167,6 +166,20 @@ impl PullThroughCache {
         import.unwrap_or_else(|| Err(Arc::new(UpstreamError::Stopping)))
     }
 
+    /// Like [`Self::import`], but waits until the layer is stored.
+    pub async fn fetch_layer(
+        &self,
+        registry: &Registry,
+        repository: &RepositoryId,
+        upstream: &Upstream,
+        digest: Digest,
+    ) -> UpstreamResult<()> {
+        match self.import(registry, repository, upstream, digest).await? {
+            Some(import) => import.done().await,
+            None => Ok(()),
+        }
+    }
+
     /// Returns a layer that this node is fetching.
     pub fn running_import(&self, repository: &RepositoryId, digest: Digest) -> Option<Arc<LayerImport>> {
         self.0.imports.lock().get(&(repository.clone(), digest)).cloned()
@@ -197,13 +210,13 @@ impl PullThroughCache {
         upstream: &Upstream,
         digest: Digest,
     ) -> Result<(RemoteLayer, HttpResponse), UpstreamError> {
-        let server = self
-            .server(registry, &repository.registry, &upstream.url, upstream.credential.as_deref())
-            .await?;
+        let server = self.server(registry, &repository.registry, upstream).await?;
         let name = upstream.repository.clone();
         let (response, size) = server.request(server.remote.blob(&name, &digest, 0)).await?;
         let max_size = registry.room_in_layer(repository, 0, size)?;
-        Ok((RemoteLayer { server, repository: name, digest, size, max_size }, response))
+        let limited = upstream.import.as_ref().filter(|import| import.is_rate_limited);
+        let rate = limited.map_or(0, |import| import.settings.rate);
+        Ok((RemoteLayer { server, repository: name, digest, size, max_size, rate }, response))
     }
 
     async fn start_fetch(
@@ -220,7 +233,7 @@ impl PullThroughCache {
             let exceeded = registry.exceeded_quota(&repository, quota, None).map_err(RegistryError::from)?;
             return Err(RegistryError::OverQuota(exceeded).into());
         }
-        registry.ensure_repository(&repository, Scenario::PullThroughCache, &author()).await?;
+        registry.ensure_repository_for(&repository, upstream).await?;
         let (own_registry, own_repository, own_source) =
             (registry.clone(), repository.clone(), source.clone());
         let store = move |upload| async move {

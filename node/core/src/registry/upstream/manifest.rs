@@ -9,14 +9,16 @@ use cluster_core::state;
 use futures::StreamExt as _;
 use outgoing::{RemoteError, RemoteManifest};
 use proto::digest::Digest;
+use proto::import::SourceTimes;
 use proto::manifest::Manifest;
 use proto::name::{Reference, Tag};
-use proto::settings::{Scenario, TagMutability};
+use proto::settings::TagMutability;
 use proto::upstream::Upstream;
 
 use super::eviction::Addition;
+use super::imports::{can_do_without, may_ask};
 use super::server::Server;
-use super::{NOT_FOUND_TTL, PullThroughCache, UpstreamError, UpstreamResult, author};
+use super::{NOT_FOUND_TTL, PullThroughCache, UpstreamError, UpstreamResult, author, author_for};
 use crate::registry::Registry;
 use crate::registry::error::{RefusableResult, Result};
 use crate::registry::push::{ManifestPut, ManifestRefusal};
@@ -39,12 +41,12 @@ impl PullThroughCache {
         reference: &Reference,
     ) -> UpstreamResult<()> {
         let key = (repository.clone(), reference.clone());
-        let absent_since = self.0.absent.lock().get(&key).copied();
+        // During a move, clients may still push to the source, and pull from here a moment later.
+        let absent_since = self.0.absent.lock().get(&key).copied().filter(|_| upstream.import.is_none());
         if absent_since.is_some_and(|since| since.elapsed() < NOT_FOUND_TTL)
             && !is_pushed_tag(registry, repository, reference).map_err(UpstreamError::from)?
         {
-            let host = upstream.url.clone();
-            return Err(Arc::new(UpstreamError::Remote { host, source: RemoteError::NotFound }));
+            return Err(Arc::new(missing(upstream)));
         }
         let (this, registry, upstream) = (self.clone(), registry.clone(), upstream.clone());
         let (repository, reference) = key.clone();
@@ -54,7 +56,7 @@ impl PullThroughCache {
                 this.0.silent.lock().pop(&upstream.url);
             }
             if done.as_ref().is_err_and(UpstreamError::is_missing) {
-                if let Reference::Tag(tag) = &reference
+                if let (Reference::Tag(tag), None) = (&reference, &upstream.import)
                     && matches!(local_tag(&registry, &repository, tag), Ok(Some(_)))
                 {
                     tracing::warn!(
@@ -63,9 +65,13 @@ impl PullThroughCache {
                         "the upstream registry no longer has this tag, or hides it: serving the cached image"
                     );
                 }
-                this.0.absent.lock().put((repository, reference), Instant::now());
+                this.0.absent.lock().put((repository.clone(), reference.clone()), Instant::now());
             }
-            done.map_err(Arc::new)
+            let is_tag = matches!(reference, Reference::Tag(_));
+            done.map_err(|error| {
+                let is_missing = is_tag && can_do_without(&registry, &repository, &upstream, &error);
+                Arc::new(if is_missing { missing(&upstream) } else { error })
+            })
         };
         let done = self.0.manifests.run(&self.0.tasks, key, work).await;
         done.unwrap_or_else(|| Err(Arc::new(UpstreamError::Stopping)))
@@ -78,9 +84,12 @@ impl PullThroughCache {
         upstream: &Upstream,
         reference: &Reference,
     ) -> Result<(), UpstreamError> {
-        let server = self
-            .server(registry, &repository.registry, &upstream.url, upstream.credential.as_deref())
-            .await?;
+        let is_asked = || may_ask(&registry.metadata.read_local()?, repository, upstream, reference);
+        if !is_asked()? {
+            let is_here = registry.find_manifest(repository, reference).await?.is_some();
+            return if is_here { Ok(()) } else { Err(missing(upstream)) };
+        }
+        let server = self.server(registry, &repository.registry, upstream).await?;
         let Reference::Tag(tag) = reference else {
             return self
                 .download_manifest(registry, repository, upstream, &server, reference)
@@ -88,7 +97,12 @@ impl PullThroughCache {
                 .map(drop);
         };
         let pending = self.pending_tag(registry, repository, tag)?.map(|pending| pending.digest);
-        let stored = local_tag(registry, repository, tag)?;
+        let local_tag = || -> Result<Option<(Digest, bool)>> {
+            let follows_source = upstream.import.is_some() && is_asked()?;
+            let stored = local_tag(registry, repository, tag)?;
+            Ok(stored.map(|(digest, is_from_upstream)| (digest, is_from_upstream || follows_source)))
+        };
+        let stored = local_tag()?;
         // A tag that a client pushed here keeps its image, and so does an immutable one.
         if let Some((_, is_from_upstream)) = stored
             && (!is_from_upstream || is_immutable(registry, repository, tag)?)
@@ -107,8 +121,8 @@ impl PullThroughCache {
             None => self.download_manifest(registry, repository, upstream, &server, reference).await?,
         };
         // The pending tag may have been stored meanwhile, or a client may have pushed the tag.
-        let (former, is_from_upstream) = local_tag(registry, repository, tag)?.unzip();
-        if former == Some(digest) || is_from_upstream == Some(false) {
+        let (former, is_from_upstream) = local_tag()?.unzip();
+        if former == Some(digest) || is_from_upstream == Some(false) || !is_asked()? {
             self.0.pending_tags.lock().pop(&(repository.clone(), tag.clone()));
         } else {
             self.move_tag(registry, (repository, tag), upstream, digest, (former, pending)).await?;
@@ -133,7 +147,7 @@ impl PullThroughCache {
             let source = RemoteError::InvalidResponse("the manifest is invalid or of an unsupported type");
             return Err(UpstreamError::Remote { host, source });
         };
-        registry.ensure_repository(repository, Scenario::PullThroughCache, &author()).await?;
+        registry.ensure_repository_for(repository, upstream).await?;
         tracing::info!(%repository, %reference, %digest, host, "fetched a manifest from upstream");
         let parts: Vec<Digest> = [digest].into_iter().chain(manifest.subject).collect();
         for attempt in 1.. {
@@ -201,12 +215,7 @@ impl PullThroughCache {
     ) -> UpstreamResult<()> {
         let incomplete = find_missing_layers(registry, repository, &digest).map_err(UpstreamError::from)?;
         let Some(IncompleteImage { manifest, content, layers }) = incomplete else { return Ok(()) };
-        let import = |layer: Digest| async move {
-            match self.import(registry, repository, upstream, layer).await? {
-                Some(import) => import.done().await,
-                None => Ok(()),
-            }
-        };
+        let import = |layer| self.fetch_layer(registry, repository, upstream, layer);
         let mut imports =
             futures::stream::iter(layers.into_iter().map(import)).buffer_unordered(MAX_CONCURRENT_LAYERS);
         let mut failure = None;
@@ -223,6 +232,10 @@ impl PullThroughCache {
         self.store_tags_above(registry, repository, digest).await;
         failure.map_or(Ok(()), Err)
     }
+}
+
+fn missing(upstream: &Upstream) -> UpstreamError {
+    UpstreamError::Remote { host: upstream.url.clone(), source: RemoteError::NotFound }
 }
 
 /// Returns the image to which a tag points here, and whether it came from upstream.
@@ -314,5 +327,15 @@ pub(super) async fn store_manifest(
     // The state accepts a manifest whose foreign layers are missing.
     manifest.blobs.iter_mut().for_each(|blob| blob.foreign = true);
     let put = ManifestPut { digest, content, manifest, tags, condition, by: author() };
-    registry.put_cached(repository, put).await
+    let Some(upstream) = registry.upstream_of(repository)? else {
+        return registry.put_cached(repository, put).await;
+    };
+    match &upstream.import {
+        // The next pass adds the times.
+        Some(import) => {
+            let put = ManifestPut { by: author_for(&upstream), ..put };
+            registry.put_imported(repository, put, &import.name, SourceTimes::default()).await
+        }
+        None => registry.put_cached(repository, put).await,
+    }
 }

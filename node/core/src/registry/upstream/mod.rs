@@ -9,6 +9,7 @@ mod advice;
 mod circuit_breaker;
 mod edge_layer;
 mod eviction;
+mod imports;
 mod layer;
 mod manifest;
 mod mirror;
@@ -30,23 +31,25 @@ use std::sync::atomic::AtomicU64;
 use std::time::{Duration, Instant};
 
 use blobs::BlobError;
+use cluster::StateReader;
 use cluster_core::command::Author;
 use cluster_core::key::RepositoryId;
 use cluster_core::record::{NodeKind, NodeState, RegistryDocument};
 use cluster_core::state;
+use cluster_core::state::import::RepositoryRecords;
 use lru::LruCache;
 use outgoing::{OutgoingError, RemoteError};
 use parking_lot::Mutex;
 use peer::exchange::meeting_points;
 use proto::digest::{Algorithm, Digest};
 use proto::identity::{NodeId, RegistryId};
+use proto::import::author_name;
 use proto::name::{Reference, RepositoryName, Tag};
-use proto::settings::DocumentId;
+use proto::settings::Scenario;
 use proto::upstream::Upstream;
 use tokio_util::task::TaskTracker;
 
 use super::Registry;
-use super::credential;
 use super::error::{RegistryError, Result};
 use super::outbound::OutboundError;
 use super::push::ManifestRefusal;
@@ -54,6 +57,7 @@ pub use advice::{advice, connection_advice};
 use circuit_breaker::is_outage;
 pub use circuit_breaker::{Pause, PauseReason};
 pub use eviction::{longest_unused_first, plan_eviction};
+pub use imports::{import_mark, imports_of, source_of};
 pub use layer::{HELD_BACK_SIZE, LayerImport};
 pub use manifest::is_complete;
 pub use mirror::MirrorTarget;
@@ -61,7 +65,8 @@ use pending_tag::PendingTag;
 pub use prefetch::UpstreamSelection;
 pub use read::{CachedContent, Freshness, REFRESH_TIMEOUT, ReadOptions, Resolved};
 pub use rule::{CacheRuleError, RuleTimes};
-use server::Server;
+pub use server::Server;
+use server::ServerKey;
 use single_flight::SingleFlight;
 pub use tag_list::LIST_TIMEOUT;
 use tag_list::TagList;
@@ -161,8 +166,6 @@ impl UpstreamError {
 }
 
 pub type UpstreamResult<T> = Result<T, Arc<UpstreamError>>;
-/// Connections by registry, URL, credential and the credential's version.
-type Servers = LruCache<(RegistryId, String, Option<DocumentId>, Option<u64>), Server>;
 
 /// Fetches images from upstream registries. Clones share its state.
 #[derive(Clone)]
@@ -172,7 +175,7 @@ struct Inner {
     tasks: TaskTracker,
     /// Time for which a tag is served without comparing it with upstream, unless its cache rule sets a time.
     ttl: Duration,
-    servers: Mutex<Servers>,
+    servers: Mutex<LruCache<ServerKey, Server>>,
     /// When a tag, or the list of a digest's referrers, was last compared with upstream, and until when the result is
     /// valid.
     checked: Mutex<LruCache<(RepositoryId, Reference), (Instant, Instant)>>,
@@ -276,59 +279,58 @@ impl PullThroughCache {
         (url, credential): (&str, Option<&str>),
         image: Option<(&RepositoryName, &Reference)>,
     ) -> Result<Option<Digest>, UpstreamError> {
-        let Server { remote, .. } = self.server(registry, registry_id, url, credential).await?;
+        let Server { remote, .. } = self.connect(registry, registry_id, (url, credential), None).await?;
         let response = match image {
             Some((name, reference)) => remote.resolve(name, reference).await,
             None => remote.ping().await.map(|()| None),
         };
         response.map_err(|source| UpstreamError::Remote { host: remote.host(), source })
     }
-
-    /// Returns the registry at `url`, logged in with the credential that this ARN names.
-    async fn server(
-        &self,
-        registry: &Registry,
-        registry_id: &RegistryId,
-        url: &str,
-        credential: Option<&str>,
-    ) -> Result<Server, UpstreamError> {
-        let id = match credential {
-            Some(arn) => Some(credential::id_from_arn(arn).ok_or(OutboundError::Settings)?),
-            None => None,
-        };
-        let (remote, version) = registry.outbound.remote(registry, registry_id, url, id.as_ref()).await?;
-        let key = (registry_id.clone(), url.to_owned(), id, version);
-        let mut servers = self.0.servers.lock();
-        Ok(servers.get_or_insert(key, || Server::new(remote)).clone())
-    }
 }
 
 impl Registry {
-    /// Returns the upstream registry of a repository, if a cache rule defines one and does not exclude it.
+    /// Returns the upstream registry of a repository: that of its cache, unless the cache excludes it, or else the source
+    /// of a move.
     pub fn upstream_of(&self, repository: &RepositoryId) -> Result<Option<Upstream>> {
-        Ok(self.cache_rule_of(repository)?.filter(|upstream| !upstream.is_excluded))
+        let reader = self.metadata.read_local()?;
+        if let Some(cached) = cache_rule_of(&reader, repository)? {
+            return Ok(Some(cached).filter(|cached| !cached.is_excluded));
+        }
+        let is_move =
+            |source: &Upstream| source.import.as_ref().is_some_and(|import| import.settings.is_move());
+        Ok(imports_of(&reader, repository)?.into_iter().find(is_move))
+    }
+
+    /// Whether a cache rule covers the repository.
+    pub fn is_of_cache(&self, repository: &RepositoryId) -> Result<bool> {
+        Ok(cache_rule_of(&self.metadata.read_local()?, repository)?.is_some())
     }
 
     /// Whether the patterns of a cache keep it from fetching the repository.
     pub fn is_excluded_from_cache(&self, repository: &RepositoryId) -> Result<bool> {
-        Ok(self.cache_rule_of(repository)?.is_some_and(|upstream| upstream.is_excluded))
+        Ok(cache_rule_of(&self.metadata.read_local()?, repository)?
+            .is_some_and(|upstream| upstream.is_excluded))
     }
 
-    fn cache_rule_of(&self, repository: &RepositoryId) -> Result<Option<Upstream>> {
-        let reader = self.metadata.read_local()?;
-        for id in Upstream::ids_for(&repository.name) {
-            let kind = RegistryDocument::PullThroughCacheRule;
-            if let Some(rule) = state::document::document(&reader, &repository.registry, kind, &id)? {
-                return Ok(Upstream::read(&rule.text, &id, &repository.name)?);
-            }
-        }
-        Ok(None)
+    /// Creates a repository for images of `upstream`. Those of imports stay like pushed ones, so they must not get the
+    /// settings of caches.
+    pub async fn ensure_repository_for(&self, repository: &RepositoryId, upstream: &Upstream) -> Result<()> {
+        let scenario =
+            if upstream.import.is_some() { Scenario::CreateOnPush } else { Scenario::PullThroughCache };
+        self.ensure_repository(repository, scenario, &author_for(upstream)).await
     }
 
     /// Whether a client has pushed the image to this cluster. Upstream is not asked about such images.
     pub fn is_pushed_here(&self, repository: &RepositoryId, digest: &Digest) -> Result<bool> {
-        let image = state::image::image(&self.metadata.read_local()?, repository, digest)?;
-        Ok(image.is_some_and(|image| !image.state.is_from_upstream))
+        let reader = self.metadata.read_local()?;
+        if state::image::image(&reader, repository, digest)?.is_none_or(|image| image.state.is_from_upstream)
+        {
+            return Ok(false);
+        }
+        let Some(import) = self.upstream_of(repository)?.and_then(|upstream| upstream.import) else {
+            return Ok(true);
+        };
+        Ok(RepositoryRecords::new(&import.name, repository).imported_ms(&reader, *digest)?.is_none())
     }
 
     /// Returns the node that fetches for a repository. `None`: it is this node.
@@ -345,6 +347,20 @@ impl Registry {
         let name = Digest::of(Algorithm::Sha256, repository.to_string().as_bytes());
         Ok(meeting_points(&name, &nodes, 1).first().copied().filter(|node| *node != this))
     }
+}
+
+fn cache_rule_of(reader: &StateReader, repository: &RepositoryId) -> Result<Option<Upstream>> {
+    for id in Upstream::ids_for(&repository.name) {
+        let kind = RegistryDocument::PullThroughCacheRule;
+        if let Some(rule) = state::document::document(reader, &repository.registry, kind, &id)? {
+            return Ok(Upstream::read(&rule.text, &id, &repository.name)?);
+        }
+    }
+    Ok(None)
+}
+
+fn author_for(upstream: &Upstream) -> Author {
+    if upstream.import.is_some() { author_name(&upstream.url).into() } else { author() }
 }
 
 fn author() -> Author {

@@ -51,8 +51,10 @@ impl<'a> UpstreamSelection<'a> {
 
     async fn fetch_image(&self, reference: &Reference) -> UpstreamResult<()> {
         let Self { registry, repository, upstream, .. } = self;
-        let cached =
-            self.cache().cached_manifest(registry, repository, reference, ReadOptions::default()).await;
+        let cached = self
+            .cache()
+            .cached_manifest(registry, repository, upstream, reference, ReadOptions::default())
+            .await;
         let resolved = match cached.map_err(UpstreamError::from)? {
             Some(cached) => {
                 self.cache().resolve(registry, repository, upstream, reference, cached).await?.reference

@@ -12,6 +12,7 @@ use proto::digest::Digest;
 use proto::name::{Reference, Tag};
 use proto::upstream::Upstream;
 
+use super::imports::may_ask;
 use super::pending_tag::Progress;
 use super::{NOT_FOUND_TTL, PullThroughCache, UpstreamError, UpstreamResult, is_complete};
 use crate::registry::Registry;
@@ -74,9 +75,15 @@ impl PullThroughCache {
         &self,
         registry: &Registry,
         repository: &RepositoryId,
+        upstream: &Upstream,
         reference: &Reference,
         options: ReadOptions,
     ) -> Result<Option<CachedContent>> {
+        if upstream.import.is_some()
+            && !may_ask(&registry.metadata.read_local()?, repository, upstream, reference)?
+        {
+            return Ok(None);
+        }
         // In this order, a tag that is stored in between is still found.
         let pending = match reference {
             Reference::Tag(tag) => self.pending_tag(registry, repository, tag)?,
@@ -143,7 +150,7 @@ impl PullThroughCache {
         reference: &Reference,
     ) -> UpstreamResult<Reference> {
         let options = ReadOptions { needs_layers: true, ..ReadOptions::default() };
-        let cached = self.cached_manifest(registry, repository, reference, options).await;
+        let cached = self.cached_manifest(registry, repository, upstream, reference, options).await;
         let Some(cached) = cached.map_err(UpstreamError::from)? else { return Ok(reference.clone()) };
         let Resolved { reference, .. } =
             self.resolve(registry, repository, upstream, reference, cached).await?;

@@ -9,6 +9,7 @@ use proto::digest::Digest;
 use proto::name::Reference;
 use proto::upstream::Upstream;
 
+use super::imports::can_do_without;
 use super::{NOT_FOUND_TTL, PullThroughCache, UpstreamError, UpstreamResult};
 use crate::registry::Registry;
 use crate::registry::error::Result;
@@ -28,8 +29,12 @@ impl PullThroughCache {
     ) -> UpstreamResult<()> {
         let (this, registry, upstream) = (self.clone(), registry.clone(), upstream.clone());
         let (key, repository) = ((repository.clone(), subject), repository.clone());
-        let work =
-            move || async move { this.fetch_referrers(&registry, &repository, &upstream, subject).await };
+        let work = move || async move {
+            match this.fetch_referrers(&registry, &repository, &upstream, subject).await {
+                Err(error) if can_do_without(&registry, &repository, &upstream, &error) => Ok(()),
+                fetched => fetched,
+            }
+        };
         let done = self.0.referrers.run(&self.0.tasks, key, work).await;
         done.unwrap_or_else(|| Err(Arc::new(UpstreamError::Stopping)))
     }
@@ -41,9 +46,7 @@ impl PullThroughCache {
         upstream: &Upstream,
         subject: Digest,
     ) -> UpstreamResult<()> {
-        let server = self
-            .server(registry, &repository.registry, &upstream.url, upstream.credential.as_deref())
-            .await?;
+        let server = self.server(registry, &repository.registry, upstream).await?;
         let listed = server.request(server.remote.referrers(&upstream.repository, &subject)).await?;
         let missing = missing_manifests(registry, repository, &listed).map_err(UpstreamError::from)?;
         let fetches = missing.into_iter().map(|referrer| async move {

@@ -30,6 +30,8 @@ pub(super) struct RemoteLayer {
     pub(super) size: Option<u64>,
     /// Maximum size of a layer in this cluster's registry.
     pub(super) max_size: u64,
+    /// Bytes per second of all limited downloads from the server together. 0: unlimited.
+    pub(super) rate: u64,
 }
 
 struct Download {
@@ -141,13 +143,15 @@ impl Download {
     }
 
     async fn read(&mut self) -> Result<Option<Bytes>, RemoteError> {
-        let RemoteLayer { server, repository, digest, size, max_size } = &self.layer;
+        let RemoteLayer { server, repository, digest, size, max_size, rate } = &self.layer;
         let response = match &mut self.response {
             Some(response) => response,
             None => self.response.insert(server.remote.blob(repository, digest, self.offset).await?.0),
         };
         let bytes = response.next().await?;
-        self.offset += bytes.as_ref().map_or(0, |bytes| bytes.len() as u64);
+        let length = bytes.as_ref().map_or(0, |bytes| bytes.len() as u64);
+        self.offset += length;
+        server.pace(length, *rate).await;
         if self.offset > size.unwrap_or(*max_size) {
             return Err(RemoteError::InvalidResponse("the layer is longer than stated or allowed"));
         }

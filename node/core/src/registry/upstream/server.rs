@@ -1,28 +1,143 @@
 //! Sends requests to an upstream registry through a circuit breaker, for one registry of this cluster.
 
-use std::time::Instant;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
-use outgoing::{RegistryClient, RemoteError};
+use outgoing::{Login, RegistryClient, RemoteError, Url};
+use parking_lot::Mutex;
+use proto::identity::RegistryId;
+use proto::import::Import;
+use proto::settings::DocumentId;
+use proto::upstream::Upstream;
 
-use super::UpstreamError;
 use super::circuit_breaker::{CircuitBreaker, OutageChange};
+use super::{PullThroughCache, UpstreamError, import_mark};
+use crate::registry::outbound::OutboundError;
+use crate::registry::{Registry, RegistryError, credential};
 use crate::telemetry::log::error_chain;
+
+/// Time by which limited downloads may be ahead of their rate. Shorter sleeps would be rounded up.
+const MAX_BURST: Duration = Duration::from_millis(50);
 
 /// Upstream registry. Clones share the tokens and the circuit breaker.
 #[derive(Clone)]
-pub(super) struct Server {
+pub struct Server {
     /// Client that also keeps the registry's access tokens.
-    pub(super) remote: RegistryClient,
+    pub remote: RegistryClient,
     breaker: CircuitBreaker,
+    /// Time at which the limited downloads so far would have ended at their rate.
+    paced_until: Arc<Mutex<Instant>>,
+}
+
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub(super) struct ServerKey {
+    registry: RegistryId,
+    url: String,
+    /// With the log index of its last change.
+    credential: Option<(DocumentId, u64)>,
+    /// Pinned address and ECR's region, if the server is the source of an import.
+    import: Option<(Option<IpAddr>, Option<String>)>,
+}
+
+impl PullThroughCache {
+    pub(super) async fn server(
+        &self,
+        registry: &Registry,
+        registry_id: &RegistryId,
+        upstream: &Upstream,
+    ) -> Result<Server, UpstreamError> {
+        let import = upstream.import.as_ref().map(|import| &*import.settings);
+        self.connect(registry, registry_id, (&upstream.url, upstream.credential.as_deref()), import).await
+    }
+
+    /// Returns the source of an import. Its passes and the pulls of clients share it.
+    pub async fn source(
+        &self,
+        registry: &Registry,
+        registry_id: &RegistryId,
+        import: &Import,
+    ) -> Result<Server, UpstreamError> {
+        let id =
+            import.credential.as_deref().map(str::parse).transpose().map_err(|_| OutboundError::Settings)?;
+        let arn = id.map(|id| credential::arn(registry_id, &id));
+        self.connect(registry, registry_id, (&import.url, arn.as_deref()), Some(import)).await
+    }
+
+    /// Returns the registry at `url`, logged in with the credential that this ARN names.
+    pub(super) async fn connect(
+        &self,
+        registry: &Registry,
+        registry_id: &RegistryId,
+        (url, credential): (&str, Option<&str>),
+        import: Option<&Import>,
+    ) -> Result<Server, UpstreamError> {
+        let base: Url = url.parse().map_err(|_| OutboundError::Settings)?;
+        let (login, credential) = match credential {
+            Some(arn) => {
+                let id = credential::id_from_arn(arn).ok_or(OutboundError::Settings)?;
+                let (login, version) = registry.outbound.login(registry, registry_id, &base, &id).await?;
+                (Some(login), Some((id, version)))
+            }
+            None => (None, None),
+        };
+        let key = ServerKey {
+            registry: registry_id.clone(),
+            url: url.to_owned(),
+            credential,
+            import: import.map(|import| (import.address, import.ecr_region.clone())),
+        };
+        if let Some(known) = self.0.servers.lock().get(&key) {
+            return Ok(known.clone());
+        }
+        let server = match import {
+            Some(import) => Server::of_import(registry, import, login).await?,
+            None => Server::new(RegistryClient::new(registry.outbound.client()?.clone(), base, login)),
+        };
+        Ok(self.0.servers.lock().get_or_insert(key, || server).clone())
+    }
 }
 
 impl Server {
-    pub(super) fn new(remote: RegistryClient) -> Self {
-        Self { remote, breaker: CircuitBreaker::default() }
+    fn new(remote: RegistryClient) -> Self {
+        Self { remote, breaker: CircuitBreaker::default(), paced_until: Arc::new(Mutex::new(Instant::now())) }
+    }
+
+    /// Creates a client of its own for the source of an import, which need not be stored yet.
+    pub async fn of_import(
+        registry: &Registry,
+        import: &Import,
+        login: Option<Login>,
+    ) -> Result<Self, UpstreamError> {
+        let base: Url = import.url.parse().map_err(|_| OutboundError::Settings)?;
+        let mut client = registry.outbound.client()?.clone();
+        if let Some(address) = import.address {
+            let (url, host) = (base.clone(), base.authority().to_owned());
+            let pinned = tokio::task::spawn_blocking(move || client.pinning(&url, address)).await;
+            let pinned = pinned.map_err(|_| UpstreamError::Stopping)?;
+            client = pinned.map_err(|error| UpstreamError::Remote { host, source: error.into() })?;
+        }
+        let reader = registry.metadata.read_local().map_err(RegistryError::from)?;
+        let client = client.with_import_mark(&import_mark(&reader)?);
+        let region = import.ecr_region.as_deref().and_then(|region| region.parse().ok());
+        Ok(Self::new(RegistryClient::new(client, base, login).with_ecr_region(region)))
+    }
+
+    /// Waits until `bytes` more fit into `rate`, in bytes per second. 0: unlimited.
+    pub(super) async fn pace(&self, bytes: u64, rate: u64) {
+        let Some(microseconds) = bytes.saturating_mul(1_000_000).checked_div(rate) else { return };
+        let wait = {
+            let (mut until, now) = (self.paced_until.lock(), Instant::now());
+            *until = now.max(*until) + Duration::from_micros(microseconds);
+            until.duration_since(now)
+        };
+        if wait > MAX_BURST {
+            tokio::time::sleep(wait - MAX_BURST / 2).await;
+        }
     }
 
     /// Sends a request, unless requests are paused.
-    pub(super) async fn request<T>(
+    pub async fn request<T>(
         &self,
         request: impl Future<Output = Result<T, RemoteError>>,
     ) -> Result<T, UpstreamError> {

@@ -6,12 +6,14 @@ use std::time::{Duration, Instant};
 
 use cluster_core::key::RepositoryId;
 use cluster_core::state::Page;
-use proto::name::Tag;
+use proto::name::{Reference, Tag};
 use proto::upstream::Upstream;
 
+use super::imports::may_ask;
 use super::read::{Freshness, log_refresh_error};
 use super::{PullThroughCache, UpstreamError, UpstreamResult};
 use crate::registry::Registry;
+use crate::registry::error::Result;
 
 /// Maximum time for which a list is used again. A client reads all its pages within this time.
 const LIST_TTL: Duration = Duration::from_secs(60);
@@ -38,7 +40,11 @@ impl PullThroughCache {
             None if wants_newest => Duration::ZERO,
             None => LIST_TTL.min(self.ttl(upstream)),
         };
-        let listed = self.upstream_tags(registry, repository, upstream, max_age);
+        let listed = async {
+            let tags = self.upstream_tags(registry, repository, upstream, max_age).await?;
+            let shown = tags_to_show(registry, repository, upstream, &tags, (after, limit));
+            shown.map_err(|error| Arc::new(UpstreamError::from(error)))
+        };
         let Some(own) = own else {
             return match listed.await {
                 Ok(tags) => {
@@ -75,8 +81,7 @@ impl PullThroughCache {
         let (this, registry, upstream, key) =
             (self.clone(), registry.clone(), upstream.clone(), repository.clone());
         let work = move || async move {
-            let server =
-                this.server(&registry, &key.registry, &upstream.url, upstream.credential.as_deref()).await?;
+            let server = this.server(&registry, &key.registry, &upstream).await?;
             let mut tags = server.request(server.remote.tags_to_pull(&upstream.repository)).await?;
             tags.sort();
             tags.dedup();
@@ -87,6 +92,26 @@ impl PullThroughCache {
         let done = self.0.listings.run(&self.0.tasks, repository.clone(), work).await;
         done.unwrap_or_else(|| Err(Arc::new(UpstreamError::Stopping)))
     }
+}
+
+/// Returns upstream's tags after `after` that can be pulled through this registry: one more than `limit` at most.
+fn tags_to_show(
+    registry: &Registry,
+    repository: &RepositoryId,
+    upstream: &Upstream,
+    tags: &[Tag],
+    (after, limit): (Option<&str>, usize),
+) -> Result<Vec<Tag>> {
+    let (reader, mut shown) = (registry.metadata.read_local()?, Vec::new());
+    for tag in &tags[tags.partition_point(|tag| Some(tag.as_str()) <= after)..] {
+        if shown.len() > limit {
+            break;
+        }
+        if may_ask(&reader, repository, upstream, &Reference::Tag(tag.clone()))? {
+            shown.push(tag.clone());
+        }
+    }
+    Ok(shown)
 }
 
 /// Returns the first `limit` tags after `after`, of this registry's page and of upstream's sorted list.

@@ -42,6 +42,10 @@ impl Registry {
             return Ok(());
         }
         let is_whole = || async { is_whole(self, repository, &image).await.map_err(UpstreamError::from) };
+        // The passes of an import bring the signatures.
+        if upstream.import.is_some() && is_whole().await? {
+            return Ok(());
+        }
         let mut fetch = std::pin::pin!(self.upstreams.join_fetch(self, repository, &upstream, image));
         let fetched = match tokio::time::timeout(REFRESH_TIMEOUT, &mut fetch).await {
             Ok(fetched) => fetched,

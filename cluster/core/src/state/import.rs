@@ -1,0 +1,145 @@
+//! Records of what imports have copied. They are documents of the kind [`RegistryDocument::Imported`]:
+//!
+//! | Id, after the import's name | Text |
+//! |---|---|
+//! | `/HASH/TAG` | digest that the tag had at its last import |
+//! | `/HASH/DIGEST` | empty: the manifest was imported |
+//! | `/complete/HASH` | empty: a pass has copied the whole repository |
+//! | `/complete` | empty: a pass has reached the end of the source |
+//! | `/refused/HASH`, `/progress` | JSON that only the job and its operations read |
+//!
+//! `HASH` stands for the name of a repository, which can be longer than an id. Records outlast their images: that is how
+//! an import knows what was deleted here.
+
+use proto::digest::{Algorithm, Digest};
+use proto::name::{Reference, Tag};
+use proto::settings::DocumentId;
+
+use super::document::{document, documents};
+use super::page::first_keys;
+use super::records::{ApplyContext, StateResult, write};
+use super::{manifest, tag};
+use crate::key::{self, RepositoryId};
+use crate::plan::import::{TagPlan, plan_tag};
+use crate::record::{DocumentRecord, RegistryDocument};
+use crate::view::{View, ViewMut};
+
+const KIND: RegistryDocument = RegistryDocument::Imported;
+/// Hexadecimal digits of a repository's hash. With them, the longest name and digest still fit into an id.
+const HASH_LENGTH: usize = 32;
+const PAGE_SIZE: usize = 1000;
+
+/// Returns the id of a record of a whole import, such as `progress`. Names of imports have at most 64 bytes.
+pub fn record_id(import: &DocumentId, rest: &str) -> DocumentId {
+    format!("{import}/{rest}").parse().unwrap_or_else(|_| DocumentId::singleton())
+}
+
+/// Returns the id of the record that a pass has reached the end of the source.
+pub fn complete_id(import: &DocumentId) -> DocumentId {
+    record_id(import, "complete")
+}
+
+/// Records of one import about one repository.
+#[derive(Clone, Debug)]
+pub struct RepositoryRecords {
+    import: DocumentId,
+    repository: RepositoryId,
+    hash: String,
+}
+
+impl RepositoryRecords {
+    pub fn new(import: &DocumentId, repository: &RepositoryId) -> Self {
+        let mut hash = Digest::of(Algorithm::Sha256, repository.name.as_str().as_bytes()).hex();
+        hash.truncate(HASH_LENGTH);
+        Self { import: import.clone(), repository: repository.clone(), hash }
+    }
+
+    pub fn id(&self, reference: &Reference) -> DocumentId {
+        record_id(&self.import, &format!("{}/{reference}", self.hash))
+    }
+
+    pub fn complete_id(&self) -> DocumentId {
+        record_id(&self.import, &format!("complete/{}", self.hash))
+    }
+
+    fn read<V: View>(&self, view: &V, id: &DocumentId) -> StateResult<Option<DocumentRecord>, V> {
+        document(view, &self.repository.registry, KIND, id)
+    }
+
+    /// Returns the time at which a manifest was first imported.
+    pub fn imported_ms<V: View>(&self, view: &V, digest: Digest) -> StateResult<Option<u64>, V> {
+        Ok(self.read(view, &self.id(&Reference::Digest(digest)))?.map(|record| record.created_ms))
+    }
+
+    /// Whether a manifest was imported, and no longer exists.
+    pub fn is_deleted_here<V: View>(&self, view: &V, digest: Digest) -> StateResult<bool, V> {
+        Ok(manifest::manifest(view, &self.repository, &digest)?.is_none()
+            && self.imported_ms(view, digest)?.is_some())
+    }
+
+    /// Returns the images that a tag names now, and at its last import.
+    pub fn tag<V: View>(&self, view: &V, name: &Tag) -> StateResult<(Option<Digest>, Option<Digest>), V> {
+        let here = tag::tag(view, &self.repository, name)?.map(|record| record.digest);
+        let imported = self.read(view, &self.id(&Reference::Tag(name.clone())))?;
+        Ok((here, imported.and_then(|record| record.text.parse().ok())))
+    }
+
+    /// Whether the tag was neither pushed nor deleted here.
+    pub fn follows_source<V: View>(&self, view: &V, name: &Tag) -> StateResult<bool, V> {
+        let (here, imported) = self.tag(view, name)?;
+        Ok(here == imported)
+    }
+
+    pub fn plan_tag<V: View>(&self, view: &V, name: &Tag, source: Digest) -> StateResult<TagPlan, V> {
+        let (here, imported) = self.tag(view, name)?;
+        Ok(plan_tag(here, imported, source))
+    }
+
+    /// Returns all tags that were imported.
+    pub fn tags<V: View>(&self, view: &V) -> StateResult<Vec<Tag>, V> {
+        let prefix = record_id(&self.import, &format!("{}/", self.hash));
+        let (mut tags, mut after) = (Vec::new(), prefix.clone());
+        loop {
+            let page = documents(view, &self.repository.registry, KIND, Some(&after), PAGE_SIZE)?;
+            for (id, _) in page.items {
+                let Some(name) = id.as_str().strip_prefix(prefix.as_str()) else { return Ok(tags) };
+                tags.extend(name.parse::<Tag>());
+                after = id;
+            }
+            if !page.more {
+                return Ok(tags);
+            }
+        }
+    }
+
+    /// Whether a pass has copied the whole repository, or has found that the source does not have it.
+    pub fn has_first_pass<V: View>(&self, view: &V) -> StateResult<bool, V> {
+        if self.read(view, &self.complete_id())?.is_some() {
+            return Ok(true);
+        }
+        let prefix = record_id(&self.import, &format!("{}/", self.hash));
+        let start = key::registry_document(&self.repository.registry, KIND, &prefix);
+        Ok(self.read(view, &complete_id(&self.import))?.is_some()
+            && first_keys(view, &start, &key::prefix_end(&start), 1)?.is_empty())
+    }
+
+    pub(super) fn record<V: ViewMut>(
+        &self,
+        view: &mut V,
+        context: ApplyContext,
+        reference: &Reference,
+        digest: Digest,
+    ) -> StateResult<(), V> {
+        let (id, now_ms) = (self.id(reference), context.now_ms);
+        let text = match reference {
+            Reference::Tag(_) => digest.to_string(),
+            Reference::Digest(_) => String::new(),
+        };
+        if self.read(view, &id)?.is_none_or(|record| record.text != text) {
+            let record =
+                DocumentRecord { text, created_ms: now_ms, changed_ms: now_ms, changed_index: context.index };
+            write(view, key::registry_document(&self.repository.registry, KIND, &id), &record);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,53 @@
+//! Creates users and robot tokens with the logins that they have in another registry.
+
+use cluster_core::access::Resource;
+use cluster_core::command::PrincipalCommand;
+use cluster_core::command::principal::{CreateRobotToken, CreateUser};
+use cluster_core::record::{Entity, EntityKind, Redacted};
+use node_core::auth::actor::Actor;
+use node_core::auth::robot::{adopted, credentials};
+use proto::admin::iam::RobotGrant;
+use proto::identity::AccountId;
+
+use super::{IamRequest, robot};
+use crate::{Control, Error, Result};
+
+/// Creates a user whose password has this hash of bcrypt. The caller has checked the hash.
+pub(crate) async fn create_user(
+    control: &Control,
+    actor: &Actor,
+    account: &AccountId,
+    name: &str,
+    hash: String,
+) -> Result<()> {
+    let iam = IamRequest { control, actor: actor.clone(), account: account.clone() };
+    let user = Entity {
+        account: account.clone(),
+        kind: EntityKind::User,
+        name: name.parse().map_err(Error::invalid)?,
+    };
+    iam.check_permission("iam:CreateUser", Resource::Entity(user.clone()))?;
+    let command = CreateUser { account: user.account, name: user.name, password_hash: Some(Redacted(hash)) };
+    control.change_principal(PrincipalCommand::CreateUser(command)).await
+}
+
+/// Creates a robot token of the caller that accepts this name and password. `grants` must not be empty: a token without
+/// a policy may do all that its owner may.
+pub(crate) async fn create_robot(
+    control: &Control,
+    actor: &Actor,
+    account: &AccountId,
+    (name, password): (&str, &str),
+    grants: Vec<RobotGrant>,
+    expires_ms: Option<u64>,
+) -> Result<()> {
+    let iam = IamRequest { control, actor: actor.clone(), account: account.clone() };
+    let owner = robot::authorize_creation(&iam, None, &grants)?;
+    let policy =
+        robot::policy(&iam, None, grants)?.ok_or_else(|| Error::invalid("the robot has no permissions"))?;
+    let (id, secret) = adopted(account, name, password);
+    let secret_hash = Redacted(credentials(&secret).1);
+    let command =
+        CreateRobotToken { id, owner, name: name.to_owned(), secret_hash, policy: Some(policy), expires_ms };
+    control.change_principal(PrincipalCommand::CreateRobotToken(command)).await
+}

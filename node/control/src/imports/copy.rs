@@ -1,0 +1,306 @@
+//! Copies one image of a source: its blobs, then its platforms, then its signatures, and its tags last.
+//!
+//! Each step first looks at what is here, so a repeated copy downloads nothing, and an interrupted one continues.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZeroUsize;
+
+use cluster_core::command::Command;
+use cluster_core::command::image::{ImageCommand, Pull};
+use cluster_core::plan::import::{TagPlan, is_wanted};
+use cluster_core::record::StorageClass;
+use cluster_core::state;
+use futures::future::BoxFuture;
+use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _};
+use lru::LruCache;
+use node_core::registry::configuration::configuration_of;
+use node_core::registry::{ManifestPut, ManifestRefusal};
+use outgoing::source::SourceImage;
+use parking_lot::Mutex;
+use proto::admin::imports::PassCounts;
+use proto::digest::Digest;
+use proto::import::{LastPull, SourceTimes, author_name, parse_time};
+use proto::manifest::{Descriptor, Manifest};
+use proto::name::{RepositoryName, Tag};
+use serde_json::Value;
+
+use super::error::{ImportError, ImportResult};
+use super::source::{Failure, MAX_MANIFESTS, SourceRepository, parts_of, with_pauses};
+
+const MAX_CONCURRENT_BLOBS: usize = 3;
+/// Maximum size of all manifests of an image in bytes. They are in memory while its blobs are copied.
+const MAX_MANIFEST_BYTES: usize = 16 << 20;
+/// Maximum nesting of indexes, and of artifacts that are attached to each other.
+const MAX_DEPTH: usize = 8;
+const SEEN_BLOBS_CAPACITY: NonZeroUsize = NonZeroUsize::new(10_000).unwrap();
+/// A pull in the source within this time after an image was copied may be the import's own, in milliseconds.
+const OWN_PULL_MS: u64 = 60 * 60 * 1000;
+const CREATED_ANNOTATION: &str = "org.opencontainers.image.created";
+
+/// Blobs that a pass has met, with a repository that has them. Only these are linked instead of downloaded: by naming a
+/// digest, a source must not gain a blob of some other repository.
+pub(super) struct SeenBlobs(Mutex<LruCache<Digest, RepositoryName>>);
+
+impl Default for SeenBlobs {
+    fn default() -> Self {
+        Self(Mutex::new(LruCache::sparse(SEEN_BLOBS_CAPACITY)))
+    }
+}
+
+pub(super) struct RepositoryCopy<'a> {
+    repository: &'a SourceRepository<'a>,
+    seen_blobs: &'a SeenBlobs,
+    /// Blobs that are being downloaded. Images that share one count it once.
+    downloads: Mutex<BTreeSet<Digest>>,
+    pub(super) counts: Mutex<PassCounts>,
+    /// Attached artifacts that could not be copied. Their images are copied without them.
+    pub(super) failures: Mutex<Vec<Failure>>,
+}
+
+/// One manifest of an image.
+struct Part {
+    digest: Digest,
+    manifest: Manifest,
+    content: Vec<u8>,
+}
+
+/// Place of a manifest below the image that the source lists.
+#[derive(Clone, Copy, Default)]
+struct Nesting {
+    depth: usize,
+    /// Whether its subject was missing here. Then it was deleted with its subject, if at all, and returns with it.
+    has_new_subject: bool,
+}
+
+impl<'a> RepositoryCopy<'a> {
+    pub(super) fn new(repository: &'a SourceRepository<'a>, seen_blobs: &'a SeenBlobs) -> Self {
+        Self {
+            repository,
+            seen_blobs,
+            downloads: Mutex::default(),
+            counts: Mutex::default(),
+            failures: Mutex::default(),
+        }
+    }
+
+    /// Copies an image, unless it was deleted here. Cancel safe.
+    pub(super) async fn copy(&self, image: &SourceImage) -> ImportResult<()> {
+        self.copy_nested(image, Nesting::default(), &mut BTreeSet::new()).await?;
+        self.follow_pull(image).await
+    }
+
+    fn copy_nested<'b>(
+        &'b self,
+        image: &'b SourceImage,
+        nesting: Nesting,
+        visited: &'b mut BTreeSet<Digest>,
+    ) -> BoxFuture<'b, ImportResult<()>> {
+        async move {
+            let Some((tags, is_new)) = self.plan(image, nesting)? else { return Ok(()) };
+            let mut parts = Vec::new();
+            self.read_parts(image.digest, nesting.depth, &mut parts).await?;
+            let mut attachments = Vec::new();
+            for part in &parts {
+                self.copy_blobs(&part.manifest).await?;
+                // A source can list two manifests as each other's referrers.
+                if visited.insert(part.digest) {
+                    attachments.append(&mut self.repository.attachments(part.digest).await?);
+                }
+            }
+            if visited.len() > MAX_MANIFESTS {
+                return Err(ImportError::TooLarge);
+            }
+            let times = self.times(image.times, &parts).await?;
+            let Some(root) = parts.pop() else { return Ok(()) };
+            for part in parts {
+                self.store(&part, Vec::new(), times).await?;
+            }
+            if !attachments.is_empty() {
+                self.store(&root, Vec::new(), times).await?;
+            }
+            for attachment in attachments {
+                let (attachment, depth) = (SourceImage { times, ..attachment }, nesting.depth + 1);
+                let copied =
+                    self.copy_nested(&attachment, Nesting { depth, has_new_subject: is_new }, visited).await;
+                if let Err(error) = copied {
+                    let failure =
+                        self.repository.source.failure(self.repository.item(&attachment), error).await?;
+                    self.failures.lock().push(failure);
+                }
+            }
+            self.store(&root, tags, times).await
+        }
+        .boxed()
+    }
+
+    /// Returns the tags to move, and whether the image is missing here. `None`: it stays deleted.
+    fn plan(&self, image: &SourceImage, nesting: Nesting) -> ImportResult<Option<(Vec<Tag>, bool)>> {
+        let SourceRepository { source, id, records, .. } = self.repository;
+        let reader = source.registry.metadata.read_local()?;
+        let plans = image.tags.iter().map(|tag| records.plan_tag(&reader, tag, image.digest));
+        let plans: Vec<TagPlan> = plans.collect::<Result<_, _>>()?;
+        let exists = state::manifest::manifest(&reader, id, &image.digest)?.is_some();
+        let was_imported = records.imported_ms(&reader, image.digest)?.is_some();
+        if !is_wanted(exists, was_imported && !nesting.has_new_subject, &plans) {
+            return Ok(None);
+        }
+        let moved = image.tags.iter().zip(plans).filter(|(_, plan)| *plan == TagPlan::Move);
+        Ok(Some((moved.map(|(tag, _)| tag.clone()).collect(), !exists)))
+    }
+
+    /// Appends the manifests of an image, each index after its entries. Skips entries that the source lacks itself.
+    fn read_parts<'b>(
+        &'b self,
+        digest: Digest,
+        depth: usize,
+        parts: &'b mut Vec<Part>,
+    ) -> BoxFuture<'b, ImportResult<()>> {
+        async move {
+            let size: usize = parts.iter().map(|part| part.content.len()).sum();
+            if depth > MAX_DEPTH || size > MAX_MANIFEST_BYTES || parts.len() > MAX_MANIFESTS {
+                return Err(ImportError::TooLarge);
+            }
+            let (manifest, content) = self.repository.manifest(digest).await?;
+            for child in parts_of(&manifest).0 {
+                if parts.iter().all(|part| part.digest != child.digest) {
+                    match self.read_parts(child.digest, depth + 1, parts).await {
+                        Err(error) if error.is_missing() => {}
+                        read => read?,
+                    }
+                }
+            }
+            parts.push(Part { digest, manifest, content });
+            Ok(())
+        }
+        .boxed()
+    }
+
+    async fn copy_blobs(&self, manifest: &Manifest) -> ImportResult<()> {
+        let blobs: BTreeMap<Digest, &Descriptor> =
+            parts_of(manifest).1.into_iter().map(|blob| (blob.digest, blob)).collect();
+        let copies: Vec<_> = blobs.into_values().map(|blob| self.copy_blob(blob)).collect();
+        futures::stream::iter(copies).buffer_unordered(MAX_CONCURRENT_BLOBS).try_collect().await
+    }
+
+    async fn copy_blob(&self, blob: &Descriptor) -> ImportResult<()> {
+        let (SourceRepository { source, id, upstream, .. }, digest) = (self.repository, blob.digest);
+        let registry = source.registry;
+        if state::blob::link(&registry.metadata.read_local()?, id, &digest)?.is_some() {
+            return Ok(());
+        }
+        let holder = self.seen_blobs.0.lock().get(&digest).cloned();
+        let author = author_name(&upstream.url).into();
+        if !registry.mount_blob(id, digest, Vec::from_iter(holder), &author).await? {
+            let is_first = self.downloads.lock().insert(digest);
+            let fetched =
+                with_pauses(|| registry.upstreams.fetch_layer(registry, id, upstream, digest)).await;
+            if is_first {
+                self.downloads.lock().remove(&digest);
+            }
+            match fetched {
+                // Clients get such a layer from its own URLs.
+                Err(error) if error.is_missing() && blob.foreign => return Ok(()),
+                Err(error) if error.is_missing() => return Err(ImportError::MissingBlob(digest)),
+                fetched => fetched?,
+            }
+            if is_first {
+                *self.counts.lock() += PassCounts { blobs: 1, bytes: blob.size, ..PassCounts::default() };
+            }
+        }
+        self.seen_blobs.0.lock().put(digest, id.name.clone());
+        Ok(())
+    }
+
+    /// Returns the times for all parts of an image. Without a time of its push, that is the time of its creation.
+    async fn times(&self, listed: SourceTimes, parts: &[Part]) -> ImportResult<SourceTimes> {
+        let (SourceRepository { source, id, .. }, mut pushed_ms) = (self.repository, listed.pushed_ms);
+        if let (None, Some(root)) = (pushed_ms, parts.last()) {
+            let stored = state::image::image(&source.registry.metadata.read_local()?, id, &root.digest)?;
+            pushed_ms = stored
+                .filter(|image| !image.state.is_undated && !image.state.is_from_upstream)
+                .map(|image| image.manifest.pushed_ms);
+        }
+        if pushed_ms.is_none() {
+            for part in parts {
+                pushed_ms = pushed_ms.max(self.created_ms(&part.manifest).await);
+            }
+        }
+        Ok(SourceTimes { pushed_ms, ..listed })
+    }
+
+    async fn created_ms(&self, manifest: &Manifest) -> Option<u64> {
+        let Some(digest) = configuration_of(manifest) else {
+            return parse_time(manifest.annotations.get(CREATED_ANNOTATION)?);
+        };
+        let configuration =
+            self.repository.source.registry.configuration(&self.repository.id, digest).await?;
+        parse_time(serde_json::from_slice::<Value>(&configuration).ok()?["created"].as_str()?)
+    }
+
+    /// Stores a manifest with these tags, unless that would change nothing.
+    async fn store(&self, part: &Part, mut tags: Vec<Tag>, times: SourceTimes) -> ImportResult<()> {
+        let SourceRepository { source, id, upstream, .. } = self.repository;
+        if tags.is_empty() && self.is_stored(part, times)? {
+            return Ok(());
+        }
+        source.registry.ensure_repository_for(id, upstream).await?;
+        let mut refused = None;
+        loop {
+            let put = ManifestPut {
+                digest: part.digest,
+                content: part.content.clone(),
+                manifest: part.manifest.clone(),
+                tags: tags.clone(),
+                condition: None,
+                by: author_name(&upstream.url).into(),
+            };
+            match source.registry.put_imported(id, put, &source.name, times).await? {
+                Ok(()) => break,
+                // The image and its other tags are still stored.
+                Err(ManifestRefusal::TagImmutable(tag)) => {
+                    tags.retain(|other| *other != tag);
+                    refused = Some(ManifestRefusal::TagImmutable(tag));
+                }
+                Err(refusal) => return Err(refusal.into()),
+            }
+        }
+        self.counts.lock().stored += 1;
+        refused.map_or(Ok(()), |refusal| Err(refusal.into()))
+    }
+
+    /// Whether a manifest is here with its blobs, its time and the record of its import.
+    fn is_stored(&self, part: &Part, times: SourceTimes) -> ImportResult<bool> {
+        let SourceRepository { source, id, records, .. } = self.repository;
+        let reader = source.registry.metadata.read_local()?;
+        let Some(image) = state::image::image(&reader, id, &part.digest)? else { return Ok(false) };
+        let lacks_time =
+            image.state.is_from_upstream || (image.state.is_undated && times.pushed_ms.is_some());
+        let has_blobs = part
+            .manifest
+            .blobs
+            .iter()
+            .all(|blob| blob.foreign || image.manifest.blobs.contains(&blob.digest));
+        // Storing an archived image would make it active.
+        Ok(image.state.class == StorageClass::Archived
+            || (has_blobs && !lacks_time && records.imported_ms(&reader, part.digest)?.is_some()))
+    }
+
+    /// Records a pull from the source since the image was copied, because some clients may not have switched yet.
+    async fn follow_pull(&self, image: &SourceImage) -> ImportResult<()> {
+        let SourceRepository { source, id, records, .. } = self.repository;
+        let LastPull::At(at_ms) = image.times.last_pull else { return Ok(()) };
+        let is_new = {
+            let reader = source.registry.metadata.read_local()?;
+            let stored = state::image::image(&reader, id, &image.digest)?;
+            let imported_ms = records.imported_ms(&reader, image.digest)?;
+            stored.zip(imported_ms).is_some_and(|(stored, imported_ms)| {
+                stored.state.last_pull_ms < Some(at_ms) && at_ms > imported_ms + OWN_PULL_MS
+            })
+        };
+        if is_new {
+            let pull = Pull { repository: id.clone(), digest: image.digest, at_ms };
+            source.registry.metadata.propose(Command::from(ImageCommand::RecordPulls(vec![pull]))).await?;
+        }
+        Ok(())
+    }
+}

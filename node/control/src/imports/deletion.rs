@@ -1,0 +1,58 @@
+//! Deletes the tags that the source of an import no longer has. Their images go to the trash.
+
+use std::collections::BTreeSet;
+
+use cluster_core::record::RegistryDocument;
+use node_core::registry::image_deletion::ImageDeletion;
+use proto::import::author_name;
+use proto::name::{Reference, Tag};
+
+use super::error::ImportResult;
+use super::source::SourceRepository;
+use crate::records;
+
+/// Deletes the imported tags that are not in `listed`, the complete list of the source. Returns their number.
+pub(super) async fn follow_deletions(
+    repository: &SourceRepository<'_>,
+    listed: &BTreeSet<Tag>,
+) -> ImportResult<u64> {
+    // A source that has lost its storage lists nothing.
+    if listed.is_empty() {
+        return Ok(0);
+    }
+    let SourceRepository { source, id, upstream, records, .. } = repository;
+    let (metadata, author) = (&source.registry.metadata, author_name(&upstream.url).into());
+    let mut deleted = 0;
+    let imported = records.tags(&metadata.read_local()?)?;
+    for tag in imported.into_iter().filter(|tag| !listed.contains(tag)) {
+        let reference = Reference::Tag(tag.clone());
+        // Pages of a list can skip an item when another one is deleted meanwhile.
+        if repository.has(reference.clone()).await? {
+            continue;
+        }
+        let planned = {
+            let reader = metadata.read().await?;
+            match records.tag(&reader, &tag)? {
+                (None, _) => None,
+                (here, imported) if here != imported => continue,
+                _ => match tokio::task::block_in_place(|| ImageDeletion::plan(&reader, id, &reference))? {
+                    Ok(planned) => Some(planned),
+                    // For example a protected image. A later pass tries again.
+                    Err(_) => continue,
+                },
+            }
+        };
+        if let Some(planned) = planned {
+            if source.registry.delete_planned(id, planned, false, &author).await?.is_none() {
+                continue;
+            }
+            tracing::info!(repository = %id, %tag, import = %source.name, "deleted a tag that the source no longer has");
+            deleted += 1;
+        }
+        // Without its record, the tag is imported again if it returns.
+        metadata
+            .propose(records::deletion(&id.registry, RegistryDocument::Imported, records.id(&reference)))
+            .await?;
+    }
+    Ok(deleted)
+}

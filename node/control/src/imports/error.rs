@@ -1,0 +1,103 @@
+//! Reasons why an image or a repository of a source cannot be copied.
+
+use std::sync::Arc;
+
+use cluster::{ProposeError, ReadError, StorageError};
+use cluster_core::state::StateError;
+use node_core::registry::upstream::{UpstreamError, advice};
+use node_core::registry::{ManifestRefusal, RegistryError};
+use node_core::telemetry::log::error_chain;
+use outgoing::RemoteError;
+use proto::digest::Digest;
+use proto::manifest::ManifestError;
+
+pub(super) type ImportResult<T> = Result<T, ImportError>;
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ImportError {
+    /// Failure of the source, or of this cluster.
+    #[error(transparent)]
+    Upstream(#[from] Arc<UpstreamError>),
+    #[error("the source does not send the blob {0}: push the image there again, or delete it there")]
+    MissingBlob(Digest),
+    #[error("the source has no such repository, or does not show it to this login")]
+    NoRepository,
+    #[error("the source's manifest cannot be stored")]
+    Manifest(#[from] ManifestError),
+    #[error("the image has too many platforms or attached artifacts")]
+    TooLarge,
+    #[error("the name is not valid here: rename the repository, or choose a shorter prefix")]
+    Name,
+    #[error("the repository belongs to a cache here: remove the cache, or choose another prefix")]
+    OfCache,
+    #[error("the settings of the import have changed")]
+    SettingsChanged,
+}
+
+/// Extent of a failure.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Impact {
+    /// Concerns one item, and lasts until the source or the settings change.
+    Lasting,
+    /// Concerns one item, and may pass.
+    Passing,
+    /// Concerns one item if the source still responds, and otherwise all.
+    Unclear,
+    /// Ends the pass.
+    All,
+}
+
+impl ImportError {
+    pub(super) fn is_missing(&self) -> bool {
+        matches!(self, Self::Upstream(error) if error.is_missing())
+    }
+
+    pub(super) fn impact(&self) -> Impact {
+        use RegistryError::{LayerTooLarge, NotCreated, OverQuota};
+        let error = match self {
+            Self::Upstream(error) => error,
+            Self::SettingsChanged => return Impact::All,
+            Self::NoRepository => return Impact::Unclear,
+            _ => return Impact::Lasting,
+        };
+        match &**error {
+            UpstreamError::Remote { source: RemoteError::InvalidResponse(outgoing::SCHEMA_1), .. }
+            | UpstreamError::Refused(ManifestRefusal::TagImmutable(_) | ManifestRefusal::SizeMismatch(_)) => {
+                Impact::Lasting
+            }
+            _ if error.retry_after().is_some() => Impact::All,
+            UpstreamError::Remote { source: RemoteError::InvalidResponse(_), .. }
+            | UpstreamError::Refused(_)
+            | UpstreamError::Registry(OverQuota(_) | LayerTooLarge(_) | NotCreated) => Impact::Passing,
+            UpstreamError::Remote { .. } => Impact::Unclear,
+            _ => Impact::All,
+        }
+    }
+
+    /// Returns one line for the operator.
+    pub(super) fn reason(&self, has_login: bool) -> String {
+        match self {
+            Self::Upstream(error) => advice(error, has_login),
+            error => error_chain(error),
+        }
+    }
+}
+
+macro_rules! from_errors {
+    ($($error:ty => $convert:expr),+) => {$(
+        impl From<$error> for ImportError {
+            fn from(error: $error) -> Self {
+                Self::Upstream(Arc::new($convert(error)))
+            }
+        }
+    )+};
+}
+
+from_errors!(
+    UpstreamError => std::convert::identity,
+    RegistryError => UpstreamError::Registry,
+    ManifestRefusal => UpstreamError::Refused,
+    ReadError => |error| UpstreamError::Registry(RegistryError::from(error)),
+    ProposeError => |error| UpstreamError::Registry(RegistryError::from(error)),
+    StateError<StorageError> => |error| UpstreamError::Registry(RegistryError::from(error))
+);

@@ -1,0 +1,125 @@
+//! Translates files with the users and robots of a source, so that their passwords and pull secrets keep working.
+
+use node_core::auth::password::{MAX_BCRYPT_COST, is_bcrypt};
+use node_core::auth::robot::is_adoptable;
+use outgoing::source::harbor::{Robot, RobotPermission};
+use proto::admin::iam::RobotGrant;
+use proto::grant::Right;
+use proto::import::Import;
+use proto::text_file::without_mark;
+
+use super::setting::{Password, Setting, Translation};
+
+/// Shortest secret of a robot. Attempts to log in with a token are not slowed down, so it must not be guessable.
+const MIN_SECRET_LENGTH: usize = 16;
+const MAX_LINES: usize = 10_000;
+
+/// Returns the names and values of lines of the form `NAME:VALUE`. Other lines are reported by their number only,
+/// because they may be secrets.
+fn entries<'a>(text: &'a str, file: &str, translation: &mut Translation) -> Vec<(&'a str, &'a str)> {
+    let mut entries: Vec<(&str, &str)> = Vec::new();
+    let lines = without_mark(text).lines().map(str::trim).enumerate();
+    for (index, line) in lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#')) {
+        let place = || format!("{file}, line {}", index + 1);
+        match line.split_once(':').map(|(name, value)| (name.trim(), value.trim())) {
+            _ if entries.len() == MAX_LINES => {
+                translation.skip(place(), "only 10,000 logins are read: split the file");
+                break;
+            }
+            Some((name, _)) if entries.iter().any(|(known, _)| *known == name) => {
+                translation.skip(place(), "an earlier line has the same name");
+            }
+            Some((name, value)) if !name.is_empty() && !value.is_empty() => entries.push((name, value)),
+            _ => translation.skip(place(), "expected a name, a colon and a value"),
+        }
+    }
+    entries
+}
+
+pub(super) fn of_htpasswd(text: &str, translation: &mut Translation) {
+    for (user, hash) in entries(text, "htpasswd", translation) {
+        if is_bcrypt(hash) {
+            translation.add(user, Setting::User(Password::Bcrypt(hash.to_owned())));
+        } else {
+            translation.skip(
+                user,
+                format!("only bcrypt up to cost {MAX_BCRYPT_COST} is supported: use `shoal user create`"),
+            );
+        }
+    }
+}
+
+/// Translates names with their secrets. One of Harbor's `robots` gets its permissions; any other name becomes a user
+/// without any.
+pub(super) fn of_logins(
+    text: &str,
+    robots: &[Robot],
+    import: &Import,
+    now_ms: u64,
+    translation: &mut Translation,
+) {
+    let logins = entries(text, "logins", translation);
+    for (name, secret) in &logins {
+        match robots.iter().find(|robot| robot.name == *name) {
+            Some(robot) => match of_robot(robot, secret, import, now_ms) {
+                Ok(setting) => translation.add(name, setting),
+                Err(reason) => translation.skip(name, reason),
+            },
+            None if is_adoptable(name) => {
+                translation.skip(name, "the source does not list this robot, so its permissions are unknown")
+            }
+            None => translation.add(name, Setting::User(Password::Plain((*secret).to_owned()))),
+        }
+    }
+    for robot in robots.iter().filter(|robot| logins.iter().all(|(name, _)| *name != robot.name)) {
+        translation.skip(&robot.name, "the secret of a robot cannot be read: give it with --logins");
+    }
+}
+
+fn of_robot(robot: &Robot, secret: &str, import: &Import, now_ms: u64) -> Result<Setting, &'static str> {
+    let expires_ms = u64::try_from(robot.expires_at).ok().map(|seconds| seconds.saturating_mul(1000));
+    let grants: Vec<RobotGrant> =
+        robot.permissions.iter().flatten().filter_map(|permission| grant(permission, import)).collect();
+    let obstacles = [
+        (
+            robot.disable || expires_ms.is_some_and(|expires_ms| expires_ms <= now_ms),
+            "the robot is disabled or has expired",
+        ),
+        (
+            !is_adoptable(&robot.name),
+            "only names that begin with robot$ can be kept: use `shoal robot create`",
+        ),
+        (
+            secret.len() < MIN_SECRET_LENGTH,
+            "the secret has fewer than 16 characters: use `shoal robot create`",
+        ),
+        (
+            grants.is_empty(),
+            "the robot may not pull, or only from all projects, which needs an import with --prefix",
+        ),
+    ];
+    match obstacles.into_iter().find(|(applies, _)| *applies) {
+        Some((_, reason)) => Err(reason),
+        None => Ok(Setting::Robot { secret: secret.to_owned(), grants, expires_ms }),
+    }
+}
+
+fn grant(permission: &RobotPermission, import: &Import) -> Option<RobotGrant> {
+    let may = |action: &str| {
+        let mut entries = permission
+            .access
+            .iter()
+            .filter(|access| access.resource == "repository" && access.action == action)
+            .peekable();
+        entries.peek().is_some() && entries.all(|access| access.effect.as_deref() != Some("deny"))
+    };
+    let pattern = match permission.namespace.as_str() {
+        // Without a prefix, this would include repositories that were never in the source.
+        "*" if import.prefix.is_empty() => return None,
+        "*" => import.with_prefix("*"),
+        project => import.with_prefix(&format!("{project}/*")),
+    };
+    let right = if may("push") { Right::Push } else { Right::Pull };
+    (permission.kind == "project" && may("pull"))
+        .then_some(RobotGrant { right, repositories: pattern.parse().ok()? })
+}

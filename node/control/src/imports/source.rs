@@ -1,0 +1,332 @@
+//! The source of an import: lists what the settings select, and waits when the source asks for that.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster_core::key::RepositoryId;
+use cluster_core::state::import::RepositoryRecords;
+use futures::StreamExt as _;
+use node_core::registry::Registry;
+use node_core::registry::upstream::{Pause, PauseReason, Server, UpstreamError, source_of};
+use outgoing::source::{SourceClient, SourceImage};
+use outgoing::{RemoteError, RemoteManifest};
+use parking_lot::Mutex;
+use proto::admin::imports::Remark;
+use proto::digest::Digest;
+use proto::identity::RegistryId;
+use proto::import::{Import, SourceKind};
+use proto::manifest::{Descriptor, Kind, Manifest};
+use proto::name::{Reference, RepositoryName, Tag};
+use proto::referrer::subject_of_fallback_tag;
+use proto::settings::DocumentId;
+use proto::upstream::{Upstream, UpstreamImport};
+
+use super::error::{Impact, ImportError, ImportResult};
+
+/// Images that are read from a source at the same time.
+pub(super) const MAX_CONCURRENT_IMAGES: usize = 16;
+/// Maximum number of manifests of one image, with its platforms and everything attached to them.
+pub(super) const MAX_MANIFESTS: usize = 10_000;
+/// Longest pause that a request waits for, and how often it does. After that the pass fails, and continues later.
+const MAX_PAUSE: Duration = Duration::from_secs(120);
+const MAX_PAUSES: usize = 100;
+const MIN_PAUSE: Duration = Duration::from_millis(200);
+
+pub(super) struct Source<'a> {
+    pub(super) registry: &'a Registry,
+    pub(super) registry_id: RegistryId,
+    pub(super) name: DocumentId,
+    pub(super) settings: Arc<Import>,
+    pub(super) client: SourceClient,
+    server: Server,
+}
+
+/// A repository of the source, and the one here into which it is copied.
+pub(super) struct SourceRepository<'a> {
+    pub(super) source: &'a Source<'a>,
+    pub(super) id: RepositoryId,
+    pub(super) upstream: Upstream,
+    pub(super) records: RepositoryRecords,
+    /// Tags of signatures and other attached artifacts that were not visited yet, by the image that they name.
+    attached: Mutex<BTreeMap<Digest, Vec<Tag>>>,
+}
+
+pub(super) struct Listing {
+    /// Selected images with their selected tags, the oldest first.
+    pub(super) images: Vec<SourceImage>,
+    /// All tags, also those that are not selected.
+    pub(super) tags: BTreeSet<Tag>,
+    /// Tags whose images are unknown.
+    pub(super) failures: Vec<Failure>,
+}
+
+/// An image or repository that cannot be read or stored.
+pub(super) struct Failure {
+    pub(super) remark: Remark,
+    pub(super) is_lasting: bool,
+}
+
+/// Repeats a step after the pauses that the source or the circuit breaker demand.
+pub(super) async fn with_pauses<T, E, F>(step: impl Fn() -> F) -> ImportResult<T>
+where
+    F: Future<Output = Result<T, E>>,
+    E: Into<Arc<UpstreamError>>,
+{
+    let mut pauses = 0;
+    loop {
+        let error: Arc<UpstreamError> = match step().await {
+            Ok(value) => return Ok(value),
+            Err(error) => error.into(),
+        };
+        let pause = match *error {
+            UpstreamError::Paused { pause: Pause { left, reason: PauseReason::Failures }, .. } => Some(left),
+            _ => error.retry_after(),
+        };
+        let Some(pause) = pause.filter(|pause| *pause <= MAX_PAUSE && pauses < MAX_PAUSES) else {
+            return Err(error.into());
+        };
+        pauses += 1;
+        tokio::time::sleep(pause.max(MIN_PAUSE)).await;
+    }
+}
+
+/// Returns the entries of an index that are manifests, and all blobs. The index of a build cache lists blobs, too.
+pub(super) fn parts_of(manifest: &Manifest) -> (Vec<&Descriptor>, Vec<&Descriptor>) {
+    let is_manifest = |entry: &&Descriptor| {
+        Kind::of_media_type(&entry.media_type).is_some() || entry.media_type.contains(".manifest.")
+    };
+    let (children, listed_blobs): (Vec<_>, Vec<_>) = manifest.children.iter().partition(is_manifest);
+    (children, manifest.blobs.iter().chain(listed_blobs).collect())
+}
+
+impl<'a> Source<'a> {
+    /// Connects to the source of a stored import.
+    pub(super) async fn open(
+        registry: &'a Registry,
+        id: (&RegistryId, &DocumentId),
+        settings: Import,
+    ) -> ImportResult<Self> {
+        let server = registry.upstreams.source(registry, id.0, &settings).await?;
+        Self::connect(registry, id, settings, server).await
+    }
+
+    pub(super) async fn connect(
+        registry: &'a Registry,
+        (registry_id, name): (&RegistryId, &DocumentId),
+        settings: Import,
+        server: Server,
+    ) -> ImportResult<Self> {
+        let client = match server.request(SourceClient::connect(server.remote.clone())).await {
+            Err(error) if error.retry_after().is_some() => {
+                with_pauses(|| server.request(SourceClient::connect(server.remote.clone()))).await?
+            }
+            connected => connected?,
+        };
+        let (registry_id, name, settings) = (registry_id.clone(), name.clone(), Arc::new(settings));
+        Ok(Self { registry, registry_id, name, settings, client, server })
+    }
+
+    pub(super) async fn request<T, F>(&self, request: impl Fn() -> F) -> ImportResult<T>
+    where
+        F: Future<Output = Result<T, RemoteError>>,
+    {
+        with_pauses(|| self.server.request(request())).await
+    }
+
+    /// Returns the names of the selected repositories, sorted.
+    pub(super) async fn repositories(&self) -> ImportResult<Vec<String>> {
+        let selection = &self.settings.selection;
+        let mut names = match self.settings.named_repositories() {
+            Some(names) => names.to_vec(),
+            None => self.request(|| self.client.repositories(&selection.repositories)).await?,
+        };
+        // Invalid names stay, so that they are reported.
+        names.retain(|name| selection.matches_repository_text(name));
+        names.sort();
+        names.dedup();
+        Ok(names)
+    }
+
+    /// Reads the tags and images of a repository.
+    pub(super) async fn list(&self, name: &str) -> ImportResult<(SourceRepository<'_>, Listing)> {
+        let local: RepositoryName = self.settings.with_prefix(name).parse().map_err(|_| ImportError::Name)?;
+        let id = RepositoryId { registry: self.registry_id.clone(), name: local };
+        if self.registry.is_of_cache(&id)? {
+            return Err(ImportError::OfCache);
+        }
+        let import = UpstreamImport {
+            name: self.name.clone(),
+            settings: self.settings.clone(),
+            is_rate_limited: true,
+        };
+        let upstream = source_of(import, &id).ok_or(ImportError::Name)?;
+        let records = RepositoryRecords::new(&self.name, &id);
+        let repository = SourceRepository { source: self, id, upstream, records, attached: Mutex::default() };
+        let listing = repository
+            .list()
+            .await
+            .map_err(|error| if error.is_missing() { ImportError::NoRepository } else { error })?;
+        Ok((repository, listing))
+    }
+
+    /// Describes the failure of one item. Fails itself if the failure concerns all items.
+    pub(super) async fn failure(&self, item: String, error: ImportError) -> ImportResult<Failure> {
+        match error.impact() {
+            Impact::All => return Err(error),
+            Impact::Unclear => {
+                let connected = SourceClient::connect(self.server.remote.clone()).await;
+                if let Err(source) = connected
+                    && !matches!(source, RemoteError::RateLimited(_))
+                {
+                    return Err(UpstreamError::Remote { host: self.server.remote.host(), source }.into());
+                }
+            }
+            Impact::Lasting | Impact::Passing => {}
+        }
+        let remark = Remark::new(item, self.reason(&error));
+        Ok(Failure { remark, is_lasting: error.impact() == Impact::Lasting })
+    }
+
+    pub(super) fn reason(&self, error: &ImportError) -> String {
+        error.reason(self.server.remote.has_login())
+    }
+
+    /// Returns what the operator has to know about this source.
+    pub(super) fn notes(&self) -> Vec<String> {
+        use SourceKind::{Ecr, GitLab, Harbor, Oci, Zot};
+        let (kind, settings) = (self.client.kind(), &self.settings);
+        let notes = [
+            (
+                matches!(kind, Oci | Zot | GitLab) && !settings.requires_tags(),
+                "the source does not list images without a tag: they are copied only if a client pulls them during a move",
+            ),
+            (
+                matches!(kind, Oci | GitLab),
+                "the source does not tell when images were pushed: they are dated by their creation",
+            ),
+            (
+                !self.server.remote.has_login() && matches!(kind, Harbor | GitLab),
+                "without --upstream-user, the source shows only public repositories",
+            ),
+            (kind == Ecr, "archived images cannot be copied: restore them in the source first"),
+            (
+                settings.is_move(),
+                "pause the source's retention rules: it no longer sees the pulls that this registry serves",
+            ),
+        ];
+        notes.into_iter().filter(|(applies, _)| *applies).map(|(_, note)| note.to_owned()).collect()
+    }
+}
+
+impl SourceRepository<'_> {
+    async fn list(&self) -> ImportResult<Listing> {
+        let (Source { client, settings, .. }, name) = (self.source, &self.upstream.repository);
+        let described = self.source.request(|| client.images(name)).await?;
+        let mut tags: BTreeSet<Tag> = self.source.request(|| client.tags(name)).await?.into_iter().collect();
+        tags.extend(described.iter().flat_map(|image| &image.tags).cloned());
+        if tags.is_empty() && described.is_empty() && settings.named_repositories().is_some() {
+            return Err(ImportError::NoRepository);
+        }
+        for tag in tags.iter().filter(|tag| !settings.selection.excepts_tag(tag)) {
+            if let Some(subject) = subject_of_fallback_tag(tag) {
+                self.attached.lock().entry(subject).or_default().push(tag.clone());
+            }
+        }
+        let mut unresolved =
+            settings.select_tags(tags.iter().filter(|tag| subject_of_fallback_tag(tag).is_none()));
+        let mut images: BTreeMap<Digest, SourceImage> = BTreeMap::new();
+        for mut image in described {
+            let is_untagged = image.tags.is_empty();
+            image.tags.retain(|tag| unresolved.remove(tag));
+            if !image.tags.is_empty() || (is_untagged && !settings.requires_tags()) {
+                add(&mut images, image);
+            }
+        }
+        let mut failures = Vec::new();
+        let resolve = |tag: Tag| async move { (self.resolve(Reference::Tag(tag.clone())).await, tag) };
+        let mut resolved =
+            futures::stream::iter(unresolved).map(resolve).buffer_unordered(MAX_CONCURRENT_IMAGES);
+        let mut errors = Vec::new();
+        while let Some((digest, tag)) = resolved.next().await {
+            match digest {
+                Ok(digest) => add(&mut images, SourceImage::new(digest, vec![tag])),
+                Err(error) if error.impact() == Impact::All => return Err(error),
+                Err(error) => errors.push((tag, error)),
+            }
+        }
+        for (tag, error) in errors {
+            failures.push(self.source.failure(format!("{}:{tag}", self.id.name), error).await?);
+        }
+        let mut images: Vec<SourceImage> = images.into_values().collect();
+        images.sort_by_key(|image| image.times.pushed_ms);
+        Ok(Listing { images, tags, failures })
+    }
+
+    /// Returns the digest of a manifest, if possible without downloading it.
+    pub(super) async fn resolve(&self, reference: Reference) -> ImportResult<Digest> {
+        let (remote, name) = (&self.source.server.remote, &self.upstream.repository);
+        match self.source.request(|| remote.resolve(name, &reference)).await? {
+            Some(digest) => Ok(digest),
+            None => Ok(self.source.request(|| remote.manifest(name, &reference)).await?.digest),
+        }
+    }
+
+    /// Whether the source has a tag or a manifest.
+    pub(super) async fn has(&self, reference: Reference) -> ImportResult<bool> {
+        match self.resolve(reference).await {
+            Err(error) if error.is_missing() => Ok(false),
+            resolved => resolved.map(|_| true),
+        }
+    }
+
+    /// Returns a manifest with its bytes. Downloads it unless the repository here has it.
+    pub(super) async fn manifest(&self, digest: Digest) -> ImportResult<(Manifest, Vec<u8>)> {
+        if let Some(stored) = self.source.registry.stored_manifest(&self.id, &digest)? {
+            return Ok((stored.parse()?, stored.content));
+        }
+        let (remote, reference) = (&self.source.server.remote, Reference::Digest(digest));
+        let RemoteManifest { media_type, content, .. } =
+            self.source.request(|| remote.manifest(&self.upstream.repository, &reference)).await?;
+        Ok((Manifest::parse(media_type.as_deref(), &content)?, content.into()))
+    }
+
+    /// Returns the signatures and other artifacts that are attached to a manifest. Each tag is returned only once.
+    pub(super) async fn attachments(&self, subject: Digest) -> ImportResult<Vec<SourceImage>> {
+        let (remote, name) = (&self.source.server.remote, &self.upstream.repository);
+        let referrers = self.source.request(|| remote.all_referrers(name, &subject)).await?;
+        let mut images = BTreeMap::new();
+        referrers.into_iter().for_each(|digest| add(&mut images, SourceImage::new(digest, Vec::new())));
+        let tags = self.attached.lock().remove(&subject).unwrap_or_default();
+        for tag in tags {
+            add(&mut images, SourceImage::new(self.resolve(Reference::Tag(tag.clone())).await?, vec![tag]));
+        }
+        Ok(images.into_values().collect())
+    }
+
+    /// Returns the tags of attached artifacts whose images were not visited. Without a filter for tags they are wanted
+    /// too: their images may only lack a tag.
+    pub(super) fn unattached_tags(&self) -> Vec<Tag> {
+        let rest = std::mem::take(&mut *self.attached.lock());
+        if self.source.settings.requires_tags() { Vec::new() } else { rest.into_values().flatten().collect() }
+    }
+
+    /// Names an image for the operator.
+    pub(super) fn item(&self, image: &SourceImage) -> String {
+        match image.tags.first() {
+            Some(tag) => format!("{}:{tag}", self.id.name),
+            None => format!("{}@{}", self.id.name, image.digest),
+        }
+    }
+}
+
+/// Adds an image, or its tags if the image is known.
+fn add(images: &mut BTreeMap<Digest, SourceImage>, mut image: SourceImage) {
+    match images.get_mut(&image.digest) {
+        Some(known) => {
+            known.tags.append(&mut image.tags);
+            known.tags.sort();
+        }
+        None => drop(images.insert(image.digest, image)),
+    }
+}

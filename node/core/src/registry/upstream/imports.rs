@@ -1,0 +1,119 @@
+//! Sources of imports. During a move, the source is the upstream registry of all repositories that the import selects.
+//!
+//! Unlike a cache, a move stores images for good, and asks the source at each pull of a tag. It never fetches what was
+//! deleted here.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster::StateReader;
+use cluster_core::key::RepositoryId;
+use cluster_core::record::RegistryDocument;
+use cluster_core::state;
+use cluster_core::state::import::RepositoryRecords;
+use proto::digest::{Algorithm, Digest};
+use proto::import::Import;
+use proto::manifest::Manifest;
+use proto::name::Reference;
+use proto::referrer::is_fallback_tag;
+use proto::upstream::{Upstream, UpstreamImport};
+
+use super::UpstreamError;
+use crate::registry::Registry;
+use crate::registry::credential;
+use crate::registry::error::Result;
+
+/// Returns the imports that cover a repository, with its name in their sources. The longest prefix comes first.
+pub fn imports_of(reader: &StateReader, repository: &RepositoryId) -> Result<Vec<Upstream>> {
+    let kind = RegistryDocument::Import;
+    let mut imports = Vec::new();
+    for (name, record) in
+        state::document::documents(reader, &repository.registry, kind, None, usize::MAX)?.items
+    {
+        let Ok(settings) = serde_json::from_str::<Import>(&record.text) else { continue };
+        let import = UpstreamImport { name, settings: Arc::new(settings), is_rate_limited: false };
+        imports.extend(source_of(import, repository));
+    }
+    imports.sort_by_key(|upstream| upstream.repository.as_str().len());
+    Ok(imports)
+}
+
+/// Returns the repository in the source of `import` from which `repository` is copied, if there is one.
+pub fn source_of(import: UpstreamImport, repository: &RepositoryId) -> Option<Upstream> {
+    let credential = import.settings.credential.as_ref().and_then(|name| name.parse().ok());
+    Some(Upstream {
+        url: import.settings.url.clone(),
+        repository: import.settings.source_name(&repository.name)?,
+        credential: credential.map(|id| credential::arn(&repository.registry, &id)),
+        tag_ttl: Some(Duration::ZERO),
+        is_excluded: false,
+        import: Some(import),
+    })
+}
+
+/// Returns the value by which this cluster recognizes the requests of its own imports.
+pub fn import_mark(reader: &StateReader) -> Result<String> {
+    let cluster_id = state::cluster::cluster(reader)?.map(|cluster| cluster.cluster_id).unwrap_or_default();
+    Ok(Digest::of(Algorithm::Sha256, &cluster_id).hex())
+}
+
+impl Registry {
+    /// During a move, fetches the layers of a pushed manifest that only the source has. A client that adds a tag to an
+    /// image sends none of them. If that fails, the push is refused for its missing blobs.
+    pub async fn fetch_moving_layers(&self, repository: &RepositoryId, manifest: &Manifest) -> Result<()> {
+        let Some(source) = self.upstream_of(repository)?.filter(|upstream| upstream.import.is_some()) else {
+            return Ok(());
+        };
+        for blob in manifest.blobs.iter().filter(|blob| !blob.foreign) {
+            if self.find_blob(repository, &blob.digest).await?.is_none()
+                && self.upstreams.fetch_layer(self, repository, &source, blob.digest).await.is_err()
+            {
+                break;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Whether upstream may be asked for a tag or a manifest. Always true for a cache.
+pub(super) fn may_ask(
+    reader: &StateReader,
+    repository: &RepositoryId,
+    upstream: &Upstream,
+    reference: &Reference,
+) -> Result<bool> {
+    let Some(UpstreamImport { name, settings, .. }) = &upstream.import else { return Ok(true) };
+    let records = RepositoryRecords::new(name, repository);
+    Ok(match reference {
+        Reference::Tag(tag) => {
+            let is_signature = is_fallback_tag(tag) && !settings.selection.excepts_tag(tag);
+            (is_signature || settings.selects_tag(tag)) && records.follows_source(reader, tag)?
+        }
+        // A new index may have a platform that was deleted with an older one.
+        Reference::Digest(digest) => {
+            !records.is_deleted_here(reader, *digest)?
+                || !state::image::manifests_containing(reader, repository, digest, 1)?.is_empty()
+        }
+    })
+}
+
+/// Whether a request can do without the source of a move, which has failed with `error`. After a complete pass, a
+/// missing tag or signature most likely is missing there, too.
+pub(super) fn can_do_without(
+    registry: &Registry,
+    repository: &RepositoryId,
+    upstream: &Upstream,
+    error: &UpstreamError,
+) -> bool {
+    let Some(import) = &upstream.import else { return false };
+    let is_unusable = matches!(
+        error,
+        UpstreamError::Remote { .. } | UpstreamError::Paused { .. } | UpstreamError::Outbound(_)
+    );
+    let has_first_pass =
+        |reader| RepositoryRecords::new(&import.name, repository).has_first_pass(&reader).unwrap_or(false);
+    is_unusable
+        && !error.is_unusable()
+        && error.retry_after().is_none()
+        && registry.metadata.read_local().is_ok_and(has_first_pass)
+}
