@@ -136,6 +136,16 @@ impl Client {
         self.send(Method::POST, path, body, REQUEST_TIMEOUT)
     }
 
+    /// Like [`Self::post`], for one request that may take as long as [`STREAM_TIMEOUT`].
+    pub(crate) fn post_slow<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        document: &impl Serialize,
+    ) -> Result<T, ClientError> {
+        let body = SendBody::from_json(document).map_err(|source| self.unreachable(source))?;
+        self.send(Method::POST, path, body, STREAM_TIMEOUT)
+    }
+
     /// Like [`Self::post`], for work that may take as long as [`STREAM_TIMEOUT`]. Repeats the request after each
     /// [`REQUEST_TIMEOUT`], so the node must continue where the last request ended.
     pub(crate) fn post_until_done<T: DeserializeOwned>(

@@ -146,6 +146,10 @@ pub(crate) fn account() -> ArgValueCompleter {
     completer(|_| entries("accounts", "accounts", "id"))
 }
 
+pub(crate) fn import() -> ArgValueCompleter {
+    completer(|_| entries("imports", "imports", "name"))
+}
+
 /// Completes the name of a webhook, export or scanner, whichever the command manages.
 pub(crate) fn integration() -> ArgValueCompleter {
     completer(|_| entries(&format!("{}s", typed_words().next()?), "followers", "name"))

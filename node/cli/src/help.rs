@@ -21,7 +21,7 @@ const GROUPS: [(&str, &str); 6] = [
         "Access",
         "grant revoke grants who-can robot user group role provider kubelet-credentials policy access-key account audit",
     ),
-    ("Other registries and sites", "credential export bundle prefetch edge host-name webhook scanner"),
+    ("Other registries and sites", "credential import export bundle prefetch edge host-name webhook scanner"),
     (
         "Cluster",
         "cluster node join-token certificate layout job blob upload scrub bandwidth encryption-key support-bundle",

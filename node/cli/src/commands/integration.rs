@@ -13,6 +13,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::registry_args::RegistryArgs;
+use super::verification;
 use crate::client::ClientError;
 use crate::confirm::Confirmation;
 use crate::output::{columns, format_time, or_dash, pairs, render};
@@ -48,6 +49,14 @@ pub enum Command<T: clap::Args> {
     Dead(IntegrationArgs),
 }
 
+#[derive(Debug, Subcommand)]
+pub enum ExportCommand {
+    #[command(flatten)]
+    Common(Command<ExportSettings>),
+    /// Compare tags, manifests, referrers and blobs with the other registry; fails if anything is missing there
+    Verify(IntegrationArgs),
+}
+
 #[derive(Debug, clap::Args)]
 pub struct IntegrationArgs {
     /// Name, as `list` shows it
@@ -72,6 +81,14 @@ pub struct ImageFilterArgs {
     /// Skip these tags
     #[arg(long = "except-tag", value_name = "PATTERN")]
     except_tags: Vec<String>,
+}
+
+impl From<ImageFilterArgs> for ImageFilter {
+    fn from(
+        ImageFilterArgs { repositories, except_repositories, tags, except_tags }: ImageFilterArgs,
+    ) -> Self {
+        Self { repositories, except_repositories, tags, except_tags }
+    }
 }
 
 #[derive(Debug, clap::Args)]
@@ -187,14 +204,26 @@ impl IntegrationKind for ScannerSettings {
     }
 }
 
+pub(crate) fn run_export(command: ExportCommand) -> Result<String, ClientError> {
+    match command {
+        ExportCommand::Common(command) => run(command),
+        ExportCommand::Verify(IntegrationArgs { name, args }) => {
+            let verification = verification::compare(&args.client()?, &args, "exports/verify", &name)?;
+            verification::report(
+                &args,
+                &verification,
+                "`shoal job run` with the export's job sends all images again",
+            )
+        }
+    }
+}
+
 pub(crate) fn run<T: IntegrationKind>(command: Command<T>) -> Result<String, ClientError> {
     let path = T::PATH;
     match command {
         Command::List(args) => args.options.get(&args.path(path, &[]), show::<T>),
         Command::Set { name, settings, selected, args } => {
-            let ImageFilterArgs { repositories, except_repositories, tags, except_tags } = selected;
-            let selection = ImageFilter { repositories, except_repositories, tags, except_tags };
-            let settings = settings.settings(selection)?;
+            let settings = settings.settings(selected.into())?;
             let request = CreateIntegration { registry: args.registry(), name, settings };
             args.options.post(path, &request, |created: &IntegrationCreated| {
                 let secret = created.secret.clone().map(|secret| ("secret", secret));

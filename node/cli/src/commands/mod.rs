@@ -22,7 +22,8 @@ pub(crate) mod group;
 pub(crate) mod host_name;
 pub(crate) mod iam;
 pub(crate) mod image;
-pub(crate) mod integration;
+pub(crate) mod import;
+mod integration;
 pub(crate) mod job;
 pub(crate) mod key;
 pub(crate) mod kubelet;
@@ -54,7 +55,8 @@ pub(crate) mod trust;
 pub(crate) mod upload;
 pub(crate) mod usage;
 pub(crate) mod user;
-pub(crate) mod vulndb;
+pub(crate) mod verification;
+mod vulndb;
 
 use clap::Subcommand;
 
@@ -150,9 +152,12 @@ pub enum Command {
     /// Notify other programs of changes
     #[command(subcommand)]
     Webhook(integration::Command<integration::WebhookSettings>),
+    /// Move another registry into this one, or mirror a part of it
+    #[command(subcommand)]
+    Import(import::Command),
     /// Copy images to another registry as they are pushed
     #[command(subcommand)]
-    Export(integration::Command<integration::ExportSettings>),
+    Export(integration::ExportCommand),
     /// Let third-party scanners check images, using Harbor's API
     #[command(subcommand)]
     Scanner(integration::Command<integration::ScannerSettings>),
@@ -246,7 +251,8 @@ pub(crate) fn run(command: Command) -> Result<String, ClientError> {
         Command::Credential(command) => credential::run(command),
         Command::Edge(command) => edge::run(command),
         Command::Webhook(command) => integration::run(command),
-        Command::Export(command) => integration::run(command),
+        Command::Import(command) => import::run(command),
+        Command::Export(command) => integration::run_export(command),
         Command::Scanner(command) => integration::run(command),
         Command::Usage(command) => usage::run(command),
         Command::Quota(command) => quota::run(command),

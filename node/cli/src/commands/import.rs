@@ -1,0 +1,236 @@
+//! `shoal import`: moves another registry into this one, or mirrors a part of it.
+
+mod policies;
+mod set;
+
+use std::thread;
+use std::time::Duration;
+
+use clap::Subcommand;
+use proto::admin::imports::{ImportInfo, Imports, Pass, RefusedImages};
+use proto::admin::integration::IntegrationRef;
+
+use super::registry_args::RegistryArgs;
+use super::verification::{self, remarks, repository_count};
+use crate::client::{Client, ClientError};
+use crate::confirm::Confirmation;
+use crate::output::{bytes, columns, count, format_time, or_dash, print, render};
+use crate::progress::{StatusLine, time_left};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+#[derive(Debug, Subcommand)]
+pub enum Command {
+    /// Start to move a registry in, or mirror it with --every. Replaces all settings of an import with this name
+    Set(Box<set::SetArgs>),
+    /// List all imports with their progress
+    List(RegistryArgs),
+    /// Make a pass now, and wait for its end
+    Run(ImportArgs),
+    /// List the images that could not be copied. Each pass tries them again
+    Dead(ImportArgs),
+    /// Show the source's retention rules, members and logins as settings of this registry; --apply stores them
+    Policies(policies::PolicyArgs),
+    /// Compare tags, manifests, referrers and blobs with the source; fails if anything is missing here
+    Verify(ImportArgs),
+    /// Make a last pass and verify it. If nothing is missing, remove the import
+    Finish(ImportArgs),
+    /// Remove an import without verifying it. Its images stay
+    Remove {
+        #[command(flatten)]
+        import: ImportArgs,
+        #[command(flatten)]
+        confirmation: Confirmation,
+    },
+}
+
+#[derive(Debug, clap::Args)]
+pub struct ImportArgs {
+    /// Name, as `list` shows it
+    #[arg(value_name = "NAME", add = crate::complete::import())]
+    name: String,
+    #[command(flatten)]
+    args: RegistryArgs,
+}
+
+pub(crate) fn run(command: Command) -> Result<String, ClientError> {
+    match command {
+        Command::Set(set) => set::run(*set),
+        Command::List(args) => args.options.get(&args.path("imports", &[]), table),
+        Command::Run(import) => {
+            let ended = import.run_pass(&import.args.client()?.without_progress())?;
+            import.report_pass(&ended)
+        }
+        Command::Dead(ImportArgs { name, args }) => {
+            args.options.get(&args.path("imports/dead", &[("name", &name)]), show_refused)
+        }
+        Command::Policies(args) => policies::run(args),
+        Command::Verify(ImportArgs { name, args }) => {
+            let verification = verification::compare(&args.client()?, &args, "imports/verify", &name)?;
+            verification::report(
+                &args,
+                &verification,
+                &format!("`shoal import run {name}` copies them, or says why it cannot"),
+            )
+        }
+        Command::Finish(import) => import.finish(),
+        Command::Remove { import, confirmation } => {
+            let name = &import.name;
+            confirmation.ask_if_terminal(&format!(
+                "Remove {name}? Images that it has not copied can no longer be pulled."
+            ))?;
+            let removed = import.remove(&import.args.client()?)?;
+            Ok(render(import.args.options.output, &removed, |_| {
+                format!("{name} is removed. Its images stay.\n")
+            }))
+        }
+    }
+}
+
+impl ImportArgs {
+    fn run_pass(&self, client: &Client) -> Result<ImportInfo, ClientError> {
+        let request = IntegrationRef { registry: self.args.registry(), name: self.name.clone() };
+        let requested: ImportInfo = client.post("imports/run", &request)?;
+        self.wait_for_pass(client, requested.now_ms)
+    }
+
+    /// Waits for the end of a pass that began at `since_ms` or later. Fails if such a run fails.
+    fn wait_for_pass(&self, client: &Client, since_ms: u64) -> Result<ImportInfo, ClientError> {
+        let mut line = StatusLine::new();
+        loop {
+            let Imports { imports } = client.get(&self.args.path("imports", &[]))?;
+            let import = imports.into_iter().find(|import| import.name == self.name);
+            let import = import.ok_or_else(|| ClientError::refused("the import was removed meanwhile"))?;
+            if import.last_pass.as_ref().is_some_and(|pass| pass.started_ms >= since_ms) {
+                return Ok(import);
+            }
+            let last_run = import.job.ended.last().filter(|ended| ended.run.started_ms >= since_ms);
+            if let Some(ended) =
+                last_run.filter(|ended| ["failed", "cancelled"].contains(&ended.outcome.as_str()))
+            {
+                return Err(ClientError::refused(format!(
+                    "the pass has stopped, and continues later: {}",
+                    ended.summary
+                )));
+            }
+            if import.job.paused && import.job.run.is_none() {
+                return Err(ClientError::refused(format!(
+                    "the import is paused: run `shoal job resume {}`",
+                    import.job.job
+                )));
+            }
+            line.show(&state(&import));
+            thread::sleep(POLL_INTERVAL);
+        }
+    }
+
+    /// Formats the last pass. If it has refused images, prints it and fails.
+    fn report_pass(&self, import: &ImportInfo) -> Result<String, ClientError> {
+        let text = render(self.args.options.output, import, |import| {
+            or_dash(import.last_pass.as_ref().map(describe_pass)) + "\n"
+        });
+        if import.last_pass.as_ref().is_none_or(|pass| pass.counts.refused == 0) {
+            return Ok(text);
+        }
+        print(&text);
+        Err(ClientError::refused(format!(
+            "some images were not copied: see `shoal import dead {}`",
+            self.name
+        )))
+    }
+
+    fn finish(&self) -> Result<String, ClientError> {
+        let (client, Self { name, args }) = (self.args.client()?.without_progress(), self);
+        self.run_pass(&client)?;
+        let verification = verification::compare(&client, args, "imports/verify", name)?;
+        let remedy = format!(
+            "the import goes on; see `shoal import dead {name}`, or accept them with `shoal import remove {name}`"
+        );
+        verification::report(args, &verification, &remedy)?;
+        let source = self.remove(&client)?.settings.url;
+        Ok(render(args.options.output, &verification, |verification| {
+            format!(
+                "{}{name} is finished: this registry no longer contacts {source}.\n",
+                verification::describe(verification)
+            )
+        }))
+    }
+
+    fn remove(&self, client: &Client) -> Result<ImportInfo, ClientError> {
+        client.delete_many(&self.args.path("imports", &[("name", &self.name)]))
+    }
+}
+
+fn table(all: &Imports) -> String {
+    let row = |import: &ImportInfo| {
+        let source = import.pass.as_ref().or(import.last_pass.as_ref()).map(|pass| pass.source);
+        let mode = import.settings.every_seconds.map_or("move".to_owned(), |seconds| {
+            format!("every {}", humantime::format_duration(Duration::from_secs(seconds)))
+        });
+        let last = import
+            .last_pass
+            .as_ref()
+            .map(|pass| format!("{}: {}", or_dash(pass.ended_ms.map(format_time)), describe_pass(pass)));
+        vec![
+            import.name.clone(),
+            import.settings.url.clone(),
+            or_dash(source),
+            mode,
+            state(import),
+            or_dash(last),
+        ]
+    };
+    columns(&["NAME", "SOURCE", "KIND", "MODE", "STATE", "LAST PASS"], all.imports.iter().map(row))
+}
+
+fn state(import: &ImportInfo) -> String {
+    let job = &import.job;
+    match (&job.run, &import.pass, job.ended.last()) {
+        (Some(run), Some(pass), _) => {
+            let time = time_left(
+                run.total,
+                run.total.saturating_sub(run.done),
+                Duration::from_millis(run.elapsed_ms),
+            );
+            let images = run.done.max(pass.counts.images);
+            format!(
+                "copying: {} of {}, {}{time}",
+                pass.repositories_done,
+                repository_count(pass.repositories),
+                count(images, "image")
+            )
+        }
+        (Some(_), None, _) => "listing".to_owned(),
+        _ if job.paused => "paused".to_owned(),
+        (None, _, Some(ended)) if job.failures > 0 => format!("failed: {}", ended.summary),
+        _ if job.due_ms.is_some() => "waiting for a node".to_owned(),
+        _ => "idle".to_owned(),
+    }
+}
+
+fn describe_pass(Pass { repositories, counts, .. }: &Pass) -> String {
+    let mut text = format!(
+        "{} in {}, {} downloaded ({})",
+        count(counts.images, "image"),
+        repository_count(*repositories),
+        count(counts.blobs, "blob"),
+        bytes(counts.bytes)
+    );
+    if counts.deleted > 0 {
+        text += &format!(", {} deleted", count(counts.deleted, "tag"));
+    }
+    if counts.refused > 0 {
+        text += &format!(", {} refused", counts.refused);
+    }
+    text
+}
+
+fn show_refused(RefusedImages { refused, more }: &RefusedImages) -> String {
+    match (refused.is_empty(), more) {
+        (true, _) => "No image was refused.\n".to_owned(),
+        (false, 0) => remarks("IMAGE", refused).trim_end().to_owned() + "\n",
+        (false, more) => {
+            format!("{}and {more} more: `shoal import verify` lists all\n", remarks("IMAGE", refused))
+        }
+    }
+}

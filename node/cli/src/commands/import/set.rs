@@ -1,0 +1,163 @@
+//! `shoal import set`, and its dry run.
+
+use std::net::IpAddr;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use proto::admin::imports::{ImportInfo, ImportPreview, NewImport, Remark, RepositoryPreview};
+use proto::import::Import;
+
+use super::ImportArgs;
+use crate::client::{Client, ClientError};
+use crate::commands::integration::ImageFilterArgs;
+use crate::commands::registry_args::RegistryArgs;
+use crate::commands::verification::{remarks, repository_count};
+use crate::output::{bytes, columns, count, render, warn};
+use crate::progress::StatusLine;
+use crate::text_file::read_password;
+
+#[derive(Debug, clap::Args)]
+pub struct SetArgs {
+    /// Name of your choice
+    #[arg(value_name = "NAME", add = crate::complete::import())]
+    name: String,
+    /// Host of the source, or its URL if it has no TLS, such as harbor.example or http://10.0.0.7:5000
+    #[arg(value_name = "REGISTRY")]
+    source: String,
+    /// User name in the source; for Amazon ECR, the id of an access key
+    #[arg(long, requires = "upstream_password_file", value_name = "NAME")]
+    upstream_user: Option<String>,
+    /// File with the password or access token of that user, or with the secret of the access key; - is standard input
+    #[arg(long, requires = "upstream_user", value_name = "FILE")]
+    upstream_password_file: Option<PathBuf>,
+    /// Host that issues tokens for the source, if it is another one, such as gitlab.example
+    #[arg(long, requires = "upstream_user", value_name = "HOST")]
+    realm: Option<String>,
+    /// Stored login for the source, instead of --upstream-user; see shoal credential
+    #[arg(long, conflicts_with = "upstream_user", value_name = "NAME", add = crate::complete::credential())]
+    credential: Option<String>,
+    /// Reach the source at this IP address, so that its name can lead to this registry
+    #[arg(long, value_name = "IP")]
+    address: Option<IpAddr>,
+    /// Use ECR's API at the source's own address, in this region: for another Shoal. Amazon's hosts need none
+    #[arg(long, value_name = "REGION")]
+    ecr_region: Option<String>,
+    /// Prefix for the repository names here [default: none, the names stay]
+    #[arg(long, value_name = "PREFIX")]
+    prefix: Option<String>,
+    #[command(flatten)]
+    selected: ImageFilterArgs,
+    /// Only tags that are versions in this range, such as '>=16' or '^1.2'
+    #[arg(long, value_name = "RANGE")]
+    semver: Option<String>,
+    /// Only the highest versions of each repository, this many
+    #[arg(long, value_name = "NUMBER")]
+    newest: Option<u32>,
+    /// Be a mirror: make a pass at this interval, such as 6h, and never fetch images for a pull
+    #[arg(long, value_parser = humantime::parse_duration, value_name = "TIME")]
+    every: Option<Duration>,
+    /// Maximum speed of a pass in bytes a second, such as 10MiB
+    #[arg(long, value_name = "SIZE", value_parser = crate::size::parse)]
+    rate: Option<u64>,
+    /// Also delete tags here that the source deletes, if they were imported and are unchanged; their images go to the trash
+    #[arg(long)]
+    deletes: bool,
+    /// Only show the sizes, and what would be refused
+    #[arg(long)]
+    dry_run: bool,
+    /// Wait for the end of the first pass
+    #[arg(long, conflicts_with = "dry_run")]
+    wait: bool,
+    #[command(flatten)]
+    args: RegistryArgs,
+}
+
+pub(super) fn run(set: SetArgs) -> Result<String, ClientError> {
+    let request = NewImport {
+        registry: set.args.registry(),
+        name: set.name.clone(),
+        settings: Import {
+            url: set.source,
+            address: set.address,
+            ecr_region: set.ecr_region,
+            credential: set.credential,
+            prefix: set.prefix.unwrap_or_default(),
+            selection: set.selected.into(),
+            semver: set.semver,
+            newest: set.newest,
+            every_seconds: set.every.map(|every| every.as_secs()),
+            rate: set.rate.unwrap_or(0),
+            deletes: set.deletes,
+        },
+        user: set.upstream_user,
+        password: set.upstream_password_file.as_deref().map(read_password).transpose()?,
+        realm: set.realm,
+        after: None,
+    };
+    let (client, format) = (set.args.client()?, set.args.options.output);
+    if set.dry_run {
+        return Ok(render(format, &preview(&client, request)?, describe_preview));
+    }
+    let import: ImportInfo = client.post("imports", &request)?;
+    import.notes.iter().for_each(|note| warn(note));
+    if set.wait {
+        let (client, waiting) = (client.without_progress(), ImportArgs { name: set.name, args: set.args });
+        return waiting.report_pass(&waiting.wait_for_pass(&client, import.now_ms)?);
+    }
+    Ok(render(format, &import, |ImportInfo { name, settings, .. }| {
+        let next = if settings.is_move() {
+            format!(" Clients can use this registry now; end the move with `shoal import finish {name}`.")
+        } else {
+            String::new()
+        };
+        format!("{name} copies the images of {}: see `shoal import list`.{next}\n", settings.url)
+    }))
+}
+
+/// Reads all pages of a preview, and adds what the quotas of the whole registry refuse.
+fn preview(client: &Client, mut request: NewImport) -> Result<ImportPreview, ClientError> {
+    let (mut all, mut line): (ImportPreview, _) =
+        (client.post_slow("imports/preview", &request)?, StatusLine::new());
+    while let Some(after) = all.next.take() {
+        line.show(&format!("{} listed", repository_count(all.repositories.len() as u64)));
+        request.after = Some(after);
+        let mut page: ImportPreview = client.post_slow("imports/preview", &request)?;
+        all.repositories.append(&mut page.repositories);
+        all.refused.append(&mut page.refused);
+        all.next = page.next;
+    }
+    let new: Vec<&RepositoryPreview> =
+        all.repositories.iter().filter(|repository| repository.is_new).collect();
+    if let Some(free) = all.free_repositories.filter(|free| new.len() as u64 > *free) {
+        all.refused.push(Remark::new(
+            "*",
+            format!("the quota repositories allows only {free} more: see `shoal quota list`"),
+        ));
+    }
+    if let Some(free) = all.free_bytes.filter(|free| total_bytes(new) > *free) {
+        all.refused.push(Remark::new(
+            "*",
+            format!("the quota bytes allows only {} more: see `shoal quota list`", bytes(free)),
+        ));
+    }
+    Ok(all)
+}
+
+fn total_bytes<'a>(repositories: impl IntoIterator<Item = &'a RepositoryPreview>) -> u64 {
+    repositories.into_iter().map(|repository| repository.bytes).fold(0, u64::saturating_add)
+}
+
+fn describe_preview(ImportPreview { source, repositories, refused, notes, .. }: &ImportPreview) -> String {
+    let row = |repository: &RepositoryPreview| {
+        vec![repository.name.clone(), repository.images.to_string(), bytes(repository.bytes)]
+    };
+    let notes: String = notes.iter().map(|note| format!("Note: {note}.\n")).collect();
+    format!(
+        "{}\n{}{notes}The source ({source}) has {} in {}, with at most {}. Nothing was changed.\n",
+        columns(&["REPOSITORY", "IMAGES", "SIZE"], repositories.iter().map(row)),
+        remarks("REFUSED", refused),
+        count(repositories.iter().map(|repository| repository.images).sum(), "image"),
+        repository_count(repositories.len() as u64),
+        bytes(total_bytes(repositories)),
+    )
+}
