@@ -154,6 +154,11 @@ pub const UNKNOWN_MIRROR_HOST: &str = "the registry in `ns` has no cache here";
 pub const CACHED_IMAGES_ONLY: &str = "cached images only";
 
 impl Upstream {
+    /// Returns the limit for downloads in bytes per second. 0: unlimited.
+    pub fn rate(&self) -> u64 {
+        self.import.as_ref().filter(|import| import.is_rate_limited).map_or(0, |import| import.settings.rate)
+    }
+
     /// Returns the ids of the rules that can apply to a repository, in the same order as creation templates.
     pub fn ids_for(name: &RepositoryName) -> impl Iterator<Item = DocumentId> {
         CreationTemplate::ids_for(name)

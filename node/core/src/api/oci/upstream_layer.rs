@@ -44,7 +44,10 @@ pub(super) async fn layer(
             return Ok(Some(response));
         }
     }
-    if let Some(response) = forward_to_fetcher(request, name, request.parts).await? {
+    // During a move, each full node fetches for its own clients. A forwarded layer would break off if the other node
+    // fails, and unlike a public registry, the source does not count downloads.
+    let fetches_here = upstream.import.is_some() && registry.edge.is_none();
+    if !fetches_here && let Some(response) = forward_to_fetcher(request, name, request.parts).await? {
         return Ok(Some(response));
     }
     let import = match registry.upstreams.import(registry, &repository, &upstream, digest).await {

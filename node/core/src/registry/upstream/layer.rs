@@ -7,6 +7,8 @@
 use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 
 use blobs::{BlobError, Tail, Upload, UploadOwner};
 use bytes::Bytes;
@@ -148,7 +150,7 @@ impl PullThroughCache {
         digest: Digest,
     ) -> UpstreamResult<Option<Arc<LayerImport>>> {
         let key = (repository.clone(), digest);
-        let (this, registry) = (self.clone(), registry.clone());
+        let (this, registry, is_unlimited) = (self.clone(), registry.clone(), upstream.rate() == 0);
         let (repository, upstream) = (repository.clone(), upstream.clone());
         let work = move || async move {
             // Both checks run inside the shared task, so that no other fetch of this layer can start between them.
@@ -163,7 +165,13 @@ impl PullThroughCache {
             this.start_fetch(registry, repository, &upstream, digest).await.map(Some).map_err(Arc::new)
         };
         let import = self.0.layers.run(&self.0.tasks, key, work).await;
-        import.unwrap_or_else(|| Err(Arc::new(UpstreamError::Stopping)))
+        let import = import.unwrap_or_else(|| Err(Arc::new(UpstreamError::Stopping)))?;
+        if let Some(source) =
+            import.as_ref().and_then(|import| import.source.as_ref()).filter(|_| is_unlimited)
+        {
+            source.rate.store(0, Relaxed);
+        }
+        Ok(import)
     }
 
     /// Like [`Self::import`], but waits until the layer is stored.
@@ -214,8 +222,7 @@ impl PullThroughCache {
         let name = upstream.repository.clone();
         let (response, size) = server.request(server.remote.blob(&name, &digest, 0)).await?;
         let max_size = registry.room_in_layer(repository, 0, size)?;
-        let limited = upstream.import.as_ref().filter(|import| import.is_rate_limited);
-        let rate = limited.map_or(0, |import| import.settings.rate);
+        let rate = Arc::new(AtomicU64::new(upstream.rate()));
         Ok((RemoteLayer { server, repository: name, digest, size, max_size, rate }, response))
     }
 

@@ -1,5 +1,8 @@
 //! Downloads a layer from its upstream registry, and continues after interruptions.
 
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -30,8 +33,9 @@ pub(super) struct RemoteLayer {
     pub(super) size: Option<u64>,
     /// Maximum size of a layer in this cluster's registry.
     pub(super) max_size: u64,
-    /// Bytes per second of all limited downloads from the server together. 0: unlimited.
-    pub(super) rate: u64,
+    /// Bytes per second of all limited downloads from the server together. 0: unlimited. A client that waits for the
+    /// layer lifts the limit.
+    pub(super) rate: Arc<AtomicU64>,
 }
 
 struct Download {
@@ -151,7 +155,7 @@ impl Download {
         let bytes = response.next().await?;
         let length = bytes.as_ref().map_or(0, |bytes| bytes.len() as u64);
         self.offset += length;
-        server.pace(length, *rate).await;
+        server.pace(length, rate.load(Relaxed)).await;
         if self.offset > size.unwrap_or(*max_size) {
             return Err(RemoteError::InvalidResponse("the layer is longer than stated or allowed"));
         }
