@@ -43,6 +43,7 @@ pub mod update;
 pub mod usage;
 pub mod volume;
 pub mod wait;
+pub mod zot;
 
 pub use server::{Server, ServerOptions};
 pub use wait::wait_until;

@@ -16,6 +16,7 @@ use crate::api::ecr::Ecr;
 use crate::api::oci::Oci;
 use crate::api::transfer::Transfer as _;
 use crate::content::{CACHE_QUOTA_BYTES, Content, public_key};
+use crate::import::Move;
 use crate::invariants::{Decision, Invariants};
 use crate::model::{Model, Refusal, SIGNED_UPSTREAM, UPSTREAM_TAGS};
 use crate::step::{Call, FULL_NODES, Image, Node, Operation, Reference, Repo, Right, Step, Tag, User};
@@ -33,6 +34,8 @@ pub(crate) struct Case<'a> {
     upstream: Link,
     /// Set between the two steps of an update.
     update: Option<Update>,
+    /// Set between the two steps of a move.
+    moving: Option<Move>,
     /// Decisions that are not yet checked against the audit logs, which the nodes write with a delay.
     decisions: Vec<Decision>,
     started_ms: u128,
@@ -56,6 +59,7 @@ impl<'a> Case<'a> {
             world,
             model: Model::new(),
             update: None,
+            moving: None,
             content,
             alice: Login { name, password, key: SigningClient::new(&key) },
             upstream,
@@ -197,6 +201,10 @@ impl<'a> Case<'a> {
             }
             Step::FinishUpdate(node) => {
                 self.update.take().map_or(Ok(()), |update| update.finish(self.world, node))
+            }
+            Step::BeginMove(node) => Move::begin(self.world, node).map(|moving| self.moving = Some(moving)),
+            Step::FinishMove(node) => {
+                self.moving.take().map_or(Ok(()), |moving| moving.finish(self.world, node))
             }
             Step::CollectGarbage => self.world.run_job("collection"),
             Step::AdvanceClock => self.world.advance_clock(),

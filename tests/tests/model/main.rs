@@ -21,6 +21,7 @@ mod api;
 mod case;
 mod content;
 mod edge_names;
+mod import;
 mod invariants;
 mod model;
 mod step;

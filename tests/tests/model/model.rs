@@ -404,6 +404,8 @@ impl Model {
             | Step::NameEdge
             | Step::BeginUpdate(_)
             | Step::FinishUpdate(_)
+            | Step::BeginMove(_)
+            | Step::FinishMove(_)
             | Step::Restart(_) => {}
         }
     }

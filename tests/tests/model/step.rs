@@ -220,6 +220,10 @@ pub(crate) enum Step {
     BeginUpdate(Node),
     /// Pushes the next version of that image to the node, which must reach the edge as a delta.
     FinishUpdate(Node),
+    /// Starts to move a repository in, pulls and pushes it at the node, and changes it in the source.
+    BeginMove(Node),
+    /// Finishes that move, and pulls at the node.
+    FinishMove(Node),
 }
 
 /// What most steps of a case are about. Steps of all kinds in equal shares would rarely build on each other.
@@ -255,14 +259,22 @@ pub(crate) fn steps(theme: Theme) -> impl Strategy<Value = Vec<Step>> {
         advisory(theme),
         named_edge,
         update(theme),
+        moving(theme),
     )
-        .prop_map(|parts| <[Vec<Step>; 7]>::from(parts).concat())
+        .prop_map(|parts| <[Vec<Step>; 8]>::from(parts).concat())
 }
 
 /// Sends two versions of an image to the edge, with any two steps between.
 fn update(theme: Theme) -> impl Strategy<Value = Vec<Step>> {
     (node(), step(theme), step(theme), node()).prop_map(|(first, one, other, second)| {
         vec![Step::BeginUpdate(first), one, other, Step::FinishUpdate(second)]
+    })
+}
+
+/// Moves a repository in, with any two steps between its start and its end.
+fn moving(theme: Theme) -> impl Strategy<Value = Vec<Step>> {
+    (node(), step(theme), step(theme), node()).prop_map(|(first, one, other, second)| {
+        vec![Step::BeginMove(first), one, other, Step::FinishMove(second)]
     })
 }
 

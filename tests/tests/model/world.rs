@@ -143,6 +143,10 @@ impl World {
         self.root_at(Node::Full(0))
     }
 
+    pub(crate) fn outside_url(&self) -> String {
+        self.outside.url()
+    }
+
     pub(crate) fn root_outside(&self) -> Session {
         Session::new(self.outside.host(), self.root.clone(), self.timeout)
     }

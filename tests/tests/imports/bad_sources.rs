@@ -1,0 +1,162 @@
+//! Tests sources that misbehave: each item gets its own error, the rest is copied, and nothing looks complete.
+
+use std::io::Read as _;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
+
+use serde_json::json;
+use tests::cluster::CLUSTER_TIMEOUT;
+use tests::content::{sha256, unique_bytes};
+use tests::http::basic;
+use tests::mock_server::respond;
+use tests::principal::write_file;
+use tests::wait::wait_until;
+
+use crate::mock::{MockSource, send_json, send_status};
+use crate::{assert_has, digest_at, first_import, refused, run, start_node};
+
+#[test]
+fn each_broken_image_is_refused_and_the_others_are_copied() {
+    let (node, source) = (start_node(), MockSource::start());
+    let [good, lacking, wrong, stalled] =
+        ["good", "lacking", "wrong", "stalled"].map(|tag| source.push("app", tag, 1));
+    source.remove(&format!("app/blobs/{}", sha256(&lacking.layer)));
+    source.put(
+        format!("app/blobs/{}", sha256(&wrong.layer)),
+        "application/octet-stream",
+        &unique_bytes(wrong.layer.len()),
+    );
+    let old = br#"{"schemaVersion": 1, "fsLayers": []}"#;
+    for reference in ["ancient".to_owned(), sha256(old)] {
+        source.put(
+            format!("app/manifests/{reference}"),
+            "application/vnd.docker.distribution.manifest.v1+prettyjws",
+            old,
+        );
+    }
+    let other = source.push("web", "v1", 1);
+    source.push("endless", "v1", 1);
+    source.push("Capitals", "v1", 1);
+    let silent = stalled.digest.clone();
+    source.intercept(move |request, stream| match &request.target {
+        // Until the node gives up and closes the connection.
+        target if target.ends_with(&silent) && target.contains("/manifests/") => {
+            Some(stream.read(&mut [0]).map(drop))
+        }
+        target if target.contains("endless/tags") => Some(send_json(
+            stream,
+            &[("Link", "</v2/endless/tags/list?last=v1>; rel=\"next\"")],
+            &json!({"tags": ["v1"]}),
+        )),
+        _ => None,
+    });
+    assert_has(
+        &refused(&node, &format!("import set old {} --every 1h --wait", source.url())),
+        &["6 refused"],
+    );
+    let dead = run(&node, "import dead old");
+    for (item, reason) in [
+        ("app:lacking", "does not send the blob"),
+        ("app:wrong", "does not match its digest"),
+        ("app:stalled", "did not answer in time"),
+        ("app:ancient", "schema 1"),
+        ("endless", "pages of its list repeat"),
+        ("Capitals", "not valid here"),
+    ] {
+        assert!(dead.lines().any(|line| line.starts_with(item) && line.contains(reason)), "{item}: {dead}");
+    }
+    assert_eq!(node.root().tags("app"), ["good"]);
+    [good, other].iter().for_each(|image| node.root().assert_pulls(image));
+
+    source.stop_intercepting();
+    [("lacking", &lacking), ("wrong", &wrong)].into_iter().for_each(|(tag, image)| source.add(image, &[tag]));
+    assert_has(&refused(&node, "import finish old"), &["app:ancient", "2 differences"]);
+    assert_eq!(run(&node, "import dead old").lines().count(), 3);
+    assert_eq!(node.root().tags("app"), ["good", "lacking", "stalled", "wrong"]);
+}
+
+#[test]
+fn a_rate_limit_is_waited_for() {
+    let (node, source) = (start_node(), MockSource::start());
+    let images = ["v1", "v2", "v3"].map(|tag| source.push("app", tag, 1));
+    let count = AtomicUsize::new(0);
+    source.intercept(move |request, stream| {
+        let is_limited = request.target.contains("/app/") && count.fetch_add(1, Relaxed).is_multiple_of(5);
+        is_limited.then(|| respond(stream, "429 Too Many Requests", &[("Retry-After", "1")], b""))
+    });
+    run(&node, &format!("import set old {} --every 1h --wait", source.url()));
+    images.iter().for_each(|image| node.root().assert_pulls(image));
+}
+
+#[test]
+fn an_endless_catalog_fails_the_pass() {
+    let (node, source) = (start_node(), MockSource::start());
+    source.intercept(|request, stream| {
+        let link = [("Link", "</v2/_catalog?last=app>; rel=\"next\"")];
+        request
+            .target
+            .contains("_catalog")
+            .then(|| send_json(stream, &link, &json!({"repositories": ["app"]})))
+    });
+    assert_has(
+        &refused(&node, &format!("import set old {} --wait", source.url())),
+        &["pages of its list repeat"],
+    );
+    assert!(first_import(&node)["last_pass"].is_null());
+    refused(&node, "import verify old");
+}
+
+#[test]
+fn an_expired_login_stops_passes_and_leaves_copied_images_available() {
+    let (node, source) = (start_node(), MockSource::start());
+    let accept = |password: &str| {
+        let wanted = basic("user", password);
+        source.intercept(move |request, stream| {
+            let challenge = [("WWW-Authenticate", "Basic realm=\"test\"")];
+            (request.header("authorization") != Some(&wanted))
+                .then(|| respond(stream, "401 Unauthorized", &challenge, b""))
+        });
+    };
+    let set = |password: &str| {
+        let file = write_file(&node, "password", password);
+        format!(
+            "import set old {} --upstream-user user --upstream-password-file {file} --deletes --wait",
+            source.url()
+        )
+    };
+    let image = source.push("app", "v1", 1);
+    accept("first");
+    assert_has(&refused(&node, &set("wrong")), &["refuses the user name or password"]);
+    assert_eq!(run(&node, "credential list").lines().count(), 1);
+    run(&node, &set("first"));
+    accept("second");
+    assert_has(&refused(&node, "import finish old"), &["password"]);
+    assert_has(&run(&node, "import list"), &["failed:"]);
+    assert_eq!(
+        [digest_at(&node, "app", "v1"), digest_at(&node, "app", "other")],
+        [Ok(image.digest), Err(404)]
+    );
+    run(&node, &set("second"));
+    run(&node, "import finish old");
+    assert_eq!(run(&node, "credential list").lines().count(), 1);
+}
+
+#[test]
+fn a_pass_continues_after_an_outage_of_the_source() {
+    let (node, source) = (start_node(), MockSource::start());
+    let images: Vec<_> = (0..30).map(|number| source.push(&format!("app{number:02}"), "v1", 1)).collect();
+    let count = AtomicUsize::new(0);
+    source.intercept(move |_, stream| {
+        (count.fetch_add(1, Relaxed) > 100).then(|| send_status(stream, "503 Service Unavailable"))
+    });
+    assert_has(&refused(&node, &format!("import set old {} --wait", source.url())), &["continues later"]);
+    assert_has(&run(&node, "import dead old"), &["No image"]);
+    assert_eq!(
+        digest_at(&node, "app29", "v1"),
+        Err(502),
+        "an image that may be in the source is not reported as missing"
+    );
+    source.stop_intercepting();
+    wait_until("the pass to end", CLUSTER_TIMEOUT, || first_import(&node)["last_pass"]["images"] == 30);
+    images.iter().for_each(|image| node.root().assert_pulls(image));
+}
