@@ -182,6 +182,16 @@ impl Client {
         }
     }
 
+    /// Like [`Self::send`], but returns a redirect as it is.
+    pub(crate) async fn send_without_redirects(
+        &self,
+        method: Method,
+        url: &Url,
+        headers: HeaderMap,
+    ) -> Result<HttpResponse, OutgoingError> {
+        self.send_once(url, self.http.request(method, url.clone()).headers(headers)).await
+    }
+
     /// Sends a request with a body. Follows no redirects. Dropping the future cancels the request.
     ///
     /// # Errors
@@ -205,7 +215,7 @@ impl Client {
         let request =
             self.import_mark.iter().fold(request, |request, mark| request.header(IMPORT_HEADER, mark));
         match request.send().await {
-            Ok(response) => Ok(HttpResponse { response, started: Instant::now(), received: 0, skipped: 0 }),
+            Ok(response) => Ok(HttpResponse::new(response)),
             Err(error) if error.is_connect() && self.proxies.is_proxied(url) => {
                 Err(OutgoingError::ProxyFailed(error.without_url()))
             }
@@ -262,6 +272,10 @@ pub struct HttpResponse {
 }
 
 impl HttpResponse {
+    pub(crate) fn new(response: reqwest::Response) -> Self {
+        Self { response, started: Instant::now(), received: 0, skipped: 0 }
+    }
+
     pub fn status(&self) -> StatusCode {
         self.response.status()
     }

@@ -1,10 +1,11 @@
-//! Requests to servers outside the cluster: other registries, scanners, webhooks and identity providers.
+//! Requests to servers outside the cluster: other registries, buckets, scanners, webhooks and identity providers.
 //!
 //! This crate limits what such requests can do: which addresses they reach, which redirects they follow, how much they
 //! read, and which hosts receive credentials. It is the only crate that uses `reqwest`. It knows nothing of this
 //! cluster's repositories.
 
 mod authorization;
+mod bucket;
 mod challenge;
 mod client;
 mod ecr_token;
@@ -25,6 +26,9 @@ mod retry_after;
 pub mod source;
 mod tag_locks;
 
+pub use bucket::{
+    Bucket, BucketAddress, BucketError, BucketFeatures, BucketLogin, ListedObject, ObjectWriter,
+};
 pub use client::{Client, HttpResponse, OutgoingError};
 pub use ecr_token::ecr_endpoint;
 pub use failure::ConnectionFailure;

@@ -1,0 +1,196 @@
+//! Sends the requests of `object_store` through our own client, so that `--outgoing-networks` and proxies apply.
+//!
+//! Every failure becomes a [`RequestFailure`], because the library's own errors hide the status and the code. No redirect
+//! is followed: it would carry the signature and the session token to another server.
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+use bytes::{Bytes, BytesMut};
+use object_store::ClientOptions;
+use object_store::client::{
+    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse as StoreResponse,
+    HttpService,
+};
+use reqwest::redirect::Policy;
+use reqwest::{Body, Method, StatusCode, Url};
+
+use crate::client::{Client, HttpResponse, OutgoingError};
+use crate::failure::ConnectionFailure;
+
+/// Largest response in bytes. It holds one range of an object, or one page of a list.
+const MAX_RESPONSE_SIZE: usize = 32 << 20;
+/// Time limit for connecting to a metadata service, which is on the same machine or network.
+const METADATA_CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// Time limit for a whole request to a metadata service.
+const METADATA_TIMEOUT: Duration = Duration::from_secs(10);
+/// Characters of a server's text that are shown to people.
+const MAX_TEXT_LENGTH: usize = 200;
+
+#[derive(Debug, thiserror::Error)]
+#[error("{cause}")]
+pub(super) struct RequestFailure {
+    /// Whether the request was for the credentials of the machine's role, and not for the bucket.
+    pub(super) is_for_role: bool,
+    pub(super) cause: FailureCause,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum FailureCause {
+    #[error("{}", with_sources(.0))]
+    Connection(OutgoingError),
+    #[error("the server responds with {}", [.0.status.to_string(), .0.code.clone(), .0.message.clone()].join(" ").trim_end())]
+    Response(ErrorResponse),
+    #[error(
+        "the response is no complete list of objects: check --endpoint, and that the server has ListObjectsV2"
+    )]
+    InvalidList,
+}
+
+/// Response with an error status. All three APIs describe errors in the same XML.
+#[derive(Debug, Default)]
+pub(super) struct ErrorResponse {
+    pub(super) status: StatusCode,
+    /// Name of the error, such as `NoSuchBucket`. May be empty, like the other texts.
+    pub(super) code: String,
+    pub(super) message: String,
+    /// Region of the bucket.
+    pub(super) region: String,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Connector {
+    client: Client,
+    /// Client for the cloud's metadata service. It reaches private addresses, and uses no proxy.
+    metadata: Option<reqwest::Client>,
+}
+
+impl Connector {
+    pub(super) fn for_bucket(client: &Client) -> Self {
+        Self { client: client.clone(), metadata: None }
+    }
+
+    /// Returns a connector for the credentials of the machine's role. Its URLs must come from the library or from the
+    /// environment of this process, never from a user, because those without TLS can have any address.
+    pub(super) fn for_role(client: &Client) -> Result<Self, OutgoingError> {
+        let metadata = reqwest::Client::builder()
+            .no_proxy()
+            .redirect(Policy::none())
+            .tls_certs_only([])
+            .connect_timeout(METADATA_CONNECT_TIMEOUT)
+            .timeout(METADATA_TIMEOUT);
+        Ok(Self { client: client.clone(), metadata: Some(metadata.build()?) })
+    }
+
+    async fn send(&self, request: HttpRequest) -> Result<HttpResponse, OutgoingError> {
+        let (http::request::Parts { method, uri, headers, .. }, body) = request.into_parts();
+        let invalid = |_| OutgoingError::Forbidden("this URL".to_owned(), "it is not valid");
+        let url: Url = uri.to_string().parse().map_err(invalid)?;
+        match &self.metadata {
+            Some(metadata) if url.scheme() == "http" => {
+                let request = metadata.request(method, url).headers(headers).body(Body::wrap(body));
+                Ok(HttpResponse::new(request.send().await?))
+            }
+            _ if method == Method::PUT || method == Method::POST => {
+                self.client.upload(method, &url, headers, Body::wrap(body)).await
+            }
+            _ => self.client.send_without_redirects(method, &url, headers).await,
+        }
+    }
+
+    async fn exchange(&self, request: HttpRequest) -> Result<StoreResponse, FailureCause> {
+        let is_list = is_list_query(request.uri().query().unwrap_or_default());
+        let mut response = self.send(request).await.map_err(FailureCause::Connection)?;
+        let body = read_body(&mut response).await.map_err(FailureCause::Connection)?;
+        if !response.status().is_success() {
+            let body = String::from_utf8_lossy(&body);
+            let region = response.header("x-amz-bucket-region");
+            return Err(FailureCause::Response(ErrorResponse {
+                status: response.status(),
+                code: element(&body, "Code"),
+                message: element(&body, "Message"),
+                region: region.map_or_else(|| element(&body, "Region"), printable),
+            }));
+        }
+        if is_list && !is_list_page(&String::from_utf8_lossy(&body)) {
+            return Err(FailureCause::InvalidList);
+        }
+        let mut converted = StoreResponse::new(body.into());
+        *converted.status_mut() = response.status();
+        *converted.headers_mut() = response.headers().clone();
+        Ok(converted)
+    }
+}
+
+impl HttpConnector for Connector {
+    fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
+        Ok(HttpClient::new(self.clone()))
+    }
+}
+
+#[async_trait]
+impl HttpService for Connector {
+    async fn call(&self, request: HttpRequest) -> Result<StoreResponse, HttpError> {
+        self.exchange(request).await.map_err(|cause| {
+            // The library repeats requests after errors of the first kind. All of ours can be repeated safely.
+            let kind = if cause.is_temporary() { HttpErrorKind::Request } else { HttpErrorKind::Unknown };
+            HttpError::new(kind, RequestFailure { is_for_role: self.metadata.is_some(), cause })
+        })
+    }
+}
+
+impl FailureCause {
+    fn is_temporary(&self) -> bool {
+        use ConnectionFailure::{Certificate, NoTls, PrivateNetwork};
+        match self {
+            Self::Connection(OutgoingError::Forbidden(..) | OutgoingError::TooLarge(_)) => false,
+            Self::Connection(error) => {
+                !matches!(error.connection_failure(), Certificate | NoTls | PrivateNetwork)
+            }
+            Self::InvalidList => false,
+            // S3 reports an idle upload with status 400.
+            Self::Response(ErrorResponse { status, code, .. }) => {
+                matches!(status.as_u16(), 408 | 429 | 500 | 502..=504) || code == "RequestTimeout"
+            }
+        }
+    }
+}
+
+/// Reads a whole response. Pauses and the rate are limited, the total time is not.
+async fn read_body(response: &mut HttpResponse) -> Result<Bytes, OutgoingError> {
+    let mut body = BytesMut::new();
+    while let Some(chunk) = response.next().await? {
+        if body.len() + chunk.len() > MAX_RESPONSE_SIZE {
+            return Err(OutgoingError::TooLarge(MAX_RESPONSE_SIZE));
+        }
+        body.extend_from_slice(&chunk);
+    }
+    Ok(body.freeze())
+}
+
+fn is_list_query(query: &str) -> bool {
+    query.split('&').any(|parameter| matches!(parameter, "list-type=2" | "comp=list"))
+}
+
+/// Returns whether a body is the last page of a list, or a page that names the next one. The library would take any
+/// other XML for a last page, such as a proxy's login page. Blobs of the backups that it hides would then be deleted.
+fn is_list_page(xml: &str) -> bool {
+    let is_list = xml.contains("<ListBucketResult") || xml.contains("<EnumerationResults");
+    is_list && (element(xml, "IsTruncated") != "true" || !element(xml, "NextContinuationToken").is_empty())
+}
+
+/// Returns the text of the first XML element with this name, or an empty text.
+fn element(xml: &str, name: &str) -> String {
+    let content = xml.split_once(&format!("<{name}>")).and_then(|(_, rest)| rest.split_once('<'));
+    printable(content.map_or("", |(content, _)| content))
+}
+
+/// Returns the beginning of the first line of a text from outside.
+pub(super) fn printable(text: &str) -> String {
+    text.chars().take_while(|character| !character.is_control()).take(MAX_TEXT_LENGTH).collect()
+}
+
+fn with_sources(error: &(dyn std::error::Error + 'static)) -> String {
+    let errors = std::iter::successors(Some(error), |error| error.source());
+    errors.map(ToString::to_string).collect::<Vec<_>>().join(": ")
+}

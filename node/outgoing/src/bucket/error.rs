@@ -1,0 +1,147 @@
+//! Reasons why a request to a bucket fails. Each message says what to do.
+
+use std::error::Error;
+
+use proto::bucket::BucketKind;
+
+use super::connector::{ErrorResponse, FailureCause, RequestFailure, printable};
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum BucketError {
+    /// The address or the login can never work.
+    #[error("{0}")]
+    Settings(&'static str),
+    #[error("the bucket does not exist: create it, or correct its name or --endpoint")]
+    NoBucket,
+    #[error("the bucket has no object {0}")]
+    NoObject(String),
+    #[error("the bucket is in the region {0}: give --bucket-region {0}")]
+    OtherRegion(String),
+    #[error("the bucket refuses the login, which is wrong or has expired ({0}): replace its key")]
+    WrongLogin(String),
+    #[error("the bucket refuses the time of this machine: set its clock")]
+    WrongClock,
+    /// Has the names of the missing permissions.
+    #[error("the bucket denies access: check the login, and allow it {}", .0.join(", "))]
+    Denied(Vec<&'static str>),
+    #[error("the machine's role gives no credentials: give the machine or pod a role, or use a key ({0})")]
+    NoRole(String),
+    #[error("cannot {action} {object} in the bucket: {reason}")]
+    Failed { action: &'static str, object: String, reason: String },
+}
+
+/// Kind of request. Each needs another permission.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Operation {
+    List,
+    Read,
+    Write,
+    WriteParts,
+    AbortUpload,
+    Delete,
+}
+
+impl Operation {
+    fn permission(self, kind: BucketKind) -> &'static str {
+        use BucketKind::{Azure, Google, S3};
+        match (kind, self) {
+            (S3, Self::List) => "s3:ListBucket",
+            (S3, Self::Read) => "s3:GetObject",
+            (S3, Self::Write | Self::WriteParts) => "s3:PutObject",
+            (S3, Self::AbortUpload) => "s3:AbortMultipartUpload",
+            (S3, Self::Delete) => "s3:DeleteObject",
+            (Google, Self::List) => "storage.objects.list",
+            (Google, Self::Read) => "storage.objects.get",
+            (Google, Self::Write) => "storage.objects.create",
+            (Google, Self::WriteParts) => "storage.multipartUploads.create",
+            (Google, Self::AbortUpload) => "storage.multipartUploads.abort",
+            (Google, Self::Delete) => "storage.objects.delete",
+            (Azure, Self::List | Self::Read) => "blobs/read",
+            (Azure, Self::Write | Self::WriteParts | Self::AbortUpload) => "blobs/write",
+            (Azure, Self::Delete) => "blobs/delete",
+        }
+    }
+
+    pub(super) fn failed(self, object: &str, reason: impl Into<String>) -> BucketError {
+        let action = match self {
+            Self::List => "list",
+            Self::Read => "read",
+            Self::Write | Self::WriteParts => "write",
+            Self::AbortUpload => "abort the upload of",
+            Self::Delete => "delete",
+        };
+        BucketError::Failed { action, object: object.to_owned(), reason: reason.into() }
+    }
+
+    /// Converts an error of the library.
+    pub(super) fn error(self, kind: BucketKind, object: &str, error: &object_store::Error) -> BucketError {
+        let mut sources =
+            std::iter::successors(Some(error as &(dyn Error + 'static)), |error| (*error).source());
+        match (sources.find_map(|source| source.downcast_ref::<RequestFailure>()), error) {
+            (Some(failure), _) if failure.is_for_role => BucketError::NoRole(failure.to_string()),
+            (Some(failure @ RequestFailure { cause: FailureCause::Response(response), .. }), _) => self
+                .known_error(kind, object, response)
+                .unwrap_or_else(|| self.failed(object, failure.to_string())),
+            (Some(failure), _) => self.failed(object, failure.to_string()),
+            // Azure reports the result of a deletion inside a successful response.
+            (None, object_store::Error::NotFound { .. }) => BucketError::NoObject(object.to_owned()),
+            (None, object_store::Error::PermissionDenied { .. }) => {
+                BucketError::Denied(vec![self.permission(kind)])
+            }
+            (None, _) => self.failed(object, printable(&error.to_string())),
+        }
+    }
+
+    fn known_error(self, kind: BucketKind, object: &str, response: &ErrorResponse) -> Option<BucketError> {
+        let ErrorResponse { status, code, region, .. } = response;
+        Some(match (status.as_u16(), code.as_str()) {
+            (301 | 307, _) | (_, "AuthorizationHeaderMalformed") if !region.is_empty() => {
+                BucketError::OtherRegion(region.clone())
+            }
+            (_, "NoSuchBucket" | "ContainerNotFound") => BucketError::NoBucket,
+            // A 404 without one of these codes may come from a proxy, and says nothing about the object.
+            (404, "NoSuchKey" | "BlobNotFound") => BucketError::NoObject(object.to_owned()),
+            (404, "NoSuchUpload") if self == Self::AbortUpload => BucketError::NoObject(object.to_owned()),
+            (_, "RequestTimeTooSkewed") => BucketError::WrongClock,
+            (
+                _,
+                "InvalidAccessKeyId"
+                | "SignatureDoesNotMatch"
+                | "ExpiredToken"
+                | "InvalidToken"
+                | "InvalidTokenId"
+                | "AuthenticationFailed",
+            ) => BucketError::WrongLogin(code.clone()),
+            (401, _) => BucketError::WrongLogin(status.to_string()),
+            (403, "AccessDenied" | "AuthorizationFailure" | "AuthorizationPermissionMismatch") => {
+                BucketError::Denied(vec![self.permission(kind)])
+            }
+            _ => return None,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_known_responses_get_a_remedy() {
+        let read = |status: u16, code: &str| {
+            let (status, code) = (status.try_into().expect("a status"), code.to_owned());
+            let response =
+                ErrorResponse { status, code, region: "eu-west-1".to_owned(), ..Default::default() };
+            Operation::Read.known_error(BucketKind::S3, "OWNER", &response)
+        };
+        assert_eq!(read(404, "NoSuchKey"), Some(BucketError::NoObject("OWNER".to_owned())));
+        assert_eq!(read(404, "NoSuchBucket"), Some(BucketError::NoBucket));
+        assert_eq!(read(403, "AccessDenied"), Some(BucketError::Denied(vec!["s3:GetObject"])));
+        assert_eq!(read(400, "ExpiredToken"), Some(BucketError::WrongLogin("ExpiredToken".to_owned())));
+        assert_eq!(read(301, "PermanentRedirect"), Some(BucketError::OtherRegion("eu-west-1".to_owned())));
+        assert_eq!(read(403, "RequestTimeTooSkewed"), Some(BucketError::WrongClock));
+        // The last one is an archived object, which no permission makes readable.
+        for (status, code) in [(404, ""), (503, "SlowDown"), (403, "InvalidObjectState")] {
+            assert_eq!(read(status, code), None, "{status} {code}");
+        }
+    }
+}

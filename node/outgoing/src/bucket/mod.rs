@@ -1,0 +1,143 @@
+//! Objects in a bucket of S3, Google Cloud Storage or Azure Blob Storage.
+//!
+//! Names of objects are relative to the prefix of the bucket's URL. Requests are repeated after temporary failures.
+//! Dropping a future cancels its requests.
+
+mod connector;
+mod error;
+mod probe;
+mod store;
+mod upload;
+
+use std::collections::HashSet;
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::{Stream, StreamExt as _, stream};
+use object_store::ObjectStoreExt as _;
+use object_store::list::PaginatedListOptions;
+use object_store::path::Path;
+use proto::bucket::BucketUrl;
+use tokio::sync::Semaphore;
+
+use crate::client::Client;
+pub use error::BucketError;
+use error::Operation;
+pub use probe::BucketFeatures;
+pub use store::{BucketAddress, BucketLogin};
+pub use upload::ObjectWriter;
+
+/// Bytes that one request reads. After a broken connection, only these are read again.
+const RANGE_SIZE: u64 = 8 << 20;
+/// Ranges of one object that are read at the same time.
+const MAX_CONCURRENT_RANGES: usize = 2;
+/// Maximum number of pages of a list. They usually have 1,000 objects each.
+const MAX_PAGES: usize = 100_000;
+
+/// Client of one bucket. Clones share connections, and the memory for uploads.
+#[derive(Clone)]
+pub struct Bucket {
+    store: Arc<dyn store::Store>,
+    url: BucketUrl,
+    /// Has a permit for each MiB that uploads may keep in memory.
+    memory: Arc<Semaphore>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ListedObject {
+    pub name: String,
+    pub size: u64,
+}
+
+impl Bucket {
+    /// Sends no request.
+    ///
+    /// # Errors
+    /// [`BucketError::Settings`].
+    pub fn new(client: &Client, address: &BucketAddress, login: BucketLogin) -> Result<Self, BucketError> {
+        let memory = Arc::new(Semaphore::new(upload::MAX_MEMORY_MIB as usize));
+        Ok(Self { store: store::build(client, address, login)?, url: address.url().clone(), memory })
+    }
+
+    pub fn url(&self) -> &BucketUrl {
+        &self.url
+    }
+
+    fn path(&self, name: &str) -> Path {
+        Path::from(format!("{}{name}", self.url.prefix()))
+    }
+
+    fn failed(&self, operation: Operation, name: &str) -> impl Fn(object_store::Error) -> BucketError {
+        move |error| operation.error(self.url.kind(), name, &error)
+    }
+
+    /// Calls `visit` for each object whose name begins with `folder`. After an error, some objects were not visited.
+    pub async fn list(&self, folder: &str, mut visit: impl FnMut(ListedObject)) -> Result<(), BucketError> {
+        let prefix = format!("{}{folder}", self.url.prefix());
+        let (mut page_token, mut seen) = (None, HashSet::new());
+        while seen.len() < MAX_PAGES {
+            let options = PaginatedListOptions { page_token, ..PaginatedListOptions::default() };
+            let page = self.store.list_paginated(Some(&prefix), options).await;
+            let page = page.map_err(self.failed(Operation::List, folder))?;
+            for object in page.result.objects {
+                let name = object.location.as_ref().strip_prefix(self.url.prefix());
+                if let Some(name) = name.filter(|name| name.starts_with(folder)) {
+                    visit(ListedObject { name: name.to_owned(), size: object.size });
+                }
+            }
+            page_token = page.page_token.filter(|token| !token.is_empty());
+            match &page_token {
+                None => return Ok(()),
+                Some(token) if !seen.insert(upload::short_hash(token)) => break,
+                Some(_) => {}
+            }
+        }
+        Err(Operation::List.failed(folder, "the server's pages do not end"))
+    }
+
+    /// Returns the content of a small object, or `None` if it does not exist.
+    pub async fn get(&self, name: &str) -> Result<Option<Bytes>, BucketError> {
+        let content = async { self.store.get(&self.path(name)).await?.bytes().await };
+        match content.await.map_err(self.failed(Operation::Read, name)) {
+            Err(BucketError::NoObject(_)) => Ok(None),
+            content => content.map(Some),
+        }
+    }
+
+    /// Streams the bytes of an object in `range`, which must lie inside it.
+    pub fn read(
+        &self,
+        name: &str,
+        range: Range<u64>,
+    ) -> impl Stream<Item = Result<Bytes, BucketError>> + use<> {
+        let (bucket, name, end) = (self.clone(), name.to_owned(), range.end);
+        let requests = stream::iter(range.step_by(RANGE_SIZE as usize)).map(move |start| {
+            let (bucket, name) = (bucket.clone(), name.clone());
+            async move {
+                let (path, range) = (bucket.path(&name), start..end.min(start.saturating_add(RANGE_SIZE)));
+                let bytes = bucket.store.get_range(&path, range.clone()).await;
+                let bytes = bytes.map_err(bucket.failed(Operation::Read, &name))?;
+                if bytes.len() as u64 != range.end - range.start {
+                    return Err(Operation::Read.failed(&name, "the server sent another range than requested"));
+                }
+                Ok(bytes)
+            }
+        });
+        requests.buffered(MAX_CONCURRENT_RANGES)
+    }
+
+    /// Creates or replaces a small object.
+    pub async fn put(&self, name: &str, content: Bytes) -> Result<(), BucketError> {
+        let stored = self.store.put(&self.path(name), content.into()).await;
+        stored.map(drop).map_err(self.failed(Operation::Write, name))
+    }
+
+    /// Deletes an object, if it exists.
+    pub async fn delete(&self, name: &str) -> Result<(), BucketError> {
+        match self.store.delete(&self.path(name)).await.map_err(self.failed(Operation::Delete, name)) {
+            Err(BucketError::NoObject(_)) => Ok(()),
+            deleted => deleted,
+        }
+    }
+}

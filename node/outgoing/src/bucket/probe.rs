@@ -1,0 +1,67 @@
+//! Tries each kind of request once, so that a missing permission shows before the first backup needs it.
+
+use bytes::Bytes;
+use futures::TryStreamExt as _;
+use object_store::ObjectStoreExt as _;
+use proto::bucket::BucketKind;
+
+use super::Bucket;
+use super::error::{BucketError, Operation};
+
+/// Name of the object that the probe writes and deletes.
+const NAME: &str = "PROBE";
+const CONTENT: Bytes =
+    Bytes::from_static(b"Shoal tests its permissions with this object. It can be deleted.\n");
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct BucketFeatures {
+    /// Whether the bucket keeps deleted objects as old versions. Always false for Google, which does not show it.
+    pub has_versions: bool,
+}
+
+impl Bucket {
+    /// Lists, writes, reads a range, writes a part, aborts an upload, and deletes.
+    ///
+    /// # Errors
+    /// [`BucketError::Denied`] names all missing permissions. Any other error ends the probe at once.
+    pub async fn probe(&self) -> Result<BucketFeatures, BucketError> {
+        let mut missing = Vec::new();
+        allowed(self.list(NAME, drop).await, &mut missing)?;
+        let stored = self.store.put(&self.path(NAME), CONTENT.into()).await;
+        let stored = allowed(stored.map_err(self.failed(Operation::Write, NAME)), &mut missing)?;
+        if stored.is_some() {
+            let pieces = allowed(self.read(NAME, 1..9).try_collect::<Vec<_>>().await, &mut missing)?;
+            if pieces.is_some_and(|pieces| pieces.concat() != CONTENT[1..9]) {
+                return Err(Operation::Read.failed(NAME, "the server sent other bytes than were written"));
+            }
+        } else {
+            allowed(self.get(NAME).await, &mut missing)?;
+        }
+        if let Some(upload) = allowed(self.create_upload(NAME).await, &mut missing)? {
+            allowed(self.put_part(&upload, 0, CONTENT.into()).await, &mut missing)?;
+            allowed(self.abort_upload(&upload).await, &mut missing)?;
+        }
+        allowed(self.delete(NAME).await, &mut missing)?;
+        if !missing.is_empty() {
+            missing.sort_unstable();
+            missing.dedup();
+            return Err(BucketError::Denied(missing));
+        }
+        let version = stored.and_then(|stored| stored.version).filter(|version| version != "null");
+        Ok(BucketFeatures { has_versions: version.is_some() && self.url.kind() != BucketKind::Google })
+    }
+}
+
+/// Returns `None` for a denied request, and adds its permission to `missing`.
+fn allowed<T>(
+    result: Result<T, BucketError>,
+    missing: &mut Vec<&'static str>,
+) -> Result<Option<T>, BucketError> {
+    match result {
+        Err(BucketError::Denied(permissions)) => {
+            missing.extend(permissions);
+            Ok(None)
+        }
+        result => result.map(Some),
+    }
+}
