@@ -161,6 +161,13 @@ groups:
           summary: "The newest backup lacks {{ $value }} blobs, because no node could read them"
           description: "`shoal blob damaged` lists them and who needs them. Push these again, then run `shoal job run backup`."
 
+      - alert: ShoalBackupsNotPruned
+        expr: shoal_backup_prune_failed > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "Old backups or their blobs could not be deleted, so the target keeps growing"
+          description: "`shoal backup status` shows the reason."
+
       - alert: ShoalWrongBytes
         expr: shoal_exchange_quarantined_nodes > 0
         labels: { severity: warning }

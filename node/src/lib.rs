@@ -57,10 +57,10 @@ enum Command {
 enum Backup {
     #[command(flatten)]
     Operate(cli::BackupCommand),
-    /// Create a new one-node cluster from FILE, in an empty data directory
+    /// Create a new one-node cluster from a backup, in an empty data directory
     Restore(Restore),
     /// Push the images of one repository from a backup to a running cluster
-    RestoreRepository(cli::RestoreRepository),
+    RestoreRepository(Box<app::restore_repository::RestoreRepositoryArgs>),
     /// Check that a backup is complete and does not contradict itself, without restoring it
     Verify(Verify),
 }

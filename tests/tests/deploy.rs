@@ -39,7 +39,7 @@ fn expressions() -> Vec<String> {
 }
 
 /// Metrics that make each alert fire, as series of `promtool test rules` with a value each minute.
-const FIRING: [(&str, &[(&str, &str)]); 24] = [
+const FIRING: [(&str, &[(&str, &str)]); 25] = [
     ("ShoalNodeDown", &[(r#"up{job="shoal"}"#, "0+0x130")]),
     ("ShoalNotReady", &[("shoal_ready", "0+0x130")]),
     ("ShoalNodeRemoved", &[("shoal_removed", "1+0x130")]),
@@ -78,6 +78,7 @@ const FIRING: [(&str, &[(&str, &str)]); 24] = [
         &[("shoal_backup_age_seconds", "7201+0x130"), ("shoal_backup_interval_seconds", "3600+0x130")],
     ),
     ("ShoalBackupIncomplete", &[("shoal_backup_missing_blobs", "1+0x130")]),
+    ("ShoalBackupsNotPruned", &[("shoal_backup_prune_failed", "1+0x130")]),
     // Nothing fires while these metrics have their usual values.
     (
         "",

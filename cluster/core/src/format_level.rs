@@ -74,6 +74,8 @@ pub const PREFIX_QUOTAS: u32 = 13;
 pub const WEBHOOK_OPTIONS: u32 = 13;
 /// First level with imports from other registries, and with the password hashes and robot secrets that they bring.
 pub const IMPORTS: u32 = 14;
+/// First level at which backups can go to a bucket.
+pub const BUCKET_BACKUPS: u32 = 14;
 /// Oldest level that the first release supports. That release encodes it as 0, so 0 in a message means this level.
 const UNSPECIFIED: u32 = 2;
 

@@ -42,6 +42,7 @@ use proto::size;
 pub use backup_file::{BackupCounts, BackupFileError, BackupReader};
 pub use commands::Command;
 pub use commands::backup::Command as BackupCommand;
+pub use commands::backup::bucket::{BucketServerArgs, read_recovery_key};
 pub use commands::backup::repository::RestoreRepository;
 pub use commands::backup::schedule::describe_backup;
 pub use help::{check_help, parse, with_help};
@@ -63,9 +64,14 @@ pub fn run_backup(command: BackupCommand) -> ExitCode {
     exit(commands::backup::run(command))
 }
 
-/// Runs `shoal backup restore-repository`, like [`run`]. `images` are those of the repository in the backup.
-pub fn restore_repository(args: &RestoreRepository, images: &[SavedManifest]) -> ExitCode {
-    exit(commands::backup::repository::run(args, images))
+/// Runs `shoal backup restore-repository`, like [`run`]. `images` are those of the repository in the backup, and
+/// `dir` has their blobs.
+pub fn restore_repository(
+    args: &RestoreRepository,
+    dir: &std::path::Path,
+    images: &[SavedManifest],
+) -> ExitCode {
+    exit(commands::backup::repository::run(args, dir, images))
 }
 
 fn exit(result: Result<String, ClientError>) -> ExitCode {

@@ -389,7 +389,9 @@ fn backup_metrics(metadata: &Metadata) -> Option<Vec<ObservableMetric>> {
     // Until the first backup, the age is that of the schedule.
     let saved_ms = stored.last.as_ref().map_or(created_ms, |last| last.time_ms);
     let age_ms = now_ms().saturating_sub(saved_ms);
-    let missing = stored.last.map_or(0, |last| last.missing_blobs);
+    let missing = stored.last.as_ref().map_or(0, |last| last.missing_blobs);
+    let (size, copied) = stored.last.as_ref().map_or((0, 0), |last| (last.blob_bytes, last.copied_bytes));
+    let has_prune_failed = stored.last.is_some_and(|last| last.prune_failure.is_some());
     Some(vec![
         gauge("backup_age_seconds", "Age of the newest complete backup", age_ms / 1000),
         gauge(
@@ -402,6 +404,13 @@ fn backup_metrics(metadata: &Metadata) -> Option<Vec<ObservableMetric>> {
             "backup_missing_blobs",
             "Blobs that the newest backup lacks, because no node could read them",
             missing,
+        ),
+        gauge("backup_blob_bytes", "Size of the blobs that the newest backup needs", size),
+        gauge("backup_copied_bytes", "Size of the blobs that the newest backup had to copy", copied),
+        gauge(
+            "backup_prune_failed",
+            "1 if old backups or their blobs could not be deleted after the newest backup",
+            has_prune_failed.into(),
         ),
     ])
 }

@@ -1,5 +1,6 @@
 //! Opens the parts of a node in order, runs the node, and closes them.
 
+mod backup_source;
 mod blob_import;
 mod bootstrap;
 pub(crate) mod cluster_key;

@@ -21,10 +21,11 @@ use proto::digest::Digest;
 use proto::identity::NodeId;
 use serde::Serialize;
 
+use super::backup_source::{BackupSource, BlobSource, BucketArgs};
 use super::blob_import::import_blobs;
 use super::process::print;
 use super::saved_backup::{self, CheckedBackup};
-use node_core::auth::keyring::Keyring;
+use node_core::auth::keyring::{Key, Keyring};
 use node_core::auth::node_key::NodeKey;
 use node_core::data_dir::DataDir;
 
@@ -36,15 +37,17 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(60);
 /// Arguments of `shoal backup restore`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Restore {
-    /// Backup file
+    /// Backup file, or bucket such as `s3://acme-backups/shoal`
     #[arg(value_name = "FILE")]
     file: PathBuf,
     /// Empty directory for all data of the new node
     #[arg(long, env = "SHOAL_DATA_DIR", hide_env_values = true, value_name = "DIR")]
     data_dir: PathBuf,
-    /// Directory that `shoal backup save --blobs` wrote; without it, the images have to be pushed again
+    /// Directory that `shoal backup save --blobs` wrote; without it, the images of a backup file have to be pushed again
     #[arg(long, value_name = "DIR")]
     blobs: Option<PathBuf>,
+    #[command(flatten)]
+    bucket: BucketArgs,
     /// Output format: table, json or yaml
     #[arg(short, long, value_enum, default_value_t, value_name = "FORMAT", hide_possible_values = true)]
     output: Format,
@@ -75,14 +78,15 @@ impl Restore {
     }
 
     async fn restore(self) -> Result<()> {
-        warn(&format!("checking {}", self.file.display()));
-        let backup = CheckedBackup::read(&self.file)?;
+        let source = BackupSource::open(&self.file, self.blobs.as_deref(), &self.bucket).await?;
+        warn(&format!("checking {}", source.name));
+        let backup = CheckedBackup::read(&source.file)?;
         let contradictions = saved_backup::describe(&backup.contradictions);
         if !contradictions.is_empty() {
             bail!(
                 "{} contradicts itself, so nothing was restored:\n{}take another backup; `shoal backup \
                  restore-repository` can push the images of this one to a new cluster",
-                self.file.display(),
+                source.name,
                 indented_lines(&contradictions)
             );
         }
@@ -91,7 +95,12 @@ impl Restore {
             bail!("{} is a node already: choose an empty --data-dir", self.data_dir.display());
         }
         let key = NodeKey::open_or_create(data.path())?;
-        let missing = self.import_blobs(&data, key.node(), backup.counts).await?;
+        let missing = Self::import_blobs(&source, &data, key.node(), backup.counts).await?;
+        if !source.keys.is_empty() {
+            let keys: Vec<_> =
+                source.keys.iter().map(|key| Key { number: key.number, bytes: key.bytes }).collect();
+            Keyring::open(data.path())?.merge_keys(&keys)?;
+        }
         warn("writing the metadata");
         let CheckedBackup { head, counts, .. } = backup;
         let position = Position { term: head.term, index: head.index };
@@ -101,7 +110,7 @@ impl Restore {
         let unfinished = data.path().join(UNFINISHED_METADATA);
         let cluster_id = new_cluster_id()?;
         let target = NewCluster { id: cluster_id, node: key.node(), missing: missing.clone() };
-        cluster::bootstrap(&unfinished, config, target.convert(saved_backup::pairs(&self.file)?)).await?;
+        cluster::bootstrap(&unfinished, config, target.convert(saved_backup::pairs(&source.file)?)).await?;
         fs::rename(&unfinished, data.metadata())?;
         fs::File::open(data.path())?.sync_all()?;
         self.report(&head, counts, cluster_id, missing.iter().map(ToString::to_string).collect())
@@ -109,26 +118,31 @@ impl Restore {
 
     /// Imports the blobs that the backup needs. Returns those that are missing or damaged.
     async fn import_blobs(
-        &self,
+        source: &BackupSource,
         data: &DataDir,
         node: NodeId,
         counts: BackupCounts,
     ) -> Result<BTreeSet<Digest>> {
-        match &self.blobs {
-            Some(dir) => {
+        match &source.blobs {
+            Some(blobs) => {
                 let (count, size) = (counts.blobs, bytes(counts.blob_bytes));
-                warn(&format!("importing {count} blobs, {size}, from {}", dir.display()));
+                warn(&format!("importing {count} blobs, {size}, from {blobs}"));
             }
             None => warn("restoring only the metadata, because there is no --blobs"),
         }
         let store = BlobStore::open(&data.blobs(), blobs::Settings::new(node)).await?;
-        let missing = import_blobs(&store, saved_backup::blobs(&self.file)?, self.blobs.as_deref()).await?;
+        let missing = import_blobs(&store, saved_backup::blobs(&source.file)?, source.blobs.as_ref()).await?;
         if !store.shutdown(SHUTDOWN_TIMEOUT).await {
             bail!("the blobs were not written in time: run the command again");
         }
         // A wrong directory must not result in a cluster without images.
-        match &self.blobs {
-            Some(dir) if counts.blobs > 0 && missing.len() as u64 == counts.blobs => bail!(
+        let has_none = counts.blobs > 0 && missing.len() as u64 == counts.blobs;
+        match &source.blobs {
+            Some(bucket @ BlobSource::Bucket(..)) if has_none => bail!(
+                "{bucket} has none of the backup's {} blobs, so nothing was restored: bring back its folder blobs/",
+                counts.blobs
+            ),
+            Some(BlobSource::Directory(dir)) if has_none => bail!(
                 "{} contains none of the backup's {} blobs, so nothing was restored: give the directory that `shoal \
                  backup save --blobs` wrote, or leave out --blobs to restore only the metadata",
                 dir.display(),

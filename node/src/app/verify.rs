@@ -1,35 +1,35 @@
 //! `shoal backup verify`: checks that a backup could be restored, without restoring it.
 
-use std::fs::File;
-use std::io::{self, Read as _};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use anyhow::{Context, Result, bail};
 use blobs::BlobCopy;
 use cli::{Format, TransferProgress, bytes, pairs, render};
-use futures::StreamExt as _;
-use proto::backup::blob_path;
+use futures::{StreamExt as _, TryStreamExt as _};
 use proto::digest::Hasher;
 use serde::Serialize;
 
+use super::backup_source::{BackupSource, BlobSource, BucketArgs};
 use super::process::print;
 use super::restore::indented_lines;
 use super::saved_backup::{self, CheckedBackup};
 
-/// Bytes of a file that are read at once.
-const CHUNK_SIZE: usize = 1 << 20;
-/// Files that are read at the same time.
+/// Blobs that are read at the same time.
 const MAX_CONCURRENT_READS: usize = 8;
+/// Number of unreadable blobs after which the command gives up, because the whole source has probably failed.
+const MAX_UNREADABLE: usize = 100;
 
 /// Arguments of `shoal backup verify`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Verify {
-    /// Backup file
+    /// Backup file, or bucket such as `s3://acme-backups/shoal`
     #[arg(value_name = "FILE")]
     file: PathBuf,
-    /// Directory with the blobs; without it, only the metadata is checked
+    /// Directory with the blobs of a backup file; without it, only the metadata is checked
     #[arg(long, value_name = "DIR")]
     blobs: Option<PathBuf>,
+    #[command(flatten)]
+    bucket: BucketArgs,
     /// Output format: table, json or yaml
     #[arg(short, long, value_enum, default_value_t, value_name = "FORMAT", hide_possible_values = true)]
     output: Format,
@@ -50,10 +50,13 @@ struct Report {
     missing: Vec<String>,
     /// Blobs whose file has other content.
     damaged: Vec<String>,
+    /// Blobs that could not be read, each with the reason.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    unreadable: Vec<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum FileCheck {
+enum BlobCheck {
     Valid,
     Missing,
     Damaged,
@@ -62,75 +65,75 @@ enum FileCheck {
 impl Verify {
     /// Runs the command. Blocks.
     pub(crate) fn run(self) -> Result<()> {
-        let CheckedBackup { head, counts, contradictions, .. } = CheckedBackup::read(&self.file)?;
+        let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
+        let source = runtime.block_on(BackupSource::open(&self.file, self.blobs.as_deref(), &self.bucket))?;
+        let CheckedBackup { head, counts, contradictions, .. } = CheckedBackup::read(&source.file)?;
         let mut report = Report {
             index: head.index,
             blobs: counts.blobs,
             blob_bytes: counts.blob_bytes,
-            has_checked_blobs: self.blobs.is_some(),
+            has_checked_blobs: source.blobs.is_some(),
             contradictions: saved_backup::describe(&contradictions),
             missing: Vec::new(),
             damaged: Vec::new(),
+            unreadable: Vec::new(),
         };
-        if let Some(dir) = &self.blobs {
-            let runtime = tokio::runtime::Builder::new_multi_thread().build()?;
-            runtime.block_on(check_files(dir, saved_backup::blobs(&self.file)?, &mut report))?;
+        if let Some(blobs) = &source.blobs {
+            runtime.block_on(check_blobs(blobs, saved_backup::blobs(&source.file)?, &mut report))?;
         }
         print(&render(self.output, &report, show))?;
-        let Report { contradictions, missing, damaged, .. } = &report;
+        let Report { contradictions, missing, damaged, unreadable, .. } = &report;
         if !contradictions.is_empty() {
             bail!("the backup contradicts itself: take another backup");
         }
-        if !missing.is_empty() || !damaged.is_empty() {
-            bail!("blobs are missing or damaged: `shoal backup save FILE --blobs DIR` copies them again");
+        if !unreadable.is_empty() {
+            bail!("blobs could not be read: correct the reason, and run the command again");
         }
-        Ok(())
+        match source.blobs {
+            _ if missing.is_empty() && damaged.is_empty() => Ok(()),
+            Some(BlobSource::Bucket(..)) => bail!(
+                "blobs are missing or damaged: delete the objects of the damaged ones in blobs/, then `shoal job run \
+                 backup` copies those again that the cluster still has"
+            ),
+            _ => {
+                bail!("blobs are missing or damaged: `shoal backup save FILE --blobs DIR` copies them again")
+            }
+        }
     }
 }
 
-/// Reads the files of all blobs, and adds the missing and damaged ones to the report.
-async fn check_files(dir: &Path, blobs: Vec<BlobCopy>, report: &mut Report) -> Result<()> {
+/// Reads all blobs, and adds the missing, damaged and unreadable ones to the report.
+async fn check_blobs(source: &BlobSource, blobs: Vec<BlobCopy>, report: &mut Report) -> Result<()> {
     let mut progress = TransferProgress::new(Some(report.blob_bytes));
-    let checks = blobs.into_iter().map(|copy| {
-        let path = dir.join(blob_path(&copy.digest));
-        async move {
-            let task = tokio::task::spawn_blocking({
-                let path = path.clone();
-                move || check_file(&path, &copy)
-            });
-            let check = task.await?.with_context(|| format!("{} cannot be read", path.display()))?;
-            anyhow::Ok((copy, check))
-        }
-    });
+    let checks = blobs.into_iter().map(|copy| async move { (copy, check_blob(source, &copy).await) });
     let mut checks = futures::stream::iter(checks).buffer_unordered(MAX_CONCURRENT_READS);
-    while let Some(checked) = checks.next().await {
-        let (copy, check) = checked?;
+    while let Some((copy, check)) = checks.next().await {
         progress.add(copy.size);
-        match check {
-            FileCheck::Valid => {}
-            FileCheck::Missing => report.missing.push(copy.digest.to_string()),
-            FileCheck::Damaged => report.damaged.push(copy.digest.to_string()),
+        match check.with_context(|| format!("{} cannot be read", source.location(&copy))) {
+            Ok(BlobCheck::Valid) => {}
+            Ok(BlobCheck::Missing) => report.missing.push(copy.digest.to_string()),
+            Ok(BlobCheck::Damaged) => report.damaged.push(copy.digest.to_string()),
+            Err(error) if report.unreadable.len() == MAX_UNREADABLE => return Err(error),
+            Err(error) => report.unreadable.push(format!("{error:#}")),
         }
     }
     report.missing.sort();
     report.damaged.sort();
+    report.unreadable.sort();
     Ok(())
 }
 
-fn check_file(path: &Path, copy: &BlobCopy) -> io::Result<FileCheck> {
-    let mut file = match File::open(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(FileCheck::Missing),
-        file => file?,
-    };
-    let (mut hasher, mut buffer) = (Hasher::new(copy.digest.algorithm()), vec![0; CHUNK_SIZE]);
-    loop {
-        let count = file.read(&mut buffer)?;
-        if count == 0 {
-            let is_valid = hasher.finish() == copy.digest;
-            return Ok(if is_valid { FileCheck::Valid } else { FileCheck::Damaged });
-        }
-        hasher.update(&buffer[..count]);
+async fn check_blob(source: &BlobSource, copy: &BlobCopy) -> Result<BlobCheck> {
+    let Some(mut content) = source.read(copy).await? else { return Ok(BlobCheck::Missing) };
+    let mut hasher = Hasher::new(copy.digest.algorithm());
+    while let Some(piece) = content.try_next().await? {
+        let update = move || {
+            hasher.update(&piece);
+            hasher
+        };
+        hasher = tokio::task::spawn_blocking(update).await?;
     }
+    Ok(if hasher.finish() == copy.digest { BlobCheck::Valid } else { BlobCheck::Damaged })
 }
 
 fn show(report: &Report) -> String {
@@ -144,7 +147,7 @@ fn show(report: &Report) -> String {
         ("blobs missing", of_blobs(&report.missing)),
         ("blobs damaged", of_blobs(&report.damaged)),
     ]);
-    let lists = [&report.contradictions, &report.missing, &report.damaged];
+    let lists = [&report.contradictions, &report.missing, &report.damaged, &report.unreadable];
     lists.into_iter().fold(rows, |text, list| text + &indented_lines(list))
 }
 
@@ -155,17 +158,20 @@ mod tests {
     use proto::identity::NodeId;
     use proto::upload::UploadId;
 
-    #[test]
-    fn a_file_is_valid_missing_or_damaged() {
+    #[tokio::test]
+    async fn a_file_is_valid_missing_or_damaged() {
         let dir = tempfile::tempdir().expect("a directory");
-        let (path, digest) = (dir.path().join("blob"), Digest::of(Algorithm::Sha512, b"layer"));
+        let digest = Digest::of(Algorithm::Sha512, b"layer");
+        let path = dir.path().join(proto::backup::blob_path(&digest));
+        std::fs::create_dir_all(path.parent().expect("a folder")).expect("created");
         let generation = UploadId::new(NodeId::new(1).expect("an id"), 1);
         let copy = BlobCopy { digest, size: 5, generation, pieces_root: [0; 32] };
-        let check = || check_file(&path, &copy).expect("a readable file");
-        assert_eq!(check(), FileCheck::Missing);
+        let source = BlobSource::Directory(dir.path().to_owned());
+        let check = async || check_blob(&source, &copy).await.expect("a readable file");
+        assert_eq!(check().await, BlobCheck::Missing);
         std::fs::write(&path, "layer").expect("a file");
-        assert_eq!(check(), FileCheck::Valid);
+        assert_eq!(check().await, BlobCheck::Valid);
         std::fs::write(&path, "later").expect("a file");
-        assert_eq!(check(), FileCheck::Damaged);
+        assert_eq!(check().await, BlobCheck::Damaged);
     }
 }

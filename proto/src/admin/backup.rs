@@ -6,24 +6,68 @@ use std::str::FromStr;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::bucket::{BucketKind, BucketUrl, BucketUrlError};
 use crate::name::RepositoryName;
 
 /// Shortest time between two backups, seconds.
 pub const MIN_INTERVAL_SECONDS: u64 = 60;
 
 /// Schedule and target of the cluster's backups.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct BackupSchedule {
     /// Text form of a [`BackupTarget`].
     pub target: String,
     /// Time from the start of a backup to the start of the next one.
     pub interval_seconds: u64,
-    /// Number of backups that are kept in a directory. Older ones are deleted, with the blobs that only they need.
+    /// Number of backups that are kept in a directory or a bucket. Older ones are deleted, with the blobs that only they
+    /// need.
     pub keep: u32,
     /// Id of the node that makes the backups. Absent: any full node.
     pub node: Option<String>,
-    /// Name of the credential for another registry.
+    /// Name of the credential for another registry or a bucket.
     pub credential: Option<String>,
+    /// URL of the bucket's server. Absent: that of the cloud.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub endpoint: Option<String>,
+    /// Region of a bucket in S3. Absent: `AWS_REGION` of the node, or else us-east-1.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bucket_region: Option<String>,
+    /// Whether nodes log in to the bucket with the role that the cloud gives to their machine or pod.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub machine_role: bool,
+}
+
+impl BackupSchedule {
+    /// Returns whether both schedules write to the same place.
+    pub fn has_same_target(&self, other: &Self) -> bool {
+        (&self.target, &self.endpoint) == (&other.target, &other.endpoint)
+    }
+}
+
+/// Request to set the schedule.
+#[derive(Clone, Serialize, Deserialize, JsonSchema)]
+pub struct BackupScheduleRequest {
+    #[serde(flatten)]
+    pub schedule: BackupSchedule,
+    /// Whether to continue the backups of another cluster in the bucket. That cluster then stops writing there.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub take_over: bool,
+    /// Key that encrypts the backups in the bucket. Absent: the present one, or a new one for another bucket.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recovery_key: Option<String>,
+}
+
+/// Response to a [`BackupScheduleRequest`].
+#[derive(Clone, Serialize, Deserialize, JsonSchema)]
+pub struct BackupScheduleResponse {
+    #[serde(flatten)]
+    pub status: BackupStatus,
+    /// New key that encrypts the backups in the bucket. No later response has it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recovery_key: Option<String>,
+    /// Advice about the settings of the bucket.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub notes: Vec<String>,
 }
 
 /// Place of scheduled backups.
@@ -32,15 +76,23 @@ pub enum BackupTarget {
     /// Directory on the node that makes the backup.
     Directory(PathBuf),
     /// Repository in another registry, whose URL has no path.
-    Registry { url: String, repository: RepositoryName },
+    Registry {
+        url: String,
+        repository: RepositoryName,
+    },
+    Bucket(BucketUrl),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "the target is a directory on the nodes, such as /mnt/backup, or a repository in another registry, such as \
-     https://registry.example/backups/shoal"
-)]
-pub struct BackupTargetError;
+pub enum BackupTargetError {
+    #[error(
+        "the target is a directory on the nodes, such as /mnt/backup, a bucket, such as s3://acme-backups/shoal, or a \
+         repository in another registry, such as https://registry.example/backups/shoal"
+    )]
+    Unknown,
+    #[error(transparent)]
+    Bucket(#[from] BucketUrlError),
+}
 
 impl FromStr for BackupTarget {
     type Err = BackupTargetError;
@@ -49,12 +101,15 @@ impl FromStr for BackupTarget {
         if text.starts_with('/') {
             return Ok(Self::Directory(text.into()));
         }
-        let (scheme, rest) = text.split_once("://").ok_or(BackupTargetError)?;
-        let (host, repository) = rest.split_once('/').ok_or(BackupTargetError)?;
-        if !matches!(scheme, "http" | "https") || host.is_empty() || host.contains('@') {
-            return Err(BackupTargetError);
+        if BucketKind::of_url(text).is_some() {
+            return Ok(Self::Bucket(text.parse()?));
         }
-        let repository = repository.parse().map_err(|_| BackupTargetError)?;
+        let (scheme, rest) = text.split_once("://").ok_or(BackupTargetError::Unknown)?;
+        let (host, repository) = rest.split_once('/').ok_or(BackupTargetError::Unknown)?;
+        if !matches!(scheme, "http" | "https") || host.is_empty() || host.contains('@') {
+            return Err(BackupTargetError::Unknown);
+        }
+        let repository = repository.parse().map_err(|_| BackupTargetError::Unknown)?;
         Ok(Self::Registry { url: format!("{scheme}://{host}"), repository })
     }
 }
@@ -73,6 +128,9 @@ pub struct LastBackup {
     pub copied_bytes: u64,
     /// Blobs that no node could read.
     pub missing_blobs: u64,
+    /// Why old backups or their blobs were not deleted afterwards.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub prune_failure: Option<String>,
 }
 
 /// Schedule as it is stored, with the result of the last backup.
@@ -83,6 +141,9 @@ pub struct StoredBackupSchedule {
     pub cluster_id: String,
     pub schedule: BackupSchedule,
     pub last: Option<LastBackup>,
+    /// Recovery key of the bucket, encrypted like the cluster's other secrets.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub encrypted_recovery_key: Option<String>,
 }
 
 impl StoredBackupSchedule {
@@ -111,7 +172,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_target_is_a_directory_or_a_repository() {
+    fn a_target_is_a_directory_a_bucket_or_a_repository() {
+        assert_eq!("s3://a/b".parse(), Ok(BackupTarget::Bucket("s3://a/b".parse().expect("a URL"))));
+        assert_eq!("s3://a:1".parse::<BackupTarget>(), Err(BucketUrlError.into()));
         assert_eq!("/mnt/a b".parse(), Ok(BackupTarget::Directory("/mnt/a b".into())));
         let repository = "backups/shoal".parse().expect("a name");
         let registry = BackupTarget::Registry { url: "https://r.example:5000".to_owned(), repository };
@@ -127,7 +190,7 @@ mod tests {
             "https://user@r.example/a",
             "https://r.example/A",
         ] {
-            assert_eq!(wrong.parse::<BackupTarget>(), Err(BackupTargetError), "{wrong}");
+            assert_eq!(wrong.parse::<BackupTarget>(), Err(BackupTargetError::Unknown), "{wrong}");
         }
     }
 
@@ -137,8 +200,7 @@ mod tests {
             target: "/a".to_owned(),
             interval_seconds: 60,
             keep: 1,
-            node: None,
-            credential: None,
+            ..BackupSchedule::default()
         };
         let last = LastBackup {
             name: "a".to_owned(),
@@ -147,8 +209,14 @@ mod tests {
             blob_bytes: 0,
             copied_bytes: 0,
             missing_blobs: 0,
+            prune_failure: None,
         };
-        let mut stored = StoredBackupSchedule { cluster_id: "a".to_owned(), schedule, last: None };
+        let mut stored = StoredBackupSchedule {
+            cluster_id: "a".to_owned(),
+            schedule,
+            last: None,
+            encrypted_recovery_key: None,
+        };
         assert_eq!(stored.next_ms(), 0);
         stored.last = Some(last);
         assert_eq!(stored.next_ms(), 60_005);

@@ -2,6 +2,7 @@
 //!
 //! `shoal backup restore` and `verify` belong to the node's crate, because they know the content of the metadata.
 
+pub(crate) mod bucket;
 mod copy;
 mod fetch;
 pub(crate) mod repository;
@@ -49,7 +50,7 @@ pub enum Command {
         #[command(flatten)]
         output: OutputArgs,
     },
-    /// Back up the cluster regularly, to a directory or another registry
+    /// Back up the cluster regularly, to a directory, a bucket or another registry
     Schedule(Box<schedule::ScheduleArgs>),
     /// Show the schedule, the last backup and the next one
     Status(CommonArgs),

@@ -86,16 +86,14 @@ impl BackupDirectory {
         renamed.map_err(|refused| failed(&self.path)(refused.error))
     }
 
-    /// Gives the backup its name, after all blobs, and deletes the oldest backups beyond `keep`.
-    pub(super) async fn finish(self, name: &str, keep: u32) -> Result<(), JobError> {
+    /// Gives the backup its name, after all blobs, and deletes the oldest backups beyond `keep`. Returns the reason if
+    /// the deletion fails.
+    pub(super) async fn finish(self, name: &str, keep: u32) -> Result<Option<String>, JobError> {
         let Self { path, state } = self;
         let file = backup_file(&path, name);
         let finish = move || {
             publish(&path, state, &file).map_err(failed(&path))?;
-            if let Err(error) = delete_expired(&path, keep as usize) {
-                tracing::warn!(path = %path.display(), %error, "cannot delete old backups: free the space by hand");
-            }
-            Ok::<_, JobError>(())
+            Ok::<_, JobError>(delete_expired(&path, keep as usize).err().map(|error| error.to_string()))
         };
         spawn_blocking(finish).await.map_err(|_| RegistryError::Unexpected)?
     }

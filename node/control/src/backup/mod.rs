@@ -2,6 +2,7 @@
 //! gives the backup its name. The result is stored with the schedule, from which the leader knows when the next run
 //! starts.
 
+pub mod bucket;
 mod directory;
 pub mod download;
 mod remote;
@@ -22,7 +23,7 @@ use cluster_core::command::{Command, Response};
 use cluster_core::record::{Job, RegistryDocument};
 use cluster_core::state::{self, StateError};
 use futures::StreamExt as _;
-use proto::admin::backup::{LastBackup, StoredBackupSchedule};
+use proto::admin::backup::{BackupSchedule, LastBackup, StoredBackupSchedule};
 use proto::bundle::SizedDigest;
 use proto::settings::DocumentId;
 
@@ -94,6 +95,7 @@ async fn attempt(
     if !current.is_own {
         return Err(JobError::RestoredSchedule);
     }
+    let run_number = state::job::job(&reader, &Job::Backup)?.and_then(|job| job.run).map(|run| run.number);
     let begin = move || {
         let blobs = needed_blobs(&reader)?;
         StateExport::new(reader).map(|(header, export)| (blobs, header, export))
@@ -102,7 +104,6 @@ async fn attempt(
         tokio::task::spawn_blocking(begin).await.map_err(|_| RegistryError::Unexpected)??;
     progress.done.store(0, Relaxed);
     progress.total.store(blobs.len() as u64, Relaxed);
-    let target = Target::start(registry, &current, export).await?;
     let mut last = LastBackup {
         name: retention::backup_name(header.time_ms),
         time_ms: header.time_ms,
@@ -110,7 +111,9 @@ async fn attempt(
         blob_bytes: blobs.iter().map(|copy| copy.size).sum(),
         copied_bytes: 0,
         missing_blobs: 0,
+        prune_failure: None,
     };
+    let target = Target::start(registry, &current, run_number, &last.name, export).await?;
     let mut saved = Vec::with_capacity(blobs.len());
     for page in blobs.chunks(PAGE_SIZE) {
         let copies: Vec<_> = page.iter().map(|copy| copy_blob(registry, &target, *copy)).collect();
@@ -131,9 +134,17 @@ async fn attempt(
         }
     }
     last.copied_bytes = *copied_bytes;
-    target.finish(&last.name, current.stored.schedule.keep, &saved).await?;
+    let schedule = &current.stored.schedule;
+    last.prune_failure = target.finish(registry, &last.name, schedule.keep, &blobs, &saved).await?;
+    if let Some(reason) = &last.prune_failure {
+        tracing::warn!(
+            place = schedule.target,
+            reason,
+            "cannot delete old backups: the next backup tries again"
+        );
+    }
     let summary = cli::describe_backup(&last);
-    store_result(registry, &current.stored.schedule.target, last).await?;
+    store_result(registry, schedule, last).await?;
     Ok(Some(JobResult::complete(summary)))
 }
 
@@ -189,12 +200,17 @@ async fn open_blob(registry: &Registry, copy: &BlobCopy) -> Result<Option<Reader
 }
 
 /// Stores the result with the schedule, unless the schedule has another target now.
-async fn store_result(registry: &Registry, target: &str, last: LastBackup) -> Result<(), JobError> {
+async fn store_result(
+    registry: &Registry,
+    schedule: &BackupSchedule,
+    last: LastBackup,
+) -> Result<(), JobError> {
     for _ in 0..MAX_ATTEMPTS {
         let reader = registry.metadata.read().await?;
         let current = CurrentSchedule::read(&reader)?;
         drop(reader);
-        let Some(current) = current.filter(|current| current.stored.schedule.target == target) else {
+        let Some(current) = current.filter(|current| current.stored.schedule.has_same_target(schedule))
+        else {
             return Ok(());
         };
         let stored = StoredBackupSchedule { last: Some(last.clone()), ..current.stored };

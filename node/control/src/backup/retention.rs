@@ -15,7 +15,7 @@ use proto::digest::Digest;
 
 /// Form of the names of scheduled backups, with `0` for each digit. All names have the same length, so that their
 /// order is that of their times.
-const NAME_FORM: &str = "0000-00-00T00-00-00Z.backup";
+const NAME_FORM: &str = "0000-00-00T00-00-00Z";
 /// First bytes of backup files of every version.
 const MAGIC: &[u8] = b"shoal-backup ";
 /// First characters of the names of files that are still being written. A node that crashes leaves them behind.
@@ -30,10 +30,14 @@ pub(super) fn backup_name(time_ms: u64) -> String {
     humantime::format_rfc3339_seconds(time).to_string().replace(':', "-")
 }
 
+/// Returns whether a name has the form of [`backup_name`]. Backups with other names never expire.
+pub(super) fn is_scheduled_name(name: &str) -> bool {
+    name.replace(|character: char| character.is_ascii_digit(), "0") == NAME_FORM
+}
+
 /// Returns the names of scheduled backups beyond the newest `keep`.
 fn expired(mut names: Vec<String>, keep: usize) -> Vec<String> {
-    let form = |name: &str| name.replace(|character: char| character.is_ascii_digit(), "0");
-    names.retain(|name| form(name) == NAME_FORM);
+    names.retain(|name| name.strip_suffix(".backup").is_some_and(is_scheduled_name));
     names.sort_unstable();
     names.truncate(names.len().saturating_sub(keep));
     names

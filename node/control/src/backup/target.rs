@@ -1,10 +1,11 @@
-//! Place of a scheduled backup: a directory, or a repository in another registry.
+//! Place of a scheduled backup: a directory, a bucket, or a repository in another registry.
 
 use blobs::{BlobCopy, Reader};
 use proto::admin::backup::BackupTarget;
 use proto::bundle::SizedDigest;
 use proto::settings::DocumentId;
 
+use super::bucket::unfinished::BucketBackup;
 use super::directory::BackupDirectory;
 use super::remote::BackupRepository;
 use super::schedule::CurrentSchedule;
@@ -17,13 +18,16 @@ use node_core::registry::outbound::OutboundError;
 pub(super) enum Target {
     Directory(BackupDirectory),
     Registry(Box<BackupRepository>),
+    Bucket(Box<BucketBackup>),
 }
 
 impl Target {
-    /// Saves the metadata at the place that the schedule names.
+    /// Saves the metadata at the place that the schedule names. `run_number` is that of the job at the time of `export`.
     pub(super) async fn start(
         registry: &Registry,
         current: &CurrentSchedule,
+        run_number: Option<u64>,
+        name: &str,
         export: StateExport,
     ) -> Result<Self, JobError> {
         let schedule = &current.stored.schedule;
@@ -40,6 +44,10 @@ impl Target {
                 let (client, _) = remote.await?;
                 Ok(Self::Registry(Box::new(BackupRepository::start(client, repository, export).await?)))
             }
+            BackupTarget::Bucket(url) => {
+                let backup = BucketBackup::start(registry, current, run_number, url, name, export).await?;
+                Ok(Self::Bucket(Box::new(backup)))
+            }
         }
     }
 
@@ -47,6 +55,7 @@ impl Target {
         match self {
             Self::Directory(directory) => Ok(directory.has_blob(copy).await),
             Self::Registry(repository) => repository.has_blob(copy).await,
+            Self::Bucket(bucket) => Ok(bucket.has_blob(copy)),
         }
     }
 
@@ -54,14 +63,24 @@ impl Target {
         match self {
             Self::Directory(directory) => directory.put_blob(&blob).await,
             Self::Registry(repository) => repository.put_blob(blob).await,
+            Self::Bucket(bucket) => bucket.put_blob(&blob).await,
         }
     }
 
-    /// Makes the backup appear under its name. `blobs` are those that the target has.
-    pub(super) async fn finish(self, name: &str, keep: u32, blobs: &[SizedDigest]) -> Result<(), JobError> {
+    /// Makes the backup appear under its name, and deletes old ones. Returns the reason if only the deletion fails.
+    /// `needed` are the blobs that the backup lists, `saved` those of them that the target has.
+    pub(super) async fn finish(
+        self,
+        registry: &Registry,
+        name: &str,
+        keep: u32,
+        needed: &[BlobCopy],
+        saved: &[SizedDigest],
+    ) -> Result<Option<String>, JobError> {
         match self {
             Self::Directory(directory) => directory.finish(name, keep).await,
-            Self::Registry(repository) => repository.finish(name, blobs).await,
+            Self::Registry(repository) => repository.finish(name, saved).await.map(|()| None),
+            Self::Bucket(bucket) => bucket.finish(registry, name, keep, needed).await,
         }
     }
 }

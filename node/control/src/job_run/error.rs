@@ -4,11 +4,12 @@ use std::path::PathBuf;
 
 use cluster::{ProposeError, ReadError, StorageError};
 use cluster_core::state::StateError;
+use node_core::adapters::secrets::SecretsError;
 use node_core::auth::token::TokenError;
 use node_core::registry::RegistryError;
 use node_core::registry::outbound::OutboundError;
 use node_core::registry::scan::{AdvisoryImportError, ScanError};
-use outgoing::RemoteError;
+use outgoing::{BucketError, RemoteError};
 use proto::lifecycle::LifecyclePolicyError;
 
 /// Reason why a restored cluster makes no backups.
@@ -28,7 +29,7 @@ pub(crate) enum JobError {
     Registry(#[from] RegistryError),
     #[error(transparent)]
     Outbound(#[from] OutboundError),
-    /// Failure of a webhook, an export, a signature or another scanner.
+    /// Failure of a webhook, an export, a signature, another scanner or the backups in a bucket.
     #[error(transparent)]
     Integration(Box<dyn std::error::Error + Send + Sync>),
     #[error(transparent)]
@@ -69,6 +70,10 @@ pub(crate) enum JobError {
     },
     #[error("the other registry did not take the backup")]
     Remote(#[from] RemoteError),
+    #[error(transparent)]
+    Bucket(#[from] BucketError),
+    #[error("the keys of the cluster's secrets cannot be added to the backup")]
+    Secrets(#[from] SecretsError),
 }
 
 impl From<StateError<StorageError>> for JobError {

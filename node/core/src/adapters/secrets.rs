@@ -209,6 +209,15 @@ impl SecretStore {
         Ok(self.key_numbers().last().copied().unwrap_or(0))
     }
 
+    /// Returns all keys that may encrypt a stored secret, the newest last. Cancel safe.
+    ///
+    /// # Errors
+    /// Too few voters reply, so a key may be missing.
+    pub async fn all_keys(&self) -> Result<Vec<Key>, SecretsError> {
+        let replied = self.exchange().await?;
+        if self.has_majority(&replied) { Ok(self.keyring.keys()) } else { Err(SecretsError::NotShared) }
+    }
+
     /// Returns the numbers of this node's keys, the newest last.
     pub fn key_numbers(&self) -> Vec<u32> {
         self.keyring.keys().iter().map(|key| key.number).collect()

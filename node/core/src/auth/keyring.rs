@@ -1,8 +1,9 @@
 //! Encryption keys for secrets that must be readable again: those of access keys, and credentials of other registries.
 //!
-//! The keys are in the file `<data-dir>/secrets.keys`. They never enter the log, the state or a backup, so the
-//! encrypted secrets there are useless without them. Full nodes exchange the keys with each other
-//! (`adapters::secrets`). The cipher is AES-256-GCM (NIST SP 800-38D).
+//! The keys are in the file `<data-dir>/secrets.keys`. They never enter the log, the state or a backup file, so the
+//! encrypted secrets there are useless without them. Only backups in a bucket have them, encrypted with the recovery
+//! key. Full nodes exchange the keys with each other (`adapters::secrets`). The cipher is AES-256-GCM
+//! (NIST SP 800-38D).
 
 use std::fmt::Write as _;
 use std::io;

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use proto::backup::{SavedManifest, blob_path};
 use proto::bundle::{BundledImage, SizedDigest};
@@ -24,15 +24,15 @@ use crate::registry::{MAX_ATTEMPTS, Registry, StoredManifest, UploadStart, sleep
 /// Arguments of `shoal backup restore-repository`.
 #[derive(Debug, clap::Args)]
 pub struct RestoreRepository {
-    /// Backup file
+    /// Backup file, or bucket such as `s3://acme-backups/shoal`
     #[arg(value_name = "FILE")]
     pub file: PathBuf,
     /// Repository of the default registry, such as team/app. Its existing images stay
     #[arg(value_name = "REPOSITORY", add = crate::complete::repository())]
     pub repository: RepositoryName,
-    /// Directory with the blobs of the backup
-    #[arg(long, value_name = "DIR")]
-    blobs: PathBuf,
+    /// Directory with the blobs of a backup file
+    #[arg(long, value_name = "DIR", required_unless_present = "recovery_key_file")]
+    pub blobs: Option<PathBuf>,
     /// Also move tags that now point to other images
     #[arg(long)]
     force: bool,
@@ -56,10 +56,15 @@ struct RestoredTag {
     outcome: TagOutcome,
 }
 
-/// Pushes manifests with their blobs and tags. In `images`, an index must come after the manifests that it lists.
-pub(crate) fn run(args: &RestoreRepository, images: &[SavedManifest]) -> Result<String, ClientError> {
+/// Pushes manifests with their tags, and their blobs from `dir`. In `images`, an index must come after the manifests
+/// that it lists.
+pub(crate) fn run(
+    args: &RestoreRepository,
+    dir: &Path,
+    images: &[SavedManifest],
+) -> Result<String, ClientError> {
     let registry = Registry::open(&args.options.connection)?;
-    let mut restored = Restored { missing: push_blobs(&registry, args, images)?, ..Restored::default() };
+    let mut restored = Restored { missing: push_blobs(&registry, args, dir, images)?, ..Restored::default() };
     for image in images {
         if image.blobs.iter().any(|digest| restored.missing.contains(digest)) {
             continue;
@@ -82,12 +87,13 @@ pub(crate) fn run(args: &RestoreRepository, images: &[SavedManifest]) -> Result<
 fn push_blobs(
     registry: &Registry,
     args: &RestoreRepository,
+    dir: &Path,
     images: &[SavedManifest],
 ) -> Result<BTreeSet<Digest>, ClientError> {
     let blobs: BTreeSet<Digest> = images.iter().flat_map(|image| image.blobs.iter().copied()).collect();
     let blobs: Vec<Digest> = blobs.into_iter().collect();
     let (mut missing, mut done, mut status) = (BTreeSet::new(), 0, StatusLine::new());
-    let push = |digest| push_blob(registry, args, &digest);
+    let push = |digest| push_blob(registry, args, dir, &digest);
     in_parallel(&blobs, push, |digest, is_there| {
         if !is_there? {
             missing.insert(digest);
@@ -100,11 +106,16 @@ fn push_blobs(
 }
 
 /// Sends a blob unless the repository has it. Returns false if its file is missing or damaged.
-fn push_blob(registry: &Registry, args: &RestoreRepository, digest: &Digest) -> Result<bool, ClientError> {
+fn push_blob(
+    registry: &Registry,
+    args: &RestoreRepository,
+    dir: &Path,
+    digest: &Digest,
+) -> Result<bool, ClientError> {
     if registry.blob_size(&args.repository, digest)?.is_some() {
         return Ok(true);
     }
-    let path = args.blobs.join(blob_path(digest));
+    let path = dir.join(blob_path(digest));
     let failed = |source| ClientError::File { path: path.clone(), source };
     let mut tries = 0;
     loop {

@@ -1,33 +1,46 @@
 //! `shoal backup schedule`, `status` and `unschedule`: backups that the cluster makes by itself.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
-use proto::admin::backup::{BackupSchedule, BackupStatus, BackupTarget, LastBackup};
+use proto::admin::backup::{
+    BackupSchedule, BackupScheduleRequest, BackupScheduleResponse, BackupStatus, BackupTarget, LastBackup,
+};
 
+use super::bucket::{BucketServerArgs, read_recovery_key};
 use crate::CommonArgs;
 use crate::client::ClientError;
-use crate::output::{bytes, format_time, or_dash, pairs};
+use crate::output::{bytes, format_time, or_dash, pairs, printable};
 
 const PATH: &str = "backup/schedule";
 
 #[derive(Debug, clap::Args)]
 pub struct ScheduleArgs {
-    /// Directory on the nodes, such as /mnt/backup, or repository in another registry, such as
-    /// `https://registry.example/backups/shoal`
+    /// Directory on the nodes, such as /mnt/backup; bucket, such as `s3://acme-backups/shoal`, also with gs:// and az://;
+    /// or repository in another registry, such as `https://registry.example/backups/shoal`
     #[arg(value_name = "TARGET", value_parser = check_target)]
     target: String,
     /// Time between two backups, such as 6h
     #[arg(long, value_name = "TIME", default_value = "24h", value_parser = humantime::parse_duration)]
     every: Duration,
-    /// Number of backups to keep in the directory. In another registry, all are kept
+    /// Number of backups to keep in the directory or bucket. In another registry, all are kept
     #[arg(long, value_name = "COUNT", default_value_t = 7, value_parser = clap::value_parser!(u32).range(1..))]
     keep: u32,
     /// Node that makes the backups, if only one has the directory: its id, or the beginning of the id [default: any]
     #[arg(long, value_name = "NODE", add = crate::complete::node())]
     node: Option<String>,
-    /// Credential for the other registry; see shoal credential
+    /// Credential for the bucket or the other registry; see shoal credential
     #[arg(long, value_name = "NAME", add = crate::complete::credential())]
     credential: Option<String>,
+    #[command(flatten)]
+    server: BucketServerArgs,
+    /// File with the recovery key of the backups that the bucket has already [default: the present key, or a new one
+    /// for another bucket or prefix]
+    #[arg(long, value_name = "FILE")]
+    recovery_key_file: Option<PathBuf>,
+    /// Continue the backups of the cluster that this one replaces. That cluster stops writing to the bucket
+    #[arg(long)]
+    take_over: bool,
     #[command(flatten)]
     options: CommonArgs,
 }
@@ -44,8 +57,30 @@ pub(super) fn set(args: &ScheduleArgs) -> Result<String, ClientError> {
         keep: args.keep,
         node: args.node.clone(),
         credential: args.credential.clone(),
+        endpoint: args.server.endpoint.clone(),
+        bucket_region: args.server.bucket_region.clone(),
+        machine_role: args.server.machine_role,
     };
-    args.options.post(PATH, &schedule, table)
+    let key =
+        args.recovery_key_file.as_deref().map(read_recovery_key).transpose().map_err(ClientError::refused)?;
+    let request = BackupScheduleRequest {
+        schedule,
+        take_over: args.take_over,
+        recovery_key: key.map(|key| key.reveal()),
+    };
+    args.options.post(PATH, &request, describe_change)
+}
+
+fn describe_change(response: &BackupScheduleResponse) -> String {
+    let notes = response.notes.iter().map(|note| format!("note: {}\n", printable(note)));
+    let key = response.recovery_key.iter().map(|key| {
+        format!(
+            "\nThis recovery key is shown only once. Keep it outside the cluster and the bucket: without it, no backup \
+             can be restored.\n\n{}\n",
+            printable(key)
+        )
+    });
+    std::iter::once(table(&response.status)).chain(notes).chain(key).collect()
 }
 
 pub(super) fn show(options: &CommonArgs) -> Result<String, ClientError> {
@@ -71,17 +106,20 @@ fn table(status: &BackupStatus) -> String {
             if *is_running { "running now".to_owned() } else { or_dash(next_ms.map(format_time)) },
         ),
     ];
+    rows.splice(1..1, schedule.endpoint.iter().map(|endpoint| ("endpoint", endpoint.clone())));
     rows.extend(failure.as_ref().map(|failure| ("last failure", failure.clone())));
     pairs(rows)
 }
 
 /// Describes a complete backup in one line.
 pub fn describe_backup(last: &LastBackup) -> String {
-    let LastBackup { name, blobs, blob_bytes, copied_bytes, missing_blobs, .. } = last;
+    let LastBackup { name, blobs, blob_bytes, copied_bytes, missing_blobs, prune_failure, .. } = last;
     let (all, new) = (bytes(*blob_bytes), bytes(*copied_bytes));
     let missing = match missing_blobs {
         0 => String::new(),
         missing => format!("; {missing} blobs could not be read: see `shoal blob damaged`"),
     };
-    format!("{name}: {blobs} blobs, {all}, of which {new} were new{missing}")
+    let pruning =
+        prune_failure.iter().map(|reason| format!("; old backups or blobs were not deleted: {reason}"));
+    format!("{name}: {blobs} blobs, {all}, of which {new} were new{missing}{}", pruning.collect::<String>())
 }

@@ -1,0 +1,137 @@
+//! Deletes old backups from a bucket, and the blobs that no other backup needs.
+//!
+//! Only objects that the bucket had before this run copied anything are candidates. If the new backup does not need one,
+//! its record is gone, and no later backup can need it. So no waiting time is necessary, provided that no other run is
+//! active: [`WriteGuard`] checks that before each batch. If a backup cannot be read, no blob is deleted.
+
+use cluster::StateReader;
+use cluster_core::record::Job;
+use cluster_core::state;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use node_core::registry::Registry;
+use outgoing::Bucket;
+use proto::encrypted_backup::RecoveryKey;
+
+use super::error::BucketBackupError;
+use super::layout::{backup_object, blob_object};
+use super::stored::{StoredBackup, StoredBlobs, read_owner};
+use crate::backup::retention::is_scheduled_name;
+use crate::backup::schedule::CurrentSchedule;
+use crate::job_run::error::JobError;
+
+/// Objects that are deleted after one check of the guard.
+const BATCH_SIZE: usize = 1000;
+const MAX_CONCURRENT_DELETIONS: usize = 16;
+
+/// Facts that must still hold when a run publishes a backup or deletes objects.
+#[derive(PartialEq, Eq)]
+pub(super) struct WriteGuard {
+    cluster_id: String,
+    run_number: Option<u64>,
+    encrypted_recovery_key: Option<String>,
+}
+
+impl WriteGuard {
+    fn read(reader: &StateReader) -> Result<Option<Self>, JobError> {
+        let run = state::job::job(reader, &Job::Backup)?.and_then(|job| job.run);
+        Ok(CurrentSchedule::read(reader)?.map(|current| Self::new(&current, run.map(|run| run.number))))
+    }
+
+    pub(super) fn new(current: &CurrentSchedule, run_number: Option<u64>) -> Self {
+        let encrypted_recovery_key = current.stored.encrypted_recovery_key.clone();
+        Self { cluster_id: current.stored.cluster_id.clone(), run_number, encrypted_recovery_key }
+    }
+
+    /// Fails if another cluster owns the bucket, or if the cluster has started another run.
+    pub(super) async fn check(&self, registry: &Registry, bucket: &Bucket) -> Result<(), JobError> {
+        match read_owner(bucket).await? {
+            None => return Err(BucketBackupError::NoOwner.into()),
+            Some(owner) if owner != self.cluster_id => {
+                return Err(BucketBackupError::OtherOwner(owner).into());
+            }
+            Some(_) => {}
+        }
+        let now = Self::read(&registry.metadata.read().await?)?;
+        if now.as_ref() == Some(self) { Ok(()) } else { Err(BucketBackupError::Superseded.into()) }
+    }
+}
+
+/// Splits backups, the newest last, into those that expire and those that stay. `new` always stays, also if a wrong clock
+/// gave later names to others.
+fn split_expired(
+    backups: Vec<StoredBackup>,
+    new: &str,
+    keep: usize,
+) -> (Vec<StoredBackup>, Vec<StoredBackup>) {
+    let (mut expired, mut kept): (Vec<_>, Vec<_>) =
+        backups.into_iter().partition(|backup| backup.name != new && is_scheduled_name(&backup.name));
+    kept.extend(expired.split_off(expired.len().saturating_sub(keep.saturating_sub(1))));
+    (expired, kept)
+}
+
+pub(super) struct Pruning<'a> {
+    pub(super) registry: &'a Registry,
+    pub(super) bucket: &'a Bucket,
+    pub(super) key: &'a RecoveryKey,
+    pub(super) guard: &'a WriteGuard,
+}
+
+impl Pruning<'_> {
+    /// `backups` are all that the bucket has. `candidates` are the blobs that the backup `new` does not need.
+    pub(super) async fn run(
+        &self,
+        backups: Vec<StoredBackup>,
+        new: &str,
+        keep: usize,
+        mut candidates: StoredBlobs,
+    ) -> Result<(), JobError> {
+        let (expired, kept) = split_expired(backups, new, keep);
+        self.delete(expired.iter().map(|backup| backup_object(&backup.name)).collect()).await?;
+        for backup in kept.iter().filter(|backup| backup.name != new) {
+            if candidates.0.is_empty() {
+                break;
+            }
+            let keep_blob = |blob| {
+                candidates.0.remove(&blob);
+            };
+            backup.for_each_blob(self.bucket, self.key, keep_blob).await?;
+        }
+        self.delete(candidates.0.keys().map(blob_object).collect()).await?;
+        if !expired.is_empty() || !candidates.0.is_empty() {
+            let (backups, blobs, size_bytes) =
+                (expired.len(), candidates.0.len(), candidates.0.values().sum::<u64>());
+            tracing::info!(bucket = %self.bucket.url(), backups, blobs, size_bytes, "deleted old backups and their blobs");
+        }
+        Ok(())
+    }
+
+    async fn delete(&self, objects: Vec<String>) -> Result<(), JobError> {
+        for batch in objects.chunks(BATCH_SIZE) {
+            self.guard.check(self.registry, self.bucket).await?;
+            let deletions: Vec<_> = batch.iter().map(|object| self.bucket.delete(object)).collect();
+            stream::iter(deletions).buffer_unordered(MAX_CONCURRENT_DELETIONS).try_collect::<()>().await?;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_oldest_scheduled_backups_expire_but_never_the_new_one() {
+        let day = |day: u8| format!("2026-01-0{day}T00-00-00Z");
+        let expired = |new: u8, keep| {
+            let names = ["mine".to_owned(), day(1), day(2), day(3)];
+            let (expired, kept) =
+                split_expired(names.map(|name| StoredBackup { name, size: 1 }).into(), &day(new), keep);
+            assert_eq!(expired.len() + kept.len(), 4);
+            expired.into_iter().map(|backup| backup.name).collect::<Vec<_>>()
+        };
+        assert_eq!(expired(3, 1), [day(1), day(2)]);
+        assert_eq!(expired(3, 2), [day(1)]);
+        assert!(expired(3, 3).is_empty() && expired(3, 9).is_empty());
+        assert_eq!(expired(1, 2), [day(2)]);
+    }
+}
