@@ -6,6 +6,7 @@
 pub mod amazon;
 pub mod balancer;
 pub mod blob_files;
+pub mod bucket_server;
 pub mod cgroup;
 pub mod clock;
 pub mod cluster;

@@ -1,0 +1,148 @@
+//! Servers with a bucket: MinIO for S3, and Azurite for Azure. Tests read and change their objects with rclone.
+
+use std::process::Command;
+use std::time::Duration;
+
+use tempfile::TempDir;
+
+use crate::cluster::free_port;
+use crate::http::Client;
+use crate::process::{CommandResult, Daemon, run_command};
+use crate::sandbox::{built_clients, program_path};
+use crate::wait::wait_for;
+
+const TIMEOUT: Duration = Duration::from_secs(120);
+/// Name of the bucket that each server has.
+pub const BUCKET: &str = "backups";
+/// Access key of MinIO's administrator, and name of the account in Azurite.
+pub const KEY_ID: &str = "administrator";
+/// Secret for both. Azurite needs Base64.
+pub const SECRET: &str = "c2VjcmV0IG9mIHRoZSB0ZXN0cw==";
+
+/// Running server. Dropping it stops the process.
+pub struct BucketServer {
+    host: String,
+    is_azure: bool,
+    daemon: Daemon,
+    directory: TempDir,
+}
+
+impl BucketServer {
+    pub fn minio() -> Self {
+        let host = format!("127.0.0.1:{}", free_port());
+        let mut minio = Command::new(program_path("minio"));
+        minio.args(["server", "data", "--certs-dir", "certs", "--address", &host]);
+        minio.envs([("MINIO_ROOT_USER", KEY_ID), ("MINIO_ROOT_PASSWORD", SECRET)]);
+        minio.envs([("MINIO_UPDATE", "off"), ("MINIO_BROWSER", "off")]);
+        Self::start(minio, host, false)
+    }
+
+    pub fn azurite() -> Self {
+        let program =
+            built_clients().with_file_name("azurite").join("node_modules/azurite/dist/src/blob/main.js");
+        assert!(program.is_file(), "Azurite is missing: run tests/install first");
+        let port = free_port().to_string();
+        let mut azurite = Command::new("node");
+        azurite.arg(program).args(["--blobHost", "127.0.0.1", "--blobPort", &port]);
+        azurite.args(["--inMemoryPersistence", "--disableTelemetry", "--skipApiVersionCheck"]);
+        azurite.env("AZURITE_ACCOUNTS", format!("{KEY_ID}:{SECRET}"));
+        Self::start(azurite, format!("127.0.0.1:{port}"), true)
+    }
+
+    fn start(mut command: Command, host: String, is_azure: bool) -> Self {
+        let directory = TempDir::with_prefix("bucket-").expect("a folder");
+        let log = directory.path().join("log");
+        command.current_dir(directory.path()).env("HOME", directory.path());
+        let daemon = Daemon::spawn(&mut command, &log, &log).expect("the server starts");
+        let server = Self { host, is_azure, daemon, directory };
+        wait_for("the bucket's server to respond", TIMEOUT, || {
+            // Azurite refuses this path, but only once it is ready.
+            match Client::anonymous(&server.host).get("/minio/health/cluster").try_send() {
+                Ok(response) if response.status < 500 => Ok(()),
+                _ => Err(server.daemon.tail()),
+            }
+        });
+        server.rclone(&["mkdir", &remote("")], b"");
+        server
+    }
+
+    pub fn host(&self) -> &str {
+        &self.host
+    }
+
+    /// Returns the value for `--endpoint`.
+    pub fn endpoint(&self) -> String {
+        if self.is_azure { format!("http://{}/{KEY_ID}", self.host) } else { format!("http://{}", self.host) }
+    }
+
+    /// Returns the URL of a prefix in the bucket.
+    pub fn url(&self, prefix: &str) -> String {
+        format!("{}://{BUCKET}/{prefix}", if self.is_azure { "az" } else { "s3" })
+    }
+
+    /// Returns the variables from which commands read the login.
+    pub fn login_variables(&self) -> [(&'static str, &'static str); 2] {
+        if self.is_azure {
+            [("AZURE_STORAGE_ACCOUNT", KEY_ID), ("AZURE_STORAGE_KEY", SECRET)]
+        } else {
+            [("AWS_ACCESS_KEY_ID", KEY_ID), ("AWS_SECRET_ACCESS_KEY", SECRET)]
+        }
+    }
+
+    /// Returns the names of all objects that begin with `prefix`, sorted.
+    pub fn objects(&self, prefix: &str) -> Vec<String> {
+        let listed = self.rclone(&["lsf", "--recursive", "--files-only", &remote("")], b"").text();
+        let mut names: Vec<_> =
+            listed.lines().filter(|name| name.starts_with(prefix)).map(str::to_owned).collect();
+        names.sort();
+        names
+    }
+
+    pub fn read(&self, object: &str) -> Vec<u8> {
+        self.rclone(&["cat", &remote(object)], b"").stdout
+    }
+
+    pub fn write(&self, object: &str, content: &[u8]) {
+        self.rclone(&["rcat", "--ignore-times", &remote(object)], content);
+    }
+
+    pub fn delete(&self, object: &str) {
+        self.rclone(&["deletefile", &remote(object)], b"");
+    }
+
+    /// Runs MinIO's own client, in which this server has the name `server`. Returns its output.
+    pub fn mc(&self, arguments: &[&str]) -> String {
+        let mut mc = self.client("mc");
+        mc.env("MC_HOST_server", format!("http://{KEY_ID}:{SECRET}@{}", self.host))
+            .arg("--quiet")
+            .args(arguments);
+        run_command(&mut mc, b"", TIMEOUT).expect("mc ends").assert_success().text()
+    }
+
+    fn rclone(&self, arguments: &[&str], input: &[u8]) -> CommandResult {
+        let [kind, id, secret] = if self.is_azure {
+            ["azureblob", "ACCOUNT", "KEY"]
+        } else {
+            ["s3", "ACCESS_KEY_ID", "SECRET_ACCESS_KEY"]
+        };
+        let endpoint = self.endpoint();
+        let settings =
+            [("TYPE", kind), ("PROVIDER", "Minio"), ("ENDPOINT", &endpoint), (id, KEY_ID), (secret, SECRET)];
+        let mut rclone = self.client("rclone");
+        rclone
+            .envs(settings.map(|(name, value)| (format!("RCLONE_CONFIG_SERVER_{name}"), value)))
+            .args(arguments);
+        run_command(&mut rclone, input, TIMEOUT).expect("rclone ends").assert_success()
+    }
+
+    /// Returns a command without the settings and logins of the user who runs the tests.
+    fn client(&self, program: &str) -> Command {
+        let mut command = Command::new(program_path(program));
+        command.env_clear().env("HOME", self.directory.path()).env("PATH", "/usr/bin:/bin");
+        command
+    }
+}
+
+fn remote(object: &str) -> String {
+    format!("server:{BUCKET}/{object}")
+}
