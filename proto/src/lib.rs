@@ -9,6 +9,7 @@ pub mod arn;
 pub mod backup;
 pub mod backup_artifact;
 pub mod blob;
+pub mod blob_upload;
 pub mod bucket;
 pub mod bundle;
 pub mod cluster_key;

@@ -6,6 +6,7 @@ mod response;
 
 use std::io::Read;
 
+use proto::blob_upload::{BlobUpload, UploadMethod, UploadRequest};
 use proto::bundle::SizedDigest;
 use proto::digest::{Algorithm, Digest};
 use proto::manifest::{MAX_MANIFEST_BYTES, OCI_INDEX};
@@ -48,8 +49,8 @@ pub(crate) enum TagResult {
 pub(crate) enum UploadStart {
     /// The registry mounted the blob from another repository.
     Mounted,
-    /// The blob must be sent to this path.
-    Upload(String),
+    /// The blob must be sent.
+    Upload(Box<BlobUpload>),
 }
 
 impl Registry {
@@ -174,36 +175,31 @@ impl Registry {
     pub(crate) fn start_upload(
         &self,
         name: &RepositoryName,
-        digest: &Digest,
+        blob: SizedDigest,
     ) -> Result<UploadStart, ClientError> {
-        let algorithm = digest.algorithm().name();
-        let target = format!("/v2/{name}/blobs/uploads/?mount={digest}&digest-algorithm={algorithm}");
-        let response = self.request(&Method::POST, &target, &[], &[])?;
-        if response.status() == StatusCode::CREATED {
-            return Ok(UploadStart::Mounted);
-        }
+        let mut upload = BlobUpload::new(name, blob.digest, blob.size, UploadMethod::Monolithic);
+        let Some(start) = upload.request() else { return Ok(UploadStart::Mounted) };
+        let response = self.request(&Method::POST, &start.target, &[], &[])?;
         let location = header_value(&response, header::LOCATION.as_str()).unwrap_or_default();
         // Send the credentials only to this registry.
         let target = location.strip_prefix(self.client.url().as_str()).unwrap_or(location);
-        if target.starts_with('/') && !target.starts_with("//") {
-            return Ok(UploadStart::Upload(target.to_owned()));
-        }
-        let problem = format!("an upload location on another server: {location:?}");
-        Err(self.client.unexpected_response(problem))
+        let target = Some(target).filter(|target| target.starts_with('/') && !target.starts_with("//"));
+        upload.accept(response.status().as_u16(), target, None).map_err(|_| {
+            self.client.unexpected_response(format!("an upload location on another server: {location:?}"))
+        })?;
+        Ok(if upload.request().is_some() {
+            UploadStart::Upload(Box::new(upload))
+        } else {
+            UploadStart::Mounted
+        })
     }
 
     /// Sends the bytes of a blob. Does not retry, because `from` can be read only once: after
     /// [`ClientError::Unreachable`] the caller starts again.
-    pub(crate) fn upload(
-        &self,
-        session: &str,
-        part: SizedDigest,
-        from: &mut dyn Read,
-    ) -> Result<(), ClientError> {
-        let separator = if session.contains('?') { '&' } else { '?' };
-        let target = format!("{session}{separator}digest={}", part.digest);
-        let headers =
-            [("content-type", "application/octet-stream"), ("content-length", &part.size.to_string())];
+    pub(crate) fn upload(&self, upload: &BlobUpload, from: &mut dyn Read) -> Result<(), ClientError> {
+        let Some(UploadRequest { target, headers, .. }) = upload.request() else { return Ok(()) };
+        let headers: Vec<(&str, &str)> =
+            headers.iter().map(|(name, value)| (*name, value.as_str())).collect();
         let body = SendBody::from_reader(from);
         let response = self.client.registry_request(&Method::PUT, &target, &headers, body)?;
         if is_busy(&response) {
@@ -213,16 +209,18 @@ impl Registry {
         self.check_status(response).map(drop)
     }
 
-    pub(crate) fn cancel_upload(&self, session: &str) -> Result<(), ClientError> {
-        self.request(&Method::DELETE, session, &[], &[]).map(drop)
+    pub(crate) fn cancel_upload(&self, upload: &BlobUpload) -> Result<(), ClientError> {
+        upload
+            .location()
+            .map_or(Ok(()), |location| self.request(&Method::DELETE, location, &[], &[]).map(drop))
     }
 
     /// Stores a small blob.
     pub(crate) fn put_blob(&self, name: &RepositoryName, bytes: &[u8]) -> Result<(), ClientError> {
         let part = SizedDigest { digest: Digest::of(Algorithm::Sha256, bytes), size: bytes.len() as u64 };
-        match self.start_upload(name, &part.digest)? {
+        match self.start_upload(name, part)? {
             UploadStart::Mounted => Ok(()),
-            UploadStart::Upload(session) => self.upload(&session, part, &mut { bytes }),
+            UploadStart::Upload(session) => self.upload(&session, &mut { bytes }),
         }
     }
 

@@ -1,15 +1,13 @@
-//! Pushes images to another registry: layers, then manifests. A layer is sent in one request, as docker does, because
-//! some registries accept no chunks. An interrupted layer continues in chunks where it stopped, or begins again if the
-//! registry refuses them.
+//! Pushes images to another registry: layers, then manifests. `proto::blob_upload` decides the requests for a layer.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::stream;
+use proto::blob_upload::{BlobUpload, UploadMethod, UploadRequest, UploadStep};
 use proto::digest::Digest;
 use proto::name::{Reference, RepositoryName};
-use proto::range::received_bytes;
-use reqwest::header::{self, HeaderMap, HeaderValue};
+use reqwest::header::{self, HeaderMap, HeaderName, HeaderValue};
 use reqwest::{Body, Method, StatusCode, Url};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -17,14 +15,14 @@ use tokio::time::Instant;
 use crate::client::HttpResponse;
 use crate::remote::{RegistryAction, RegistryClient, RemoteError, check_status, scope};
 
-/// Bytes in one request after an interruption. GitHub's registry accepts no larger chunks.
-const CHUNK_SIZE: u64 = 4 << 20;
 /// Number of parts of a layer that wait in memory until they are sent.
 const MAX_WAITING_PARTS: usize = 2;
 /// Maximum retries without progress before a push fails.
 const MAX_RETRIES: u32 = 5;
 /// Delay before the first retry. It grows with each further one.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
+const NO_LOCATION: RemoteError =
+    RemoteError::InvalidResponse("its response to an upload has no valid Location");
 
 /// Source of a layer's bytes.
 pub trait LayerSource: Sync {
@@ -43,12 +41,6 @@ impl LayerSource for Bytes {
 pub struct BandwidthLimit {
     /// Bytes per second. 0: unlimited.
     pub bytes_per_second: u64,
-}
-
-/// Whether an error may mean that the registry accepts no chunks. 408 and 416 concern only the current chunk.
-fn is_refusal_of_chunks(error: &RemoteError) -> bool {
-    matches!(error, RemoteError::Refused(status)
-        if ![StatusCode::REQUEST_TIMEOUT, StatusCode::RANGE_NOT_SATISFIABLE].contains(status))
 }
 
 impl RegistryClient {
@@ -76,77 +68,65 @@ impl RegistryClient {
         layer: &L,
         limit: BandwidthLimit,
     ) -> Result<(), RemoteError> {
-        let mut session = self.start_upload(name).await?;
-        let (mut offset, mut farthest, mut failures) = (0, 0, 0);
-        let (mut has_failed, mut refuses_chunks) = (false, false);
-        while offset < size {
+        let mut upload = BlobUpload::new(name, *digest, size, UploadMethod::Streamed);
+        let (mut farthest, mut failures) = (0, 0);
+        while let Some(request) = upload.request() {
             // A token can expire during a long push. This small request renews it, so that no whole chunk is rejected
             // and sent twice.
-            if self.login.is_some() && self.cached_authorization(&scope(name, RegistryAction::Push)).is_none()
-            {
-                let _ = self.upload_progress(name, &session).await;
+            let has_expired = self.cached_authorization(&scope(name, RegistryAction::Push)).is_none();
+            if request.step == UploadStep::Send && self.login.is_some() && has_expired {
+                let _ = self.send_upload_request(name, &upload.status_request(), layer, limit).await;
             }
-            let is_chunk = has_failed && !refuses_chunks;
-            let end = if is_chunk { size.min(offset + CHUNK_SIZE) } else { size };
-            match self.push_chunk(name, &session, layer, offset..end, !is_chunk, limit).await {
-                Ok(next) => {
-                    (session, offset) = (next, end);
-                    if end > farthest {
-                        (farthest, failures) = (end, 0);
+            let error = match self.send_upload_request(name, &request, layer, limit).await {
+                Ok(response) => {
+                    accept(&mut upload, &response)?;
+                    if request.body.end > farthest {
+                        (farthest, failures) = (request.body.end, 0);
                     }
+                    continue;
                 }
-                Err(error @ (RemoteError::Denied(_) | RemoteError::LocalLayer(_))) => return Err(error),
-                Err(error) => {
-                    has_failed = true;
+                Err(error) => error,
+            };
+            match request.step {
+                UploadStep::Status => {}
+                UploadStep::Send
+                    if failures < MAX_RETRIES
+                        && !matches!(error, RemoteError::Denied(_) | RemoteError::LocalLayer(_)) =>
+                {
                     failures += 1;
-                    if failures > MAX_RETRIES {
-                        return Err(error);
-                    }
-                    tracing::debug!(%digest, offset, reason = %error, "chunk of a layer not sent, trying again");
+                    tracing::debug!(%digest, offset = request.body.start, reason = %error, "chunk of a layer not sent, trying again");
                     tokio::time::sleep(RETRY_DELAY * failures).await;
-                    // Google's registry refuses every chunk. A registry that has already accepted a chunk refuses for
-                    // another reason.
-                    refuses_chunks |= is_chunk && farthest == 0 && is_refusal_of_chunks(&error);
-                    if refuses_chunks {
-                        (session, offset) = (self.start_upload(name).await?, 0);
-                        continue;
-                    }
-                    // The registry may have received more than it confirmed. Or it has no such upload any more: CNCF
-                    // Distribution deletes interrupted uploads.
-                    match self.upload_progress(name, &session).await {
-                        Ok((next, reached)) => (session, offset) = (next, reached.min(size)),
-                        Err(RemoteError::NotFound) => (session, offset) = (self.start_upload(name).await?, 0),
-                        Err(_) => {}
-                    }
                 }
+                _ => return Err(error),
             }
+            upload.fail(match error {
+                RemoteError::Refused(status) => Some(status.as_u16()),
+                RemoteError::NotFound => Some(StatusCode::NOT_FOUND.as_u16()),
+                _ => None,
+            });
         }
-        let mut url = session;
-        url.query_pairs_mut().append_pair("digest", &digest.to_string());
-        self.upload_with_retry(Method::PUT, &url, no_body(), Bytes::new(), name).await.map(|_| ())
+        Ok(())
     }
 
-    async fn start_upload(&self, name: &RepositoryName) -> Result<Url, RemoteError> {
-        let url = self.url(&format!("{name}/blobs/uploads/"))?;
-        let response = self.request(Method::POST, &url, no_body(), name, RegistryAction::Push).await?;
-        upload_location(&check_status(response)?)
-    }
-
-    async fn push_chunk<L: LayerSource>(
+    /// Sends one request of an upload. A response with an error status is an error.
+    async fn send_upload_request<L: LayerSource>(
         &self,
         name: &RepositoryName,
-        session: &Url,
+        request: &UploadRequest,
         layer: &L,
-        range: std::ops::Range<u64>,
-        is_whole: bool,
         limit: BandwidthLimit,
-    ) -> Result<Url, RemoteError> {
-        let mut headers = HeaderMap::new();
-        headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
-        headers.insert(header::CONTENT_LENGTH, HeaderValue::from(range.end - range.start));
-        if !is_whole {
-            let range = HeaderValue::try_from(format!("{}-{}", range.start, range.end - 1));
-            headers.extend(range.ok().map(|range| (header::CONTENT_RANGE, range)));
+    ) -> Result<HttpResponse, RemoteError> {
+        let (url, range) = (self.base.join(&request.target).map_err(|_| NO_LOCATION)?, request.body.clone());
+        let method = request.method.parse().unwrap_or_default();
+        let header = |(name, value): &(&'static str, String)| {
+            Some((HeaderName::from_static(name), value.parse().ok()?))
+        };
+        let headers: HeaderMap = request.headers.iter().filter_map(header).collect();
+        if request.step == UploadStep::Start {
+            return check_status(self.request(method, &url, headers, name, RegistryAction::Push).await?);
+        }
+        if range.is_empty() {
+            return self.upload_with_retry(method, &url, headers, Bytes::new(), name).await;
         }
         let (parts, mut waiting) = mpsc::channel::<Result<Bytes, std::io::Error>>(MAX_WAITING_PARTS);
         let body = Body::wrap_stream(stream::poll_fn(move |context| waiting.poll_recv(context)));
@@ -170,17 +150,9 @@ impl RegistryClient {
             }
             Ok(())
         };
-        let (read, sent) = tokio::join!(read, self.upload(Method::PATCH, session, headers, body, name));
+        let (read, sent) = tokio::join!(read, self.upload(method, &url, headers, body, name));
         read?;
-        upload_location(&sent?)
-    }
-
-    /// Returns the URL at which an upload continues, and the number of bytes that the registry has received.
-    async fn upload_progress(&self, name: &RepositoryName, session: &Url) -> Result<(Url, u64), RemoteError> {
-        let response =
-            self.upload_with_retry(Method::GET, session, HeaderMap::new(), Bytes::new(), name).await?;
-        let received = response.header(header::RANGE).map_or(0, received_bytes);
-        Ok((upload_location(&response)?, received))
+        sent
     }
 
     /// Stores a manifest under a tag or its digest. If it has a subject and the registry has no referrers API, also
@@ -241,15 +213,12 @@ impl RegistryClient {
     }
 }
 
-fn no_body() -> HeaderMap {
-    HeaderMap::from_iter([(header::CONTENT_LENGTH, HeaderValue::from_static("0"))])
-}
-
-/// Returns the URL at which an upload continues.
-fn upload_location(response: &HttpResponse) -> Result<Url, RemoteError> {
-    let missing = RemoteError::InvalidResponse("its response to an upload has no Location");
-    let url = response.url().join(response.header(header::LOCATION).ok_or(missing)?);
-    url.map_err(|_| RemoteError::InvalidResponse("the Location of an upload is no valid URL"))
+/// Passes a successful response to `upload`. Its location may be relative to the URL of the response.
+fn accept(upload: &mut BlobUpload, response: &HttpResponse) -> Result<(), RemoteError> {
+    let location = response.header(header::LOCATION).map(|location| response.url().join(location));
+    let location = location.transpose().map_err(|_| NO_LOCATION)?;
+    let (status, range) = (response.status().as_u16(), response.header(header::RANGE));
+    upload.accept(status, location.as_ref().map(Url::as_str), range).map_err(|_| NO_LOCATION)
 }
 
 #[cfg(test)]

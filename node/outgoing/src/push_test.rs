@@ -13,11 +13,18 @@ use crate::networks::AllowedNetworks;
 async fn a_local_layer_that_is_too_short_is_no_error_of_the_registry() {
     let url: Url = "http://127.0.0.1:1/".parse().expect("a URL");
     let client = Client::new(AllowedNetworks::default()).expect("a client");
-    let registry = RegistryClient::new(client, url.clone(), None);
+    let registry = RegistryClient::new(client, url, None);
     let name = "app".parse().expect("a name");
     // The layer is read before anything is sent.
+    let request = UploadRequest {
+        step: UploadStep::Send,
+        method: "PATCH",
+        target: "/".into(),
+        headers: Vec::new(),
+        body: 0..1,
+    };
     let pushed =
-        registry.push_chunk(&name, &url, &Bytes::new(), 0..1, false, BandwidthLimit::default()).await;
+        registry.send_upload_request(&name, &request, &Bytes::new(), BandwidthLimit::default()).await;
     assert!(matches!(pushed, Err(RemoteError::LocalLayer(_))), "{pushed:?}");
 }
 

@@ -124,12 +124,12 @@ fn push_blob(
             file => file.map_err(failed)?,
         };
         let expected = SizedDigest { digest: *digest, size: file.metadata().map_err(failed)?.len() };
-        let UploadStart::Upload(session) = registry.start_upload(&args.repository, digest)? else {
+        let UploadStart::Upload(session) = registry.start_upload(&args.repository, expected)? else {
             return Ok(true);
         };
         tries += 1;
         let mut content = VerifyingReader::new(file, expected);
-        match (registry.upload(&session, expected, &mut content), content.check()) {
+        match (registry.upload(&session, &mut content), content.check()) {
             (Err(_), Ok(ContentCheck::Mismatch)) => return Ok(false),
             (Err(ClientError::Unreachable { .. }), _) if tries < MAX_ATTEMPTS => {
                 sleep_before_retry(tries - 1)

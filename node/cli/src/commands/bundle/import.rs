@@ -6,6 +6,7 @@
 use std::collections::{HashMap, HashSet};
 use std::io::{self, Read};
 
+use proto::blob_upload::BlobUpload;
 use proto::bundle::{BundledContent, BundledImage, SizedDigest};
 use proto::digest::{Algorithm, Digest};
 use proto::manifest::{MAX_MANIFEST_BYTES, OCI_INDEX};
@@ -151,7 +152,10 @@ impl BundleImport<'_> {
                     self.imported.kept += 1;
                     continue;
                 }
-                match self.registry.start_upload(name, &content.digest)? {
+                match self
+                    .registry
+                    .start_upload(name, SizedDigest { digest: content.digest, size: content.size })?
+                {
                     UploadStart::Mounted => self.imported.mounted += 1,
                     UploadStart::Upload(session) => {
                         self.registry.cancel_upload(&session)?;
@@ -245,7 +249,7 @@ impl BundleImport<'_> {
             content.delta.as_ref().map(|delta| RemoteBlob::new(self.registry, &delta.base_of, delta.base()));
         let mut tries = 0;
         loop {
-            let UploadStart::Upload(session) = self.registry.start_upload(name, &blob.digest)? else {
+            let UploadStart::Upload(session) = self.registry.start_upload(name, blob)? else {
                 self.imported.mounted += 1;
                 return Ok(());
             };
@@ -269,11 +273,11 @@ impl BundleImport<'_> {
     /// The outer error is about the bundle, the inner one about the registry.
     fn upload_whole(
         &self,
-        session: &str,
+        session: &BlobUpload,
         entry: BundleEntry,
     ) -> Result<Result<(), ClientError>, ClientError> {
         let mut from = self.bundle.read(entry)?;
-        let sent = self.registry.upload(session, entry.part, &mut from);
+        let sent = self.registry.upload(session, &mut from);
         // The registry refuses wrong bytes too, but only this check can tell that the file is damaged.
         if self.map_read_error(entry, from.check())? == ContentCheck::Mismatch {
             return Err(self.bundle.damaged(&entry.part.digest.to_string()).into());
@@ -284,7 +288,7 @@ impl BundleImport<'_> {
     /// Like [`Self::upload_whole`], for the blob that the delta `entry` makes of `base`.
     fn upload_rebuilt(
         &self,
-        session: &str,
+        session: &BlobUpload,
         blob: SizedDigest,
         (base, entry): (&mut RemoteBlob<'_>, BundleEntry),
     ) -> Result<Result<(), ClientError>, ClientError> {
@@ -294,7 +298,7 @@ impl BundleImport<'_> {
         }
         let base = base.file().map_err(client_error)?;
         let mut from = VerifyingReader::new(delta::apply(base, self.bundle.read(entry)?, blob.size), blob);
-        let sent = self.registry.upload(session, blob, &mut from);
+        let sent = self.registry.upload(session, &mut from);
         let problem = match from.check() {
             Ok(ContentCheck::Valid | ContentCheck::Incomplete) => return Ok(sent),
             Ok(ContentCheck::Mismatch) => "its delta gives other bytes".to_owned(),

@@ -4,34 +4,21 @@ use std::ops::Range;
 
 use axum::body::Body;
 use axum::http::{Request, StatusCode, header};
-use axum::response::Response;
 use blobs::{BlobCopy, BlobError, Reader};
 use futures::stream;
-use proto::range::received_bytes;
+use proto::blob_upload::{BlobUpload, NoLocation, UploadMethod, UploadRequest, UploadStep};
 use proto::upload::UploadId;
 
 use super::delivery_result::{self, DeliveryResult};
 use super::{DeliveryError, OutboxDelivery};
 use crate::registry::outbox::QueuedPush;
 
-/// Bytes in one request. On a slow connection, a request must complete within [`super::REQUEST_TIMEOUT`].
-const CHUNK_SIZE: u64 = 4 << 20;
-
-/// Upload session in the cluster.
+/// Interrupted upload to the cluster.
 #[derive(Clone, Debug)]
 pub struct UploadSession {
     /// Generation of the local copy whose bytes are sent.
     generation: UploadId,
-    /// Id of the upload, which names the node that has it.
-    id: UploadId,
-    location: String,
-}
-
-/// Result of starting an upload.
-enum UploadStart {
-    Session(UploadSession),
-    /// Final response, because no bytes need to be sent.
-    Finished(DeliveryResult),
+    upload: BlobUpload,
 }
 
 impl OutboxDelivery {
@@ -53,79 +40,55 @@ impl OutboxDelivery {
             }
             reader => reader.map_err(|error| DeliveryError::Unavailable(error.to_string()))?,
         };
-        let (session, mut offset) = match self.resume(push, copy).await? {
-            Some(interrupted) => interrupted,
-            None => match self.start_upload(push, copy).await? {
-                UploadStart::Session(session) => (session, 0),
-                UploadStart::Finished(result) => return Ok(result),
-            },
+        let (name, generation) = (&push.repository.name, copy.generation);
+        let is_same =
+            |session: &UploadSession| session.generation == generation && session.upload.repository() == name;
+        let mut upload = match self.session.take().filter(is_same) {
+            Some(interrupted) => interrupted.upload,
+            None => BlobUpload::new(name, copy.digest, copy.size, UploadMethod::Chunked),
         };
-        self.session = Some(session.clone());
-        let node = session.id.node();
-        while offset < copy.size {
-            let end = copy.size.min(offset + CHUNK_SIZE);
-            let request = Request::patch(&session.location)
-                .header(header::CONTENT_LENGTH, end - offset)
-                .header(header::CONTENT_RANGE, format!("{offset}-{}", end - 1));
-            let body = stream_bytes(reader.clone(), offset..end);
-            let response = self.send_request(node, push, request, body).await?;
-            if response.status() == StatusCode::RANGE_NOT_SATISFIABLE && offset == 0 {
-                // The cluster does not accept even the first byte, so the next try starts a new upload. At a higher
-                // offset, data of the interrupted request may still reach the cluster, so the next try asks for the
-                // offset.
-                self.session = None;
-            }
-            if let refusal @ DeliveryResult::Refused(_) =
-                delivery_result::from_upload_response(response).await?
+        while let Some(UploadRequest { step, method, target, headers, body }) = upload.request() {
+            // The id of an upload names the node that has it.
+            let node = match upload.location().map(|location| location.rsplit('/').next().unwrap_or_default())
             {
-                return Ok(refusal);
+                Some(id) => id.parse::<UploadId>().map_err(|_| unusable(NoLocation))?.node(),
+                None => self.leader()?,
+            };
+            // If the upload's node does not even tell its status, the next try starts a new upload.
+            let after_failure = |upload: &BlobUpload, status| {
+                let mut upload = upload.clone();
+                upload.fail(status);
+                matches!(step, UploadStep::Send | UploadStep::Finish)
+                    .then_some(UploadSession { generation, upload })
+            };
+            self.session = after_failure(&upload, None);
+            let request = Request::builder().method(method).uri(target);
+            let request =
+                headers.into_iter().fold(request, |request, (name, value)| request.header(name, value));
+            let body = if body.is_empty() { Body::empty() } else { stream_bytes(reader.clone(), body) };
+            let response = self.send_request(node, push, request, body).await?;
+            let (status, text) = (response.status(), |name| response.headers().get(name)?.to_str().ok());
+            match step {
+                _ if status.is_success() => {
+                    upload
+                        .accept(status.as_u16(), text(header::LOCATION), text(header::RANGE))
+                        .map_err(unusable)?;
+                }
+                UploadStep::Start => return delivery_result::from_response(response).await,
+                UploadStep::Status => upload.restart(),
+                UploadStep::Send | UploadStep::Finish => {
+                    self.session = after_failure(&upload, Some(status.as_u16()));
+                    return delivery_result::from_upload_response(response).await;
+                }
             }
-            offset = end;
         }
-        let request = Request::put(format!("{}?digest={}", session.location, copy.digest));
-        let response = self.send_request(node, push, request, Body::empty()).await?;
-        delivery_result::from_upload_response(response).await
-    }
-
-    /// Starts an upload. If another readable repository has the blob, the cluster links it and no bytes are sent.
-    async fn start_upload(&self, push: &QueuedPush, copy: &BlobCopy) -> Result<UploadStart, DeliveryError> {
-        let (name, digest) = (&push.repository.name, copy.digest);
-        let algorithm = digest.algorithm().name();
-        let request =
-            Request::post(format!("/v2/{name}/blobs/uploads/?mount={digest}&digest-algorithm={algorithm}"));
-        let response = self.send_request(self.leader()?, push, request, Body::empty()).await?;
-        if response.status() != StatusCode::ACCEPTED {
-            return delivery_result::from_response(response).await.map(UploadStart::Finished);
-        }
-        let session = session(&response, copy).map(UploadStart::Session);
-        session.ok_or_else(|| {
-            DeliveryError::Unavailable("its response to an upload has no valid Location".to_owned())
-        })
-    }
-
-    /// Returns the interrupted upload and the number of bytes that it has, or `None` if there is none or it is gone.
-    async fn resume(
-        &mut self,
-        push: &QueuedPush,
-        copy: &BlobCopy,
-    ) -> Result<Option<(UploadSession, u64)>, DeliveryError> {
-        // Takes the session out, so that the next try starts a new upload if the session's node does not respond.
-        let Some(session) = self.session.take().filter(|session| session.generation == copy.generation)
-        else {
-            return Ok(None);
-        };
-        let request = Request::get(&session.location);
-        let response = self.send_request(session.id.node(), push, request, Body::empty()).await?;
-        let range = response.headers().get(header::RANGE).and_then(|range| range.to_str().ok());
-        let received = range.map_or(0, received_bytes);
-        Ok((response.status() == StatusCode::NO_CONTENT).then_some((session, received)))
+        self.session = None;
+        Ok(DeliveryResult::Accepted)
     }
 }
 
-fn session(response: &Response, copy: &BlobCopy) -> Option<UploadSession> {
-    let location = response.headers().get(header::LOCATION)?.to_str().ok()?.to_owned();
-    let id = location.rsplit('/').next()?.parse().ok()?;
-    Some(UploadSession { generation: copy.generation, id, location })
+fn unusable(error: NoLocation) -> DeliveryError {
+    DeliveryError::Unavailable(error.to_string())
 }
 
 /// Streams verified bytes of the copy.
