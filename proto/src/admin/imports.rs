@@ -47,7 +47,7 @@ pub struct ImportInfo {
     /// The last pass that reached the end of the source.
     pub last_pass: Option<Pass>,
     pub job: JobInfo,
-    /// The cluster's time at this response.
+    /// The cluster's time at the request. A pass that the request has started begins at this time or later.
     pub now_ms: u64,
     /// Only when the import is set: what the operator has to know about this source.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -190,6 +190,8 @@ pub struct Translated {
     pub summary: String,
     /// Text of a policy.
     pub document: Option<String>,
+    /// Whether this registry has such a setting already. That one stays.
+    pub exists: bool,
     /// Reason why it could not be stored.
     pub failure: Option<String>,
 }

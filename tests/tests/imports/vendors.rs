@@ -196,6 +196,8 @@ fn the_settings_and_logins_of_harbor_keep_working_and_allow_no_more() {
     assert_has(&run(&node, "gate list"), &["hub/*", "HIGH"]);
     run(&node, "job run lifecycle/000000000000/local/team/infra/app --wait");
     assert_eq!(node.root().tags("team/infra/app"), ["release-1", "v10", "v11"]);
+    run(&node, "user create stranger");
+    assert_has(&run(&node, &format!("{command} --apply")), &["exists here, and stays"]);
     run(&node, "robot revoke robot$team+ci");
     assert_eq!(status(&robot, "GET", ""), 401);
 }

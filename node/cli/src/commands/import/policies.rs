@@ -57,22 +57,31 @@ fn failures(report: &PolicyReport) -> u64 {
 }
 
 fn describe(report: &PolicyReport, is_applied: bool) -> String {
-    let row = |Translated { kind, item, summary, failure, .. }: &Translated| {
-        let text = failure
-            .as_ref()
-            .map_or_else(|| summary.clone(), |failure| format!("NOT STORED ({summary}): {failure}"));
+    let row = |Translated { kind, item, summary, exists, failure, .. }: &Translated| {
+        let text = match failure {
+            Some(failure) => format!("NOT STORED ({summary}): {failure}"),
+            None if *exists => format!("exists here, and stays; the source has: {summary}"),
+            None => summary.clone(),
+        };
         vec![kind.clone(), item.clone(), text]
     };
-    let (table, total) = (
-        columns(&["KIND", "FOR", "SETTING"], report.translated.iter().map(row)),
-        report.translated.len() as u64,
-    );
-    let skipped = remarks("NOT TRANSLATED", &report.skipped);
-    match (total, is_applied) {
-        (0, _) => format!("{skipped}There is nothing to store.\n"),
-        (_, true) => format!("{table}\n{skipped}Stored {}.\n", count(total - failures(report), "setting")),
-        (_, false) => {
-            format!("{table}\n{skipped}Nothing was changed: --apply stores {}.\n", count(total, "setting"))
+    let table = match &report.translated[..] {
+        [] => String::new(),
+        translated => {
+            columns(&["KIND", "FOR", "SETTING"], translated.iter().map(row))
+                + "
+"
         }
-    }
+    };
+    let new = report.translated.iter().filter(|translated| !translated.exists).count() as u64;
+    let result = match (new, is_applied) {
+        (0, _) => "There is nothing to store".to_owned(),
+        (_, true) => format!("Stored {}", count(new - failures(report), "setting")),
+        (_, false) => format!("Nothing was changed: --apply stores {}", count(new, "setting")),
+    };
+    format!(
+        "{table}{}{result}.
+",
+        remarks("NOT TRANSLATED", &report.skipped)
+    )
 }

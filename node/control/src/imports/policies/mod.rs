@@ -53,7 +53,8 @@ pub(super) async fn import(
     let (mut translated, mut unprotected) = (Vec::new(), Vec::new());
     for (item, setting) in settings {
         let ((summary, document), (_, kind)) = (store::describe(&setting), setting.kind());
-        let failure = match request.apply {
+        let exists = store::exists(control, &source.registry_id, &item, &setting).await?;
+        let failure = match request.apply && !exists {
             false => None,
             true if setting.is_permission_on(&unprotected) => {
                 Some("its gate must be stored first".to_owned())
@@ -64,7 +65,7 @@ pub(super) async fn import(
                 .map(|error| error.to_string()),
         };
         unprotected.extend((kind == "gate" && failure.is_some()).then(|| item.clone()));
-        translated.push(Translated { kind: kind.to_owned(), item, summary, document, failure });
+        translated.push(Translated { kind: kind.to_owned(), item, summary, document, exists, failure });
     }
     Ok(PolicyReport { translated, skipped })
 }

@@ -1,10 +1,11 @@
 //! Describes and stores translated settings. Each goes through the operation that users call, with their permissions.
-//! A setting that exists here is never replaced.
 
 use cluster_core::key::RepositoryId;
 use cluster_core::record::{RegistryDocument, RepositoryDocument};
 use cluster_core::state;
+use cluster_core::state::principal::{robot_token, user};
 use node_core::auth::actor::Actor;
+use node_core::auth::robot::adopted;
 use proto::admin::caches::NewCache;
 use proto::admin::gate::NewGate;
 use proto::admin::iam::IamCall;
@@ -12,7 +13,7 @@ use proto::admin::lifecycle_policy::NewLifecyclePolicy;
 use proto::gate::{Gate, ScanCondition};
 use proto::identity::RegistryId;
 use proto::lifecycle::words::describe_document;
-use proto::settings::Mutability;
+use proto::settings::{Mutability, matches_wildcards};
 
 use super::setting::{Password, Setting};
 use crate::access::iam::{self, AccountQuery, adoption};
@@ -48,6 +49,42 @@ pub(super) fn describe(setting: &Setting) -> (String, Option<String>) {
     (summary, None)
 }
 
+/// Whether `item` has a setting of this kind here.
+pub(super) async fn exists(
+    control: &Control,
+    registry: &RegistryId,
+    item: &str,
+    setting: &Setting,
+) -> Result<bool> {
+    let reader = control.metadata.read().await?;
+    let of_registry = |kind| match item.parse() {
+        Ok(id) => Ok(state::document::document(&reader, registry, kind, &id)?.is_some()),
+        Err(_) => Ok(false),
+    };
+    let repository = item.parse().ok().map(|name| RepositoryId { registry: registry.clone(), name });
+    let of_repository = |kind| match &repository {
+        Some(repository) => Ok(state::repository::document(&reader, repository, kind)?.is_some()),
+        None => Ok(false),
+    };
+    match setting {
+        Setting::Gate(_) => of_registry(RegistryDocument::Gate),
+        Setting::Cache(_) => of_registry(RegistryDocument::PullThroughCacheRule),
+        Setting::Lifecycle(_) => of_repository(RepositoryDocument::LifecyclePolicy),
+        Setting::Policy(_) => of_repository(RepositoryDocument::Policy),
+        Setting::Mutability(_) => {
+            let record =
+                repository.as_ref().map(|id| state::repository::repository(&reader, id)).transpose()?;
+            Ok(record.flatten().is_some_and(|record| record.settings.mutability != Mutability::default()))
+        }
+        Setting::User(_) => Ok(user::user_by_name(&reader, &registry.account, item)?.is_some()),
+        Setting::Robot { secret, .. } => {
+            Ok(robot_token::robot_token(&reader, &adopted(&registry.account, item, secret).0)?.is_some())
+        }
+        // A repeated grant changes nothing.
+        Setting::Grant(_) => Ok(false),
+    }
+}
+
 pub(super) async fn store(
     control: &Control,
     actor: &Actor,
@@ -58,13 +95,16 @@ pub(super) async fn store(
     let (account, named_registry) = (&registry.account, Some(registry.to_string()));
     let call = |call| iam::call(control, actor, AccountQuery { account: Some(account.to_string()) }, call);
     let repository = || control.repository(named_registry.as_deref(), item);
-    let is_new = |kind| {
-        let exists =
-            control.registry.document(registry, kind, &item.parse().map_err(Error::invalid)?)?.is_some();
-        Result::<bool>::Ok(!exists)
-    };
-    match setting {
-        Setting::Gate(severity) if is_new(RegistryDocument::Gate)? => {
+    let stored = match setting {
+        Setting::Gate(severity) => {
+            // Only the closest gate applies, so a new one would switch off the conditions of a wider one.
+            let present = control.documents(actor, registry).list::<Gate>().await?;
+            if let Some(wider) = present.iter().find(|gate| matches_wildcards(gate.id.as_str(), item)) {
+                let wider = &wider.id;
+                return Err(Error::Conflict(format!(
+                    "the gate {wider} applies now: use `shoal gate set` with the conditions of both"
+                )));
+            }
             let gate = Gate {
                 scan: Some(ScanCondition { severity: Some(severity), ..ScanCondition::default() }),
                 ..Gate::default()
@@ -73,7 +113,7 @@ pub(super) async fn store(
                 .await
                 .map(drop)
         }
-        Setting::Cache(upstream) if is_new(RegistryDocument::PullThroughCacheRule)? => {
+        Setting::Cache(upstream) => {
             let (allow, deny, prefix) = (Vec::new(), Vec::new(), Some(item.to_owned()));
             let cache = NewCache {
                 registry: named_registry,
@@ -87,29 +127,15 @@ pub(super) async fn store(
             };
             caches::create(control, actor, cache).await.map(drop)
         }
-        Setting::Gate(_) | Setting::Cache(_) => Ok(()),
-        Setting::Mutability(mutability) => {
-            let (repository, reader) = (repository()?, control.metadata.read().await?);
-            let present =
-                state::repository::repository(&reader, &repository)?.ok_or(NOT_COPIED)?.settings.mutability;
-            if ![&mutability, &Mutability::default()].contains(&&present) {
-                return Err(Error::conflict(DIFFERS));
-            }
-            set_mutability(control, actor, &repository, mutability).await
-        }
-        Setting::Lifecycle(policy) => {
-            refuse_other_document(control, &repository()?, RepositoryDocument::LifecyclePolicy, &policy)
-                .await?;
-            policies::set(
-                control,
-                actor,
-                NewLifecyclePolicy { registry: named_registry, repository: item.to_owned(), policy },
-            )
-            .await
-            .map(drop)
-        }
+        Setting::Mutability(mutability) => set_mutability(control, actor, &repository()?, mutability).await,
+        Setting::Lifecycle(policy) => policies::set(
+            control,
+            actor,
+            NewLifecyclePolicy { registry: named_registry, repository: item.to_owned(), policy },
+        )
+        .await
+        .map(drop),
         Setting::Policy(text) => {
-            refuse_other_document(control, &repository()?, RepositoryDocument::Policy, &text).await?;
             resource_policies::set(control, actor, &repository()?, &text, Lockout::Refuse).await
         }
         Setting::User(Password::Plain(password)) => {
@@ -122,22 +148,11 @@ pub(super) async fn store(
         Setting::Robot { secret, grants, expires_ms } => {
             adoption::create_robot(control, actor, account, (item, &secret), grants, expires_ms).await
         }
-    }
-}
-
-const NOT_COPIED: Error =
-    Error::NotFound("the repository is not copied yet: apply the policies again after the pass");
-const DIFFERS: &str = "the repository has another such setting here, which stays";
-
-async fn refuse_other_document(
-    control: &Control,
-    repository: &RepositoryId,
-    kind: RepositoryDocument,
-    text: &str,
-) -> Result<()> {
-    let reader = control.metadata.read().await?;
-    state::repository::repository(&reader, repository)?.ok_or(NOT_COPIED)?;
-    let is_other =
-        state::repository::document(&reader, repository, kind)?.is_some_and(|present| present.text != text);
-    if is_other { Err(Error::conflict(DIFFERS)) } else { Ok(()) }
+    };
+    stored.map_err(|error| match error {
+        Error::NoRepository => {
+            Error::NotFound("the repository is not copied yet: apply again after the pass")
+        }
+        error => error,
+    })
 }
