@@ -4,16 +4,17 @@ use std::time::UNIX_EPOCH;
 
 use serde_json::json;
 use tests::amazon::access_key;
-use tests::cluster::CLUSTER_TIMEOUT;
+use tests::cluster::{CLUSTER_TIMEOUT, Cluster};
 use tests::content::{descriptor, index, json_bytes, media_type, sha256};
 use tests::principal::{DEFAULT_ACCOUNT, allow, create_user, put_policy, write_file};
+use tests::registry::Image;
 use tests::signing_client::SigningClient;
 use tests::wait::wait_until;
 use tests::{Server, ServerOptions};
 
 use crate::mock::{MockSource, send_status};
 use crate::{
-    assert_has, created_at, days_ago, digest_at, expiring, first_import, refused, run, start_cluster,
+    REACH, assert_has, created_at, days_ago, digest_at, expiring, first_import, refused, run, start_cluster,
     start_node,
 };
 
@@ -112,6 +113,26 @@ fn a_new_tag_can_be_pushed_for_an_image_that_is_not_copied_yet() {
     node.root().put_image("app", "release", &image.manifest);
     source.intercept(|_, stream| Some(send_status(stream, "503 Service Unavailable")));
     node.root().assert_pulls(&image);
+}
+
+#[test]
+fn an_edge_that_is_cut_off_takes_pushes_during_a_move() {
+    let (mut cluster, source) = (
+        Cluster::start_with(1, |_, options| options.arguments.extend(REACH.map(str::to_owned))),
+        MockSource::start(),
+    );
+    set_paused(&cluster.nodes[0], &source, "");
+    let login = write_file(&cluster.nodes[0], "login", &format!("root:{}", cluster.nodes[0].password()));
+    let edge = cluster.join_edge(&["--outbox", "10MiB", "--outbox-login-file", &login]);
+    edge.root().push_image("app", "v1");
+    cluster.nodes[0].kill();
+    let image = Image::new("app");
+    wait_until("the edge to answer alone", CLUSTER_TIMEOUT, || {
+        ["v2", &image.digest]
+            .iter()
+            .all(|name| edge.root().head(format!("/v2/app/manifests/{name}")).send().status == 404)
+    });
+    edge.root().push_image("app", "v2");
 }
 
 #[test]

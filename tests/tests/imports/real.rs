@@ -135,14 +135,16 @@ fn job_node(cluster: &Cluster) -> usize {
 #[ignore = "needs docker-registry, crane and cosign: tests/run"]
 fn clients_work_throughout_a_move_from_distribution() {
     let mut source = Distribution::start(false);
-    move_with_clients(&source.host().to_owned(), || source.kill());
+    let host = source.host().to_owned();
+    move_with_clients(&host, || source.kill());
 }
 
 #[test]
 #[ignore = "needs zot, crane and cosign: tests/run"]
 fn clients_work_throughout_a_move_from_zot() {
     let mut source = Zot::start();
-    move_with_clients(&source.host().to_owned(), || source.kill());
+    let host = source.host().to_owned();
+    move_with_clients(&host, || source.kill());
 }
 
 /// Pushes the tags v8 to v11, of which each is younger than the one before, and an SBOM for the last.

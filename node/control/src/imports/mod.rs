@@ -180,11 +180,16 @@ pub async fn set(control: &Control, actor: &Actor, request: NewImport) -> Result
     if let Some((id, sealed)) = sealed {
         documents.put(&id, sealed).await?;
     }
+    let now_ms = time_before_pass(control).await?;
     documents.update(name, |_| Ok(settings.clone())).await?;
     if !is_new {
         request_pass(control, &registry, name).await?;
     }
-    Ok(ImportInfo { notes: source.notes(), ..describe(control, &registry, name, settings.clone()).await? })
+    Ok(ImportInfo {
+        now_ms,
+        notes: source.notes(),
+        ..describe(control, &registry, name, settings.clone()).await?
+    })
 }
 
 /// Shows what an import with these settings would copy.
@@ -192,6 +197,12 @@ pub async fn preview(control: &Control, actor: &Actor, mut request: NewImport) -
     let (registry, after) = (authorize(control, actor, request.registry.as_deref())?, request.after.take());
     let (source, _) = connect(control, &registry, request).await?;
     preview::preview(&source, after).await.map_err(|error| Error::Conflict(source.reason(&error)))
+}
+
+/// Returns the log time, advanced to now. A client waits for a pass that begins at this time or later.
+async fn time_before_pass(control: &Control) -> Result<u64> {
+    control.metadata.tick().await?;
+    Ok(state::log_time(&control.metadata.read().await?)?)
 }
 
 /// Returns false if the job is paused.
@@ -203,9 +214,7 @@ async fn request_pass(control: &Control, registry: &RegistryId, name: &DocumentI
 /// Starts a pass now, or after the one that is running.
 pub async fn run(control: &Control, actor: &Actor, request: IntegrationRef) -> Result<ImportInfo> {
     let (registry, name, settings) = find(control, actor, request.registry.as_deref(), &request.name).await?;
-    // The pass that this request starts begins after this time.
-    control.metadata.tick().await?;
-    let now_ms = state::log_time(&control.metadata.read().await?)?;
+    let now_ms = time_before_pass(control).await?;
     if !request_pass(control, &registry, &name).await? {
         return Err(Error::Conflict(format!(
             "the import is paused: run `shoal job resume import/{registry}/{name}`"

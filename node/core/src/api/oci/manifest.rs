@@ -38,7 +38,15 @@ pub(super) async fn read(
     let upstream = registry.upstream_of(&repository)?;
     // Rare steps are boxed, so that their memory is not part of every read.
     let upstream_check = match &upstream {
-        Some(upstream) => Box::pin(upstream::check_upstream(request, name, reference, upstream)).await?,
+        Some(upstream) => {
+            match Box::pin(upstream::check_upstream(request, name, reference, upstream)).await {
+                // An edge that is cut off takes pushes, which begin with this request.
+                Err(_) if request.is_head() && registry.outbox.is_some() && request.may_push(name)? => {
+                    UpstreamCheck::Current
+                }
+                checked => checked?,
+            }
+        }
         None => UpstreamCheck::Current,
     };
     let resolved = match upstream_check {
