@@ -95,11 +95,11 @@ pub struct SavedKey {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecryptError {
-    #[error("it is no backup, or a newer release wrote it")]
+    #[error("the file is no backup, or a newer release wrote it")]
     UnsupportedFormat,
-    #[error("it was encrypted with another recovery key")]
+    #[error("the file was encrypted with another recovery key")]
     WrongKey,
-    #[error("it is damaged or cut off")]
+    #[error("the file is damaged or cut off")]
     Damaged,
 }
 

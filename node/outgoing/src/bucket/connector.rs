@@ -1,7 +1,7 @@
 //! Sends the requests of `object_store` through our own client, so that `--outgoing-networks` and proxies apply.
 //!
-//! Every failure becomes a [`RequestFailure`], because the library's own errors hide the status and the code. No redirect
-//! is followed: it would carry the signature and the session token to another server.
+//! Every failure becomes a [`RequestFailure`], because the library's own errors hide the status and the code. No
+//! redirect is followed: it would carry the signature and the session token to another server.
 
 use std::time::Duration;
 
@@ -39,7 +39,7 @@ pub(super) struct RequestFailure {
 pub(super) enum FailureCause {
     #[error("{}", with_sources(.0))]
     Connection(OutgoingError),
-    #[error("the server responds with {}", [.0.status.to_string(), .0.code.clone(), .0.message.clone()].join(" ").trim_end())]
+    #[error("the server responds with {}", .0.describe())]
     Response(ErrorResponse),
     #[error(
         "the response is no complete list of objects: check --endpoint, and that the server has ListObjectsV2"
@@ -56,6 +56,13 @@ pub(super) struct ErrorResponse {
     pub(super) message: String,
     /// Region of the bucket.
     pub(super) region: String,
+}
+
+impl ErrorResponse {
+    fn describe(&self) -> String {
+        let details = [&self.code, &self.message].into_iter().filter(|text| !text.is_empty());
+        details.fold(self.status.to_string(), |text, detail| format!("{text}: {detail}"))
+    }
 }
 
 #[derive(Clone, Debug)]

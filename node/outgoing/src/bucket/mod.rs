@@ -72,7 +72,8 @@ impl Bucket {
         move |error| operation.error(self.url.kind(), name, &error)
     }
 
-    /// Calls `visit` for each object whose name begins with `folder`. After an error, some objects were not visited.
+    /// Calls `visit` for each object whose name begins with `folder`. After an error, some objects were not visited. In
+    /// Azure, the library leaves out an object with exactly that name.
     pub async fn list(&self, folder: &str, mut visit: impl FnMut(ListedObject)) -> Result<(), BucketError> {
         let prefix = format!("{}{folder}", self.url.prefix());
         let (mut page_token, mut seen) = (None, HashSet::new());

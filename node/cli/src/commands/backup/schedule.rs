@@ -16,8 +16,8 @@ const PATH: &str = "backup/schedule";
 
 #[derive(Debug, clap::Args)]
 pub struct ScheduleArgs {
-    /// Directory on the nodes, such as /mnt/backup; bucket, such as `s3://acme-backups/shoal`, also with gs:// and az://;
-    /// or repository in another registry, such as `https://registry.example/backups/shoal`
+    /// Directory on the nodes, such as /mnt/backup; bucket, such as `s3://acme-backups/shoal`, also with gs:// and
+    /// az://; or repository in another registry, such as `https://registry.example/backups/shoal`
     #[arg(value_name = "TARGET", value_parser = check_target)]
     target: String,
     /// Time between two backups, such as 6h

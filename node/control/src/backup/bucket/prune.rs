@@ -56,8 +56,8 @@ impl WriteGuard {
     }
 }
 
-/// Splits backups, the newest last, into those that expire and those that stay. `new` always stays, also if a wrong clock
-/// gave later names to others.
+/// Splits backups, the newest last, into those that expire and those that stay. `new` always stays, also if a wrong
+/// clock gave later names to others.
 fn split_expired(
     backups: Vec<StoredBackup>,
     new: &str,
@@ -100,7 +100,8 @@ impl Pruning<'_> {
         if !expired.is_empty() || !candidates.0.is_empty() {
             let (backups, blobs, size_bytes) =
                 (expired.len(), candidates.0.len(), candidates.0.values().sum::<u64>());
-            tracing::info!(bucket = %self.bucket.url(), backups, blobs, size_bytes, "deleted old backups and their blobs");
+            let bucket = self.bucket.url();
+            tracing::info!(%bucket, backups, blobs, size_bytes, "deleted old backups and their blobs");
         }
         Ok(())
     }

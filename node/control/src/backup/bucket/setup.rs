@@ -18,10 +18,14 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 
 const VERSIONS_NOTE: &str = "the bucket keeps versions, so deleting old backups frees no space: add a lifecycle rule \
     that deletes noncurrent versions";
-const S3_UPLOADS_NOTE: &str = r#"if the cluster is lost during a backup, unfinished uploads stay in the bucket. This lifecycle rule removes them: {"Rules":[{"ID":"shoal","Status":"Enabled","Filter":{},"AbortIncompleteMultipartUpload":{"DaysAfterInitiation":7}}]}"#;
-const GOOGLE_UPLOADS_NOTE: &str = r#"if the cluster is lost during a backup, unfinished uploads stay in the bucket. This lifecycle rule removes them: {"rule":[{"action":{"type":"AbortIncompleteMultipartUpload"},"condition":{"age":7}}]}"#;
-const SAME_KEY_NOTE: &str = "the recovery key stays the same. If you do not have it, choose another prefix, which gets a \
-    new key";
+const UPLOADS_NOTE: &str = "if the cluster is lost during a backup, unfinished uploads stay in the bucket. This \
+    lifecycle rule removes them:";
+const S3_UPLOADS_RULE: &str =
+    r#"{"Status":"Enabled","Filter":{},"AbortIncompleteMultipartUpload":{"DaysAfterInitiation":7}}"#;
+const GOOGLE_UPLOADS_RULE: &str =
+    r#"{"action":{"type":"AbortIncompleteMultipartUpload"},"condition":{"age":7}}"#;
+const SAME_KEY_NOTE: &str = "the recovery key stays the same. If you do not have it, choose another prefix, which \
+    gets a new key";
 
 pub(in crate::backup) struct PreparedBucket {
     /// Recovery key for the stored schedule.
@@ -161,12 +165,13 @@ fn random_key() -> Result<RecoveryKey> {
 }
 
 fn notes(kind: BucketKind, features: BucketFeatures) -> Vec<String> {
-    let uploads = match kind {
-        BucketKind::S3 => Some(S3_UPLOADS_NOTE),
-        BucketKind::Google => Some(GOOGLE_UPLOADS_NOTE),
+    let rule = match kind {
+        BucketKind::S3 => Some(S3_UPLOADS_RULE),
+        BucketKind::Google => Some(GOOGLE_UPLOADS_RULE),
         BucketKind::Azure => None,
     };
-    features.has_versions.then_some(VERSIONS_NOTE).into_iter().chain(uploads).map(str::to_owned).collect()
+    let versions = features.has_versions.then(|| VERSIONS_NOTE.to_owned());
+    versions.into_iter().chain(rule.map(|rule| format!("{UPLOADS_NOTE} {rule}"))).collect()
 }
 
 #[cfg(test)]

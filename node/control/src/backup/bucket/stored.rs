@@ -16,16 +16,24 @@ use super::error::BucketBackupError;
 use super::layout::{BACKUPS, BLOBS, BlobKey, OWNER, backup_object, parse_backup_object, parse_blob_object};
 use crate::backup::retention::is_scheduled_name;
 
-/// Characters of a cluster id.
-const CLUSTER_ID_LENGTH: usize = 32;
+/// Characters of the object `OWNER` that are used. A cluster id has 32.
+const MAX_OWNER_LENGTH: usize = 64;
 
 /// Returns the id of the cluster that owns the backups. `None`: the bucket names none.
 pub(super) async fn read_owner(bucket: &Bucket) -> Result<Option<String>, BucketError> {
     let id = |text: Bytes| {
         let characters = text.iter().filter(|byte| byte.is_ascii_graphic()).map(|byte| char::from(*byte));
-        characters.take(2 * CLUSTER_ID_LENGTH).collect()
+        characters.take(MAX_OWNER_LENGTH).collect()
     };
-    Ok(bucket.get(OWNER).await?.map(id))
+    match bucket.get(OWNER).await {
+        // S3 may respond with 403 for a missing object, if the login may list only a prefix.
+        Err(denied @ BucketError::Denied(_)) => {
+            let mut exists = false;
+            bucket.list(OWNER, |object| exists |= object.name == OWNER).await?;
+            if exists { Err(denied) } else { Ok(None) }
+        }
+        content => Ok(content?.map(id)),
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
