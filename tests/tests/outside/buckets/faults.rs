@@ -6,20 +6,23 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use parking_lot::Mutex;
-use tests::Server;
 use tests::bucket_server::{BUCKET, BucketServer, KEY_ID, SECRET};
+use tests::cluster::CLUSTER_TIMEOUT;
 use tests::content::unique_bytes;
 use tests::mock_server::{MockServer, ReceivedRequest, respond};
+use tests::{Server, wait_until};
 
-use super::{PREFIX, Target, assert_contains, back_up, blob_objects, node_options, wait_for_failure};
+use super::{PREFIX, Target, assert_contains, back_up, blob_objects, node_options, run, wait_for_failure};
 
 #[derive(Clone, Copy, PartialEq)]
 enum Fault {
     None,
-    /// Of five requests, one gets 503 and one a closed connection.
+    /// One request in five gets 503, and another one a closed connection.
     Unreliable,
     /// The second part of each upload arrives with a flipped bit.
     ChangesParts,
+    /// The second part of each upload gets no response.
+    StallsParts,
     /// Backups are returned with a flipped bit.
     ChangesBackups,
     /// Blobs cannot be read, and the response does not come from the bucket.
@@ -40,6 +43,9 @@ fn proxy(server: &BucketServer) -> (Target, Arc<Mutex<Fault>>) {
             (Fault::Unreliable, 0) => return respond(stream, "503 Slow Down", &[], b""),
             (Fault::Unreliable, 2) => return Ok(()),
             (Fault::ChangesParts, _) if request.target.contains("partNumber=2") => request.body[0] ^= 1,
+            (Fault::StallsParts, _) if request.target.contains("partNumber=2") => {
+                return stream.read(&mut [0]).map(drop);
+            }
             (Fault::HidesBlobs, _) if reads_blob && !request.target.contains('?') => {
                 return respond(stream, "404 Not Found", &[], b"no route");
             }
@@ -69,7 +75,7 @@ fn forward(host: &str, request: &ReceivedRequest) -> io::Result<Vec<u8>> {
 
 #[test]
 fn a_failed_backup_never_appears_and_leaves_no_parts() {
-    let (server, node) = (BucketServer::minio(), Server::start(node_options()));
+    let (server, mut node) = (BucketServer::minio(), Server::start(node_options()));
     let (target, fault) = proxy(&server);
     node.root().push_image("team/app", "v1");
     let key = target.start(&node, &["--keep", "1"]);
@@ -83,14 +89,24 @@ fn a_failed_backup_never_appears_and_leaves_no_parts() {
     let unfinished = || server.mc(&["ls", "--incomplete", "--recursive", &format!("server/{BUCKET}")]);
     assert_contains(&unfinished(), "blobs/sha256");
 
+    // The next run aborts that upload, and is killed during its own.
+    let records = || server.objects(&format!("{PREFIX}/uploads/"));
+    let failed = records();
+    *fault.lock() = Fault::StallsParts;
+    run(&node, &["job", "run", "backup"]);
+    wait_until("another upload", CLUSTER_TIMEOUT, || records().iter().any(|record| !failed.contains(record)));
+    node.kill();
+    assert_eq!(backups(), first);
+
     *fault.lock() = Fault::ChangesBackups;
+    node.restart();
     wait_for_failure(&node, "cannot be read");
     assert_eq!(backups(), first);
 
     *fault.lock() = Fault::Unreliable;
     node.root().push_image("team/app", "v2");
     back_up(&node);
-    assert_eq!((unfinished().trim(), server.objects(&format!("{PREFIX}/uploads/"))), ("", Vec::new()));
+    assert_eq!((unfinished().trim(), records()), ("", Vec::new()));
     target.offline(&server, "verify", &key, &[]).assert_success();
 
     // An outage is no loss: the restore must not finish without these blobs.

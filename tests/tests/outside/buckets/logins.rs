@@ -92,6 +92,11 @@ fn only_a_machine_role_asks_the_metadata_service() {
             "/latest/meta-data/iam/security-credentials/" => "role".to_owned(),
             "/latest/meta-data/iam/security-credentials/role" => key.to_string(),
             "/pod" if request.header("authorization") == Some("token of the pod") => key.to_string(),
+            sts if sts.contains("WebIdentityToken=identity") => format!(
+                "<Response><AssumeRoleWithWebIdentityResult><Credentials><AccessKeyId>{KEY_ID}</AccessKeyId>\
+                 <SecretAccessKey>{SECRET}</SecretAccessKey><SessionToken/><Expiration>{expiration}</Expiration>\
+                 </Credentials></AssumeRoleWithWebIdentityResult></Response>"
+            ),
             _ => return respond(stream, "403 Forbidden", &[], b""),
         };
         respond(stream, "200 OK", &[], body.as_bytes())
@@ -121,7 +126,18 @@ fn only_a_machine_role_asks_the_metadata_service() {
     node.stop();
     node.restart();
     wait_for_failure(&node, "role gives no credentials");
-    std::fs::write(token, "token of the pod").expect("written");
+    std::fs::write(&token, "token of the pod").expect("written");
+    back_up(&node);
+
+    // The pod's service refuses this token, so only the web identity can work.
+    std::fs::write(&token, "identity").expect("written");
+    node.options_mut().environment.extend([
+        ("AWS_ROLE_ARN".to_owned(), "arn:aws:iam::111122223333:role/backup".to_owned()),
+        ("AWS_WEB_IDENTITY_TOKEN_FILE".to_owned(), token),
+        ("AWS_ENDPOINT_URL_STS".to_owned(), service),
+    ]);
+    node.stop();
+    node.restart();
     back_up(&node);
 }
 
