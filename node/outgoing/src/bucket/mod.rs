@@ -3,6 +3,7 @@
 //! Names of objects are relative to the prefix of the bucket's URL. Requests are repeated after temporary failures.
 //! Dropping a future cancels its requests.
 
+mod checksum;
 mod connector;
 mod error;
 mod probe;

@@ -6,15 +6,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use object_store::aws::AmazonS3Builder;
+use object_store::aws::{AmazonS3Builder, AwsCredential, AwsCredentialProvider};
 use object_store::azure::MicrosoftAzureBuilder;
 use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::list::PaginatedListStore;
 use object_store::multipart::MultipartStore;
-use object_store::{ObjectStore, RetryConfig};
+use object_store::{ObjectStore, RetryConfig, StaticCredentialProvider};
 use proto::bucket::{BucketKind, BucketUrl};
 use reqwest::Url;
 
+use super::checksum::ChecksumConnector;
 use super::connector::Connector;
 use super::error::BucketError;
 use crate::client::Client;
@@ -202,11 +203,11 @@ fn s3(client: &Client, address: &BucketAddress, login: BucketLogin) -> Option<Ar
         .with_region(&address.region)
         // Not all servers with this API can delete several objects in one request.
         .with_disable_bulk_delete(true)
+        .with_unsigned_payload(true)
         .with_retry(retries());
-    let builder = match login {
-        BucketLogin::Key { id, secret, session_token } => {
-            let builder = builder.with_access_key_id(id).with_secret_access_key(secret);
-            session_token.into_iter().fold(builder, AmazonS3Builder::with_token)
+    let credentials: AwsCredentialProvider = match login {
+        BucketLogin::Key { id: key_id, secret: secret_key, session_token: token } => {
+            Arc::new(StaticCredentialProvider::new(AwsCredential { key_id, secret_key, token }))
         }
         BucketLogin::MachineRole => {
             let role = builder.clone().with_http_connector(Connector::for_role(client).ok()?);
@@ -215,10 +216,14 @@ fn s3(client: &Client, address: &BucketAddress, login: BucketLogin) -> Option<Ar
             let service = variable("AWS_EC2_METADATA_SERVICE_ENDPOINT");
             let role =
                 service.iter().fold(role, |role, url| role.with_metadata_endpoint(url.trim_end_matches('/')));
-            builder.with_credentials(role.build().ok()?.credentials().clone())
+            role.build().ok()?.credentials().clone()
         }
     };
-    Some(Arc::new(builder.with_http_connector(Connector::for_bucket(client)).build().ok()?))
+    let builder = builder.with_credentials(credentials.clone());
+    let (inner, region) = (Connector::for_bucket(client), address.region.clone());
+    Some(Arc::new(
+        builder.with_http_connector(ChecksumConnector { inner, credentials, region }).build().ok()?,
+    ))
 }
 
 fn google(client: &Client, address: &BucketAddress, login: BucketLogin) -> Option<Arc<dyn Store>> {

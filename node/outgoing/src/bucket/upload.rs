@@ -165,8 +165,8 @@ impl Bucket {
     }
 }
 
-/// Runs a request outside the threads that serve clients: the library hashes the body for S3's signature without
-/// yielding, which takes up to 50 ms for a part. Dropping the future cancels the request.
+/// Runs a request outside the threads that serve clients, because the checksum of a part takes up to 50 ms. Dropping
+/// the future cancels the request.
 async fn on_own_thread<T: Send + 'static>(
     request: impl Future<Output = object_store::Result<T>> + Send + 'static,
 ) -> object_store::Result<T> {

@@ -84,7 +84,7 @@ fn a_failed_backup_never_appears_and_leaves_no_parts() {
 
     *fault.lock() = Fault::ChangesParts;
     node.root().push_blob("team/app", &large);
-    wait_for_failure(&node, "XAmzContentSHA256Mismatch");
+    wait_for_failure(&node, "BadDigest");
     assert!(backups() == first && blob_objects(&server, &large).is_empty());
     let unfinished = || server.mc(&["ls", "--incomplete", "--recursive", &format!("server/{BUCKET}")]);
     assert_contains(&unfinished(), "blobs/sha256");
