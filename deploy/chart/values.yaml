@@ -97,12 +97,18 @@ monitoring:
 
 # While `file` is set, no node runs, and a job restores that backup into the volume of the first one.
 restore:
-  # A path in extraVolumeMounts.
+  # A path in extraVolumeMounts, or a bucket such as s3://acme-backups/shoal.
   file: ""
   # Default: the folder `blobs` beside the file.
   blobs: ""
-  # A Secret with the file `secrets.keys` of the old cluster.
+  # A Secret with the file `secrets.keys` of the old cluster; for a bucket, with `recovery.key`. It is in /etc/shoal/keys.
   keysSecret: ""
+  # For a bucket: the flags of `shoal backup restore` with these names.
+  endpoint: ""
+  bucketRegion: ""
+  backup: ""
+  # For a bucket: a Secret with the variables of the login, such as AWS_ACCESS_KEY_ID. Default: the role of the pod.
+  loginSecret: ""
 
 # No limits: a leader whose processor time is throttled loses elections.
 resources:

@@ -1,5 +1,9 @@
 {{- if .Values.restore.file }}
-{{- $name := include "shoal.name" . -}}
+{{- $name := include "shoal.name" . }}
+{{- $isBucket := contains "://" .Values.restore.file }}
+{{- if and $isBucket (not .Values.restore.keysSecret) }}
+{{- fail "a bucket in restore.file needs restore.keysSecret, a Secret with the file recovery.key" }}
+{{- end -}}
 # The StatefulSet takes this claim for its first pod.
 apiVersion: v1
 kind: PersistentVolumeClaim
@@ -32,6 +36,25 @@ spec:
       containers:
         - name: restore
           {{- include "shoal.image" . | nindent 10 }}
+          {{- if $isBucket }}
+          {{- with .Values.restore }}
+          command: [shoal, backup, restore, --recovery-key-file=/etc/shoal/keys/recovery.key]
+          args:
+            {{- range $flag, $value := dict "endpoint" .endpoint "bucket-region" .bucketRegion "backup" .backup }}
+            {{- if $value }}
+            - {{ printf "--%s=%s" $flag $value | quote }}
+            {{- end }}
+            {{- end }}
+            {{- if not .loginSecret }}
+            - --machine-role
+            {{- end }}
+            - {{ .file | quote }}
+          {{- with .loginSecret }}
+          envFrom:
+            - secretRef: { name: {{ . | quote }} }
+          {{- end }}
+          {{- end }}
+          {{- else }}
           command:
             - /bin/sh
             - -ec
@@ -44,8 +67,10 @@ spec:
           args:
             - {{ .Values.restore.file | quote }}
             - {{ .Values.restore.blobs | default (printf "%s/blobs" (dir .Values.restore.file)) | quote }}
+          {{- end }}
           env:
             - { name: SHOAL_DATA_DIR, value: /var/lib/shoal/data }
+            - { name: TMPDIR, value: /var/lib/shoal }
           resources: {{- toYaml .Values.resources | nindent 12 }}
           securityContext: {{- include "shoal.restricted" . | nindent 12 }}
           terminationMessagePolicy: FallbackToLogsOnError
@@ -64,8 +89,10 @@ spec:
         - name: keys
           secret:
             secretName: {{ . }}
+            {{- if not $isBucket }}
             items:
               - { key: secrets.keys, path: secrets.keys }
+            {{- end }}
         {{- end }}
         {{- with .Values.extraVolumes }}
         {{- toYaml . | nindent 8 }}
