@@ -23,7 +23,7 @@ pub enum Command {
         /// The only server that receives the credential, such as docker.io or registry.example:5000
         #[arg(value_name = "SERVER")]
         server: String,
-        /// User name on that server; for Amazon ECR, the id of an access key
+        /// User name on that server; for Amazon ECR and S3, the id of an access key; for Azure, the storage account
         #[arg(long, value_name = "USER")]
         login: String,
         /// File with the password, access token or secret of the access key; - is standard input

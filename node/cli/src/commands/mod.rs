@@ -140,7 +140,7 @@ pub enum Command {
     /// Show and rotate the keys that encrypt stored secrets
     #[command(subcommand, name = "encryption-key", alias = "secrets")]
     Secrets(secrets::Command),
-    /// Store logins for other registries
+    /// Store logins for other registries and for buckets
     #[command(subcommand)]
     Credential(credential::Command),
     /// Let this machine pull through a node nearby
