@@ -52,6 +52,20 @@ impl ImportError {
         matches!(self, Self::Upstream(error) if error.is_missing())
     }
 
+    /// Returns whether a new run can continue at once, as after an election in this cluster.
+    pub(super) fn is_interruption(&self) -> bool {
+        use RegistryError::{Propose, Read};
+        match self {
+            Self::Upstream(error) => matches!(
+                **error,
+                UpstreamError::Registry(
+                    Read(ReadError::Unavailable(_)) | Propose(ProposeError::Unavailable(_))
+                )
+            ),
+            error => matches!(error, Self::SettingsChanged),
+        }
+    }
+
     pub(super) fn impact(&self) -> Impact {
         use RegistryError::{LayerTooLarge, NotCreated, OverQuota};
         let error = match self {

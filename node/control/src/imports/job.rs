@@ -59,8 +59,8 @@ pub(crate) async fn run(
         Ok(PassCounts { images, stored, blobs, refused, deleted, .. }) => Ok(JobResult::complete(format!(
             "{images} images compared, {stored} manifests and {blobs} blobs stored, {deleted} tags deleted, {refused} refused"
         ))),
-        Err(error @ ImportError::SettingsChanged) => {
-            Ok(JobResult { is_complete: false, summary: error.to_string() })
+        Err(error) if error.is_interruption() => {
+            Ok(JobResult { is_complete: false, summary: error.reason(has_login) })
         }
         Err(error) => Err(JobError::Integration(error.reason(has_login).into())),
     }

@@ -117,12 +117,7 @@ impl<'a> Source<'a> {
         settings: Import,
         server: Server,
     ) -> ImportResult<Self> {
-        let client = match server.request(SourceClient::connect(server.remote.clone())).await {
-            Err(error) if error.retry_after().is_some() => {
-                with_pauses(|| server.request(SourceClient::connect(server.remote.clone()))).await?
-            }
-            connected => connected?,
-        };
+        let client = with_pauses(|| server.probe(SourceClient::connect(server.remote.clone()))).await?;
         let (registry_id, name, settings) = (registry_id.clone(), name.clone(), Arc::new(settings));
         Ok(Self { registry, registry_id, name, settings, client, server })
     }

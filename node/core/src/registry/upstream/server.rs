@@ -11,7 +11,7 @@ use proto::import::Import;
 use proto::settings::DocumentId;
 use proto::upstream::Upstream;
 
-use super::circuit_breaker::{CircuitBreaker, OutageChange};
+use super::circuit_breaker::{CircuitBreaker, OutageChange, PauseReason};
 use super::{PullThroughCache, UpstreamError, import_mark};
 use crate::registry::outbound::OutboundError;
 use crate::registry::{Registry, RegistryError, credential};
@@ -141,8 +141,19 @@ impl Server {
         &self,
         request: impl Future<Output = Result<T, RemoteError>>,
     ) -> Result<T, UpstreamError> {
-        let host = self.remote.host();
-        if let Some(pause) = self.breaker.remaining_pause(Instant::now()) {
+        match self.breaker.remaining_pause(Instant::now()) {
+            Some(pause) => Err(UpstreamError::Paused { host: self.remote.host(), pause }),
+            None => self.probe(request).await,
+        }
+    }
+
+    /// Like [`Self::request`], but also during a pause after failures. A success ends that pause.
+    pub async fn probe<T>(
+        &self,
+        request: impl Future<Output = Result<T, RemoteError>>,
+    ) -> Result<T, UpstreamError> {
+        let (host, pause) = (self.remote.host(), self.breaker.remaining_pause(Instant::now()));
+        if let Some(pause) = pause.filter(|pause| pause.reason != PauseReason::Failures) {
             return Err(UpstreamError::Paused { host, pause });
         }
         let outcome = request.await;
