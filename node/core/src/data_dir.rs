@@ -128,6 +128,11 @@ impl DataDir {
         Ok(self.path.join(MEMBER_FILE).try_exists()? || self.has_blobs()?)
     }
 
+    /// Whether blobs or a membership exist without any metadata. A new cluster here would delete those blobs. Blocks.
+    pub fn lacks_metadata(&self) -> io::Result<bool> {
+        Ok(self.was_member()? && (self.first_start || is_unused(&self.metadata())?))
+    }
+
     /// Records durably that this node is a member of a cluster. Blocks.
     pub fn mark_member(&self) -> Result<(), DataDirError> {
         let note = self.path.join(MEMBER_FILE);

@@ -182,3 +182,27 @@ fn a_node_of_one_cluster_is_not_taken_by_another() {
     ours.nodes[0].root().push_image("team/still", "v1");
     assert_eq!(String::from_utf8_lossy(&theirs.run_shoal(&["node", "list"]).stdout).lines().count(), 2);
 }
+
+/// A new cluster in that directory would delete the blobs.
+#[test]
+fn a_single_node_without_its_metadata_does_not_start_anew() {
+    let mut cluster = Cluster::start(1);
+    let (node, mut refusals) = (&mut cluster.nodes[0], Vec::new());
+    let (data, image) = (node.data_dir(), node.root().push_image("team/app", "v1"));
+    let (metadata, moved) = (data.join("metadata"), node.file("moved"));
+    node.stop();
+    fs::rename(&metadata, &moved).expect("moved");
+    refusals.push(node.try_restart().expect_err("missing"));
+    fs::create_dir(&metadata).expect("created");
+    refusals.push(node.try_restart().expect_err("not mounted"));
+    // An interrupted restore leaves only blobs.
+    fs::remove_dir(&metadata).expect("removed");
+    fs::remove_file(data.join("member")).expect("removed");
+    refusals.push(node.try_restart().expect_err("not restored"));
+    for refused in refusals {
+        assert!(format!("{refused:#}").contains("a restore did not finish"), "{refused:#}");
+    }
+    fs::rename(&moved, &metadata).expect("moved back");
+    node.restart();
+    node.root().assert_pulls(&image);
+}
