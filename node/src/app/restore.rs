@@ -113,6 +113,10 @@ impl Restore {
         cluster::bootstrap(&unfinished, config, target.convert(saved_backup::pairs(&source.file)?)).await?;
         fs::rename(&unfinished, data.metadata())?;
         fs::File::open(data.path())?.sync_all()?;
+        warn(
+            "exports, imports and webhooks continue when the node starts. If the old cluster still runs, start it \
+             without access to their servers",
+        );
         self.report(&head, counts, cluster_id, missing.iter().map(ToString::to_string).collect())
     }
 

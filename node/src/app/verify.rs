@@ -147,8 +147,13 @@ fn show(report: &Report) -> String {
         ("blobs missing", of_blobs(&report.missing)),
         ("blobs damaged", of_blobs(&report.damaged)),
     ]);
-    let lists = [&report.contradictions, &report.missing, &report.damaged, &report.unreadable];
-    lists.into_iter().fold(rows, |text, list| text + &indented_lines(list))
+    let labelled = |list: &[String], label: &str| {
+        indented_lines(&list.iter().map(|digest| format!("{digest} is {label}")).collect::<Vec<_>>())
+    };
+    rows + &indented_lines(&report.contradictions)
+        + &labelled(&report.missing, "missing")
+        + &labelled(&report.damaged, "damaged")
+        + &indented_lines(&report.unreadable)
 }
 
 #[cfg(test)]

@@ -100,13 +100,15 @@ fn a_backup_does_not_go_to_a_directory_that_is_not_mounted() {
     };
     wait_for_failure(&mut cluster, "does not exist on this node");
     fs::create_dir(&target).expect("created");
-    run(&mut cluster, &["job", "run", "backup", "--wait"]);
+    run(&mut cluster, &["job", "run", "backup", "--wait", "--fail"]);
     assert_eq!(backups(&target).len(), 1);
 
     fs::rename(&target, &elsewhere).expect("renamed");
     fs::create_dir(&target).expect("created");
     run(&mut cluster, &["job", "run", "backup", "--wait"]);
     wait_for_failure(&mut cluster, "is the right volume mounted");
+    let failed = tests::cluster::run_shoal(&cluster.nodes[0], &["job", "run", "backup", "--wait", "--fail"]);
+    assert_eq!(failed.status.code(), Some(1), "{failed:?}");
     assert_eq!(fs::read_dir(&target).expect("a directory").count(), 0);
     let metrics = cluster.nodes[0].root().get("/metrics").send().assert_status(200).text();
     assert!(!metrics.contains("shoal_backup_failures 0"), "{metrics}");

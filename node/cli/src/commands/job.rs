@@ -7,7 +7,7 @@ use clap::Subcommand;
 use proto::admin::job::{EndedJobRun, JobAction, JobInfo, JobRequest, JobRunInfo, JobSummary, Jobs};
 
 use crate::client::{Client, ClientError};
-use crate::output::{columns, format_time, pairs, render};
+use crate::output::{columns, format_time, pairs, print, render};
 use crate::progress::time_left;
 use crate::query::percent_encoded;
 use crate::{CommonArgs, WatchArgs};
@@ -29,6 +29,9 @@ pub enum Command {
         /// Wait until the run has ended
         #[arg(long)]
         wait: bool,
+        /// Exit with 1 unless that run succeeds
+        #[arg(long, requires = "wait")]
+        fail: bool,
         #[command(flatten)]
         args: JobArgs,
     },
@@ -66,10 +69,18 @@ pub(crate) fn run(command: Command) -> Result<String, ClientError> {
             let job: JobInfo = options.client()?.get(&job_path(&job))?;
             Ok(render(options.output, &job.ended, |ended| logs(ended)))
         }
-        Command::Run { wait: false, args } => args.request(JobAction::Run),
-        Command::Run { wait: true, args: JobArgs { job, options } } => {
+        Command::Run { wait: false, args, .. } => args.request(JobAction::Run),
+        Command::Run { wait: true, fail, args: JobArgs { job, options } } => {
             let job = run_to_end(&options.client()?, &job, JobAction::Run, |_| ())?;
-            Ok(render(options.output, &job, show))
+            let text = render(options.output, &job, show);
+            if fail && job.ended.last().is_none_or(|last| last.outcome != "done") {
+                print(&text);
+                return Err(ClientError::refused(format!(
+                    "the run did not succeed: see `shoal job logs {}`",
+                    job.job
+                )));
+            }
+            Ok(text)
         }
         Command::Pause(args) => args.request(JobAction::Pause),
         Command::Resume(args) => args.request(JobAction::Resume),

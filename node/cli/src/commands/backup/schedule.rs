@@ -88,7 +88,7 @@ pub(super) fn show(options: &CommonArgs) -> Result<String, ClientError> {
 }
 
 pub(super) fn remove(options: &CommonArgs) -> Result<String, ClientError> {
-    options.delete(PATH, table)
+    options.delete(PATH, |_: &BackupStatus| "No more backups are made. Existing ones stay.\n".to_owned())
 }
 
 fn table(status: &BackupStatus) -> String {
