@@ -226,7 +226,12 @@ mod tests {
         let range = Import { semver: Some(">=16".into()), ..Import::default() };
         assert_eq!(selected(&range, tags), "16 16.4 17.0.1 v16.10");
         assert_eq!(selected(&Import { newest: Some(2), ..range.clone() }, tags), "17.0.1 v16.10");
-        assert_eq!(selected(&Import { newest: Some(1), ..Import::default() }, "v8 v9 v10 main"), "v10");
+        assert_eq!(
+            selected(&Import { newest: Some(1), ..Import::default() }, "v8 v9 v10 main 20240101"),
+            "v10"
+        );
+        let dates = Import { semver: Some(">=20240101".into()), ..Import::default() };
+        assert_eq!(selected(&dates, "v10 20231231 20240102"), "20240102");
         let selection = ImageFilter { tags: vec!["*-alpine".into()], ..ImageFilter::default() };
         assert_eq!(selected(&Import { selection, newest: Some(1), ..range }, tags), "17.1-alpine");
     }

@@ -5,6 +5,8 @@ use semver::{Prerelease, Version, VersionReq};
 use crate::name::Tag;
 
 const MAX_RANGE_LENGTH: usize = 256;
+/// A first number from here on is a date such as 20240101, or a commit. It would outrank all real versions.
+const MIN_DATE: u64 = 100_000;
 
 pub(super) struct VersionRange {
     range: VersionReq,
@@ -37,6 +39,7 @@ impl VersionRange {
         if !self.has_variants {
             version.pre = Prerelease::new(ending).ok()?;
         }
-        self.range.matches(&version).then_some(version)
+        let wants_dates = self.range.comparators.iter().any(|bound| bound.major >= MIN_DATE);
+        (self.range.matches(&version) && (wants_dates || version.major < MIN_DATE)).then_some(version)
     }
 }

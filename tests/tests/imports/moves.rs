@@ -237,3 +237,15 @@ fn only_administrators_manage_imports() {
     alice.get("/api/v1/imports").send().assert_status(403);
     assert_eq!(source.requests("GET", "/"), 0);
 }
+
+#[test]
+fn a_move_that_selects_nothing_is_not_finished() {
+    let (node, source) = (start_node(), MockSource::start());
+    source.push("team/app", "v1", 1);
+    let set = |pattern| run(&node, &format!("import set old {} --wait --repository {pattern}", source.url()));
+    assert_has(&set("tema/*"), &["shows no image"]);
+    assert_has(&refused(&node, "import finish old"), &["shows no image", "import remove old"]);
+    set("team/*");
+    assert_has(&run(&node, "image list team/app"), &["import from 127.0.0.1:"]);
+    run(&node, "import finish old");
+}

@@ -20,7 +20,8 @@ use crate::{assert_has, created_at, days_ago, expiring, refused, rfc3339, run, s
 const NEVER: &str = "0001-01-01T00:00:00.000Z";
 const ROBOT_SECRET: &str = "Zq3vYb8LmN2pXw5RtK7dHs4JcF9gA6eU";
 /// The password is `secret`.
-const HTPASSWD: &str = "carol:$2b$05$lr50gU1GJMc38uLt99BtZ.yFRslki3lUUnWcF0OTnExyxSx6QYpkm\r\ndave:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ=\r\n";
+const HTPASSWD: &str = "carol:$2b$05$lr50gU1GJMc38uLt99BtZ.yFRslki3lUUnWcF0OTnExyxSx6QYpkm\r\ndave:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ=\r\n\
+    root:$2b$05$lr50gU1GJMc38uLt99BtZ.yFRslki3lUUnWcF0OTnExyxSx6QYpkm\r\n";
 
 /// Puts a token server and an API in front of `source`. `api` has responses by path. A list comes in pages of one item,
 /// with `Link` as Harbor and GitLab send it.
@@ -150,6 +151,7 @@ fn the_settings_and_logins_of_harbor_keep_working_and_allow_no_more() {
             "has expired",
             "does not list this robot",
             "only bcrypt",
+            "name is reserved",
             "is public",
             "Nothing was changed",
         ],

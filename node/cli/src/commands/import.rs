@@ -14,10 +14,12 @@ use super::registry_args::RegistryArgs;
 use super::verification::{self, remarks, repository_count};
 use crate::client::{Client, ClientError};
 use crate::confirm::Confirmation;
-use crate::output::{bytes, columns, count, format_time, or_dash, print, render};
+use crate::output::{bytes, columns, count, format_time, or_dash, print, render, warn};
 use crate::progress::{StatusLine, time_left};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const NOTHING_SELECTED: &str =
+    "the source shows no image that the import selects: check the login, --repository and --tag";
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
@@ -129,6 +131,9 @@ impl ImportArgs {
         let text = render(self.args.options.output, import, |import| {
             or_dash(import.last_pass.as_ref().map(describe_pass)) + "\n"
         });
+        if import.last_pass.as_ref().is_some_and(|pass| pass.counts.images + pass.counts.refused == 0) {
+            warn(NOTHING_SELECTED);
+        }
         if import.last_pass.as_ref().is_none_or(|pass| pass.counts.refused == 0) {
             return Ok(text);
         }
@@ -147,6 +152,11 @@ impl ImportArgs {
             "the import goes on; see `shoal import dead {name}`, or accept them with `shoal import remove {name}`"
         );
         verification::report(args, &verification, &remedy)?;
+        if verification.images == 0 {
+            return Err(ClientError::refused(format!(
+                "{NOTHING_SELECTED}, or run `shoal import remove {name}`"
+            )));
+        }
         let source = self.remove(&client)?.settings.url;
         Ok(render(args.options.output, &verification, |verification| {
             format!(

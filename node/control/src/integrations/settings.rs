@@ -260,5 +260,9 @@ fn check_url(text: &str) -> Result<Url> {
             && (url.username(), url.password(), url.fragment()) == ("", None, None)
     };
     let url = text.parse().ok().filter(is_valid);
-    url.ok_or_else(|| Error::invalid("expected a URL that begins with https:// and contains no login"))
+    url.ok_or_else(|| {
+        Error::invalid(
+            "expected a URL that begins with https:// and contains no login, with a valid host and port",
+        )
+    })
 }

@@ -25,7 +25,7 @@ const MAX_ITEMS: usize = 200_000;
 const TOO_LONG: RemoteError = RemoteError::InvalidResponse("one of its lists has more than 200,000 items");
 const CATALOG_SCOPE: &str = "registry:catalog:*";
 const NO_CATALOG: RemoteError = RemoteError::Denied(
-    "it does not list its repositories for this user: give a login that may, or name each with --repository",
+    "it does not list its repositories: give a login that may list them, or name each with --repository",
 );
 
 /// An image as its source lists it.

@@ -89,7 +89,7 @@ fn kind(image: &ImageInfo) -> String {
 
 /// Returns the last part of an ARN, such as `alice`, `role/ci` or `root`.
 pub(super) fn principal_name(arn: &str) -> &str {
-    let name = arn.rsplit(':').next().unwrap_or(arn);
+    let name = arn.strip_prefix("arn:").and_then(|arn| arn.rsplit(':').next()).unwrap_or(arn);
     name.strip_prefix("user/").unwrap_or(name)
 }
 

@@ -67,21 +67,17 @@ fn describe(report: &PolicyReport, is_applied: bool) -> String {
     };
     let table = match &report.translated[..] {
         [] => String::new(),
-        translated => {
-            columns(&["KIND", "FOR", "SETTING"], translated.iter().map(row))
-                + "
-"
-        }
+        translated => columns(&["KIND", "FOR", "SETTING"], translated.iter().map(row)) + "\n",
     };
     let new = report.translated.iter().filter(|translated| !translated.exists).count() as u64;
     let result = match (new, is_applied) {
+        (0, _) if report.translated.is_empty() => {
+            "There is nothing to store. Files of distribution and zot are given with --htpasswd and --config"
+                .to_owned()
+        }
         (0, _) => "There is nothing to store".to_owned(),
         (_, true) => format!("Stored {}", count(new - failures(report), "setting")),
         (_, false) => format!("Nothing was changed: --apply stores {}", count(new, "setting")),
     };
-    format!(
-        "{table}{}{result}.
-",
-        remarks("NOT TRANSLATED", &report.skipped)
-    )
+    format!("{table}{}{result}.\n", remarks("NOT TRANSLATED", &report.skipped))
 }

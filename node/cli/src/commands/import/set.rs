@@ -53,10 +53,10 @@ pub struct SetArgs {
     /// Only the highest versions of each repository, this many
     #[arg(long, value_name = "NUMBER")]
     newest: Option<u32>,
-    /// Be a mirror: make a pass at this interval, such as 6h, and never fetch images for a pull
+    /// Be a mirror: make a pass at this interval, such as 6h (at least 10s), and never fetch images for a pull
     #[arg(long, value_parser = humantime::parse_duration, value_name = "TIME")]
     every: Option<Duration>,
-    /// Maximum speed of a pass in bytes a second, such as 10MiB
+    /// Maximum speed of a pass in bytes a second, such as 10MiB (at least 16KiB)
     #[arg(long, value_name = "SIZE", value_parser = crate::size::parse)]
     rate: Option<u64>,
     /// Also delete tags here that the source deletes, if they were imported and are unchanged; their images go to the trash

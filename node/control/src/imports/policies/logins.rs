@@ -1,5 +1,6 @@
 //! Translates files with the users and robots of a source, so that their passwords and pull secrets keep working.
 
+use node_core::auth::AWS_USER;
 use node_core::auth::password::{MAX_BCRYPT_COST, is_bcrypt};
 use node_core::auth::robot::is_adoptable;
 use outgoing::source::harbor::{Robot, RobotPermission};
@@ -25,6 +26,9 @@ fn entries<'a>(text: &'a str, file: &str, translation: &mut Translation) -> Vec<
             _ if entries.len() == MAX_LINES => {
                 translation.skip(place(), "only 10,000 logins are read: split the file");
                 break;
+            }
+            Some((name @ ("root" | AWS_USER), _)) => {
+                translation.skip(name, "this name is reserved here: create a user with another one");
             }
             Some((name, _)) if entries.iter().any(|(known, _)| *known == name) => {
                 translation.skip(place(), "an earlier line has the same name");

@@ -34,7 +34,10 @@ pub(super) fn describe(setting: &Setting) -> (String, Option<String>) {
             format!("{} {}", mutability.name(), exclusions.join(" ")).trim_end().to_owned()
         }
         Setting::Lifecycle(text) => {
-            return (describe_document(text).trim().replace('\n', "; "), Some(text.clone()));
+            return (
+                describe_document(text).split_whitespace().collect::<Vec<_>>().join(" "),
+                Some(text.clone()),
+            );
         }
         Setting::Policy(text) => return ("unchanged".to_owned(), Some(text.clone())),
         Setting::Cache(url) => format!("cache of {url}"),
