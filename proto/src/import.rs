@@ -19,7 +19,7 @@ use crate::identity::Region;
 use crate::integration::{ImageFilter, ImageFilterError};
 use crate::json_object::refuse_arrays;
 use crate::name::{RepositoryName, Tag};
-use crate::upstream::check_patterns;
+use crate::repository_pattern::can_match_a_name;
 use versions::VersionRange;
 
 /// Request header with which an import names its cluster, so that the cluster can refuse to be its own source.
@@ -137,11 +137,10 @@ impl Import {
     /// Checks everything except the URL and the credential.
     pub fn check(&self) -> Result<(), ImportError> {
         self.selection.check()?;
-        for patterns in [&self.selection.repositories, &self.selection.except_repositories] {
-            check_patterns(patterns).map_err(|_| ImportError::Repository)?;
-        }
+        let mut patterns = self.selection.repositories.iter().chain(&self.selection.except_repositories);
         let is_interval = |seconds| (MIN_INTERVAL_SECONDS..=MAX_INTERVAL_SECONDS).contains(&seconds);
         let checks = [
+            (patterns.all(|pattern| can_match_a_name(pattern)), ImportError::Repository),
             (self.prefix.is_empty() || self.prefix.parse::<RepositoryName>().is_ok(), ImportError::Prefix),
             (
                 self.semver.as_deref().is_none_or(|text| VersionRange::parse(text).is_some()),

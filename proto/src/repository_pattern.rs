@@ -64,6 +64,13 @@ impl FromStr for RepositoryPattern {
 
 serialize_as_text!(RepositoryPattern);
 
+/// Whether a pattern with `*` consists of what names of repositories consist of.
+pub(crate) fn can_match_a_name(pattern: &str) -> bool {
+    let is_allowed =
+        |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"._-/*".contains(&byte);
+    consists_of(pattern, MAX_PATTERN, is_allowed) && !pattern.split('/').any(str::is_empty)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -8,8 +8,8 @@ use serde::Deserialize;
 use crate::digest::Digest;
 use crate::import::Import;
 use crate::name::RepositoryName;
+use crate::repository_pattern::can_match_a_name;
 use crate::settings::{CreationTemplate, DocumentId, ROOT, matches_wildcards};
-use crate::text::consists_of;
 
 /// Member of a stored rule with [`Upstream::tag_ttl`] in seconds. ECR's API has no such member.
 pub const TAG_TTL_MEMBER: &str = "tagTtlSeconds";
@@ -85,12 +85,7 @@ pub fn check_patterns(patterns: &[String]) -> Result<(), PatternError> {
     if patterns.len() > MAX_PATTERNS {
         return Err(PatternError::TooMany);
     }
-    let is_allowed =
-        |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"._-/*".contains(&byte);
-    let is_valid = |pattern: &str| {
-        consists_of(pattern, MAX_PATTERN, is_allowed) && !pattern.split('/').any(str::is_empty)
-    };
-    match patterns.iter().find(|pattern| !is_valid(pattern)) {
+    match patterns.iter().find(|pattern| !can_match_a_name(pattern)) {
         Some(wrong) => Err(PatternError::Invalid(wrong.chars().take(MAX_PATTERN).collect())),
         None => Ok(()),
     }

@@ -56,6 +56,9 @@ pub(super) fn prepare(config: &Config, data: &mut DataDir) -> Result<(Option<Pen
             "this node was removed from its cluster: it joins as a new one, with an empty data directory"
         );
     }
+    if data.lacks_metadata()? {
+        return Err(lost_metadata(data));
+    }
     let token = PendingToken::find(config.join.clone(), data.path())?;
     if has_key {
         let is_forming = data.begin_forming()?;
@@ -72,6 +75,14 @@ pub(super) fn prepare(config: &Config, data: &mut DataDir) -> Result<(Option<Pen
         );
     }
     Ok((token, false))
+}
+
+pub(super) fn lost_metadata(data: &DataDir) -> anyhow::Error {
+    anyhow::anyhow!(
+        "{} is empty although this directory was in use: the metadata was lost or is not mounted, or a restore did not \
+         finish; mount it, or let this node join again with an empty --data-dir, or run `shoal backup restore`",
+        data.metadata().display()
+    )
 }
 
 impl<'a> Forming<'a> {

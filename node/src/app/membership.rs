@@ -135,7 +135,7 @@ impl MembershipSetup<'_> {
     fn refuse_lost_metadata(&self) -> Result<()> {
         // A node that stopped right after joining may know the members but no state yet.
         if self.metadata.members().borrow().members.is_empty() && self.data.was_member()? {
-            return Err(lost_metadata(self.data));
+            return Err(super::forming::lost_metadata(self.data));
         }
         Ok(())
     }
@@ -302,12 +302,4 @@ enum JoinError {
     Refused(String),
     /// Temporary failure. Another member may accept this node, or the same one later.
     Temporary(String),
-}
-
-pub(super) fn lost_metadata(data: &DataDir) -> anyhow::Error {
-    anyhow::anyhow!(
-        "{} is empty although this directory was in use: the metadata was lost or is not mounted, or a restore did not \
-         finish; mount it, or let this node join again with an empty --data-dir, or run `shoal backup restore`",
-        data.metadata().display()
-    )
 }

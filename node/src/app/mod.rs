@@ -92,9 +92,6 @@ async fn serve(config: Config, on_built: impl FnOnce(&Control, &CancellationToke
     let mut data = tokio::task::spawn_blocking(move || DataDir::open(&dir)).await??;
     let listener = listen(&config)?;
     let (join_token, is_forming) = forming::prepare(&config, &mut data)?;
-    if data.lacks_metadata()? {
-        return Err(membership::lost_metadata(&data));
-    }
     let key =
         if data.first_start() { NodeKey::open_or_create(data.path()) } else { NodeKey::open(data.path()) }?;
     let AddressBookHandles { address_book, address_writer, keys } = address_book::address_book(key.node());

@@ -30,7 +30,7 @@ pub struct PutImage {
     pub rules: PushRules,
 }
 
-/// Stores a manifest of an import's source. Moves only the tags that [`crate::plan::import::plan_tag`] lets follow the
+/// Stores a manifest of an import's source. Moves only the tags that `state::import::plan_tag` lets follow the
 /// source. Times after the log time are replaced by it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ImportImage {

@@ -6,7 +6,6 @@
 
 pub mod cache;
 pub mod forming;
-pub mod import;
 pub mod jobs;
 pub mod layout;
 pub mod lifecycle;

@@ -138,7 +138,7 @@ mod tests {
             ..ImageState::default()
         };
         let image = ImageRecord { pushed_ms: 1, state };
-        assert_eq!(image.encode(), [1, 8, 1, 16, 0, 24, 1, 32, 2, 48, 3, 56, 1]);
+        assert_eq!(image.encode(), [1, 8, 1, 16, 0, 24, 1, 32, 2, 48, 3, 56, 1, 88, 1]);
         assert_eq!(ImageRecord::decode(&image.encode()).unwrap(), image);
         assert!(matches!(ImageRecord::decode(&[2, 8, 1]), Err(RecordError::UnknownVersion(2))));
         let digest = Digest::of(proto::digest::Algorithm::Sha256, b"{}");

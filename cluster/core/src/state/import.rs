@@ -11,6 +11,8 @@
 //! `HASH` stands for the name of a repository, which can be longer than an id. Records outlast their images: that is how
 //! an import knows what was deleted here.
 
+mod plan;
+
 use proto::digest::{Algorithm, Digest};
 use proto::name::{Reference, Tag};
 use proto::settings::DocumentId;
@@ -20,9 +22,9 @@ use super::page::first_keys;
 use super::records::{ApplyContext, StateResult, write};
 use super::{manifest, tag};
 use crate::key::{self, RepositoryId};
-use crate::plan::import::{TagPlan, plan_tag};
 use crate::record::{DocumentRecord, RegistryDocument};
 use crate::view::{View, ViewMut};
+pub use plan::{TagPlan, is_wanted, plan_tag};
 
 const KIND: RegistryDocument = RegistryDocument::Imported;
 /// Hexadecimal digits of a repository's hash. With them, the longest name and digest still fit into an id.

@@ -7,9 +7,9 @@ use std::num::NonZeroUsize;
 
 use cluster_core::command::Command;
 use cluster_core::command::image::{ImageCommand, Pull};
-use cluster_core::plan::import::{TagPlan, is_wanted};
 use cluster_core::record::StorageClass;
 use cluster_core::state;
+use cluster_core::state::import::{TagPlan, is_wanted};
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _};
 use lru::LruCache;

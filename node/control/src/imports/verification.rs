@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Instant;
 
-use cluster_core::plan::import::{TagPlan, is_wanted};
 use cluster_core::state;
+use cluster_core::state::import::{TagPlan, is_wanted};
 use futures::{StreamExt as _, TryStreamExt as _};
 use outgoing::source::SourceImage;
 use parking_lot::Mutex;

@@ -10,8 +10,8 @@ use super::{put, rows};
 use crate::command::image::ImportImage;
 use crate::command::{ImageRefusal, Response};
 use crate::key::{self, RepositoryId};
-use crate::plan::import::TagPlan;
 use crate::record::{ManifestRecord, RegistryDocument};
+use crate::state::import::TagPlan;
 use crate::view::ViewMut;
 
 pub(in crate::state) fn store<V: ViewMut>(
