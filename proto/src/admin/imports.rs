@@ -49,7 +49,7 @@ pub struct ImportInfo {
     pub job: JobInfo,
     /// The cluster's time at the request. A pass that the request has started begins at this time or later.
     pub now_ms: u64,
-    /// Only when the import is set: what the operator has to know about this source.
+    /// Advice about the source. Only the response that sets the import has it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,
 }

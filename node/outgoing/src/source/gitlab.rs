@@ -10,6 +10,7 @@ use crate::remote::RemoteError;
 
 /// End of the URL of GitLab's token server. The API is below the same URL.
 pub(super) const TOKEN_PATH: &str = "/jwt/auth";
+/// The largest page that GitLab sends.
 const PAGE: &str = "per_page=100";
 
 #[derive(Clone, Debug, Deserialize)]

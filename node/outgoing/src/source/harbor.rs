@@ -104,7 +104,7 @@ pub struct RobotAccess {
 
 #[derive(Deserialize)]
 struct Repository {
-    /// With the name of the project.
+    /// Name that begins with the name of the project.
     name: String,
 }
 

@@ -31,7 +31,7 @@ enum Images {
 enum Kept {
     All,
     Newest(u64),
-    /// Those that were pushed or pulled within this many days.
+    /// Images that were pushed or pulled within this many days.
     UsedWithin(u64),
 }
 

@@ -34,7 +34,7 @@ pub struct Server {
 pub(super) struct ServerKey {
     registry: RegistryId,
     url: String,
-    /// With the log index of its last change.
+    /// Id of the credential, and the log index of its last change.
     credential: Option<(DocumentId, u64)>,
     /// Pinned address and ECR's region, if the server is the source of an import.
     import: Option<(Option<IpAddr>, Option<String>)>,
