@@ -13,7 +13,7 @@ mod storage;
 pub use environment::simulation;
 pub use metadata::{
     Members, MembershipError, Metadata, MetadataConfig, OpenError, PeerStatus, ProposeError, ReadError,
-    ReplicationProgress, Role, Start, Status, Unavailable,
+    ReplicationProgress, Role, Start, StateChanges, Status, Unavailable,
 };
 pub use raft::FetchEntriesError;
 pub use raft::transport::{MAX_MESSAGE_BYTES, Member, NoPeers, Service, Transport, TransportError};

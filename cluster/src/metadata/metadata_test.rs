@@ -64,6 +64,18 @@ async fn an_entry_of_a_newer_release_stops_the_node_and_is_never_skipped() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_change_of_the_state_is_noticed_also_if_nobody_waited_but_an_earlier_one_is_not() {
+    let dir = TempDir::new().unwrap();
+    let metadata = Metadata::open(config(&dir), NoPeers, Start::Bootstrap).await.unwrap();
+    let mut changes = metadata.changes();
+    metadata.propose(renew()).await.unwrap();
+    tokio::time::timeout(TIMEOUT, changes.next()).await.expect("a change");
+    metadata.shutdown(TIMEOUT).await;
+    let mut later = metadata.changes();
+    assert!(later.next().now_or_never().is_none());
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_applied_index_is_never_older_than_a_view() {
     let dir = TempDir::new().unwrap();
     let metadata = Metadata::open(config(&dir), NoPeers, Start::Bootstrap).await.unwrap();

@@ -15,6 +15,7 @@
 //! compiled in each crate that awaits it.
 
 mod batcher;
+mod changes;
 mod commit;
 mod edge_sync;
 mod leader;
@@ -47,6 +48,7 @@ use tokio::sync::{Mutex, broadcast, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
+pub use self::changes::StateChanges;
 pub use self::membership::{Members, MembershipError};
 pub use self::open::{MetadataConfig, OpenError, Start};
 pub use self::propose::ProposeError;
@@ -183,6 +185,11 @@ impl Metadata {
     /// files of that generation. A receiver that is far behind misses some reports.
     pub fn dropped_blobs(&self) -> broadcast::Receiver<Arc<DroppedBlob>> {
         self.inner.state.apply_notifier.dropped_blobs()
+    }
+
+    /// Returns a handle that waits for changes of this node's state from now on.
+    pub fn changes(&self) -> StateChanges {
+        StateChanges(self.inner.state.apply_notifier.applied())
     }
 
     /// Log time of the state that this node has applied, milliseconds since 1970; 0 before the first entry.

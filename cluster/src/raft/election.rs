@@ -28,6 +28,9 @@ use crate::storage::{LogStore, StateSnapshot};
 
 /// Shortest time between two checks for a missing leader.
 const CHECK_INTERVAL: Duration = Duration::from_millis(25);
+/// Longest time between two checks of a node that has nothing to send. Shorter than a lease, since the time of the last
+/// contact with the leader is published only at a check.
+const IDLE_INTERVAL: Duration = Duration::from_millis(300);
 /// Maximum random delay that is added to the lease, so that not all nodes start an election at once.
 const MAX_RANDOM_DELAY: Duration = Duration::from_millis(250);
 /// Time before an election without a winner is repeated, without the random part of [`MAX_RANDOM_DELAY`].
@@ -119,8 +122,12 @@ impl ElectionTask {
         let mut wait_start = start;
         let (mut random_delay, mut vote) = (environment::random_duration(MAX_RANDOM_DELAY), None);
         let mut leader_log = LeaderLog::new(self.node);
+        let mut changes = self.raft.server_metrics();
         loop {
-            tokio::time::sleep(pause).await;
+            // A new vote, role or membership ends the pause.
+            if let Ok(Err(_)) = tokio::time::timeout(pause, changes.changed()).await {
+                return;
+            }
             pause = CHECK_INTERVAL;
             let Some(state) = ElectionState::read(&self.raft).await else { return };
             if vote.replace(state.vote) != Some(state.vote) {
@@ -144,20 +151,24 @@ impl ElectionTask {
                         return;
                     }
                 }
+                if state.membership.nodes().count() == 1 {
+                    pause = IDLE_INTERVAL;
+                } else if !self.transport.quorum_check.is_silent() {
+                    pause = HEARTBEAT_INTERVAL.saturating_sub(last_heartbeat.elapsed());
+                }
                 continue;
             }
             let is_alone = state.membership.voter_ids().count() == 1;
             let has_voted = state.last_contact.is_some_and(|time| time > start);
             let election_timeout = election_timeout(is_alone, state.vote.committed, has_voted, random_delay);
             if !state.is_voter(self.node) {
-                // Shorter than a lease, since this node may become a voter, and the leader, during this wait.
-                pause = if state.vote.committed { LEADER_LEASE / 2 } else { CHECK_INTERVAL };
+                pause = IDLE_INTERVAL;
                 continue;
             }
             let waiting_since = state.last_contact.unwrap_or(wait_start).max(wait_start);
             let remaining = election_timeout.saturating_sub(waiting_since.elapsed());
             if !remaining.is_zero() {
-                pause = remaining.clamp(CHECK_INTERVAL, HEARTBEAT_INTERVAL);
+                pause = remaining.clamp(CHECK_INTERVAL, IDLE_INTERVAL);
                 continue;
             }
             leader_log.record_silence();
