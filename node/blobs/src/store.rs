@@ -249,7 +249,13 @@ impl BlobStore {
 
     /// Adds a copy to those that [`BlobStore::take_received_copies`] returns, although it was uploaded to this node.
     pub fn add_received_copy(&self, copy: BlobCopy) {
-        self.disk.volume.received_copies.add(copy);
+        self.disk.volume.add_received_copy(copy);
+    }
+
+    /// Waits until a write has taken or lacked space, or a copy was received, since the last call returned. Supports one
+    /// caller. Cancel safe.
+    pub async fn wait_for_space_use(&self) {
+        self.disk.volume.space_use.notified().await;
     }
 
     /// Returns the copies that were received from other nodes since the last call; `None` if they were too many to

@@ -12,7 +12,9 @@ use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use proto::blob::BlobCopy;
 use proto::disk_usage::DiskUsage;
+use tokio::sync::Notify;
 #[cfg(test)]
 use tokio::sync::oneshot;
 
@@ -41,6 +43,8 @@ pub(crate) struct Volume {
     space: Mutex<SpaceEstimate>,
     pub(crate) metrics: Metrics,
     pub(crate) received_copies: ReceivedCopies,
+    /// Notified when space is claimed or lacking, and when a copy is received.
+    pub(crate) space_use: Notify,
     #[cfg(test)]
     full: std::sync::atomic::AtomicBool,
     /// Replaces the next fsync.
@@ -96,6 +100,7 @@ impl Volume {
             space: Mutex::new(SpaceEstimate { left: 0, measured: Instant::now() }),
             metrics: Metrics::default(),
             received_copies: ReceivedCopies::default(),
+            space_use: Notify::new(),
             #[cfg(test)]
             full: Default::default(),
             #[cfg(test)]
@@ -116,7 +121,13 @@ impl Volume {
             return Err(BlobError::Full);
         }
         space.left -= bytes;
+        self.space_use.notify_one();
         Ok(())
+    }
+
+    pub(crate) fn add_received_copy(&self, copy: BlobCopy) {
+        self.received_copies.add(copy);
+        self.space_use.notify_one();
     }
 
     /// Fails with [`BlobError::Full`] if `bytes` more do not fit now, and records how much is missing. Reserves
@@ -127,6 +138,7 @@ impl Volume {
             return Ok(());
         }
         self.metrics.shortage_bytes.fetch_max(missing, Ordering::Relaxed);
+        self.space_use.notify_one();
         Err(BlobError::Full)
     }
 

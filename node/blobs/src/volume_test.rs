@@ -31,6 +31,18 @@ fn the_reserve_is_never_given_to_uploads() {
 }
 
 #[test]
+fn a_write_wakes_the_eviction_also_if_it_lacks_space() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let volume = Volume::open(dir.path(), Some(0)).expect("a volume");
+    let is_woken = || std::pin::pin!(volume.space_use.notified()).enable();
+    assert!(!is_woken());
+    volume.claim_space(1).expect("space is left");
+    assert!(is_woken() && !is_woken());
+    assert!(volume.check_space(u64::MAX).is_err());
+    assert!(is_woken());
+}
+
+#[test]
 fn a_used_reserve_counts_as_missing_space() {
     let dir = tempfile::tempdir().expect("a directory");
     let reserve = 1 << 60;

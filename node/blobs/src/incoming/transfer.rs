@@ -167,7 +167,7 @@ impl Transfer {
         };
         disk.remember_checksums(&self.copy, file, &checksums);
         disk.volume.metrics.copies_received.add(1);
-        disk.volume.received_copies.add(self.copy);
+        disk.volume.add_received_copy(self.copy);
         Ok(self.copy)
     }
 
