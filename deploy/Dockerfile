@@ -50,6 +50,8 @@ RUN apt-get update && apt-get install --yes --no-install-recommends jq
 WORKDIR /shoal
 COPY . .
 RUN deploy/third-party notices >THIRD-PARTY-NOTICES
+# For `shoal --version`, since the build context has no .git: --build-arg SHOAL_COMMIT=$(git rev-parse --short=8 HEAD)
+ARG SHOAL_COMMIT
 RUN cargo build --release --locked --package node && strip target/release/shoal
 
 FROM node

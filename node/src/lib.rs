@@ -71,9 +71,10 @@ enum Cluster {
     Key(NewClusterKey),
 }
 
-/// Runs the command that the arguments of this process name.
-pub fn run() -> ExitCode {
-    let arguments: Arguments = match cli::parse() {
+/// Runs the command that the arguments of this process name. `commit` is for `--version`.
+pub fn run(commit: &str) -> ExitCode {
+    let build = format!("commit {commit}, format level {}", cluster_core::format_level::NEWEST);
+    let arguments: Arguments = match cli::parse(&build) {
         Ok(arguments) => arguments,
         Err(code) => return code,
     };

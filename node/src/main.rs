@@ -2,5 +2,5 @@
 //! program only after all of them.
 
 fn main() -> std::process::ExitCode {
-    shoal::run()
+    shoal::run(macros::commit!())
 }

@@ -34,18 +34,21 @@ const EXAMPLES: &str = include_str!("examples.txt");
 /// Text before the example of a command.
 const EXAMPLE: &str = "Example: ";
 
-/// Parses the arguments of the process. Also handles help requests and the completion requests of shells.
+/// Parses the arguments of the process. Also handles help requests and the completion requests of shells. `--version`
+/// prints `build` after the release, in brackets.
 ///
 /// # Errors
 /// The exit code, if the process should end now.
-pub fn parse<A: CommandFactory + FromArgMatches>() -> Result<A, ExitCode> {
+pub fn parse<A: CommandFactory + FromArgMatches>(build: &str) -> Result<A, ExitCode> {
     let completion = CompleteEnv::with_factory(A::command).var(COMPLETION_VARIABLE);
     match completion.try_complete(std::env::args_os(), None) {
         Ok(false) => {}
         Ok(true) => return Err(ExitCode::SUCCESS),
         Err(_) => return Err(ExitCode::FAILURE),
     }
-    let mut program = with_help(A::command());
+    // clap keeps only texts that live as long as the process.
+    let version: &str = format!("{} ({build})", env!("CARGO_PKG_VERSION")).leak();
+    let mut program = with_help(A::command()).version(version);
     let matches = program.try_get_matches_from_mut(std::env::args_os());
     matches.and_then(|matches| A::from_arg_matches(&matches)).map_err(|error| explain(&program, &error))
 }

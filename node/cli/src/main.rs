@@ -22,7 +22,7 @@ enum Command {
 }
 
 fn main() -> ExitCode {
-    match cli::parse() {
+    match cli::parse(&format!("commit {}, client only", macros::commit!())) {
         Ok(Arguments { command: Command::Backup(command) }) => cli::run_backup(*command),
         Ok(Arguments { command: Command::Operate(command) }) => cli::run(*command),
         Err(code) => code,

@@ -3,6 +3,7 @@
 
 use crate::documents::{Document, Stored, stored_as_json};
 use cluster_core::record::RegistryDocument;
+use macros::boxed;
 use outgoing::{Login, Url};
 use proto::admin::credential::{CredentialInfo, Credentials, NewCredential};
 use proto::identity::RegistryId;
@@ -35,12 +36,14 @@ pub struct CredentialQuery {
     pub name: Option<String>,
 }
 
+#[boxed]
 pub async fn list(control: &Control, actor: &Actor, query: CredentialQuery) -> Result<Credentials> {
     let registry = control.authorize_registry(actor, query.registry.as_deref(), READ_ACTION)?;
     list_credentials(control, actor, &registry).await
 }
 
 /// Creates or replaces a credential.
+#[boxed]
 pub async fn set(control: &Control, actor: &Actor, request: NewCredential) -> Result<Credentials> {
     let registry = control.authorize_registry(actor, request.registry.as_deref(), WRITE_ACTION)?;
     let (id, sealed) = seal(control, &registry, request).await?;
@@ -76,6 +79,7 @@ pub(crate) async fn seal(
     Ok((id, stored))
 }
 
+#[boxed]
 pub async fn remove(control: &Control, actor: &Actor, query: CredentialQuery) -> Result<Credentials> {
     let registry = control.authorize_registry(actor, query.registry.as_deref(), WRITE_ACTION)?;
     let id = query.name.as_deref().unwrap_or_default().parse().map_err(Error::invalid)?;

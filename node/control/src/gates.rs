@@ -6,6 +6,7 @@ use crate::integrations::signer;
 use cluster_core::format_level;
 use cluster_core::record::RegistryDocument;
 use cluster_core::state;
+use macros::boxed;
 use proto::admin::gate::{
     ExceptionTerms, GateCheck, GateExceptionRequest, GateInfo, Gates, NewGate, SigningKeys, UnratedRequest,
 };
@@ -36,12 +37,14 @@ pub struct GateQuery {
     pub pattern: Option<String>,
 }
 
+#[boxed]
 pub async fn list(control: &Control, actor: &Actor, query: GateQuery) -> Result<Gates> {
     let registry = control.authorize_registry(actor, query.registry.as_deref(), READ_ACTION)?;
     list_gates(control, actor, &registry).await
 }
 
 /// Creates or replaces a gate. Its exceptions stay.
+#[boxed]
 pub async fn set(control: &Control, actor: &Actor, request: NewGate) -> Result<Gates> {
     let registry = control.authorize_registry(actor, request.registry.as_deref(), WRITE_ACTION)?;
     let id = gate_id(&request.pattern)?;
@@ -92,6 +95,7 @@ async fn check_data(control: &Control, gate: &Gate) -> Result<Option<String>> {
 }
 
 /// Changes how a gate counts findings without a severity, and nothing else.
+#[boxed]
 pub async fn set_unrated(control: &Control, actor: &Actor, request: UnratedRequest) -> Result<Gates> {
     let registry = control.authorize_registry(actor, request.registry.as_deref(), WRITE_ACTION)?;
     let id = gate_id(&request.pattern)?;
@@ -111,6 +115,7 @@ pub async fn set_unrated(control: &Control, actor: &Actor, request: UnratedReque
     list_gates(control, actor, &registry).await
 }
 
+#[boxed]
 pub async fn remove(control: &Control, actor: &Actor, query: GateQuery) -> Result<Gates> {
     let registry = control.authorize_registry(actor, query.registry.as_deref(), WRITE_ACTION)?;
     let id = gate_id(query.pattern.as_deref().unwrap_or_default())?;
@@ -121,6 +126,7 @@ pub async fn remove(control: &Control, actor: &Actor, query: GateQuery) -> Resul
 }
 
 /// Adds, replaces or removes an exception.
+#[boxed]
 pub async fn set_exception(control: &Control, actor: &Actor, request: GateExceptionRequest) -> Result<Gates> {
     let registry = control.authorize_registry(actor, request.registry.as_deref(), WRITE_ACTION)?;
     let id = gate_id(&request.pattern)?;
@@ -144,6 +150,7 @@ pub async fn set_exception(control: &Control, actor: &Actor, request: GateExcept
 }
 
 /// Public keys of managed signing, for gates and for cosign.
+#[boxed]
 pub async fn keys(control: &Control, actor: &Actor, query: GateQuery) -> Result<SigningKeys> {
     let registry =
         control.authorize_registry(actor, query.registry.as_deref(), Ecr::GetSigningConfiguration)?;
@@ -152,6 +159,7 @@ pub async fn keys(control: &Control, actor: &Actor, query: GateQuery) -> Result<
 }
 
 /// Returns whether a pull would be allowed. Requests a scan that the gate needs, as a pull would.
+#[boxed]
 pub async fn check(control: &Control, actor: &Actor, query: ScanRequest) -> Result<GateCheck> {
     let AuthorizedImage { repository, digest } =
         find_image(control, actor, Ecr::DescribeImageScanFindings, query.registry.as_deref(), &query.image)

@@ -3,17 +3,18 @@
 //! Each topic is a module with its operations and its jobs. An operation is a function that takes [`Control`], an
 //! [`Actor`] and a typed input. It authorizes, validates, proposes, and returns a typed result or an [`Error`]. The APIs
 //! only parse, call and render: nothing here knows a route or a status code.
+//!
+//! [`Control`] names no topic. State that only one topic needs is a type of that topic, and a further argument of its
+//! operations.
 
 pub mod access;
 pub mod backup;
 pub mod caches;
 pub mod certificates;
 pub mod credentials;
-mod dead_letter;
 pub mod documents;
 pub mod edges;
 mod error;
-mod event_payload;
 pub mod events;
 mod freed_space;
 pub mod gates;
@@ -37,16 +38,16 @@ pub mod storage;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use cluster::{Metadata, PeerStatus, StateReader};
 use cluster_core::access::AccessSettings;
 use cluster_core::command::image::{ImageCommand, ImageRefusal};
-use cluster_core::command::{Command, PrincipalCommand, RepositoryCommand, RepositoryRefusal, Response};
+use cluster_core::command::{Command, RepositoryCommand, RepositoryRefusal, Response};
 use cluster_core::key::RepositoryId;
-use cluster_core::readiness::MetadataState;
 use cluster_core::state::totals::Totals;
+use macros::boxed;
 use node_core::adapters::holdings::HoldingsService;
 use node_core::auth::actor::Actor;
 use node_core::auth::authorizer::Authorizer;
@@ -62,16 +63,9 @@ use proto::identity::{NodeId, RegistryId};
 use proto::settings::Quota;
 use tokio_util::task::TaskTracker;
 
-use certificates::NodeCertificate;
 use error::UNEXPECTED_RESPONSE;
 pub use error::{DocumentRefusal, Error, Result};
-use lifecycle::preview::PreviewCache;
-use nodes::problems::ProblemMonitor;
-use nodes::readiness::ReadinessMonitor;
 use recent::RecentResult;
-use scans::external_scans::ExternalScans;
-use storage::bandwidth::BandwidthUsage;
-use storage::scrub::ScrubState;
 
 /// Services and settings of the node that operations use.
 pub struct NodeServices {
@@ -84,19 +78,14 @@ pub struct NodeServices {
     pub settings: BTreeMap<String, String>,
     /// Whether the node is shutting down.
     pub stopping: Arc<AtomicBool>,
-    pub readiness: Arc<ReadinessMonitor>,
-    pub problems: Arc<ProblemMonitor>,
+    /// Whether the last check of this node's readiness reached no majority of the voters.
+    pub lacks_quorum: Arc<AtomicBool>,
     pub cluster_id: [u8; 16],
     /// Address of the registry for clients, if the operator has set one.
     pub public_url: Option<PublicUrl>,
     /// Address at which other nodes reach this one, for join tokens.
     pub own_address: PeerAddress,
-    /// `None`: the node serves plain HTTP.
-    pub certificate: Option<Arc<NodeCertificate>>,
     pub audit: Arc<AuditLog>,
-    pub scrub: Arc<ScrubState>,
-    /// Used and allowed traffic to other nodes.
-    pub bandwidth: Arc<BandwidthUsage>,
     /// Finds out which nodes have how much of a blob.
     pub holdings: HoldingsService,
     /// Background tasks that the node awaits when it stops.
@@ -123,8 +112,6 @@ pub struct Control {
     freshness: Freshness,
     /// Statuses of the nodes that respond, for [`Freshness::BestAvailable`].
     recent_statuses: Arc<RecentResult<BTreeMap<NodeId, PeerStatus>>>,
-    external_scans: ExternalScans,
-    previews: Arc<PreviewCache>,
 }
 
 impl Control {
@@ -135,8 +122,6 @@ impl Control {
             node: Arc::new(node),
             freshness: Freshness::Current,
             recent_statuses: Arc::default(),
-            external_scans: ExternalScans::default(),
-            previews: Arc::new(PreviewCache::new()),
         }
     }
 
@@ -172,10 +157,11 @@ impl Control {
     }
 
     /// Whether this node has no contact to a majority of the voters, so that its metadata may be old.
+    #[boxed]
     pub async fn is_cut_off(&self) -> bool {
         const MAX_EDGE_AGE: Duration = Duration::from_secs(10);
         // A leader that has lost the others stays leader. Only a failed read shows it.
-        let can_read = self.node.readiness.latest().metadata != MetadataState::NoQuorum;
+        let can_read = !self.node.lacks_quorum.load(Ordering::Relaxed);
         match &self.registry.edge {
             Some(edge) => edge.age() > MAX_EDGE_AGE,
             None => !(can_read && self.metadata.has_leader().await),
@@ -202,15 +188,6 @@ impl Control {
     async fn propose(&self, command: Command) -> Result<Response> {
         self.refuse_on_edge()?;
         Ok(self.metadata.propose(command).await?)
-    }
-
-    /// Proposes a change of an account, user, group, role or credential.
-    async fn change_principal(&self, command: PrincipalCommand) -> Result<()> {
-        match self.propose(Command::Principal(Box::new(command))).await? {
-            Response::PrincipalChanged => Ok(()),
-            Response::PrincipalRefused(refusal) => Err(refusal.into()),
-            _ => Err(UNEXPECTED_RESPONSE),
-        }
     }
 
     /// Proposes a change of a repository by `actor`.

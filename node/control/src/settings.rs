@@ -1,6 +1,7 @@
 //! The account settings of a registry, as ECR has them.
 
 use cluster_core::record::RegistryDocument;
+use macros::boxed;
 use node_core::auth::actor::Actor;
 use node_core::registry::account_setting::{ACCOUNT_SETTINGS, AccountSettings};
 use proto::ecr::OperationName as Ecr;
@@ -30,6 +31,7 @@ fn find(name: &str) -> Result<(DocumentId, &'static [&'static str])> {
     Ok((name.parse().map_err(Error::invalid)?, values))
 }
 
+#[boxed]
 pub async fn get(control: &Control, actor: &Actor, registry: &RegistryId, name: &str) -> Result<String> {
     actor.require(Ecr::GetAccountSetting, registry)?;
     if let Some(stored) = control.documents(actor, registry).find::<AccountSetting>(&find(name)?.0).await? {
@@ -39,6 +41,7 @@ pub async fn get(control: &Control, actor: &Actor, registry: &RegistryId, name: 
     Ok(settings.default_of(name).unwrap_or_default().to_owned())
 }
 
+#[boxed]
 pub async fn set(
     control: &Control,
     actor: &Actor,

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use cluster_core::access::Action;
 use cluster_core::key::RepositoryId;
+use macros::boxed;
 use proto::digest::Digest;
 use proto::ecr::OperationName;
 use proto::name::Reference;
@@ -100,6 +101,7 @@ pub enum ImageError {
 }
 
 /// Returns a manifest with its bytes.
+#[boxed]
 pub async fn read(
     registry: &Registry,
     actor: &Actor,
@@ -131,6 +133,7 @@ pub async fn read(
 }
 
 /// Waits until a cache has a layer, if upstream has it. Dropping the future does not stop the fetch.
+#[boxed]
 pub async fn fetch_layer(
     registry: &Registry,
     actor: &Actor,

@@ -42,7 +42,7 @@ pub trait PeriodicTask: Send + 'static {
     /// `true`: a run is dropped when the node stops. `false`: the node waits for its end.
     const IS_CANCEL_SAFE: bool = true;
 
-    /// Returns the time from the end of a run to the start of the next. Called again after each run.
+    /// Returns the shortest time from the end of a run to the start of the next. Called again after each run.
     fn interval(&self) -> Duration;
 
     /// Replaces the interval after a failed run.
@@ -50,7 +50,14 @@ pub trait PeriodicTask: Send + 'static {
         self.interval()
     }
 
-    fn run_once(&mut self) -> impl Future<Output = TaskResult> + Send;
+    /// Waits, after the interval, until a run may have something to do. A change since the start of the last run must
+    /// end the wait at once. Not called after a failed run. Must be cancel safe.
+    fn wait_for_work(&mut self) -> BoxFuture<'_, ()> {
+        Box::pin(std::future::ready(()))
+    }
+
+    /// Implement it as a [`macros::boxed`] `async fn`.
+    fn run_once(&mut self) -> BoxFuture<'_, TaskResult>;
 
     /// Whether the task has nothing more to do in this process.
     fn is_done(&self) -> bool {
@@ -61,8 +68,8 @@ pub trait PeriodicTask: Send + 'static {
     fn on_follower(&mut self) {}
 
     /// Called once when the node stops.
-    fn on_stop(&mut self) -> impl Future<Output = ()> + Send {
-        async {}
+    fn on_stop(&mut self) -> BoxFuture<'_, ()> {
+        Box::pin(std::future::ready(()))
     }
 }
 
@@ -140,11 +147,15 @@ impl TaskRunner {
 
     async fn repeat<T: PeriodicTask>(self, mut task: T, mut results: RunResults) {
         let mut delay = if T::STARTS_AT_ONCE { Duration::ZERO } else { task.interval() };
+        let mut may_be_idle = false;
         while !task.is_done() && self.pause(delay).await {
+            if may_be_idle && self.stop.run_until_cancelled(task.wait_for_work()).await.is_none() {
+                break;
+            }
             if T::RUNS_ON == RunsOn::Leader && !(self.is_leader)() {
                 task.on_follower();
                 results.forget_failures();
-                delay = task.interval();
+                (delay, may_be_idle) = (task.interval(), true);
                 continue;
             }
             let result = if T::IS_CANCEL_SAFE {
@@ -153,6 +164,7 @@ impl TaskRunner {
             } else {
                 task.run_once().await
             };
+            may_be_idle = result.is_ok();
             delay = if result.is_ok() { task.interval() } else { task.retry_delay() };
             results.record(result);
         }

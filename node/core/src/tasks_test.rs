@@ -1,6 +1,8 @@
 //! All tests pause the clock, so the times are exact.
 
+use macros::boxed;
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
 use super::*;
@@ -74,6 +76,7 @@ impl<const PLACE: usize, const AT_ONCE: bool, const CANCEL_SAFE: bool> PeriodicT
         RETRY_DELAY
     }
 
+    #[boxed]
     async fn run_once(&mut self) -> TaskResult {
         self.calls.add("run");
         match self.steps.next().unwrap_or(Step::Succeed) {
@@ -94,6 +97,7 @@ impl<const PLACE: usize, const AT_ONCE: bool, const CANCEL_SAFE: bool> PeriodicT
         self.calls.add("follow");
     }
 
+    #[boxed]
     async fn on_stop(&mut self) {
         self.calls.add("stop");
     }
@@ -158,6 +162,47 @@ async fn a_failure_delays_the_next_run_and_shows_in_the_metrics_until_a_success(
     assert!(node.metric(LAST_SUCCESS) > Some(0));
     assert_eq!(node.metric(r#"runs_total{task="test",outcome="failed"}"#), Some(2));
     assert_eq!(node.metric(r#"runs_total{task="test",outcome="done"}"#), Some(3));
+}
+
+/// Task that has work whenever it is notified. Its second run fails.
+struct Woken {
+    work: Arc<Notify>,
+    calls: Calls,
+}
+
+impl PeriodicTask for Woken {
+    const NAME: &'static str = "test";
+    const RUNS_ON: RunsOn = RunsOn::EveryNode;
+
+    fn interval(&self) -> Duration {
+        INTERVAL
+    }
+
+    #[boxed]
+    async fn wait_for_work(&mut self) {
+        self.work.notified().await;
+    }
+
+    #[boxed]
+    async fn run_once(&mut self) -> TaskResult {
+        self.calls.add("run");
+        if self.calls.list.lock().len() == 2 { Err("no disk".into()) } else { Ok(()) }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_idle_task_sleeps_until_it_has_work_but_keeps_its_interval_and_repeats_a_failed_run() {
+    let node = TestNode::new(NodeKind::Full);
+    let (work, calls) = (Arc::new(Notify::new()), Calls { started: Instant::now(), list: Arc::default() });
+    node.runner.start(Woken { work: work.clone(), calls: calls.clone() });
+    for second in [100, 200, 201, 202] {
+        node.run_until(second).await;
+        work.notify_one();
+    }
+    node.run_until(1000).await;
+    assert_eq!(calls.text(), "run 10, run 100, run 110, run 200, run 210");
+    node.stop().await;
+    assert!(!node.runner.has_dead_task());
 }
 
 #[tokio::test(start_paused = true)]

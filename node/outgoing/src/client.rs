@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use bytes::{Bytes, BytesMut};
+use macros::boxed;
 use proto::import::IMPORT_HEADER;
 use reqwest::header::{self, HeaderMap, HeaderValue};
 use reqwest::redirect::Policy;
@@ -153,6 +154,7 @@ impl Client {
     ///
     /// # Errors
     /// See [`OutgoingError`]. A response with an error status is not an error here.
+    #[boxed]
     pub async fn send(
         &self,
         method: Method,
@@ -315,6 +317,7 @@ impl HttpResponse {
     ///
     /// # Errors
     /// [`OutgoingError::TooSlow`], and connection errors.
+    #[boxed]
     pub async fn next(&mut self) -> Result<Option<Bytes>, OutgoingError> {
         let chunk = self.response.chunk().await?;
         self.received += chunk.as_ref().map_or(0, |chunk| chunk.len() as u64);
@@ -336,6 +339,7 @@ impl HttpResponse {
     ///
     /// # Errors
     /// [`OutgoingError::TooLarge`], [`OutgoingError::TooSlow`], and connection errors.
+    #[boxed]
     pub async fn read(mut self, max_size: usize, timeout: Duration) -> Result<Bytes, OutgoingError> {
         let all = async {
             let mut body = BytesMut::new();

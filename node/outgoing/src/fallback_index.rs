@@ -2,6 +2,7 @@
 //! tag, such as `sha256-<hex>`, is named after the digest of the subject.
 
 use bytes::Bytes;
+use macros::boxed;
 use proto::digest::{Algorithm, Digest};
 use proto::manifest::OCI_INDEX;
 use proto::name::{Reference, RepositoryName, Tag};
@@ -39,6 +40,7 @@ impl RegistryClient {
 
     /// Stores a manifest under a fallback tag. A list that is already there is merged with the new one. Returns false,
     /// and changes nothing, if the two cannot be merged.
+    #[boxed]
     pub async fn put_attached_manifest(
         &self,
         name: &RepositoryName,

@@ -1,6 +1,7 @@
 //! Finds out what another registry has, before an export changes it. Unlike for pulls, only the status 404 means that
 //! something is absent: a refusal is an error.
 
+use macros::boxed;
 use proto::digest::{Algorithm, Digest};
 use proto::integration::EXPORT_USER_AGENT;
 use proto::manifest::{MAX_MANIFEST_BYTES, Manifest};
@@ -33,6 +34,7 @@ struct TagList {
 
 impl RegistryClient {
     /// Returns the manifest that the registry has under `reference`, if possible without downloading it.
+    #[boxed]
     pub async fn find_manifest(
         &self,
         name: &RepositoryName,
@@ -55,6 +57,7 @@ impl RegistryClient {
         Ok(Some(PresentManifest { digest: Digest::of(Algorithm::Sha256, &content), is_single: false }))
     }
 
+    #[boxed]
     pub async fn parsed_manifest(
         &self,
         name: &RepositoryName,
@@ -84,11 +87,13 @@ impl RegistryClient {
     }
 
     /// Returns all tags of a repository, or an error: never a part of them.
+    #[boxed]
     pub async fn all_tags(&self, name: &RepositoryName) -> Result<Vec<Tag>, RemoteError> {
         self.list_tags(name, RegistryAction::Push).await
     }
 
     /// Like [`Self::all_tags`], with the right to pull. A repository without tags counts as missing.
+    #[boxed]
     pub async fn tags_to_pull(&self, name: &RepositoryName) -> Result<Vec<Tag>, RemoteError> {
         let tags = self.list_tags(name, RegistryAction::Pull).await?;
         if tags.is_empty() { Err(RemoteError::NotFound) } else { Ok(tags) }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use macros::boxed;
 use proto::oidc::discovery::{self, DiscoveryError, Endpoints};
 use proto::oidc::keys::{KeySetError, PublicKey, parse_key_set};
 use proto::oidc::token::{Claims, quoted};
@@ -95,6 +96,7 @@ struct Refusal {
 pub struct IssuerClient(pub Client);
 
 impl IssuerClient {
+    #[boxed]
     pub async fn endpoints(&self, issuer: &str) -> Result<Endpoints, IssuerError> {
         let document =
             self.get("discovery document", &discovery::document_url(issuer)?, HeaderMap::new()).await?;
@@ -102,12 +104,14 @@ impl IssuerClient {
     }
 
     /// Reads the discovery document of `issuer`, and then its keys.
+    #[boxed]
     pub async fn discover(&self, issuer: &str) -> Result<(Endpoints, Vec<PublicKey>), IssuerError> {
         let endpoints = self.endpoints(issuer).await?;
         let keys = parse_key_set(&self.get("key set", &endpoints.keys, HeaderMap::new()).await?)?;
         Ok((endpoints, keys))
     }
 
+    #[boxed]
     pub async fn exchange(
         &self,
         endpoints: &Endpoints,
@@ -128,6 +132,7 @@ impl IssuerClient {
         })
     }
 
+    #[boxed]
     pub async fn userinfo(&self, url: &str, access_token: &str) -> Result<Claims, IssuerError> {
         const ENDPOINT: &str = "userinfo endpoint";
         let value = HeaderValue::try_from(format!("Bearer {access_token}"));

@@ -1,6 +1,7 @@
 //! Resolves tags of another registry and downloads its blobs. Many registries redirect requests for blobs to a storage
 //! service, with a signed address that is valid for some minutes.
 
+use macros::boxed;
 use proto::digest::Digest;
 use proto::name::{Reference, RepositoryName};
 use reqwest::header::{self, HeaderMap, HeaderValue};
@@ -14,6 +15,7 @@ use crate::remote::{
 impl RegistryClient {
     /// Returns the digest of a tag's manifest, without downloading the manifest if the registry supports that. `None`:
     /// the response has no digest.
+    #[boxed]
     pub async fn resolve(
         &self,
         name: &RepositoryName,
@@ -32,6 +34,7 @@ impl RegistryClient {
 
     /// Starts to download a blob at `offset`. Returns the response and the size of the whole blob, if the registry
     /// sends it. The caller must check the bytes.
+    #[boxed]
     pub async fn blob(
         &self,
         name: &RepositoryName,

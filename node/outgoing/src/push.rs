@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::stream;
+use macros::boxed;
 use proto::blob_upload::{BlobUpload, UploadMethod, UploadRequest, UploadStep};
 use proto::digest::Digest;
 use proto::name::{Reference, RepositoryName};
@@ -46,6 +47,7 @@ pub struct BandwidthLimit {
 impl RegistryClient {
     /// Returns whether the repository has the blob. Also false if the registry does not support this request, because
     /// pushing an existing blob again does no harm.
+    #[boxed]
     pub async fn has_blob(&self, name: &RepositoryName, digest: &Digest) -> Result<bool, RemoteError> {
         let url = self.url(&format!("{name}/blobs/{digest}"))?;
         let response = self.request(Method::HEAD, &url, HeaderMap::new(), name, RegistryAction::Push).await?;
@@ -157,6 +159,7 @@ impl RegistryClient {
 
     /// Stores a manifest under a tag or its digest. If it has a subject and the registry has no referrers API, also
     /// lists it under the fallback tag.
+    #[boxed]
     pub async fn put_manifest(
         &self,
         name: &RepositoryName,
@@ -198,6 +201,7 @@ impl RegistryClient {
     ///
     /// # Errors
     /// See [`RemoteError`]. Many registries do not support the deletion of tags.
+    #[boxed]
     pub async fn delete_manifest(
         &self,
         name: &RepositoryName,

@@ -1,6 +1,7 @@
 //! Lists the manifests that refer to an image in another registry, such as its signatures (OCI distribution-spec,
 //! "Listing Referrers").
 
+use macros::boxed;
 use proto::digest::Digest;
 use proto::manifest::{MAX_MANIFEST_BYTES, OCI_INDEX};
 use proto::name::{Reference, RepositoryName, Tag};
@@ -32,6 +33,7 @@ struct Descriptor {
 impl RegistryClient {
     /// Returns the digests of the manifests that refer to `subject`, at most [`MAX_REFERRERS`]. If the registry has no
     /// referrers API or does not allow its use, returns those in the index under the fallback tag.
+    #[boxed]
     pub async fn referrers(
         &self,
         name: &RepositoryName,
@@ -47,6 +49,7 @@ impl RegistryClient {
     }
 
     /// Returns all referrers that the referrers API lists, or an error: never a part of them. Empty without that API.
+    #[boxed]
     pub async fn all_referrers(
         &self,
         name: &RepositoryName,

@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use macros::boxed;
 use proto::digest::{Algorithm, Digest};
 use proto::identity::Region;
 use proto::manifest::MAX_MANIFEST_BYTES;
@@ -125,6 +126,7 @@ impl RegistryClient {
     }
 
     /// Checks that the registry responds and accepts the credentials.
+    #[boxed]
     pub async fn ping(&self) -> Result<(), RemoteError> {
         let url = self.url("")?;
         let mut response = self.client.send(Method::GET, &url, HeaderMap::new()).await?;
@@ -137,6 +139,7 @@ impl RegistryClient {
     }
 
     /// Downloads a manifest and compares it with `reference`, if that is a digest.
+    #[boxed]
     pub async fn manifest(
         &self,
         name: &RepositoryName,

@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use control::Control;
-use control::certificates::{self, AcmeOrders, CertificateUpdater, NodeCertificate, TlsSettings};
+use control::certificates::{
+    self, AcmeOrders, CertificateUpdater, NodeCertificate, OwnCertificate, TlsSettings,
+};
 use node_core::http::server;
 use node_core::http::trusted_proxies::TrustedProxies;
 use node_core::tasks::TaskRunner;
@@ -28,10 +30,10 @@ pub(super) async fn open(config: &Config) -> Result<Option<Arc<NodeCertificate>>
     tokio::task::spawn_blocking(move || NodeCertificate::open(settings, &data_dir, address)).await?.map(Some)
 }
 
-pub(super) fn start(control: &Control, runner: &TaskRunner) -> Result<()> {
+pub(super) fn start(control: &Control, certificate: OwnCertificate, runner: &TaskRunner) -> Result<()> {
     certificates::serve_edges(control);
-    certificates::answer_tls_challenges(control);
-    let Some(certificate) = control.node().certificate.clone() else { return Ok(()) };
+    let Some(certificate) = certificate else { return Ok(()) };
+    certificates::answer_tls_challenges(control, &certificate);
     match certificate.settings.clone() {
         TlsSettings::Files(files) => {
             runner.supervise("certificate_reload", |stop| {

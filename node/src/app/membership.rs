@@ -181,7 +181,7 @@ impl MembershipSetup<'_> {
                 false => self.wait_for_state().await,
                 true => tokio::select! {
                     cluster = self.wait_for_state() => cluster,
-                    never = self.edge_sync.fetch_forever() => never,
+                    never = self.edge_sync.fetch_forever() => match never {},
                 },
             }
         };

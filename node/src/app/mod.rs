@@ -33,6 +33,7 @@ use blobs::BlobStore;
 use cluster::{Metadata, MetadataConfig, Role, Start};
 use cluster_core::record::NodeKind;
 use cluster_core::state;
+use control::nodes::status::Monitors;
 use forming::Forming;
 use membership::MembershipSetup;
 use node::Node;
@@ -76,8 +77,10 @@ pub(crate) fn run(config: Config) -> Result<()> {
     }
     raise_open_files();
     let (joins_by_key, data_dir) = (config.joins_by_key(), config.data_dir.clone());
-    let served =
-        tokio::runtime::Builder::new_multi_thread().enable_all().build()?.block_on(serve(config, |_, _| {}));
+    let served = tokio::runtime::Builder::new_multi_thread()
+        .enable_all()
+        .build()?
+        .block_on(serve(config, |_, _, _| {}));
     let reason = served.as_ref().err().and_then(|error| error.downcast_ref::<StopReason>());
     // The next start joins as a new node. Supervisors such as Helm would take an exit in between for a failure.
     if joins_by_key && reason == Some(&StopReason::Removed) && is_marked_removed(&data_dir) {
@@ -86,8 +89,8 @@ pub(crate) fn run(config: Config) -> Result<()> {
     served
 }
 
-/// `on_built` gets the node's operations and the token that stops it, before it serves clients.
-async fn serve(config: Config, on_built: impl FnOnce(&Control, &CancellationToken)) -> Result<()> {
+/// `on_built` gets what operations need and the token that stops the node, before it serves clients.
+async fn serve(config: Config, on_built: impl FnOnce(&Control, &Monitors, &CancellationToken)) -> Result<()> {
     let dir = config.data_dir.clone();
     let mut data = tokio::task::spawn_blocking(move || DataDir::open(&dir)).await??;
     let listener = listen(&config)?;
@@ -148,7 +151,7 @@ async fn serve(config: Config, on_built: impl FnOnce(&Control, &CancellationToke
     // first start.
     let parts = open_parts(&setup, address_book, stopping, runner).await?;
     let node = Node::build(&config, &parts, gossip, &key, &cluster, &tasks, certificate.clone())?;
-    on_built(&node.control, &stop);
+    on_built(&node.control, &node.monitors, &stop);
     let address = listener.local_addr()?;
     let opened = async {
         forming.wait_until_open(&parts.metadata, &parts.own_address).await?;

@@ -52,8 +52,10 @@ use control::nodes::node_report::NodeReporter;
 use control::nodes::problems::{ProblemCheck, ProblemMonitor};
 use control::nodes::readiness::{ReadinessCheck, ReadinessMonitor};
 use control::nodes::registration::StopSignal;
+use control::nodes::status::Monitors;
 use control::nodes::warnings::Warnings;
 use control::replication::JobContext;
+use control::scans::external_scans::ExternalScans;
 use control::scans::readiness::AdvisoryLoader;
 use control::storage::bandwidth::{BandwidthLimiter, BandwidthUsage};
 use control::storage::dropped_files;
@@ -65,6 +67,7 @@ use control::storage::scrub::ScrubState;
 /// Services of a node, which are ready to run.
 pub(super) struct Node {
     pub(super) control: Control,
+    pub(super) monitors: Monitors,
     router: axum::Router,
     metrics: Arc<Metrics>,
     certificate: Option<Arc<NodeCertificate>>,
@@ -153,15 +156,11 @@ impl Node {
             metrics: metrics.clone(),
             settings: config.settings.clone(),
             stopping: parts.stopping.clone(),
-            readiness: readiness.clone(),
-            problems: problems.clone(),
+            lacks_quorum: readiness.lacks_quorum(),
             cluster_id: cluster.cluster_id,
             public_url: config.hosts.public_url.clone(),
             own_address: own_address.clone(),
-            certificate: certificate.clone(),
             audit: audit.clone(),
-            scrub: scrub.clone(),
-            bandwidth: bandwidth.clone(),
             holdings: holdings.clone(),
             tasks: tasks.clone(),
         };
@@ -179,12 +178,23 @@ impl Node {
             });
             oci::router(api.clone()).merge(ecr::router(api, signed.clone()))
         };
+        let monitors = Monitors { readiness: readiness.clone(), problems: problems.clone() };
         let admin = Arc::new(AdminState {
             control: control.clone(),
             cluster_key_file: config.cluster_key_file.clone(),
             forwarder: forwarder.clone(),
+            monitors: monitors.clone(),
+            certificate: certificate.clone(),
+            scrub: scrub.clone(),
+            bandwidth: bandwidth.clone(),
+            external_scans: ExternalScans::default(),
         });
-        let console = Arc::new(ConsoleState::new(control.clone(), config.hosts.clone(), forwarder.clone()));
+        let console = Arc::new(ConsoleState::new(
+            control.clone(),
+            monitors.clone(),
+            config.hosts.clone(),
+            forwarder.clone(),
+        ));
         // The node also handles requests that other nodes forward.
         let forwarded =
             admin::forwarded_routes(admin.clone()).merge(console::forwarded_routes(console.clone()));
@@ -250,8 +260,8 @@ impl Node {
         if let Some(edge) = edge {
             runner.supervise("edge_contact", |stop| edge.run(stop));
         }
-        https::start(&control, runner)?;
-        Ok(Self { control, router, metrics, certificate, stop_signal })
+        https::start(&control, certificate.clone(), runner)?;
+        Ok(Self { control, monitors, router, metrics, certificate, stop_signal })
     }
 
     /// Handles requests once `opened` has succeeded. After SIGTERM or SIGINT, waits for running requests and for the

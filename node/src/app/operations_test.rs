@@ -28,16 +28,23 @@ struct Line {
 
 /// Starts a new cluster of one node, runs `test` with its operations and its root, and stops the node.
 async fn with_node(test: impl AsyncFnOnce(&Control, &Actor)) {
+    with_monitored_node(async |control, root, _| test(control, root).await).await;
+}
+
+async fn with_monitored_node(test: impl AsyncFnOnce(&Control, &Actor, Monitors)) {
     let folder = tempfile::tempdir().expect("a folder");
     let data = folder.path().join("data");
     let data = data.to_str().expect("a path in UTF-8");
     let line = ["shoal", "--data-dir", data, "--listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0"];
     let config = Config::load(&Line::parse_from(line).flags).expect("valid settings");
     let (send, built) = tokio::sync::oneshot::channel();
-    let serving = serve(config, |control, stop| drop(send.send((control.clone(), stop.clone()))));
+    let serving = serve(config, |control, monitors, stop| {
+        drop(send.send((control.clone(), monitors.clone(), stop.clone())))
+    });
     let testing = async {
-        let Ok((control, stop)) = built.await else { return };
-        test(&control, &actor(&control, Caller::Root(control.default_registry().account.clone()))).await;
+        let Ok((control, monitors, stop)) = built.await else { return };
+        test(&control, &actor(&control, Caller::Root(control.default_registry().account.clone())), monitors)
+            .await;
         stop.cancel();
     };
     tokio::join!(Box::pin(serving), testing).0.expect("the node runs and stops");
@@ -105,7 +112,7 @@ async fn concurrent_changes_of_one_document_are_all_kept() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_only_node_cannot_be_replaced_drained_or_removed() {
-    with_node(async |control, root| {
+    with_monitored_node(async |control, root, monitors| {
         let id = || control.this_node().to_string();
         let results = [
             (replacement::begin(control, root, id(), input(json!({ "by": id() }))).await, "replace itself"),
@@ -115,7 +122,7 @@ async fn the_only_node_cannot_be_replaced_drained_or_removed() {
         for (result, reason) in results {
             assert!(matches!(&result, Err(Error::Conflict(text)) if text.contains(reason)), "{result:?}");
         }
-        assert_eq!(nodes::status::show(control, root).await.expect("a status").voters_wanted, 1);
+        assert_eq!(nodes::status::show(control, root, monitors).await.expect("a status").voters_wanted, 1);
     })
     .await;
 }

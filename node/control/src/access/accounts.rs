@@ -6,6 +6,7 @@ use cluster_core::command::PrincipalCommand;
 use cluster_core::command::principal::{CreateAccount, PasswordChange, SetLogin, TokenChange};
 use cluster_core::record::{AccountRecord, Owner, Redacted};
 use cluster_core::state::principal::account;
+use macros::boxed;
 use proto::admin::iam::{AccountInfo, Accounts, Done, NewAccount, NewRootPassword};
 use proto::identity::AccountId;
 
@@ -21,6 +22,7 @@ const MIN_PASSWORD_LENGTH: usize = 8;
 /// Maximum length of a password in bytes.
 const MAX_PASSWORD_LENGTH: usize = 1024;
 
+#[boxed]
 pub async fn list(control: &Control, actor: &Actor, query: PageQuery) -> Result<Accounts> {
     actor.require_on_cluster(Action::ManageCluster)?;
     let after = query.after.map(|text| text.parse().map_err(Error::invalid)).transpose()?;
@@ -38,6 +40,7 @@ pub async fn list(control: &Control, actor: &Actor, query: PageQuery) -> Result<
 }
 
 /// Creates an account.
+#[boxed]
 pub async fn create(control: &Control, actor: &Actor, request: NewAccount) -> Result<Done> {
     actor.require_on_cluster(Action::ManageCluster)?;
     let account: AccountId = request.id.parse().map_err(Error::invalid)?;
@@ -51,6 +54,7 @@ pub async fn create(control: &Control, actor: &Actor, request: NewAccount) -> Re
 }
 
 /// Sets the password of the account's root.
+#[boxed]
 pub async fn set_root_password(
     control: &Control,
     actor: &Actor,

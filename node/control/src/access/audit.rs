@@ -4,6 +4,7 @@ use std::io::ErrorKind;
 
 use crate::{Control, Error, Result};
 use cluster_core::access::Action;
+use macros::boxed;
 use node_core::auth::actor::Actor;
 use proto::admin::audit::AuditPage;
 use schemars::JsonSchema;
@@ -19,6 +20,7 @@ pub struct PageQuery {
     pub next: Option<String>,
 }
 
+#[boxed]
 pub async fn list(control: &Control, actor: &Actor, query: PageQuery) -> Result<AuditPage> {
     actor.require_on_cluster(Action::ReadAudit)?;
     let audit = control.node.audit.clone();

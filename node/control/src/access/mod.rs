@@ -12,3 +12,19 @@ pub mod sessions;
 pub mod signature;
 pub mod sts;
 mod temporary_credentials;
+
+use cluster_core::command::{Command, PrincipalCommand, Response};
+
+use crate::error::UNEXPECTED_RESPONSE;
+use crate::{Control, Result};
+
+impl Control {
+    /// Proposes a change of an account, user, group, role or credential.
+    async fn change_principal(&self, command: PrincipalCommand) -> Result<()> {
+        match self.propose(Command::Principal(Box::new(command))).await? {
+            Response::PrincipalChanged => Ok(()),
+            Response::PrincipalRefused(refusal) => Err(refusal.into()),
+            _ => Err(UNEXPECTED_RESPONSE),
+        }
+    }
+}

@@ -5,6 +5,7 @@ use cluster_core::command::{RepositoryCommand, RepositoryRefusal};
 use cluster_core::key::RepositoryId;
 use cluster_core::record::{Entity, EntityKind, RegistryDocument, RepositoryDocument};
 use cluster_core::state;
+use macros::boxed;
 use node_core::auth::actor::Actor;
 use node_core::registry::account_setting::AccountSettings;
 use node_core::telemetry::log::error_chain;
@@ -70,6 +71,7 @@ pub enum Lockout {
     Accept,
 }
 
+#[boxed]
 pub async fn set(
     control: &Control,
     actor: &Actor,
@@ -94,12 +96,14 @@ pub async fn set(
     control.change_repository(actor, repository, command).await.map(drop)
 }
 
+#[boxed]
 pub async fn get(control: &Control, actor: &Actor, repository: &RepositoryId) -> Result<Option<String>> {
     actor.require(Ecr::GetRepositoryPolicy, repository)?;
     read(control, repository).await
 }
 
 /// Deletes the policy of a repository and returns it. `None`: it had none.
+#[boxed]
 pub async fn delete(control: &Control, actor: &Actor, repository: &RepositoryId) -> Result<Option<String>> {
     actor.require(Ecr::DeleteRepositoryPolicy, repository)?;
     let Some(text) = read(control, repository).await? else { return Ok(None) };
@@ -120,6 +124,7 @@ async fn read(control: &Control, repository: &RepositoryId) -> Result<Option<Str
         .map(|record| record.text))
 }
 
+#[boxed]
 pub async fn set_of_registry(
     control: &Control,
     actor: &Actor,
@@ -135,12 +140,14 @@ pub async fn set_of_registry(
         .map(drop)
 }
 
+#[boxed]
 pub async fn of_registry(control: &Control, actor: &Actor, registry: &RegistryId) -> Result<String> {
     actor.require(Ecr::GetRegistryPolicy, registry)?;
     Ok(control.documents(actor, registry).get::<RegistryPolicy>(&DocumentId::singleton()).await?.value.0)
 }
 
 /// Deletes the policy of a registry and returns it.
+#[boxed]
 pub async fn delete_of_registry(control: &Control, actor: &Actor, registry: &RegistryId) -> Result<String> {
     actor.require(Ecr::DeleteRegistryPolicy, registry)?;
     Ok(control.documents(actor, registry).take::<RegistryPolicy>(&DocumentId::singleton()).await?.value.0)

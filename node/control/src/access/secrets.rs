@@ -7,6 +7,7 @@ use cluster_core::access::Action;
 use cluster_core::command::{Command, PrincipalCommand, PrincipalRefusal, Response};
 use cluster_core::record::AccessKeyRecord;
 use cluster_core::state::principal::access_key;
+use macros::boxed;
 use proto::admin::encryption_keys::{EncryptionKey, EncryptionKeys, KeyRotation};
 use proto::credential::AccessKeyId;
 
@@ -22,6 +23,7 @@ const PAGE_SIZE: usize = 500;
 const MAX_PASSES: usize = 5;
 
 /// Lists the encryption keys of this node, and the number of access keys that each encrypts.
+#[boxed]
 pub async fn list(control: &Control, actor: &Actor) -> Result<EncryptionKeys> {
     actor.require_on_cluster(Action::ManageCluster)?;
     let mut counts: BTreeMap<u32, u64> = BTreeMap::new();
@@ -40,6 +42,7 @@ pub async fn list(control: &Control, actor: &Actor) -> Result<EncryptionKeys> {
 /// Creates an encryption key on a majority of the voters, and encrypts the secrets of all
 /// access keys with it. After a crash in between, some secrets still have the old key, which every node keeps. The next
 /// request completes the rotation without creating another key.
+#[boxed]
 pub async fn rotate(control: &Control, actor: &Actor) -> Result<KeyRotation> {
     actor.require_on_cluster(Action::ManageCluster)?;
     control.metadata.wait_until_current().await?;

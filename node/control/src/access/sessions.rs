@@ -1,6 +1,7 @@
 //! Sessions of people in a browser.
 
 use cluster_core::command::PrincipalCommand;
+use macros::boxed;
 use node_core::auth::client_info::ClientInfo;
 use node_core::auth::console_session::ConsoleSession;
 use node_core::auth::login::login;
@@ -11,6 +12,7 @@ use proto::identity::RegistryId;
 use crate::{Control, Error, Result};
 
 /// Returns the user and the token of a new session. Only a user's own password starts one.
+#[boxed]
 pub async fn start(
     control: &Control,
     registry: &RegistryId,
@@ -35,6 +37,7 @@ pub async fn start(
 }
 
 /// Returns the session of a token. `None`: it is invalid, has expired or was ended.
+#[boxed]
 pub async fn find(control: &Control, token: &str) -> Result<Option<ConsoleSession>> {
     match control.node.authenticator.verify_console_session(token).await {
         Ok(session) => Ok(Some(session)),
@@ -50,6 +53,7 @@ pub fn command_code(control: &Control, session: &ConsoleSession, challenge: &str
 }
 
 /// Ends a session at all nodes. An edge cannot store that in the cluster, but no other node accepts its tokens.
+#[boxed]
 pub async fn end(control: &Control, session: &ConsoleSession) -> Result<()> {
     if control.is_edge() {
         return Ok(());

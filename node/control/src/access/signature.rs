@@ -13,6 +13,7 @@ use cluster_core::access::Caller;
 use cluster_core::record::{AccessKeyRecord, KeyState};
 use cluster_core::state;
 use lru::LruCache;
+use macros::boxed;
 use parking_lot::Mutex;
 use proto::credential::AccessKeyId;
 use proto::digest::Digest;
@@ -84,6 +85,7 @@ impl SignatureVerifier {
     }
 
     /// Refuses a request with an unknown access key or session, before its body is read.
+    #[boxed]
     pub async fn check_key_exists(&self, signed: &SignedRequest) -> Result<(), SignatureError> {
         self.find_key(signed).await?.map(drop).ok_or(SignatureError::Refused(SigV4Error::Unrecognized))
     }
@@ -98,6 +100,7 @@ impl SignatureVerifier {
 
     /// Returns the signer of a request whose body has the SHA-256 `body`. Credentials that were disabled, deleted or
     /// revoked are refused as soon as this node's state shows it. Cancel-safe.
+    #[boxed]
     pub async fn verify(&self, signed: &SignedRequest, body: &Digest) -> Result<Signer, SignatureError> {
         let now = SystemTime::now();
         let (signer, signing_key) = match self.find_key(signed).await? {

@@ -4,6 +4,7 @@ use cluster_core::access::{Caller, Permission, Resource};
 use cluster_core::record::{Entity, EntityKind};
 use cluster_core::state::principal::principal_info::principal_info;
 use cluster_core::state::principal::role;
+use macros::boxed;
 use node_core::auth::actor::Actor;
 use node_core::auth::client_info::ClientInfo;
 use node_core::auth::web_identity::{AssumedRole, RoleRequest, WebIdentityError};
@@ -43,6 +44,7 @@ pub struct RoleSession {
 
 /// Waits until this node has the newest state. Call it before a signer is identified: credentials are valid for hours
 /// at every node, so a node without contact to the cluster must not issue them.
+#[boxed]
 pub async fn catch_up(control: &Control) -> Result<()> {
     Ok(control.metadata.wait_until_current().await?)
 }
@@ -54,6 +56,7 @@ pub fn user_id(control: &Control, actor: &Actor) -> Result<String> {
 }
 
 /// A missing role has no trust policy, so the caller gets the same error as for a denied one.
+#[boxed]
 pub async fn assume_role(control: &Control, actor: &Actor, request: AssumeRole) -> Result<RoleSession> {
     let AssumeRole { account, role, session, seconds } = request;
     let entity = Entity { account: account.clone(), kind: EntityKind::Role, name: role.clone() };
@@ -88,6 +91,7 @@ pub async fn assume_role(control: &Control, actor: &Actor, request: AssumeRole) 
 }
 
 /// Checks a provider token. Also returns the log index for [`web_identity_session`].
+#[boxed]
 pub async fn check_web_identity(
     control: &Control,
     client: ClientInfo,
@@ -108,6 +112,7 @@ pub async fn check_web_identity(
 }
 
 /// Returns temporary credentials for a provider token that was accepted.
+#[boxed]
 pub async fn web_identity_session(
     control: &Control,
     assumed: &AssumedRole,
@@ -127,6 +132,7 @@ pub async fn web_identity_session(
 
 /// Returns temporary credentials of the caller, which scripts can use instead of the long-term key of `signer`. If
 /// that key is disabled, the credentials become invalid too.
+#[boxed]
 pub async fn session_token(
     control: &Control,
     actor: &Actor,

@@ -9,6 +9,7 @@ use cluster_core::access::Action;
 use cluster_core::record::BlobRecord;
 use cluster_core::state;
 use futures::stream::{self, BoxStream, StreamExt as _};
+use macros::boxed;
 use node_core::auth::actor::Actor;
 use node_core::registry::{OpenBlob, RegistryError};
 use node_core::telemetry::log::error_chain;
@@ -21,6 +22,7 @@ use crate::{Control, Error, Result};
 const CHUNK_SIZE: usize = 1 << 20;
 
 /// Returns everything that was acknowledged before the call, as of one log entry.
+#[boxed]
 pub async fn state(control: &Control, actor: &Actor) -> Result<BoxStream<'static, io::Result<Bytes>>> {
     actor.require_on_cluster(Action::ManageCluster)?;
     let reader = control.metadata.read().await?;
@@ -53,6 +55,7 @@ pub struct BlobContent {
 }
 
 /// Returns the content of one blob, from this node or from others.
+#[boxed]
 pub async fn blob(control: &Control, actor: &Actor, digest: &str) -> Result<BlobContent> {
     actor.require_on_cluster(Action::ManageCluster)?;
     let digest: Digest = digest.parse().map_err(|_| Error::invalid("this is not a digest"))?;

@@ -9,6 +9,7 @@ use cluster_core::record::{
     Job, JobRecord, NodeKind, NodeState, Outcome, RegistryDocument, format_cluster_id,
 };
 use cluster_core::state;
+use macros::boxed;
 use outgoing::BucketAddress;
 use proto::admin::backup::{
     BackupSchedule, BackupScheduleRequest, BackupScheduleResponse, BackupStatus, BackupTarget,
@@ -28,12 +29,14 @@ use node_core::auth::actor::Actor;
 const NO_NODE: &str = "there is no full node with the id in the schedule, or it is drained: choose another one of \
     `shoal node list`, and run `shoal backup schedule` again";
 
+#[boxed]
 pub async fn show(control: &Control, actor: &Actor) -> Result<BackupStatus> {
     actor.require_on_cluster(Action::ManageCluster)?;
     status(control).await
 }
 
 /// Sets the schedule, and starts a backup at once, so that mistakes show up. A bucket is tested before.
+#[boxed]
 pub async fn set(
     control: &Control,
     actor: &Actor,
@@ -105,6 +108,7 @@ async fn start_backup(control: &Control, before: Option<&StoredBackupSchedule>) 
 }
 
 /// Existing backups stay.
+#[boxed]
 pub async fn remove(control: &Control, actor: &Actor) -> Result<BackupStatus> {
     actor.require_on_cluster(Action::ManageCluster)?;
     let registry = control.default_registry();

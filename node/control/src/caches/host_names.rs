@@ -1,18 +1,21 @@
 //! The names under which clients know this cluster. It needs them for its work as a mirror.
 
 use cluster_core::access::Action;
+use macros::boxed;
 use proto::admin::caches::HostNameList;
 
 use crate::{Control, Error, Result};
 use node_core::auth::actor::Actor;
 use node_core::registry::host_names::HostNames;
 
+#[boxed]
 pub async fn list(control: &Control, actor: &Actor) -> Result<HostNameList> {
     actor.require_on_cluster(Action::ReadMetrics)?;
     Ok(HostNameList { names: HostNames::read(&control.metadata.read().await?)?.into_vec() })
 }
 
 /// Replaces the list.
+#[boxed]
 pub async fn set(control: &Control, actor: &Actor, request: HostNameList) -> Result<HostNameList> {
     actor.require_on_cluster(Action::ManageCluster)?;
     control.refuse_on_edge()?;

@@ -9,6 +9,7 @@ pub mod upstream_images;
 
 use crate::DocumentRefusal;
 use crate::documents::{Documents, Stored};
+use macros::boxed;
 use rules::{CacheRule, delete_unused_credential};
 use std::time::Duration;
 
@@ -46,6 +47,7 @@ pub struct CacheQuery {
     pub prefix: Option<String>,
 }
 
+#[boxed]
 pub async fn list(control: &Control, actor: &Actor, query: CacheQuery) -> Result<Caches> {
     let registry =
         control.authorize_registry(actor, query.registry.as_deref(), Ecr::DescribePullThroughCacheRules)?;
@@ -53,6 +55,7 @@ pub async fn list(control: &Control, actor: &Actor, query: CacheQuery) -> Result
 }
 
 /// Creates a cache, and the credential that it needs.
+#[boxed]
 pub async fn create(control: &Control, actor: &Actor, request: NewCache) -> Result<CacheInfo> {
     let registry =
         control.authorize_registry(actor, request.registry.as_deref(), Ecr::CreatePullThroughCacheRule)?;
@@ -112,6 +115,7 @@ pub async fn create(control: &Control, actor: &Actor, request: NewCache) -> Resu
 }
 
 /// Removes a cache, and keeps the images that it has fetched.
+#[boxed]
 pub async fn remove(control: &Control, actor: &Actor, query: CacheQuery) -> Result<CacheInfo> {
     let registry = control.registry_id(query.registry.as_deref())?;
     let prefix = cache_prefix(query.prefix.as_deref().unwrap_or_default()).map_err(Error::invalid)?;
@@ -128,6 +132,7 @@ pub async fn remove(control: &Control, actor: &Actor, query: CacheQuery) -> Resu
 }
 
 /// Sends one small request to the upstream registry.
+#[boxed]
 pub async fn test(control: &Control, actor: &Actor, request: CacheTarget) -> Result<CacheTest> {
     let CacheTarget { registry, target } = request;
     let registry =
@@ -164,6 +169,7 @@ pub async fn test(control: &Control, actor: &Actor, request: CacheTarget) -> Res
 }
 
 /// Fetches the newest image of a tag at once, even if the tag was checked recently.
+#[boxed]
 pub async fn refresh(control: &Control, actor: &Actor, request: CacheTarget) -> Result<CacheRefresh> {
     let CacheTarget { registry, target } = request;
     let (repository, reference) = image(&control.registry_id(registry.as_deref())?, &target)?;

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use macros::boxed;
 use node_core::registry::Registry;
 use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
 
@@ -27,6 +28,7 @@ impl PeriodicTask for PendingTags {
         POLL_INTERVAL
     }
 
+    #[boxed]
     async fn run_once(&mut self) -> TaskResult {
         let index = self.registry.metadata.applied_index();
         if std::mem::replace(&mut self.checked_index, index) != index {

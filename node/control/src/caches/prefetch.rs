@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use macros::boxed;
 use node_core::registry::Registry;
 use node_core::registry::prefetch::rules;
 use node_core::registry::upstream::{UpstreamSelection, advice};
@@ -38,6 +39,7 @@ impl PeriodicTask for UpstreamPrefetch {
         POLL_INTERVAL
     }
 
+    #[boxed]
     async fn run_once(&mut self) -> TaskResult {
         let rules = rules(&self.registry.metadata.read_local()?)?;
         let mut earlier = std::mem::take(&mut self.passes);

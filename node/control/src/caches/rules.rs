@@ -1,6 +1,7 @@
 //! Pull-through cache rules in ECR's format.
 
 use cluster_core::record::RegistryDocument;
+use macros::boxed;
 use node_core::auth::actor::Actor;
 use node_core::registry::credential::{self, StoredCredential};
 use node_core::registry::upstream::{CacheRuleError, RuleTimes};
@@ -54,6 +55,7 @@ fn authorize_change(actor: &Actor, action: Ecr, registry: &RegistryId, members: 
     Ok(())
 }
 
+#[boxed]
 pub async fn create(
     control: &Control,
     actor: &Actor,
@@ -73,6 +75,7 @@ pub async fn create(
 }
 
 /// Changes only the members in `changes`.
+#[boxed]
 pub async fn update(
     control: &Control,
     actor: &Actor,
@@ -98,6 +101,7 @@ pub async fn update(
 
 /// Deletes a rule and returns it. The images that it has fetched stay. So does its credential, unless that was created
 /// together with the cache: others are there before a rule, and Terraform uses them again for the next one.
+#[boxed]
 pub async fn delete(
     control: &Control,
     actor: &Actor,
@@ -124,6 +128,7 @@ pub(super) async fn delete_unused_credential(documents: &Documents<'_>, id: &Doc
     Ok(())
 }
 
+#[boxed]
 pub async fn list(
     control: &Control,
     actor: &Actor,
@@ -135,6 +140,7 @@ pub async fn list(
 }
 
 /// Sends a test request to the upstream registry. Returns the rule, and the reason if the request has failed.
+#[boxed]
 pub async fn validate(
     control: &Control,
     actor: &Actor,

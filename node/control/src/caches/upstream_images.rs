@@ -12,6 +12,7 @@ use cluster_core::format_level;
 use cluster_core::record::Job;
 use cluster_core::state;
 use cluster_core::state::image::UpstreamImage;
+use macros::boxed;
 
 use crate::freed_space::{FreedSpace, Scope};
 use node_core::registry::prefetch::rules;
@@ -50,6 +51,7 @@ impl PeriodicTask for UpstreamImageEviction {
         POLL_INTERVAL
     }
 
+    #[boxed]
     async fn run_once(&mut self) -> TaskResult {
         self.has_deleted = self.evict().await? > 0;
         Ok(())

@@ -12,7 +12,10 @@ mod stored;
 mod updater;
 mod x509;
 
+use std::sync::Arc;
+
 use cluster_core::access::Action;
+use macros::boxed;
 use node_core::auth::actor::Actor;
 use proto::admin::certificate::{CertificateSource, CertificateStatus, RenewalRequest};
 
@@ -26,14 +29,17 @@ pub use updater::CertificateUpdater;
 
 use crate::{Control, Error, Result};
 
+/// The certificate of this node. `None`: it serves plain HTTP.
+pub type OwnCertificate = Option<Arc<NodeCertificate>>;
+
 /// Returns the certificate of this node. Needs no quorum.
-pub async fn show(control: &Control, actor: &Actor) -> Result<CertificateStatus> {
+#[boxed]
+pub async fn show(control: &Control, actor: &Actor, own: OwnCertificate) -> Result<CertificateStatus> {
     actor.require_on_cluster(Action::ReadMetrics)?;
-    status(control)
+    status(control, own.as_deref())
 }
 
-fn status(control: &Control) -> Result<CertificateStatus> {
-    let own = control.node.certificate.as_deref();
+fn status(control: &Control, own: Option<&NodeCertificate>) -> Result<CertificateStatus> {
     let certificate = own.and_then(NodeCertificate::info);
     let (source, renew_ms) = match own.map(|own| &own.settings) {
         None => (CertificateSource::None, None),
@@ -56,15 +62,21 @@ fn status(control: &Control) -> Result<CertificateStatus> {
 }
 
 /// Begins to renew the certificate of this node, or replaces the cluster's own authority.
-pub async fn renew(control: &Control, actor: &Actor, request: RenewalRequest) -> Result<CertificateStatus> {
+#[boxed]
+pub async fn renew(
+    control: &Control,
+    actor: &Actor,
+    own: OwnCertificate,
+    request: RenewalRequest,
+) -> Result<CertificateStatus> {
     actor.require_on_cluster(Action::ManageCluster)?;
     if request.authority {
         control.refuse_on_edge()?;
         Authority::replace(control, actor).await?;
         control.metadata.wait_until_current().await?;
-        return status(control);
+        return status(control, own.as_deref());
     }
-    let Some(own) = &control.node.certificate else {
+    let Some(own) = own else {
         return Err(Error::conflict(
             "this node serves plain HTTP: start it with --tls private or --tls acme",
         ));
@@ -79,5 +91,5 @@ pub async fn renew(control: &Control, actor: &Actor, request: RenewalRequest) ->
             control.metadata.wait_until_current().await?;
         }
     }
-    status(control)
+    status(control, Some(&own))
 }

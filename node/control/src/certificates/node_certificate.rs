@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use anyhow::{Context as _, Result};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use macros::boxed;
 use node_core::data_dir::write_private;
 use node_core::http::certificate_report::inspect;
 use node_core::http::tls::{Certificate, TlsFiles};
@@ -92,6 +93,7 @@ impl NodeCertificate {
     }
 
     /// Completes once the node has a real certificate, and has tried to bring it up to date.
+    #[boxed]
     pub async fn wait_for_update(&self) {
         self.is_updated.cancelled().await;
     }

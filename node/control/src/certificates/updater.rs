@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use macros::boxed;
 use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
 
 use super::node_certificate::{NodeCertificate, TlsSettings};
@@ -36,6 +37,7 @@ impl PeriodicTask for CertificateUpdater {
         }
     }
 
+    #[boxed]
     async fn run_once(&mut self) -> TaskResult {
         let Self { control, certificate } = &*self;
         let result = match &certificate.settings {

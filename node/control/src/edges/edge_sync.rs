@@ -2,10 +2,12 @@
 //! that fails.
 
 use std::collections::BTreeSet;
+use std::convert::Infallible;
 use std::time::{Duration, Instant};
 
 use cluster::{FetchEntriesError, Member, Metadata};
 use cluster_core::{plan, state};
+use macros::boxed;
 use proto::identity::{NodeId, Region, Zone};
 use tokio_util::sync::CancellationToken;
 
@@ -34,12 +36,14 @@ impl EdgeSync {
     }
 
     /// Runs until `stop`. Only for an edge.
+    #[boxed]
     pub async fn run(self, stop: CancellationToken) {
         stop.run_until_cancelled(self.fetch_forever()).await;
     }
 
     /// Fetches entries forever. Cancel-safe.
-    pub async fn fetch_forever(&self) -> ! {
+    #[boxed]
+    pub async fn fetch_forever(&self) -> Infallible {
         let (mut failed, mut pause) = (BTreeSet::new(), RETRY_DELAY);
         loop {
             let Some(source) = self.sources().into_iter().find(|source| !failed.contains(source)) else {

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use cluster::Metadata;
 use cluster_core::state;
+use macros::boxed;
 use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
 use proto::identity::NodeId;
 
@@ -40,6 +41,7 @@ impl PeriodicTask for PasswordCleanup {
         RETRY_DELAY
     }
 
+    #[boxed]
     async fn run_once(&mut self) -> TaskResult {
         let (metadata, node, before) = (self.metadata.clone(), self.node, self.in_file.take());
         self.in_file = tokio::task::spawn_blocking(move || clean(&metadata, node, before)).await??;

@@ -13,6 +13,7 @@ use bytes::Bytes;
 use cluster_core::plan::prefetch::applies_to;
 use cluster_core::state;
 use futures::future::join_all;
+use macros::boxed;
 use proto::digest::Digest;
 use proto::identity::NodeId;
 
@@ -91,6 +92,7 @@ impl PeriodicTask for Prefetch {
     }
 
     /// Cancel-safe: the received part of a blob stays.
+    #[boxed]
     async fn run_once(&mut self) -> TaskResult {
         let input = self.input()?;
         let is_due = self.last.as_ref().is_none_or(|last| {

@@ -8,6 +8,7 @@ use cluster_core::access::Action;
 use cluster_core::plan::prefetch::applies_to;
 use cluster_core::record::{NodeRecord, RegistryDocument};
 use cluster_core::state;
+use macros::boxed;
 use proto::admin::prefetch::{NewPrefetch, NodeProgress, PrefetchInfo, PrefetchProgress, Prefetches};
 use proto::identity::NodeId;
 use proto::prefetch::{ImageSelector, MAX_RULES, Prefetch};
@@ -32,6 +33,7 @@ pub struct PrefetchQuery {
     pub images: String,
 }
 
+#[boxed]
 pub async fn list(control: &Control, actor: &Actor) -> Result<Prefetches> {
     actor.require_on_cluster(Action::ReadMetrics)?;
     let rules = rules(&control.metadata.read().await?)?;
@@ -45,6 +47,7 @@ pub async fn list(control: &Control, actor: &Actor) -> Result<Prefetches> {
 }
 
 /// Creates or replaces a rule. With `is_trial`, only returns what the rule would fetch.
+#[boxed]
 pub async fn set(control: &Control, actor: &Actor, request: NewPrefetch) -> Result<PrefetchProgress> {
     let mut request = request;
     actor.require_on_cluster(Action::ManageCluster)?;
@@ -70,6 +73,7 @@ pub async fn set(control: &Control, actor: &Actor, request: NewPrefetch) -> Resu
 }
 
 /// The fetched copies become normal entries of the blob cache.
+#[boxed]
 pub async fn remove(control: &Control, actor: &Actor, query: PrefetchQuery) -> Result<Prefetches> {
     actor.require_on_cluster(Action::ManageCluster)?;
     let id = rule_id(&parse_images(control, query.registry.as_deref(), &query.images)?)?;
@@ -80,6 +84,7 @@ pub async fn remove(control: &Control, actor: &Actor, query: PrefetchQuery) -> R
 }
 
 /// Asks all nodes to which the rule applies.
+#[boxed]
 pub async fn progress(control: &Control, actor: &Actor, query: PrefetchQuery) -> Result<PrefetchProgress> {
     actor.require_on_cluster(Action::ReadMetrics)?;
     let images = parse_images(control, query.registry.as_deref(), &query.images)?;

@@ -2,6 +2,7 @@
 //! them.
 
 use cluster_core::access::Action;
+use macros::boxed;
 use proto::admin::outbox::{Outbox, OutboxPush, RetryRequest};
 use proto::name::Reference;
 
@@ -13,6 +14,7 @@ use node_core::telemetry::log::error_chain;
 const NO_PUSH: Error = Error::NotFound("there is no such push in the outbox");
 
 /// Lists all pushes, the oldest first.
+#[boxed]
 pub async fn list(control: &Control, actor: &Actor) -> Result<Outbox> {
     actor.require_on_cluster(Action::ReadAudit)?;
     let outbox = require_outbox(control)?;
@@ -25,6 +27,7 @@ pub async fn list(control: &Control, actor: &Actor) -> Result<Outbox> {
 }
 
 /// Delivers a refused push again.
+#[boxed]
 pub async fn retry(control: &Control, actor: &Actor, id: u64, request: RetryRequest) -> Result<OutboxPush> {
     actor.require_on_cluster(Action::ManageCluster)?;
     let RetryRequest { force } = request;
@@ -34,6 +37,7 @@ pub async fn retry(control: &Control, actor: &Actor, id: u64, request: RetryRequ
 }
 
 /// Drops a push, even if it was not delivered.
+#[boxed]
 pub async fn remove(control: &Control, actor: &Actor, id: u64) -> Result<OutboxPush> {
     actor.require_on_cluster(Action::ManageCluster)?;
     let push = require_outbox(control)?.remove(id).await?.ok_or(NO_PUSH)?;

@@ -1,5 +1,6 @@
 //! Reads, deletes and archives single manifests by ECR's rules. Deleted ones do not go to the trash.
 
+use macros::boxed;
 use node_core::images::{self, ImageError, Purpose};
 use std::collections::BTreeSet;
 
@@ -36,6 +37,7 @@ pub enum NotPulled {
 }
 
 /// Pulls the manifest of each of `images`.
+#[boxed]
 pub async fn get(
     control: &Control,
     actor: &Actor,
@@ -105,6 +107,7 @@ pub struct Deleted {
 /// Deletes tags and images one after the other. Each one is checked when its command is applied. `images` may have an
 /// index after the images that it contains, as a list of all untagged images can. So images that an index still needs
 /// are tried again.
+#[boxed]
 pub async fn delete(
     control: &Control,
     actor: &Actor,
@@ -168,6 +171,7 @@ fn authorize_deletion(
 }
 
 /// Archives an image, or makes an archived one active. This affects all of its tags. Returns its digest.
+#[boxed]
 pub async fn set_storage_class(
     control: &Control,
     actor: &Actor,

@@ -6,6 +6,7 @@ use cluster_core::access::Action;
 use cluster_core::command::Author;
 use cluster_core::key::RepositoryId;
 use cluster_core::{format_level, state};
+use macros::boxed;
 use proto::admin::images::{ImageDeletion as Report, ImageDeletionQuery};
 use proto::admin::repositories::FreedSpace as FreedSpaceReport;
 use proto::digest::Digest;
@@ -23,6 +24,7 @@ const HOUR_MS: u64 = 60 * 60 * 1000;
 /// Maximum attempts. A deletion starts again if the image is pushed, pulled or tagged meanwhile.
 const MAX_ATTEMPTS: usize = 5;
 
+#[boxed]
 pub async fn delete(control: &Control, actor: &Actor, query: ImageDeletionQuery) -> Result<Report> {
     let (name, reference) = parse_image_reference(&query.image)?;
     let repository = control.repository(query.registry.as_deref(), name)?;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use cluster_core::key::RepositoryId;
 use cluster_core::state;
+use macros::boxed;
 use proto::admin::images::{
     AttachedArtifact, ImageConfiguration, ImageDetails, ImageQuery, LayerInfo, PlatformImage,
 };
@@ -22,6 +23,7 @@ use proto::ecr::OperationName as Ecr;
 /// Maximum number of attached artifacts, and of indexes, in the response.
 const MAX_RELATED: usize = 100;
 
+#[boxed]
 pub async fn show(control: &Control, actor: &Actor, query: ImageQuery) -> Result<ImageDetails> {
     let AuthorizedImage { repository, digest } =
         find_image(control, actor, Ecr::BatchGetImage, query.registry.as_deref(), &query.image).await?;

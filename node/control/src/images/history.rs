@@ -6,19 +6,21 @@ use cluster_core::key::RepositoryId;
 use cluster_core::record::Change;
 use cluster_core::state;
 use cluster_core::state::history::HistoryPage;
+use macros::boxed;
 use proto::admin::images::{ImageChange, ImageHistory, ImageHistoryQuery, UndoRequest};
 use proto::admin::lifecycle::{RestoreRequest, Restored};
 use proto::digest::Digest;
 use proto::name::{Reference, Tag};
 
 use super::trash::restore_image;
-use crate::event_payload::to_event_info;
+use crate::events::payload::to_event_info;
 use crate::events::visible_detail;
 use crate::names::{page_size, parse_image_reference};
 use crate::{Control, Error, Result};
 use node_core::auth::actor::Actor;
 use proto::ecr::OperationName as Ecr;
 
+#[boxed]
 pub async fn show(control: &Control, actor: &Actor, query: ImageHistoryQuery) -> Result<ImageHistory> {
     let repository = control.repository(query.registry.as_deref(), &query.repository)?;
     actor.require(Ecr::DescribeImages, &repository)?;
@@ -55,6 +57,7 @@ pub async fn show(control: &Control, actor: &Actor, query: ImageHistoryQuery) ->
     tokio::task::block_in_place(read_page)
 }
 
+#[boxed]
 pub async fn undo(control: &Control, actor: &Actor, request: UndoRequest) -> Result<Restored> {
     let (name, reference) = parse_image_reference(&request.image)?;
     let (digest, tag) = match reference {
@@ -76,6 +79,7 @@ pub async fn undo(control: &Control, actor: &Actor, request: UndoRequest) -> Res
 }
 
 /// Returns the image that a tag names now, for a caller that wants to move it back.
+#[boxed]
 pub async fn current_image(
     control: &Control,
     actor: &Actor,

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use cluster::StateReader;
 use cluster_core::key::RepositoryId;
 use cluster_core::state::{self, StateResult};
+use macros::boxed;
 use node_core::auth::actor::Actor;
 use node_core::images::{self, ImageError};
 use proto::digest::Digest;
@@ -26,6 +27,7 @@ pub struct AvailableLayer {
 
 /// Returns those of `digests` that a push need not send. Renews their leases, because the client will use them in an
 /// image. A layer without a readable copy counts as missing, so that the client sends it again.
+#[boxed]
 pub async fn available(
     control: &Control,
     actor: &Actor,
@@ -98,6 +100,7 @@ pub enum DownloadRefusal {
 }
 
 /// Returns a token with which anybody can download the layer for an hour. A cache fetches the layer first.
+#[boxed]
 pub async fn download_token(
     control: &Control,
     actor: &Actor,

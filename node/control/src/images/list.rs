@@ -9,6 +9,7 @@ use cluster::StateReader;
 use cluster_core::record::TagRecord;
 use cluster_core::state::image::{Image, ImageCursor};
 use cluster_core::state::{self, Page, StateResult};
+use macros::boxed;
 use proto::admin::images::{ImageInfo, ImageList, ImageListQuery, ImageOrder};
 use proto::digest::Digest;
 use proto::name::Tag;
@@ -28,6 +29,7 @@ const MAX_SORTED_TAGS: usize = 1000;
 /// Maximum number of images that can be sorted by size, because all of them are read for each page.
 const MAX_SORTED: usize = 10_000;
 
+#[boxed]
 pub async fn list(control: &Control, actor: &Actor, query: ImageListQuery) -> Result<ImageList> {
     let repository = control.repository(query.registry.as_deref(), &query.repository)?;
     actor.require(Ecr::DescribeImages, &repository)?;

@@ -18,6 +18,7 @@ use crate::names::named_tag;
 use cluster_core::command::image::{ImageCommand, ImageIdentifier};
 use cluster_core::key::RepositoryId;
 use cluster_core::state;
+use macros::boxed;
 use node_core::images::{self, ImageError, Purpose};
 use proto::admin::image::{ImageCopied, ImageCopyRequest, Protection, ProtectionRequest};
 use proto::digest::Digest;
@@ -41,6 +42,7 @@ const MAX_DAYS: u32 = 36_500;
 /// meanwhile.
 const MAX_ATTEMPTS: usize = 5;
 
+#[boxed]
 pub async fn copy(control: &Control, actor: &Actor, request: ImageCopyRequest) -> Result<ImageCopied> {
     let (name, reference) = parse_image_reference(&request.from)?;
     let from = control.repository(request.registry.as_deref(), name)?;
@@ -207,6 +209,7 @@ fn target_tag(requested: Option<Reference>, source: &Reference) -> Result<Option
     }
 }
 
+#[boxed]
 pub async fn protect(control: &Control, actor: &Actor, request: ProtectionRequest) -> Result<Protection> {
     let (name, reference) = parse_image_name(&request.target)?;
     let repository = control.repository(request.registry.as_deref(), name)?;

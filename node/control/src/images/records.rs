@@ -6,6 +6,7 @@ use cluster_core::key::RepositoryId;
 use cluster_core::record::{ScanRecord, StorageClass};
 use cluster_core::state;
 pub use cluster_core::state::image::{Image, ImageCursor, ImageEntry, NameCursor};
+use macros::boxed;
 use node_core::auth::actor::Actor;
 use node_core::registry::ReferrerRow;
 use proto::digest::Digest;
@@ -67,6 +68,7 @@ fn image_record(
 }
 
 /// Lists an entry for each tag, and one for each untagged image.
+#[boxed]
 pub async fn names(
     control: &Control,
     actor: &Actor,
@@ -92,6 +94,7 @@ pub async fn names(
 }
 
 /// Describes each of `images`. `None`: it does not exist.
+#[boxed]
 pub async fn describe(
     control: &Control,
     actor: &Actor,
@@ -110,6 +113,7 @@ pub async fn describe(
     images.iter().map(describe).collect()
 }
 
+#[boxed]
 pub async fn page(
     control: &Control,
     actor: &Actor,
@@ -157,6 +161,7 @@ pub struct TaggedImage {
 }
 
 /// Lists the tags by name.
+#[boxed]
 pub async fn tags(
     control: &Control,
     actor: &Actor,
@@ -196,6 +201,7 @@ pub struct ReferrerFilter<'a> {
 }
 
 /// Lists the referrers of an image. The list is empty if the image does not exist.
+#[boxed]
 pub async fn referrers(
     control: &Control,
     actor: &Actor,

@@ -5,6 +5,7 @@ use super::trashed;
 use super::trashed::RestoreError;
 use cluster_core::command::Condition;
 use cluster_core::state;
+use macros::boxed;
 use node_core::auth::actor::Actor;
 use node_core::registry::ManifestRefusal;
 use node_core::telemetry::log::error_chain;
@@ -29,6 +30,7 @@ pub struct TrashQuery {
     pub after: Option<String>,
 }
 
+#[boxed]
 pub async fn list(control: &Control, actor: &Actor, query: TrashQuery) -> Result<Trash> {
     let repository = control.repository(query.registry.as_deref(), &query.repository)?;
     actor.require(Ecr::DescribeImages, &repository)?;
@@ -45,6 +47,7 @@ pub async fn list(control: &Control, actor: &Actor, query: TrashQuery) -> Result
 }
 
 /// Restores an image, or the previous image of a tag.
+#[boxed]
 pub async fn restore(control: &Control, actor: &Actor, request: RestoreRequest) -> Result<Restored> {
     restore_image(control, actor, request, None).await
 }

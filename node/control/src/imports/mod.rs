@@ -19,6 +19,7 @@ use cluster_core::command::{Command, JobChange, JobCommand, JobRefusal, Response
 use cluster_core::key::RepositoryId;
 use cluster_core::record::{Job, RegistryDocument};
 use cluster_core::{format_level, state};
+use macros::boxed;
 use node_core::auth::actor::Actor;
 use node_core::registry::credential::StoredCredential;
 use node_core::registry::upstream::Server;
@@ -102,6 +103,7 @@ async fn describe(
     })
 }
 
+#[boxed]
 pub async fn list(control: &Control, actor: &Actor, query: RegistryQuery) -> Result<Imports> {
     let (registry, mut imports) = (authorize(control, actor, query.registry.as_deref())?, Vec::new());
     for stored in control.documents(actor, &registry).list().await? {
@@ -167,6 +169,7 @@ fn own_credential(import: &DocumentId) -> String {
 }
 
 /// Creates an import or replaces its settings, and starts a pass. Stores nothing unless the source accepts the login.
+#[boxed]
 pub async fn set(control: &Control, actor: &Actor, request: NewImport) -> Result<ImportInfo> {
     let registry = authorize(control, actor, request.registry.as_deref())?;
     control.require_level(format_level::IMPORTS).await?;
@@ -193,6 +196,7 @@ pub async fn set(control: &Control, actor: &Actor, request: NewImport) -> Result
 }
 
 /// Shows what an import with these settings would copy.
+#[boxed]
 pub async fn preview(control: &Control, actor: &Actor, mut request: NewImport) -> Result<ImportPreview> {
     let (registry, after) = (authorize(control, actor, request.registry.as_deref())?, request.after.take());
     let (source, _) = connect(control, &registry, request).await?;
@@ -212,6 +216,7 @@ async fn request_pass(control: &Control, registry: &RegistryId, name: &DocumentI
 }
 
 /// Starts a pass now, or after the one that is running.
+#[boxed]
 pub async fn run(control: &Control, actor: &Actor, request: IntegrationRef) -> Result<ImportInfo> {
     let (registry, name, settings) = find(control, actor, request.registry.as_deref(), &request.name).await?;
     let now_ms = time_before_pass(control).await?;
@@ -224,6 +229,7 @@ pub async fn run(control: &Control, actor: &Actor, request: IntegrationRef) -> R
 }
 
 /// Removes an import with its records and its own credential. The images stay.
+#[boxed]
 pub async fn remove(control: &Control, actor: &Actor, request: IntegrationRef) -> Result<ImportInfo> {
     let (registry, name, settings) = find(control, actor, request.registry.as_deref(), &request.name).await?;
     let removed = describe(control, &registry, &name, settings).await?;
@@ -241,6 +247,7 @@ pub async fn remove(control: &Control, actor: &Actor, request: IntegrationRef) -
     Ok(removed)
 }
 
+#[boxed]
 pub async fn refused(control: &Control, actor: &Actor, request: IntegrationRef) -> Result<RefusedImages> {
     let (registry, name, _) = find(control, actor, request.registry.as_deref(), &request.name).await?;
     Ok(Status { metadata: &control.metadata, registry: &registry, name: &name }.failures()?)
@@ -258,12 +265,14 @@ async fn open<'a>(
     Source::open(&control.registry, (&registry, &name), settings).await.map_err(failed)
 }
 
+#[boxed]
 pub async fn verify(control: &Control, actor: &Actor, request: PageRequest) -> Result<Verification> {
     let source = open(control, actor, request.registry.as_deref(), &request.name).await?;
     verification::verify(&source, request.after).await.map_err(|error| Error::Conflict(source.reason(&error)))
 }
 
 /// Translates the policies of the source. Stores them if the request says so, each with the caller's permissions.
+#[boxed]
 pub async fn policies(control: &Control, actor: &Actor, request: PolicyImport) -> Result<PolicyReport> {
     let source = open(control, actor, request.registry.as_deref(), &request.name).await?;
     policies::import(control, actor, &source, request).await

@@ -24,8 +24,8 @@ use proto::settings::DocumentId;
 use tokio_util::sync::CancellationToken;
 
 use super::exporter::Exporter;
-use crate::dead_letter;
-use crate::event_payload::{EventDetail, from_event_info, to_event_info};
+use crate::events::payload::{EventDetail, from_event_info, to_event_info};
+use crate::integrations::dead_letter;
 use crate::job_run::error::JobError;
 use crate::job_run::progress::{JobProgress, JobResult};
 use crate::replication::PendingEvents;

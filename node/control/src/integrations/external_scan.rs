@@ -15,8 +15,8 @@ use proto::settings::DocumentId;
 
 use super::export::selected_images;
 use super::scanner::{Adapter, AdapterError};
-use crate::dead_letter;
-use crate::event_payload::{EventDetail, to_event_info};
+use crate::events::payload::{EventDetail, to_event_info};
+use crate::integrations::dead_letter;
 use crate::job_run::error::JobError;
 use crate::job_run::progress::{JobProgress, JobResult};
 use crate::replication::{JobContext, PendingEvents};

@@ -1,6 +1,7 @@
 //! Integrations that receive the events of a registry,
 //! copies of its images, or images to scan. Only for callers that may configure the registry's replication.
 
+pub(crate) mod dead_letter;
 pub(crate) mod export;
 pub(crate) mod exporter;
 pub(crate) mod external_scan;
@@ -18,6 +19,7 @@ use crate::documents::Stored;
 use cluster::StateReader;
 use cluster_core::record::{Job, Outcome, RegistryDocument};
 use cluster_core::state;
+use macros::boxed;
 use proto::admin::imports::{PageRequest, Verification};
 use proto::admin::integration::{
     CreateIntegration, DeadLetter, DeadLetters, Integration, IntegrationCreated, IntegrationList,
@@ -27,8 +29,8 @@ use proto::identity::RegistryId;
 use proto::settings::DocumentId;
 use schemars::JsonSchema;
 
+use crate::records;
 use crate::{Control, Error, Result};
-use crate::{dead_letter, records};
 use exporter::Exporter;
 use node_core::auth::actor::Actor;
 use node_core::telemetry::log::error_chain;
@@ -149,6 +151,7 @@ pub async fn test<T: IntegrationSettings>(
 }
 
 /// Compares the images that an export selects with those in its target. Changes nothing.
+#[boxed]
 pub async fn verify_export(control: &Control, actor: &Actor, request: PageRequest) -> Result<Verification> {
     let (registry, id) =
         authorize(control, actor, IntegrationRef { registry: request.registry, name: request.name })?;

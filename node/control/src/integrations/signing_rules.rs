@@ -7,6 +7,7 @@ use cluster_core::command::image::ImageIdentifier;
 use cluster_core::key::RepositoryId;
 use cluster_core::record::{Change, EventRecord, Job, RegistryDocument};
 use cluster_core::state;
+use macros::boxed;
 use node_core::auth::actor::Actor;
 use node_core::telemetry::log::error_chain;
 use proto::digest::Digest;
@@ -47,6 +48,7 @@ impl Document for SigningConfiguration {
     }
 }
 
+#[boxed]
 pub async fn set(
     control: &Control,
     actor: &Actor,
@@ -63,6 +65,7 @@ pub async fn set(
     documents.put(&DocumentId::singleton(), SigningConfiguration { configuration }).await.map(drop)
 }
 
+#[boxed]
 pub async fn get(control: &Control, actor: &Actor, registry: &RegistryId) -> Result<Value> {
     actor.require(Ecr::GetSigningConfiguration, registry)?;
     let documents = control.documents(actor, registry);
@@ -70,6 +73,7 @@ pub async fn get(control: &Control, actor: &Actor, registry: &RegistryId) -> Res
 }
 
 /// Deletes the rules and returns them. Existing signatures stay.
+#[boxed]
 pub async fn delete(control: &Control, actor: &Actor, registry: &RegistryId) -> Result<Value> {
     actor.require(Ecr::DeleteSigningConfiguration, registry)?;
     let documents = control.documents(actor, registry);
@@ -85,6 +89,7 @@ pub struct Signatures {
     pub failure: Option<String>,
 }
 
+#[boxed]
 pub async fn signatures(
     control: &Control,
     actor: &Actor,

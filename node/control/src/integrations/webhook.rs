@@ -18,8 +18,8 @@ use proto::name::Tag;
 use proto::settings::DocumentId;
 
 use super::receiver::{WebhookError, WebhookReceiver, is_covered_by};
-use crate::dead_letter;
-use crate::event_payload::{EventDetail, to_event_info};
+use crate::events::payload::{EventDetail, to_event_info};
+use crate::integrations::dead_letter;
 use crate::job_run::error::JobError;
 use crate::job_run::progress::{JobProgress, JobResult};
 use crate::replication::PendingEvents;

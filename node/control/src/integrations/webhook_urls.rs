@@ -7,6 +7,7 @@ use cluster_core::command::{Command, RepositoryCommand, Response};
 use cluster_core::format_level::ENCRYPTED_WEBHOOK_URLS;
 use cluster_core::record::{Job, JobDocument};
 use cluster_core::state;
+use macros::boxed;
 
 use super::receiver::StoredWebhook;
 use node_core::registry::Registry;
@@ -31,6 +32,7 @@ impl PeriodicTask for WebhookUrlEncryption {
         RETRY_DELAY
     }
 
+    #[boxed]
     async fn run_once(&mut self) -> TaskResult {
         Ok(encrypt_all(&self.registry).await?)
     }

@@ -11,6 +11,7 @@ use cluster_core::access::Action;
 use cluster_core::command::{Command, JobChange, JobCommand, JobRefusal, Response};
 use cluster_core::record::{Job, JobRecord, Outcome};
 use cluster_core::state;
+use macros::boxed;
 use node_core::auth::actor::Actor;
 use proto::admin::job::{JobAction, JobInfo, JobRequest, JobSummary, Jobs};
 use schemars::JsonSchema;
@@ -29,6 +30,7 @@ pub struct PageQuery {
     pub limit: Option<usize>,
 }
 
+#[boxed]
 pub async fn list(control: &Control, actor: &Actor, query: PageQuery) -> Result<Jobs> {
     actor.require_on_cluster(Action::ManageCluster)?;
     let reader = control.read().await?;
@@ -44,6 +46,7 @@ pub async fn list(control: &Control, actor: &Actor, query: PageQuery) -> Result<
 
 /// Running and failed jobs, and the number of jobs of each kind. Also works without a
 /// quorum.
+#[boxed]
 pub async fn summary(control: &Control, actor: &Actor) -> Result<JobSummary> {
     actor.require_on_cluster(Action::ManageCluster)?;
     let totals = control.totals()?;
@@ -66,6 +69,7 @@ fn short_document(job: &Job, mut record: JobRecord) -> JobInfo {
     job_document(job, record)
 }
 
+#[boxed]
 pub async fn show(control: &Control, actor: &Actor, job: String) -> Result<JobInfo> {
     actor.require_on_cluster(Action::ManageCluster)?;
     let (job, record) = find(control, &job).await?;
@@ -73,6 +77,7 @@ pub async fn show(control: &Control, actor: &Actor, job: String) -> Result<JobIn
 }
 
 /// Runs a [`JobAction`].
+#[boxed]
 pub async fn change(control: &Control, actor: &Actor, job: String, request: JobRequest) -> Result<JobInfo> {
     actor.require_on_cluster(Action::ManageCluster)?;
     let (job, record) = find(control, &job).await?;

@@ -5,11 +5,12 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use cluster::Metadata;
+use cluster::{Metadata, StateChanges};
 use cluster_core::command::{Command, JobChange, JobCommand};
 use cluster_core::plan::jobs::{MAX_JOBS_PER_NODE, assign};
 use cluster_core::record::{Job, NodeKind, NodeRecord, NodeState, Outcome};
 use cluster_core::state;
+use macros::boxed;
 use proto::identity::NodeId;
 
 use crate::backup;
@@ -20,7 +21,10 @@ use node_core::registry::{RegistryError, propose_all};
 use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
 use node_core::telemetry::log::now_ms;
 
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// Shortest time between two checks, however often the state changes.
+const MIN_INTERVAL: Duration = Duration::from_millis(250);
+/// Longest wait for a change of the state. Jobs also become due, and leases end, as time passes.
+const MAX_IDLE_TIME: Duration = Duration::from_secs(1);
 /// Time for which a node that stopped reporting during a job gets no new job, unless all nodes did so. After this time,
 /// the cluster knows whether the node is unreachable.
 const AVOID_TIME: Duration = Duration::from_secs(600);
@@ -30,6 +34,7 @@ const RETRY_POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 pub struct JobScheduler {
     metadata: Metadata,
+    changes: StateChanges,
     /// Nodes that stopped reporting during a job, and when this was noticed. The clock of this process is sufficient,
     /// because the time only decides which nodes get no new job.
     lost: BTreeMap<NodeId, Instant>,
@@ -41,9 +46,15 @@ impl PeriodicTask for JobScheduler {
     const RUNS_ON: RunsOn = RunsOn::Leader;
 
     fn interval(&self) -> Duration {
-        POLL_INTERVAL
+        MIN_INTERVAL
     }
 
+    #[boxed]
+    async fn wait_for_work(&mut self) {
+        let _ = tokio::time::timeout(MAX_IDLE_TIME, self.changes.next()).await;
+    }
+
+    #[boxed]
     async fn run_once(&mut self) -> TaskResult {
         let commands = self.steps()?.into_iter().map(|step| Command::Job(Box::new(step)));
         // A refused step means that the state has changed. The next check uses the new state.
@@ -54,7 +65,7 @@ impl PeriodicTask for JobScheduler {
 
 impl JobScheduler {
     pub fn new(metadata: Metadata) -> Self {
-        Self { metadata, lost: BTreeMap::new(), retries_polled: Instant::now() }
+        Self { changes: metadata.changes(), metadata, lost: BTreeMap::new(), retries_polled: Instant::now() }
     }
 
     /// Returns the necessary steps, by this node's state and clock. They are checked again when they are applied, with

@@ -9,10 +9,12 @@ use std::pin::pin;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use cluster::StateChanges;
 use cluster_core::command::job::MAX_SUMMARY_BYTES;
 use cluster_core::command::{Command, JobChange, JobCommand, Response};
 use cluster_core::record::{Job, JobRun, Outcome};
 use cluster_core::state;
+use macros::boxed;
 use proto::identity::NodeId;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -36,7 +38,10 @@ use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
 use node_core::telemetry::log::{error_chain, now_ms};
 use node_core::telemetry::metrics::{JobLabels, JobMetrics};
 
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// Shortest time between two checks of the assigned runs, however often the state changes.
+const MIN_INTERVAL: Duration = Duration::from_millis(250);
+/// Longest wait for a change of the state.
+const MAX_IDLE_TIME: Duration = Duration::from_secs(10);
 /// Time between progress reports of a run.
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 /// A person waits for an urgent run, so it reports its progress more often.
@@ -49,6 +54,7 @@ const MAX_CLOCK_DIFFERENCE_MS: u64 = 60 * 60 * 1000;
 pub struct Worker {
     node: NodeId,
     context: JobContext,
+    changes: StateChanges,
     metrics: JobMetrics,
     clock: SteadyClock,
     /// Runs that were started here and are still assigned to this node.
@@ -68,7 +74,17 @@ impl Worker {
             }
         }
         let (clock, tasks) = (SteadyClock::new(), TaskTracker::new());
-        Self { node, context, metrics, clock, runs: HashMap::new(), tasks, stop: CancellationToken::new() }
+        let changes = context.registry.metadata.changes();
+        Self {
+            node,
+            context,
+            changes,
+            metrics,
+            clock,
+            runs: HashMap::new(),
+            tasks,
+            stop: CancellationToken::new(),
+        }
     }
 
     fn assigned_runs(&self) -> Result<Vec<(Job, JobRun)>, JobError> {
@@ -111,15 +127,22 @@ impl PeriodicTask for Worker {
     const RUNS_ON: RunsOn = RunsOn::FullNodes;
 
     fn interval(&self) -> Duration {
-        POLL_INTERVAL
+        MIN_INTERVAL
     }
 
+    #[boxed]
+    async fn wait_for_work(&mut self) {
+        let _ = tokio::time::timeout(MAX_IDLE_TIME, self.changes.next()).await;
+    }
+
+    #[boxed]
     async fn run_once(&mut self) -> TaskResult {
         self.update_runs(self.assigned_runs()?);
         Ok(())
     }
 
     /// Returns unfinished jobs to the cluster.
+    #[boxed]
     async fn on_stop(&mut self) {
         self.stop.cancel();
         self.tasks.close();

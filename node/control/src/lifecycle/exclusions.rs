@@ -1,6 +1,7 @@
 //! Principals whose pulls do not count as a use of an image, such as scanners.
 
 use cluster_core::record::RegistryDocument;
+use macros::boxed;
 use node_core::auth::actor::Actor;
 use proto::ecr::OperationName as Ecr;
 use proto::identity::RegistryId;
@@ -21,6 +22,7 @@ impl Document for Exclusion {
     stored_as_json!();
 }
 
+#[boxed]
 pub async fn add(
     control: &Control,
     actor: &Actor,
@@ -31,6 +33,7 @@ pub async fn add(
     control.documents(actor, registry).create(principal, Exclusion {}).await
 }
 
+#[boxed]
 pub async fn remove(
     control: &Control,
     actor: &Actor,
@@ -41,6 +44,7 @@ pub async fn remove(
     control.documents(actor, registry).take::<Exclusion>(principal).await.map(drop)
 }
 
+#[boxed]
 pub async fn list(
     control: &Control,
     actor: &Actor,

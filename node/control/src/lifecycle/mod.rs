@@ -14,6 +14,7 @@ use std::collections::{HashMap, HashSet};
 use cluster_core::plan::lifecycle::{LifecycleDecision, LifecycleImage};
 use cluster_core::record::RepositoryDocument;
 use cluster_core::state;
+use macros::boxed;
 use proto::admin::lifecycle::{ImageDecision, LifecyclePlan, LifecyclePlanRequest};
 use proto::digest::Digest;
 use proto::lifecycle::{Action, LifecyclePolicy};
@@ -34,6 +35,7 @@ const PLAN_VALIDITY_MS: u64 = 24 * 60 * 60 * 1000;
 const MAX_CLOCK_SKEW_MS: u64 = 60 * 1000;
 
 /// Returns a plan, or applies one.
+#[boxed]
 pub async fn plan(control: &Control, actor: &Actor, request: LifecyclePlanRequest) -> Result<LifecyclePlan> {
     let repository = control.repository(request.registry.as_deref(), &request.repository)?;
     let action = if request.apply.is_some() { Ecr::BatchDeleteImage } else { Ecr::GetLifecyclePolicyPreview };

@@ -7,6 +7,7 @@ use crate::documents::{Document, Stored, stored_as_text};
 use crate::{Control, Error, Result};
 use cluster_core::format_level;
 use cluster_core::record::RegistryDocument;
+use macros::boxed;
 use node_core::auth::actor::Actor;
 use proto::admin::lifecycle_policy::{LifecyclePatterns, NewLifecyclePolicy};
 use proto::ecr::OperationName as Ecr;
@@ -39,6 +40,7 @@ pub struct PatternQuery {
 }
 
 /// Callers without the permission for the registry see the patterns that they administer.
+#[boxed]
 pub async fn list(control: &Control, actor: &Actor, query: PatternQuery) -> Result<LifecyclePatterns> {
     let registry = control.registry_id(query.registry.as_deref())?;
     let is_delegated = Delegation::of(control, actor, &registry.account)?.is_any();
@@ -46,6 +48,7 @@ pub async fn list(control: &Control, actor: &Actor, query: PatternQuery) -> Resu
     patterns(control, actor, &registry).await
 }
 
+#[boxed]
 pub async fn set(control: &Control, actor: &Actor, new: NewLifecyclePolicy) -> Result<LifecyclePatterns> {
     let registry = control.registry_id(new.registry.as_deref())?;
     authorize(control, actor, Ecr::CreateRepositoryCreationTemplate, &registry, &new.repository)?;
@@ -58,6 +61,7 @@ pub async fn set(control: &Control, actor: &Actor, new: NewLifecyclePolicy) -> R
 }
 
 /// Succeeds if there is no such pattern.
+#[boxed]
 pub async fn remove(control: &Control, actor: &Actor, query: PatternQuery) -> Result<LifecyclePatterns> {
     let registry = control.registry_id(query.registry.as_deref())?;
     let action = Ecr::DeleteRepositoryCreationTemplate;

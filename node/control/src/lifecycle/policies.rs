@@ -6,6 +6,7 @@ use cluster_core::command::repository::{RepositoryCommand, RepositoryRefusal};
 use cluster_core::key::RepositoryId;
 use cluster_core::record::{Job, Outcome, RepositoryDocument};
 use cluster_core::state;
+use macros::boxed;
 use node_core::auth::actor::Actor;
 use proto::admin::lifecycle_policy::{LifecyclePolicyInfo, NewLifecyclePolicy};
 use proto::ecr::OperationName as Ecr;
@@ -26,12 +27,14 @@ pub struct PolicyQuery {
     pub repository: String,
 }
 
+#[boxed]
 pub async fn show(control: &Control, actor: &Actor, query: PolicyQuery) -> Result<LifecyclePolicyInfo> {
     let repository = control.repository(query.registry.as_deref(), &query.repository)?;
     actor.require(Ecr::GetLifecyclePolicy, &repository)?;
     policy_info(control, &repository).await
 }
 
+#[boxed]
 pub async fn set(
     control: &Control,
     actor: &Actor,
@@ -74,12 +77,14 @@ pub(crate) fn check_new(
 }
 
 /// Succeeds if there is no policy.
+#[boxed]
 pub async fn remove(control: &Control, actor: &Actor, query: PolicyQuery) -> Result<LifecyclePolicyInfo> {
     let removed = take(control, actor, query).await?;
     Ok(LifecyclePolicyInfo { policy: None, last_run_ms: None, next_run_ms: None, ..removed })
 }
 
 /// Deletes the policy, and describes it as it was.
+#[boxed]
 pub async fn take(control: &Control, actor: &Actor, query: PolicyQuery) -> Result<LifecyclePolicyInfo> {
     let repository = control.repository(query.registry.as_deref(), &query.repository)?;
     actor.require(Ecr::DeleteLifecyclePolicy, &repository)?;

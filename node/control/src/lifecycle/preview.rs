@@ -4,6 +4,7 @@
 //! preview at a time, and caches it for the requests of further pages.
 
 use cluster_core::command::image::ImageIdentifier;
+use macros::boxed;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 
@@ -75,16 +76,19 @@ impl Row {
 /// Repository, and index of the log entry that started the preview.
 type PreviewKey = (RepositoryId, u64);
 
-pub(crate) struct PreviewCache {
+/// Results of the previews that this node computed last.
+pub struct PreviewCache {
     results: Mutex<LruCache<PreviewKey, Arc<[Row]>>>,
     computation: Semaphore,
 }
 
-impl PreviewCache {
-    pub(crate) fn new() -> Self {
+impl Default for PreviewCache {
+    fn default() -> Self {
         Self { results: Mutex::new(LruCache::sparse(CACHE_CAPACITY)), computation: Semaphore::new(1) }
     }
+}
 
+impl PreviewCache {
     /// Returns the cached result of a preview, or computes it with `rows`.
     async fn get(
         &self,
@@ -107,6 +111,7 @@ impl PreviewCache {
 }
 
 /// Starts a preview of `policy`, or else of the repository's own. Returns the policy; `None`: there is neither.
+#[boxed]
 pub async fn start(
     control: &Control,
     actor: &Actor,
@@ -151,9 +156,11 @@ pub enum Outcome {
 }
 
 /// Returns the last preview of a repository, if it has one.
+#[boxed]
 pub async fn get(
     control: &Control,
     actor: &Actor,
+    cache: &PreviewCache,
     repository: &RepositoryId,
 ) -> Result<Option<PreviewResult>> {
     actor.require(Ecr::GetLifecyclePolicyPreview, repository)?;
@@ -168,7 +175,7 @@ pub async fn get(
         Err(_) => Outcome::Failed,
         Ok(policy) => {
             let rows = rows(&control.metadata, repository, policy, preview.at_ms);
-            Outcome::Complete(control.previews.get((repository.clone(), stored.changed_index), rows).await?)
+            Outcome::Complete(cache.get((repository.clone(), stored.changed_index), rows).await?)
         }
     };
     Ok(Some(PreviewResult { policy: preview.policy, started_index: stored.changed_index, outcome }))

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use cluster_core::command::image::Pull;
 use cluster_core::record::Traffic;
+use macros::boxed;
 use peer::exchange::PeerLocality;
 use tokio::time::Instant;
 
@@ -39,6 +40,7 @@ impl PeriodicTask for PullReporter {
         SAVE_INTERVAL
     }
 
+    #[boxed]
     async fn run_once(&mut self) -> TaskResult {
         self.save();
         if Instant::now() >= self.due {
@@ -51,6 +53,7 @@ impl PeriodicTask for PullReporter {
         Ok(())
     }
 
+    #[boxed]
     async fn on_stop(&mut self) {
         // The process may end before the last report does.
         self.save();
@@ -105,11 +108,13 @@ impl PeriodicTask for TrafficReporter {
         REPORT_INTERVAL
     }
 
+    #[boxed]
     async fn run_once(&mut self) -> TaskResult {
         self.report().await;
         Ok(())
     }
 
+    #[boxed]
     async fn on_stop(&mut self) {
         self.report().await;
     }

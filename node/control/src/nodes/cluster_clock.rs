@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster::{Metadata, ReadError};
+use macros::boxed;
 use node_core::auth::cluster_clock::ClusterClock;
 use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
 
@@ -28,6 +29,7 @@ impl PeriodicTask for ClusterClockUpdater {
         self.metadata.poll_interval(POLL_INTERVAL)
     }
 
+    #[boxed]
     async fn run_once(&mut self) -> TaskResult {
         let updated = self.update().await;
         let seconds_ahead = self.clock.seconds_ahead();

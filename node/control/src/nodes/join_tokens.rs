@@ -5,6 +5,7 @@ use cluster_core::command::node::CreateJoinToken;
 use cluster_core::command::{Command, NodeCommand, Response};
 use cluster_core::record::{JoinTokenRecord, NodeKind};
 use cluster_core::state;
+use macros::boxed;
 use proto::admin::{self, IssuedJoinToken, JoinTokenInfo, JoinTokenRequest, JoinTokenRevoked, JoinTokens};
 use proto::digest::{Algorithm, Digest};
 use proto::identity::RegistryId;
@@ -25,6 +26,7 @@ const MAX_TTL: u64 = 7 * 24 * 3600;
 const MAX_REPOSITORIES: usize = 32;
 
 /// Creates a token for one node. It contains the addresses of some members.
+#[boxed]
 pub async fn create(control: &Control, actor: &Actor, request: JoinTokenRequest) -> Result<IssuedJoinToken> {
     actor.require_on_cluster(Action::ManageCluster)?;
     if !(1..=MAX_TTL).contains(&request.ttl_seconds) {
@@ -94,6 +96,7 @@ fn repositories(control: &Control, request: &JoinTokenRequest) -> Result<Vec<Rep
 
 /// Lists the tokens. A used token stays in the list, with its node, until some time after its
 /// expiry.
+#[boxed]
 pub async fn list(control: &Control, actor: &Actor) -> Result<JoinTokens> {
     actor.require_on_cluster(Action::ManageCluster)?;
     let reader = control.metadata.read().await?;
@@ -114,6 +117,7 @@ pub async fn list(control: &Control, actor: &Actor) -> Result<JoinTokens> {
 }
 
 /// Revokes a token. A node that has joined with it stays a member.
+#[boxed]
 pub async fn revoke(control: &Control, actor: &Actor, id: String) -> Result<JoinTokenRevoked> {
     actor.require_on_cluster(Action::ManageCluster)?;
     let not_found = || Error::NotFound("there is no such token");

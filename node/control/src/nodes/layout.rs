@@ -10,6 +10,7 @@ use cluster_core::plan::layout::LayoutDiff;
 use cluster_core::plan::placement;
 use cluster_core::record::{NodeKind, NodeState};
 use cluster_core::state;
+use macros::boxed;
 use proto::admin::{
     self, ApplyLayoutRequest, Layout, LayoutChange, LayoutPlan, LayoutPlanRequest, LayoutTraffic,
 };
@@ -28,6 +29,7 @@ const PAGE_SIZE: usize = 1024;
 const MAX_BLOBS: u64 = 1_000_000;
 
 /// Returns what the changes would move. Changes nothing.
+#[boxed]
 pub async fn plan(control: &Control, actor: &Actor, request: LayoutPlanRequest) -> Result<LayoutPlan> {
     actor.require_on_cluster(Action::ReadMetrics)?;
     let LayoutPlanRequest { changes, rate_bytes } = request;
@@ -42,6 +44,7 @@ pub async fn plan(control: &Control, actor: &Actor, request: LayoutPlanRequest) 
 }
 
 /// Applies the changes, if the layout is still the planned version.
+#[boxed]
 pub async fn apply(control: &Control, actor: &Actor, request: ApplyLayoutRequest) -> Result<Layout> {
     actor.require_on_cluster(Action::ManageCluster)?;
     let ApplyLayoutRequest { version, changes } = request;

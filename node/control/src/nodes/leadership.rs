@@ -3,6 +3,7 @@
 
 use cluster_core::access::Action;
 use cluster_core::state;
+use macros::boxed;
 use node_core::auth::actor::Actor;
 use proto::admin::{LeadershipTransferQuery, Node};
 use proto::identity::NodeId;
@@ -51,6 +52,7 @@ impl Transfer {
     }
 
     /// Runs the transfer at this node.
+    #[boxed]
     pub async fn run(&self, control: &Control) -> Result<()> {
         let leads_already = self.successor == Some(control.this_node());
         if leads_already || control.metadata.transfer_leadership(self.successor).await {
@@ -60,6 +62,7 @@ impl Transfer {
     }
 
     /// Describes the leader after the transfer.
+    #[boxed]
     pub async fn new_leader(&self, control: &Control) -> Result<Node> {
         // After this wait, this node knows the new leader too.
         control.metadata.wait_until_current().await?;

@@ -13,6 +13,7 @@ use cluster_core::command::{Command, ImageCommand, NodeCommand, Response};
 use cluster_core::plan::voters::{self, NodeStatus, Plan, VoterStatus};
 use cluster_core::record::{NodeKind, NodeRecord, NodeState};
 use cluster_core::state;
+use macros::boxed;
 use proto::identity::NodeId;
 
 use node_core::registry::RegistryError;
@@ -53,6 +54,7 @@ impl PeriodicTask for Membership {
         POLL_INTERVAL
     }
 
+    #[boxed]
     async fn run_once(&mut self) -> TaskResult {
         match self.maintain().await {
             Ok(()) => Ok(()),

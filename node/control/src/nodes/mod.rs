@@ -30,6 +30,7 @@ use cluster_core::command::{Command, NodeCommand, Response};
 use cluster_core::format_level;
 use cluster_core::record::{MAX_LABELS, NodeKind, NodeState, VoterPin};
 use cluster_core::state;
+use macros::boxed;
 use proto::admin::{Node, NodeLabelChange, Nodes, VotePin, VotePinRequest};
 use proto::identity::NodeId;
 use schemars::JsonSchema;
@@ -43,6 +44,7 @@ use node_core::auth::actor::Actor;
 /// Time limit for the leader to remove the vote of a removed node.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(10);
 
+#[boxed]
 pub async fn list(control: &Control, actor: &Actor) -> Result<Nodes> {
     actor.require_on_cluster(Action::ReadMetrics)?;
     let view = ClusterView::read(control).await?;
@@ -52,6 +54,7 @@ pub async fn list(control: &Control, actor: &Actor) -> Result<Nodes> {
     Ok(Nodes { nodes: nodes.collect::<Result<_, _>>()? })
 }
 
+#[boxed]
 pub async fn show(control: &Control, actor: &Actor, id: String) -> Result<Node> {
     actor.require_on_cluster(Action::ReadMetrics)?;
     let node = find_node(&control.metadata.read_local()?, &id)?;
@@ -61,16 +64,19 @@ pub async fn show(control: &Control, actor: &Actor, id: String) -> Result<Node> 
 }
 
 /// Moves the node's copies to other nodes.
+#[boxed]
 pub async fn drain(control: &Control, actor: &Actor, id: String) -> Result<Node> {
     set_state(control, actor, &id, NodeState::Draining).await
 }
 
 /// Lets the node store copies again.
+#[boxed]
 pub async fn undrain(control: &Control, actor: &Actor, id: String) -> Result<Node> {
     set_state(control, actor, &id, NodeState::Active).await
 }
 
 /// Makes the node vote always or never.
+#[boxed]
 pub async fn pin(control: &Control, actor: &Actor, id: String, request: VotePinRequest) -> Result<Node> {
     actor.require_on_cluster(Action::ManageCluster)?;
     let node = find_node(&control.metadata.read_local()?, &id)?;
@@ -90,6 +96,7 @@ pub async fn pin(control: &Control, actor: &Actor, id: String, request: VotePinR
 }
 
 /// Lets the cluster decide on the node's vote again.
+#[boxed]
 pub async fn unpin(control: &Control, actor: &Actor, id: String) -> Result<Node> {
     actor.require_on_cluster(Action::ManageCluster)?;
     let node = find_node(&control.metadata.read_local()?, &id)?;
@@ -112,6 +119,7 @@ async fn change_node(control: &Control, node: NodeId, change: NodeCommand) -> Re
 }
 
 /// Adds and removes labels.
+#[boxed]
 pub async fn label(control: &Control, actor: &Actor, id: String, request: NodeLabelChange) -> Result<Node> {
     actor.require_on_cluster(Action::ManageCluster)?;
     let node = find_node(&control.metadata.read_local()?, &id)?;
@@ -156,6 +164,7 @@ pub struct RemovalQuery {
 }
 
 /// Removes the node from the cluster.
+#[boxed]
 pub async fn remove(control: &Control, actor: &Actor, id: String, query: RemovalQuery) -> Result<Node> {
     actor.require_on_cluster(Action::ManageCluster)?;
     // The state must be current, because copies may have been lost or made a moment ago.

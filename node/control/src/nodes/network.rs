@@ -5,6 +5,7 @@ use std::time::Duration;
 use cluster_core::node_report::NetworkReport;
 use cluster_core::record::NodeState;
 use cluster_core::{readiness, state};
+use macros::boxed;
 use node_core::adapters::exchange::Holders;
 use node_core::registry::{COPIES_AT_PUSH, Registry, RegistryError};
 use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
@@ -38,6 +39,7 @@ impl PeriodicTask for NetworkProbe {
         POLL_INTERVAL
     }
 
+    #[boxed]
     async fn run_once(&mut self) -> TaskResult {
         let Self { registry, holders, known } = self;
         let in_doubt = registry.metadata.poll_interval(MIN_PROBE_INTERVAL);

@@ -5,6 +5,7 @@ use std::time::Duration;
 use cluster::Metadata;
 use cluster_core::command::{Command, NodeCommand, Response};
 use cluster_core::state;
+use macros::boxed;
 use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
 use proto::identity::{NodeId, NodeName};
 
@@ -26,6 +27,7 @@ impl PeriodicTask for NameReporter {
         RETRY_DELAY
     }
 
+    #[boxed]
     async fn run_once(&mut self) -> TaskResult {
         let Some(name) = &self.name else { return Ok(()) };
         let command = Command::Node(Box::new(NodeCommand::SetName { node: self.node, name: name.clone() }));

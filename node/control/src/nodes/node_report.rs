@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use cluster_core::node_report::{DiskHistory, DiskReport, MAX_FETCHES, NodeReport, RunningFetch};
 use cluster_core::readiness::VolumeState;
+use macros::boxed;
 use node_core::auth::cluster_clock::ClusterClock;
 use node_core::registry::Registry;
 use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
@@ -36,6 +37,7 @@ impl PeriodicTask for NodeReporter {
         POLL_INTERVAL
     }
 
+    #[boxed]
     async fn run_once(&mut self) -> TaskResult {
         // A disk that does not respond must not hold up the rest of the report.
         let usage = match self.readiness.latest().volume {

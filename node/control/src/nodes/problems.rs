@@ -15,6 +15,7 @@ use cluster_core::plan::problems::{
 use cluster_core::readiness::MetadataState;
 use cluster_core::record::NodeRecord;
 use cluster_core::state;
+use macros::boxed;
 use node_core::auth::cluster_clock::ClusterClock;
 use node_core::registry::{Registry, RegistryError};
 use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
@@ -178,6 +179,7 @@ impl PeriodicTask for ProblemCheck {
         self.0.registry.metadata.poll_interval(POLL_INTERVAL)
     }
 
+    #[boxed]
     async fn run_once(&mut self) -> TaskResult {
         Ok(self.0.check().await?)
     }

@@ -9,6 +9,7 @@ use cluster::{ReadError, Role};
 use cluster_core::readiness::{self, EdgeFacts, MetadataState, NodeFacts, Obstacle, VolumeState};
 use cluster_core::state;
 use futures::future::join_all;
+use macros::boxed;
 use parking_lot::Mutex;
 use proto::identity::NodeId;
 
@@ -37,6 +38,7 @@ pub struct ReadinessMonitor {
     removed: Arc<AtomicBool>,
     tasks: TaskRunner,
     latest: Mutex<NodeFacts>,
+    lacks_quorum: Arc<AtomicBool>,
 }
 
 impl ReadinessMonitor {
@@ -51,12 +53,19 @@ impl ReadinessMonitor {
     ) -> Self {
         // Before the first observation, no leader has confirmed anything.
         let latest = NodeFacts { metadata: MetadataState::NoQuorum, ..NodeFacts::default() };
-        Self { node, registry, forwarder, data_dir, stopping, removed, tasks, latest: Mutex::new(latest) }
+        let (latest, lacks_quorum) = (Mutex::new(latest), Arc::new(AtomicBool::new(true)));
+        Self { node, registry, forwarder, data_dir, stopping, removed, tasks, latest, lacks_quorum }
+    }
+
+    /// Returns the flag for [`crate::NodeServices::lacks_quorum`], which each observation updates.
+    pub fn lacks_quorum(&self) -> Arc<AtomicBool> {
+        self.lacks_quorum.clone()
     }
 
     /// Returns the facts of this moment. Waits for the leader as long as a push would, at most 2 s, so that a change of
     /// the leader does not look like its loss. While the disk is full, also asks other nodes for room, which takes at
     /// most another second. Cancel-safe.
+    #[boxed]
     pub async fn observe(&self) -> NodeFacts {
         // Comes first, because the leader's response also shows whether this node was removed, and whether the leader's
         // disk is full.
@@ -64,11 +73,13 @@ impl ReadinessMonitor {
         let mut facts = NodeFacts { metadata, ..self.observe_locally().await };
         facts.has_room_elsewhere = facts.lacks_room() && self.has_room_elsewhere().await;
         *self.latest.lock() = facts;
+        self.lacks_quorum.store(metadata == MetadataState::NoQuorum, Ordering::Relaxed);
         facts
     }
 
     /// Like [`Self::observe`], but uses the last responses of other nodes and does not wait for new ones. Only an edge
     /// that was without contact for too long to serve pulls still waits for the leader.
+    #[boxed]
     pub async fn observe_locally(&self) -> NodeFacts {
         let (volume, free_bytes) = self.observe_volume().await;
         let edge = match &self.registry.edge {
@@ -194,6 +205,7 @@ impl PeriodicTask for ReadinessCheck {
         self.monitor.registry.metadata.poll_interval(POLL_INTERVAL)
     }
 
+    #[boxed]
     async fn run_once(&mut self) -> TaskResult {
         let facts = self.monitor.observe().await;
         let obstacles = readiness::obstacles(&facts);

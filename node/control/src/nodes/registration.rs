@@ -17,6 +17,7 @@ use cluster_core::command::{Command, NodeCommand, Response};
 use cluster_core::format_level::SupportedLevels;
 use cluster_core::incarnation::{is_outdated, start_count};
 use cluster_core::state;
+use macros::boxed;
 use proto::identity::NodeId;
 use tokio_util::sync::CancellationToken;
 
@@ -78,6 +79,7 @@ pub struct Registration {
 
 impl Registration {
     /// Runs until `stop`. Cancels `stop` itself if this node must not continue. Cancel-safe.
+    #[boxed]
     pub async fn run(mut self, stop: CancellationToken) {
         let (mut is_registered, mut is_marked) = (false, false);
         let mut search_interval = LEADER_SEARCH_INTERVAL / 2;

@@ -1,6 +1,7 @@
 //! Lets one node take the place of another.
 
 use cluster_core::access::Action;
+use macros::boxed;
 use node_core::auth::actor::Actor;
 use proto::admin::{Node, NodeKind, NodeReplacement, NodeState, RaftRole, VotePin, VotePinRequest};
 
@@ -10,6 +11,7 @@ use crate::{Control, Error, Result};
 
 /// Checks that the other node can take over, passes a pinned vote on to it, and begins to drain the node `id`. Can be
 /// repeated. The caller removes the node when no blob needs its copies.
+#[boxed]
 pub async fn begin(control: &Control, actor: &Actor, id: String, request: NodeReplacement) -> Result<Node> {
     actor.require_in_advance(Action::ManageCluster, control.default_registry(), None)?;
     let reader = control.metadata.read().await?;

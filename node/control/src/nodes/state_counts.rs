@@ -1,7 +1,7 @@
 //! Reads the blob counts, failed jobs, incomplete exports and expiring robot tokens that the cluster's status shows. The
 //! first read after a start or a snapshot counts the totals, so only its duration grows with the number of images.
 
-use crate::dead_letter;
+use crate::integrations::dead_letter;
 use cluster::Metadata;
 use cluster_core::plan::problems::{ExpiringRobot, FailedJob, IncompleteExport};
 use cluster_core::record::{Job, JobRecord, Outcome};

@@ -2,6 +2,8 @@
 
 use cluster_core::plan::voters::group_size;
 use cluster_core::record::{NodeKind, NodeState, VoterPin};
+use macros::boxed;
+use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_core::access::Action;
@@ -13,7 +15,8 @@ use proto::admin::{ClusterProblem, Status};
 use proto::identity::{NodeId, Region};
 
 use crate::nodes::cluster_view::ClusterView;
-use crate::nodes::readiness::lines;
+use crate::nodes::problems::ProblemMonitor;
+use crate::nodes::readiness::{ReadinessMonitor, lines};
 use crate::repositories::regions;
 use crate::{Control, Freshness, Result};
 use node_core::auth::actor::Actor;
@@ -23,17 +26,28 @@ use node_core::registry::host_names::HostNames;
 /// Longest time that a page of the console waits for the leader, so that it appears within a second.
 const CONSOLE_TIMEOUT: Duration = Duration::from_millis(700);
 
+/// The parts of a node that watch its health and that of the cluster.
+#[derive(Clone)]
+pub struct Monitors {
+    pub readiness: Arc<ReadinessMonitor>,
+    pub problems: Arc<ProblemMonitor>,
+}
+
 /// Also works without a quorum, with the state of this node.
-pub async fn show(control: &Control, actor: &Actor) -> Result<Status> {
+#[boxed]
+pub async fn show(control: &Control, actor: &Actor, monitors: Monitors) -> Result<Status> {
     actor.require_on_cluster(Action::ReadMetrics)?;
-    let (has_quorum, facts, statuses) =
-        tokio::join!(has_quorum(control), observe(control), ClusterView::request_statuses(control));
-    let counts = control.node.problems.counts().await?;
+    let (has_quorum, facts, statuses) = tokio::join!(
+        has_quorum(control),
+        observe(control, &monitors.readiness),
+        ClusterView::request_statuses(control)
+    );
+    let counts = monitors.problems.counts().await?;
     let view = ClusterView::new(control, statuses)?;
     let (status, reader) = (&view.status, &view.reader);
     let layout = state::node::layout(reader)?.unwrap_or_default();
     let nodes = state::node::nodes(reader)?;
-    let problems = control.node.problems.find(&view.statuses, has_quorum, &counts)?;
+    let problems = monitors.problems.find(&view.statuses, has_quorum, &counts)?;
     let today = state::usage::day(control.node.authenticator.tokens.clock.now_ms());
     let traffic = state::usage::traffic_between_nodes(reader, today)?;
     let voters = status.voters.len() as u64;
@@ -99,11 +113,11 @@ async fn has_quorum(control: &Control) -> bool {
 }
 
 /// Observes whether this node can serve clients. A page of the console does not wait for the leader.
-async fn observe(control: &Control) -> NodeFacts {
+async fn observe(control: &Control, readiness: &ReadinessMonitor) -> NodeFacts {
     if control.freshness == Freshness::BestAvailable {
-        control.node.readiness.observe_locally().await
+        readiness.observe_locally().await
     } else {
-        control.node.readiness.observe().await
+        readiness.observe().await
     }
 }
 
@@ -113,6 +127,7 @@ fn problem_document(problem: Problem) -> ClusterProblem {
 }
 
 /// Returns the lines of `/readyz`, which everybody may read. Empty: this node is ready.
-pub async fn obstacles(control: &Control) -> Vec<String> {
-    lines(&readiness::obstacles(&control.node.readiness.observe().await))
+#[boxed]
+pub async fn obstacles(monitors: &Monitors) -> Vec<String> {
+    lines(&readiness::obstacles(&monitors.readiness.observe().await))
 }

@@ -4,6 +4,7 @@ use cluster_core::access::Action;
 use cluster_core::command::NodeCommand;
 use cluster_core::record::NodeKind;
 use cluster_core::state;
+use macros::boxed;
 use node_core::auth::actor::Actor;
 use proto::admin::Node;
 use proto::admin::certificate::EdgeTlsNames;
@@ -14,6 +15,7 @@ use crate::names::find_node;
 use crate::{Control, Error, Result, certificates};
 
 /// Replaces the names for which an edge gets certificates. One that it has already stays valid.
+#[boxed]
 pub async fn replace(control: &Control, actor: &Actor, id: String, request: EdgeTlsNames) -> Result<Node> {
     actor.require_on_cluster(Action::ManageCluster)?;
     let reader = control.metadata.read().await?;

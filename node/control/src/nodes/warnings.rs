@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use blobs::{BlobStore, VolumeSpace};
+use macros::boxed;
 use node_core::http::tls::Certificate;
 use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
 use node_core::telemetry::log::now_ms;
@@ -32,6 +33,7 @@ impl PeriodicTask for Warnings {
     }
 
     /// Logs only changes, so an expiring certificate causes one line a day.
+    #[boxed]
     async fn run_once(&mut self) -> TaskResult {
         let is_nearly_full = self.is_disk_nearly_full().await;
         match (self.was_nearly_full, is_nearly_full) {

@@ -6,6 +6,7 @@ use cluster_core::key::RepositoryId;
 use cluster_core::record::{Job, RegistryDocument};
 use cluster_core::state;
 use cluster_core::state::image::{ImageEntry, NameCursor};
+use macros::boxed;
 use node_core::auth::actor::Actor;
 use node_core::telemetry::log::now_ms;
 use node_core::telemetry::request_id::RequestId;
@@ -37,6 +38,7 @@ impl Document for Backfill {
     }
 }
 
+#[boxed]
 pub async fn list(control: &Control, actor: &Actor, registry: &RegistryId) -> Result<Vec<Stored<Backfill>>> {
     actor.require(Ecr::ListReplicationBackfills, registry)?;
     control.documents(actor, registry).list().await
@@ -44,6 +46,7 @@ pub async fn list(control: &Control, actor: &Actor, registry: &RegistryId) -> Re
 
 /// Starts a backfill. `None`: one to the same region runs already. Two that start at the same moment may both run, which
 /// does no harm.
+#[boxed]
 pub async fn start(
     control: &Control,
     actor: &Actor,
@@ -87,6 +90,7 @@ pub async fn start(
 }
 
 /// Stops a backfill. Copies that are under way still finish. `None`: it does not run.
+#[boxed]
 pub async fn stop(
     control: &Control,
     actor: &Actor,
@@ -134,6 +138,7 @@ pub struct ResultPage {
 }
 
 /// Lists the result of each image name that still exists.
+#[boxed]
 pub async fn results(
     control: &Control,
     actor: &Actor,

@@ -5,6 +5,7 @@ use cluster_core::command::image::ImageIdentifier;
 use cluster_core::key::RepositoryId;
 use cluster_core::record::{Change, EventRecord, Job, RegistryDocument};
 use cluster_core::state;
+use macros::boxed;
 use node_core::auth::actor::Actor;
 use proto::digest::Digest;
 use proto::ecr::OperationName as Ecr;
@@ -58,12 +59,14 @@ impl Document for Configuration {
     }
 }
 
+#[boxed]
 pub async fn get(control: &Control, actor: &Actor, registry: &RegistryId) -> Result<Value> {
     actor.require(Ecr::DescribeRegistry, registry)?;
     let stored = control.documents(actor, registry).find::<Configuration>(&DocumentId::singleton()).await?;
     Ok(stored.map_or_else(|| json!({"rules": []}), |stored| stored.value.configuration))
 }
 
+#[boxed]
 pub async fn set(
     control: &Control,
     actor: &Actor,
@@ -87,6 +90,7 @@ pub enum ReplicaStatus {
 }
 
 /// Returns the digest of an image, and its status in each destination of the rules and in earlier ones.
+#[boxed]
 pub async fn image_status(
     control: &Control,
     actor: &Actor,

@@ -7,6 +7,7 @@ use cluster_core::command::repository::MAX_DOCUMENT_BYTES;
 use cluster_core::key::RepositoryId;
 use cluster_core::record::{RegistryDocument, RepositoryDocument, RepositorySettings};
 use cluster_core::state;
+use macros::boxed;
 use node_core::auth::actor::Actor;
 use proto::digest::Digest;
 use proto::ecr::OperationName as Ecr;
@@ -30,6 +31,7 @@ impl Document for RegistryCatalogData {
     stored_as_json!();
 }
 
+#[boxed]
 pub async fn of_registry(control: &Control, actor: &Actor, registry: &RegistryId) -> Result<Members> {
     actor.require(Ecr::GetRegistryCatalogData, registry)?;
     let stored =
@@ -37,6 +39,7 @@ pub async fn of_registry(control: &Control, actor: &Actor, registry: &RegistryId
     Ok(stored.map(|stored| stored.value.0).unwrap_or_default())
 }
 
+#[boxed]
 pub async fn set_of_registry(
     control: &Control,
     actor: &Actor,
@@ -67,11 +70,13 @@ pub struct NewCatalogData {
     pub logo: Bytes,
 }
 
+#[boxed]
 pub async fn get(control: &Control, actor: &Actor, repository: &RepositoryId) -> Result<Option<CatalogData>> {
     actor.require(Ecr::GetRepositoryCatalogData, repository)?;
     read(control, repository).await
 }
 
+#[boxed]
 pub async fn set(
     control: &Control,
     actor: &Actor,
@@ -84,6 +89,7 @@ pub async fn set(
 
 /// Creates a repository, and then stores its description. If that fails, the repository is deleted again. After a crash
 /// in between, it exists without a description. Also returns the time of its creation.
+#[boxed]
 pub async fn create_repository(
     control: &Control,
     actor: &Actor,

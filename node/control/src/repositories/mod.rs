@@ -10,6 +10,7 @@ pub mod usage;
 
 use crate::names::read_repository;
 use cluster_core::access::policy::Tags;
+use macros::boxed;
 use proto::identity::RegistryId;
 use proto::name::RepositoryName;
 use std::cell::Cell;
@@ -48,6 +49,7 @@ const MAX_COUNTED_PARTS: usize = 10_000;
 const TAGS_PER_CHECK: usize = 1000;
 
 /// Lists the repositories that the caller may see.
+#[boxed]
 pub async fn list(control: &Control, actor: &Actor, query: RepositoryListQuery) -> Result<RepositoryList> {
     let registry = control.registry_id(query.registry.as_deref())?;
     let (limit, prefix) = (page_size(query.limit)?, query.prefix.as_deref().unwrap_or_default());
@@ -140,6 +142,7 @@ fn last_push_ms(reader: &StateReader, id: &RepositoryId) -> StateResult<Option<u
     Ok(newest.items.first().map(|newest| newest.pushed_ms))
 }
 
+#[boxed]
 pub async fn create(control: &Control, actor: &Actor, request: NewRepository) -> Result<RepositoryInfo> {
     let repository = control.repository(request.registry.as_deref(), &request.name)?;
     let mutability = Mutability::new(request.tag_mutability, Vec::new()).map_err(Error::invalid)?;
@@ -148,6 +151,7 @@ pub async fn create(control: &Control, actor: &Actor, request: NewRepository) ->
     repository_info(&control.metadata.read().await?, &repository)?.ok_or(Error::NoRepository)
 }
 
+#[boxed]
 pub async fn set_tag_mutability(
     control: &Control,
     actor: &Actor,
@@ -160,6 +164,7 @@ pub async fn set_tag_mutability(
 }
 
 /// Creates an empty repository. Returns the time of its creation, in milliseconds since 1970.
+#[boxed]
 pub async fn create_with_settings(
     control: &Control,
     actor: &Actor,
@@ -178,6 +183,7 @@ pub async fn create_with_settings(
 }
 
 /// Returns the stored settings of a repository.
+#[boxed]
 pub async fn record(control: &Control, actor: &Actor, repository: &RepositoryId) -> Result<RepositoryRecord> {
     actor.require(Ecr::DescribeRepositories, repository)?;
     Ok(read_repository(control, repository).await?.1)
@@ -191,6 +197,7 @@ pub struct RecordPage {
 }
 
 /// Like [`list`], with the stored settings. As in ECR, a caller that may see nothing is denied.
+#[boxed]
 pub async fn records(
     control: &Control,
     actor: &Actor,
@@ -215,6 +222,7 @@ pub async fn records(
 }
 
 /// Deletes a repository, and reports the space that this frees.
+#[boxed]
 pub async fn delete(
     control: &Control,
     actor: &Actor,
@@ -234,6 +242,7 @@ pub async fn delete(
 }
 
 /// Deletes a repository, and returns its last settings.
+#[boxed]
 pub async fn remove(
     control: &Control,
     actor: &Actor,
@@ -290,6 +299,7 @@ fn plan_deletion(
 }
 
 /// Fails unless the repository exists. For the steps of a push through ECR's API, which creates none.
+#[boxed]
 pub async fn check_exists(control: &Control, repository: &RepositoryId) -> Result<()> {
     read_repository(control, repository).await.map(drop)
 }

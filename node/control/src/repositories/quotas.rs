@@ -9,6 +9,7 @@ use cluster_core::format_level;
 use cluster_core::key::RepositoryId;
 use cluster_core::record::RegistryDocument;
 use cluster_core::state::{quota, usage};
+use macros::boxed;
 use node_core::auth::actor::Actor;
 use proto::admin::quota::{NewQuota, QuotaInfo, Quotas, RepositoryQuota};
 use proto::identity::RegistryId;
@@ -85,6 +86,7 @@ impl Scope {
     }
 }
 
+#[boxed]
 pub async fn list(control: &Control, actor: &Actor, query: QuotaQuery) -> Result<Quotas> {
     actor.require_on_cluster(Action::ManageCluster)?;
     let (registry, scope) =
@@ -93,6 +95,7 @@ pub async fn list(control: &Control, actor: &Actor, query: QuotaQuery) -> Result
 }
 
 /// Sets a quota, or restores its default.
+#[boxed]
 pub async fn set(control: &Control, actor: &Actor, query: QuotaQuery, request: NewQuota) -> Result<Quotas> {
     actor.require_on_cluster(Action::ManageCluster)?;
     let (registry, scope) =

@@ -11,6 +11,7 @@ use cluster_core::plan::placement::PlacementNodes;
 use cluster_core::plan::region_loss::{SAMPLE_SIZE, lost_blobs};
 use cluster_core::record::{BlobRecord, NodeRecord};
 use cluster_core::state;
+use macros::boxed;
 use proto::admin::RegionLoss;
 use proto::admin::repositories::{TwoRegions, TwoRegionsRequest};
 use proto::digest::Digest;
@@ -50,6 +51,7 @@ pub(crate) fn losses(
 }
 
 /// Can be repeated to continue after an interruption.
+#[boxed]
 pub async fn set_two_regions(
     control: &Control,
     actor: &Actor,

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_core::command::RepositoryCommand;
 use cluster_core::key::RepositoryId;
+use macros::boxed;
 use node_core::auth::actor::Actor;
 use proto::ecr::OperationName as Ecr;
 use proto::settings::{Mutability, ResourceTagKey, ResourceTagValue};
@@ -13,6 +14,7 @@ use crate::{Control, Result};
 
 pub type ResourceTags = BTreeMap<ResourceTagKey, ResourceTagValue>;
 
+#[boxed]
 pub async fn set_mutability(
     control: &Control,
     actor: &Actor,
@@ -24,6 +26,7 @@ pub async fn set_mutability(
     control.change_repository(actor, repository, command).await.map(drop)
 }
 
+#[boxed]
 pub async fn resource_tags(
     control: &Control,
     actor: &Actor,
@@ -34,6 +37,7 @@ pub async fn resource_tags(
 }
 
 /// Adds resource tags, and replaces the values of existing keys.
+#[boxed]
 pub async fn add_resource_tags(
     control: &Control,
     actor: &Actor,
@@ -46,6 +50,7 @@ pub async fn add_resource_tags(
 }
 
 /// Removes resource tags. Missing ones are no error.
+#[boxed]
 pub async fn remove_resource_tags(
     control: &Control,
     actor: &Actor,

@@ -1,6 +1,7 @@
 //! Creation templates: settings for repositories that a push, a replication or a pull-through cache creates.
 
 use cluster_core::record::RegistryDocument;
+use macros::boxed;
 use node_core::auth::actor::Actor;
 use proto::ecr::OperationName as Ecr;
 use proto::identity::RegistryId;
@@ -82,6 +83,7 @@ fn check_changes(
     }
 }
 
+#[boxed]
 pub async fn create(
     control: &Control,
     actor: &Actor,
@@ -98,6 +100,7 @@ pub async fn create(
 }
 
 /// Changes only the members in `changes`.
+#[boxed]
 pub async fn update(
     control: &Control,
     actor: &Actor,
@@ -117,6 +120,7 @@ pub async fn update(
     documents.update(&id, change).await
 }
 
+#[boxed]
 pub async fn delete(
     control: &Control,
     actor: &Actor,
@@ -128,6 +132,7 @@ pub async fn delete(
     documents.take(&documents.stored_prefix::<Template>(prefix).await?).await
 }
 
+#[boxed]
 pub async fn list(
     control: &Control,
     actor: &Actor,

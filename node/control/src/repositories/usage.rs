@@ -4,6 +4,7 @@ use crate::{Control, Error, Result};
 use cluster_core::access::Action;
 use cluster_core::record::RegistryBytesRecord;
 use cluster_core::state::{self, usage};
+use macros::boxed;
 use node_core::auth::actor::Actor;
 use proto::admin::usage::{MAX_REPOSITORIES, RegistryBytes, Usage, UsageRow};
 use proto::day::Day;
@@ -24,6 +25,7 @@ pub struct UsageQuery {
     pub registry: Option<String>,
 }
 
+#[boxed]
 pub async fn show(control: &Control, actor: &Actor, query: UsageQuery) -> Result<Usage> {
     actor.require_on_cluster(Action::ReadMetrics)?;
     let registry: Option<RegistryId> =

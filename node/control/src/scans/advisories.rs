@@ -6,6 +6,7 @@ use cluster_core::access::Action;
 use cluster_core::command::{Command, JobChange, JobCommand};
 use cluster_core::record::Job;
 use futures::{Stream, TryStreamExt as _};
+use macros::boxed;
 use proto::admin::scan::{Advisories, DataSetInfo};
 use proto::admin::vulndb::SourceInfo;
 use schemars::JsonSchema;
@@ -22,6 +23,7 @@ use node_core::telemetry::log::error_chain;
 /// Maximum size of a data set in bytes.
 pub const MAX_SIZE: u64 = 4 << 30;
 
+#[boxed]
 pub async fn show(control: &Control, actor: &Actor) -> Result<Advisories> {
     actor.require_on_cluster(Action::ReadMetrics)?;
     current_data_sets(control).await
@@ -81,6 +83,7 @@ pub async fn import(
 }
 
 /// Restores the previous data set.
+#[boxed]
 pub async fn roll_back(control: &Control, actor: &Actor) -> Result<Advisories> {
     actor.require_on_cluster(Action::ManageCluster)?;
     finish_import(control, control.registry.roll_back_advisories().await).await

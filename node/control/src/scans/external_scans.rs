@@ -7,6 +7,7 @@ use super::vulndb::needs;
 use crate::random::random;
 use crate::{Control, Error, Result};
 use cluster_core::record;
+use macros::boxed;
 use node_core::auth::actor::Actor;
 use node_core::registry::scan::summarize;
 use node_core::telemetry::log::error_chain;
@@ -40,7 +41,7 @@ pub enum ScanState {
 
 /// Scans for other registries with their ids, the newest last. Clones share the list.
 #[derive(Clone, Default)]
-pub(crate) struct ExternalScans(Arc<Mutex<VecDeque<(String, ScanState)>>>);
+pub struct ExternalScans(Arc<Mutex<VecDeque<(String, ScanState)>>>);
 
 impl ExternalScans {
     /// Adds a scan. Returns false if too many are waiting or running.
@@ -89,13 +90,19 @@ pub struct ExternalImage {
 }
 
 /// Returns when the advisories were last changed, as RFC 3339 text. `None`: there are none.
+#[boxed]
 pub async fn advisories_changed(control: &Control, actor: &Actor) -> Result<Option<String>> {
     control.authorize_registry(actor, None, Ecr::StartImageScan)?;
     Ok(control.registry.advisories().await.ok().flatten().map(|data| data.changed().to_owned()))
 }
 
 /// Starts a scan, and returns its id.
-pub fn start(control: &Control, actor: &Actor, image: ExternalImage) -> Result<String> {
+pub fn start(
+    control: &Control,
+    actor: &Actor,
+    scans: &ExternalScans,
+    image: ExternalImage,
+) -> Result<String> {
     control.authorize_registry(actor, None, Ecr::StartImageScan)?;
     let name: RepositoryName = image.repository.parse().map_err(Error::invalid)?;
     let digest: Digest = image.digest.parse().map_err(Error::invalid)?;
@@ -104,10 +111,10 @@ pub fn start(control: &Control, actor: &Actor, image: ExternalImage) -> Result<S
     let remote = RegistryClient::for_repository(client, url, &name, &image.authorization);
     let id = format!("{:032x}", u128::from_be_bytes(random()?));
     let key = scan_key(actor, &id);
-    if !control.external_scans.begin(&key) {
+    if !scans.begin(&key) {
         return Err(Error::Unavailable("too many images of other registries are being scanned"));
     }
-    let (registry, scans) = (control.registry.clone(), control.external_scans.clone());
+    let (registry, scans) = (control.registry.clone(), scans.clone());
     control.node.tasks.spawn(async move {
         let state = match registry.remote_findings(&remote, &name, digest).await {
             Ok(Ok(Some(report))) => {
@@ -128,9 +135,9 @@ pub fn start(control: &Control, actor: &Actor, image: ExternalImage) -> Result<S
 }
 
 /// Returns a scan that this caller has started.
-pub fn find(control: &Control, actor: &Actor, id: &str) -> Result<ScanState> {
+pub fn find(control: &Control, actor: &Actor, scans: &ExternalScans, id: &str) -> Result<ScanState> {
     control.authorize_registry(actor, None, Ecr::StartImageScan)?;
-    control.external_scans.find(&scan_key(actor, id)).ok_or(Error::NotFound("there is no such scan"))
+    scans.find(&scan_key(actor, id)).ok_or(Error::NotFound("there is no such scan"))
 }
 
 /// The key contains the caller, because a report shows an image that others may have no login for.

@@ -21,6 +21,7 @@ use cluster_core::command::image::ImageCommand;
 use cluster_core::key::RepositoryId;
 use cluster_core::record::ScanRecord;
 use cluster_core::state;
+use macros::boxed;
 use proto::admin::scan::{PlatformScan, ScanInfo, ScanRequest, ScanResult, Scans, ThirdPartyReports};
 use proto::digest::Digest;
 use proto::finding::Severity;
@@ -50,6 +51,7 @@ pub(crate) fn parse_position(text: Option<&str>) -> Result<Option<(RepositoryId,
 }
 
 /// Lists all scans of the cluster.
+#[boxed]
 pub async fn list(control: &Control, actor: &Actor, query: PageQuery) -> Result<Scans> {
     // The list includes images of all accounts.
     actor.require_on_cluster(Action::ReadAudit)?;
@@ -147,6 +149,7 @@ fn combined_scan(
 }
 
 /// Scans an image, or all images of an index. Repeats earlier scans.
+#[boxed]
 pub async fn start(control: &Control, actor: &Actor, request: ScanRequest) -> Result<ScanInfo> {
     let AuthorizedImage { repository, digest } =
         find_image(control, actor, Ecr::StartImageScan, request.registry.as_deref(), &request.image).await?;
@@ -160,6 +163,7 @@ pub async fn start(control: &Control, actor: &Actor, request: ScanRequest) -> Re
 }
 
 /// Returns an image's findings according to the current advisories.
+#[boxed]
 pub async fn findings(control: &Control, actor: &Actor, query: ScanRequest) -> Result<ScanResult> {
     let AuthorizedImage { repository, digest } =
         find_image(control, actor, Ecr::DescribeImageScanFindings, query.registry.as_deref(), &query.image)
@@ -191,6 +195,7 @@ pub async fn findings(control: &Control, actor: &Actor, query: ScanRequest) -> R
 }
 
 /// Returns the reports of external scanners.
+#[boxed]
 pub async fn external_reports(
     control: &Control,
     actor: &Actor,

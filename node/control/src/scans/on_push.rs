@@ -5,6 +5,7 @@ use cluster_core::command::repository::RepositoryCommand;
 use cluster_core::key::RepositoryId;
 use cluster_core::record::RegistryDocument;
 use cluster_core::state;
+use macros::boxed;
 use node_core::auth::actor::Actor;
 use proto::admin::scan::{ScanOnPush, ScanOnPushPatterns};
 use proto::ecr::OperationName as Ecr;
@@ -47,6 +48,7 @@ async fn read_rules(control: &Control, actor: &Actor, registry: &RegistryId) -> 
     rules_of(stored.map(|stored| stored.value))
 }
 
+#[boxed]
 pub async fn configuration(control: &Control, actor: &Actor, registry: &RegistryId) -> Result<Value> {
     actor.require(Ecr::GetRegistryScanningConfiguration, registry)?;
     let stored =
@@ -54,6 +56,7 @@ pub async fn configuration(control: &Control, actor: &Actor, registry: &Registry
     Ok(stored.map_or_else(|| json!({"scanType": "BASIC", "rules": []}), |stored| stored.value.0))
 }
 
+#[boxed]
 pub async fn set_configuration(
     control: &Control,
     actor: &Actor,
@@ -79,6 +82,7 @@ pub struct RepositoryScanning {
 }
 
 /// `None`: there is no such repository.
+#[boxed]
 pub async fn of_repository(
     control: &Control,
     actor: &Actor,
@@ -95,6 +99,7 @@ pub async fn of_repository(
 }
 
 /// Changes the repository's own setting, even if the registry's rules override it.
+#[boxed]
 pub async fn set_of_repository(
     control: &Control,
     actor: &Actor,
@@ -112,6 +117,7 @@ pub struct RegistryQuery {
     pub registry: Option<String>,
 }
 
+#[boxed]
 pub async fn list(control: &Control, actor: &Actor, query: RegistryQuery) -> Result<ScanOnPushPatterns> {
     let action = Ecr::GetRegistryScanningConfiguration;
     let registry = control.authorize_registry(actor, query.registry.as_deref(), action)?;
@@ -120,6 +126,7 @@ pub async fn list(control: &Control, actor: &Actor, query: RegistryQuery) -> Res
     Ok(ScanOnPushPatterns { patterns })
 }
 
+#[boxed]
 pub async fn set(control: &Control, actor: &Actor, request: ScanOnPush) -> Result<ScanOnPush> {
     if request.repositories.contains('*') {
         set_pattern(control, actor, &request).await?;

@@ -6,6 +6,7 @@ use cluster::StateReader;
 use cluster_core::plan::problems::{ScanGate, ScanningFacts};
 use cluster_core::record::RegistryDocument;
 use cluster_core::state;
+use macros::boxed;
 use node_core::registry::{Registry, RegistryError};
 use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
 use proto::advisory_source::Feed;
@@ -32,6 +33,7 @@ impl PeriodicTask for AdvisoryLoader {
         RETRY_DELAY
     }
 
+    #[boxed]
     async fn run_once(&mut self) -> TaskResult {
         let registry = &self.0;
         let is_missing = registry.advisories_digest().is_ok_and(|digest| digest.is_some())

@@ -2,6 +2,7 @@
 
 use cluster_core::key::RepositoryId;
 use cluster_core::state;
+use macros::boxed;
 use proto::admin::scan::{Attached, SbomFormat, SbomRequest};
 use proto::digest::Digest;
 use scanner::{Format, sbom};
@@ -47,12 +48,14 @@ fn format(format: SbomFormat) -> Format {
     }
 }
 
+#[boxed]
 pub async fn show(control: &Control, actor: &Actor, query: SbomRequest) -> Result<Value> {
     let image = find_readable(control, actor, &query).await?;
     sbom_document(control, &image, format(query.format)).await
 }
 
 /// Stores the document as a referrer of the image.
+#[boxed]
 pub async fn attach(control: &Control, actor: &Actor, request: SbomRequest) -> Result<Attached> {
     let image = find_readable(control, actor, &request).await?;
     actor.require(Ecr::PutImage, &image.0)?;

@@ -7,6 +7,7 @@ use advisories::find_packages;
 use cluster_core::access::Action;
 use cluster_core::key::RepositoryId;
 use cluster_core::state;
+use macros::boxed;
 use proto::admin::scan::{PackageSearch, SearchHit, SearchHits};
 use proto::digest::Digest;
 use proto::finding::{Finding, FixState};
@@ -23,6 +24,7 @@ const PAGE_SIZE: usize = 100;
 /// Time limit for one response.
 const TIME_LIMIT: Duration = Duration::from_secs(5);
 
+#[boxed]
 pub async fn find(control: &Control, actor: &Actor, search: PackageSearch) -> Result<SearchHits> {
     if search.package.is_some() == search.vulnerability.is_some() {
         return Err(Error::invalid("expected either a package or a vulnerability"));

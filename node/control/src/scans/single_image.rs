@@ -6,6 +6,7 @@ use cluster_core::command::image::ImageIdentifier;
 use cluster_core::key::RepositoryId;
 use cluster_core::record::ScanRecord;
 use cluster_core::state;
+use macros::boxed;
 use node_core::auth::actor::Actor;
 use node_core::registry::account_setting::AccountSettings;
 use proto::digest::Digest;
@@ -32,6 +33,7 @@ pub enum ScanRefusal {
 }
 
 /// Requests a scan. Returns the digest of the image.
+#[boxed]
 pub async fn start(
     control: &Control,
     actor: &Actor,
@@ -73,6 +75,7 @@ pub struct ImageScan {
 }
 
 /// `None`: no scan of the image was ever requested.
+#[boxed]
 pub async fn findings(
     control: &Control,
     actor: &Actor,

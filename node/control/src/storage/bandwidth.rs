@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster::Metadata;
+use macros::boxed;
 use parking_lot::Mutex;
 use peer::PeerKey;
 use peer::exchange::{CrossRegionPolicy, PeerLocality};
@@ -95,6 +96,7 @@ impl PeriodicTask for BandwidthLimiter {
         POLL_INTERVAL
     }
 
+    #[boxed]
     async fn run_once(&mut self) -> TaskResult {
         let budget = self.usage.policy.budget;
         let new_bytes = if budget.is_some() { self.new_wide_area_bytes() } else { 0 };
@@ -121,6 +123,7 @@ impl PeriodicTask for BandwidthLimiter {
         budget.is_none() && rates.iter().all(|rates| rates.hours.is_empty())
     }
 
+    #[boxed]
     async fn on_stop(&mut self) {
         self.save(self.usage.current().0).await;
     }

@@ -3,6 +3,7 @@
 use crate::{Control, Result};
 use cluster_core::access::Action;
 use cluster_core::state;
+use macros::boxed;
 use node_core::auth::actor::Actor;
 use proto::admin::{DamagedBlob, DamagedBlobs};
 
@@ -11,6 +12,7 @@ const MAX_BLOBS: usize = 1000;
 const MAX_REPOSITORIES: usize = 100;
 
 /// Uses the state of this node. Damage that no read or scrub has found yet is missing.
+#[boxed]
 pub async fn list(control: &Control, actor: &Actor) -> Result<DamagedBlobs> {
     actor.require_on_cluster(Action::ReadMetrics)?;
     let reader = control.metadata.read_local()?;

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use blobs::BlobStore;
 use cluster::{DroppedBlob, Metadata};
+use macros::boxed;
 use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::{RecvError, TryRecvError};
 use tokio_util::sync::CancellationToken;
@@ -26,6 +27,7 @@ const BATCH_SIZE: usize = 8;
 const MAX_PAUSE: Duration = Duration::from_millis(20);
 
 /// Runs until `stop`. Cancel-safe.
+#[boxed]
 pub async fn delete(metadata: Metadata, blobs: BlobStore, stop: CancellationToken) {
     let (mut drops, mut queue) = (metadata.dropped_blobs(), VecDeque::new());
     while let Some(received) = stop.run_until_cancelled(drops.recv()).await {

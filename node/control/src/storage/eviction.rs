@@ -16,11 +16,12 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use blobs::{BlobStore, Shard};
-use cluster::{DroppedBlob, Metadata};
+use cluster::{DroppedBlob, Metadata, StateChanges};
 use cluster_core::plan::cache::{self, EvictionInput, LocalCopy};
 use cluster_core::plan::placement::PlacementNodes;
 use cluster_core::record::BlobRecord;
 use cluster_core::state;
+use macros::boxed;
 use proto::digest::Digest;
 use proto::identity::NodeId;
 use tokio::sync::broadcast::Receiver;
@@ -31,9 +32,11 @@ use node_core::registry::RegistryError;
 use node_core::registry::prefetch::PinnedBlobsCache;
 use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
 
-/// Time between checks of the free disk space and of new copies. Writes between two checks must fit into the headroom,
-/// the disk space that is kept free.
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// Time between checks of the free disk space and of new copies while blobs are written. Writes between two checks must
+/// fit into the headroom, the disk space that is kept free.
+const MIN_INTERVAL: Duration = Duration::from_millis(250);
+/// Longest wait for a write or a change of the state. Other programs fill the disk too, and prefetch rules release copies.
+const MAX_IDLE_TIME: Duration = Duration::from_secs(2);
 /// Delay after a failure, such as one without contact to the cluster.
 const RETRY_DELAY: Duration = Duration::from_secs(10);
 /// Default limit of the cache: the volume's size divided by this.
@@ -42,6 +45,7 @@ const DEFAULT_LIMIT_DIVISOR: u64 = 10;
 pub struct CacheEviction {
     node: NodeId,
     metadata: Metadata,
+    changes: StateChanges,
     blobs: BlobStore,
     deltas: Deltas,
     /// Maximum size in bytes, by default a tenth of the volume.
@@ -95,13 +99,23 @@ impl PeriodicTask for CacheEviction {
     const RUNS_ON: RunsOn = RunsOn::EveryNode;
 
     fn interval(&self) -> Duration {
-        POLL_INTERVAL
+        MIN_INTERVAL
+    }
+
+    #[boxed]
+    async fn wait_for_work(&mut self) {
+        tokio::select! {
+            () = self.blobs.wait_for_space_use() => {}
+            () = self.changes.next() => {}
+            () = tokio::time::sleep(MAX_IDLE_TIME) => {}
+        }
     }
 
     fn retry_delay(&self) -> Duration {
         RETRY_DELAY
     }
 
+    #[boxed]
     async fn run_once(&mut self) -> TaskResult {
         let mut cache = self.cache.take();
         let result = self.update(&mut cache).await;
@@ -119,8 +133,8 @@ impl CacheEviction {
         limit: Option<u64>,
         pins: PinnedBlobsCache,
     ) -> Self {
-        let drops = metadata.dropped_blobs();
-        Self { node, metadata, blobs, deltas, limit, pins, drops, cache: None }
+        let (changes, drops) = (metadata.changes(), metadata.dropped_blobs());
+        Self { node, metadata, changes, blobs, deltas, limit, pins, drops, cache: None }
     }
 
     /// Updates the size of the cache, and deletes copies if necessary.

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use cluster_core::access::Action;
 use cluster_core::state;
+use macros::boxed;
 use peer::exchange::{Origin, PeerLocality};
 use proto::admin::holder::{
     BlobHolder, BlobHolders, BlobSources, NodeLocality, PullSources, SourceDelta, SourceNode,
@@ -33,6 +34,7 @@ pub struct HolderQuery {
 }
 
 /// Asks all nodes for their copies.
+#[boxed]
 pub async fn blob_holders(control: &Control, actor: &Actor, query: HolderQuery) -> Result<BlobHolders> {
     actor.require_on_cluster(Action::ReadMetrics)?;
     let digest: Digest = query.digest.parse().map_err(Error::invalid)?;
@@ -58,6 +60,7 @@ pub async fn blob_holders(control: &Control, actor: &Actor, query: HolderQuery) 
 }
 
 /// Sources of an image's blobs for this node.
+#[boxed]
 pub async fn image_sources(control: &Control, actor: &Actor, query: ScanRequest) -> Result<PullSources> {
     let AuthorizedImage { repository, digest } =
         find_image(control, actor, Ecr::BatchGetImage, query.registry.as_deref(), &query.image).await?;

@@ -12,6 +12,7 @@ use blobs::{BlobStore, Shard, StoredFile};
 use cluster::Metadata;
 use cluster_core::record::BlobRecord;
 use cluster_core::state;
+use macros::boxed;
 use proto::digest::Digest;
 use proto::identity::NodeId;
 use proto::upload::UploadId;
@@ -48,6 +49,7 @@ impl PeriodicTask for Janitor {
         POLL_INTERVAL
     }
 
+    #[boxed]
     async fn run_once(&mut self) -> TaskResult {
         // Log time advances with entries only. Commits and leases need it to be roughly right. It is enough if the
         // leader advances it.

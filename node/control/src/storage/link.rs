@@ -1,16 +1,21 @@
 //! Rates and budget for the traffic of the responding node to other nodes, and the used bytes.
 
+use std::sync::Arc;
+
+use super::bandwidth::BandwidthUsage;
 use super::holders::locality_document;
 use crate::{Control, Result};
 use cluster_core::access::Action;
+use macros::boxed;
 use node_core::auth::actor::Actor;
 use peer::exchange::{CrossRegionPolicy, PeerLocality};
 use proto::admin::bandwidth::{AllowedTransfers, BandwidthBudget, BandwidthStatus, DeltaStatus};
 
-pub async fn show(control: &Control, actor: &Actor) -> Result<BandwidthStatus> {
+#[boxed]
+pub async fn show(control: &Control, actor: &Actor, usage: Arc<BandwidthUsage>) -> Result<BandwidthStatus> {
     actor.require_on_cluster(Action::ReadMetrics)?;
-    let (used, allowed) = control.node.bandwidth.current();
-    let policy = &control.node.bandwidth.policy;
+    let (used, allowed) = usage.current();
+    let policy = &usage.policy;
     let [zone_rate, region_rate, wide_area_rate] = allowed.rates.map(|rate| rate.map(u64::from));
     let budget = policy.budget.map(|budget| BandwidthBudget {
         bytes: budget.bytes,

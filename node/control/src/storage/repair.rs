@@ -20,6 +20,7 @@ use cluster_core::plan::repair::{self, Action, Limits, Reason, RepairInput, Step
 use cluster_core::record::{BlobRecord, NodeKind, NodeState};
 use cluster_core::state::{self, Page};
 use futures::StreamExt as _;
+use macros::boxed;
 use proto::digest::Digest;
 use proto::identity::NodeId;
 use proto::upload::UploadId;
@@ -50,6 +51,7 @@ pub struct Repair {
 
 impl Repair {
     /// Runs until `stop`. Cancel-safe.
+    #[boxed]
     pub async fn run(self, stop: CancellationToken) {
         let mut schedule = Schedule::default();
         loop {

@@ -13,6 +13,7 @@ use blobs::{BlobCopy, BlobError, BlobStore, Shard, StoredFile};
 use cluster::Metadata;
 use cluster_core::record::BlobRecord;
 use cluster_core::state;
+use macros::boxed;
 use parking_lot::Mutex;
 use proto::digest::Digest;
 use serde::{Deserialize, Serialize};
@@ -116,6 +117,7 @@ pub struct Scrub {
 
 impl Scrub {
     /// Runs until `stop`. Cancel-safe.
+    #[boxed]
     pub async fn run(self, stop: CancellationToken) {
         self.restore().await;
         loop {

@@ -1,21 +1,26 @@
 //! The scrub of the node that responds.
 
+use std::sync::Arc;
+
 use cluster_core::access::Action;
+use macros::boxed;
 use proto::admin::Scrub;
 
-use crate::storage::scrub::ScrubPosition;
+use crate::storage::scrub::{ScrubPosition, ScrubState};
 use crate::{Control, Result};
 use node_core::auth::actor::Actor;
 
-pub async fn show(control: &Control, actor: &Actor) -> Result<Scrub> {
+#[boxed]
+pub async fn show(_: &Control, actor: &Actor, scrub: Arc<ScrubState>) -> Result<Scrub> {
     actor.require_on_cluster(Action::ReadMetrics)?;
-    Ok(scrub_status(control.node.scrub.position()))
+    Ok(scrub_status(scrub.position()))
 }
 
 /// Starts a pass without a rate limit, unless one is running.
-pub async fn start(control: &Control, actor: &Actor) -> Result<Scrub> {
+#[boxed]
+pub async fn start(_: &Control, actor: &Actor, scrub: Arc<ScrubState>) -> Result<Scrub> {
     actor.require_on_cluster(Action::ManageCluster)?;
-    Ok(scrub_status(control.node.scrub.request_pass()))
+    Ok(scrub_status(scrub.request_pass()))
 }
 
 fn scrub_status(position: ScrubPosition) -> Scrub {

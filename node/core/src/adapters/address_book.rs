@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use cluster::Metadata;
 use cluster_core::state;
+use macros::boxed;
 use parking_lot::Mutex;
 use peer::{Members, PeerAddress};
 use proto::identity::{MAX_HOSTS, NodeId};
@@ -181,6 +182,7 @@ impl AddressBookWriter {
     }
 
     /// Publishes each change of the membership until `stop`.
+    #[boxed]
     pub async fn run(self, metadata: Metadata, stop: CancellationToken) {
         let mut members = metadata.members();
         loop {

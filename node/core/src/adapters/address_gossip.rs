@@ -12,6 +12,7 @@ use cluster::{Metadata, StateReader};
 use cluster_core::record::NodeRecord;
 use cluster_core::state;
 use futures::future::join_all;
+use macros::boxed;
 use peer::{CallError, ConnectionClass, HostPort, PeerAddress, PeerKey, Peers, Protocol};
 use prost::Message as _;
 use proto::identity::NodeId;
@@ -75,6 +76,7 @@ impl AddressGossip {
     ///
     /// Without a leader, also calls some other nodes and the addresses that the operator gave. An edge that knows a
     /// leader sends nothing. Cancel safe.
+    #[boxed]
     pub async fn run_round(&mut self) -> GossipResult {
         let is_lost = !self.metadata.has_leader().await;
         self.address_writer.publish();
@@ -125,6 +127,7 @@ impl AddressGossip {
 
     /// Asks the voters whether this node was removed from the cluster. `None`: no voter confirms a removal. Cancel
     /// safe.
+    #[boxed]
     pub async fn find_removal(&self) -> Option<wire::Removed> {
         let cluster =
             self.metadata.read_local().ok().and_then(|reader| state::cluster::cluster(&reader).ok()?);

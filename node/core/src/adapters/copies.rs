@@ -15,6 +15,7 @@ use cluster_core::record::{NodeKind, NodeState};
 use cluster_core::state;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
+use macros::boxed;
 use peer::{Peers, Protocol};
 use prost::Message as _;
 use proto::digest::Digest;
@@ -72,6 +73,7 @@ impl CopyService {
     /// The first receipt is this node's own, unless it stores no copies because it is an edge or being drained. The
     /// others come from different zones, as far as possible. Returns fewer receipts if no more arrive in time. Cancel
     /// safe: the other nodes may still finish their copies.
+    #[boxed]
     pub async fn collect_receipts(
         &self,
         copy: &BlobCopy,
@@ -115,6 +117,7 @@ impl CopyService {
 
     /// Returns the receipt of `node` for a complete, synced copy. If the node has no copy, it makes one. After a
     /// timeout, the bytes fetched so far stay for the next attempt.
+    #[boxed]
     pub async fn ensure_copy(&self, node: NodeId, copy: &BlobCopy) -> Option<Receipt> {
         if node == self.address_book.this_node() {
             let fetched = tokio::time::timeout(timeout_for(copy.size), self.fetch(copy, Bytes::new())).await;
@@ -199,6 +202,7 @@ impl CopyService {
     ///
     /// Parallel calls for the same copy share one fetch. Cancel safe: the bytes fetched so far stay for the next
     /// attempt. `pieces` is the piece list, if the request contained it; a wrong one is ignored.
+    #[boxed]
     pub async fn fetch(&self, copy: &BlobCopy, pieces: Bytes) -> Result<(), CopyError> {
         if self.blobs.open_cached(copy).await?.is_some() {
             return Ok(());
@@ -223,6 +227,7 @@ impl CopyService {
 
     /// Waits until the record of `copy` names no other node; forever if there is no record. Without this check, nodes
     /// that have lost their copies and fetch from each other would wait forever.
+    #[boxed]
     pub async fn wait_until_unavailable(&self, copy: &BlobCopy) {
         let this = self.address_book.this_node();
         let is_nowhere = || {

@@ -3,6 +3,7 @@
 use blobs::BlobCopy;
 use cluster_core::key::RepositoryId;
 use cluster_core::state;
+use macros::boxed;
 use peer::exchange::{DeltaPlan, ExpectedContent, HolderCandidate, PeerLocality, meeting_points};
 use proto::deltas::MIN_LAYER_SIZE;
 use proto::digest::Digest;
@@ -25,6 +26,7 @@ pub struct DeltaChoice {
 
 impl Holders {
     /// Returns the delta that a fetch of `blob` would ask for now.
+    #[boxed]
     pub async fn choose_delta(&self, blob: &BlobCopy) -> Option<DeltaChoice> {
         if !(MIN_LAYER_SIZE..=delta::MAX_BLOB_SIZE).contains(&blob.size) {
             return None;
@@ -46,6 +48,7 @@ impl Holders {
     }
 
     /// Whether this node would ask for a delta of `layer`, once `holder` has stored it in `repository`.
+    #[boxed]
     pub async fn expects_delta(&self, repository: &RepositoryId, layer: Digest, holder: NodeId) -> bool {
         let stores = (&self.metadata, &self.deltas.blobs);
         self.far_locality(self.locality(holder)).is_some()

@@ -14,6 +14,7 @@ use cluster_core::plan::forming::{Address, AddressState, MemberState};
 use cluster_core::record::NodeKind;
 use cluster_core::state;
 use futures::future::join_all;
+use macros::boxed;
 use peer::{
     CallError, HostNodes, HostPort, LogThrottle, NodeAtAddress, PeerAddress, PeerKey, Peers, Protocol,
 };
@@ -191,6 +192,7 @@ pub struct ProbedAddress {
 }
 
 /// Asks the nodes at all addresses at the same time. Cancel safe.
+#[boxed]
 pub async fn probe_all(peers: &Peers, key: &ClusterKey, hosts: &[HostPort]) -> Vec<ProbedAddress> {
     join_all(hosts.iter().map(|host| probe_host(peers, key, host))).await
 }
@@ -239,6 +241,7 @@ fn member_state(state: &FormState) -> Result<MemberState, String> {
 ///
 /// # Errors
 /// The reason, without a subject: the caller puts the node's address before it, as in `… does not respond`.
+#[boxed]
 pub async fn request_token(peers: &Peers, key: &ClusterKey, node: &PeerAddress) -> Result<JoinToken, String> {
     let state = request(peers, key, node, true).await?;
     state.join_token.parse().map_err(|_| "sends no join token".to_owned())

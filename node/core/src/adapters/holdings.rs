@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use blobs::{BlobCopy, BlobStore, LEAF_SIZE};
 use futures::future::join_all;
+use macros::boxed;
 use peer::{ConnectionClass, Protocol};
 use prost::Message as _;
 use proto::identity::NodeId;
@@ -39,6 +40,7 @@ impl HoldingsService {
 
     /// Returns for each node how many bytes of each of `copies` it has. Nodes that do not reply within two seconds, or
     /// four for edges, are missing from the result. Cancel safe.
+    #[boxed]
     pub async fn held_bytes(&self, nodes: &[NodeId], copies: &[BlobCopy]) -> BTreeMap<NodeId, Vec<u64>> {
         let replies =
             nodes.iter().map(|node| async move { Some((*node, self.held_bytes_at(*node, copies).await?)) });
@@ -47,6 +49,7 @@ impl HoldingsService {
 
     /// Returns the repositories for which one of `nodes` has open uploads, as `account/region/name`. `None`: a node did
     /// not reply. Cancel safe.
+    #[boxed]
     pub async fn repositories_with_uploads(&self, nodes: &[NodeId]) -> Option<BTreeSet<String>> {
         let replies = nodes.iter().map(|node| async move {
             if *node == self.holders.address_book.this_node() {
@@ -132,6 +135,7 @@ impl HoldingsService {
 }
 
 /// Returns how many bytes of a blob are on this node's disk.
+#[boxed]
 pub async fn held_bytes_here(blobs: &BlobStore, copy: &BlobCopy) -> u64 {
     if matches!(blobs.has_copy(&copy.digest, copy.generation).await, Ok(true)) {
         return copy.size;

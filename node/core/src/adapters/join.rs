@@ -13,6 +13,7 @@ use cluster_core::format_level::SupportedLevels;
 use cluster_core::record::NodeKind;
 use cluster_core::state;
 use futures::future::join_all;
+use macros::boxed;
 use peer::{PeerAddress, PeerKey, Peers, Protocol};
 use prost::Message as _;
 use proto::digest::{Algorithm, Digest};
@@ -66,6 +67,7 @@ pub fn token_members(metadata: &Metadata, own_address: &PeerAddress) -> Vec<Peer
 }
 
 /// Asks `nodes` whether this node was removed from their cluster. `None`: none of them confirms it. Cancel safe.
+#[boxed]
 pub async fn find_removal(peers: &Peers, cluster_id: [u8; 16], nodes: &[PeerAddress]) -> Option<Removed> {
     let request = JoinRequest { version: VERSION, cluster_id: cluster_id.to_vec(), ..JoinRequest::default() };
     let message = request.encode_to_vec();

@@ -16,6 +16,7 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Uri, Version, h
 use axum::response::{IntoResponse, Response};
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
+use macros::boxed;
 use peer::{ByteStream, CallError, Peers, Protocol};
 use proto::identity::NodeId;
 use tokio_util::task::TaskTracker;
@@ -71,6 +72,7 @@ impl RequestForwarder {
     }
 
     /// Whether `node` responds that it can take over uploads.
+    #[boxed]
     pub async fn takes_uploads(&self, node: NodeId) -> bool {
         let mut request = Request::new(Body::empty());
         *request.uri_mut() = Uri::from_static("/readyz");
@@ -79,6 +81,7 @@ impl RequestForwarder {
 
     /// Forwards a client's request to `node` and returns the response. If the future is dropped, the other node sees a
     /// client that disconnected.
+    #[boxed]
     pub async fn forward(
         &self,
         node: NodeId,
@@ -104,6 +107,7 @@ impl RequestForwarder {
 
     /// Sends a request that this node created to `node`. The request must carry its own credentials. Dropping the
     /// future acts as in [`RequestForwarder::forward`].
+    #[boxed]
     pub async fn send(&self, node: NodeId, request: Request) -> Result<Response, ForwardError> {
         let (parts, body) = request.into_parts();
         // Nodes use TLS between each other.

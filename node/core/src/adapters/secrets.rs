@@ -15,6 +15,7 @@ use cluster_core::record::Redacted;
 use cluster_core::record::{EncryptedSecret, NodeKind};
 use cluster_core::state;
 use futures::future::join_all;
+use macros::boxed;
 use peer::{PeerKey, Peers, Protocol};
 use prost::Message as _;
 use proto::identity::NodeId;
@@ -192,6 +193,7 @@ impl SecretStore {
     ///
     /// # Errors
     /// Too few nodes can get the key.
+    #[boxed]
     pub async fn rotate(&self) -> Result<u32, SecretsError> {
         self.exchange().await?;
         let keyring = self.keyring.clone();
@@ -204,6 +206,7 @@ impl SecretStore {
     ///
     /// # Errors
     /// This node is an edge, or cannot store the keys of others.
+    #[boxed]
     pub async fn newest_key_number(&self) -> Result<u32, SecretsError> {
         self.exchange().await?;
         Ok(self.key_numbers().last().copied().unwrap_or(0))
@@ -213,6 +216,7 @@ impl SecretStore {
     ///
     /// # Errors
     /// Too few voters reply, so a key may be missing.
+    #[boxed]
     pub async fn all_keys(&self) -> Result<Vec<Key>, SecretsError> {
         let replied = self.exchange().await?;
         if self.has_majority(&replied) { Ok(self.keyring.keys()) } else { Err(SecretsError::NotShared) }
@@ -227,18 +231,21 @@ impl SecretStore {
     ///
     /// # Errors
     /// Too few nodes can get the key.
+    #[boxed]
     pub async fn seal(&self, owner: &str, secret: &[u8]) -> Result<EncryptedSecret, SecretsError> {
         self.ensure_shared_key().await?;
         Ok(self.keyring.seal(owner, secret)?)
     }
 
     /// Encrypts something as a text for a header, a cookie or a document.
+    #[boxed]
     pub async fn seal_as_text(&self, owner: &str, content: &[u8]) -> Result<String, SecretsError> {
         let EncryptedSecret { bytes, key_number } = self.seal(owner, content).await?;
         Ok(URL_SAFE_NO_PAD.encode([key_number.to_be_bytes().as_slice(), &bytes.0].concat()))
     }
 
     /// Decrypts a text of [`Self::seal_as_text`]. `None`: it was changed, or made for another owner.
+    #[boxed]
     pub async fn unseal_text(&self, owner: &str, text: &str) -> Option<Vec<u8>> {
         let bytes = URL_SAFE_NO_PAD.decode(text).ok()?;
         let (key_number, bytes) = bytes.split_first_chunk()?;
@@ -251,6 +258,7 @@ impl SecretStore {
 
     /// Whether this node has the key of that number. An unknown key is requested from other nodes, at most once a
     /// second, since clients can send any number.
+    #[boxed]
     pub async fn has_key(&self, number: u32) -> bool {
         let knows = || self.keyring.keys().iter().any(|key| key.number == number);
         if knows() {
@@ -266,6 +274,7 @@ impl SecretStore {
     ///
     /// # Errors
     /// No node that replies has the key, or the secret is damaged. [`SecretsError::KeyLost`]: no other node can have it.
+    #[boxed]
     pub async fn unseal(&self, owner: &str, sealed: &EncryptedSecret) -> Result<Vec<u8>, SecretsError> {
         match self.keyring.unseal(owner, sealed) {
             Err(KeyringError::UnknownKey(_)) => {

@@ -5,6 +5,7 @@ use std::time::Duration;
 use axum::body::Body;
 use bytes::{Bytes, BytesMut};
 use futures::{Stream, StreamExt, stream};
+use macros::boxed;
 use prometheus_client::metrics::counter::Counter;
 use tokio::time::{Instant, timeout};
 
@@ -74,6 +75,7 @@ pub fn with_counter(
 }
 
 /// Reads a body of at most `limit` bytes into memory. Fails at the first frame that exceeds the limit.
+#[boxed]
 pub async fn read_all(body: Body, limit: usize) -> Result<Bytes, BodyError> {
     let mut body = with_min_speed(body);
     let mut whole = BytesMut::new();

@@ -12,6 +12,7 @@ use axum::response::Response;
 use blobs::{BlobError, VolumeSpace};
 use bytes::Bytes;
 use cluster_core::readiness::MIN_FREE_BYTES;
+use macros::boxed;
 use proto::identity::NodeId;
 
 use crate::adapters::request_forwarder::RequestForwarder;
@@ -31,6 +32,7 @@ const SEARCH_TIMEOUT: Duration = Duration::from_secs(5);
 /// # Errors
 /// [`BlobError::Full`] if neither this node nor another one has room, or if a node whose disk is nearly full sent the
 /// request and this node has no room either.
+#[boxed]
 pub async fn start_elsewhere(
     registry: &Registry,
     forwarder: Option<&RequestForwarder>,

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use macros::boxed;
 use proto::cluster_key::ClusterKey;
 use proto::text_file;
 
@@ -11,6 +12,7 @@ use super::error::AuthError;
 ///
 /// # Errors
 /// Message that names the file.
+#[boxed]
 pub async fn read_key(file: &Path) -> Result<ClusterKey, String> {
     let text = tokio::fs::read(file).await.and_then(|bytes| text_file::read(&bytes[..], text_file::MAX_SIZE));
     let text = text.map_err(|error| format!("{} cannot be read: {error}", file.display()))?;

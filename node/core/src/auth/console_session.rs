@@ -4,6 +4,7 @@ use cluster::StateReader;
 use cluster_core::access::Caller;
 use cluster_core::state::principal::revoked;
 use cluster_core::state::principal::robot_token::TokenId;
+use macros::boxed;
 
 use super::Authenticator;
 use super::claims::Claims;
@@ -72,6 +73,7 @@ impl Tokens {
 
 impl Authenticator {
     /// Verifies the token of a session, unless it was revoked.
+    #[boxed]
     pub async fn verify_console_session(&self, token: &str) -> Result<ConsoleSession, AuthError> {
         let claims = self.tokens.verify_claims(&self.metadata.read_local()?, token, AUDIENCE)?;
         self.tokens.console_session(&self.state_of(&claims).await?, &claims)

@@ -48,6 +48,7 @@ use cluster_core::state;
 use cluster_core::state::edge_passwords::WITHHELD;
 use cluster_core::state::principal::principal_info::principal_info;
 use cluster_core::state::principal::robot_token::TokenId;
+use macros::boxed;
 use proto::cluster_key::OPERATOR_PREFIX;
 use proto::credential::AccessKeyId;
 use proto::identity::{AccountId, RegistryId};
@@ -105,6 +106,7 @@ impl Authenticator {
 
     /// Returns the identity of a request with these headers from `client` to `registry`. Without `Authorization` it is
     /// anonymous.
+    #[boxed]
     pub async fn authenticate(
         &self,
         headers: &HeaderMap,
@@ -134,6 +136,7 @@ impl Authenticator {
 
     /// Checks a user name with a password or token of any kind. A user name without an account belongs to the account
     /// of `registry`. The log names the user of a refused login.
+    #[boxed]
     pub async fn log_in(
         &self,
         user: &str,
@@ -256,6 +259,7 @@ impl Authenticator {
     }
 
     /// Checks a code of `shoal login` with its PKCE verifier. Also returns the log index for the sign-in token.
+    #[boxed]
     pub async fn redeem_code(&self, code: &str, verifier: &str) -> Result<(Identity, u64), AuthError> {
         let claims = self.tokens.code_claims(&self.metadata.read_local()?, code, verifier)?;
         Ok((self.tokens.signed_in(&self.state_of(&claims).await?, &claims)?, claims.index))
@@ -288,6 +292,7 @@ impl Authenticator {
     }
 
     /// Checks a provider token for the role `[ACCOUNT/]role/NAME` or `NAME`.
+    #[boxed]
     pub async fn assume_role(
         &self,
         role: &str,
@@ -327,6 +332,7 @@ impl Authenticator {
     }
 
     /// Returns the hash of a new password. `None`: too many passwords are being checked at the moment.
+    #[boxed]
     pub async fn hash(&self, password: Secret) -> Option<String> {
         let permit = self.passwords.wait_for_permit().await?;
         let hash = move || {

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use argon2::password_hash::{PasswordHash, PasswordHasher, PasswordVerifier, SaltString};
 use argon2::{Algorithm, Argon2, Params, Version};
 use lru::LruCache;
+use macros::boxed;
 use parking_lot::Mutex;
 use ring::hmac;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -130,12 +131,14 @@ impl Passwords {
     }
 
     /// Waits for permission to check a password. `None` if too many wait already.
+    #[boxed]
     pub async fn wait_for_permit(&self) -> Option<CheckPermit> {
         let _queue_slot = self.queue_slots.try_acquire().ok()?;
         self.permits.clone().acquire_owned().await.ok().map(CheckPermit)
     }
 
     /// Whether `password` has the hash `stored`. Takes as long for unknown users (`None`).
+    #[boxed]
     pub async fn check(
         &self,
         permit: CheckPermit,

@@ -11,6 +11,7 @@ use cluster_core::command::repository::{DocumentCondition, PutRegistryDocument};
 use cluster_core::command::{Command, RepositoryCommand, Response};
 use cluster_core::record::RegistryDocument;
 use jsonwebtoken::{Algorithm, DecodingKey};
+use macros::boxed;
 use outgoing::{Client, IssuerClient, IssuerError};
 use parking_lot::Mutex;
 use proto::identity::AccountId;
@@ -112,6 +113,7 @@ impl ProviderKeys {
     }
 
     /// Fails with the reason if the issuer is down. Visitors can cause at most one request in [`CHECK_INTERVAL`].
+    #[boxed]
     pub async fn check_reachable(&self, provider: &Provider) -> Result<(), String> {
         let mut last = provider.last_check.lock().await;
         if let Some((_, result)) = last.as_ref().filter(|(at, _)| at.elapsed() < CHECK_INTERVAL) {
@@ -127,6 +129,7 @@ impl ProviderKeys {
 
     /// Verifies that `provider` signed `token`, which was parsed from `text`. Reads the keys again if the token names
     /// an unknown one.
+    #[boxed]
     pub async fn verify(
         &self,
         provider: &Provider,
@@ -184,6 +187,7 @@ impl ProviderKeys {
     }
 
     /// Reads the endpoints and keys of a provider, and stores them if they have changed.
+    #[boxed]
     pub async fn refresh(&self, provider: &Provider) -> Result<(), KeyReadError> {
         let (endpoints, keys) = self.read(provider).await?;
         self.store(provider, &endpoints, &keys).await

@@ -13,6 +13,7 @@ use cluster_core::access::policy::WebIdentity;
 use cluster_core::record::{Entity, EntityKind, RoleRecord};
 use cluster_core::state::principal::role;
 use lru::LruCache;
+use macros::boxed;
 use parking_lot::Mutex;
 use proto::arn::SessionName;
 use proto::digest::{Algorithm, Digest};
@@ -130,6 +131,7 @@ impl WebIdentities {
     }
 
     /// Checks a token against the current provider and trust policy. Cancel-safe.
+    #[boxed]
     pub async fn assume(&self, request: RoleRequest<'_>) -> Result<AssumedRole, WebIdentityError> {
         // AWS's clients send a token file with its final newline.
         let result = self.check(RoleRequest { token: request.token.trim(), ..request }).await;

@@ -9,6 +9,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
 
 use cluster_core::node_report::CertificateReport;
+use macros::boxed;
 use parking_lot::RwLock;
 use proto::text_file;
 use rustls::pki_types::pem;
@@ -81,6 +82,7 @@ impl TlsFiles {
     }
 
     /// Gives `certificate` the content of the files whenever they change, until `stop`.
+    #[boxed]
     pub async fn reload_on_change(self, certificate: Arc<Certificate>, stop: CancellationToken) {
         // The files may have changed since they were read, so the first round reads them again.
         let mut seen = None;

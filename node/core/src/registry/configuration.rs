@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use cluster_core::key::RepositoryId;
+use macros::boxed;
 use proto::digest::Digest;
 use proto::manifest::Manifest;
 use proto::platform::Platform;
@@ -25,6 +26,7 @@ pub fn configuration_of(manifest: &Manifest) -> Option<&Digest> {
 
 impl Registry {
     /// Reads a configuration. `None`: it is too large, or no node sends it in time.
+    #[boxed]
     pub async fn configuration(&self, repository: &RepositoryId, digest: &Digest) -> Option<Vec<u8>> {
         let (copy, _) = self.find_blob(repository, digest).await.ok()??;
         if copy.size > MAX_CONFIGURATION_BYTES {

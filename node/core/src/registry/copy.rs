@@ -16,6 +16,7 @@ use cluster_core::key::RepositoryId;
 use cluster_core::record::StorageClass;
 use cluster_core::state;
 use futures::future::join_all;
+use macros::boxed;
 use proto::digest::{Algorithm, Digest};
 use proto::image_manifests::{ImageManifest, TooManyManifests};
 use proto::name::Tag;
@@ -75,6 +76,7 @@ pub enum ImageCopyError {
 
 impl Registry {
     /// Returns all manifests that belong to an image. The image itself is last. Empty if the image cannot be pulled.
+    #[boxed]
     pub async fn image_manifests(
         &self,
         repository: &RepositoryId,
@@ -115,6 +117,7 @@ impl Registry {
     ///
     /// # Errors
     /// Temporary ones: the cluster has no quorum, or the other region cannot be reached.
+    #[boxed]
     pub async fn copy_image(&self, copy: ImageCopy<'_>) -> RefusableResult<(), ImageCopyError> {
         let Some((image, parts)) = copy.manifests.split_last() else {
             return Ok(Err(ImageCopyError::NotFound));

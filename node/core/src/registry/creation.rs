@@ -8,6 +8,7 @@ use cluster_core::command::{Author, Command, Response};
 use cluster_core::key::RepositoryId;
 use cluster_core::record::{RegistryDocument, RepositoryDocument, RepositorySettings};
 use cluster_core::state;
+use macros::boxed;
 use proto::settings::{CreationTemplate, Quota, Scenario};
 
 use super::Registry;
@@ -16,6 +17,7 @@ use super::error::{RegistryError, Result};
 
 impl Registry {
     /// Creates a missing repository implicitly, for example for a push. CreateRepository requests do not use this.
+    #[boxed]
     pub async fn ensure_repository(
         &self,
         repository: &RepositoryId,
@@ -33,6 +35,7 @@ impl Registry {
     }
 
     /// Refuses a push if it may not create the missing repository.
+    #[boxed]
     pub async fn check_may_create_repository(&self, repository: &RepositoryId) -> Result<()> {
         self.plan_creation(repository, Scenario::CreateOnPush).await.map(|_| ())
     }

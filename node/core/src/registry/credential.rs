@@ -4,6 +4,7 @@
 use cluster::StateReader;
 use cluster_core::record::{EncryptedSecret, Redacted, RegistryDocument};
 use cluster_core::state;
+use macros::boxed;
 use outgoing::{Login, Url};
 use proto::identity::RegistryId;
 use proto::settings::DocumentId;
@@ -60,6 +61,7 @@ fn encryption_owner(registry: &RegistryId, id: &DocumentId) -> String {
 }
 
 /// Encrypts a login for `server`, ready to be stored.
+#[boxed]
 pub async fn seal(
     secrets: &SecretStore,
     (registry, id): (&RegistryId, &DocumentId),
@@ -89,6 +91,7 @@ pub fn find(
 }
 
 /// Decrypts a credential.
+#[boxed]
 pub async fn login(
     secrets: &SecretStore,
     registry: &RegistryId,

@@ -5,6 +5,7 @@ use cluster_core::command::{Author, Command, Response};
 use cluster_core::key::RepositoryId;
 use cluster_core::record::{ManifestRecord, TagRecord};
 use cluster_core::state;
+use macros::boxed;
 use proto::digest::Digest;
 use proto::name::{Reference, Tag};
 
@@ -24,6 +25,7 @@ pub enum BlobDeletion {
 impl Registry {
     /// Deletes a tag, or a manifest with all of its tags. Returns false if it does not exist. All APIs have the same
     /// rule: an image that an index contains is not deleted, because the index could no longer be pulled.
+    #[boxed]
     pub async fn delete_manifest(
         &self,
         repository: &RepositoryId,
@@ -51,6 +53,7 @@ impl Registry {
 
     /// Deletes a tag, but not its image. Returns false if the tag does not exist, or points to another image than
     /// `expected`.
+    #[boxed]
     pub async fn delete_tag(
         &self,
         repository: &RepositoryId,
@@ -68,6 +71,7 @@ impl Registry {
 
     /// Deletes an image by Amazon ECR's rules and returns the deleted digests with their tags. Call
     /// [`Registry::wait_until_applied`] after the last deletion of a request.
+    #[boxed]
     pub async fn delete_image(
         &self,
         repository: &RepositoryId,
@@ -111,6 +115,7 @@ impl Registry {
     }
 
     /// Removes a blob from this repository. Other repositories keep it.
+    #[boxed]
     pub async fn delete_blob(&self, repository: &RepositoryId, digest: Digest) -> Result<BlobDeletion> {
         let is_named = {
             let reader = self.metadata.read_local()?;
@@ -134,6 +139,7 @@ impl Registry {
     }
 
     /// Waits until every node has applied the last deletion, because nodes first read digests from their own state.
+    #[boxed]
     pub async fn wait_until_applied(&self) {
         for cut_off in self.metadata.wait_until_applied().await {
             tracing::warn!(node.id = %cut_off, "a node that cannot be reached may still serve a deleted image");

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use cluster::{Metadata, ReadError};
 use cluster_core::record::NodeKind;
 use cluster_core::state;
+use macros::boxed;
 use parking_lot::Mutex;
 use proto::identity::NodeId;
 use tokio_util::sync::CancellationToken;
@@ -126,6 +127,7 @@ impl Edge {
     ///
     /// # Errors
     /// [`CutOff`]: 503, since another node may answer.
+    #[boxed]
     pub async fn check_consistency(
         &self,
         kind: RequestKind,
@@ -163,6 +165,7 @@ impl Edge {
 
     /// Returns once the leader fails to confirm this node's state within two seconds, and the regular confirmation is
     /// seven seconds overdue. Cancel safe.
+    #[boxed]
     pub async fn wait_until_cut_off(&self) {
         let min_age = self.metadata.poll_interval(CONFIRM_INTERVAL) + CUT_OFF_DELAY;
         while self.confirm(SLOW_LINK_TIMEOUT).await || self.age() < min_age {
@@ -171,6 +174,7 @@ impl Edge {
     }
 
     /// Measures the age regularly, until `stop`. Cancel safe.
+    #[boxed]
     pub async fn run(self, stop: CancellationToken) {
         let mut is_linked = true;
         let pause = || tokio::time::sleep(self.metadata.poll_interval(CONFIRM_INTERVAL));

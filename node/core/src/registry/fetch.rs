@@ -6,6 +6,7 @@ use blobs::{BlobCopy, BlobError, IncomingCopy, Reader};
 use bytes::Bytes;
 use cluster_core::record::BlobRecord;
 use cluster_core::state;
+use macros::boxed;
 use proto::digest::Digest;
 
 use super::Registry;
@@ -52,6 +53,7 @@ impl Registry {
 
     /// Opens this node's copy of a blob if it is good, or else fetches one from other nodes. All readers share the
     /// fetch, and it leaves a copy here.
+    #[boxed]
     pub async fn open_blob(&self, copy: &BlobCopy, record: &BlobRecord) -> Result<OpenBlob> {
         let is_recorded = record.copies.contains(&self.copies.own_receipt().node);
         let opened = match is_recorded || !self.has_other_holders(record) {
@@ -75,6 +77,7 @@ impl Registry {
 
     /// Fetches the blob from other nodes if `error` concerns this node's copy and other nodes have one. Otherwise
     /// returns `error`.
+    #[boxed]
     pub async fn fetch_after_error(
         &self,
         error: BlobError,
@@ -110,6 +113,7 @@ impl Registry {
     }
 
     /// Whether the blob can be read. A client that pushes sends it again if not.
+    #[boxed]
     pub async fn has_bytes(&self, copy: &BlobCopy, record: &BlobRecord) -> bool {
         self.has_other_holders(record)
             || self.blobs.open_copy(copy).await.is_ok()

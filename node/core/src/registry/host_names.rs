@@ -8,6 +8,7 @@ use cluster_core::command::repository::{DocumentCondition, PutRegistryDocument, 
 use cluster_core::command::{Command, Response};
 use cluster_core::record::RegistryDocument;
 use cluster_core::state;
+use macros::boxed;
 use proto::settings::{DocumentId, matches_wildcards};
 use serde_json::{Value, json};
 
@@ -59,6 +60,7 @@ impl HostNames {
     }
 
     /// Replaces the cluster's list.
+    #[boxed]
     pub async fn store(&self, metadata: &Metadata) -> Result<()> {
         let cluster = state::cluster::cluster(&metadata.read().await?)?.ok_or(RegistryError::Unexpected)?;
         let put = PutRegistryDocument {

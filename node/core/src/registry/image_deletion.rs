@@ -11,6 +11,7 @@ use cluster_core::command::{Author, Command, ImageRefusal, Response};
 use cluster_core::key::RepositoryId;
 use cluster_core::state::{self, StateError};
 use futures::future::join_all;
+use macros::boxed;
 use proto::digest::Digest;
 use proto::image_manifests::{MAX_MANIFESTS, ManifestLinks};
 use proto::lifecycle::Action;
@@ -168,6 +169,7 @@ fn with_parts(
 impl Registry {
     /// Executes a plan. The images go to the trash or are deleted permanently. Returns what was deleted, or `None` if
     /// the image has changed since it was planned and was kept.
+    #[boxed]
     pub async fn delete_planned(
         &self,
         repository: &RepositoryId,
@@ -260,6 +262,7 @@ impl Registry {
     }
 
     /// Permanently deletes one image if it is in the trash.
+    #[boxed]
     pub async fn drop_trashed(&self, repository: &RepositoryId, digest: &Digest) -> Result<()> {
         let command = ImageCommand::DeleteTrash { repository: repository.clone(), digest: *digest };
         match self.metadata.propose(command.into()).await? {

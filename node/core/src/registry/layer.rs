@@ -9,6 +9,7 @@ use cluster_core::command::{Author, Command, CommitBlob, ConfirmCopies, Response
 use cluster_core::key::RepositoryId;
 use cluster_core::record::{BlobRecord, NodeState};
 use cluster_core::state;
+use macros::boxed;
 use proto::digest::Digest;
 use proto::settings::Quota;
 use proto::upload::UploadId;
@@ -54,6 +55,7 @@ impl Registry {
     ///
     /// The deadline is computed before the file is staged. The janitor counts from a later log time, so it never
     /// removes the file while the commit could still take effect.
+    #[boxed]
     pub async fn finish_upload(
         &self,
         repository: &RepositoryId,
@@ -203,6 +205,7 @@ impl Registry {
     /// Repeats the commit of an upload whose bytes an earlier request has staged as `staged`, with the same rules. That
     /// request may still run, or have stopped when its client disconnected. Returns whether the blob is committed and
     /// can be read.
+    #[boxed]
     pub async fn repeat_finish_upload(
         &self,
         repository: &RepositoryId,

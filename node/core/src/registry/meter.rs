@@ -10,6 +10,7 @@ use cluster::{Metadata, ProposeError, Unavailable};
 use cluster_core::command::image::{ImageCommand, MAX_USAGE_ENTRIES};
 use cluster_core::key::RepositoryId;
 use cluster_core::record::Traffic;
+use macros::boxed;
 use parking_lot::Mutex;
 
 use super::error::Result;
@@ -32,6 +33,7 @@ impl TrafficMeter {
 
     /// Reports the counts to the cluster. After an error, the next report repeats the counts that the cluster certainly
     /// did not store.
+    #[boxed]
     pub async fn report(&self, metadata: &Metadata) -> Result<()> {
         let counts = std::mem::take(&mut *self.0.lock());
         let all: Vec<_> = counts.into_iter().collect();

@@ -4,6 +4,7 @@ use cluster_core::command::image::ImageCommand;
 use cluster_core::command::{Author, MountBlob, Response};
 use cluster_core::key::RepositoryId;
 use cluster_core::state;
+use macros::boxed;
 use proto::digest::Digest;
 use proto::name::RepositoryName;
 
@@ -14,6 +15,7 @@ use super::fetch::to_blob_copy;
 impl Registry {
     /// Links `digest` to `repository` if one of `from` has it. The caller must be allowed to read `from`. Damaged and
     /// lost blobs are not mounted, so that the client pushes them again.
+    #[boxed]
     pub async fn mount_blob(
         &self,
         repository: &RepositoryId,

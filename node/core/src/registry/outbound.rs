@@ -3,6 +3,7 @@
 use blobs::Reader;
 use bytes::Bytes;
 use cluster_core::record::RegistryDocument;
+use macros::boxed;
 use outgoing::{Client, LayerSource, Login, RegistryClient, RemoteError, Url};
 use proto::identity::RegistryId;
 use proto::settings::DocumentId;
@@ -51,6 +52,7 @@ impl OutboundClient {
 
     /// Returns the registry at `url`, logged in with a credential of the registry `registry_id`, and the log index of
     /// the credential's last change.
+    #[boxed]
     pub async fn remote(
         &self,
         registry: &Registry,
@@ -66,6 +68,7 @@ impl OutboundClient {
     }
 
     /// Decrypts a credential of the registry `registry_id` for `server`. Also returns the log index of its last change.
+    #[boxed]
     pub async fn login(
         &self,
         registry: &Registry,

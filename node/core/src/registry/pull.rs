@@ -6,6 +6,7 @@ use cluster_core::command::{Command, Response};
 use cluster_core::key::RepositoryId;
 use cluster_core::record::{BlobRecord, ReferrerRecord};
 use cluster_core::state::{self, Page, StateError};
+use macros::boxed;
 use proto::digest::Digest;
 use proto::identity::RegistryId;
 use proto::name::{Reference, RepositoryName, Tag};
@@ -33,6 +34,7 @@ const RENEWAL_INTERVAL_MS: u64 = 5000;
 
 impl Registry {
     /// Returns the manifest to which `reference` points. Tags are read linearizably.
+    #[boxed]
     pub async fn find_manifest(
         &self,
         repository: &RepositoryId,
@@ -47,6 +49,7 @@ impl Registry {
     }
 
     /// Returns the manifest with its bytes, which match the digest. Both come from the same log index.
+    #[boxed]
     pub async fn read_manifest(
         &self,
         repository: &RepositoryId,
@@ -79,6 +82,7 @@ impl Registry {
     }
 
     /// Returns the blob if this repository has it.
+    #[boxed]
     pub async fn find_blob(
         &self,
         repository: &RepositoryId,
@@ -98,6 +102,7 @@ impl Registry {
     ///
     /// Proposes a command only if less than half of the lease is left, or if no manifest needs the blob. In the latter
     /// case the renewal tells an urgent collection that a push is running.
+    #[boxed]
     pub async fn keep_for_push(
         &self,
         repository: &RepositoryId,
@@ -127,6 +132,7 @@ impl Registry {
     }
 
     /// Returns the tags after `after`, or `None` if the repository does not exist.
+    #[boxed]
     pub async fn tags(
         &self,
         repository: &RepositoryId,
@@ -140,6 +146,7 @@ impl Registry {
         Ok(Some(state::tag::tags(&reader, repository, after, limit)?))
     }
 
+    #[boxed]
     pub async fn repositories(
         &self,
         registry: &RegistryId,
@@ -151,6 +158,7 @@ impl Registry {
     }
 
     /// Returns at most `limit` repositories of the registry that have the blob.
+    #[boxed]
     pub async fn repositories_with_blob(
         &self,
         registry: &RegistryId,
@@ -166,6 +174,7 @@ impl Registry {
     ///
     /// All come from the same log index. They are read on a blocking thread, because a filter also reads the referrers
     /// that it leaves out.
+    #[boxed]
     pub async fn referrers(
         &self,
         repository: &RepositoryId,

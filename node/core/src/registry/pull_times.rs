@@ -13,6 +13,7 @@ use cluster_core::key::RepositoryId;
 use cluster_core::record::RegistryDocument;
 use cluster_core::state::{self, StateResult};
 use cluster_core::view::View;
+use macros::boxed;
 use parking_lot::Mutex;
 use proto::digest::Digest;
 use proto::identity::RegistryId;
@@ -60,6 +61,7 @@ impl PullTimes {
     }
 
     /// Reports the pulls to the cluster. Cancel safe: those that it has not confirmed stay for the next report.
+    #[boxed]
     pub async fn report(&self, metadata: &Metadata) -> Result<()> {
         for pulls in tokio::task::block_in_place(|| self.unreported(metadata))?.chunks(MAX_USAGE_ENTRIES) {
             let command = ImageCommand::RecordPulls(pulls.to_vec());

@@ -8,6 +8,7 @@ use cluster_core::format_level;
 use cluster_core::key::RepositoryId;
 use cluster_core::record::ManifestOrigin;
 use cluster_core::state;
+use macros::boxed;
 use proto::digest::Digest;
 use proto::import::{LastPull, SourceTimes};
 use proto::manifest::Manifest;
@@ -64,6 +65,7 @@ pub enum EcrPutRefusal {
 
 impl Registry {
     /// Stores a manifest and moves tags to it, in one log entry.
+    #[boxed]
     pub async fn put_manifest(
         &self,
         repository: &RepositoryId,
@@ -87,6 +89,7 @@ impl Registry {
 
     /// Stores a manifest from an upstream registry in an existing repository. Tags that a client has pushed to this
     /// cluster do not move.
+    #[boxed]
     pub async fn put_cached(
         &self,
         repository: &RepositoryId,
@@ -105,6 +108,7 @@ impl Registry {
 
     /// Stores a manifest from the source of the import `import` in an existing repository. Tags that were pushed or
     /// deleted here do not move.
+    #[boxed]
     pub async fn put_imported(
         &self,
         repository: &RepositoryId,
@@ -134,6 +138,7 @@ impl Registry {
 
     /// Stores an image by Amazon ECR's rules: the repository must exist, the image must not, and an index needs all of
     /// its images.
+    #[boxed]
     pub async fn put_image(
         &self,
         repository: &RepositoryId,

@@ -14,6 +14,7 @@ use cluster_core::command::image::{ImageCommand, PushRules};
 use cluster_core::key::RepositoryId;
 use cluster_core::state;
 use futures::{Stream, StreamExt as _, stream};
+use macros::boxed;
 use proto::digest::{Algorithm, Digest};
 use proto::identity::RegistryId;
 use proto::manifest::Manifest;
@@ -45,6 +46,7 @@ impl Registry {
 
     /// Stores `bytes` under the tag `name`. Replaces the earlier content; after a crash, either the earlier or the new
     /// content is there.
+    #[boxed]
     pub async fn store_system_file(
         &self,
         repository: &str,
@@ -116,6 +118,7 @@ impl Registry {
 
     /// Stores `bytes` as an artifact that refers to an image, and returns its digest. The same input gives the same
     /// artifact.
+    #[boxed]
     pub async fn attach(
         &self,
         repository: &RepositoryId,
@@ -146,6 +149,7 @@ impl Registry {
     }
 
     /// Stores a small blob in a repository, and returns its digest.
+    #[boxed]
     pub async fn store_blob(&self, repository: &RepositoryId, bytes: Bytes, by: &Author) -> Result<Digest> {
         let (digest, size) = (Digest::of(Algorithm::Sha256, &bytes), bytes.len() as u64);
         self.store_stream(repository, (digest, size), stream::iter([Ok(bytes)]), by).await?;
@@ -184,6 +188,7 @@ impl Registry {
     }
 
     /// Deletes the content under `name`.
+    #[boxed]
     pub async fn delete_system_file(&self, repository: &str, name: &Tag) -> Result<()> {
         let repository = self.system_repository(repository)?;
         // If the same content has other tags, these are deleted too. The content can be created again.
@@ -211,6 +216,7 @@ impl Registry {
     }
 
     /// Reads content by its digest. `None`: it was deleted.
+    #[boxed]
     pub async fn read_system_file(&self, repository: &str, digest: &Digest) -> Result<Option<Vec<u8>>> {
         self.read_whole(&self.system_repository(repository)?, digest).await
     }
@@ -221,6 +227,7 @@ impl Registry {
     }
 
     /// Reads a whole blob into memory. The caller must know that it is small. `None`: the repository does not have it.
+    #[boxed]
     pub async fn read_whole(&self, repository: &RepositoryId, digest: &Digest) -> Result<Option<Vec<u8>>> {
         let Some(reader) = self.open_local(repository, digest).await? else { return Ok(None) };
         let mut bytes = Vec::new();
@@ -236,6 +243,7 @@ impl Registry {
 
     /// Opens a blob of a repository, after fetching it to this node's disk if necessary. `None`: the repository does
     /// not have it.
+    #[boxed]
     pub async fn open_local(&self, repository: &RepositoryId, digest: &Digest) -> Result<Option<Reader>> {
         let Some((copy, _)) = self.find_blob(repository, digest).await? else { return Ok(None) };
         self.copies.with_priority().fetch(&copy, Bytes::new()).await.map_err(|error| match error {

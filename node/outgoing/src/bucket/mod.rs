@@ -16,6 +16,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _, stream};
+use macros::boxed;
 use object_store::ObjectStoreExt as _;
 use object_store::list::PaginatedListOptions;
 use object_store::path::Path;
@@ -99,6 +100,7 @@ impl Bucket {
     }
 
     /// Returns the content of a small object, or `None` if it does not exist.
+    #[boxed]
     pub async fn get(&self, name: &str) -> Result<Option<Bytes>, BucketError> {
         let content = async { self.store.get(&self.path(name)).await?.bytes().await };
         match content.await.map_err(self.failed(Operation::Read, name)) {
@@ -130,12 +132,14 @@ impl Bucket {
     }
 
     /// Creates or replaces a small object.
+    #[boxed]
     pub async fn put(&self, name: &str, content: Bytes) -> Result<(), BucketError> {
         let stored = self.store.put(&self.path(name), content.into()).await;
         stored.map(drop).map_err(self.failed(Operation::Write, name))
     }
 
     /// Deletes an object, if it exists.
+    #[boxed]
     pub async fn delete(&self, name: &str) -> Result<(), BucketError> {
         match self.store.delete(&self.path(name)).await.map_err(self.failed(Operation::Delete, name)) {
             Err(BucketError::NoObject(_)) => Ok(()),

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use futures::TryStreamExt as _;
+use macros::boxed;
 use object_store::ObjectStoreExt as _;
 use proto::bucket::BucketKind;
 
@@ -24,6 +25,7 @@ impl Bucket {
     ///
     /// # Errors
     /// [`BucketError::Denied`] names all missing permissions. Any other error ends the probe at once.
+    #[boxed]
     pub async fn probe(&self) -> Result<BucketFeatures, BucketError> {
         let mut missing = Vec::new();
         allowed(self.list(NAME, drop).await, &mut missing)?;

@@ -7,6 +7,7 @@ use std::ops::Range;
 
 use bytes::{Bytes, BytesMut};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
+use macros::boxed;
 use object_store::multipart::PartId;
 use object_store::{ObjectStoreExt as _, PutPayload};
 use proto::digest::{Algorithm, Digest};
@@ -88,6 +89,7 @@ impl Bucket {
     }
 
     /// Aborts all uploads that have a record, also those that are still running. Returns their number.
+    #[boxed]
     pub async fn abort_unfinished_uploads(&self) -> Result<usize, BucketError> {
         let mut records = Vec::new();
         self.list(RECORD_FOLDER, |object| records.push(object.name)).await?;
@@ -192,6 +194,7 @@ pub struct ObjectWriter {
 }
 
 impl ObjectWriter {
+    #[boxed]
     pub async fn write(&mut self, bytes: &[u8]) -> Result<(), BucketError> {
         self.pending.extend_from_slice(bytes);
         // At least one byte stays, so that the last part is not empty.
@@ -206,6 +209,7 @@ impl ObjectWriter {
         Ok(())
     }
 
+    #[boxed]
     pub async fn finish(self) -> Result<(), BucketError> {
         let Self { bucket, name, pending, upload, mut parts } = self;
         let Some(upload) = upload else { return bucket.put_whole(&name, pending.freeze().into()).await };

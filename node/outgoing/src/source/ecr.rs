@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
+use macros::boxed;
 use proto::digest::Digest;
 use proto::import::{LastPull, SourceTimes};
 use proto::name::{RepositoryName, Tag};
@@ -92,6 +93,7 @@ impl SourceClient {
         }
     }
 
+    #[boxed]
     pub async fn ecr_repositories(&self) -> Result<Vec<Repository>, RemoteError> {
         self.ecr_list("DescribeRepositories", json!({}), "repositories").await
     }
@@ -102,10 +104,12 @@ impl SourceClient {
         Ok(images.into_iter().map(SourceImage::from).collect())
     }
 
+    #[boxed]
     pub async fn ecr_lifecycle_policy(&self, repository: &str) -> Result<Option<String>, RemoteError> {
         self.ecr_policy("GetLifecyclePolicy", repository, "lifecyclePolicyText").await
     }
 
+    #[boxed]
     pub async fn ecr_repository_policy(&self, repository: &str) -> Result<Option<String>, RemoteError> {
         self.ecr_policy("GetRepositoryPolicy", repository, "policyText").await
     }

@@ -1,6 +1,7 @@
 //! GitLab: projects with their repositories and cleanup policies, from `/api/v4`. Only administrators may read the
 //! registry's own catalog.
 
+use macros::boxed;
 use reqwest::Url;
 use serde::Deserialize;
 
@@ -47,6 +48,7 @@ impl SourceClient {
     }
 
     /// Returns the projects of the groups and users that `patterns` name, or else those of which the login is a member.
+    #[boxed]
     pub async fn gitlab_projects(&self, patterns: &[String]) -> Result<Vec<Project>, RemoteError> {
         let mut projects: Vec<Project> = Vec::new();
         match namespaces(patterns) {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use macros::boxed;
 use proto::digest::Digest;
 use proto::import::{SourceTimes, parse_time};
 use proto::name::{RepositoryName, Tag};
@@ -126,6 +127,7 @@ struct ArtifactTag {
 
 impl SourceClient {
     /// Returns the projects in which one of `patterns` can match.
+    #[boxed]
     pub async fn harbor_projects(&self, patterns: &[String]) -> Result<Vec<Project>, RemoteError> {
         let mut projects: Vec<Project> = self.api_list(&format!("{API}/projects?{PAGE}")).await?;
         if let Some(names) = namespaces(patterns) {
@@ -156,20 +158,24 @@ impl SourceClient {
         Ok(self.api_list::<Artifact>(&path).await?.into_iter().map(SourceImage::from).collect())
     }
 
+    #[boxed]
     pub async fn harbor_members(&self, project: &Project) -> Result<Vec<Member>, RemoteError> {
         self.api_list(&format!("{API}/projects/{}/members?{PAGE}", project.project_id)).await
     }
 
+    #[boxed]
     pub async fn harbor_retention(&self, project: &Project) -> Result<Option<Retention>, RemoteError> {
         let Some(id) = project.setting("retention_id") else { return Ok(None) };
         self.api_get(&format!("{API}/retentions/{}", encoded(id))).await.map(Some)
     }
 
+    #[boxed]
     pub async fn harbor_immutability(&self, project: &Project) -> Result<Vec<Rule>, RemoteError> {
         self.api_list(&format!("{API}/projects/{}/immutabletagrules?{PAGE}", project.project_id)).await
     }
 
     /// Returns the robots of a project, or those of the whole system.
+    #[boxed]
     pub async fn harbor_robots(&self, project: Option<&Project>) -> Result<Vec<Robot>, RemoteError> {
         let query = project.map(|project| format!("Level=project,ProjectID={}", project.project_id));
         let query = encoded(query.as_deref().unwrap_or("Level=system"));
@@ -177,6 +183,7 @@ impl SourceClient {
     }
 
     /// Returns the URL of the registry that a proxy project caches, and whether Harbor has a login for it.
+    #[boxed]
     pub async fn harbor_proxied(&self, id: u64) -> Result<(String, bool), RemoteError> {
         let registry: Value = self.api_get(&format!("{API}/registries/{id}")).await?;
         let url =

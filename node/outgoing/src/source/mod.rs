@@ -8,6 +8,7 @@ pub mod gitlab;
 pub mod harbor;
 mod zot;
 
+use macros::boxed;
 use proto::digest::Digest;
 use proto::import::{LastPull, SourceKind, SourceTimes, parse_time};
 use proto::name::{RepositoryName, Tag};
@@ -58,6 +59,7 @@ pub struct SourceClient {
 
 impl SourceClient {
     /// Checks the login, and finds out which program runs the registry.
+    #[boxed]
     pub async fn connect(registry: RegistryClient) -> Result<Self, RemoteError> {
         // Harbor's API would treat a wrong login as none, and list only the public projects.
         match registry.ping().await {
@@ -93,6 +95,7 @@ impl SourceClient {
 
     /// Returns the names of all repositories, unsorted. May leave out those that match none of `patterns`, if there are
     /// any. The names may be invalid.
+    #[boxed]
     pub async fn repositories(&self, patterns: &[String]) -> Result<Vec<String>, RemoteError> {
         match self.kind {
             SourceKind::Oci | SourceKind::Zot => self.catalog().await,
@@ -108,11 +111,13 @@ impl SourceClient {
     }
 
     /// Returns all tags of a repository, or an error: never a part of them.
+    #[boxed]
     pub async fn tags(&self, name: &RepositoryName) -> Result<Vec<Tag>, RemoteError> {
         self.registry.list_tags(name, RegistryAction::Pull).await
     }
 
     /// Returns the images that the vendor's API describes. Empty if there is no such API.
+    #[boxed]
     pub async fn images(&self, name: &RepositoryName) -> Result<Vec<SourceImage>, RemoteError> {
         match self.kind {
             SourceKind::Oci | SourceKind::GitLab => Ok(Vec::new()),

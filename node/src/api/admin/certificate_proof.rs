@@ -23,7 +23,7 @@ pub(super) async fn prove(
     Query(query): Query<ProofQuery>,
 ) -> Result<Json<CertificateProof>, StatusCode> {
     let prove = async {
-        let certificate = admin.control.node().certificate.as_ref()?;
+        let certificate = admin.certificate.as_ref()?;
         let key = read_key(admin.cluster_key_file.as_ref()?)
             .await
             .ok()

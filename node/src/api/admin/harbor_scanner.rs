@@ -81,13 +81,13 @@ pub(super) async fn scan(admin: AdminRequest, request: JsonBody<ScanRequest>) ->
         repository: artifact.repository,
         digest: artifact.digest,
     };
-    let id = external_scans::start(&admin.control, &actor, image)?;
+    let id = external_scans::start(&admin.control, &actor, &admin.external_scans, image)?;
     Ok(json_response(StatusCode::ACCEPTED, ACCEPTED_MEDIA_TYPE, &json!({ "id": id })))
 }
 
 /// `GET /scanner/api/v1/scan/{id}/report`.
 pub(super) async fn report(admin: AdminRequest, Path(id): Path<String>) -> AdminResult<Response> {
-    match external_scans::find(&admin.control, &admin.actor().await?, &id)? {
+    match external_scans::find(&admin.control, &admin.actor().await?, &admin.external_scans, &id)? {
         ScanState::Running => {
             let headers = [(HeaderName::from_static("refresh-after"), REFRESH_SECONDS)];
             Ok((StatusCode::FOUND, headers).into_response())

@@ -42,9 +42,9 @@ operation_with_inputs!();
 operation_with_inputs!(first: A);
 operation_with_inputs!(first: A, second: B);
 
-/// The parts of a request that have the inputs `I`: none, one of [`Path`], [`Query`] and [`Body`], or a pair of them.
+/// Where the inputs `I` are: nowhere, in one of [`Path`], [`Query`], [`Body`] and [`TopicState`], or in a pair of them.
 pub(super) trait Source<I>: Copy + Send + Sync + 'static {
-    fn read<'a>(admin: &'a AdminRequest, request: &'a mut Request) -> BoxFuture<'a, Result<I>>;
+    fn read<'a>(self, admin: &'a AdminRequest, request: &'a mut Request) -> BoxFuture<'a, Result<I>>;
 
     /// Adds the inputs to the description of an operation.
     fn describe(_shape: &mut Shape) {}
@@ -61,14 +61,26 @@ pub(super) struct Query;
 #[derive(Clone, Copy)]
 pub(super) struct Body;
 
+/// State that the operation's topic keeps in this node. The function selects it.
+#[derive(Clone, Copy)]
+pub(super) struct TopicState<F>(pub(super) F);
+
+impl<T: Send + 'static, F: Fn(&AdminState) -> T + Copy + Send + Sync + 'static> Source<(T,)>
+    for TopicState<F>
+{
+    fn read<'a>(self, admin: &'a AdminRequest, _: &'a mut Request) -> BoxFuture<'a, Result<(T,)>> {
+        Box::pin(async move { Ok((self.0(admin),)) })
+    }
+}
+
 impl Source<()> for () {
-    fn read<'a>(_: &'a AdminRequest, _: &'a mut Request) -> BoxFuture<'a, Result<()>> {
+    fn read<'a>(self, _: &'a AdminRequest, _: &'a mut Request) -> BoxFuture<'a, Result<()>> {
         Box::pin(async { Ok(()) })
     }
 }
 
 impl<T: DeserializeOwned + Send + 'static> Source<(T,)> for Path {
-    fn read<'a>(_: &'a AdminRequest, request: &'a mut Request) -> BoxFuture<'a, Result<(T,)>> {
+    fn read<'a>(self, _: &'a AdminRequest, request: &'a mut Request) -> BoxFuture<'a, Result<(T,)>> {
         Box::pin(async {
             let (mut parts, body) = std::mem::take(request).into_parts();
             let path = axum::extract::Path::from_request_parts(&mut parts, &()).await;
@@ -83,7 +95,7 @@ impl<T: DeserializeOwned + JsonSchema + Send + 'static> Source<(T,)> for Query {
         shape.query = Some(T::json_schema);
     }
 
-    fn read<'a>(admin: &'a AdminRequest, _: &'a mut Request) -> BoxFuture<'a, Result<(T,)>> {
+    fn read<'a>(self, admin: &'a AdminRequest, _: &'a mut Request) -> BoxFuture<'a, Result<(T,)>> {
         Box::pin(async { Ok((admin.query()?,)) })
     }
 }
@@ -94,7 +106,7 @@ impl<T: DeserializeOwned + JsonSchema + Send + 'static> Source<(T,)> for Body {
         shape.body = Some(Content::json::<T>());
     }
 
-    fn read<'a>(_: &'a AdminRequest, request: &'a mut Request) -> BoxFuture<'a, Result<(T,)>> {
+    fn read<'a>(self, _: &'a AdminRequest, request: &'a mut Request) -> BoxFuture<'a, Result<(T,)>> {
         Box::pin(async { Ok((document(Json::from_request(std::mem::take(request), &()).await)?,)) })
     }
 }
@@ -107,10 +119,10 @@ impl<A: Send + 'static, B: 'static, First: Source<(A,)>, Second: Source<(B,)>> S
         Second::describe(shape);
     }
 
-    fn read<'a>(admin: &'a AdminRequest, request: &'a mut Request) -> BoxFuture<'a, Result<(A, B)>> {
-        Box::pin(async {
-            let (first,) = First::read(admin, request).await?;
-            Ok((first, Second::read(admin, request).await?.0))
+    fn read<'a>(self, admin: &'a AdminRequest, request: &'a mut Request) -> BoxFuture<'a, Result<(A, B)>> {
+        Box::pin(async move {
+            let (first,) = self.0.read(admin, request).await?;
+            Ok((first, self.1.read(admin, request).await?.0))
         })
     }
 }
@@ -127,7 +139,7 @@ struct OperationHandler {
 }
 
 /// Returns the handler that calls `operation` with the inputs from `source`.
-pub(super) fn call<I, O, S, F>(operation: F, _source: S) -> Endpoint
+pub(super) fn call<I, O, S, F>(operation: F, source: S) -> Endpoint
 where
     I: Send + 'static,
     O: Serialize + JsonSchema + 'static,
@@ -136,7 +148,7 @@ where
 {
     let run: Arc<Run> = Arc::new(move |admin, actor, mut request| {
         Box::pin(async move {
-            let inputs = S::read(admin, &mut request).await?;
+            let inputs = source.read(admin, &mut request).await?;
             let running = operation.run(&admin.control, actor, inputs);
             Ok(Json(running.await?).into_response())
         })

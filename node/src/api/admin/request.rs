@@ -10,6 +10,11 @@ use axum::extract::{FromRequestParts, Query};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, Uri};
 use cluster_core::access::Caller;
+use control::certificates::OwnCertificate;
+use control::nodes::status::Monitors;
+use control::scans::external_scans::ExternalScans;
+use control::storage::bandwidth::BandwidthUsage;
+use control::storage::scrub::ScrubState;
 use control::{Control, Error, Result};
 use node_core::adapters::request_forwarder::RequestForwarder;
 use node_core::api::observe::record_user;
@@ -27,6 +32,11 @@ pub(crate) struct AdminState {
     pub(crate) cluster_key_file: Option<PathBuf>,
     /// Forwards requests to other nodes, such as those about an upload.
     pub(crate) forwarder: RequestForwarder,
+    pub(crate) monitors: Monitors,
+    pub(crate) certificate: OwnCertificate,
+    pub(crate) scrub: Arc<ScrubState>,
+    pub(crate) bandwidth: Arc<BandwidthUsage>,
+    pub(crate) external_scans: ExternalScans,
 }
 
 /// The ways to log in that a route accepts. Tokens for pulls and pushes are in none.

@@ -25,7 +25,8 @@ use proto::admin::{LeadershipTransferQuery, Node};
 use proto::integration::{Export, Scanner, Webhook};
 
 use super::openapi::{Content, IAM_RESULT};
-use super::operation::{Body, Endpoint, Path, Query, call, handler};
+use super::operation::{Body, Endpoint, Path, Query, TopicState, call, handler};
+use super::request::AdminState;
 use super::{advisories, backup, events, leadership, support, uploads};
 
 /// Method, path, summary and handler.
@@ -248,8 +249,10 @@ fn provider_routes() -> Vec<Route> {
 }
 
 fn node_routes() -> Vec<Route> {
+    let monitors = TopicState(|state: &AdminState| state.monitors.clone());
+    let certificate = TopicState(|state: &AdminState| state.certificate.clone());
     vec![
-        get("/status", "Show what works, and the problems", call(nodes::status::show, ())),
+        get("/status", "Show what works, and the problems", call(nodes::status::show, monitors)),
         get("/nodes", "List nodes", call(nodes::list, ())),
         get("/nodes/{id}", "Show a node", call(nodes::show, Path)),
         delete("/nodes/{id}", "Remove a node", call(nodes::remove, (Path, Query))),
@@ -270,11 +273,11 @@ fn node_routes() -> Vec<Route> {
         ),
         post("/layout/plan", "Show which copies a change of nodes would move", call(layout::plan, Body)),
         post("/layout", "Apply a planned change of nodes", call(layout::apply, Body)),
-        get("/certificate", "Show the TLS certificate of this node", call(certificates::show, ())),
+        get("/certificate", "Show the TLS certificate of this node", call(certificates::show, certificate)),
         post(
             "/certificate/renew",
             "Renew the certificate, or replace the authority",
-            call(certificates::renew, Body),
+            call(certificates::renew, (certificate, Body)),
         ),
         post(
             "/nodes/{id}/tls-names",
@@ -302,13 +305,15 @@ fn job_routes() -> Vec<Route> {
 }
 
 fn storage_routes() -> Vec<Route> {
+    let bandwidth = TopicState(|state: &AdminState| state.bandwidth.clone());
+    let scrub = TopicState(|state: &AdminState| state.scrub.clone());
     vec![
         get("/blobs/damaged", "List blobs without a good copy", call(damaged::list, ())),
         get("/blobs/holders", "Show which nodes have a blob", call(holders::blob_holders, Query)),
         get("/pulls", "Show from where this node gets an image", call(holders::image_sources, Query)),
-        get("/link", "Show this node's rates and budget", call(link::show, ())),
-        get("/scrub", "Show this node's scrub", call(scrub_status::show, ())),
-        post("/scrub", "Start a scrub at this node", call(scrub_status::start, ())),
+        get("/link", "Show this node's rates and budget", call(link::show, bandwidth)),
+        get("/scrub", "Show this node's scrub", call(scrub_status::show, scrub)),
+        post("/scrub", "Start a scrub at this node", call(scrub_status::start, scrub)),
         get(
             "/uploads",
             "List unfinished uploads",

@@ -33,7 +33,7 @@ pub(super) async fn show(request: &PageRequest) -> Result<Response> {
     // Observing the obstacles to readiness again could take seconds while there is no quorum.
     let obstacles = match status.as_deref().and_then(|status| status.not_ready.clone()) {
         Some(obstacles) => obstacles,
-        None => obstacles(request.control()).await,
+        None => obstacles(&request.state.monitors).await,
     };
     // The page must show the problems of a cluster that cannot compute these figures.
     let usage = if may_see_status { request.usage(None, None).await.ok() } else { None };

@@ -4,7 +4,7 @@ use super::reply;
 use axum::response::Response;
 use cluster_core::key::RepositoryId;
 use control::access::sessions;
-use control::nodes::status;
+use control::nodes::status::{self, Monitors};
 use control::recent::RecentResult;
 use control::{Control, Freshness};
 use control::{Error, Result};
@@ -41,6 +41,7 @@ use super::topic_access;
 /// State that all pages share.
 pub(crate) struct ConsoleState {
     pub(super) control: Control,
+    pub(super) monitors: Monitors,
     hosts: Hosts,
     status: RecentResult<Arc<Status>>,
     usage: ReportCache<UsageQuery, Usage>,
@@ -50,10 +51,16 @@ pub(crate) struct ConsoleState {
 }
 
 impl ConsoleState {
-    pub(crate) fn new(control: Control, hosts: Hosts, forwarder: RequestForwarder) -> Self {
+    pub(crate) fn new(
+        control: Control,
+        monitors: Monitors,
+        hosts: Hosts,
+        forwarder: RequestForwarder,
+    ) -> Self {
         let control = control.with_freshness(Freshness::BestAvailable);
         Self {
             control,
+            monitors,
             hosts,
             status: RecentResult::default(),
             usage: ReportCache::default(),
@@ -202,7 +209,9 @@ impl PageRequest {
     /// Returns the status of the cluster, which all pages share for a moment.
     pub(super) async fn cluster_status(&self) -> Result<Arc<Status>> {
         self.actor.require_on_cluster(Action::ReadMetrics)?;
-        let fresh = async { status::show(self.control(), &self.actor).await.map(Arc::new) };
+        let fresh = async {
+            status::show(self.control(), &self.actor, self.state.monitors.clone()).await.map(Arc::new)
+        };
         self.state.status.get(fresh).await
     }
 

@@ -44,6 +44,7 @@ use axum::routing::post;
 use bytes::Bytes;
 use control::Control;
 use control::access::signature::{SignatureError, SignatureVerifier, Signer};
+use control::lifecycle::preview::PreviewCache;
 use failure::{EcrResult, server_failure, sigv4_failure};
 use proto::digest::{Algorithm, Digest};
 use proto::ecr::{Exception, Failure, Input, Model, Operation, OperationName, Output, Service};
@@ -71,13 +72,14 @@ pub(crate) struct EcrServices {
 
     /// Uploads on this node that have parts below the minimum size.
     short_parts: Arc<ShortParts>,
+    previews: Arc<PreviewCache>,
     control: Control,
 }
 
 impl EcrServices {
     pub(crate) fn new(control: Control) -> Result<Self, SigV4Error> {
         let signatures = Arc::new(SignatureVerifier::new(&control)?);
-        Ok(Self { signatures, short_parts: Arc::new(ShortParts::new()), control })
+        Ok(Self { signatures, short_parts: Arc::new(ShortParts::new()), previews: Arc::default(), control })
     }
 }
 

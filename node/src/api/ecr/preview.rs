@@ -29,7 +29,8 @@ pub(super) async fn start(call: &EcrRequest<'_>) -> EcrResult<Output> {
 /// `GetLifecyclePolicyPreview`.
 pub(super) async fn get(call: &EcrRequest<'_>) -> EcrResult<Output> {
     let repository = call.repository()?;
-    let Some(result) = call.run(preview::get(call.control, &call.actor, &repository)).await? else {
+    let cache = &call.state.services.previews;
+    let Some(result) = call.run(preview::get(call.control, &call.actor, cache, &repository)).await? else {
         let text = format!(
             "There is no lifecycle policy preview for the repository with name '{}' in the registry with id '{}'",
             repository.name, call.registry.account

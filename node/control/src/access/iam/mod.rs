@@ -21,6 +21,7 @@ use cluster_core::access::{Caller, Resource};
 use cluster_core::command::PrincipalCommand;
 use cluster_core::record::{Entity, EntityKind, Owner};
 use cluster_core::state::principal::{group, role, user as user_state};
+use macros::boxed;
 use node_core::auth::actor::Actor;
 use proto::admin::iam::{Done, IamCall, IamEntityKind};
 use proto::arn::EntityName;
@@ -41,6 +42,7 @@ struct IamRequest<'a> {
 /// Response with a document of `proto::admin::iam`.
 type IamResponse = Result<serde_json::Value>;
 
+#[boxed]
 pub async fn call(control: &Control, actor: &Actor, query: AccountQuery, call: IamCall) -> IamResponse {
     let account = query.account_or_own(actor)?;
     let actor = actor.clone().with_target(call.detail().map(str::to_owned));

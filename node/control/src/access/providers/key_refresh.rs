@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use cluster_core::state;
+use macros::boxed;
 use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
 use tokio::time::Instant;
 
@@ -33,6 +34,7 @@ impl PeriodicTask for ProviderKeyRefresh {
     }
 
     /// Continues after a provider that fails, and returns the first error.
+    #[boxed]
     async fn run_once(&mut self) -> TaskResult {
         if self.last_run.is_some_and(|last| last.elapsed() < READ_INTERVAL) {
             return Ok(());

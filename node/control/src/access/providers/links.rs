@@ -5,6 +5,7 @@ use cluster_core::command::PrincipalCommand;
 use cluster_core::command::principal::{Membership, SetMembership};
 use cluster_core::record::{Entity, EntityKind};
 use cluster_core::state::principal::group;
+use macros::boxed;
 use node_core::auth::actor::Actor;
 use node_core::auth::provider::StoredProvider;
 use proto::admin::providers::{GroupLinkRequest, ProviderInfo};
@@ -21,6 +22,7 @@ const MAX_LINKS: usize = 500;
 const MAX_TEXT_SIZE: usize = 255;
 
 /// Adds or removes a link.
+#[boxed]
 pub async fn set(
     control: &Control,
     actor: &Actor,

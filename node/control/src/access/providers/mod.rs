@@ -10,6 +10,7 @@ use std::sync::Arc;
 use cluster_core::access::Resource;
 use cluster_core::format_level;
 use cluster_core::record::RegistryDocument;
+use macros::boxed;
 use node_core::auth::actor::Actor;
 use node_core::auth::provider::{Provider, ProviderClient, StoredProvider};
 use node_core::auth::provider_keys::{KeyReadError, ProviderKeys};
@@ -130,6 +131,7 @@ fn info(account: &AccountId, stored: Stored<StoredProvider>) -> Result<ProviderI
     })
 }
 
+#[boxed]
 pub async fn list(control: &Control, actor: &Actor, query: AccountQuery) -> Result<Providers> {
     let account = authorize(actor, query, "iam:ListOpenIDConnectProviders", None)?;
     let stored = control.documents(actor, &registry_of(control, &account)).list().await?;
@@ -139,6 +141,7 @@ pub async fn list(control: &Control, actor: &Actor, query: AccountQuery) -> Resu
 }
 
 /// Creates a provider, after it has read the issuer's discovery document and keys.
+#[boxed]
 pub async fn create(
     control: &Control,
     actor: &Actor,
@@ -168,6 +171,7 @@ pub(crate) async fn create_in(
 }
 
 /// Changes the settings that are given. Another issuer ends the provider's sessions.
+#[boxed]
 pub async fn update(
     control: &Control,
     actor: &Actor,
@@ -203,6 +207,7 @@ async fn change(
 }
 
 /// Reads the provider's keys now, so that a withdrawn one is gone at once.
+#[boxed]
 pub async fn refresh(
     control: &Control,
     actor: &Actor,
@@ -222,6 +227,7 @@ pub async fn refresh(
 }
 
 /// Ends all sessions and tokens that began at the provider.
+#[boxed]
 pub async fn logout(
     control: &Control,
     actor: &Actor,
@@ -244,6 +250,7 @@ pub struct ProviderQuery {
 }
 
 /// Deletes a provider, which ends its sessions. Its users and roles stay.
+#[boxed]
 pub async fn delete(control: &Control, actor: &Actor, query: ProviderQuery) -> Result<ProviderInfo> {
     let ProviderQuery { account, name } = query;
     let account = authorize(actor, AccountQuery { account }, "iam:DeleteOpenIDConnectProvider", Some(&name))?;

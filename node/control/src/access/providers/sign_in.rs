@@ -6,6 +6,7 @@ mod user;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use macros::boxed;
 use node_core::auth::client_info::ClientInfo;
 use node_core::auth::provider::{Provider, ProviderClient};
 use node_core::auth::provider_keys::{KeyReadError, SignatureError};
@@ -143,6 +144,7 @@ fn counted<T>(
     result
 }
 
+#[boxed]
 pub async fn begin(
     control: &Control,
     account: &AccountId,
@@ -200,6 +202,7 @@ async fn redirect(
 }
 
 /// Checks the provider's answer, creates or updates the user, and starts a session.
+#[boxed]
 pub async fn finish(
     control: &Control,
     client: ClientInfo,

@@ -6,6 +6,7 @@ use std::pin::pin;
 
 use bytes::Bytes;
 use futures::TryStreamExt as _;
+use macros::boxed;
 use outgoing::{Bucket, BucketError};
 use proto::backup::{BackupError, Decoder, Frame};
 use proto::blob::BlobCopy;
@@ -44,6 +45,7 @@ pub struct StoredBackup {
 }
 
 /// Returns all backups: first the copies with other names, then the scheduled ones, the newest last.
+#[boxed]
 pub async fn list_backups(bucket: &Bucket) -> Result<Vec<StoredBackup>, BucketError> {
     let mut backups = Vec::new();
     let list = bucket.list(BACKUPS, |object| {
@@ -116,6 +118,7 @@ impl StoredBackup {
 pub struct StoredBlobs(pub(super) HashMap<BlobKey, u64>);
 
 impl StoredBlobs {
+    #[boxed]
     pub async fn list(bucket: &Bucket) -> Result<Self, BucketError> {
         let mut sizes = HashMap::new();
         let list = bucket.list(BLOBS, |object| {

@@ -15,6 +15,7 @@ use proto::identity::RegistryId;
 use super::state::{Challenge, OrderState};
 use crate::Control;
 use crate::certificates::acme_settings::{AcmeSettings, ORDER_PREFIX};
+use crate::certificates::node_certificate::NodeCertificate;
 use crate::certificates::x509;
 use crate::documents::Document;
 
@@ -66,8 +67,10 @@ pub fn http_challenge_response(control: &Control, token: &str) -> Option<String>
 }
 
 /// Makes this node answer TLS-ALPN-01 from now on, also for the orders of other nodes.
-pub fn answer_tls_challenges(control: &Control) {
-    let Some(certificate) = control.node.certificate.as_ref().filter(|_| !control.is_edge()) else { return };
+pub fn answer_tls_challenges(control: &Control, certificate: &NodeCertificate) {
+    if control.is_edge() {
+        return;
+    }
     let (metadata, registry) = (control.metadata.clone(), control.default_registry().clone());
     certificate.served.answer_challenges(move |host| {
         let found =

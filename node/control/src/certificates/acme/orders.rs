@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use cluster_core::state;
 use instant_acme::CertificateIdentifier;
+use macros::boxed;
 use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
 use proto::settings::DocumentId;
 use rustls::pki_types::CertificateDer;
@@ -39,6 +40,7 @@ impl PeriodicTask for AcmeOrders {
         POLL_INTERVAL
     }
 
+    #[boxed]
     async fn run_once(&mut self) -> TaskResult {
         // Until all planned nodes are members, a load balancer may send the server to one that knows no challenges.
         let cluster = state::cluster::cluster(&self.control.metadata.read_local()?)?;

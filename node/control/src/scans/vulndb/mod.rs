@@ -15,6 +15,7 @@ use cluster_core::command::{Command, JobChange, JobCommand};
 use cluster_core::format_level;
 use cluster_core::record::Job;
 use cluster_core::state;
+use macros::boxed;
 use node_core::auth::actor::Actor;
 use outgoing::Url;
 use proto::admin::vulndb::{UpdateRequest, UpdateSettings, UpdateStatus};
@@ -35,12 +36,14 @@ const NOT_ENABLED: Error =
     Error::NotFound("there are no automatic updates: switch them on with `shoal scan enable`");
 const PAUSED: &str = "the job is paused: run `shoal job resume vulndb`";
 
+#[boxed]
 pub async fn show(control: &Control, actor: &Actor) -> Result<UpdateStatus> {
     actor.require_on_cluster(Action::ReadMetrics)?;
     status(&control.read().await?)
 }
 
 /// Switches the updates on or changes their settings, and starts one.
+#[boxed]
 pub async fn enable(control: &Control, actor: &Actor, settings: UpdateSettings) -> Result<UpdateStatus> {
     actor.require_on_cluster(Action::ManageCluster)?;
     check(&settings)?;
@@ -53,6 +56,7 @@ pub async fn enable(control: &Control, actor: &Actor, settings: UpdateSettings) 
 }
 
 /// The advisories stay.
+#[boxed]
 pub async fn disable(control: &Control, actor: &Actor) -> Result<UpdateStatus> {
     actor.require_on_cluster(Action::ManageCluster)?;
     control.refuse_on_edge()?;
@@ -66,6 +70,7 @@ pub async fn disable(control: &Control, actor: &Actor) -> Result<UpdateStatus> {
 }
 
 /// Starts an update of all sources.
+#[boxed]
 pub async fn update(control: &Control, actor: &Actor, request: UpdateRequest) -> Result<UpdateStatus> {
     actor.require_on_cluster(Action::ManageCluster)?;
     control.refuse_on_edge()?;

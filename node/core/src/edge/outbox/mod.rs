@@ -20,6 +20,7 @@ use base64::engine::general_purpose::STANDARD;
 use blobs::BlobStore;
 use cluster::Metadata;
 use cluster_core::state;
+use macros::boxed;
 use proto::identity::NodeId;
 use proto::name::Reference;
 use proto::text_file;
@@ -84,6 +85,7 @@ impl PeriodicTask for OutboxDelivery {
     }
 
     /// Cancel-safe: an interrupted push is sent again.
+    #[boxed]
     async fn run_once(&mut self) -> TaskResult {
         let result = self.deliver_all().await;
         self.outbox.set_problem(result.as_ref().err().map(|error| error_chain(error)));

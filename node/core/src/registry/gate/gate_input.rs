@@ -6,6 +6,7 @@ use std::time::Duration;
 use cluster_core::key::RepositoryId;
 use cluster_core::record::ScanState;
 use cluster_core::state;
+use macros::boxed;
 use proto::digest::Digest;
 use proto::gate::{Gate, SignatureCondition, TrustedKey};
 use serde::de::IgnoredAny;
@@ -117,6 +118,7 @@ pub(super) async fn collect(
 
 impl Registry {
     /// Returns the names of the keys that signed an image or an index that contains it.
+    #[boxed]
     pub async fn signed_by(
         &self,
         repository: &RepositoryId,
@@ -133,6 +135,7 @@ impl Registry {
     }
 
     /// Whether the manifest contains only documents, as signatures do.
+    #[boxed]
     pub async fn is_document(&self, repository: &RepositoryId, digest: &Digest) -> Result<bool> {
         Ok(matches!(ImageReader::new(self, repository).manifest_kind(digest).await?, ManifestKind::Documents))
     }

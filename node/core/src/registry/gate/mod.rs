@@ -25,6 +25,7 @@ use cluster_core::key::RepositoryId;
 use cluster_core::record::{DocumentRecord, ManifestRecord, RegistryDocument};
 use cluster_core::state::{self, Page};
 use lru::LruCache;
+use macros::boxed;
 use parking_lot::Mutex;
 use proto::day::Day;
 use proto::digest::Digest;
@@ -140,6 +141,7 @@ impl Registry {
 
     /// Returns the decision of the repository's gate about an image. `None`: there is no gate or no image. Reads no
     /// layers.
+    #[boxed]
     pub async fn check_image(
         &self,
         repository: &RepositoryId,
@@ -199,6 +201,7 @@ impl Registry {
     }
 
     /// Requests scans that the gate needs, once the image's layers are here. The next pull retries failed requests.
+    #[boxed]
     pub async fn scan_for_gate(&self, repository: &RepositoryId, decision: &GateDecision) {
         // An edge does not request scans. A full node does, when a client pulls the image from it.
         let is_here =
@@ -239,6 +242,7 @@ impl Registry {
 
     /// Returns a refusal if no image that contains the blob passes. A blob that no manifest names belongs to a running
     /// push and is allowed.
+    #[boxed]
     pub async fn check_blob(
         &self,
         repository: &RepositoryId,

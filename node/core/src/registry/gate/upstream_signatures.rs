@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use cluster_core::key::RepositoryId;
 use futures::{StreamExt as _, TryStreamExt as _};
+use macros::boxed;
 use proto::digest::Digest;
 use proto::manifest::Manifest;
 use proto::name::Reference;
@@ -21,6 +22,7 @@ const MAX_CONCURRENT_SIGNATURES: usize = 4;
 
 impl Registry {
     /// Fetches the signatures of an image with their layers: its referrers, and the tag that cosign's version 2 uses.
+    #[boxed]
     pub async fn fetch_signatures(
         &self,
         repository: &RepositoryId,

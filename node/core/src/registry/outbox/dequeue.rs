@@ -4,6 +4,7 @@ use std::io::ErrorKind;
 use std::time::Duration;
 
 use cluster_core::state;
+use macros::boxed;
 
 use super::Outbox;
 use super::push::{PushRefusal, QueuedBlob, QueuedPush};
@@ -16,6 +17,7 @@ const UNNEEDED_BLOB_RETENTION: Duration = Duration::from_secs(24 * 3600);
 
 impl Outbox {
     /// Removes a push, and the blobs that no other push needs. `None`: there is no push of that number.
+    #[boxed]
     pub async fn remove(&self, number: u64) -> Result<Option<QueuedPush>, OutboxError> {
         let removed = self.change(move |outbox| {
             let Some(push) = outbox.index().pushes.get(&number).cloned() else { return Ok(None) };
@@ -37,6 +39,7 @@ impl Outbox {
 
     /// Marks a push as refused or, if `refused` is `None`, schedules it for another delivery. With `is_forced`, this
     /// delivery moves the tag even if it has changed in the cluster. Returns `None` if there is no push of that number.
+    #[boxed]
     pub async fn set_refused(
         &self,
         number: u64,
@@ -48,6 +51,7 @@ impl Outbox {
 
     /// Records that the manifest of a push is being sent. If the response is lost, the retry first checks whether the
     /// manifest has arrived: sending it twice could undo a later change of the tag.
+    #[boxed]
     pub async fn mark_sent(&self, number: u64) -> Result<(), OutboxError> {
         self.rewrite(number, |push| QueuedPush { is_sent: true, ..push }).await.map(drop)
     }
@@ -75,6 +79,7 @@ impl Outbox {
     }
 
     /// Removes refused pushes and blobs without a manifest after their retention time.
+    #[boxed]
     pub async fn expire(&self) -> Result<(), OutboxError> {
         let now = self.0.metadata.applied_log_time()?;
         let is_over = |refused: &PushRefusal| now > refused.at_ms.saturating_add(REFUSED_RETENTION_MS);

@@ -6,6 +6,7 @@ use blobs::BlobCopy;
 use cluster::StateReader;
 use cluster_core::key::RepositoryId;
 use cluster_core::state;
+use macros::boxed;
 use proto::digest::Digest;
 use proto::name::{Reference, Tag};
 use proto::settings::TagMutability;
@@ -44,6 +45,7 @@ impl Outbox {
 
     /// Adds a blob whose bytes are staged, unless an earlier request has added it. Durable when it returns. If it
     /// fails, the staged bytes are removed.
+    #[boxed]
     pub async fn add_blob(&self, repository: &RepositoryId, copy: BlobCopy) -> Result<(), OutboxError> {
         let queued = QueuedBlob::new(repository, &copy);
         let added = self.change(move |outbox| {
@@ -74,6 +76,7 @@ impl Outbox {
 
     /// Adds a manifest. Its blobs must be in the outbox or, as far as this edge knows, in the cluster. Durable when it
     /// returns. `host` is the registry's host name that the client used.
+    #[boxed]
     pub async fn add_push(
         &self,
         repository: RepositoryId,

@@ -21,6 +21,7 @@ use std::sync::Arc;
 use blobs::{BlobCopy, BlobStore};
 use cluster::Metadata;
 use cluster_core::key::RepositoryId;
+use macros::boxed;
 use parking_lot::{Mutex, MutexGuard};
 use proto::digest::Digest;
 use proto::upload::UploadId;
@@ -110,6 +111,7 @@ impl Outbox {
         self.index().waiting().next().cloned()
     }
 
+    #[boxed]
     pub async fn content(&self, push: &QueuedPush) -> Result<Vec<u8>, OutboxError> {
         let (outbox, push) = (self.clone(), push.clone());
         let read = tokio::task::spawn_blocking(move || outbox.0.files.content(&push));

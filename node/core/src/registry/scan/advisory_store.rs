@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use advisories::{DataError, DataSet, ImportError, ReadAt, ShrinkPolicy, check_update};
 use blobs::Reader;
+use macros::boxed;
 use proto::digest::Digest;
 use proto::name::Tag;
 use tokio::runtime::Handle;
@@ -64,6 +65,7 @@ impl Registry {
 
     /// Returns the data set with which images are compared. `None`: no advisories were imported. Its lookups block, so
     /// they need a blocking thread.
+    #[boxed]
     pub async fn advisories(&self) -> Result<Option<Arc<DataSet>>> {
         // Requests that need a new data set wait for the same load.
         let mut loaded = self.scans.advisories.lock().await;
@@ -82,6 +84,7 @@ impl Registry {
     }
 
     /// Returns the data set before the last import.
+    #[boxed]
     pub async fn previous_advisories(&self) -> Result<Option<Arc<DataSet>>> {
         let previous = self.system_file_digest(ADVISORIES_REPOSITORY, &tag(PREVIOUS_TAG)?)?;
         let Some(previous) = previous else { return Ok(None) };
@@ -97,6 +100,7 @@ impl Registry {
 
     /// Replaces the advisories by the data set in `file`. Returns whether they have changed.
     /// [`Registry::roll_back_advisories`] restores the old ones.
+    #[boxed]
     pub async fn import_advisories(
         &self,
         file: File,
@@ -124,6 +128,7 @@ impl Registry {
     }
 
     /// Restores the advisories that the last import replaced. A second call reverts the first.
+    #[boxed]
     pub async fn roll_back_advisories(&self) -> RefusableResult<bool, AdvisoryImportError> {
         let Some(previous) = self.system_manifest(ADVISORIES_REPOSITORY, &tag(PREVIOUS_TAG)?)? else {
             return Ok(Err(AdvisoryImportError::NoPrevious));

@@ -5,6 +5,7 @@ use std::io::{self, Read};
 use blobs::Reader;
 use bytes::{Buf as _, Bytes};
 use cluster_core::key::RepositoryId;
+use macros::boxed;
 use proto::digest::{Algorithm, Digest};
 use proto::name::Tag;
 use scanner::{INVENTORY_VERSION, LayerInventory, Limits, scan_layer};
@@ -78,6 +79,7 @@ impl Registry {
 
     /// Deletes the stored result of a layer that the cluster no longer has. If a crash prevents this, the result stays,
     /// which only takes a little space.
+    #[boxed]
     pub async fn delete_layer_inventory(&self, layer: &Digest) -> Result<()> {
         self.delete_system_file(REPOSITORY, &inventory_tag(layer)?).await
     }

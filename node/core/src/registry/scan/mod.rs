@@ -20,6 +20,7 @@ use ::advisories::match_image;
 use bytes::Bytes;
 use cluster_core::key::RepositoryId;
 use lru::LruCache;
+use macros::boxed;
 use outgoing::RegistryClient;
 use parking_lot::Mutex;
 use proto::digest::Digest;
@@ -143,6 +144,7 @@ impl Default for ScanCaches {
 impl Registry {
     /// Returns the packages of an image. Layers that were never scanned are read, which can take minutes. If the future
     /// is dropped, the work on at most one layer is lost.
+    #[boxed]
     pub async fn inventory(
         &self,
         repository: &RepositoryId,
@@ -196,6 +198,7 @@ impl Registry {
     }
 
     /// Returns the findings of an image by the newest advisories. `None`: there are no advisories.
+    #[boxed]
     pub async fn findings(
         &self,
         repository: &RepositoryId,

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use ::advisories::match_image;
 use bytes::{Buf as _, Bytes};
+use macros::boxed;
 use outgoing::{HttpResponse, RegistryClient, RemoteError};
 use proto::digest::{Digest, Hasher};
 use proto::finding::Report;
@@ -26,6 +27,7 @@ const LAYER_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 impl Registry {
     /// Returns the findings of an image in another registry. `None`: there are no advisories. Waits for other scans of
     /// this kind. If the future is dropped, the work on at most one layer is lost.
+    #[boxed]
     pub async fn remote_findings(
         &self,
         remote: &RegistryClient,

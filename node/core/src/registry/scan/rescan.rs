@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use ::advisories::{changed_packages, has_any_package};
 use cluster_core::key::RepositoryId;
 use cluster_core::record::EndedScan;
+use macros::boxed;
 use proto::digest::Digest;
 
 use crate::registry::Registry;
@@ -20,6 +21,7 @@ pub struct AdvisoryChanges {
 impl Registry {
     /// Returns the changes of the last import. `None`: there are no earlier advisories, or they cover other
     /// ecosystems, which changes the gaps of images without any changed package.
+    #[boxed]
     pub async fn advisory_changes(&self) -> Result<Option<AdvisoryChanges>> {
         let (Some(new), Some(old)) = (self.advisories().await?, self.previous_advisories().await?) else {
             return Ok(None);
@@ -37,6 +39,7 @@ impl Registry {
 
     /// If the new advisories cannot change the findings of a scan, returns the scan, updated to name the new
     /// advisories. `None`: the image must be scanned again.
+    #[boxed]
     pub async fn update_unaffected_scan(
         &self,
         (repository, digest): (&RepositoryId, &Digest),

@@ -7,6 +7,7 @@ use cluster_core::command::image::ImageCommand;
 use cluster_core::key::RepositoryId;
 use cluster_core::record::ReferrerRecord;
 use cluster_core::state;
+use macros::boxed;
 use proto::digest::Digest;
 
 use crate::registry::Registry;
@@ -123,6 +124,7 @@ impl Registry {
     }
 
     /// Requests a new scan after a VEX document was pushed or deleted, so that the image's counts are updated.
+    #[boxed]
     pub async fn rescan_after_vex_change(
         &self,
         repository: &RepositoryId,

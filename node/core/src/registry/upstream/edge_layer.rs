@@ -9,6 +9,7 @@ use blobs::Upload;
 use bytes::Bytes;
 use cluster_core::key::RepositoryId;
 use futures::stream::BoxStream;
+use macros::boxed;
 use proto::digest::Digest;
 
 use super::layer::LayerImport;
@@ -20,6 +21,7 @@ use crate::registry::error::Result;
 impl PullThroughCache {
     /// Starts to write down the `size` bytes of a layer. If another request has done so meanwhile, joins that one and
     /// drops `bytes`. Dropping the future does not stop it.
+    #[boxed]
     pub async fn receive_layer(
         &self,
         registry: &Registry,

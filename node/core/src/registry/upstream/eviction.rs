@@ -11,6 +11,7 @@ use cluster_core::key::RepositoryId;
 use cluster_core::state::image::UpstreamImage;
 use cluster_core::state::{self, StateResult};
 use cluster_core::view::View;
+use macros::boxed;
 use proto::digest::Digest;
 use proto::name::Reference;
 use proto::settings::{Quota, matches_wildcards};
@@ -83,6 +84,7 @@ impl PullThroughCache {
     }
 
     /// Executes a plan of [`plan_eviction`]. False: the image has changed, and stays.
+    #[boxed]
     pub async fn evict(
         &self,
         registry: &Registry,

@@ -11,6 +11,7 @@ use cluster_core::key::RepositoryId;
 use cluster_core::record::RegistryDocument;
 use cluster_core::state;
 use cluster_core::state::import::RepositoryRecords;
+use macros::boxed;
 use proto::digest::{Algorithm, Digest};
 use proto::import::Import;
 use proto::manifest::Manifest;
@@ -60,6 +61,7 @@ pub fn import_mark(reader: &StateReader) -> Result<String> {
 impl Registry {
     /// During a move, fetches the layers of a pushed manifest that only the source has. A client that adds a tag to an
     /// image sends none of them. If that fails, the push is refused for its missing blobs.
+    #[boxed]
     pub async fn fetch_moving_layers(&self, repository: &RepositoryId, manifest: &Manifest) -> Result<()> {
         let Some(source) = self.upstream_of(repository)?.filter(|upstream| upstream.import.is_some()) else {
             return Ok(());

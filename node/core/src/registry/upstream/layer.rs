@@ -17,6 +17,7 @@ use cluster_core::key::RepositoryId;
 use cluster_core::state;
 use futures::stream::{self, BoxStream};
 use futures::{Stream, StreamExt as _, TryStreamExt as _};
+use macros::boxed;
 use outgoing::HttpResponse;
 use parking_lot::Mutex;
 use proto::digest::{Digest, Hasher};
@@ -51,6 +52,7 @@ pub struct LayerImport {
 
 impl LayerImport {
     /// Waits until the whole layer is stored. Dropping the future does not stop the fetch.
+    #[boxed]
     pub async fn done(&self) -> UpstreamResult<()> {
         let mut outcome = self.outcome.clone();
         let done = outcome.wait_for(Option::is_some).await.map(|done| done.clone());
@@ -142,6 +144,7 @@ struct LayerFetch {
 impl PullThroughCache {
     /// Starts to fetch a layer, or joins the running fetch. `None`: the layer is stored already. Dropping the future
     /// does not stop the fetch.
+    #[boxed]
     pub async fn import(
         &self,
         registry: &Registry,
@@ -175,6 +178,7 @@ impl PullThroughCache {
     }
 
     /// Like [`Self::import`], but waits until the layer is stored.
+    #[boxed]
     pub async fn fetch_layer(
         &self,
         registry: &Registry,
@@ -194,6 +198,7 @@ impl PullThroughCache {
     }
 
     /// Returns the size of a layer, if it is known, and its bytes directly from upstream. Stores nothing.
+    #[boxed]
     pub async fn pass_on(
         &self,
         registry: &Registry,

@@ -7,6 +7,7 @@ use cluster_core::command::Condition;
 use cluster_core::key::RepositoryId;
 use cluster_core::state;
 use futures::StreamExt as _;
+use macros::boxed;
 use outgoing::{RemoteError, RemoteManifest};
 use proto::digest::Digest;
 use proto::import::SourceTimes;
@@ -33,6 +34,7 @@ const MAX_ATTEMPTS: u32 = 32;
 impl PullThroughCache {
     /// Makes sure that the manifest is here, and that a tag points to the same manifest as upstream, at least as a
     /// pending tag. Dropping the future does not stop the fetch.
+    #[boxed]
     pub async fn refresh(
         &self,
         registry: &Registry,
@@ -170,6 +172,7 @@ impl PullThroughCache {
     }
 
     /// Like [`Self::refresh`], but also waits for the layers of a tag, and so for the tag to be stored.
+    #[boxed]
     pub async fn fetch_tag(
         &self,
         registry: &Registry,
@@ -206,6 +209,7 @@ impl PullThroughCache {
     }
 
     /// Fetches the missing layers of an image, and links them to its manifest.
+    #[boxed]
     pub async fn fetch_layers(
         &self,
         registry: &Registry,

@@ -38,6 +38,7 @@ use cluster_core::record::{NodeKind, NodeState, RegistryDocument};
 use cluster_core::state;
 use cluster_core::state::import::RepositoryRecords;
 use lru::LruCache;
+use macros::boxed;
 use outgoing::{OutgoingError, RemoteError};
 use parking_lot::Mutex;
 use peer::exchange::meeting_points;
@@ -272,6 +273,7 @@ impl PullThroughCache {
 
     /// Tests a registry and its credential with one small request. If an image is given, returns its digest, provided
     /// that the registry sends it.
+    #[boxed]
     pub async fn test(
         &self,
         registry: &Registry,
@@ -314,6 +316,7 @@ impl Registry {
 
     /// Creates a repository for images of `upstream`. Those of imports stay like pushed ones, so they must not get the
     /// settings of caches.
+    #[boxed]
     pub async fn ensure_repository_for(&self, repository: &RepositoryId, upstream: &Upstream) -> Result<()> {
         let scenario =
             if upstream.import.is_some() { Scenario::CreateOnPush } else { Scenario::PullThroughCache };

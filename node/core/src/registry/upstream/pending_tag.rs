@@ -12,6 +12,7 @@ use cluster::StateReader;
 use cluster_core::command::Condition;
 use cluster_core::key::RepositoryId;
 use cluster_core::state;
+use macros::boxed;
 use proto::digest::Digest;
 use proto::name::{Reference, Tag};
 use proto::upstream::{IndexEntry, Upstream, index_entries};
@@ -127,6 +128,7 @@ impl PullThroughCache {
 
     /// Fetches what a pending tag waits for, and stores it. Of an index, fetches the platforms that the tag's former
     /// image has here. Dropping the future does not stop the fetch.
+    #[boxed]
     pub async fn complete_tag(
         &self,
         registry: &Registry,
@@ -212,6 +214,7 @@ impl PullThroughCache {
     }
 
     /// Stores the pending tags whose images other nodes have completed, for example for a replication.
+    #[boxed]
     pub async fn store_complete_tags(&self, registry: &Registry) {
         self.store_tags(registry, |_, pending| pending.since.elapsed() < MAX_WATCH_TIME).await;
     }

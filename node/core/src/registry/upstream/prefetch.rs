@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_core::key::RepositoryId;
+use macros::boxed;
 use proto::name::Reference;
 use proto::prefetch::ImageSelector;
 use proto::referrer::is_fallback_tag;
@@ -41,6 +42,7 @@ impl<'a> UpstreamSelection<'a> {
 
     /// Fetches the images with all their platforms and signatures, and follows tags that have moved. One image that
     /// fails does not stop the others. Cancel safe.
+    #[boxed]
     pub async fn fetch(&self) -> UpstreamResult<()> {
         let mut result = Ok(());
         for reference in self.references().await? {
@@ -71,6 +73,7 @@ impl<'a> UpstreamSelection<'a> {
     }
 
     /// Returns the number of images that have not arrived completely, or what keeps them from arriving.
+    #[boxed]
     pub async fn missing_images(&self) -> Result<u64, String> {
         match tokio::time::timeout(2 * REFRESH_TIMEOUT, self.count_missing()).await {
             Ok(counted) => counted.map_err(|error| advice(&error, self.upstream.credential.is_some())),

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cluster_core::key::RepositoryId;
+use macros::boxed;
 use outgoing::RemoteError;
 use peer::LogThrottle;
 use proto::digest::Digest;
@@ -71,6 +72,7 @@ pub struct Resolved {
 
 impl PullThroughCache {
     /// Returns what this node has of a manifest. `None`: the stored one can be served, and nothing has to be fetched.
+    #[boxed]
     pub async fn cached_manifest(
         &self,
         registry: &Registry,
@@ -114,6 +116,7 @@ impl PullThroughCache {
 
     /// Fetches a manifest or compares it with upstream, if necessary. Its layers may still be missing. In an outage,
     /// a tag names its last complete image.
+    #[boxed]
     pub async fn resolve(
         &self,
         registry: &Registry,
@@ -142,6 +145,7 @@ impl PullThroughCache {
 
     /// Calls [`Self::cached_manifest`] and [`Self::resolve`], and starts to fetch the layers. For callers that do not
     /// forward requests.
+    #[boxed]
     pub async fn read_through(
         &self,
         registry: &Registry,
@@ -211,6 +215,7 @@ impl PullThroughCache {
     }
 
     /// Returns the image that a tag names at this node, and whether the tag still waits for parts of it.
+    #[boxed]
     pub async fn newest_image(
         &self,
         registry: &Registry,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use cluster_core::key::RepositoryId;
 use cluster_core::state;
 use futures::StreamExt as _;
+use macros::boxed;
 use proto::digest::Digest;
 use proto::name::Reference;
 use proto::upstream::Upstream;
@@ -20,6 +21,7 @@ const MAX_CONCURRENT_MANIFESTS: usize = 4;
 impl PullThroughCache {
     /// Makes sure that the manifests that refer to `subject` upstream are here too, without their layers. Dropping the
     /// future does not stop the fetch.
+    #[boxed]
     pub async fn refresh_referrers(
         &self,
         registry: &Registry,

@@ -7,6 +7,7 @@ use cluster_core::command::repository::{
 };
 use cluster_core::command::{Command, Response};
 use cluster_core::record::RegistryDocument;
+use macros::boxed;
 use outgoing::Url;
 use proto::identity::RegistryId;
 use proto::settings::DocumentId;
@@ -57,6 +58,7 @@ pub struct RuleTimes {
 impl Registry {
     /// Creates a rule for the repositories below `prefix`. `members`: the input of ECR's operation without the prefix;
     /// the name of a known upstream registry is added to it.
+    #[boxed]
     pub async fn create_cache_rule(
         &self,
         registry_id: &RegistryId,
@@ -97,6 +99,7 @@ impl Registry {
     }
 
     /// Refuses a credential that does not exist or belongs to another server than the one at `url`.
+    #[boxed]
     pub async fn check_cache_credential(
         &self,
         registry_id: &RegistryId,

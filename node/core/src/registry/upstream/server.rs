@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use macros::boxed;
 use outgoing::{Login, RegistryClient, RemoteError, Url};
 use parking_lot::Mutex;
 use proto::identity::RegistryId;
@@ -52,6 +53,7 @@ impl PullThroughCache {
     }
 
     /// Returns the source of an import. Its passes and the pulls of clients share it.
+    #[boxed]
     pub async fn source(
         &self,
         registry: &Registry,
@@ -104,6 +106,7 @@ impl Server {
     }
 
     /// Creates a client of its own for the source of an import, which need not be stored yet.
+    #[boxed]
     pub async fn of_import(
         registry: &Registry,
         import: &Import,

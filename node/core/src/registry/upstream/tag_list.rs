@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use cluster_core::key::RepositoryId;
 use cluster_core::state::Page;
+use macros::boxed;
 use proto::name::{Reference, Tag};
 use proto::upstream::Upstream;
 
@@ -26,6 +27,7 @@ pub(super) type TagList = (Arc<[Tag]>, Instant);
 impl PullThroughCache {
     /// Returns the tags after `after`, here and upstream. `None`: neither has the repository. In an outage, returns
     /// only the tags that are here, because the others cannot be pulled.
+    #[boxed]
     pub async fn tags(
         &self,
         registry: &Registry,

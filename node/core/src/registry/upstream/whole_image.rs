@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use cluster_core::key::RepositoryId;
 use futures::{StreamExt as _, TryStreamExt as _};
+use macros::boxed;
 use outgoing::RemoteError;
 use proto::digest::Digest;
 use proto::image_manifests::MAX_MANIFESTS;
@@ -30,6 +31,7 @@ const MAX_PAUSES: usize = 30;
 impl Registry {
     /// Makes a cached image as complete as a pushed one, for a job that copies it. Does nothing for other images.
     /// Fails if platforms or layers that upstream has are still missing. Cancel safe.
+    #[boxed]
     pub async fn complete_cached_image(
         &self,
         repository: &RepositoryId,
@@ -61,6 +63,7 @@ impl PullThroughCache {
     /// Fetches the images of an index and the manifests attached to any of them, with their layers. Skips those that
     /// upstream does not have. If upstream is unavailable or refuses the login, keeps the cached parts: callers check
     /// whether they are enough. Dropping the future does not stop the fetch, and a repeated call joins it.
+    #[boxed]
     pub async fn fetch_whole_image(
         &self,
         registry: &Registry,

@@ -1,5 +1,7 @@
 //! Changes in order: as pages, by long polling, or as a stream.
 
+pub(crate) mod payload;
+
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
@@ -8,6 +10,7 @@ use cluster_core::key::RepositoryId;
 use cluster_core::record::{Change, EventRecord};
 use cluster_core::state::{Page, event};
 use futures::{Stream, stream};
+use macros::boxed;
 use proto::admin::event::Events;
 use proto::identity::RegistryId;
 use proto::name::Tag;
@@ -15,7 +18,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use tokio::time::Instant;
 
-use crate::event_payload::{EventDetail, to_event_info};
+use crate::events::payload::{EventDetail, to_event_info};
 use crate::names::page_size;
 use crate::{Control, Error, Result};
 use node_core::auth::actor::Actor;
@@ -84,6 +87,7 @@ impl EventFilter {
 }
 
 /// Returns a page of events.
+#[boxed]
 pub async fn list(control: &Control, actor: &Actor, query: EventsQuery) -> Result<Events> {
     let filter = EventFilter::authorized(control, actor, &query)?;
     if query.last.is_some() {
