@@ -1,15 +1,15 @@
 //! Tests `Metadata` through its public interface: acknowledged writes are visible and survive, and its files stay
 //! small.
 
-mod support;
-
 use std::time::Duration;
 
 use cluster::{Metadata, NoPeers, OpenError, Start};
 use cluster_core::command::{Command, Response};
 use cluster_core::state;
-use support::{config, create, manifest, node, open, reopen, repository};
 use tempfile::TempDir;
+
+use crate::support;
+use crate::support::{config, create, manifest, node, open, reopen, repository};
 
 #[tokio::test]
 async fn what_was_proposed_is_read() {

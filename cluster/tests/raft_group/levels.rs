@@ -1,8 +1,5 @@
 //! Runs nodes of different releases in one group. A command that one of them does not support must wait, and an entry
 //! must never be skipped.
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on must fail")]
-
-mod support;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,8 +14,9 @@ use cluster_core::format_level::SupportedLevels;
 use cluster_core::record::{Job, NodeKind};
 use cluster_core::state;
 use proto::identity::PeerKey;
-use support::group::Cluster;
-use support::{create, node, repository, wait_until, wait_until_async};
+
+use crate::support::group::Cluster;
+use crate::support::{create, node, repository, wait_until, wait_until_async};
 
 /// Levels of the first release.
 const FIRST_RELEASE: SupportedLevels = SupportedLevels { oldest: 2, newest: 6 };

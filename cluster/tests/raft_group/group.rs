@@ -1,15 +1,14 @@
 //! Runs several nodes: all of them get each acknowledged write, whichever node fails.
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on must fail")]
-
-mod support;
 
 use std::time::{Duration, Instant};
 
 use cluster::{Metadata, ProposeError, ReadError, Service, Start};
 use cluster_core::command::Response;
 use cluster_core::state;
-use support::group::Cluster;
-use support::{create, node, repository, wait_until_async};
+
+use crate::support;
+use crate::support::group::Cluster;
+use crate::support::{create, node, repository, wait_until_async};
 
 async fn write(metadata: &Metadata, name: &str) {
     let linked = metadata.propose(create(name)).await.unwrap();

@@ -1,16 +1,15 @@
 //! Opens damaged metadata directories. Each must be refused with an error that names the file, or return the exact
 //! data. It must never panic or return wrong data.
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on must fail")]
-
-mod support;
 
 use std::path::Path;
 use std::time::Duration;
 
 use cluster::{DirectoryError, Metadata, NoPeers, OpenError, Start, StorageError};
 use cluster_core::state;
-use support::{config, create, manifest, open, repository};
 use tempfile::TempDir;
+
+use crate::support;
+use crate::support::{config, create, manifest, open, repository};
 
 const TAGS: u32 = 60;
 

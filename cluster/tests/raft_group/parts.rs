@@ -1,8 +1,5 @@
 //! Follows a cluster with an edge that may see only some repositories. It must get all changes of these, and nothing
 //! of the others.
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on must fail")]
-
-mod support;
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -17,8 +14,9 @@ use cluster_core::state::filtered::FilteredState;
 use cluster_core::view::View;
 use proto::identity::PeerKey;
 use proto::repository_pattern::RepositoryPattern;
-use support::group::Cluster;
-use support::{blob, create, manifest, node, repository, wait_until_async};
+
+use crate::support::group::Cluster;
+use crate::support::{blob, create, manifest, node, repository, wait_until_async};
 
 const EDGE: u64 = 9;
 const FOLLOW_TIMEOUT: Duration = Duration::from_secs(10);

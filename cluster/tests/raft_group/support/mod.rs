@@ -1,6 +1,4 @@
 //! Helpers for the tests of this crate.
-#![allow(dead_code, reason = "each test file uses a part")]
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on must fail")]
 
 pub(crate) mod group;
 

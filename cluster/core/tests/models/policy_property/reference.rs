@@ -6,7 +6,7 @@ use std::net::IpAddr;
 
 use serde_json::Value;
 
-use crate::generate::{OWNER, Scenario, TestCaller};
+use crate::policy_property::generate::{OWNER, Scenario, TestCaller};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {

@@ -1,0 +1,5 @@
+//! Compares the decisions of this crate with models, and with those of the first release.
+
+mod collection_model;
+mod first_release;
+mod policy_property;
