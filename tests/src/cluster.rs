@@ -1,7 +1,8 @@
 //! Starts several `shoal serve` processes that form one cluster, each with its own data directory.
 
-use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
+use std::os::linux::net::SocketAddrExt as _;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::process::{Command, Output};
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use parking_lot::Mutex;
 use crate::content::unique_number;
 use crate::journal::random;
 use crate::namespace;
-use crate::server::{Server, ServerOptions, make_private, shoal_binary};
+use crate::server::{Server, ServerOptions, make_private, raise_open_files, shoal_binary};
 use crate::wait::{try_wait_for, wait_for};
 
 /// Longest time for the cluster to reach a state that a test waits for, on a busy machine.
@@ -129,11 +130,11 @@ impl Cluster {
 
     /// Runs a `shoal` command against the first running node.
     pub fn run_shoal(&mut self, arguments: &[&str]) -> Output {
-        let running = self.nodes.iter_mut().find_map(|node| node.is_running().then_some(&*node));
-        match running {
-            Some(node) => run_shoal(node, arguments),
-            None => panic!("no node runs"),
-        }
+        run_shoal(self.first_running(), arguments)
+    }
+
+    fn first_running(&mut self) -> &Server {
+        self.nodes.iter_mut().find_map(|node| node.is_running().then_some(&*node)).expect("a node that runs")
     }
 
     /// Waits until `probe` accepts the status that the first running node reports.
@@ -142,12 +143,7 @@ impl Cluster {
         what: &str,
         mut probe: impl FnMut(&serde_json::Value) -> Result<T, String>,
     ) -> T {
-        wait_for(what, CLUSTER_TIMEOUT, || {
-            let answer = self.run_shoal(&["status", "--output", "json"]);
-            let said = String::from_utf8_lossy(&answer.stderr).into_owned();
-            let status = serde_json::from_slice(&answer.stdout).map_err(|_| said)?;
-            probe(&status)
-        })
+        wait_for(what, CLUSTER_TIMEOUT, || probe(&self.first_running().try_status()?))
     }
 
     /// Returns the index of the leader, as the first running node reports it.
@@ -164,6 +160,21 @@ impl Cluster {
 }
 
 impl Server {
+    /// Returns the status of the cluster as this node reports it, or the reason why it does not.
+    pub fn try_status(&self) -> Result<serde_json::Value, String> {
+        self.root().try_status()
+    }
+
+    /// Like [`Server::try_status`], but repeats the request until the node answers.
+    pub fn status(&self) -> serde_json::Value {
+        wait_for("a status", CLUSTER_TIMEOUT, || self.try_status())
+    }
+
+    /// Returns the id of this node, which must be running.
+    pub fn id(&self) -> String {
+        self.status()["node"].as_str().expect("an id").to_owned()
+    }
+
     /// Returns the value of a metric without labels.
     pub fn metric(&self, name: &str) -> u64 {
         let metrics = self.root().get("/metrics").send().text();
@@ -227,9 +238,7 @@ pub fn change_ports(node: &mut Server) -> String {
 
 /// Returns the id of `node`, or `None` if it does not respond.
 pub fn node_id(node: &Server) -> Option<String> {
-    let answer = run_shoal(node, &["status", "--output", "json"]);
-    let status: serde_json::Value = serde_json::from_slice(&answer.stdout).ok()?;
-    status["node"].as_str().map(str::to_owned)
+    node.try_status().ok()?["node"].as_str().map(str::to_owned)
 }
 
 fn options(place: usize, token: Option<&str>) -> ServerOptions {
@@ -247,15 +256,20 @@ fn options_at(address: Ipv4Addr, place: usize, token: Option<&str>) -> ServerOpt
 }
 
 /// Returns a port that is free for TCP and UDP. It lies below the kernel's range for outgoing connections, so that no
-/// connection takes the port of a node while the node restarts. Never returns a port twice, because another test of
-/// this process may have stopped its node only for a moment.
+/// connection takes the port of a node while the node restarts. No test gets the port again before this process has
+/// ended, because its node may have stopped only for a moment.
 pub fn free_port() -> u16 {
-    static RETURNED: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
+    static RESERVED: Mutex<Vec<UnixDatagram>> = Mutex::new(Vec::new());
+    raise_open_files();
     let free = || {
         let port = 20_000 + (random() % 12_000) as u16;
+        // Other test programs see this name too, and the kernel releases it with the process.
+        let name = SocketAddr::from_abstract_name(format!("shoal-test-port-{port}")).ok()?;
+        let reservation = UnixDatagram::bind_addr(&name).ok()?;
         TcpListener::bind((Ipv4Addr::LOCALHOST, port)).ok()?;
         UdpSocket::bind((Ipv4Addr::LOCALHOST, port)).ok()?;
-        RETURNED.lock().insert(port).then_some(port)
+        RESERVED.lock().push(reservation);
+        Some(port)
     };
     match (0..100).find_map(|_| free()) {
         Some(port) => port,

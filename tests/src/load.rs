@@ -3,17 +3,19 @@
 //! Nodes may stop and restart meanwhile. A failed push is counted and never repeated, because its outcome is unknown.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use serde_json::json;
 
+use crate::cluster::CLUSTER_TIMEOUT;
 use crate::content::{self, media_type, sha256, unique_bytes, unique_number};
 use crate::http::Client;
 use crate::journal::{self, AckedPush, Journal, PushCheck, random};
 use crate::raw::HttpResponse;
-use crate::registry::with_query;
+use crate::registry::{is_full_run, with_query};
+use crate::wait::wait_for;
 
 /// Delay after a failed request, so that clients do not flood a node that is down.
 const RETRY_DELAY: Duration = Duration::from_millis(5);
@@ -41,6 +43,21 @@ pub struct LoadOptions {
     pub large_manifests: bool,
 }
 
+/// Pauses of each client between two of its operations.
+#[derive(Clone, Copy, Debug)]
+pub struct Pace {
+    pub after_push: Duration,
+    pub after_pull: Duration,
+}
+
+impl Default for Pace {
+    /// Leaves processor time for the tests beside this one. A run at full size has the machine to itself.
+    fn default() -> Self {
+        let pause = |ms| Duration::from_millis(if is_full_run() { 0 } else { ms });
+        Self { after_push: pause(150), after_pull: pause(100) }
+    }
+}
+
 /// Results of a load.
 #[derive(Clone, Debug, Default)]
 pub struct LoadResult {
@@ -58,8 +75,16 @@ pub struct LoadResult {
 /// A running load. Dropping it stops it.
 #[derive(Debug)]
 pub struct Load {
-    stop: Arc<AtomicBool>,
+    progress: Arc<Progress>,
     threads: Vec<JoinHandle<LoadResult>>,
+}
+
+/// What the clients of a load share with it.
+#[derive(Debug, Default)]
+struct Progress {
+    stop: AtomicBool,
+    pushed: AtomicU64,
+    pulled: AtomicU64,
 }
 
 impl Load {
@@ -71,36 +96,42 @@ impl Load {
     /// Starts the clients against several nodes. Each push goes to a random node. Each pull starts at a random node and
     /// tries the others until one responds.
     pub fn start_on(nodes: &[Client], options: LoadOptions, journal: &Arc<Journal>) -> Self {
-        Self::start_paced(nodes, options, journal, Duration::ZERO)
+        Self::start_paced(nodes, options, journal, Pace::default())
     }
 
-    /// Like [`Load::start_on`], but each client waits for `pause` after a push, and for a tenth of it after a pull.
-    pub fn start_paced(
-        nodes: &[Client],
-        options: LoadOptions,
-        journal: &Arc<Journal>,
-        pause: Duration,
-    ) -> Self {
-        let stop = Arc::new(AtomicBool::new(false));
+    /// Like [`Load::start_on`], with other pauses.
+    pub fn start_paced(nodes: &[Client], options: LoadOptions, journal: &Arc<Journal>, pace: Pace) -> Self {
+        let progress = Arc::new(Progress::default());
         let spawn = |work: fn(&Worker) -> LoadResult| {
             let worker = Worker {
                 nodes: nodes.to_vec(),
                 journal: Arc::clone(journal),
-                stop: Arc::clone(&stop),
+                progress: Arc::clone(&progress),
                 large_manifests: options.large_manifests,
-                pause,
+                pace,
             };
             thread::spawn(move || work(&worker))
         };
         let pushers = (0..options.pushers).map(|_| spawn(Worker::push_until_stopped));
         let pullers = (0..options.pullers).map(|_| spawn(Worker::pull_until_stopped));
         let threads = pushers.chain(pullers).collect();
-        Self { stop, threads }
+        Self { progress, threads }
+    }
+
+    /// Like [`Load::stop`], but first waits until this many images were pushed and pulled, so that a slow machine does
+    /// not make the test weaker. Panics if that takes too long.
+    pub fn stop_after(self, pushes: u64, pulls: u64) -> LoadResult {
+        wait_for(&format!("{pushes} pushes and {pulls} pulls"), CLUSTER_TIMEOUT, || {
+            let Progress { pushed, pulled, .. } = &*self.progress;
+            let done = [pushed, pulled].map(|count| count.load(Ordering::Relaxed));
+            if done[0] >= pushes && done[1] >= pulls { Ok(()) } else { Err(format!("{done:?}")) }
+        });
+        self.stop()
     }
 
     /// Stops all clients and adds up their results.
     pub fn stop(mut self) -> LoadResult {
-        self.stop.store(true, Ordering::Relaxed);
+        self.progress.stop.store(true, Ordering::Relaxed);
         let sum = |mut sum: LoadResult, one: LoadResult| {
             sum.pushed += one.pushed;
             sum.push_failures += one.push_failures;
@@ -115,7 +146,7 @@ impl Load {
 
 impl Drop for Load {
     fn drop(&mut self) {
-        self.stop.store(true, Ordering::Relaxed);
+        self.progress.stop.store(true, Ordering::Relaxed);
         for thread in self.threads.drain(..) {
             let _ = thread.join();
         }
@@ -125,14 +156,14 @@ impl Drop for Load {
 struct Worker {
     nodes: Vec<Client>,
     journal: Arc<Journal>,
-    stop: Arc<AtomicBool>,
+    progress: Arc<Progress>,
     large_manifests: bool,
-    pause: Duration,
+    pace: Pace,
 }
 
 impl Worker {
     fn is_running(&self) -> bool {
-        !self.stop.load(Ordering::Relaxed)
+        !self.progress.stop.load(Ordering::Relaxed)
     }
 
     /// Gets a token from any node, retrying until one responds, and returns a client for each node. Tokens are cheaper
@@ -160,13 +191,16 @@ impl Worker {
             }
             let large = self.large_manifests && unique_number().is_multiple_of(LARGE_MANIFEST_INTERVAL);
             match push_image(&clients[random_index(clients.len())], REPOSITORY, &self.journal, large) {
-                Ok(_) => tally.pushed += 1,
+                Ok(_) => {
+                    tally.pushed += 1;
+                    self.progress.pushed.fetch_add(1, Ordering::Relaxed);
+                }
                 Err(_) => {
                     tally.push_failures += 1;
                     thread::sleep(RETRY_DELAY);
                 }
             }
-            thread::sleep(self.pause);
+            thread::sleep(self.pace.after_push);
         }
         tally
     }
@@ -183,14 +217,17 @@ impl Worker {
                 continue;
             };
             match check_on_any_node(&clients, &promise) {
-                PushCheck::Intact => tally.pulled += 1,
+                PushCheck::Intact => {
+                    tally.pulled += 1;
+                    self.progress.pulled.fetch_add(1, Ordering::Relaxed);
+                }
                 PushCheck::Unavailable => {
                     tally.pull_failures += 1;
                     thread::sleep(RETRY_DELAY);
                 }
                 broken => tally.broken.push(format!("{broken:?}: {promise:?}")),
             }
-            thread::sleep(self.pause / 10);
+            thread::sleep(self.pace.after_pull);
         }
         tally
     }

@@ -12,13 +12,15 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use serde_json::json;
 
+use crate::cluster::CLUSTER_TIMEOUT;
 use crate::content::{self, media_type, sha256};
 use crate::history::History;
 use crate::http::{Client, Request};
 use crate::journal::random;
 use crate::raw::HttpResponse;
 use crate::register::{Call, Operation, Outcome, Value};
-use crate::registry::unique_repository;
+use crate::registry::{is_full_run, unique_repository};
+use crate::wait::wait_until;
 
 /// Delay of a client after a failed request, so that clients do not flood a node that is down.
 const ERROR_DELAY: Duration = Duration::from_millis(10);
@@ -35,7 +37,9 @@ pub struct RegisterOptions {
 
 impl Default for RegisterOptions {
     fn default() -> Self {
-        Self { keys: 10, clients_per_node: 2, delay: Duration::ZERO }
+        // Leaves processor time for the tests beside this one. A run at full size has the machine to itself.
+        let delay = Duration::from_millis(if is_full_run() { 0 } else { 40 });
+        Self { keys: 10, clients_per_node: 2, delay }
     }
 }
 
@@ -112,6 +116,16 @@ impl RegisterLoad {
         self.shared.record(|record| record.operations.iter().rev().any(is_wanted))
     }
 
+    /// Like [`RegisterLoad::stop`], but first waits until this many requests have a known outcome, so that a slow
+    /// machine does not make the test weaker. Panics if that takes too long.
+    pub fn stop_after(self, answered: usize) -> History {
+        let is_answered = |operation: &&Operation| operation.outcome != Outcome::Unknown;
+        wait_until(&format!("{answered} answered requests"), CLUSTER_TIMEOUT, || {
+            self.shared.record(|record| record.operations.iter().filter(is_answered).count()) >= answered
+        });
+        self.stop()
+    }
+
     /// Stops the clients after their current requests.
     pub fn stop(mut self) -> History {
         self.shared.stop.store(true, Ordering::Relaxed);
@@ -170,8 +184,8 @@ impl Worker<'_> {
                 18 => self.put_if_absent(key),
                 _ => self.delete(key),
             };
-            let rest = if outcome == Outcome::Unknown { ERROR_DELAY } else { self.shared.options.delay };
-            thread::sleep(rest);
+            let delay = self.shared.options.delay;
+            thread::sleep(if outcome == Outcome::Unknown { delay.max(ERROR_DELAY) } else { delay });
         }
     }
 

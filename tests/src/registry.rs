@@ -28,10 +28,14 @@ pub struct Image {
 impl Image {
     /// Creates an image with unique content. Does not push it.
     pub fn new(repository: &str) -> Self {
+        Self::with_layer(repository, unique_bytes(2048))
+    }
+
+    /// Creates an image with this layer and a unique configuration. Does not push it.
+    pub fn with_layer(repository: &str, layer: Vec<u8>) -> Self {
         let config =
             format!("{{\"architecture\":\"amd64\",\"os\":\"linux\",\"serial\":{}}}", unique_number())
                 .into_bytes();
-        let layer = unique_bytes(2048);
         let manifest = content::json_bytes(&content::image(&config, &[&layer]));
         let digest = sha256(&manifest);
         Self { repository: repository.to_owned(), config, layer, manifest, digest }
@@ -145,9 +149,31 @@ impl Client {
     /// Pushes a new image with a tag.
     pub fn push_image(&self, repository: &str, tag: &str) -> Image {
         let image = Image::new(repository);
-        self.push_blobs_of(&image);
-        self.put_image(repository, tag, &image.manifest);
+        self.push(&image, tag);
         image
+    }
+
+    /// Pushes `image` with its blobs. Returns its digest.
+    pub fn push(&self, image: &Image, tag: &str) -> String {
+        self.push_blobs_of(image);
+        self.put_image(&image.repository, tag, &image.manifest)
+    }
+
+    /// Pushes an image of these blobs, by its digest if it has no tag. Returns its manifest.
+    pub fn push_layers(
+        &self,
+        repository: &str,
+        tag: Option<&str>,
+        config: &[u8],
+        layers: &[&[u8]],
+    ) -> serde_json::Value {
+        for blob in std::iter::once(&config).chain(layers) {
+            self.push_blob(repository, blob);
+        }
+        let manifest = content::image(config, layers);
+        let bytes = content::json_bytes(&manifest);
+        self.put_image(repository, tag.unwrap_or(&sha256(&bytes)), &bytes);
+        manifest
     }
 
     /// Checks that the node works: pushes and pulls an image.
@@ -167,6 +193,15 @@ impl Client {
         let layer = layer.send_until_available();
         layer.assert_status(200);
         assert_eq!(layer.body, image.layer);
+    }
+
+    /// Returns the status of the cluster as this client's node reports it, or the reason why it does not.
+    pub fn try_status(&self) -> Result<serde_json::Value, String> {
+        match self.get("/api/v1/status").try_send() {
+            Ok(answer) if answer.status == 200 && answer.complete => Ok(answer.json()),
+            Ok(answer) => Err(format!("{}: {}", answer.status, answer.text())),
+            Err(error) => Err(error.to_string()),
+        }
     }
 
     /// Returns the first page of `tags/list`.

@@ -172,8 +172,28 @@ impl Sandbox {
         self.run_with_input(program, arguments, "").assert_failure().all_output()
     }
 
-    /// Runs a client's login command with the password on standard input.
-    pub fn log_in(&self, program: &str, arguments: &[&str]) -> CommandResult {
+    /// Logs a client in to the registry of this sandbox. The login must succeed.
+    pub fn log_in(&self, program: &str) {
+        self.log_in_at(program, self.host());
+    }
+
+    /// Like [`Sandbox::log_in`], for another node of the same cluster.
+    pub fn log_in_at(&self, program: &str, host: &str) {
+        let (command, without_tls): (&[&str], _) = match program {
+            "docker" => (&["login"], None),
+            "podman" | "skopeo" | "buildah" => (&["login"], Some("--tls-verify=false")),
+            "oras" => (&["login"], Some("--plain-http")),
+            "helm" => (&["registry", "login"], Some("--plain-http")),
+            "crane" => (&["auth", "login"], None),
+            _ => panic!("the login command of {program} is not known"),
+        };
+        let without_tls = without_tls.filter(|_| self.authority.is_none());
+        let login = ["-u", self.user(), "--password-stdin", host];
+        self.run_with_password(program, &[command, without_tls.as_slice(), &login].concat()).assert_success();
+    }
+
+    /// Runs a client's command with the password on standard input.
+    pub fn run_with_password(&self, program: &str, arguments: &[&str]) -> CommandResult {
         self.run_with_input(program, arguments, &self.password)
     }
 

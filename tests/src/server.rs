@@ -4,6 +4,7 @@
 //! Tests observe the process only through its ports, data directory and log, and (in [`crate::usage`]) through `/proc`.
 
 use std::env;
+use std::ffi::OsStr;
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -48,6 +49,8 @@ pub struct ServerOptions {
     pub data: Option<PathBuf>,
     /// Another program than [`shoal_binary`], such as an earlier release.
     pub binary: Option<PathBuf>,
+    /// Program that starts the node, with its arguments, such as `nice`. Usually empty.
+    pub wrapper: Vec<String>,
 }
 
 impl Default for ServerOptions {
@@ -61,7 +64,44 @@ impl Default for ServerOptions {
             listen: "127.0.0.1:0".to_owned(),
             data: None,
             binary: None,
+            wrapper: Vec::new(),
         }
+    }
+}
+
+impl ServerOptions {
+    /// Writes the password of root into `directory`, and returns the path of the file.
+    pub fn write_password(&self, directory: &Path) -> anyhow::Result<PathBuf> {
+        let file = directory.join("password");
+        fs::write(&file, &self.password)?;
+        make_private(&file)?;
+        Ok(file)
+    }
+
+    /// Returns the command that starts a node with these self. `directory` has its password file.
+    pub fn command(&self, listen: &str, directory: &Path) -> Command {
+        let binary = self.binary.clone().unwrap_or_else(shoal_binary);
+        let mut words = self.wrapper.iter().map(OsStr::new).chain([binary.as_os_str()]);
+        let mut command = Command::new(words.next().unwrap_or_default());
+        command.args(words);
+        command.arg("serve").arg("--data-dir").arg(data_dir(self, directory));
+        command.args(["--listen", listen]).arg("--root-password-file").arg(directory.join("password"));
+        // Let the kernel choose: the default port, one above the HTTP port, may be in use.
+        if !self.arguments.iter().any(|argument| argument == "--peer-listen") {
+            command.args(["--peer-listen", "127.0.0.1:0"]);
+        }
+        if self.anonymous_pull {
+            command.arg("--anonymous-pull");
+        }
+        if self.tls {
+            command.arg("--tls-cert").arg(directory.join(tls::CERTIFICATE));
+            command.arg("--tls-key").arg(directory.join(tls::KEY));
+        }
+        // Most tests have no load balancer that would need the delay.
+        command.env("SHOAL_STOP_DELAY", "0s");
+        command.args(&self.arguments).envs(self.environment.iter().cloned());
+        command.current_dir(directory);
+        command
     }
 }
 
@@ -87,13 +127,9 @@ impl Server {
 
     /// Like [`Server::start`], but returns an error, for tests in which the server must refuse to start.
     pub fn try_start(options: ServerOptions) -> anyhow::Result<Self> {
-        // Some suites open more connections than the 1024 files that most users may have open by default.
-        let maximum = getrlimit(Resource::Nofile).maximum;
-        setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })?;
+        raise_open_files();
         let directory = TempDir::with_prefix("shoal-test-")?;
-        let password = directory.path().join("password");
-        fs::write(&password, &options.password)?;
-        make_private(&password)?;
+        options.write_password(directory.path())?;
         if options.tls {
             tls::make_certificates(directory.path());
         }
@@ -123,6 +159,11 @@ impl Server {
     /// Returns a client that logs in as root.
     pub fn root(&self) -> Client {
         Client::basic(&self.host, self.user(), self.password())
+    }
+
+    /// Returns the status of `GET /v2/` with this login: 200 if it is accepted.
+    pub fn log_in(&self, user: &str, password: &str) -> u16 {
+        Client::basic(&self.host, user, password).get("/v2/").send().status
     }
 
     pub fn anonymous(&self) -> Client {
@@ -223,7 +264,7 @@ fn launch(
     let (output, log) = (directory.join("output"), directory.join("log"));
     let printed_before = fs::read(&output).map_or(0, |bytes| bytes.len());
     let mut daemon =
-        Daemon::spawn_in(&mut command(options, listen, directory), &output, &log, Some(directory))?;
+        Daemon::spawn_in(&mut options.command(listen, directory), &output, &log, Some(directory))?;
     let mut host = None;
     let ready = try_wait_for("shoal to be ready", START_TIMEOUT, || {
         if let Ok(Some(status)) = daemon.ended() {
@@ -248,28 +289,6 @@ fn launch(
 
 fn data_dir(options: &ServerOptions, directory: &Path) -> PathBuf {
     options.data.clone().unwrap_or_else(|| directory.join("data"))
-}
-
-fn command(options: &ServerOptions, listen: &str, directory: &Path) -> Command {
-    let mut command = Command::new(options.binary.clone().unwrap_or_else(shoal_binary));
-    command.arg("serve").arg("--data-dir").arg(data_dir(options, directory));
-    command.args(["--listen", listen]).arg("--root-password-file").arg(directory.join("password"));
-    // Let the kernel choose: the default port, one above the HTTP port, may be in use.
-    if !options.arguments.iter().any(|argument| argument == "--peer-listen") {
-        command.args(["--peer-listen", "127.0.0.1:0"]);
-    }
-    if options.anonymous_pull {
-        command.arg("--anonymous-pull");
-    }
-    if options.tls {
-        command.arg("--tls-cert").arg(directory.join(tls::CERTIFICATE));
-        command.arg("--tls-key").arg(directory.join(tls::KEY));
-    }
-    // Most tests have no load balancer that would need the delay.
-    command.env("SHOAL_STOP_DELAY", "0s");
-    command.args(&options.arguments).envs(options.environment.iter().cloned());
-    command.current_dir(directory);
-    command
 }
 
 /// Returns the address from the first complete line that announces one.
@@ -316,6 +335,12 @@ pub fn client_binary() -> PathBuf {
 pub fn workspace() -> PathBuf {
     let package = Path::new(env!("CARGO_MANIFEST_DIR"));
     package.parent().unwrap_or(package).to_owned()
+}
+
+/// Some suites open more connections than the 1024 files that most users may have open by default.
+pub(crate) fn raise_open_files() {
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).expect("a limit within the maximum");
 }
 
 /// Makes a file readable only for its owner.

@@ -1,21 +1,21 @@
-//! Starts a server that all tests of one test program share.
+//! Starts servers that several tests share.
 //!
-//! The server is in a `static`, which is never dropped. A small shell process therefore ends it: the shell waits for a
-//! pipe that closes when the test process ends, for whatever reason.
+//! They are in a `static`, which is never dropped. The watchdog of each [`crate::process::Daemon`] ends them with the test
+//! process.
 
-use std::process::{Command, Stdio};
+use std::sync::LazyLock;
 
+use crate::cluster::Cluster;
 use crate::server::{Server, ServerOptions};
 
 /// Starts a server that runs until this process ends.
 pub fn start(options: ServerOptions) -> &'static Server {
-    let server: &Server = Box::leak(Box::new(Server::start(options)));
-    let mut shell = Command::new("sh");
-    shell.args(["-c", "read line; kill -9 \"$1\"; rm -rf \"$2\"", "watchdog"]);
-    shell.arg(server.pid().to_string()).arg(server.data_dir().parent().expect("a directory above"));
-    let watchdog =
-        shell.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("a shell");
-    // Keep our end of the pipe open until the process ends.
-    std::mem::forget(watchdog);
-    server
+    Box::leak(Box::new(Server::start(options)))
+}
+
+/// Returns three voters for the tests that break nothing. Each of these uses names of its own, and no metric or setting
+/// of the whole cluster.
+pub fn cluster() -> &'static Cluster {
+    static CLUSTER: LazyLock<Cluster> = LazyLock::new(|| Cluster::start(3));
+    &CLUSTER
 }

@@ -134,7 +134,7 @@ async fn start_distribution(
     std::fs::write(&config, format!("version: 0.1\nlog: {{level: error}}\n{storage}\n{http}\n{settings}"))?;
     let (program, mut arguments) = place.command_prefix(REGISTRY);
     arguments.extend(["serve".to_owned(), config.display().to_string()]);
-    let server = Process::start(&program, arguments, &[], dir.join("log"))?;
+    let server = Process::start(&program, arguments, dir.join("log"))?;
     let client = Client { place: place.clone(), url: format!("http://{}:{REGISTRY_PORT}", place.address) };
     wait_for_reply(&client, "/").await?;
     Ok((server, client))
@@ -157,7 +157,7 @@ async fn measure_kraken(
         std::fs::create_dir_all(&dir)?;
         let (program, mut arguments) = place.command_prefix(KRAKEN);
         arguments.extend([role.to_owned(), place.address.to_string(), dir.display().to_string(), of]);
-        Process::start(&program, arguments, &[], dir.join("log"))
+        Process::start(&program, arguments, dir.join("log"))
     };
     let client = |place: &NodePlacement| Client {
         place: place.clone(),

@@ -6,9 +6,9 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use hyper::{Request, StatusCode};
 use std::sync::Arc;
+use tests::cluster::free_port;
 
 use super::process::Process;
-use super::shoal::free_port;
 use super::wait_for;
 use crate::client::{Connection, Target};
 use crate::content::Payload;
@@ -33,8 +33,8 @@ impl EtcdCluster {
         std::fs::create_dir_all(dir)?;
         let (mut clients, mut peers) = (Vec::new(), Vec::new());
         for _ in 0..MEMBERS {
-            clients.push(format!("127.0.0.1:{}", free_port()?));
-            peers.push(format!("http://127.0.0.1:{}", free_port()?));
+            clients.push(format!("127.0.0.1:{}", free_port()));
+            peers.push(format!("http://127.0.0.1:{}", free_port()));
         }
         let members: Vec<_> =
             peers.iter().enumerate().map(|(index, peer)| format!("m{index}={peer}")).collect();
@@ -52,7 +52,7 @@ impl EtcdCluster {
                 "--log-level=error".into(),
             ];
             let log = dir.join(format!("m{index}.log"));
-            processes.push(Process::start(Path::new("etcd"), arguments.into(), &[], log)?);
+            processes.push(Process::start(Path::new("etcd"), arguments.into(), log)?);
         }
         let etcds = Self { processes, authorities: clients };
         etcds.leader().await.with_context(|| etcds.processes[0].log_tail())?;

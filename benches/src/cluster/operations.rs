@@ -7,10 +7,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::ensure;
+use tests::cluster::free_port;
 
 use super::collection::push_images_during;
 use super::process::Process;
-use super::shoal::{Cluster, Node, NodePlacement, REPOSITORY, curl, free_port};
+use super::shoal::{Cluster, Node, NodePlacement, REPOSITORY, curl};
 use super::table::{Row, Target, percentile};
 use super::{Bench, wait_for};
 use crate::content::BlobSource;
@@ -116,7 +117,7 @@ async fn form(bench: &Bench, dir: &Path) -> anyhow::Result<Duration> {
     std::fs::write(path("cluster.key"), key.stdout)?;
     let mut hosts = Vec::new();
     for _ in 0..3 {
-        hosts.push((free_port()?, format!("127.0.0.1:{}", free_port()?)));
+        hosts.push((free_port(), format!("127.0.0.1:{}", free_port())));
     }
     let peers: Vec<&str> = hosts.iter().map(|(_, peer)| peer.as_str()).collect();
     let settings = format!("peers = {:?}\ncluster_key_file = {:?}\n", peers.join(","), path("cluster.key"));
@@ -134,7 +135,7 @@ async fn form(bench: &Bench, dir: &Path) -> anyhow::Result<Duration> {
         ];
         let arguments = arguments.into_iter().flat_map(|(name, value)| [name.to_owned(), value]);
         let arguments = std::iter::once("serve".to_owned()).chain(arguments).collect();
-        nodes.push(Process::start(&bench.shoal, arguments, &[], dir.join(format!("node{index}.log")))?);
+        nodes.push(Process::start(&bench.shoal, arguments, dir.join(format!("node{index}.log")))?);
     }
     for (http, _) in &hosts {
         let url = format!("http://127.0.0.1:{http}/readyz");

@@ -1,14 +1,16 @@
 //! Runs nodes of Shoal as processes of one cluster, on loopback or in network namespaces. Reads their state with the
 //! operator's commands.
 
-use std::ffi::OsString;
-use std::net::{Ipv4Addr, TcpListener, UdpSocket};
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
+use tests::ServerOptions;
+use tests::clock::use_cached_clock_file;
+use tests::cluster::free_port;
 use tokio::time::sleep;
 
 use super::process::Process;
@@ -104,9 +106,10 @@ impl Cluster {
     /// The node does not start.
     pub async fn start(bench: &Bench, dir: &Path, place: NodePlacement) -> anyhow::Result<Self> {
         std::fs::create_dir_all(dir)?;
-        let password = dir.join("password");
-        std::fs::write(&password, PASSWORD)?;
-        std::fs::set_permissions(&password, std::os::unix::fs::PermissionsExt::from_mode(0o600))?;
+        // Nodes run in this directory, so paths must not be relative.
+        let dir = &dir.canonicalize()?;
+        let options = ServerOptions { password: PASSWORD.to_owned(), ..ServerOptions::default() };
+        let password = options.write_password(dir)?;
         let mut cluster = Self { nodes: Vec::new(), shoal: bench.shoal.clone(), dir: dir.into(), password };
         cluster.add(place, None)?;
         cluster.wait_until_ready(0).await?;
@@ -143,29 +146,36 @@ impl Cluster {
 
     fn add(&mut self, place: NodePlacement, token: Option<&str>) -> anyhow::Result<()> {
         let index = self.nodes.len();
-        let (http, peer) = (free_port()?, free_port()?);
-        let text = |path: &Path| path.display().to_string();
-        let program = if place.low_priority { "nice" } else { &text(&self.shoal) };
-        let (program, mut arguments) = place.command_prefix(program);
+        let (http, peer) = (free_port(), free_port());
+        let mut options = ServerOptions {
+            anonymous_pull: true,
+            binary: Some(self.shoal.clone()),
+            data: Some(self.dir.join(format!("node{index}"))),
+            ..ServerOptions::default()
+        };
+        if let Some(name) = &place.namespace {
+            options.wrapper.extend(["ip", "netns", "exec", name].map(str::to_owned));
+        }
         if place.low_priority {
-            arguments.extend(["-n".to_owned(), "19".to_owned(), text(&self.shoal)]);
+            options.wrapper.extend(["nice", "-n", "19"].map(str::to_owned));
         }
-        arguments.extend(["serve".to_owned(), "--anonymous-pull".to_owned()]);
-        let mut give = |name: &str, value: String| arguments.extend([name.to_owned(), value]);
-        give("--data-dir", text(&self.dir.join(format!("node{index}"))));
-        give("--listen", format!("127.0.0.1:{http}"));
-        give("--peer-listen", format!("{}:{peer}", place.address));
-        give("--region", place.region.clone());
-        give("--zone", place.zone.clone());
+        let mut give = |name: &str, value: &str| options.arguments.extend([name, value].map(str::to_owned));
+        give("--peer-listen", &format!("{}:{peer}", place.address));
+        give("--region", &place.region);
+        give("--zone", &place.zone);
         if let Some(deltas) = place.deltas {
-            give("--deltas", deltas.to_owned());
+            give("--deltas", deltas);
         }
-        match token {
-            Some(token) => give("--join", token.to_owned()),
-            None => give("--root-password-file", text(&self.password)),
+        if let Some(token) = token {
+            give("--join", token);
         }
-        let log = self.dir.join(format!("node{index}.log"));
-        let process = Process::start(&program, arguments, &environment(&place)?, log)?;
+        if let Some(clock) = &place.clock {
+            use_cached_clock_file(&mut options, clock);
+        }
+        let mut command = options.command(&format!("127.0.0.1:{http}"), &self.dir);
+        // A stop is measured as operators get it.
+        command.env_remove("SHOAL_STOP_DELAY");
+        let process = Process::start_command(command, self.dir.join(format!("node{index}.log")))?;
         self.nodes.push(Node { process, place, http });
         Ok(())
     }
@@ -267,42 +277,10 @@ impl Cluster {
     }
 }
 
-/// Returns the environment variables that give the node its own clock.
-fn environment(place: &NodePlacement) -> anyhow::Result<Vec<(&'static str, OsString)>> {
-    let Some(clock) = &place.clock else { return Ok(Vec::new()) };
-    let folder = Path::new("/usr/lib").join(format!("{}-linux-gnu", std::env::consts::ARCH));
-    let library = folder.join("faketime/libfaketimeMT.so.1");
-    ensure!(library.exists(), "no libfaketime: run tests/install");
-    // Changes only the time of day. Monotonic time and the times of files stay correct.
-    Ok(vec![
-        ("LD_PRELOAD", library.into()),
-        ("FAKETIME_TIMESTAMP_FILE", clock.into()),
-        ("FAKETIME_CACHE_DURATION", "1".into()),
-        ("DONT_FAKE_MONOTONIC", "1".into()),
-        ("NO_FAKE_STAT", "1".into()),
-        // Without this, libfaketime changes timed waits, and jemalloc's background threads spin.
-        ("FAKETIME_FORCE_MONOTONIC_FIX", "0".into()),
-    ])
-}
-
 /// Returns a curl command that runs in the same place as the node's clients.
 pub fn curl(place: &NodePlacement, arguments: &[&str]) -> Command {
     let (program, before) = place.command_prefix("curl");
     let mut command = Command::new(program);
     command.args(before).args(arguments);
     command
-}
-
-/// Returns a port that is free for both TCP and UDP. The node gets a fixed port, since others must find it again after
-/// a restart.
-///
-/// # Errors
-/// No free port is found.
-pub fn free_port() -> anyhow::Result<u16> {
-    let free = || {
-        let tcp = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).ok()?;
-        let port = tcp.local_addr().ok()?.port();
-        UdpSocket::bind((Ipv4Addr::LOCALHOST, port)).is_ok().then_some(port)
-    };
-    (0..100).find_map(|_| free()).context("no port is free")
 }

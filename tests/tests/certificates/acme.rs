@@ -18,9 +18,9 @@ use tests::sandbox::program_path;
 use tests::server::ROOT_PASSWORD;
 use tests::wait_until;
 
-use crate::balancer;
-use crate::nodes::{Nodes, host};
-use crate::pebble::{ARGUMENTS, EXTERNAL_ACCOUNT, Pebble};
+use crate::certificates::balancer;
+use crate::certificates::nodes::{Nodes, host};
+use crate::certificates::pebble::{ARGUMENTS, EXTERNAL_ACCOUNT, Pebble};
 
 const DAY_SECONDS: u64 = 24 * 3600;
 const PUBLIC_URL: [&str; 2] = ["--public-url", "https://registry.test"];
@@ -39,8 +39,7 @@ fn copy(root: &Path, from: &str, to: &str) -> CommandResult {
 
 #[test]
 fn three_nodes_behind_a_balancer_order_one_certificate_and_renew_it_during_pulls() {
-    let name = "acme::three_nodes_behind_a_balancer_order_one_certificate_and_renew_it_during_pulls";
-    run_on_machine_copy(name, Duration::from_secs(600), || {
+    run_on_machine_copy(Duration::from_secs(600), || {
         fs::write("/etc/hosts", "127.0.0.1 localhost registry.test\n").expect("a name");
         let pebble = Pebble::start(90, false);
         balancer::start("127.0.0.1:443", (0..3).map(host).collect());
@@ -113,11 +112,7 @@ fn a_certificate_stays_through_restarts_and_while_the_server_fails() {
 #[test]
 fn a_failed_validation_says_what_to_check() {
     // `shoal trust` writes to /etc.
-    run_on_machine_copy(
-        "acme::a_failed_validation_says_what_to_check",
-        Duration::from_secs(600),
-        failed_validation,
-    );
+    run_on_machine_copy(Duration::from_secs(600), failed_validation);
 }
 
 fn failed_validation() {

@@ -9,7 +9,7 @@ use tests::namespace::{Namespace, address};
 use tests::tls;
 use tests::wait::wait_for;
 
-use crate::nodes::{Nodes, host};
+use crate::certificates::nodes::{Nodes, host};
 
 const PRIVATE: [&str; 2] = ["--tls", "private"];
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 use tests::cluster::run_shoal;
-use tests::content::{image, json_bytes, media_type, sha256, unique_bytes};
+use tests::content::{json_bytes, media_type, sha256, unique_bytes};
 use tests::layout::{Entry, Layout};
 use tests::process::{CommandResult, run_command};
 use tests::proxy::breaking_proxy;
@@ -17,9 +17,9 @@ use tests::server::shoal_binary;
 use tests::wait::wait_until;
 use tests::{Server, ServerOptions};
 
-use crate::cosign::{REFERRERS_MODE, TAG_MODE, prepare, sign, verify_arguments};
-use crate::ctr::Containerd;
-use crate::setup;
+use crate::clients::cosign::{REFERRERS_MODE, TAG_MODE, prepare, sign, verify_arguments};
+use crate::clients::ctr::Containerd;
+use crate::clients::setup;
 
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -80,13 +80,7 @@ fn inspect(arguments: &[&str]) -> Value {
 
 /// Pushes an image with these layers and returns its digest.
 fn push(site: &Server, name: &str, tag: &str, layers: &[&[u8]]) -> String {
-    let (root, config) = (site.root(), unique_bytes(300));
-    layers.iter().chain([&config.as_slice()]).for_each(|blob| {
-        root.push_blob(name, blob);
-    });
-    let manifest = json_bytes(&image(&config, layers));
-    root.put_manifest(name, tag, media_type::IMAGE, &manifest).assert_status(201);
-    sha256(&manifest)
+    sha256(&json_bytes(&site.root().push_layers(name, Some(tag), &unique_bytes(300), layers)))
 }
 
 fn digest_of(site: &Server, name: &str, tag: &str) -> String {

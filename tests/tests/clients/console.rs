@@ -5,8 +5,8 @@ use tests::console::{copied_command, sign_in_at};
 use tests::layout::GREETING;
 use tests::sandbox::Sandbox;
 
-use crate::docker::Docker;
-use crate::{helm, setup, write_build_context};
+use crate::clients::docker::Docker;
+use crate::clients::{helm, setup, write_build_context};
 
 /// Runs the first command that begins with `start` on a page, as a browser gets it from `host`.
 fn paste(server: &Server, sandbox: &Sandbox, (host, path): (&str, &str), start: &str) {
@@ -17,7 +17,7 @@ fn paste(server: &Server, sandbox: &Sandbox, (host, path): (&str, &str), start: 
         // Docker asks for the password only at a terminal.
         command += " --password-stdin";
     }
-    sandbox.log_in("sh", &["-c", &command]).assert_success();
+    sandbox.run_with_password("sh", &["-c", &command]).assert_success();
 }
 
 #[test]

@@ -7,7 +7,7 @@ use tests::Server;
 use tests::layout::{Entry, Layout};
 use tests::sandbox::Sandbox;
 
-use crate::{setup, stranger};
+use crate::clients::{setup, stranger};
 
 /// Arguments for signing and for verifying, for signatures under a tag.
 pub(crate) const TAG_MODE: [&[&str]; 2] = [

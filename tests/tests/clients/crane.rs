@@ -6,12 +6,7 @@ use tests::content::{media_type, unique_bytes};
 use tests::layout::{Entry, Layout, tar};
 use tests::sandbox::Sandbox;
 
-use crate::{setup, stranger};
-
-fn log_in(sandbox: &Sandbox) {
-    let arguments = ["auth", "login", sandbox.host(), "-u", sandbox.user(), "--password-stdin"];
-    sandbox.log_in("crane", &arguments).assert_success();
-}
+use crate::clients::{setup, stranger};
 
 /// Adds a unique layer to the image `base` and pushes the result as `name`.
 fn append(sandbox: &Sandbox, base: &str, name: &str) {
@@ -23,7 +18,7 @@ fn append(sandbox: &Sandbox, base: &str, name: &str) {
 #[test]
 fn crane_pushes_an_image_and_pulls_it_back_unchanged() {
     let (_server, sandbox) = setup();
-    log_in(&sandbox);
+    sandbox.log_in("crane");
     let layout = Layout::write(&sandbox.path("layout"), Entry::Image);
     let image = sandbox.image_name("cr/app:one");
     let pushed = sandbox.run("crane", &["push", &layout.path(), &image]);
@@ -37,7 +32,7 @@ fn crane_pushes_an_image_and_pulls_it_back_unchanged() {
 #[test]
 fn crane_makes_an_index_copies_it_by_mounts_and_deletes_it() {
     let (server, sandbox) = setup();
-    log_in(&sandbox);
+    sandbox.log_in("crane");
     let layout = Layout::write(&sandbox.path("layout"), Entry::Image);
     let (one, two, multi) = (
         sandbox.image_name("cr/app:one"),
@@ -71,7 +66,7 @@ fn crane_makes_an_index_copies_it_by_mounts_and_deletes_it() {
 #[test]
 fn crane_pushes_a_layout_with_an_index_and_an_empty_layer() {
     let (_server, sandbox) = setup();
-    log_in(&sandbox);
+    sandbox.log_in("crane");
     let layout = Layout::write(&sandbox.path("layout"), Entry::Index);
     let image = sandbox.image_name("cr/list:v1");
     sandbox.run("crane", &["push", "--index", &layout.path(), &image]);
@@ -90,7 +85,7 @@ fn crane_with_a_wrong_password_is_refused() {
     let layout = Layout::write(&sandbox.path("layout"), Entry::Image);
     let stranger = stranger(&server);
     // crane stores the password without checking it.
-    log_in(&stranger);
+    stranger.log_in("crane");
     for arguments in [
         &["push", &layout.path(), &stranger.image_name("cr/app:one")][..],
         &["ls", &stranger.image_name("cr/app")],

@@ -15,7 +15,7 @@ use tests::signing_client::SigningClient;
 use tests::wait::wait_for;
 use tests::{Server, ServerOptions};
 
-use crate::{setup, stranger};
+use crate::clients::{setup, stranger};
 
 /// Longest time for the daemon to start or stop.
 const DAEMON_TIMEOUT: Duration = Duration::from_secs(60);

@@ -12,11 +12,11 @@ use tests::sandbox::Sandbox;
 use tests::update::Application;
 use tests::wait::wait_until;
 
-use crate::bundles::Sites;
-use crate::cosign::{REFERRERS_MODE, prepare, sign, verify_arguments};
-use crate::ctr::{Containerd, credentials};
-use crate::docker::{Docker, log_in};
-use crate::{podman, setup};
+use crate::clients::bundles::Sites;
+use crate::clients::cosign::{REFERRERS_MODE, prepare, sign, verify_arguments};
+use crate::clients::ctr::{Containerd, credentials};
+use crate::clients::docker::Docker;
+use crate::clients::setup;
 
 /// Returns the digest of an image, and its only layer.
 fn image_at(node: &Server, repository: &str, tag: &str) -> (String, Vec<u8>) {
@@ -30,8 +30,8 @@ fn image_at(node: &Server, repository: &str, tag: &str) -> (String, Vec<u8>) {
 fn the_layers_of_all_common_compressors_are_rebuilt_exactly_from_small_deltas() {
     let (server, sandbox) = setup();
     let _docker = Docker::start(&sandbox);
-    log_in(&sandbox);
-    podman::log_in(&sandbox);
+    sandbox.log_in("docker");
+    sandbox.log_in("podman");
     let (tar, mut application) = (sandbox.path_text("layer.tar"), Application::new(3));
     let write_layers = |application: &Application, tag: &str| {
         fs::write(&tar, application.tar()).expect("a file");
@@ -68,9 +68,9 @@ fn docker_containerd_and_podman_pull_updates_at_an_edge_and_cosign_verifies_them
     let edge = cluster.join_edge(&["--region", "far", "--wide-area-rate", "4MiB"]);
     let (centre, site) = (Sandbox::new(&cluster.nodes[0]), Sandbox::new(&edge));
     let _daemons = (Docker::start(&centre), Docker::start(&site), Containerd::start(&site));
-    log_in(&centre);
-    log_in(&site);
-    podman::log_in(&site);
+    centre.log_in("docker");
+    site.log_in("docker");
+    site.log_in("podman");
     prepare(&centre);
     fs::copy(centre.path("work/cosign.pub"), site.path("work/cosign.pub")).expect("a key");
     let (tar, user, mut application) =

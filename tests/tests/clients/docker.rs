@@ -12,7 +12,7 @@ use tests::process::Daemon;
 use tests::sandbox::Sandbox;
 use tests::wait::wait_for;
 
-use crate::{setup, stranger, write_build_context};
+use crate::clients::{setup, stranger, write_build_context};
 
 /// Longest time for the daemon to start or stop.
 const DAEMON_TIMEOUT: Duration = Duration::from_secs(60);
@@ -78,16 +78,11 @@ impl Drop for Docker {
     }
 }
 
-pub(crate) fn log_in(sandbox: &Sandbox) {
-    let arguments = ["login", "-u", sandbox.user(), "--password-stdin", sandbox.host()];
-    sandbox.log_in("docker", &arguments).assert_success();
-}
-
 #[test]
 fn docker_builds_pushes_removes_pulls_and_runs_an_image() {
     let (server, sandbox) = setup();
     let _docker = Docker::start(&sandbox);
-    log_in(&sandbox);
+    sandbox.log_in("docker");
     let image = sandbox.image_name("team/app:v1");
     sandbox.run("docker", &["build", "-q", "-t", &image, &write_build_context(&sandbox)]);
     let id = sandbox.run("docker", &["inspect", "-f", "{{.Id}}", &image]);
@@ -116,7 +111,7 @@ fn docker_pulls_what_amazons_calls_pushed_and_they_read_what_docker_pushed() {
     assert_eq!(transfer(&["push", &layout.path(), "team/calls", "v1"]), layout.image);
 
     let _docker = Docker::start(&sandbox);
-    log_in(&sandbox);
+    sandbox.log_in("docker");
     let [called, pushed] = [sandbox.image_name("team/calls:v1"), sandbox.image_name("team/docker:v1")];
     let pulled = sandbox.run("docker", &["pull", &called]);
     assert!(pulled.contains(&format!("Digest: {}", layout.image)), "{pulled}");
@@ -137,7 +132,7 @@ fn docker_pulls_by_digest_from_an_index_and_not_after_a_delete() {
     let (server, sandbox) = setup();
     let layout = Layout::write(&sandbox.path("layout"), Entry::Index);
     let _docker = Docker::start(&sandbox);
-    log_in(&sandbox);
+    sandbox.log_in("docker");
     let image = sandbox.image_name("team/multi:list");
     // oras uses docker's login.
     let local = format!("{}:multi", layout.path());

@@ -2,13 +2,7 @@
 
 use tests::sandbox::Sandbox;
 
-use crate::{setup, stranger};
-
-fn log_in(sandbox: &Sandbox) {
-    let arguments =
-        ["registry", "login", "--plain-http", "-u", sandbox.user(), "--password-stdin", sandbox.host()];
-    sandbox.log_in("helm", &arguments).assert_success();
-}
+use crate::clients::{setup, stranger};
 
 /// Creates a chart of this version. Returns its file name in the directory `work`.
 pub(crate) fn package(sandbox: &Sandbox, version: &str) -> String {
@@ -27,7 +21,7 @@ pub(crate) fn package(sandbox: &Sandbox, version: &str) -> String {
 #[test]
 fn helm_pushes_a_chart_and_pulls_it_back_unchanged() {
     let (server, sandbox) = setup();
-    log_in(&sandbox);
+    sandbox.log_in("helm");
     let charts = format!("oci://{}", sandbox.image_name("charts"));
     let chart = format!("{charts}/greeter");
     // Tags cannot contain a plus sign, so helm writes an underscore.
@@ -47,7 +41,7 @@ fn helm_pushes_a_chart_and_pulls_it_back_unchanged() {
 #[test]
 fn helm_finds_the_newest_version_among_the_tags_and_not_after_a_delete() {
     let (server, sandbox) = setup();
-    log_in(&sandbox);
+    sandbox.log_in("helm");
     let charts = format!("oci://{}", sandbox.image_name("charts"));
     let chart = format!("{charts}/greeter");
     for version in ["0.9.0", "0.10.0"] {
@@ -71,7 +65,7 @@ fn helm_with_a_wrong_password_is_refused() {
     let stranger = stranger(&server);
     let arguments =
         ["registry", "login", "--plain-http", "-u", stranger.user(), "--password-stdin", stranger.host()];
-    let said = stranger.log_in("helm", &arguments).assert_failure().all_output();
+    let said = stranger.run_with_password("helm", &arguments).assert_failure().all_output();
     assert!(said.contains("401") || said.contains("unauthorized"), "{said}");
     let chart = format!("oci://{}", stranger.image_name("charts/greeter"));
     stranger.run_refused("helm", &["pull", "--plain-http", &chart, "--version", "1.0.0"]);

@@ -10,8 +10,8 @@ use tests::server::workspace;
 use tests::signing_client::SigningClient;
 use tests::{Server, ServerOptions};
 
-use crate::ctr::Containerd;
-use crate::docker::Docker;
+use crate::clients::ctr::Containerd;
+use crate::clients::docker::Docker;
 
 /// A mirror, and the registry that it caches.
 struct Mirror {

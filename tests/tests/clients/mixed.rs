@@ -9,8 +9,8 @@ use tests::sandbox::Sandbox;
 use tests::signing_client::SigningClient;
 use tests::{Server, ServerOptions};
 
-use crate::ctr::Containerd;
-use crate::docker::Docker;
+use crate::clients::ctr::Containerd;
+use crate::clients::docker::Docker;
 
 const PUBLIC: &str = "public/app:v1";
 const PRIVATE: &str = "private/app:v1";
@@ -26,8 +26,7 @@ impl Fixture {
         let server = Server::start(ServerOptions::default());
         let root = Sandbox::new(&server);
         let layout = Layout::write(&root.path("layout"), Entry::Image);
-        let arguments = ["login", "--tls-verify=false", "-u", root.user(), "--password-stdin", root.host()];
-        root.log_in("skopeo", &arguments).assert_success();
+        root.log_in("skopeo");
         for image in [PUBLIC, PRIVATE] {
             let (from, to) =
                 (format!("oci:{}:one", layout.path()), format!("docker://{}", root.image_name(image)));
@@ -86,7 +85,7 @@ fn docker_pulls_what_it_may_of_public_and_private_repositories() {
     let _docker = Docker::start(&sandbox);
     let log_in = |sandbox: &Sandbox| {
         let arguments = ["login", "-u", "alice", "--password-stdin", sandbox.host()];
-        sandbox.log_in("docker", &arguments).assert_success();
+        sandbox.run_with_password("docker", &arguments).assert_success();
     };
     ground.check(&sandbox, log_in, |image, _| {
         let pulled = sandbox.run_with_input("docker", &["pull", "-q", image], "").status.success();
@@ -103,7 +102,7 @@ fn podman_pulls_what_it_may_of_public_and_private_repositories() {
     std::fs::write(sandbox.path("auth.json"), "{}").expect("a file");
     let log_in = |sandbox: &Sandbox| {
         let arguments = ["login", "--tls-verify=false", "-u", "alice", "--password-stdin", sandbox.host()];
-        sandbox.log_in("podman", &arguments).assert_success();
+        sandbox.run_with_password("podman", &arguments).assert_success();
     };
     ground.check(&sandbox, log_in, |image, _| {
         let pulled = sandbox.run_with_input("podman", &["pull", "-q", image], "").status.success();
@@ -118,7 +117,7 @@ fn crane_pulls_what_it_may_of_public_and_private_repositories() {
     let sandbox = ground.sandbox();
     let log_in = |sandbox: &Sandbox| {
         let arguments = ["auth", "login", sandbox.host(), "-u", "alice", "--password-stdin"];
-        sandbox.log_in("crane", &arguments).assert_success();
+        sandbox.run_with_password("crane", &arguments).assert_success();
     };
     ground.check(&sandbox, log_in, |image, _| {
         sandbox.run_with_input("crane", &["validate", "--remote", image], "").status.success()

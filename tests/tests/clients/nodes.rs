@@ -6,8 +6,8 @@ use tests::cluster::Cluster;
 use tests::layout::{Entry, Layout};
 use tests::sandbox::Sandbox;
 
-use crate::docker::Docker;
-use crate::write_build_context;
+use crate::clients::docker::Docker;
+use crate::clients::write_build_context;
 
 /// Number of pushes through each node.
 const PUSHES_PER_NODE: usize = 2;
@@ -44,8 +44,7 @@ fn what_crane_pushes_to_one_node_it_pulls_from_all() {
     let cluster = Cluster::start(3);
     let sandbox = Sandbox::new(&cluster.nodes[0]);
     for node in &cluster.nodes {
-        let arguments = ["auth", "login", node.host(), "-u", node.user(), "--password-stdin"];
-        sandbox.log_in("crane", &arguments).assert_success();
+        sandbox.log_in_at("crane", node.host());
     }
     let layouts = layouts(&sandbox);
     let push = |host: &str, image: usize| {
@@ -63,8 +62,7 @@ fn what_skopeo_pushes_to_one_node_it_pulls_from_all() {
     let cluster = Cluster::start(3);
     let sandbox = Sandbox::new(&cluster.nodes[0]);
     for node in &cluster.nodes {
-        let arguments = ["login", "--tls-verify=false", "-u", node.user(), "--password-stdin", node.host()];
-        sandbox.log_in("skopeo", &arguments).assert_success();
+        sandbox.log_in_at("skopeo", node.host());
     }
     let layouts = layouts(&sandbox);
     let copy = |from: &str, to: &str| {
@@ -91,8 +89,7 @@ fn what_docker_pushes_to_one_node_it_pulls_from_all() {
     let sandbox = Sandbox::new(&cluster.nodes[0]);
     let _docker = Docker::start(&sandbox);
     for node in &cluster.nodes {
-        let arguments = ["login", "-u", node.user(), "--password-stdin", node.host()];
-        sandbox.log_in("docker", &arguments).assert_success();
+        sandbox.log_in_at("docker", node.host());
     }
     let context = write_build_context(&sandbox);
     let built = ["one", "two"].map(|name| {

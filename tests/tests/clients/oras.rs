@@ -4,15 +4,10 @@ use serde_json::Value;
 use tests::content::unique_bytes;
 use tests::sandbox::Sandbox;
 
-use crate::{setup, stranger};
+use crate::clients::{setup, stranger};
 
 const ARTIFACT_TYPE: &str = "application/vnd.example.thing";
 const REPORT_TYPE: &str = "application/vnd.example.report+json";
-
-fn log_in(sandbox: &Sandbox) {
-    let arguments = ["login", "--plain-http", "-u", sandbox.user(), "--password-stdin", sandbox.host()];
-    sandbox.log_in("oras", &arguments).assert_success();
-}
 
 /// Pushes an artifact as `name`. Returns its bytes and the digest of its manifest.
 fn push_artifact(sandbox: &Sandbox, name: &str) -> (Vec<u8>, String) {
@@ -52,7 +47,7 @@ fn attached(sandbox: &Sandbox, name: &str) -> Vec<(String, String)> {
 #[test]
 fn oras_pushes_an_artifact_and_pulls_it_back_unchanged() {
     let (server, sandbox) = setup();
-    log_in(&sandbox);
+    sandbox.log_in("oras");
     let image = sandbox.image_name("or/art:v1");
     let (bytes, digest) = push_artifact(&sandbox, &image);
     let held = server.root().get("/v2/or/art/manifests/v1").send();
@@ -73,7 +68,7 @@ fn oras_pushes_an_artifact_and_pulls_it_back_unchanged() {
 #[test]
 fn oras_attaches_a_report_and_discovers_it_through_the_referrers_api() {
     let (server, sandbox) = setup();
-    log_in(&sandbox);
+    sandbox.log_in("oras");
     let image = sandbox.image_name("or/art:v1");
     let (_, digest) = push_artifact(&sandbox, &image);
     assert_eq!(attached(&sandbox, &image), []);
@@ -102,7 +97,7 @@ fn oras_with_a_wrong_password_is_refused() {
     let (server, _) = setup();
     let stranger = stranger(&server);
     let arguments = ["login", "--plain-http", "-u", stranger.user(), "--password-stdin", stranger.host()];
-    let said = stranger.log_in("oras", &arguments).assert_failure().all_output().to_lowercase();
+    let said = stranger.run_with_password("oras", &arguments).assert_failure().all_output().to_lowercase();
     assert!(said.contains("unauthorized") || said.contains("401"), "{said}");
     stranger.run_refused("oras", &["repo", "tags", "--plain-http", &stranger.image_name("or/art")]);
 }

@@ -4,12 +4,7 @@ use tests::content::media_type;
 use tests::layout::GREETING;
 use tests::sandbox::Sandbox;
 
-use crate::{setup, stranger, write_build_context};
-
-pub(crate) fn log_in(sandbox: &Sandbox) {
-    let arguments = ["login", "--tls-verify=false", "-u", sandbox.user(), "--password-stdin", sandbox.host()];
-    sandbox.log_in("podman", &arguments).assert_success();
-}
+use crate::clients::{setup, stranger, write_build_context};
 
 fn build(sandbox: &Sandbox, name: &str) {
     let context = write_build_context(sandbox);
@@ -27,7 +22,7 @@ fn push(sandbox: &Sandbox, arguments: &[&str]) -> String {
 #[test]
 fn podman_builds_pushes_removes_pulls_and_runs_an_image() {
     let (server, sandbox) = setup();
-    log_in(&sandbox);
+    sandbox.log_in("podman");
     let image = sandbox.image_name("team/pod:v1");
     build(&sandbox, &image);
     let digest = push(&sandbox, &["push", &image]);
@@ -50,7 +45,7 @@ fn podman_builds_pushes_removes_pulls_and_runs_an_image() {
 #[test]
 fn podman_pushes_zstd_layers_and_runs_them_again() {
     let (server, sandbox) = setup();
-    log_in(&sandbox);
+    sandbox.log_in("podman");
     let image = sandbox.image_name("team/zstd:v1");
     build(&sandbox, &image);
     push(&sandbox, &["push", "--compression-format", "zstd", "-f", "oci", &image]);
@@ -66,7 +61,7 @@ fn podman_pushes_zstd_layers_and_runs_them_again() {
 #[test]
 fn podman_pushes_a_manifest_list_and_pulls_this_platform_from_it() {
     let (server, sandbox) = setup();
-    log_in(&sandbox);
+    sandbox.log_in("podman");
     let (image, list) = (sandbox.image_name("team/pod:v1"), sandbox.image_name("team/pod:list"));
     build(&sandbox, &image);
     push(&sandbox, &["push", &image]);
@@ -90,7 +85,7 @@ fn podman_with_a_wrong_password_is_refused() {
     let stranger = stranger(&server);
     let arguments =
         ["login", "--tls-verify=false", "-u", stranger.user(), "--password-stdin", stranger.host()];
-    let said = stranger.log_in("podman", &arguments).assert_failure().all_output();
+    let said = stranger.run_with_password("podman", &arguments).assert_failure().all_output();
     assert!(said.contains("invalid username/password"), "{said}");
     stranger.run_refused("podman", &["pull", "-q", &stranger.image_name("team/pod:v1")]);
 }

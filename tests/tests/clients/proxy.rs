@@ -16,9 +16,9 @@ use tests::server::workspace;
 use tests::wait::wait_for;
 use tests::{Server, ServerOptions, tls};
 
-use crate::ctr::Containerd;
-use crate::docker::Docker;
-use crate::{ctr, docker, helm, write_build_context};
+use crate::clients::ctr::Containerd;
+use crate::clients::docker::Docker;
+use crate::clients::{ctr, helm, write_build_context};
 
 /// Longest time for a proxy to start, on a busy machine.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
@@ -109,12 +109,6 @@ impl NodeBehindProxy {
     }
 }
 
-/// Logs in with a client that reads the password from standard input.
-fn log_in(sandbox: &Sandbox, program: &str, command: &[&str]) {
-    let arguments = [command, &["-u", sandbox.user(), "--password-stdin", sandbox.host()]].concat();
-    sandbox.log_in(program, &arguments).assert_success();
-}
-
 /// Builds, pushes and pulls an image with a layer of `size` bytes. The daemon trusts the authority in the way that the
 /// documentation describes.
 fn use_docker(sandbox: &Sandbox, authority: &Path, size: usize) {
@@ -123,7 +117,7 @@ fn use_docker(sandbox: &Sandbox, authority: &Path, size: usize) {
     fs::create_dir_all(&folder).expect("a folder");
     fs::copy(authority, folder.join("ca.crt")).expect("a copy");
     let _docker = Docker::start_with_certificates(sandbox, &certificates);
-    docker::log_in(sandbox);
+    sandbox.log_in("docker");
     let (image, context) = (sandbox.image_name("team/docker:v1"), write_build_context(sandbox));
     fs::write(Path::new(&context).join("unique"), unique_bytes(size)).expect("a file");
     sandbox.run("docker", &["build", "-q", "-t", &image, &context]);
@@ -135,7 +129,7 @@ fn use_docker(sandbox: &Sandbox, authority: &Path, size: usize) {
 fn use_podman_and_buildah(sandbox: &Sandbox) {
     let context = write_build_context(sandbox);
     for program in ["podman", "buildah"] {
-        log_in(sandbox, program, &["login"]);
+        sandbox.log_in(program);
         let image = sandbox.image_name(&format!("team/{program}:v1"));
         sandbox.run(program, &["build", "-q", "--isolation=chroot", "-t", &image, &context]);
         sandbox.run(program, &["push", "-q", &image]);
@@ -146,7 +140,7 @@ fn use_podman_and_buildah(sandbox: &Sandbox) {
 }
 
 fn use_skopeo(sandbox: &Sandbox, layout: &Layout) {
-    log_in(sandbox, "skopeo", &["login"]);
+    sandbox.log_in("skopeo");
     let copy = |from: &str, to: &str| {
         sandbox.run("skopeo", &["--insecure-policy", "copy", "-q", "--preserve-digests", from, to]);
     };
@@ -158,7 +152,7 @@ fn use_skopeo(sandbox: &Sandbox, layout: &Layout) {
 }
 
 fn use_crane(sandbox: &Sandbox, layout: &Layout) {
-    log_in(sandbox, "crane", &["auth", "login"]);
+    sandbox.log_in("crane");
     let (image, back) = (sandbox.image_name("team/crane:v1"), sandbox.path_text("crane"));
     sandbox.run("crane", &["push", &layout.path(), &image]);
     sandbox.run("crane", &["pull", "--format", "oci", &image, &back]);
@@ -166,7 +160,7 @@ fn use_crane(sandbox: &Sandbox, layout: &Layout) {
 }
 
 fn use_oras(sandbox: &Sandbox, layout: &Layout) {
-    log_in(sandbox, "oras", &["login"]);
+    sandbox.log_in("oras");
     let (image, back) = (sandbox.image_name("team/oras:v1"), sandbox.path_text("oras"));
     sandbox.run("oras", &["cp", "--from-oci-layout", &format!("{}:one", layout.path()), &image]);
     sandbox.run("oras", &["cp", "--to-oci-layout", &image, &format!("{back}:one")]);
@@ -174,7 +168,7 @@ fn use_oras(sandbox: &Sandbox, layout: &Layout) {
 }
 
 fn use_helm(sandbox: &Sandbox) {
-    log_in(sandbox, "helm", &["registry", "login"]);
+    sandbox.log_in("helm");
     let charts = format!("oci://{}", sandbox.image_name("charts"));
     let file = helm::package(sandbox, "0.1.0");
     sandbox.run("helm", &["push", &file, &charts]);

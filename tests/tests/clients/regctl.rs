@@ -4,7 +4,7 @@ use tests::content::{sha256, unique_bytes};
 use tests::layout::{Entry, Layout};
 use tests::sandbox::Sandbox;
 
-use crate::{setup, stranger};
+use crate::clients::{setup, stranger};
 
 fn disable_tls(sandbox: &Sandbox) {
     // Skip the check, because it would need credentials.
@@ -14,7 +14,7 @@ fn disable_tls(sandbox: &Sandbox) {
 fn log_in(sandbox: &Sandbox) {
     disable_tls(sandbox);
     let arguments = ["registry", "login", sandbox.host(), "-u", sandbox.user(), "--pass-stdin"];
-    sandbox.log_in("regctl", &arguments).assert_success();
+    sandbox.run_with_password("regctl", &arguments).assert_success();
 }
 
 #[test]
@@ -106,7 +106,7 @@ fn regctl_with_a_wrong_password_is_refused() {
     let stranger = stranger(&server);
     disable_tls(&stranger);
     let arguments = ["registry", "login", stranger.host(), "-u", stranger.user(), "--pass-stdin"];
-    let said = stranger.log_in("regctl", &arguments).assert_failure().all_output();
+    let said = stranger.run_with_password("regctl", &arguments).assert_failure().all_output();
     assert!(said.contains("unauthorized"), "{said}");
     stranger.run_refused("regctl", &["tag", "ls", &stranger.image_name("rg/app")]);
 }

@@ -22,9 +22,9 @@ use tests::signing_client::SigningClient;
 use tests::wait::wait_until;
 use tests::{Server, ServerOptions, clock};
 
-use crate::ctr::Containerd;
-use crate::docker::Docker;
-use crate::{helm, write_build_context};
+use crate::clients::ctr::Containerd;
+use crate::clients::docker::Docker;
+use crate::clients::{helm, write_build_context};
 
 const GITHUB: &str = "https://token.actions.githubusercontent.com";
 const KUBERNETES: &str = "https://kubernetes.default.svc.cluster.local";
@@ -188,7 +188,7 @@ fn ctr_pulls_fifty_images_at_once_with_each_login_also_at_an_edge_without_a_link
     let layout =
         Layout::write_of_size(&pusher.path("layout"), Entry::Image, tests::layout::Compression::Gzip, 1024);
     pusher
-        .log_in("crane", &["auth", "login", "-u", "root", "--password-stdin", node.host()])
+        .run_with_password("crane", &["auth", "login", "-u", "root", "--password-stdin", node.host()])
         .assert_success();
     for number in 0..50 {
         pusher.run("crane", &["push", &layout.path(), &pusher.image_name(&format!("team/app{number}:v1"))]);

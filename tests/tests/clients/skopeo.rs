@@ -3,12 +3,7 @@
 use tests::layout::{Compression, Entry, Layout};
 use tests::sandbox::Sandbox;
 
-use crate::{setup, stranger};
-
-fn log_in(sandbox: &Sandbox) {
-    let arguments = ["login", "--tls-verify=false", "-u", sandbox.user(), "--password-stdin", sandbox.host()];
-    sandbox.log_in("skopeo", &arguments).assert_success();
-}
+use crate::clients::{setup, stranger};
 
 /// Copies an image without changing it.
 fn copy(sandbox: &Sandbox, more: &[&str], from: &str, to: &str) {
@@ -19,7 +14,7 @@ fn copy(sandbox: &Sandbox, more: &[&str], from: &str, to: &str) {
 #[test]
 fn skopeo_copies_an_index_there_and_back_unchanged() {
     let (server, sandbox) = setup();
-    log_in(&sandbox);
+    sandbox.log_in("skopeo");
     let layout = Layout::write(&sandbox.path("layout"), Entry::Index);
     let image = format!("docker://{}", sandbox.image_name("sk/app:multi"));
     let local = format!("oci:{}:multi", layout.path());
@@ -42,7 +37,7 @@ fn skopeo_copies_an_index_there_and_back_unchanged() {
 #[test]
 fn skopeo_pushes_zstd_layers_and_gets_them_back() {
     let (server, sandbox) = setup();
-    log_in(&sandbox);
+    sandbox.log_in("skopeo");
     let layout = Layout::write_with(&sandbox.path("layout"), Entry::Image, Compression::Plain);
     let image = format!("docker://{}", sandbox.image_name("sk/zstd:v1"));
     let local = format!("oci:{}:one", layout.path());
@@ -65,7 +60,7 @@ fn skopeo_pushes_zstd_layers_and_gets_them_back() {
 #[test]
 fn skopeo_deletes_what_a_tag_names() {
     let (_server, sandbox) = setup();
-    log_in(&sandbox);
+    sandbox.log_in("skopeo");
     let layout = Layout::write(&sandbox.path("layout"), Entry::Index);
     let local = format!("oci:{}:multi", layout.path());
     let repository = format!("docker://{}", sandbox.image_name("sk/app"));
@@ -86,7 +81,7 @@ fn skopeo_with_a_wrong_password_is_refused() {
     let stranger = stranger(&server);
     let arguments =
         ["login", "--tls-verify=false", "-u", stranger.user(), "--password-stdin", stranger.host()];
-    let said = stranger.log_in("skopeo", &arguments).assert_failure().all_output();
+    let said = stranger.run_with_password("skopeo", &arguments).assert_failure().all_output();
     assert!(said.contains("invalid username/password"), "{said}");
     let image = format!("docker://{}", stranger.image_name("sk/app:one"));
     stranger.run_refused("skopeo", &["inspect", "--tls-verify=false", &image]);

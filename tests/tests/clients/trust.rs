@@ -14,9 +14,9 @@ use tests::server::{ROOT_PASSWORD, shoal_binary};
 use tests::wait::wait_for;
 use tests::{Server, ServerOptions};
 
-use crate::ctr::{Containerd, credentials};
-use crate::docker::{Docker, log_in};
-use crate::write_build_context;
+use crate::clients::ctr::{Containerd, credentials};
+use crate::clients::docker::Docker;
+use crate::clients::write_build_context;
 
 /// The node's address towards the site. docker takes only loopback addresses for insecure.
 const HOST: &str = "10.1.1.1:5000";
@@ -62,8 +62,7 @@ fn shoal(user: u32, arguments: &[&str]) -> (bool, String) {
 
 #[test]
 fn after_shoal_trust_all_clients_pull_without_an_insecure_flag() {
-    let name = "trust::after_shoal_trust_all_clients_pull_without_an_insecure_flag";
-    run_on_machine_copy(name, Duration::from_secs(600), || {
+    run_on_machine_copy(Duration::from_secs(600), || {
         fs::copy(shoal_binary(), "/shoal").expect("a copy that every user can run");
         fs::create_dir("/home-1234")
             .and_then(|()| std::os::unix::fs::chown("/home-1234", Some(1234), None))
@@ -93,12 +92,12 @@ fn after_shoal_trust_all_clients_pull_without_an_insecure_flag() {
             assert!(shoal(1234, &["status", "--url", &url]).0 && shoal(1234, &["trust", &url, "--remove"]).0);
 
             assert!(shoal(0, &["trust", HOST, "--fingerprint", &fingerprint]).0);
-            log_in(&sandbox);
+            sandbox.log_in("docker");
             sandbox.run("docker", &["push", &image]);
             sandbox.run("docker", &["rmi", &image]);
             sandbox.run("docker", &["pull", &image]);
             sandbox
-                .log_in("podman", &["login", "-u", sandbox.user(), "--password-stdin", HOST])
+                .run_with_password("podman", &["login", "-u", sandbox.user(), "--password-stdin", HOST])
                 .assert_success();
             sandbox.run("podman", &["pull", &image]);
             sandbox.run(

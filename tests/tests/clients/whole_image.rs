@@ -17,7 +17,7 @@ use tests::signing_client::SigningClient;
 use tests::wait::wait_until;
 use tests::{Server, ServerOptions};
 
-use crate::cosign::{TAG_MODE, prepare, sign, verify_arguments};
+use crate::clients::cosign::{TAG_MODE, prepare, sign, verify_arguments};
 
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(180);
 

@@ -26,10 +26,6 @@ fn wait_until_accepted(client: &SigningClient, node: &Server) {
     });
 }
 
-fn log_in(node: &Server, password: &str) -> u16 {
-    Client::basic(node.host(), "AWS", password).get("/v2/").send().status
-}
-
 #[test]
 fn a_key_made_at_one_node_signs_at_all_and_its_passwords_log_in_everywhere() {
     let mut cluster = Cluster::start(3);
@@ -58,8 +54,8 @@ fn a_key_made_at_one_node_signs_at_all_and_its_passwords_log_in_everywhere() {
         .flat_map(|node| passwords.iter().map(move |password| (node, password)))
     {
         assert!(!password.contains(':'), "clients split the credentials at the colon");
-        assert_eq!(log_in(node, password), 200);
-        assert_eq!(log_in(node, &password.replace('.', "-")), 401);
+        assert_eq!(node.log_in("AWS", password), 200);
+        assert_eq!(node.log_in("AWS", &password.replace('.', "-")), 401);
     }
     // Tokens expire with the access key, so no refresh token is issued.
     let renewable = "/token?service=shoal&offline_token=true";
@@ -73,7 +69,7 @@ fn a_key_made_at_one_node_signs_at_all_and_its_passwords_log_in_everywhere() {
     assert_eq!(with_bearer(&cluster.nodes[0]), 200);
     // A password for another region is for another registry.
     let elsewhere = client.clone().in_region("eu-west-1").password(cluster.nodes[0].host());
-    assert_eq!(log_in(&cluster.nodes[0], &elsewhere), 401);
+    assert_eq!(cluster.nodes[0].log_in("AWS", &elsewhere), 401);
     // A restarted node still has the encryption keys.
     cluster.nodes[2].kill();
     cluster.nodes[2].restart();
@@ -86,13 +82,13 @@ fn a_key_made_at_one_node_signs_at_all_and_its_passwords_log_in_everywhere() {
             error_type(&answer) == "400 UnrecognizedClientException"
         });
         wait_until("passwords of the disabled key to be refused", UPDATE_TIMEOUT, || {
-            log_in(node, &passwords[0]) == 401
+            node.log_in("AWS", &passwords[0]) == 401
         });
         wait_until("tokens of the disabled key to be refused", UPDATE_TIMEOUT, || with_bearer(node) == 401);
     }
     assert!(run_shoal(&cluster.nodes[2], &["key", "enable", &id]).status.success());
     wait_until("the enabled key to be accepted", UPDATE_TIMEOUT, || {
-        log_in(&cluster.nodes[0], &passwords[0]) == 200
+        cluster.nodes[0].log_in("AWS", &passwords[0]) == 200
     });
     // A user can have two keys. A deleted key cannot be enabled again.
     create_access_key(&cluster.nodes[0]);
@@ -100,7 +96,7 @@ fn a_key_made_at_one_node_signs_at_all_and_its_passwords_log_in_everywhere() {
     assert!(String::from_utf8_lossy(&third.stderr).contains("delete one first"));
     assert!(run_shoal(&cluster.nodes[0], &["key", "delete", &id]).status.success());
     wait_until("the deleted key to be refused", UPDATE_TIMEOUT, || {
-        log_in(&cluster.nodes[1], &passwords[1]) == 401
+        cluster.nodes[1].log_in("AWS", &passwords[1]) == 401
     });
     let again = run_shoal(&cluster.nodes[0], &["key", "enable", &id]);
     assert!(String::from_utf8_lossy(&again.stderr).contains("no such access key"));

@@ -3,20 +3,20 @@
 use tests::cluster::{CLUSTER_TIMEOUT, Cluster};
 use tests::content::{sha256, unique_bytes};
 use tests::registry::{Image, with_query};
-use tests::{Server, wait_until};
+use tests::{Server, shared, wait_until};
 
 #[test]
 fn what_one_node_acknowledged_every_other_serves_at_once() {
-    let cluster = Cluster::start(3);
+    let cluster = shared::cluster();
     for (place, node) in cluster.nodes.iter().enumerate() {
-        let image = node.root().push_image("team/app", "v1");
+        let image = node.root().push_image("team/anywhere", "v1");
         for other in &cluster.nodes {
             let client = other.root();
-            let manifest = client.get("/v2/team/app/manifests/v1").send_until_available();
+            let manifest = client.get("/v2/team/anywhere/manifests/v1").send_until_available();
             manifest.assert_status(200);
             assert_eq!(manifest.body, image.manifest, "pushed to node {place}");
             for bytes in [&image.config, &image.layer] {
-                let blob = client.get(format!("/v2/team/app/blobs/{}", sha256(bytes)));
+                let blob = client.get(format!("/v2/team/anywhere/blobs/{}", sha256(bytes)));
                 let blob = blob.send_until_available();
                 blob.assert_status(200);
                 assert_eq!(&blob.body, bytes);
@@ -28,7 +28,7 @@ fn what_one_node_acknowledged_every_other_serves_at_once() {
 /// Each node must return a moved tag's new image immediately. `SHOAL_TEST_FULL=1` runs 10 000 rounds.
 #[test]
 fn a_tag_that_was_moved_is_never_seen_where_it_was() {
-    let cluster = Cluster::start(3);
+    let cluster = shared::cluster();
     let images: Vec<Image> =
         (0..2).map(|_| cluster.nodes[0].root().push_image("team/tags", "base")).collect();
     let rounds = if tests::registry::is_full_run() { 10_000 } else { 60 };
@@ -47,7 +47,7 @@ fn a_tag_that_was_moved_is_never_seen_where_it_was() {
 
 #[test]
 fn an_upload_begun_on_one_node_continues_on_the_others() {
-    let cluster = Cluster::start(3);
+    let cluster = shared::cluster();
     let bytes = unique_bytes(3 << 20);
     let digest = sha256(&bytes);
     let [first, second, third] = [0, 1, 2].map(|place| cluster.nodes[place].root());

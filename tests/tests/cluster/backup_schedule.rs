@@ -8,7 +8,7 @@ use tests::cluster::{CLUSTER_TIMEOUT, Cluster, node_id, run_shoal};
 use tests::content::sha256;
 use tests::wait::wait_for;
 
-use crate::backup::{run_offline, text, without_data};
+use crate::cluster::backup::{run_offline, text, without_data};
 
 fn run(cluster: &mut Cluster, arguments: &[&str]) -> Value {
     let answer = cluster.run_shoal(&[arguments, &["-o", "json"]].concat());

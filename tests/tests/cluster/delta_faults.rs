@@ -15,8 +15,8 @@ use tests::update::Application;
 use tests::volume::{FileSystem, Volume, flip_bit};
 use tests::{Server, wait_until};
 
-use crate::deltas::{FAR_EDGE, REPOSITORY, assert_comes_as_delta, pull_and_keep, rebuilt, received};
-use crate::parts::request_blob;
+use crate::cluster::deltas::{FAR_EDGE, REPOSITORY, assert_comes_as_delta, pull_and_keep, rebuilt, received};
+use crate::cluster::parts::request_blob;
 
 /// Pushes two versions, and lets the edges pull the first.
 fn prepare(node: &Server, edges: &[&Server]) -> [Image; 2] {

@@ -7,8 +7,8 @@ use tests::cluster::{CLUSTER_TIMEOUT, Cluster, node_id};
 use tests::server::shoal_binary;
 use tests::{Server, ServerOptions, wait_until};
 
-use crate::addresses::wait_until_writable;
-use crate::identity::copy_dir;
+use crate::cluster::addresses::wait_until_writable;
+use crate::cluster::identity::copy_dir;
 
 const REPOSITORY: &str = "team/app";
 

@@ -78,18 +78,13 @@ impl PlannedCluster {
     }
 }
 
-fn status(node: &Server) -> serde_json::Value {
-    let answer = run_shoal(node, &["status", "--output", "json"]);
-    serde_json::from_slice(&answer.stdout).expect("a status")
-}
-
 #[test]
 fn nodes_with_the_same_files_become_one_cluster() {
     let planned = PlannedCluster::new(3);
     let mut cluster = planned.start(0..3);
     cluster.wait_for_voters(3);
-    let id = status(&cluster.nodes[0])["cluster_id"].clone();
-    assert!(cluster.nodes.iter().all(|node| status(node)["cluster_id"] == id));
+    let id = cluster.nodes[0].status()["cluster_id"].clone();
+    assert!(cluster.nodes.iter().all(|node| node.status()["cluster_id"] == id));
     cluster.wait_for_status("all names", |status| {
         let names = status["nodes"].as_array().into_iter().flatten().filter_map(|node| node["name"].as_str());
         let names: Vec<_> = names.collect();
@@ -103,7 +98,7 @@ fn nodes_with_the_same_files_become_one_cluster() {
     lost.kill();
     fs::remove_dir_all(lost.data_dir()).expect("deleted");
     lost.restart();
-    assert_eq!(status(lost)["cluster_id"], id);
+    assert_eq!(lost.status()["cluster_id"], id);
     let path = format!("/v2/team/app/blobs/{}", tests::content::sha256(&image.layer));
     lost.root().get(path).send_until_available().assert_status(200);
     cluster.wait_for_status("the earlier record to go", |status| {
@@ -185,17 +180,17 @@ fn nodes_that_are_killed_meanwhile_become_one_cluster() {
     }
     let mut cluster = planned.start([2, 0, 1]);
     cluster.wait_for_voters(3);
-    let id = status(&cluster.nodes[0])["cluster_id"].clone();
-    assert!(cluster.nodes.iter().all(|node| status(node)["cluster_id"] == id));
+    let id = cluster.nodes[0].status()["cluster_id"].clone();
+    assert!(cluster.nodes.iter().all(|node| node.status()["cluster_id"] == id));
 }
 
 #[test]
 fn a_single_planned_node_needs_no_other() {
     let planned = PlannedCluster::new(1);
     let mut cluster = planned.start([0]);
-    let id = status(&cluster.nodes[0])["cluster_id"].clone();
+    let id = cluster.nodes[0].status()["cluster_id"].clone();
     cluster.nodes[0].restart();
-    assert_eq!(status(&cluster.nodes[0])["cluster_id"], id);
+    assert_eq!(cluster.nodes[0].status()["cluster_id"], id);
 }
 
 #[test]

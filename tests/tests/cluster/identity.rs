@@ -6,21 +6,15 @@ use std::process::Command;
 use std::time::Instant;
 
 use tests::Server;
-use tests::cluster::{CLUSTER_TIMEOUT, Cluster, run_shoal};
+use tests::cluster::{CLUSTER_TIMEOUT, Cluster};
 use tests::content::{sha256, unique_bytes};
 use tests::process::Daemon;
 use tests::server::shoal_binary;
 use tests::wait::wait_for;
 use tests::wait_until;
 
-use crate::addresses::{make_leader, wait_until_writable};
-use crate::backup::serve;
-
-fn id_of(node: &Server) -> String {
-    let status = run_shoal(node, &["status", "-o", "json"]);
-    let status: serde_json::Value = serde_json::from_slice(&status.stdout).expect("a document");
-    status["node"].as_str().expect("an id").to_owned()
-}
+use crate::cluster::addresses::{make_leader, wait_until_writable};
+use crate::cluster::backup::serve;
 
 pub(crate) fn copy_dir(from: &Path, to: &Path) {
     let done = Command::new("cp").arg("-a").arg(from).arg(to).status().expect("cp runs");
@@ -155,7 +149,7 @@ fn a_node_that_lost_its_directory_joins_as_another_one() {
     let mut cluster = Cluster::start(3);
     let bytes = unique_bytes(1 << 20);
     cluster.nodes[0].root().push_blob("team/replaced", &bytes);
-    let old = id_of(&cluster.nodes[2]);
+    let old = cluster.nodes[2].id();
     let mut dead = cluster.nodes.pop().expect("a node");
     dead.kill();
     fs::remove_dir_all(dead.data_dir()).expect("removed");

@@ -52,11 +52,7 @@ fn a_token_lets_in_one_node_and_only_while_it_is_good() {
 fn a_node_is_drained_and_removed_and_its_blobs_stay() {
     let mut cluster = Cluster::start(4);
     let images: Vec<_> = (0..10).map(|_| cluster.nodes[3].root().push_image("team/moved", "v1")).collect();
-    let id = {
-        let status = run_shoal(&cluster.nodes[3], &["status", "--output", "json"]);
-        let status: serde_json::Value = serde_json::from_slice(&status.stdout).expect("a document");
-        status["node"].as_str().expect("an id").to_owned()
-    };
+    let id = cluster.nodes[3].id();
     let drained = cluster.run_shoal(&["node", "drain", &id]);
     assert!(drained.status.success(), "{}", String::from_utf8_lossy(&drained.stderr));
     cluster.wait_for_status("its copies to be made elsewhere", |status| {

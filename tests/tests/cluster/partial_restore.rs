@@ -8,7 +8,7 @@ use proto::digest::Digest;
 use tests::cluster::Cluster;
 use tests::content::sha256;
 
-use crate::backup::{run_offline, save, text};
+use crate::cluster::backup::{run_offline, save, text};
 
 fn frames(file: &Path) -> Vec<Frame> {
     let (mut decoder, mut frames) = (Decoder::default(), Vec::new());

@@ -15,13 +15,9 @@ const MIB: usize = 1 << 20;
 
 /// Pushes an image whose layer has `size` MiB.
 fn push(node: &Server, repository: &str, tag: &str, size: usize) -> Image {
-    let mut pushed = Image::new(repository);
-    pushed.layer = unique_bytes(size * MIB);
-    pushed.manifest = json_bytes(&image(&pushed.config, &[&pushed.layer]));
-    pushed.digest = sha256(&pushed.manifest);
-    node.root().push_blobs_of(&pushed);
-    node.root().put_image(repository, tag, &pushed.manifest);
-    pushed
+    let image = Image::with_layer(repository, unique_bytes(size * MIB));
+    node.root().push(&image, tag);
+    image
 }
 
 fn has(node: &Server, image: &Image) -> bool {

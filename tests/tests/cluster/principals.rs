@@ -6,7 +6,7 @@ use serde_json::Value;
 use tests::cluster::Cluster;
 use tests::http::Client;
 use tests::principal::{DEFAULT_ACCOUNT, allow, command_output, create_user, put_policy};
-use tests::wait_until;
+use tests::{shared, wait_until};
 
 /// Longest time until all nodes know a change. The specification allows 1 s; a busy machine gets more.
 const UPDATE_TIMEOUT: Duration = Duration::from_secs(20);
@@ -31,10 +31,10 @@ fn until_refused(clients: &[Client], status: u16) -> Duration {
 
 #[test]
 fn what_was_taken_away_at_one_node_counts_at_none() {
-    let cluster = Cluster::start(3);
+    let cluster = shared::cluster();
     let [first, second, third] = [0, 1, 2].map(|node| &cluster.nodes[node]);
     first.root().push_image("team/app", "v1");
-    let alice = everywhere(&cluster, &create_user(second, DEFAULT_ACCOUNT, "alice"));
+    let alice = everywhere(cluster, &create_user(second, DEFAULT_ACCOUNT, "alice"));
     let of = "user/alice";
     put_policy(third, DEFAULT_ACCOUNT, of, "push", &allow("ecr:*", "*"));
     // The user was created on one node and got a policy on another one. It can push to the third.
@@ -52,7 +52,7 @@ fn what_was_taken_away_at_one_node_counts_at_none() {
     let robot: Value =
         serde_json::from_str(&command_output(first, DEFAULT_ACCOUNT, &robot)).expect("a document");
     let text = |name: &str| robot[name].as_str().expect("a text");
-    let robots = everywhere(&cluster, &Client::basic(first.host(), text("user"), text("password")));
+    let robots = everywhere(cluster, &Client::basic(first.host(), text("user"), text("password")));
     wait_until("the robot token to be accepted", UPDATE_TIMEOUT, || robots[2].get(PULL).send().status == 200);
     robots[1].post("/v2/team/app/blobs/uploads/").send().assert_error(403, "DENIED");
     let listed = command_output(second, DEFAULT_ACCOUNT, &["robot", "list", "--of", "alice"]);
@@ -61,7 +61,7 @@ fn what_was_taken_away_at_one_node_counts_at_none() {
     gone(&robots, 401);
     // Ending the sessions invalidates bearer tokens, but not the password.
     let bearer =
-        everywhere(&cluster, &Client::bearer(first.host(), &alice[0].token(&["repository:team/app:pull"])));
+        everywhere(cluster, &Client::bearer(first.host(), &alice[0].token(&["repository:team/app:pull"])));
     wait_until("the bearer token to be accepted", UPDATE_TIMEOUT, || {
         bearer[1].get(PULL).send().status == 200
     });
@@ -74,7 +74,7 @@ fn what_was_taken_away_at_one_node_counts_at_none() {
     command_output(second, DEFAULT_ACCOUNT, &["user", "delete", "alice", "--force"]);
     gone(&alice, 401);
     // A new user with the same name gets none of the old user's rights.
-    let again = everywhere(&cluster, &create_user(first, DEFAULT_ACCOUNT, "alice"));
+    let again = everywhere(cluster, &create_user(first, DEFAULT_ACCOUNT, "alice"));
     wait_until("the new user to be known", UPDATE_TIMEOUT, || again[2].get(PULL).send().status == 403);
     gone(&bearer, 401);
 }

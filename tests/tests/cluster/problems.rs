@@ -24,9 +24,7 @@ const LEFT_BYTES: u64 = 40 << 20;
 
 /// Returns the problems that `node` reports. `None`: it does not respond.
 fn problems(node: &Server) -> Option<Vec<Value>> {
-    let answer = run_shoal(node, &["status", "--output", "json"]);
-    let status: Value = serde_json::from_slice(&answer.stdout).ok()?;
-    status["problems"].as_array().cloned()
+    node.try_status().ok()?["problems"].as_array().cloned()
 }
 
 /// Returns the problem of this kind that `node` reports.

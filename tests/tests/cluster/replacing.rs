@@ -26,7 +26,7 @@ fn run_under_load(cluster: &Cluster, pushed_to: &[usize], arguments: &[&str]) ->
     let loads: Vec<Load> =
         pushed_to.iter().map(|node| Load::start(&cluster.nodes[*node].root(), options, &journal)).collect();
     let answer = run_shoal(&cluster.nodes[0], &[arguments, &TIMEOUT].concat());
-    let pushed: u64 = loads.into_iter().map(|load| load.stop().pushed).sum();
+    let pushed: u64 = loads.into_iter().map(|load| load.stop_after(4, 0).pushed).sum();
     assert!(answer.status.success(), "{}", said(&answer));
     assert!(pushed > 0, "nothing was pushed meanwhile");
     journal.verify_until_available(&cluster.nodes[0].root(), 4).assert_intact(|| cluster.nodes[0].log());

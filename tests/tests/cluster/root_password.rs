@@ -20,10 +20,6 @@ fn refusal(data_dir: &Path, more: &[&str]) -> String {
     String::from_utf8(output.stderr).expect("text")
 }
 
-fn log_in(node: &Server, password: &str) -> u16 {
-    Client::basic(node.host(), "root", password).get("/v2/").send().status
-}
-
 #[test]
 fn a_new_password_counts_at_every_node_and_ends_older_logins() {
     let cluster = Cluster::start(3);
@@ -34,8 +30,10 @@ fn a_new_password_counts_at_every_node_and_ends_older_logins() {
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let made_up = shown.lines().next().and_then(|line| line.strip_prefix("root password: ")).expect(&shown);
     for node in &cluster.nodes {
-        wait_until("the new password to be accepted", CLUSTER_TIMEOUT, || log_in(node, made_up) == 200);
-        assert_eq!(log_in(node, old), 401);
+        wait_until("the new password to be accepted", CLUSTER_TIMEOUT, || {
+            node.log_in("root", made_up) == 200
+        });
+        assert_eq!(node.log_in("root", old), 401);
         assert_eq!(Client::bearer(node.host(), &token).get("/v2/").send().status, 401);
     }
     let file = cluster.nodes[1].file("new-password");
@@ -44,7 +42,7 @@ fn a_new_password_counts_at_every_node_and_ends_older_logins() {
         reset(&cluster.nodes[1].data_dir(), &["--root-password-file", file.to_str().expect("a path")]);
     assert!(output.status.success() && !String::from_utf8_lossy(&output.stdout).contains("from a file"));
     wait_until("the password from the file to be accepted", CLUSTER_TIMEOUT, || {
-        log_in(&cluster.nodes[1], "from a file") == 200
+        cluster.nodes[1].log_in("root", "from a file") == 200
     });
 }
 
@@ -55,7 +53,7 @@ fn a_password_file_that_has_no_effect_is_named_in_the_log() {
     let old = server.password().to_owned();
     std::fs::write(server.file("password"), "another password").expect("written");
     server.restart();
-    assert_eq!(log_in(&server, &old), 200);
+    assert_eq!(server.log_in("root", &old), 200);
     let log = server.log();
     let line = log.lines().find(|line| line.contains("--root-password-file")).expect("a line");
     let command = format!("shoal root-password --data-dir {}", server.data_dir().display());

@@ -115,9 +115,7 @@ fn accepts_push(node: &Server) -> bool {
 }
 
 fn term(node: &Server) -> u64 {
-    let status = run_shoal(node, &["status", "--output", "json"]);
-    let status: serde_json::Value = serde_json::from_slice(&status.stdout).expect("a document");
-    status["term"].as_u64().expect("a term")
+    node.status()["term"].as_u64().expect("a term")
 }
 
 #[test]

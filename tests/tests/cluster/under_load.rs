@@ -34,7 +34,7 @@ impl ClusterLoad {
     fn stop(self) -> (Arc<Journal>, LoadResult) {
         let mut sum = LoadResult::default();
         for load in self.loads {
-            let tally = load.stop();
+            let tally = load.stop_after(10, 20);
             assert!(tally.broken.is_empty(), "{:?}", tally.broken);
             sum.pushed += tally.pushed;
             sum.pulled += tally.pulled;
@@ -55,12 +55,6 @@ fn show(node: &Server, arguments: &[&str]) -> String {
     said
 }
 
-fn id_of(node: &Server) -> String {
-    let status = run_shoal(node, &["status", "--output", "json"]);
-    let status: serde_json::Value = serde_json::from_slice(&status.stdout).expect("a document");
-    status["node"].as_str().expect("an id").to_owned()
-}
-
 fn wait_for_copies(cluster: &mut Cluster) {
     cluster.wait_for_status("all copies to be made", |status| {
         if status["blobs_under_copied"] == 0 { Ok(()) } else { Err(status.to_string()) }
@@ -79,7 +73,7 @@ fn nodes_join_drain_leave_and_are_replaced_while_clients_push_and_pull() {
     std::thread::sleep(load_time());
 
     // Drain and remove it again. It keeps serving images until then.
-    let leaving = id_of(&cluster.nodes[3]);
+    let leaving = cluster.nodes[3].id();
     show(&cluster.nodes[0], &["node", "drain", &leaving]);
     wait_until("the drained node to be removable", CLUSTER_TIMEOUT * 5, || {
         run_shoal(&cluster.nodes[0], &["node", "remove", &leaving]).status.success()
@@ -110,7 +104,7 @@ fn a_lost_node_is_replaced_while_clients_push_and_pull() {
     let mut cluster = Cluster::start(3);
     let clients = ClusterLoad::start(&cluster.nodes[..2]);
     std::thread::sleep(load_time());
-    let lost = id_of(&cluster.nodes[2]);
+    let lost = cluster.nodes[2].id();
     cluster.nodes[2].kill();
     cluster.join();
     std::thread::sleep(load_time());

@@ -6,7 +6,7 @@ use tests::cluster::Cluster;
 use tests::registry::is_full_run;
 use tests::sandbox::Sandbox;
 
-use crate::{official, version_1_1};
+use crate::conformance::{official, version_1_1};
 
 #[test]
 fn both_suites_pass_on_every_kind_of_node_and_through_a_load_balancer() {

@@ -12,7 +12,7 @@ use tests::process::{CommandResult, run_command};
 use tests::sandbox::Sandbox;
 use tests::{Server, ServerOptions};
 
-use crate::server;
+use crate::conformance::server;
 
 /// Longest time for the whole suite, on a busy machine.
 const SUITE_TIMEOUT: Duration = Duration::from_secs(300);

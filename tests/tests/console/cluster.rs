@@ -6,7 +6,7 @@ use tests::cluster::{CLUSTER_TIMEOUT, Cluster};
 use tests::console::{sign_in_at, submit};
 use tests::wait::wait_for;
 
-use crate::pages::run_scripts;
+use crate::console::pages::run_scripts;
 
 #[test]
 #[ignore = "needs Chromium: tests/run"]

@@ -6,7 +6,7 @@ use tests::console::{copied_command, sign_in_at};
 use tests::http::Client;
 use tests::{Server, ServerOptions};
 
-use crate::{node, sign_in};
+use crate::console::{node, sign_in};
 
 /// Returns the words after `docker login` in the command on the first page, as a shell reads them.
 fn login_words(client: &Client, cookie: &str) -> String {

@@ -3,7 +3,7 @@
 use tests::console::submit;
 use tests::registry::unique_repository;
 
-use crate::{form_token, get, node, sign_in};
+use crate::console::{form_token, get, node, sign_in};
 
 #[test]
 fn deleting_one_tag_deletes_no_other() {

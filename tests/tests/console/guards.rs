@@ -4,7 +4,7 @@ use tests::console::{form, submit};
 use tests::principal::{DEFAULT_ACCOUNT, allow, create_user, put_policy};
 use tests::registry::unique_repository;
 
-use crate::{form_token, get, node, sign_in};
+use crate::console::{form_token, get, node, sign_in};
 
 #[test]
 fn a_page_asks_visitors_to_sign_in_and_then_opens() {

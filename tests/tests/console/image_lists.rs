@@ -4,7 +4,7 @@ use serde_json::json;
 use tests::content;
 use tests::registry::unique_repository;
 
-use crate::{get, node, sign_in};
+use crate::console::{get, node, sign_in};
 
 #[test]
 fn the_server_searches_and_sorts_tags() {

@@ -15,7 +15,7 @@ use tests::sandbox::{built_clients, program_path};
 use tests::server::workspace;
 use tests::{Server, ServerOptions};
 
-use crate::node;
+use crate::console::node;
 
 /// Longest time for the scripts of a folder, on a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(300);
@@ -61,11 +61,7 @@ fn push_described_image(repository: &str, tag: &str) {
         ],
     }));
     let layers = [3 << 20, 2 << 20, 1 << 20].map(content::unique_bytes);
-    for blob in layers.iter().chain([&config]) {
-        root.push_blob(repository, blob);
-    }
-    let manifest = content::image(&config, &layers.each_ref().map(Vec::as_slice));
-    root.put_image(repository, tag, &content::json_bytes(&manifest));
+    root.push_layers(repository, Some(tag), &config, &layers.each_ref().map(Vec::as_slice));
 }
 
 #[test]

@@ -18,7 +18,7 @@ use tests::server::{client_binary, workspace};
 use tests::tls::{AUTHORITY, CERTIFICATE, KEY, make_certificates};
 use tests::wait::wait_for;
 
-use crate::pages::run_in_browser;
+use crate::console::pages::run_in_browser;
 
 /// Keycloak needs half a minute on two idle processors.
 const START_TIMEOUT: Duration = Duration::from_secs(300);

@@ -3,7 +3,7 @@
 use tests::console::submit;
 use tests::principal::{DEFAULT_ACCOUNT, command_output, create_user, write_file};
 
-use crate::{get, node, sign_in};
+use crate::console::{get, node, sign_in};
 
 #[test]
 fn a_session_ends_with_a_logout_or_a_new_password() {

@@ -10,7 +10,7 @@ use tests::raw::HttpResponse;
 use tests::server::shoal_binary;
 use tests::{Server, ServerOptions};
 
-use crate::pages::{run_in_browser, run_scripts};
+use crate::console::pages::{run_in_browser, run_scripts};
 
 const PUBLIC_KEY: &str = "-----BEGIN PUBLIC KEY-----\nMFkwEwYHKoZIzj0CAQYIKoZIzj0DAQcDQgAEEVs/o5+uQbTjL3chynL4wXgUg2R9\n\
                           q9UU8I5mEovUf86QZ7kOBIjJwqnzD1omageEHWwHdBO6B+dFabmdT9POxg==\n-----END PUBLIC KEY-----\n";

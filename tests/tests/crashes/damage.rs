@@ -17,8 +17,8 @@ use tests::volume::{FileSystem, flip_bit};
 use tests::wait::wait_for;
 use tests::{Server, wait_until};
 
-use crate::rig::{NODES, TestCluster, VOLUME_MIB, random_node};
-use crate::{report, size, time_summary};
+use crate::crashes::rig::{NODES, TestCluster, VOLUME_MIB, random_node};
+use crate::crashes::{report, size, time_summary};
 
 const REPOSITORY: &str = "damaged/blobs";
 /// Longest time for a repair: ten times the limit in the specification. The test prints the real time.

@@ -12,8 +12,8 @@ use tests::journal::Journal;
 use tests::load::{LoadResult, REPOSITORY, push_blob, push_image};
 use tests::registry::with_query;
 
-use crate::rig::{NODES, TestCluster};
-use crate::{report, size, time_summary};
+use crate::crashes::rig::{NODES, TestCluster};
+use crate::crashes::{report, size, time_summary};
 
 /// Number of pushes after which the state was synced for certain. It is synced about every 64 log entries.
 const MAX_PUSHES_UNTIL_SYNC: usize = 200;

@@ -16,8 +16,8 @@ use tests::load::{LoadResult, REPOSITORY, push_blob, push_image};
 use tests::volume::{FileSystem, Volume};
 use tests::{Server, ServerOptions, wait_until};
 
-use crate::report;
-use crate::rig::{NODES, TestCluster, VOLUME_MIB};
+use crate::crashes::report;
+use crate::crashes::rig::{NODES, TestCluster, VOLUME_MIB};
 
 /// Index of the node with the small disk. It is not the first leader.
 const SMALL_NODE: usize = 1;

@@ -7,8 +7,8 @@ use tests::cluster::CLUSTER_TIMEOUT;
 use tests::journal::random_time;
 use tests::wait_until;
 
-use crate::rig::{TestCluster, random_node};
-use crate::{report, size, time_summary};
+use crate::crashes::rig::{TestCluster, random_node};
+use crate::crashes::{report, size, time_summary};
 
 #[test]
 fn nothing_acknowledged_is_lost_when_nodes_are_killed_one_by_one_under_load() {
@@ -27,7 +27,7 @@ fn nothing_acknowledged_is_lost_when_nodes_are_killed_one_by_one_under_load() {
         node.restart();
         starts.push(began.elapsed());
     }
-    let tally = load.stop();
+    let tally = load.stop_after(20, 50);
     let verdict = rig.assert_nothing_lost(&tally);
     report(
         "kill",

@@ -12,8 +12,8 @@ use tests::journal::{AckedPush, PushCheck, check_push, random_time};
 use tests::load::LoadResult;
 use tests::registry::Image;
 
-use crate::rig::{NODES, TestCluster};
-use crate::{report, size, time_summary};
+use crate::crashes::rig::{NODES, TestCluster};
+use crate::crashes::{report, size, time_summary};
 
 const WRITERS: usize = 4;
 const REPOSITORY: &str = "leader/images";

@@ -4,8 +4,8 @@ use tests::cgroup::{ControlGroup, Controller};
 use tests::cluster::CLUSTER_TIMEOUT;
 use tests::wait::{wait_for, wait_until};
 
-use crate::rig::{TestCluster, random_node};
-use crate::{report, size};
+use crate::crashes::rig::{TestCluster, random_node};
+use crate::crashes::{report, size};
 
 /// Number of bytes by which the limit is set below the current use.
 const LIMIT_REDUCTION: u64 = 256 << 10;

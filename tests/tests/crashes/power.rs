@@ -14,8 +14,8 @@ use tests::load::LoadResult;
 use tests::volume::{FileSystem, PowerSwitch, Volume};
 use tests::wait_until;
 
-use crate::rig::{NODES, TestCluster, VOLUME_MIB, random_node};
-use crate::{report, size, time_summary};
+use crate::crashes::rig::{NODES, TestCluster, VOLUME_MIB, random_node};
+use crate::crashes::{report, size, time_summary};
 
 /// At least one power failure must follow an acknowledgement within this time.
 const MAX_DELAY_AFTER_ACK: Duration = Duration::from_millis(50);

@@ -15,8 +15,8 @@ use tests::load::{LoadResult, REPOSITORY, push_image};
 use tests::volume::FileSystem;
 use tests::wait::try_wait_for;
 
-use crate::rig::{NODES, TestCluster, VOLUME_MIB};
-use crate::{report, size, time_summary};
+use crate::crashes::rig::{NODES, TestCluster, VOLUME_MIB};
+use crate::crashes::{report, size, time_summary};
 
 const PUSHERS: usize = 4;
 /// Speed of a slow disk, in bytes a second.
@@ -115,8 +115,7 @@ fn leader_and_others(rig: &mut TestCluster) -> (usize, [usize; 2]) {
 }
 
 fn status(node: &Server) -> serde_json::Value {
-    let answer = node.root().get("/api/v1/status").try_send();
-    answer.map(|answer| answer.json()).unwrap_or_default()
+    node.try_status().unwrap_or_default()
 }
 
 /// Pushes through two nodes for this time. Returns how long each acknowledged push took.

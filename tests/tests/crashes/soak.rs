@@ -4,11 +4,11 @@ use std::time::{Duration, Instant};
 use std::{fs, thread};
 
 use tests::http::Client;
-use tests::load::{Load, LoadOptions};
+use tests::load::{Load, LoadOptions, Pace};
 use tests::{Server, wait_until};
 
-use crate::rig::TestCluster;
-use crate::{report, size};
+use crate::crashes::rig::TestCluster;
+use crate::crashes::{report, size};
 
 /// Environment variable with the duration in minutes, such as 0.5. Default: the value in the table.
 const MINUTES_VARIABLE: &str = "SHOAL_TEST_SOAK_MINUTES";
@@ -36,14 +36,17 @@ fn memory_and_descriptors_stay_where_they_are_under_mixed_load() {
     }
     let options = LoadOptions { pushers: 3, pullers: 3, large_manifests: true };
     let pause = length * options.pushers as u32 / MAX_IMAGES;
-    let load = Load::start_paced(&rig.clients(), options, &rig.journal, pause);
+    let usual = Pace::default();
+    let pace =
+        Pace { after_push: pause.max(usual.after_push), after_pull: (pause / 10).max(usual.after_pull) };
+    let load = Load::start_paced(&rig.clients(), options, &rig.journal, pace);
     let began = Instant::now();
     let cpu_before: Vec<_> = rig.cluster.nodes.iter().map(|node| node.usage().cpu).collect();
     let mut samples = Vec::new();
     while began.elapsed() < length {
         samples.push((began.elapsed(), measure(&rig.cluster.nodes, length / SAMPLES)));
     }
-    let tally = load.stop();
+    let tally = load.stop_after(20, 50);
     let (mut leaks, mut grows) = (false, false);
     for (place, node) in rig.cluster.nodes.iter().enumerate() {
         let cpu = 100.0 * (node.usage().cpu - cpu_before[place]).div_duration_f64(began.elapsed());

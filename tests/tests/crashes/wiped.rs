@@ -9,8 +9,8 @@ use tests::load::LoadResult;
 use tests::wait::wait_for;
 use tests::{cluster::CLUSTER_TIMEOUT, wait_until};
 
-use crate::rig::{NODES, TestCluster, random_node};
-use crate::{report, size};
+use crate::crashes::rig::{NODES, TestCluster, random_node};
+use crate::crashes::{report, size};
 
 /// Longest time until all copies are restored: ten times the limit in the specification. The test prints the real time.
 const REPAIR_TIMEOUT: Duration = Duration::from_secs(300);

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use tests::principal::{DEFAULT_ACCOUNT, command_output, create_user, put_policy};
 use tests::signing_client::{SigningClient, error_type};
 
-use crate::registry::Fixture;
+use crate::ecr::registry::Fixture;
 
 #[test]
 fn an_image_stays_if_the_caller_may_not_delete_one_of_its_tags() {

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use tests::cluster::{CLUSTER_TIMEOUT, run_shoal};
 use tests::wait::wait_until;
 
-use crate::registry::Fixture;
+use crate::ecr::registry::Fixture;
 
 const REPOSITORY: &str = "team/app";
 const JOB: &str = "lifecycle/000000000000/local/team/app";

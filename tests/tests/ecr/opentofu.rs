@@ -24,7 +24,7 @@ fn opentofu_applies_plans_no_change_and_destroys() {
         sandbox.run("env", &[&variables[..], &["tofu"], arguments, &["-no-color", "-input=false"]].concat())
     };
     let shoal = |arguments: &[&str]| command_output(&node, DEFAULT_ACCOUNT, arguments);
-    let plugins = built_clients().with_file_name("conda").join("plugins");
+    let plugins = built_clients().with_file_name("conda").join("tofu/plugins");
     tofu(&["init", &format!("-plugin-dir={}", plugins.display())]);
     assert!(tofu(&["apply", "-auto-approve"]).contains("3 added"));
     assert!(shoal(&["lifecycle", "show", "team/app"]).contains("10"));

@@ -7,8 +7,8 @@ use std::process::Command;
 
 use socket2::{Domain, Socket, Type};
 
-use crate::node::NodeSetup;
-use crate::report;
+use crate::faults::node::NodeSetup;
+use crate::faults::report;
 use tests::volume::{FileSystem, Volume, run_successfully};
 
 /// Checks that the node exits with `code` and a message that contains all `words`.

@@ -12,9 +12,9 @@ use tests::http::Client;
 use tests::journal::random;
 use tests::raw::HttpResponse;
 
-use crate::kill::log_tail;
-use crate::node::NodeSetup;
-use crate::{report, size};
+use crate::faults::kill::log_tail;
+use crate::faults::node::NodeSetup;
+use crate::faults::{report, size};
 use tests::volume::{FileSystem, Volume, drop_from_page_cache, flip_bit};
 
 const REPOSITORY: &str = "damaged/blobs";

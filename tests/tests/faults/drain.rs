@@ -5,11 +5,12 @@ use std::net::TcpStream;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use rustix::process::Signal;
 use tests::content::{sha256, unique_bytes};
 use tests::raw::{Connection, read_some};
 
-use crate::node::{NODE_TIMEOUT, NodeSetup, wait_until};
-use crate::{report, size};
+use crate::faults::node::{NODE_TIMEOUT, NodeSetup, wait_until};
+use crate::faults::{report, size};
 
 const BLOB_SIZE: usize = 12 << 20;
 /// Bytes that a slow client reads at once. With the pause between reads, this is about 3 MiB/s, or 4 s for the blob.
@@ -36,7 +37,7 @@ fn pulls_on_their_way_end_whole_after_sigterm_and_nobody_new_gets_in() {
         let pulls: Vec<_> = (0..4).map(|_| begin_pull(&place.host, &head)).collect();
         let mut half_asked = Connection::open(&place.host).expect("a connection");
         half_asked.send(b"GET /readyz HTTP/1.1\r\n").expect("sent");
-        node.signal("TERM");
+        node.signal(Signal::TERM);
         let began = Instant::now();
         let pulls: Vec<_> = pulls.into_iter().map(|pull| thread::spawn(move || finish_pull(pull))).collect();
         wait_until("new connections to be refused", NODE_TIMEOUT, || {
@@ -75,7 +76,7 @@ fn running_requests_may_finish_after_sigterm_within_a_time() {
         let mut upload = Connection::open(client.host()).expect("a connection");
         upload.send(begin).expect("sent");
         assert_eq!(upload.read_any_response("POST").expect("an answer").status, 100);
-        node.signal("TERM");
+        node.signal(Signal::TERM);
         if may_finish {
             wait_until("the port to close", NODE_TIMEOUT, || Connection::open(client.host()).is_err());
             upload.send(rest).expect("sent");

@@ -9,9 +9,9 @@ use tests::journal::Journal;
 use tests::load::{push_blob, push_image};
 use tests::registry::with_query;
 
-use crate::kill::log_tail;
-use crate::node::{NODE_TIMEOUT, Node, NodeSetup, wait_until};
-use crate::{report, size};
+use crate::faults::kill::log_tail;
+use crate::faults::node::{NODE_TIMEOUT, Node, NodeSetup, wait_until};
+use crate::faults::{report, size};
 
 /// Number of images pushed before the failure.
 const PUSHES_BEFORE_FAILURE: usize = 5;

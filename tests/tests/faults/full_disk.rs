@@ -10,9 +10,9 @@ use tests::journal::Journal;
 use tests::load::{push_blob, push_image};
 use tests::raw::HttpResponse;
 
-use crate::kill::log_tail;
-use crate::node::{NodeSetup, wait_until};
-use crate::report;
+use crate::faults::kill::log_tail;
+use crate::faults::node::{NodeSetup, wait_until};
+use crate::faults::report;
 use tests::volume::{FileSystem, Volume};
 
 const VOLUME_MIB: u64 = 40;

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 use tests::content::unique_bytes;
 use tests::raw::Connection;
 
-use crate::node::NodeSetup;
-use crate::{report, size};
+use crate::faults::node::NodeSetup;
+use crate::faults::{report, size};
 
 /// Maximum resident memory in bytes.
 const MAX_MEMORY: u64 = 512 << 20;

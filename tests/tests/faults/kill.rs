@@ -9,8 +9,8 @@ use tests::content::unique_bytes;
 use tests::journal::{Journal, random_time};
 use tests::load::{Load, LoadOptions, REPOSITORY, push_blob};
 
-use crate::node::{NODE_TIMEOUT, Node, NodeSetup};
-use crate::{report, size};
+use crate::faults::node::{NODE_TIMEOUT, Node, NodeSetup};
+use crate::faults::{report, size};
 
 #[test]
 fn nothing_acknowledged_is_lost_when_the_process_is_killed_under_load() {
@@ -33,7 +33,7 @@ fn nothing_acknowledged_is_lost_when_the_process_is_killed_under_load() {
         node = place.start();
         starts.push(began.elapsed());
     }
-    let tally = load.stop();
+    let tally = load.stop_after(50, 100);
     let verdict = journal.verify_all(&place.root(), 2);
     starts.sort();
     report(
@@ -104,7 +104,7 @@ fn a_first_start_that_is_killed_leaves_nothing_that_stops_the_next_one() {
 
 fn kill_while_it_starts(place: &NodeSetup, after: Duration) {
     let mut command = place.command();
-    let mut child = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("setpriv");
+    let mut child = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("shoal starts");
     thread::sleep(after);
     let _ = child.kill();
     let _ = child.wait();

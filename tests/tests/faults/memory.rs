@@ -6,8 +6,8 @@ use std::net::TcpStream;
 use ring::digest::{Context, SHA256};
 use tests::http::Client;
 
-use crate::node::{Node, NodeSetup};
-use crate::{report, size};
+use crate::faults::node::{Node, NodeSetup};
+use crate::faults::{report, size};
 
 /// Maximum additional memory of a large upload, compared with a small one.
 const MAX_GROWTH: u64 = 16 << 20;

@@ -13,9 +13,9 @@ use tests::blob_files::check_files;
 use tests::journal::{Journal, random_time};
 use tests::load::{Load, LoadOptions};
 
-use crate::kill::log_tail;
-use crate::node::{FailedStart, NODE_TIMEOUT, Node, NodeSetup};
-use crate::{report, size};
+use crate::faults::kill::log_tail;
+use crate::faults::node::{FailedStart, NODE_TIMEOUT, Node, NodeSetup};
+use crate::faults::{report, size};
 use tests::volume::{FileSystem, Volume};
 
 /// Size of the volume. Its image is sparse, so only written data takes space. xfs needs at least 300 MiB.
@@ -84,7 +84,8 @@ fn a_first_start_that_loses_power_leaves_nothing_that_stops_the_next_one() {
         let place = NodeSetup::at(&volume.path().join(format!("data{round}")));
         let switch = volume.power_switch();
         let mut starting = place.command();
-        let mut starting = starting.stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("setpriv");
+        let mut starting =
+            starting.stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("shoal starts");
         thread::sleep(random_time(Duration::ZERO, Duration::from_millis(300)));
         switch.cut_power();
         let _ = starting.kill();

@@ -2,9 +2,10 @@
 
 use std::fs;
 
+use rustix::process::Signal;
 use tests::volume::{FileSystem, Volume};
 
-use crate::node::{NODE_TIMEOUT, Node, NodeSetup, wait_until};
+use crate::faults::node::{NODE_TIMEOUT, Node, NodeSetup, wait_until};
 
 const VOLUME_MIB: u64 = 60;
 /// Bytes that stay free: fewer than uploads leave for the metadata, so that these can still be written.
@@ -52,13 +53,13 @@ fn after_sigterm_a_node_says_so_before_it_closes_its_port() {
     let mut place = NodeSetup::new();
     place.arguments = ["--stop-delay", "1h"].map(str::to_owned).into();
     let mut node = place.start();
-    node.signal("TERM");
+    node.signal(Signal::TERM);
     assert_eq!(wait_for_reason(&node, "shutting down"), [503, 200]);
     assert_eq!(node.probe("/readyz/started").expect("an answer").status, 503);
     // Load balancers may still send clients.
     place.root().push_image("late/app", "v1");
     // A second signal ends the delay.
-    node.signal("TERM");
+    node.signal(Signal::TERM);
     let status = node.ended(NODE_TIMEOUT).expect("the node to end");
     assert!(status.success(), "{status}: {}", node.log());
 }

@@ -10,8 +10,8 @@ use socket2::{Domain, Socket, Type};
 use tests::content::unique_bytes;
 use tests::http::Client;
 
-use crate::node::{Node, NodeSetup};
-use crate::{report, size};
+use crate::faults::node::{Node, NodeSetup};
+use crate::faults::{report, size};
 
 /// Time between two bytes of a slow client.
 const BYTE_INTERVAL: Duration = Duration::from_secs(1);

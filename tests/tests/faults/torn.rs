@@ -11,9 +11,9 @@ use tests::content::unique_bytes;
 use tests::journal::{Journal, PushReport, random};
 use tests::load::{push_blob, push_image};
 
-use crate::file_damage::{FileDamage, apply_damage, copy_all};
-use crate::node::NodeSetup;
-use crate::{report, size};
+use crate::faults::file_damage::{FileDamage, apply_damage, copy_all};
+use crate::faults::node::NodeSetup;
+use crate::faults::{report, size};
 
 /// Page size of the metadata files.
 const PAGE_SIZE: u64 = 4096;

@@ -7,9 +7,9 @@ use std::path::Path;
 use tests::content::{sha256, unique_bytes};
 use tests::registry::with_query;
 
-use crate::file_damage::{FileDamage, apply_damage, copy_all};
-use crate::node::NodeSetup;
-use crate::{report, size};
+use crate::faults::file_damage::{FileDamage, apply_damage, copy_all};
+use crate::faults::node::NodeSetup;
+use crate::faults::{report, size};
 
 const REPOSITORY: &str = "torn/uploads";
 /// Bytes that each hash in a piece list covers.

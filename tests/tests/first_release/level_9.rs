@@ -5,26 +5,26 @@ use tests::file_search::{is_in_files, password_hashes};
 use tests::http::Client;
 use tests::wait_until;
 
-use crate::{LEVEL_9, assert_same_responses, run, start, unpack};
+use crate::first_release::{LEVEL_9, assert_same_responses, run, start, unpack};
 
 #[test]
 fn a_data_directory_is_opened() {
-    crate::open_data_directory(LEVEL_9);
+    crate::first_release::open_data_directory(LEVEL_9);
 }
 
 #[test]
 fn a_new_node_receives_the_state() {
-    crate::join_new_node(LEVEL_9);
+    crate::first_release::join_new_node(LEVEL_9);
 }
 
 #[test]
 fn a_backup_is_restored() {
-    crate::restore_backup(LEVEL_9);
+    crate::first_release::restore_backup(LEVEL_9);
 }
 
 #[test]
 fn a_bundle_is_imported() {
-    crate::import_bundle(LEVEL_9);
+    crate::first_release::import_bundle(LEVEL_9);
 }
 
 #[test]

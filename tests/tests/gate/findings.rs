@@ -5,13 +5,12 @@ use tests::cluster::{CLUSTER_TIMEOUT, Cluster};
 use tests::content::{image, index, json_bytes, media_type, sha256};
 use tests::http::Client;
 use tests::principal::{DEFAULT_ACCOUNT, command_error, command_output};
+use tests::registry::Image;
 use tests::signing_client::SigningClient;
 use tests::wait::wait_for;
 use tests::{Server, ServerOptions};
 
-use crate::{
-    VULNERABILITY, attach, gate, import, layer, puller, push, push_layer, refusal, wait_for_refusal,
-};
+use crate::gate::{VULNERABILITY, attach, gate, import, layer, puller, push, refusal, wait_for_refusal};
 
 const OPEN_VEX: &str = "application/vnd.openvex+json";
 
@@ -69,7 +68,7 @@ fn a_layer_that_cannot_be_read_to_its_end_passes_only_if_the_gate_fails_open() {
     let mut damaged = layer("2.0-1");
     damaged.truncate(damaged.len() - 1024);
     damaged.extend([b'x'; 512]);
-    push_layer(&root, "app", "v1", &damaged);
+    root.push(&Image::with_layer("app", damaged), "v1");
     gate(&node, &["set", "*", "--severity", "low"]).expect("a gate");
     wait_for_refusal(&puller, "app", "v1", Some("a layer could not be scanned to its end"));
     gate(&node, &["set", "*", "--severity", "low", "--fail-open"]).expect("a gate");

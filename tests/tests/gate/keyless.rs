@@ -7,7 +7,7 @@ use tests::sandbox::Sandbox;
 use tests::server::workspace;
 use tests::{Server, ServerOptions};
 
-use crate::{attach, gate, puller, refusal, wait_for_refusal};
+use crate::gate::{attach, gate, puller, refusal, wait_for_refusal};
 
 const BUNDLE_TYPE: &str = "application/vnd.dev.sigstore.bundle.v0.3+json";
 const GITHUB: &str = "https://token.actions.githubusercontent.com";

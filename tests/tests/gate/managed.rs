@@ -7,7 +7,7 @@ use tests::sandbox::Sandbox;
 use tests::signing_client::SigningClient;
 use tests::wait::wait_for;
 
-use crate::{gate, puller, push, refusal, wait_for_refusal};
+use crate::gate::{gate, puller, push, refusal, wait_for_refusal};
 
 const PROFILE: &str = "arn:aws:signer:local:000000000000:/signing-profiles/release";
 

@@ -4,7 +4,7 @@ use tests::content::{self, json_bytes, sha256};
 use tests::sandbox::Sandbox;
 use tests::{Server, ServerOptions};
 
-use crate::{VULNERABILITY, gate, import, puller, push, refusal, wait_for_refusal};
+use crate::gate::{VULNERABILITY, gate, import, puller, push, refusal, wait_for_refusal};
 
 /// Arguments of `cosign sign` for both ways, without external services.
 const MODES: [&[&str]; 2] = [

@@ -1,6 +1,6 @@
 //! Tests hostile requests for blobs.
 
-use crate::{anonymous, assert_alive, own_server, root};
+use crate::hostile::{anonymous, assert_alive, own_server, root};
 use tests::content::{ZERO_DIGEST, unique_bytes};
 use tests::registry::unique_repository;
 

@@ -216,7 +216,7 @@ fn data_directories_of_others_are_refused_untouched() {
 
 #[test]
 fn a_data_directory_in_use_is_refused() {
-    let server = crate::own_server();
+    let server = crate::hostile::own_server();
     let place = directory_with_password();
     let arguments = format!(
         "--data-dir {} --listen 127.0.0.1:0 --root-password-file {{}}/password",
@@ -228,7 +228,7 @@ fn a_data_directory_in_use_is_refused() {
 
 #[test]
 fn a_port_in_use_is_told() {
-    let server = crate::own_server();
+    let server = crate::hostile::own_server();
     let place = directory_with_password();
     let arguments =
         format!("--data-dir {{}}/other --listen {} --root-password-file {{}}/password", server.host());
@@ -239,7 +239,7 @@ fn a_port_in_use_is_told() {
 #[test]
 fn what_is_secret_is_readable_for_the_owner_only() {
     // These permissions must not depend on the umask. A key that others can read must be refused or reported.
-    let mut server = crate::own_server();
+    let mut server = crate::hostile::own_server();
     for name in ["", "node.key"] {
         let mode = fs::metadata(server.data_dir().join(name)).expect("it is there").permissions().mode();
         assert_eq!(mode & 0o077, 0, "{name}: {mode:o}");
@@ -261,7 +261,7 @@ fn what_is_secret_is_readable_for_the_owner_only() {
 
 #[test]
 fn damaged_keys_and_formats_are_refused_without_a_panic() {
-    let mut server = crate::own_server();
+    let mut server = crate::hostile::own_server();
     server.stop();
     let place = directory_with_password();
     let key = server.data_dir().join("node.key");

@@ -11,7 +11,7 @@ use ring::hmac;
 use ring::signature::{Ed25519KeyPair, KeyPair};
 use serde_json::{Value, json};
 
-use crate::{assert_alive, root, server};
+use crate::hostile::{assert_alive, root, server};
 use tests::http::Client;
 use tests::registry::unique_repository;
 

@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
-use crate::own_server;
+use crate::hostile::own_server;
 use tests::Server;
 use tests::content::unique_bytes;
 use tests::raw::{Connection, HttpResponse};

@@ -1,6 +1,6 @@
 //! Tests hostile digests, bodies and mounts.
 
-use crate::{assert_alive, root};
+use crate::hostile::{assert_alive, root};
 use serde_json::json;
 use tests::content::{self, ZERO_DIGEST, json_bytes, media_type, sha256, sha512, unique_bytes};
 use tests::http::Client;

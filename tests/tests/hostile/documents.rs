@@ -3,7 +3,7 @@
 use std::io::Write;
 use std::net::Shutdown;
 
-use crate::{assert_alive, own_server, root};
+use crate::hostile::{assert_alive, own_server, root};
 use tests::content::{json_bytes, media_type, sha256, sha512};
 use tests::raw::{Connection, HttpResponse};
 use tests::registry::{Image, unique_repository};

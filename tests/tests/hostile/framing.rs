@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::{assert_alive, own_server, root};
+use crate::hostile::{assert_alive, own_server, root};
 use tests::content::unique_bytes;
 use tests::raw::Connection;
 use tests::registry::{is_full_run, unique_repository};

@@ -4,7 +4,7 @@
 
 use std::time::{Duration, Instant};
 
-use crate::tls::{assert_alive, server};
+use crate::hostile::tls::{assert_alive, server};
 use tests::registry::is_full_run;
 use tests::tls::{TlsConnection, client_config, connect};
 

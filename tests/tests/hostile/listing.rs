@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::thread;
 
-use crate::{anonymous, assert_alive, own_server, root};
+use crate::hostile::{anonymous, assert_alive, own_server, root};
 use tests::content::{self, ZERO_DIGEST, media_type};
 use tests::http::Client;
 use tests::principal::{DEFAULT_ACCOUNT, command_output};

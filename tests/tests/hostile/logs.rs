@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
-use crate::own_server;
+use crate::hostile::own_server;
 use tests::content::{media_type, sha256, unique_number};
 use tests::http::{Client, basic};
 use tests::principal::{DEFAULT_ACCOUNT, create_user};

@@ -2,7 +2,7 @@
 
 use std::net::TcpListener;
 
-use crate::{assert_alive, root};
+use crate::hostile::{assert_alive, root};
 use serde_json::{Value, json};
 use tests::content::{self, json_bytes, media_type, sha256, unique_bytes, unique_number};
 use tests::registry::{Image, is_full_run, unique_repository};

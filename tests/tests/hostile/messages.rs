@@ -3,8 +3,8 @@
 use std::io::Write;
 use std::time::Duration;
 
-use crate::framing::{assert_refused_and_closed, send_and_read_all};
-use crate::{anonymous, assert_alive, own_server, root};
+use crate::hostile::framing::{assert_refused_and_closed, send_and_read_all};
+use crate::hostile::{anonymous, assert_alive, own_server, root};
 use tests::content::unique_bytes;
 use tests::raw::{Connection, HttpResponse};
 use tests::registry::unique_repository;

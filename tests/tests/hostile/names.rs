@@ -1,7 +1,7 @@
 //! Tests hostile names and tags.
 
-use crate::routes::send_request_line;
-use crate::{assert_alive, root};
+use crate::hostile::routes::send_request_line;
+use crate::hostile::{assert_alive, root};
 use tests::content::{ZERO_DIGEST, media_type};
 use tests::http::Client;
 use tests::raw::HttpResponse;

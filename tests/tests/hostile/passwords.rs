@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
-use crate::{assert_alive, own_server, server};
+use crate::hostile::{assert_alive, own_server, server};
 use tests::content::unique_number;
 use tests::http::Client;
 use tests::principal::{DEFAULT_ACCOUNT, command_output};

@@ -18,7 +18,7 @@ use tests::malicious_peer::{self, MaliciousPeer};
 use tests::raw_stream::{self, QuicConnection};
 use tests::wait_until;
 
-use crate::own_server;
+use crate::hostile::own_server;
 
 /// Longest time for anything in these tests, on a busy machine.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(60);

@@ -2,7 +2,7 @@
 
 use std::thread;
 
-use crate::{assert_alive, own_server, root};
+use crate::hostile::{assert_alive, own_server, root};
 use tests::content::{self, ZERO_DIGEST, json_bytes, media_type, unique_bytes};
 use tests::http::Client;
 use tests::registry::{Image, is_full_run, unique_repository};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::{anonymous, assert_alive, root};
+use crate::hostile::{anonymous, assert_alive, root};
 use tests::content::{ZERO_DIGEST, sha256, unique_bytes};
 use tests::http::Client;
 use tests::raw::{Connection, HttpResponse};

@@ -2,8 +2,8 @@
 
 use serde_json::json;
 
-use crate::tokens::{Token, assert_token_refused, list_tags};
-use crate::{anonymous, assert_alive, own_server, root, server};
+use crate::hostile::tokens::{Token, assert_token_refused, list_tags};
+use crate::hostile::{anonymous, assert_alive, own_server, root, server};
 use tests::http::Client;
 use tests::registry::unique_repository;
 

@@ -4,7 +4,7 @@
 
 use std::time::{Duration, Instant};
 
-use crate::root;
+use crate::hostile::root;
 use tests::content::{ZERO_DIGEST, unique_bytes};
 use tests::http::Client;
 use tests::registry::{is_full_run, unique_repository};

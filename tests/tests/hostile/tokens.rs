@@ -5,7 +5,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ring::hmac;
 use serde_json::{Value, json};
 
-use crate::{assert_alive, root, server};
+use crate::hostile::{assert_alive, root, server};
 use tests::http::Client;
 use tests::raw::HttpResponse;
 use tests::registry::unique_repository;

@@ -5,7 +5,7 @@ use std::sync::Barrier;
 use std::thread;
 use std::time::Duration;
 
-use crate::{anonymous, assert_alive, own_server, root};
+use crate::hostile::{anonymous, assert_alive, own_server, root};
 use tests::content::{sha256, unique_bytes};
 use tests::raw::Connection;
 use tests::registry::{is_full_run, unique_repository, with_query};

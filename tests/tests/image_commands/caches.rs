@@ -5,7 +5,7 @@ use tests::http::Client;
 use tests::principal::{DEFAULT_ACCOUNT, allow, create_user, put_policy};
 use tests::{Server, ServerOptions};
 
-use crate::{json, node, refused, run};
+use crate::image_commands::{json, node, refused, run};
 
 fn upstream(anonymous_pull: bool) -> Server {
     Server::start(ServerOptions { anonymous_pull, ..ServerOptions::default() })

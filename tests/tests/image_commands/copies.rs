@@ -12,7 +12,7 @@ use tests::http::Client;
 use tests::server::shoal_binary;
 use tests::wait::wait_until;
 
-use crate::{node, refused, run};
+use crate::image_commands::{node, refused, run};
 
 fn digest_of(manifest: &Value) -> String {
     sha256(&json_bytes(manifest))

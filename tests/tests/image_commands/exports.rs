@@ -7,10 +7,9 @@ use std::sync::atomic::Ordering::Relaxed;
 use tests::cluster::{CLUSTER_TIMEOUT, run_shoal};
 use tests::content::{descriptor, image, index, json_bytes, media_type, unique_bytes};
 use tests::mock_server::{MockServer, ReceivedRequest, respond};
-use tests::registry::Image;
 use tests::{Server, wait_until};
 
-use crate::{node, run};
+use crate::image_commands::{node, run};
 
 const JOB: &str = "export/000000000000/local/standby";
 
@@ -54,18 +53,13 @@ fn status(node: &Server) -> String {
     String::from_utf8_lossy(&run_shoal(node, &["status"]).stdout).into_owned()
 }
 
-fn push(registry: &Server, image: &Image, tag: &str) {
-    registry.root().push_blobs_of(image);
-    registry.root().put_image("app", tag, &image.manifest);
-}
-
 #[test]
 fn an_export_deletes_only_what_it_put_there_and_what_is_unchanged() {
     let (target, node) = (node(), node());
     let (here, there) = (node.root(), target.root());
     export(&node, &target, &["--tag", "v*", "--deletes"]);
     for (theirs, ours) in [("prod", "dev"), ("theirs", "v-ours"), ("v-both", "v-both")] {
-        push(&node, &there.push_image("app", theirs), ours);
+        node.root().push(&there.push_image("app", theirs), ours);
     }
     let [_, listed] = ["v-moved", "v-listed"].map(|tag| here.push_image("app", tag));
     let [promoted, plain] = ["v-promoted", "v-plain"].map(|tag| here.push_platforms("app", tag));
@@ -93,7 +87,7 @@ fn an_export_deletes_nothing_that_an_earlier_one_sent_or_that_it_sent_elsewhere(
     wait_for_export(&node);
     run(&node, &["export", "remove", "standby"]);
     export(&node, &target, &["--deletes", "--prefix", "mirror"]);
-    push(&target, &node.root().push_image("app", "elsewhere"), "elsewhere");
+    target.root().push(&node.root().push_image("app", "elsewhere"), "elsewhere");
     wait_for_export(&node);
     export(&node, &target, &["--deletes"]);
     run(&node, &["job", "run", JOB, "--wait"]);

@@ -2,7 +2,7 @@
 
 use tests::content::{image, json_bytes, media_type, unique_bytes};
 
-use crate::{json, node, refused, run};
+use crate::image_commands::{json, node, refused, run};
 
 #[test]
 fn images_are_listed_by_size_and_a_deleted_one_can_be_restored() {

@@ -5,7 +5,7 @@ use tests::Server;
 use tests::cluster::{CLUSTER_TIMEOUT, run_shoal};
 use tests::wait_until;
 
-use crate::{json, node, refused, run};
+use crate::image_commands::{json, node, refused, run};
 
 /// Waits until the cluster can preview a policy. A new cluster needs some seconds before that.
 fn wait_for_plans(node: &Server, repository: &str) {

@@ -10,7 +10,7 @@ use tests::principal::write_file;
 use tests::signing_client::SigningClient;
 use tests::{Server, wait_until};
 
-use crate::{errors, json, node, refused, run};
+use crate::image_commands::{errors, json, node, refused, run};
 
 fn clean(node: &Server, repository: &str, rules: &[&str]) -> String {
     run(node, &[&["lifecycle", "set", repository], rules].concat());

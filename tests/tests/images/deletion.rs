@@ -5,7 +5,7 @@ use tests::http::Client;
 use tests::raw::HttpResponse;
 use tests::registry::unique_repository;
 
-use crate::{assert_refused, attach, get, node, post, push_index};
+use crate::images::{assert_refused, attach, get, node, post, push_index};
 
 fn delete(client: &Client, image: &str, options: &str) -> HttpResponse {
     client.delete(format!("/api/v1/images?image={image}{options}")).send()

@@ -4,7 +4,7 @@ use serde_json::json;
 use tests::content::{json_bytes, sha256};
 use tests::registry::unique_repository;
 
-use crate::{assert_refused, attach, get, node, push_for, push_index, string_fields};
+use crate::images::{assert_refused, attach, get, node, push_for, push_index, string_fields};
 
 #[test]
 fn an_image_is_shown_with_its_layers_and_how_it_runs() {

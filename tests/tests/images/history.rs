@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use tests::registry::unique_repository;
 
-use crate::{assert_refused, get, node, post, string_fields};
+use crate::images::{assert_refused, get, node, post, string_fields};
 
 #[test]
 fn a_tag_says_who_moved_it_and_goes_back_if_it_did_not_move_again() {

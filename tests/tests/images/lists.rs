@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use tests::registry::unique_repository;
 
-use crate::{assert_refused, attach, get, node, push_for, push_index, string_fields};
+use crate::images::{assert_refused, attach, get, node, push_for, push_index, string_fields};
 
 /// Returns the digests on all pages.
 fn digests(query: &str) -> Vec<String> {

@@ -4,7 +4,7 @@ use serde_json::json;
 use tests::principal::{DEFAULT_ACCOUNT, allow, create_user, put_policy};
 use tests::registry::unique_repository;
 
-use crate::{assert_refused, get, node, post, string_fields};
+use crate::images::{assert_refused, get, node, post, string_fields};
 
 #[test]
 fn repositories_are_listed_with_their_images_and_bytes() {

@@ -11,7 +11,7 @@ use tests::content::{sha256, unique_bytes};
 use tests::http::Client;
 use tests::wait::wait_for;
 
-use crate::{assert_refused, get, post};
+use crate::images::{assert_refused, get, post};
 
 /// Longest time for a run. The job waits at least 10 s before it deletes files.
 const RUN_TIMEOUT: Duration = Duration::from_secs(60);

@@ -12,8 +12,8 @@ use tests::mock_server::respond;
 use tests::principal::write_file;
 use tests::wait::wait_until;
 
-use crate::mock::{MockSource, send_json, send_status};
-use crate::{assert_has, digest_at, first_import, refused, run, start_node};
+use crate::imports::mock::{MockSource, send_json, send_status};
+use crate::imports::{assert_has, digest_at, first_import, refused, run, start_node};
 
 #[test]
 fn each_broken_image_is_refused_and_the_others_are_copied() {

@@ -5,8 +5,8 @@ use tests::content::sha256;
 use tests::mock_server::respond;
 use tests::wait::wait_until;
 
-use crate::mock::{MockSource, send_status};
-use crate::{assert_has, created_at, days_ago, digest_at, refused, run, start_node};
+use crate::imports::mock::{MockSource, send_status};
+use crate::imports::{assert_has, created_at, days_ago, digest_at, refused, run, start_node};
 
 #[test]
 fn a_mirror_copies_the_newest_versions_with_their_signatures_by_itself() {

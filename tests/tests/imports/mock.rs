@@ -11,7 +11,7 @@ use tests::content::{media_type, sha256};
 use tests::mock_server::{MockServer, ReceivedRequest, respond};
 use tests::registry::Image;
 
-use crate::{created_at, days_ago};
+use crate::imports::{created_at, days_ago};
 
 /// Answers a request and returns `Some`, or leaves it to the source.
 type Interceptor = Arc<dyn Fn(&ReceivedRequest, &mut TcpStream) -> Option<io::Result<()>> + Send + Sync>;

@@ -12,8 +12,8 @@ use tests::signing_client::SigningClient;
 use tests::wait::wait_until;
 use tests::{Server, ServerOptions};
 
-use crate::mock::{MockSource, send_status};
-use crate::{
+use crate::imports::mock::{MockSource, send_status};
+use crate::imports::{
     REACH, assert_has, created_at, days_ago, digest_at, expiring, first_import, refused, run, start_cluster,
     start_node,
 };

@@ -15,7 +15,7 @@ use tests::sandbox::Sandbox;
 use tests::wait::{wait_for, wait_until};
 use tests::zot::Zot;
 
-use crate::{
+use crate::imports::{
     assert_has, created_at, days_ago, expiring, first_import, refused, run, start_cluster, start_node,
 };
 

@@ -14,8 +14,8 @@ use tests::registry::Image;
 use tests::signing_client::SigningClient;
 use tests::{Server, ServerOptions};
 
-use crate::mock::{MockSource, send_json, send_status};
-use crate::{assert_has, created_at, days_ago, expiring, refused, rfc3339, run, start_node};
+use crate::imports::mock::{MockSource, send_json, send_status};
+use crate::imports::{assert_has, created_at, days_ago, expiring, refused, rfc3339, run, start_node};
 
 const NEVER: &str = "0001-01-01T00:00:00.000Z";
 const ROBOT_SECRET: &str = "Zq3vYb8LmN2pXw5RtK7dHs4JcF9gA6eU";

@@ -5,11 +5,11 @@ use serde_json::json;
 use tests::content::unique_number;
 use tests::feeds::advisory;
 
-use crate::api::admin::Admin;
-use crate::api::elements;
-use crate::content::{Content, package_of};
-use crate::step::{Image, Reference, Repo};
-use crate::world::World;
+use crate::model::api::admin::Admin;
+use crate::model::api::elements;
+use crate::model::content::{Content, package_of};
+use crate::model::step::{Image, Reference, Repo};
+use crate::model::world::World;
 
 /// A gate on findings passes the image, until an update brings an unrated advisory about its last platform. Then there
 /// is an event, and every node refuses the image. Replaces the repository's gate.

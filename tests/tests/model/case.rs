@@ -9,19 +9,19 @@ use tests::content::unique_number;
 use tests::signing_client::SigningClient;
 use tests::wait::try_wait_for;
 
-use crate::advisory;
-use crate::api::Login;
-use crate::api::admin::Admin;
-use crate::api::ecr::Ecr;
-use crate::api::oci::Oci;
-use crate::api::transfer::Transfer as _;
-use crate::content::{CACHE_QUOTA_BYTES, Content, public_key};
-use crate::import::Move;
-use crate::invariants::{Decision, Invariants};
-use crate::model::{Model, Refusal, SIGNED_UPSTREAM, UPSTREAM_TAGS};
-use crate::step::{Call, FULL_NODES, Image, Node, Operation, Reference, Repo, Right, Step, Tag, User};
-use crate::update::Update;
-use crate::world::{Link, World};
+use crate::model::advisory;
+use crate::model::api::Login;
+use crate::model::api::admin::Admin;
+use crate::model::api::ecr::Ecr;
+use crate::model::api::oci::Oci;
+use crate::model::api::transfer::Transfer as _;
+use crate::model::content::{CACHE_QUOTA_BYTES, Content, public_key};
+use crate::model::import::Move;
+use crate::model::invariants::{Decision, Invariants};
+use crate::model::model::{Model, Refusal, SIGNED_UPSTREAM, UPSTREAM_TAGS};
+use crate::model::step::{Call, FULL_NODES, Image, Node, Operation, Reference, Repo, Right, Step, Tag, User};
+use crate::model::update::Update;
+use crate::model::world::{Link, World};
 
 /// Longest time for which a cache sends no requests after an outage. After a short one it is ten seconds.
 const LONGEST_UPSTREAM_PAUSE: Duration = Duration::from_secs(300);
@@ -195,7 +195,7 @@ impl<'a> Case<'a> {
                 )?;
                 self.set_gate(repo, repo != Repo::Cache && self.model.repository(repo).has_gate)
             }
-            Step::NameEdge => crate::edge_names::reach_every_node(self.world),
+            Step::NameEdge => crate::model::edge_names::reach_every_node(self.world),
             Step::BeginUpdate(node) => {
                 Update::begin(self.world, node).map(|update| self.update = Some(update))
             }

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use tests::content::{self, descriptor, json_bytes, media_type, sha256, unique_bytes, unique_number};
 use tests::layout::tar;
 
-use crate::step::{Image, Reference, Repo};
+use crate::model::step::{Image, Reference, Repo};
 
 const LAYER_BYTES: usize = 16 << 10;
 /// Room for [`Image::Multi`], which has three layers, but not for a fourth layer.

@@ -4,9 +4,9 @@ use anyhow::{Context as _, Result, ensure};
 use serde_json::json;
 use tests::content::unique_number;
 
-use crate::api::admin::Admin;
-use crate::api::elements;
-use crate::world::World;
+use crate::model::api::admin::Admin;
+use crate::model::api::elements;
+use crate::model::world::World;
 
 /// Every node shows the new name. The edge's record then has the newest format, through all later steps.
 pub(crate) fn reach_every_node(world: &World) -> Result<()> {

@@ -5,10 +5,10 @@ use anyhow::{Result, ensure};
 use serde_json::json;
 use tests::content::{sha256, unique_number};
 
-use crate::api::admin::Admin;
-use crate::api::{ACCOUNT, HOME_REGION};
-use crate::step::Node;
-use crate::world::{EXPORT, World};
+use crate::model::api::admin::Admin;
+use crate::model::api::{ACCOUNT, HOME_REGION};
+use crate::model::step::Node;
+use crate::model::world::{EXPORT, World};
 
 /// A move that has begun. The steps between its two halves must not lose an image, or undo a change that was made here.
 #[derive(Debug)]

@@ -5,15 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 
-use crate::api::admin::Admin;
-use crate::api::ecr::Ecr;
-use crate::api::oci::Oci;
-use crate::api::transfer::{Transfer as _, platform_count};
-use crate::api::{ACCOUNT, HOME_REGION, REPLICA_REGION, elements};
-use crate::content::Content;
-use crate::model::{Answer, Held, Model, Outcome, Refusal};
-use crate::step::{Api, Call, Extent, Image, Node, Operation, Reference, Repo, Tag, User};
-use crate::world::{EXPORT, World};
+use crate::model::api::admin::Admin;
+use crate::model::api::ecr::Ecr;
+use crate::model::api::oci::Oci;
+use crate::model::api::transfer::{Transfer as _, platform_count};
+use crate::model::api::{ACCOUNT, HOME_REGION, REPLICA_REGION, elements};
+use crate::model::content::Content;
+use crate::model::model::{Answer, Held, Model, Outcome, Refusal};
+use crate::model::step::{Api, Call, Extent, Image, Node, Operation, Reference, Repo, Tag, User};
+use crate::model::world::{EXPORT, World};
 
 pub(crate) struct Invariants<'a> {
     pub(crate) world: &'a World,

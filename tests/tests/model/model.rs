@@ -5,7 +5,9 @@ mod repository;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use crate::step::{Api, Call, Extent, Image, Node, Operation, Reference, Repo, Right, Step, Tag, User};
+use crate::model::step::{
+    Api, Call, Extent, Image, Node, Operation, Reference, Repo, Right, Step, Tag, User,
+};
 
 pub(crate) type Outcome = Result<Answer, Refusal>;
 

@@ -7,9 +7,9 @@ use tests::content::{sha256, unique_number};
 use tests::registry::Image;
 use tests::update::Application;
 
-use crate::api::admin::Admin;
-use crate::step::Node;
-use crate::world::World;
+use crate::model::api::admin::Admin;
+use crate::model::step::Node;
+use crate::model::world::World;
 
 /// An update of which the edge has the base. The steps between its two halves must not keep it from coming as a delta.
 #[derive(Debug)]

@@ -19,9 +19,11 @@ use tests::signing_client::SigningClient;
 use tests::wait::try_wait_for;
 use tests::{Server, ServerOptions, clock};
 
-use crate::api::admin::Admin;
-use crate::api::{ACCOUNT, FOREIGN_REPOSITORY, HOME_REGION, Login, REPLICA_REGION, Session, ecr, elements};
-use crate::step::{FULL_NODES, Node};
+use crate::model::api::admin::Admin;
+use crate::model::api::{
+    ACCOUNT, FOREIGN_REPOSITORY, HOME_REGION, Login, REPLICA_REGION, Session, ecr, elements,
+};
+use crate::model::step::{FULL_NODES, Node};
 
 pub(crate) const EXPORT: &str = "outside";
 /// Longer than a protection, the time in the trash, and the time for which garbage collection spares new layers.

@@ -15,7 +15,7 @@ use tests::load::push_blob;
 use tests::raw::HttpResponse;
 use tests::registry::Image;
 
-use crate::report;
+use crate::network::report;
 
 const REPOSITORY: &str = "team/day";
 /// Time between the starts of two attempts of a client.

@@ -6,7 +6,7 @@ use tests::content::{sha256, unique_bytes};
 use tests::registry::with_query;
 use tests::wait::wait_for;
 
-use crate::lan::{
+use crate::network::lan::{
     Machine, assert_blobs_travel, install_cluster_files, machines, start_services, wait_for_text,
 };
 

@@ -7,18 +7,19 @@ use std::time::Duration;
 
 use tests::register_load::{RegisterLoad, RegisterOptions};
 
-use crate::dice::Dice;
-use crate::partitions::{check, converge, summary};
-use crate::rig::Rig;
-use crate::rolling::Pushers;
-use crate::{report, size};
+use crate::network::dice::Dice;
+use crate::network::partitions::{check, converge, summary};
+use crate::network::rig::Rig;
+use crate::network::rolling::Pushers;
+use crate::network::{report, size};
 
 #[test]
 fn random_faults_lose_nothing_and_all_that_was_answered_is_linearizable() {
     let time = Duration::from_secs(size(12, 30 * 60));
     let longest = Duration::from_millis(size(1500, 6000));
     let mut rig = Rig::start(3, 3);
-    let options = RegisterOptions { delay: Duration::from_millis(size(0, 20)), ..RegisterOptions::default() };
+    let options =
+        RegisterOptions { delay: Duration::from_millis(size(40, 20)), ..RegisterOptions::default() };
     let load = RegisterLoad::start(&rig.clients(), options);
     let pushers = Pushers::start(&rig.clients(), 2);
     let watch = rig.watch_terms();
@@ -58,7 +59,7 @@ fn random_faults_lose_nothing_and_all_that_was_answered_is_linearizable() {
         thread::sleep(dice.time(Duration::ZERO, Duration::from_millis(800)));
     }
     converge(&rig);
-    let history = load.stop();
+    let history = load.stop_after(300);
     let (journal, counts) = pushers.stop();
     let terms = watch.stop().len();
     rig.wait_until_equal();

@@ -7,10 +7,10 @@ use tests::cluster::{CLUSTER_TIMEOUT, run_shoal};
 use tests::register_load::{RegisterLoad, RegisterOptions};
 use tests::wait::wait_until;
 
-use crate::dice::Dice;
-use crate::partitions::{check, summary};
-use crate::rig::Rig;
-use crate::{report, size};
+use crate::network::dice::Dice;
+use crate::network::partitions::{check, summary};
+use crate::network::rig::Rig;
+use crate::network::{report, size};
 
 /// Number of nodes that are never removed. The clients use them.
 const PERMANENT_NODES: usize = 3;
@@ -19,7 +19,8 @@ const PERMANENT_NODES: usize = 3;
 fn members_that_come_go_and_change_votes_lose_nothing() {
     let changes = size(10, 500);
     let mut rig = Rig::start(PERMANENT_NODES, PERMANENT_NODES as u64);
-    let options = RegisterOptions { delay: Duration::from_millis(size(0, 10)), ..RegisterOptions::default() };
+    let options =
+        RegisterOptions { delay: Duration::from_millis(size(40, 10)), ..RegisterOptions::default() };
     let load = RegisterLoad::start(&rig.clients(), options);
     let watch = rig.watch_terms();
     let (mut dice, mut made, mut guest) = (Dice::new("churn"), BTreeMap::new(), None);
@@ -52,7 +53,7 @@ fn members_that_come_go_and_change_votes_lose_nothing() {
         run_shoal(&rig.cluster.nodes[0], &["node", "pin", &rig.ids()[0]]).status.success()
     });
     unpin_all(&mut rig, guest);
-    let history = load.stop();
+    let history = load.stop_after(300);
     let terms = watch.stop().len();
     report(
         "churn",

@@ -15,10 +15,10 @@ use tests::http::Client;
 use tests::register_load::{RegisterLoad, RegisterOptions};
 use tests::wait::wait_for;
 
-use crate::dice::Dice;
-use crate::rig::Rig;
-use crate::rolling::Pushers;
-use crate::{report, size};
+use crate::network::dice::Dice;
+use crate::network::rig::Rig;
+use crate::network::rolling::Pushers;
+use crate::network::{report, size};
 
 /// Settings for `libfaketime`: jumps in seconds, twice the speed, a stopped clock, and the right time.
 const CLOCKS: [&str; 6] = ["+3600", "-3600", "+34560000", "+0 x2", "2026-01-01 00:00:00", "+0"];
@@ -52,7 +52,7 @@ fn a_wrong_clock_of_one_node_has_no_wrong_outcome() {
             set(&files[node], "+0");
         }
     }
-    let history = load.stop();
+    let history = load.stop_after(300);
     let (journal, counts) = pushers.stop();
     let (pushed, failed) = (counts.pushed.load(Ordering::Relaxed), counts.failed.load(Ordering::Relaxed));
     let verdicts: Vec<_> = (0..3).map(|node| journal.verify_until_available(&rig.client(node), 2)).collect();
@@ -63,7 +63,7 @@ fn a_wrong_clock_of_one_node_has_no_wrong_outcome() {
              retries; {}; {}",
             rounds * CLOCKS.len(),
             verdicts[0],
-            crate::partitions::summary(&history)
+            crate::network::partitions::summary(&history)
         ),
     );
     assert!(pushed > 0, "no push succeeded, so the test checked nothing");

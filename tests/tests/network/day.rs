@@ -16,10 +16,10 @@ use tests::cluster::CLUSTER_TIMEOUT;
 use tests::volume::{FileSystem, Volume};
 use tests::wait::wait_for;
 
-use crate::agreement::{Comparison, ReadinessClients};
-use crate::dice::Dice;
-use crate::rig::Rig;
-use crate::{report, size};
+use crate::network::agreement::{Comparison, ReadinessClients};
+use crate::network::dice::Dice;
+use crate::network::rig::Rig;
+use crate::network::{report, size};
 
 const VOLUME_MIB: u64 = 4 << 10;
 /// Bytes that other programs leave on a full disk. Fewer than uploads leave for the metadata.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tests::journal::random;
 
-use crate::report;
+use crate::network::report;
 
 /// Random number generator (xorshift).
 pub(crate) struct Dice(u64);

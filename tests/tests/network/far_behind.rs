@@ -13,9 +13,9 @@ use tests::raw::HttpResponse;
 use tests::registry::Image;
 use tests::wait_until;
 
-use crate::dice::Dice;
-use crate::rig::{Rig, status};
-use crate::{report, size};
+use crate::network::dice::Dice;
+use crate::network::rig::{Rig, status};
+use crate::network::{report, size};
 
 /// Approximate size of one manifest. A few of them fill the log.
 const MANIFEST_SIZE: usize = 3 << 20;
@@ -143,6 +143,7 @@ fn watch_catching_up(client: &Client, goal: u64, newest: usize) {
             assert_eq!(number_of(&answer), newest, "a read returned an old manifest");
         }
         assert!(began.elapsed() < CATCH_UP_TIMEOUT, "the node has applied only {reached} of {goal} entries");
+        thread::sleep(Duration::from_millis(20));
     }
 }
 

@@ -9,8 +9,8 @@ use tests::cluster::CLUSTER_TIMEOUT;
 use tests::register_load::{RegisterLoad, RegisterOptions};
 use tests::wait_until;
 
-use crate::rig::Rig;
-use crate::{report, size};
+use crate::network::rig::Rig;
+use crate::network::{report, size};
 
 /// Largest number of additional threads. The number of blocking threads depends on the load. A leak would add at least
 /// one thread for each failure or request.
@@ -43,7 +43,7 @@ fn links_that_flap_leave_nothing_behind() {
     // Measure after some load, when pools and caches are filled.
     let warm = load();
     thread::sleep(half * 2);
-    warm.stop().assert_linearizable();
+    warm.stop_after(100).assert_linearizable();
     rig.wait_until_equal();
     let before: Vec<ResourceUsage> = all.iter().map(|node| resource_usage(&rig, *node)).collect();
     let running = load();
@@ -53,7 +53,7 @@ fn links_that_flap_leave_nothing_behind() {
         rig.network.restore_all();
         thread::sleep(half);
     }
-    let history = running.stop();
+    let history = running.stop_after(100);
     rig.wait_until_equal();
     // Nodes close interrupted connections after a while.
     let mut after = before.clone();

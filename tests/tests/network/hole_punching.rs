@@ -6,7 +6,7 @@ use tests::http::Client;
 use tests::namespace::{Namespace, NatSite};
 use tests::{Server, ServerOptions, wait_until};
 
-use crate::report;
+use crate::network::report;
 
 const REPOSITORY: &str = "team/shared";
 const SIZE: usize = 40 << 20;

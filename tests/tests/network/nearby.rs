@@ -6,7 +6,7 @@ use tests::content::{sha256, unique_bytes};
 use tests::namespace::{Namespace, address};
 use tests::{Server, ServerOptions, wait_until};
 
-use crate::report;
+use crate::network::report;
 
 const REPOSITORY: &str = "team/near";
 

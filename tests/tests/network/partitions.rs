@@ -7,15 +7,16 @@ use std::time::Duration;
 use tests::cluster::CLUSTER_TIMEOUT;
 use tests::history::History;
 use tests::http::Client;
+use tests::load::Pace;
 use tests::raw::HttpResponse;
 use tests::register::{Call, Operation, Outcome};
 use tests::register_load::{RegisterLoad, RegisterOptions};
 use tests::registry::Image;
 use tests::wait_until;
 
-use crate::dice::Dice;
-use crate::rig::Rig;
-use crate::{report, size};
+use crate::network::dice::Dice;
+use crate::network::rig::Rig;
+use crate::network::{report, size};
 
 /// The specification asks for 5 s until the nodes agree again. A busy machine may need longer.
 const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(50);
@@ -46,6 +47,7 @@ fn a_leader_in_a_minority_answers_nothing_and_all_that_was_answered_is_lineariza
                 assert_pulls(&rig.client(node), &kept);
                 digests += 1;
             }
+            thread::sleep(Pace::default().after_pull);
         }
         assert!(rig.network.dropped_packets() > 0, "no packet was dropped, so the test checked nothing");
         parts.push((leader, since, load.now()));
@@ -111,7 +113,7 @@ pub(crate) fn converge(rig: &Rig) -> Duration {
 
 pub(crate) fn wait_for_copies(rig: &Rig) {
     wait_until("all blobs to have enough copies", CLUSTER_TIMEOUT, || {
-        crate::rig::status(&rig.client(0)).is_some_and(|status| status["blobs_under_copied"] == 0)
+        crate::network::rig::status(&rig.client(0)).is_some_and(|status| status["blobs_under_copied"] == 0)
     });
 }
 
@@ -165,7 +167,7 @@ fn one_way_and_partial_cuts_do_not_stop_writes() {
             thread::sleep(Duration::from_secs(size(1, 3)));
         }
     }
-    let history = load.stop();
+    let history = load.stop_after(300);
     let leaders = watch.stop();
     let mut worst = Vec::new();
     for kind in

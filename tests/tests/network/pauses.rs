@@ -12,9 +12,9 @@ use tests::register_load::{RegisterLoad, RegisterOptions};
 use tests::registry::Image;
 use tests::wait_until;
 
-use crate::dice::Dice;
-use crate::rig::Rig;
-use crate::{report, size};
+use crate::network::dice::Dice;
+use crate::network::rig::Rig;
+use crate::network::{report, size};
 
 /// Number of requests that wait in the sockets of the paused node.
 const WAITING_REQUESTS: usize = 8;
@@ -75,7 +75,7 @@ fn a_leader_that_was_paused_gives_no_stale_answer() {
         assert!(!written || answer.body == new.manifest, "a stale read after a pause of {pause:?}");
         fresh += 1;
     }
-    let history = load.stop();
+    let history = load.stop_after(300);
     gaps.sort();
     report(
         "pauses",

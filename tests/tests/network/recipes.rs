@@ -2,7 +2,7 @@
 
 use proto::join::JoinToken;
 
-use crate::lan::{
+use crate::network::lan::{
     Machine, as_shoal, assert_blobs_travel, code_block, install_cluster_files, machines, set_addresses,
     start_services, wait_for_text, write_settings,
 };

@@ -10,8 +10,8 @@ use tests::content::{image, json_bytes, media_type, sha256, unique_bytes};
 use tests::signing_client::SigningClient;
 use tests::wait::wait_until;
 
-use crate::report;
-use crate::rig::Rig;
+use crate::network::report;
+use crate::network::rig::Rig;
 
 /// The only node in the other region.
 const REMOTE_NODE: usize = 3;

@@ -163,8 +163,7 @@ fn node_id(client: &Client) -> String {
 
 /// Returns the cluster's status as this node reports it.
 pub(crate) fn status(client: &Client) -> Option<Value> {
-    let answer = client.get("/api/v1/status").try_send().ok()?;
-    (answer.status == 200).then(|| answer.json())
+    client.try_status().ok()
 }
 
 /// Created by [`Rig::watch_terms`].

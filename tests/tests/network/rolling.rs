@@ -8,10 +8,11 @@ use std::time::Duration;
 
 use tests::http::Client;
 use tests::journal::Journal;
+use tests::load::Pace;
 use tests::load::{REPOSITORY, push_image};
 
-use crate::rig::Rig;
-use crate::{report, size};
+use crate::network::rig::Rig;
+use crate::network::{report, size};
 
 /// Retries after a failed push.
 const RETRIES: usize = 3;
@@ -46,6 +47,7 @@ impl Pushers {
                     if !push_somewhere(&clients, &mut node, &journal, &counts) {
                         counts.failed.fetch_add(1, Ordering::Relaxed);
                     }
+                    thread::sleep(Pace::default().after_push);
                 }
             })
         };

@@ -8,9 +8,9 @@ use tests::content::{sha256, unique_bytes};
 use tests::http::Client;
 use tests::wait_until;
 
-use crate::partitions::{assert_pulls, wait_for_copies};
-use crate::rig::{Rig, status};
-use crate::{report, size};
+use crate::network::partitions::{assert_pulls, wait_for_copies};
+use crate::network::rig::{Rig, status};
+use crate::network::{report, size};
 
 const EDGE: usize = 3;
 /// Time between two writes while the edge is disconnected. It must fetch them later through a link that carries only a

@@ -12,9 +12,9 @@ use tests::raw::{Connection, read_some};
 use tests::registry::Image;
 use tests::wait_until;
 
-use crate::partitions::{assert_pulls, wait_for_copies};
-use crate::rig::Rig;
-use crate::{report, size};
+use crate::network::partitions::{assert_pulls, wait_for_copies};
+use crate::network::rig::Rig;
+use crate::network::{report, size};
 
 /// Zone of each node.
 const ZONES: [&str; 5] = ["a", "a", "b", "b", "c"];

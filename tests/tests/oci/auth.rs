@@ -2,7 +2,7 @@
 
 use std::thread;
 
-use crate::{anonymous, root, server};
+use crate::oci::{anonymous, root, server};
 use serde_json::Value;
 use tests::content::ZERO_DIGEST;
 use tests::http::Client;

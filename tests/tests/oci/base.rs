@@ -1,6 +1,6 @@
 //! Tests the base endpoint, headers of all responses, and unknown paths.
 
-use crate::{anonymous, root};
+use crate::oci::{anonymous, root};
 use tests::content::{ZERO_DIGEST, sha256};
 use tests::registry::unique_repository;
 

@@ -1,6 +1,6 @@
 //! Tests pulls of blobs.
 
-use crate::root;
+use crate::oci::root;
 use tests::content::{ZERO_DIGEST, sha256, sha512, unique_bytes};
 use tests::raw::Connection;
 use tests::registry::unique_repository;

@@ -1,6 +1,6 @@
 //! Tests `_catalog`.
 
-use crate::{anonymous, root, server};
+use crate::oci::{anonymous, root, server};
 use serde_json::json;
 use tests::content::{descriptor, json_bytes, media_type, unique_bytes};
 use tests::http::Client;

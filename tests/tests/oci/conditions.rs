@@ -3,7 +3,7 @@
 use std::sync::Barrier;
 use std::time::Duration;
 
-use crate::root;
+use crate::oci::root;
 use tests::content::media_type;
 use tests::raw::HttpResponse;
 use tests::registry::{Image, unique_repository};

@@ -4,7 +4,7 @@ use tests::cluster::run_shoal;
 use tests::content::media_type;
 use tests::registry::unique_repository;
 
-use crate::{root, server};
+use crate::oci::{root, server};
 
 fn image(arguments: &[&str]) -> Result<String, String> {
     let done = run_shoal(server(), &[&["image"], arguments].concat());

@@ -1,6 +1,6 @@
 //! Tests deleting tags, manifests and blobs.
 
-use crate::root;
+use crate::oci::root;
 use tests::content::{self, ZERO_DIGEST, json_bytes, media_type, sha256, unique_bytes};
 use tests::raw::HttpResponse;
 use tests::registry::unique_repository;

@@ -1,6 +1,6 @@
 //! Tests that manifests of every kind are accepted and stored without changes.
 
-use crate::root;
+use crate::oci::root;
 use serde_json::{Value, json};
 use tests::content::{self, json_bytes, media_type, sha256, unique_bytes};
 use tests::registry::{Image, unique_repository};

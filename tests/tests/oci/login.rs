@@ -7,7 +7,7 @@ use tests::raw::HttpResponse;
 use tests::signing_client::SigningClient;
 use tests::{Server, ServerOptions, amazon, wait_until};
 
-use crate::{anonymous, root, server};
+use crate::oci::{anonymous, root, server};
 
 /// Returns the message that clients show to the user.
 fn message(answer: &HttpResponse) -> String {

@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use crate::root;
+use crate::oci::root;
 use tests::content::{self, json_bytes, media_type, sha256, sha512};
 use tests::registry::{Image, unique_repository};
 

@@ -1,7 +1,7 @@
 //! Tests mounting blobs from other repositories.
 
-use crate::root;
-use crate::uploads::assert_session;
+use crate::oci::root;
+use crate::oci::uploads::assert_session;
 use tests::content::{sha256, unique_bytes};
 use tests::raw::HttpResponse;
 use tests::registry::{unique_repository, with_query};

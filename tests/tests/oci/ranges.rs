@@ -2,7 +2,7 @@
 
 use std::sync::OnceLock;
 
-use crate::root;
+use crate::oci::root;
 use tests::content::unique_bytes;
 use tests::raw::HttpResponse;
 use tests::registry::unique_repository;

@@ -1,6 +1,6 @@
 //! Tests referrers.
 
-use crate::root;
+use crate::oci::root;
 use serde_json::{Value, json};
 use tests::content::{self, ZERO_DIGEST, json_bytes, media_type, sha256, sha512, unique_number};
 use tests::raw::HttpResponse;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use crate::root;
+use crate::oci::root;
 use tests::content::{media_type, unique_bytes};
 use tests::raw::HttpResponse;
 use tests::registry::{Image, unique_repository};

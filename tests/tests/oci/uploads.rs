@@ -1,6 +1,6 @@
 //! Tests the start, the chunks and the status of uploads.
 
-use crate::root;
+use crate::oci::root;
 use tests::content::{sha256, sha512, unique_bytes};
 use tests::raw::HttpResponse;
 use tests::registry::{unique_repository, with_query};

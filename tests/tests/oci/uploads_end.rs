@@ -3,8 +3,8 @@
 use std::thread;
 use std::time::Duration;
 
-use crate::uploads::assert_session;
-use crate::{root, server};
+use crate::oci::uploads::assert_session;
+use crate::oci::{root, server};
 use tests::content::{sha256, sha512, unique_bytes};
 use tests::principal::{DEFAULT_ACCOUNT, allow, command_output, create_user, put_policy};
 use tests::raw::Connection;

@@ -1,6 +1,6 @@
 //! Tests which manifests the node refuses.
 
-use crate::root;
+use crate::oci::root;
 use serde_json::{Value, json};
 use tests::content::{self, json_bytes, media_type, sha256, unique_bytes};
 use tests::raw::HttpResponse;

@@ -1,6 +1,6 @@
 //! Tests that each `Warning` header has the only allowed form.
 
-use crate::root;
+use crate::oci::root;
 use tests::registry::unique_repository;
 
 #[test]

@@ -12,7 +12,7 @@ use tests::mock_server::{MockServer, ReceivedRequest, respond};
 use tests::principal::{DEFAULT_ACCOUNT, allow, create_user, put_policy};
 use tests::registry::Image;
 
-use crate::Fixture;
+use crate::outside::Fixture;
 
 /// Adds a cache with a login.
 fn add_with_login(ground: &Fixture, prefix: &str, url: &str) {

@@ -10,7 +10,7 @@ use tests::process::{CommandResult, run_command};
 use tests::server::shoal_binary;
 use tests::wait::wait_for;
 
-use crate::Fixture;
+use crate::outside::Fixture;
 
 fn shoal(arguments: &[&str]) -> CommandResult {
     run_command(Command::new(shoal_binary()).args(arguments), b"", Duration::from_secs(300)).expect("it ends")

@@ -13,7 +13,7 @@ use tests::proxy::breaking_proxy;
 use tests::wait::wait_until;
 use tests::{Server, ServerOptions};
 
-use crate::Fixture;
+use crate::outside::Fixture;
 
 #[test]
 fn images_go_to_another_registry_over_a_link_that_breaks_and_go_there_when_they_go_here() {

@@ -10,7 +10,7 @@ use tests::mock_server::{MockServer, ReceivedRequest, respond};
 use tests::registry::Image;
 use tests::signing_client::error_type;
 
-use crate::Fixture;
+use crate::outside::Fixture;
 
 fn manifest(stream: &mut TcpStream, body: &[u8]) -> std::io::Result<()> {
     respond(stream, "200 OK", &[("Content-Type", media_type::IMAGE)], body)

@@ -16,8 +16,8 @@ use tests::registry::Image;
 use tests::wait::wait_until;
 use tests::{Server, ServerOptions};
 
-use crate::Fixture;
-use crate::unusual::Contents;
+use crate::outside::Fixture;
+use crate::outside::unusual::Contents;
 
 #[track_caller]
 fn run(node: &Server, arguments: &[&str]) -> String {

@@ -19,7 +19,7 @@ use tests::signing_client::SigningClient;
 use tests::wait::{wait_for, wait_until};
 use tests::{Server, ServerOptions};
 
-use crate::Fixture;
+use crate::outside::Fixture;
 
 #[test]
 fn fifty_clients_of_three_nodes_make_one_fetch_and_an_image_outlives_its_registry() {

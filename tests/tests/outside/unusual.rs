@@ -17,7 +17,7 @@ use tests::registry::Image;
 use tests::wait::wait_until;
 use tests::{Server, ServerOptions};
 
-use crate::Fixture;
+use crate::outside::Fixture;
 
 /// Manifests and blobs of an upstream registry by the end of their path, such as `manifests/v1`. Clones share them.
 #[derive(Clone, Default)]

@@ -13,7 +13,7 @@ use tests::content::media_type;
 use tests::mock_server::{MockServer, ReceivedRequest, respond};
 use tests::wait::wait_until;
 
-use crate::Fixture;
+use crate::outside::Fixture;
 
 /// Returns the requests that contain an event, with this event.
 fn events_in(asked: Vec<ReceivedRequest>) -> Vec<(ReceivedRequest, Value)> {

@@ -12,8 +12,8 @@ use tests::sandbox::built_clients;
 use tests::server::{shoal_binary, workspace};
 use tests::wait::wait_until;
 
-use crate::markdown::{Block, shell_blocks};
-use crate::terminal::Terminal;
+use crate::readme::markdown::{Block, shell_blocks};
+use crate::readme::terminal::Terminal;
 
 /// Longest time for one command. Debug builds and busy machines are slow.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(90);

@@ -5,8 +5,8 @@ use std::io::{Cursor, Write};
 use zip::ZipWriter;
 use zip::write::SimpleFileOptions;
 
-use crate::image::{Layer, part_of_npm};
-use crate::known::{check, listed};
+use crate::scanning::image::{Layer, part_of_npm};
+use crate::scanning::known::{check, listed};
 
 #[test]
 fn an_archive_that_many_were_merged_to_names_all_of_them() {

@@ -2,8 +2,8 @@
 
 use proto::package::Package;
 
-use crate::image::{Layer, gzip};
-use crate::known::{check, inventory};
+use crate::scanning::image::{Layer, gzip};
+use crate::scanning::known::{check, inventory};
 
 fn layer() -> Layer {
     Layer::new().python("requests", "2.19.1").python("idna", "2.7")

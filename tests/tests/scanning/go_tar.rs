@@ -12,7 +12,7 @@ use tests::content::sha256;
 use tests::process::run_command;
 use tests::sandbox::program_path;
 
-use crate::tar_generator::generate;
+use crate::scanning::tar_generator::generate;
 
 const ARCHIVES: u64 = 10_000;
 

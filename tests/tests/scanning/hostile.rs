@@ -11,8 +11,8 @@ use tests::cluster::CLUSTER_TIMEOUT;
 use tests::content::{image, json_bytes};
 use tests::wait::wait_for;
 
-use crate::image::{Layer, SITE, checked_in, unzipped};
-use crate::registry::{Scanning, zips};
+use crate::scanning::image::{Layer, SITE, checked_in, unzipped};
+use crate::scanning::registry::{Scanning, zips};
 
 /// Number of entries in the layer with too many entries.
 const ENTRIES: u32 = 1_000_000;

@@ -15,7 +15,7 @@ use proto::package::{ImagePackage, Inventory, OsRelease, PackageKind};
 use scanner::{Limits, merge, scan_layer};
 use tests::server::workspace;
 
-use crate::image::checked_in;
+use crate::scanning::image::checked_in;
 
 const TODAY: &str = "2026-12-19";
 

@@ -1,7 +1,7 @@
 //! Tests layers that add to, replace or remove files of lower layers.
 
-use crate::image::{Layer, SITE, checked_in, unzipped};
-use crate::known::{check, inventory, listed};
+use crate::scanning::image::{Layer, SITE, checked_in, unzipped};
+use crate::scanning::known::{check, inventory, listed};
 
 const STATUS: &str = "var/lib/dpkg/status";
 

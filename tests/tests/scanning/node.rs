@@ -2,8 +2,8 @@
 
 use serde_json::json;
 
-use crate::image::Layer;
-use crate::known::check;
+use crate::scanning::image::Layer;
+use crate::scanning::known::check;
 
 #[test]
 fn packages_of_an_application_have_what_is_known_of_them() {

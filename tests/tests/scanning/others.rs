@@ -5,14 +5,14 @@ use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
 use serde_json::{Value, json};
 use tests::cluster::{CLUSTER_TIMEOUT, run_shoal};
-use tests::content::{image, json_bytes, media_type};
+use tests::content::{image, json_bytes};
 use tests::mock_server::{MockServer, respond};
 use tests::wait::wait_until;
 use tests::{Server, ServerOptions};
 
-use crate::image::Layer;
-use crate::known::findings;
-use crate::registry::{write_zips, zips};
+use crate::scanning::image::Layer;
+use crate::scanning::known::findings;
+use crate::scanning::registry::{write_zips, zips};
 
 const CONFIG: &[u8] = b"{\"architecture\":\"amd64\",\"os\":\"linux\"}";
 
@@ -31,10 +31,7 @@ fn shoal(node: &Server, arguments: &[&str]) -> Value {
 }
 
 fn push(node: &Server, tag: &str, layer: &[u8]) {
-    let root = node.root();
-    [CONFIG, layer].iter().for_each(|blob| drop(root.push_blob("team/app", blob)));
-    let manifest = json_bytes(&image(CONFIG, &[layer]));
-    root.put_manifest("team/app", tag, media_type::IMAGE, &manifest).assert_status(201);
+    node.root().push_layers("team/app", Some(tag), CONFIG, &[layer]);
 }
 
 fn set(node: &Server, url: &str, more: &[&str]) {

@@ -7,8 +7,8 @@ use std::time::Duration;
 use tests::process::run_command;
 use tests::sandbox::program_path;
 
-use crate::image::{Layer, fetched, part, part_of_npm};
-use crate::known::{check, inventory, listed};
+use crate::scanning::image::{Layer, fetched, part, part_of_npm};
+use crate::scanning::known::{check, inventory, listed};
 
 fn with(package: &str, name: &str) -> Vec<String> {
     [vec![package.to_owned()], listed(name)].concat()

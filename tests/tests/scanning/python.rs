@@ -1,7 +1,7 @@
 //! Tests images with packages for Python.
 
-use crate::image::{Layer, SITE};
-use crate::known::check;
+use crate::scanning::image::{Layer, SITE};
+use crate::scanning::known::check;
 
 #[test]
 fn a_small_web_client_has_twelve_known_vulnerabilities() {

@@ -11,8 +11,8 @@ use tests::content::{descriptor, index, json_bytes, media_type};
 use tests::sandbox::Sandbox;
 use tests::{Server, ServerOptions};
 
-use crate::image::{Layer, checked_in};
-use crate::known::{file, findings, listed};
+use crate::scanning::image::{Layer, checked_in};
+use crate::scanning::known::{file, findings, listed};
 
 const REPOSITORY: &str = "team/app";
 
@@ -120,7 +120,7 @@ fn write_layout(folder: &Path, layers: &[Vec<u8>]) {
         descriptor
     };
     let ids: Vec<String> =
-        layers.iter().map(|layer| tests::content::sha256(&crate::image::unzipped(layer))).collect();
+        layers.iter().map(|layer| tests::content::sha256(&crate::scanning::image::unzipped(layer))).collect();
     let config =
         json!({"architecture": "amd64", "os": "linux", "rootfs": {"type": "layers", "diff_ids": ids}});
     let layers: Vec<Value> = layers.iter().map(|layer| put(media_type::LAYER, layer)).collect();
@@ -330,8 +330,7 @@ fn other_tools_find_what_is_in_an_image_beside_it() {
     let image = format!("{REPOSITORY}:v1");
     node.scan_without_advisories(&image);
     let attached = node.shoal(&["image", "sbom", &image, "--attach"]);
-    let login = ["login", "--plain-http", "-u", node.sandbox.user(), "--password-stdin", node.sandbox.host()];
-    node.sandbox.log_in("oras", &login).assert_success();
+    node.sandbox.log_in("oras");
     let name = format!("{}:v1", node.sandbox.image_name(REPOSITORY));
     let found = node.sandbox.run("oras", &["discover", "--plain-http", "--format", "json", &name]);
     let found: Value = serde_json::from_str(&found).expect("JSON");

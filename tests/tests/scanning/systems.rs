@@ -9,8 +9,8 @@ use tempfile::TempDir;
 use tests::process::run_command;
 use tests::sandbox::program_path;
 
-use crate::image::{Layer, checked_in, fetched, unzipped};
-use crate::known::{check, inventory, listed};
+use crate::scanning::image::{Layer, checked_in, fetched, unzipped};
+use crate::scanning::known::{check, inventory, listed};
 
 const DEBIAN: &str = "Debian Maintainers <somebody@lists.debian.org>";
 
@@ -130,7 +130,7 @@ fn packages_of_others_are_not_judged_by_debians_advisories() {
     root.install("libexpat1", "2.5.0-1", "expat", "Somebody <packages@docker.com>");
     let found = inventory(&[root.layer()]);
     assert_eq!(found.packages.len(), 1);
-    let report = crate::known::report(&found);
+    let report = crate::scanning::known::report(&found);
     assert!(report.findings.is_empty());
     assert_eq!(report.coverage.without_data.len(), 1, "the package must be listed as having no advisories");
 }
@@ -152,7 +152,7 @@ fn a_system_without_advisories_is_not_called_clean() {
         ("debian", "11", "Debian:11"),
     ] {
         let layer = Layer::new().release(id, version).file("var/lib/dpkg/status", &status);
-        let report = crate::known::report(&inventory(&[layer.gzip()]));
+        let report = crate::scanning::known::report(&inventory(&[layer.gzip()]));
         assert!(report.findings.is_empty(), "{id}");
         assert_eq!(report.coverage.without_data.get(ecosystem), Some(&11), "{:?}", report.coverage);
     }

@@ -14,8 +14,8 @@ use tests::content::{image, json_bytes, media_type, sha256};
 use tests::registry::is_full_run;
 use tests::wait::try_wait_for;
 
-use crate::image::Layer;
-use crate::registry::Scanning;
+use crate::scanning::image::Layer;
+use crate::scanning::registry::Scanning;
 
 const CONFIG: &[u8] = b"{\"architecture\":\"amd64\",\"os\":\"linux\"}";
 const REPOSITORY: &str = "many/images";

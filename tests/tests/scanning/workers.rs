@@ -14,9 +14,9 @@ use tests::http::Client;
 use tests::journal::random_time;
 use tests::wait::{try_wait_for, wait_for};
 
-use crate::image::Layer;
-use crate::known::findings;
-use crate::registry::{write_zips, zips};
+use crate::scanning::image::Layer;
+use crate::scanning::known::findings;
+use crate::scanning::registry::{write_zips, zips};
 
 const IMAGES: usize = 60;
 const KILLS: usize = 4;

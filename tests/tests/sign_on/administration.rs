@@ -10,7 +10,7 @@ use tests::raw::HttpResponse;
 use tests::registry::Image;
 use tests::wait::wait_for;
 
-use crate::{assert_says, setup, shoal};
+use crate::sign_on::{assert_says, setup, shoal};
 
 fn post(client: &Client, path: &str, document: &Value) -> HttpResponse {
     client

@@ -8,7 +8,7 @@ use tests::http::Client;
 use tests::issuer::{BegunSignIn, Issuer, SigningKey, allow_loopback, exchange, last_cookie};
 use tests::wait::wait_until;
 
-use crate::{configure, shoal};
+use crate::sign_on::{configure, shoal};
 
 /// Waits until `node` has all changes that the leader has.
 fn catch_up(cluster: &Cluster, node: &Server) {

@@ -10,7 +10,7 @@ use tests::signing_client::SigningClient;
 use tests::wait::wait_until;
 use tests::{Server, cluster::CLUSTER_TIMEOUT};
 
-use crate::{assert_says, setup, shoal};
+use crate::sign_on::{assert_says, setup, shoal};
 
 fn with_password(node: &Server, role: &str, token: &str) -> HttpResponse {
     Client::basic(node.host(), &format!("role/{role}"), token).get("/token?service=shoal").send()

@@ -8,7 +8,7 @@ use tests::issuer::{BegunSignIn, Issuer, allow_loopback, changed, last_cookie, n
 use tests::wait::wait_for;
 use tests::{Server, ServerOptions, clock};
 
-use crate::{assert_says, configure, setup, shoal};
+use crate::sign_on::{assert_says, configure, setup, shoal};
 
 fn person(subject: &str, name: &str, group: &str) -> Value {
     json!({"sub": subject, "preferred_username": name, "groups": ["everybody", group]})

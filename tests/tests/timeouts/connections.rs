@@ -5,7 +5,7 @@ use std::net::{Shutdown, TcpStream};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::{TEN_SECONDS, own_server, wait_for};
+use crate::timeouts::{TEN_SECONDS, own_server, wait_for};
 use tests::content::unique_bytes;
 use tests::raw::Connection;
 use tests::registry::{is_full_run, unique_repository};

@@ -5,8 +5,8 @@ use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::connections::{assert_closed_by, count, sockets};
-use crate::{TEN_SECONDS, own_server, wait_for};
+use crate::timeouts::connections::{assert_closed_by, count, sockets};
+use crate::timeouts::{TEN_SECONDS, own_server, wait_for};
 use socket2::{Domain, Socket, Type};
 
 use tests::content::unique_bytes;

@@ -6,7 +6,7 @@ use tests::feeds::{EPSS, Fault, KEV, advisory, gzip, kev_catalog, zip_of};
 use tests::wait::{wait_for, wait_until};
 use tests::{Server, ServerOptions};
 
-use crate::{
+use crate::vulndb::{
     LOG4SHELL, allow_loopback, log4j, problems, push, python_package, scan_of, shoal, shoal_error,
     shoal_json, start_feeds, start_node, wait_for_pull,
 };

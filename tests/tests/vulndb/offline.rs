@@ -8,7 +8,9 @@ use tests::server::shoal_binary;
 use tests::wait::wait_for;
 use tests::{Server, ServerOptions};
 
-use crate::{LOG4SHELL, log4j, problems, push, shoal, shoal_error, shoal_json, start_feeds, wait_for_pull};
+use crate::vulndb::{
+    LOG4SHELL, log4j, problems, push, shoal, shoal_error, shoal_json, start_feeds, wait_for_pull,
+};
 
 fn download(feeds: &FeedServer, folder: &str) -> Output {
     let arguments = ["vulndb", "download", folder, "--mirror", &feeds.url()];

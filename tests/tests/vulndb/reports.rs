@@ -8,7 +8,7 @@ use tests::http::basic;
 use tests::mock_server::{MockServer, respond};
 use tests::wait::{wait_for, wait_until};
 
-use crate::{log4j, push, python_package, scan_of, shoal, start_feeds, start_node};
+use crate::vulndb::{log4j, push, python_package, scan_of, shoal, start_feeds, start_node};
 
 fn manifest_of(node: &Server, repository: &str) -> Vec<u8> {
     node.root().get(format!("/v2/{repository}/manifests/v1")).send().body

@@ -7,7 +7,7 @@ use tests::feeds::advisory;
 use tests::signing_client::SigningClient;
 use tests::wait::wait_for;
 
-use crate::{
+use crate::vulndb::{
     LOG4SHELL, OF_GO, allow_loopback, log4j, old_go_program, problems, puller, push, python_package, scan_of,
     shoal, shoal_error, shoal_json, start_feeds, start_node, wait_for_pull,
 };

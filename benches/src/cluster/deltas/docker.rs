@@ -32,7 +32,7 @@ impl Docker {
         }
         arguments.push(format!("--host=unix://{}", dir.join("socket").display()));
         arguments.extend(["--iptables=false", "--bridge=none", "--storage-driver=vfs"].map(str::to_owned));
-        let daemon = Process::start(Path::new("nsenter"), arguments, &[], dir.join("log"))?;
+        let daemon = Process::start(Path::new("nsenter"), arguments, dir.join("log"))?;
         let docker = Self { daemon, dir: dir.into() };
         let started = wait_for("dockerd", START_TIMEOUT, async || {
             docker.command(&["version"]).output().await.ok().filter(|output| output.status.success())

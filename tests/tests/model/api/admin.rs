@@ -5,9 +5,9 @@ use serde_json::{Value, json};
 
 use super::transfer::identify;
 use super::{ACCOUNT, Session, accepted, elements, region, repository_list, tag_list};
-use crate::content::Content;
-use crate::model::{Answer, Outcome, Refusal};
-use crate::step::{Operation, Reference, Repo};
+use crate::model::content::Content;
+use crate::model::model::{Answer, Outcome, Refusal};
+use crate::model::step::{Operation, Reference, Repo};
 
 pub(super) fn call(session: &Session, content: &Content, operation: Operation) -> Outcome {
     let (admin, tagged) = (Admin(session), |repo, tag| content.image_name(repo, Reference::Tag(tag)));

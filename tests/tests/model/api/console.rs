@@ -5,9 +5,9 @@ use tests::http::Client;
 use tests::issuer::last_cookie;
 
 use super::{Session, accepted};
-use crate::content::Content;
-use crate::model::{Answer, Outcome, Refusal};
-use crate::step::{Operation, Reference};
+use crate::model::content::Content;
+use crate::model::model::{Answer, Outcome, Refusal};
+use crate::model::step::{Operation, Reference};
 
 /// Returns the cookie of a new session.
 pub(super) fn sign_in(session: &Session) -> Result<String, Refusal> {

@@ -11,9 +11,9 @@ use tests::http::Client;
 use super::oci::with_range;
 use super::transfer::Transfer;
 use super::{Session, accepted, elements, region, tag_list};
-use crate::content::{Content, Manifest};
-use crate::model::{Answer, Outcome, Refusal};
-use crate::step::{Operation, Repo};
+use crate::model::content::{Content, Manifest};
+use crate::model::model::{Answer, Outcome, Refusal};
+use crate::model::step::{Operation, Repo};
 
 pub(super) fn call(session: &Session, content: &Content, operation: Operation) -> Outcome {
     let open = |repo| Ecr::new(session, content, repo);

@@ -15,9 +15,9 @@ use tests::raw::HttpResponse;
 use tests::signing_client::SigningClient;
 use tests::wait::try_wait_for;
 
-use crate::content::Content;
-use crate::model::{Answer, Outcome, Refusal};
-use crate::step::{Api, Operation, Repo, Tag};
+use crate::model::content::Content;
+use crate::model::model::{Answer, Outcome, Refusal};
+use crate::model::step::{Api, Operation, Repo, Tag};
 
 pub(crate) const ACCOUNT: &str = tests::principal::DEFAULT_ACCOUNT;
 pub(crate) const HOME_REGION: &str = "local";

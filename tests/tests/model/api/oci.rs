@@ -10,9 +10,9 @@ use tests::registry::with_query;
 
 use super::transfer::Transfer;
 use super::{ACCOUNT, HOME_REGION, Session, accepted, elements, region, repository_list, tag_list};
-use crate::content::{Content, Manifest};
-use crate::model::{Answer, Outcome, Refusal};
-use crate::step::{Operation, Repo};
+use crate::model::content::{Content, Manifest};
+use crate::model::model::{Answer, Outcome, Refusal};
+use crate::model::step::{Operation, Repo};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Authentication {

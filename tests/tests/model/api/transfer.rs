@@ -4,9 +4,9 @@ use std::ops::Range;
 
 use tests::content::sha256;
 
-use crate::content::{Content, Manifest};
-use crate::model::{Answer, Outcome, Refusal};
-use crate::step::{Extent, Image, Operation};
+use crate::model::content::{Content, Manifest};
+use crate::model::model::{Answer, Outcome, Refusal};
+use crate::model::step::{Extent, Image, Operation};
 
 /// What [`Extent::Range`] reads of a layer.
 const RANGE: Range<usize> = 1000..3000;

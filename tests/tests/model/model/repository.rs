@@ -1,7 +1,7 @@
 //! Rules of one repository that takes pushes: what stops a change, and what a change does.
 
 use super::{Obstacles, Protection, Refusal, Repository, Trashed};
-use crate::step::{Api, Call, Image, Operation, Reference, Tag};
+use crate::model::step::{Api, Call, Image, Operation, Reference, Tag};
 
 impl Repository {
     pub(super) fn change_obstacles(&self, call: Call, obstacles: &mut Obstacles) {

@@ -10,7 +10,7 @@ use tests::http::Client;
 use tests::principal::{DEFAULT_ACCOUNT, create_user, write_file};
 
 use super::{PREFIX, Target, assert_contains, back_up, blob_objects, node_options, run, wait_for_backup};
-use crate::Fixture;
+use crate::outside::Fixture;
 
 #[test]
 fn images_users_and_access_keys_come_back_from_s3() {

@@ -4,7 +4,7 @@
 use cluster::StateReader;
 use cluster_core::state;
 
-use crate::world::SimulatedCluster;
+use crate::simulation::world::SimulatedCluster;
 
 /// Returns a blob or file that should have been deleted.
 pub(crate) fn unreclaimed(world: &SimulatedCluster, reader: &StateReader) -> Option<String> {

@@ -5,7 +5,7 @@ use cluster::StateReader;
 use cluster_core::record::REPLICAS;
 use cluster_core::state;
 
-use crate::world::SimulatedCluster;
+use crate::simulation::world::SimulatedCluster;
 
 /// At any time, each copy in a record must exist, unless its disk was lost.
 pub(crate) fn check(world: &SimulatedCluster, reader: &StateReader) {

@@ -3,7 +3,7 @@
 use proto::digest::Digest;
 use proto::upload::UploadId;
 
-use crate::world::SimulatedCluster;
+use crate::simulation::world::SimulatedCluster;
 
 /// Called after each response `Dropped`.
 pub(crate) fn dropped(world: &SimulatedCluster, copy: (Digest, UploadId)) {

@@ -7,7 +7,7 @@ use cluster::StateReader;
 use cluster_core::view::View;
 
 use super::NodeSnapshot;
-use crate::world::SimulatedCluster;
+use crate::simulation::world::SimulatedCluster;
 
 #[derive(Default)]
 pub(crate) struct EqualStates(BTreeMap<u64, [u8; 32]>);

@@ -4,7 +4,7 @@
 use cluster::Role;
 
 use super::NodeSnapshot;
-use crate::world::SimulatedCluster;
+use crate::simulation::world::SimulatedCluster;
 
 /// Term and index of the latest entry that any node has applied.
 #[derive(Default)]

@@ -4,8 +4,8 @@
 use cluster::StateReader;
 use cluster_core::state;
 
-use crate::client::SharedHistory;
-use crate::world::SimulatedCluster;
+use crate::simulation::client::SharedHistory;
+use crate::simulation::world::SimulatedCluster;
 
 pub(crate) fn check(world: &SimulatedCluster, known: &SharedHistory, reader: &StateReader) {
     let Ok(now) = state::log_time(reader) else { return };

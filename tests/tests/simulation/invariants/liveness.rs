@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use cluster::{Metadata, Role};
 
-use crate::world::SimulatedCluster;
+use crate::simulation::world::SimulatedCluster;
 
 /// Longest simulated time until there is a leader.
 pub(crate) const LEADER_TIMEOUT: Duration = Duration::from_secs(10);

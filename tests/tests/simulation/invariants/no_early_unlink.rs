@@ -4,7 +4,7 @@ use cluster_core::state;
 use proto::digest::Digest;
 use proto::upload::UploadId;
 
-use crate::world::{SimulatedCluster, node_id};
+use crate::simulation::world::{SimulatedCluster, node_id};
 
 /// Called after a file was deleted.
 pub(crate) fn check(world: &SimulatedCluster, node: u64, (digest, generation): (Digest, UploadId)) {

@@ -1,6 +1,6 @@
 //! I24: after a failed sync, a node does not sync the same file again before its restart, so it acknowledges no write.
 
-use crate::world::SimulatedCluster;
+use crate::simulation::world::SimulatedCluster;
 
 pub(crate) fn check(world: &SimulatedCluster) {
     for (id, node) in world.nodes().iter() {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::future::join_all;
 
 use super::equal_states;
-use crate::world::SimulatedCluster;
+use crate::simulation::world::SimulatedCluster;
 
 pub(crate) const NAME: &str = "divergence";
 /// Number of comparisons, of which one must find equal states. Jobs keep writing, so nodes can be an entry apart.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use cluster::Role;
 
 use super::NodeSnapshot;
-use crate::world::SimulatedCluster;
+use crate::simulation::world::SimulatedCluster;
 
 /// For each node: number of its start, term and applied index.
 #[derive(Default)]

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::NodeSnapshot;
-use crate::world::SimulatedCluster;
+use crate::simulation::world::SimulatedCluster;
 
 #[derive(Default)]
 pub(crate) struct OneEntryPerIndex(BTreeMap<u64, (u64, u64)>);

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use cluster::Role;
 
 use super::NodeSnapshot;
-use crate::world::SimulatedCluster;
+use crate::simulation::world::SimulatedCluster;
 
 /// Terms by their number.
 #[derive(Default)]

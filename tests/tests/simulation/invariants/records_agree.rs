@@ -7,8 +7,8 @@ use cluster::StateReader;
 use cluster_core::state;
 use proto::digest::Digest;
 
-use crate::client::{self, SharedHistory, repository};
-use crate::world::SimulatedCluster;
+use crate::simulation::client::{self, SharedHistory, repository};
+use crate::simulation::world::SimulatedCluster;
 
 pub(crate) fn check(world: &SimulatedCluster, known: &SharedHistory, reader: &StateReader) {
     if let Err(problem) = recount(known, reader) {

@@ -3,8 +3,8 @@
 use cluster::StateReader;
 use cluster_core::state;
 
-use crate::client::{SharedHistory, repository};
-use crate::world::SimulatedCluster;
+use crate::simulation::client::{SharedHistory, repository};
+use crate::simulation::world::SimulatedCluster;
 
 pub(crate) fn check(world: &SimulatedCluster, known: &SharedHistory, reader: &StateReader) {
     for (repo, digest) in &known.lock().refused {

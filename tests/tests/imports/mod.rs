@@ -1,7 +1,5 @@
 //! Tests imports: moves and mirrors, from real registries and from mocks of those that cannot run here.
 
-#![expect(clippy::expect_used, reason = "a test that cannot go on fails")]
-
 mod bad_sources;
 mod mirrors;
 mod mock;

@@ -1,7 +1,5 @@
 //! Tests the web console: its sessions and guards with plain requests, and its pages with Chromium.
 
-#![expect(clippy::expect_used, reason = "a test that cannot go on fails")]
-
 mod cluster;
 mod commands;
 mod deletions;

@@ -1,7 +1,5 @@
 //! Tests `shoal scan enable` and the updates of advisories, against a server with the published formats only.
 
-#![expect(clippy::expect_used, reason = "a test that cannot go on fails")]
-
 mod failures;
 mod offline;
 mod reports;
@@ -11,7 +9,7 @@ use std::io::{Cursor, Read as _, Write as _};
 
 use serde_json::{Value, json};
 use tests::cluster::CLUSTER_TIMEOUT;
-use tests::content::{self, json_bytes};
+use tests::content::json_bytes;
 use tests::feeds::{FeedServer, advisory};
 use tests::http::Client;
 use tests::layout::tar;
@@ -81,9 +79,7 @@ fn problems(node: &Server) -> String {
 fn push(node: &Server, repository: &str, (path, file): (&str, Vec<u8>)) {
     let (root, layer) = (node.root(), tar(&[(path, 0o755, &file)]));
     let config = json_bytes(&json!({"architecture": "amd64", "os": "linux"}));
-    root.push_blob(repository, &config);
-    root.push_blob(repository, &layer);
-    root.put_image(repository, "v1", &json_bytes(&content::image(&config, &[&layer])));
+    root.push_layers(repository, Some("v1"), &config, &[&layer]);
 }
 
 fn log4j() -> (&'static str, Vec<u8>) {

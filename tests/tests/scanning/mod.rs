@@ -2,7 +2,6 @@
 //!
 //! Most tests call the scanner directly; some push images to nodes. `known/README.md` explains where the expected
 //! results come from.
-#![expect(clippy::expect_used, reason = "a test that cannot go on fails")]
 
 mod archives;
 mod formats;

@@ -4,8 +4,6 @@
 //! Each test has its own network and cluster, and covers rows of the failure table. `SHOAL_TEST_FULL=1` runs them at
 //! full size.
 
-#![expect(clippy::expect_used, reason = "a test that cannot go on fails")]
-
 mod agreement;
 mod blocked;
 mod chaos;

@@ -1,6 +1,5 @@
-//! Tests clusters of several nodes, including nodes that are killed. Each test starts its own cluster.
-
-#![expect(clippy::expect_used, reason = "a test that cannot go on fails")]
+//! Tests clusters of several nodes, including nodes that are killed. The tests that break nothing share
+//! one cluster.
 
 mod access_keys;
 mod addresses;

@@ -1,8 +1,6 @@
 //! Tests single sign-on and the logins of machines, with an issuer that signs whatever a test needs. The suites
 //! `console` and `clients` have the tests with real providers, a browser and real clients.
 
-#![expect(clippy::expect_used, reason = "a test that cannot go on fails")]
-
 mod administration;
 mod cluster;
 mod machines;

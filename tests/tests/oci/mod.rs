@@ -1,5 +1,4 @@
 //! Tests every endpoint of the OCI API on one node. Comments name the sections and rows of `specs/oci-registry-api.md`.
-#![expect(clippy::expect_used, reason = "a test that cannot go on fails")]
 
 mod auth;
 mod base;

@@ -1,7 +1,5 @@
 //! Tests connections to servers outside the cluster: pull-through caches, exports, backups and webhooks.
 
-#![expect(clippy::expect_used, reason = "a test that cannot go on fails")]
-
 mod answers;
 mod backups;
 mod buckets;

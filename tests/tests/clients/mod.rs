@@ -5,8 +5,6 @@
 //! `specs/oci-registry-api.md` describes the requests of each client. Each test has its own node, home directory and
 //! content, so all can run in parallel.
 
-#![expect(clippy::expect_used, reason = "a test that cannot go on fails")]
-
 mod bundles;
 mod console;
 mod cosign;

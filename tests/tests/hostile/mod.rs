@@ -3,7 +3,6 @@
 //! After each input, the tests check that the node still serves a push and a pull ([`assert_alive`]). With
 //! `SHOAL_TEST_FULL=1`, they use far more connections. Tests that wait for a timeout of the server are in the test
 //! binary `timeouts`.
-#![expect(clippy::expect_used, reason = "a test that cannot go on fails")]
 
 mod blobs;
 mod boot;

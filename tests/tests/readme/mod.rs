@@ -5,7 +5,6 @@
 //! Debian's package lists by the installed packages, and Docker Hub and osv.dev by servers on this machine, to which
 //! nodes may connect. A block passes if each of its lines ends with exit code 0.
 
-#![expect(clippy::expect_used, reason = "a test that cannot go on fails")]
 #![expect(clippy::print_stdout, reason = "cargo shows the time of each block if the test fails")]
 
 mod docker;
@@ -27,7 +26,7 @@ const PAGE_TIMEOUT: Duration = Duration::from_secs(600);
 
 #[test]
 fn the_readme_works_from_top_to_bottom() {
-    run_on_machine_copy("the_readme_works_from_top_to_bottom", PAGE_TIMEOUT, || {
+    run_on_machine_copy(PAGE_TIMEOUT, || {
         let _docker = Docker::start();
         // The next section contains the command that runs this test.
         User::new().follow("README.md", Some("Run the tests"));
@@ -36,7 +35,7 @@ fn the_readme_works_from_top_to_bottom() {
 
 #[test]
 fn the_frequent_tasks_work_after_the_start_of_the_readme() {
-    run_on_machine_copy("the_frequent_tasks_work_after_the_start_of_the_readme", PAGE_TIMEOUT, || {
+    run_on_machine_copy(PAGE_TIMEOUT, || {
         let docker = Docker::start();
         let _internet = docker.serve_as_internet();
         let mut user = User::new();

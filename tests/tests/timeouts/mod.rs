@@ -2,7 +2,6 @@
 //!
 //! Each check waits for a timeout of its own server, so all checks run in parallel: the first test starts them all, and
 //! each test waits for the result of its check.
-#![expect(clippy::expect_used, reason = "a test that cannot go on fails")]
 
 mod connections;
 mod transfers;

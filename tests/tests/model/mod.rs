@@ -13,7 +13,6 @@
 //! - `SHOAL_MODEL_SHRINK_SECONDS=600`: time for shrinking, by default 60.
 //! - `SHOAL_MODEL_WAIT_SECONDS=10`: longest wait for what must happen in the end, by default 60.
 //! - `SHOAL_MODEL_TRACE=1`: print each step with its outcome and its duration.
-#![expect(clippy::expect_used, reason = "a test that cannot go on fails")]
 #![allow(clippy::print_stderr, reason = "the progress is for the person who runs many seeds")]
 
 mod advisory;
@@ -23,6 +22,7 @@ mod content;
 mod edge_names;
 mod import;
 mod invariants;
+#[expect(clippy::module_inception, reason = "the suite is named after its model")]
 mod model;
 mod step;
 mod update;
@@ -34,9 +34,9 @@ use std::time::{Duration, Instant};
 use proptest::strategy::{Strategy as _, ValueTree as _};
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
 
-use crate::case::Case;
-use crate::step::{Step, Theme};
-use crate::world::{Clock, World};
+use crate::model::case::Case;
+use crate::model::step::{Step, Theme};
+use crate::model::world::{Clock, World};
 
 /// Number of cases after which the world starts anew, so that its jobs and lists stay short.
 const CASES_PER_WORLD: u64 = 60;
@@ -75,7 +75,7 @@ fn run_seeds(clock: Clock, usual: std::ops::Range<u64>) {
                 let ignored = if clock == Clock::Movable { " -- --ignored" } else { "" };
                 panic!(
                     "seed {seed} fails:\n{report}\nTo repeat it: SHOAL_MODEL_SEED={seed} \
-                     cargo test --test binary --test model{ignored}"
+                     cargo test --test binary --test slow model::{ignored}"
                 );
             }
         }

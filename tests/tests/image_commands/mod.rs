@@ -1,7 +1,5 @@
 //! Tests `shoal repo`, `image`, `bundle`, `lifecycle`, `cache` and `gc` with real nodes.
 
-#![expect(clippy::expect_used, reason = "a test that cannot go on fails")]
-
 mod caches;
 mod copies;
 mod exports;

@@ -1,7 +1,5 @@
 //! Tests the admin API of repositories and images with a real node: lists, details, deletion, history and undo.
 
-#![expect(clippy::expect_used, reason = "a test that cannot go on fails")]
-
 mod deletion;
 mod details;
 mod history;
@@ -48,11 +46,7 @@ fn push_for(client: &Client, repository: &str, architecture: &str, size: usize) 
         "config": {"Entrypoint": ["/app/server"], "User": "1000", "ExposedPorts": {"8080/tcp": {}}},
         "history": [{"created_by": "ENV A=b", "empty_layer": true}, {"created_by": "COPY . /app"}],
     });
-    let manifest = content::image(&json_bytes(&config), &[&layer]);
-    client.push_blob(repository, &json_bytes(&config));
-    client.push_blob(repository, &layer);
-    client.put_image(repository, &sha256(&json_bytes(&manifest)), &json_bytes(&manifest));
-    manifest
+    client.push_layers(repository, None, &json_bytes(&config), &[&layer])
 }
 
 /// Pushes an index with images for two platforms. Returns the digests of the index and of the images.

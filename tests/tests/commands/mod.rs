@@ -1,8 +1,6 @@
 //! Tests the `shoal` command as users run it: they log in once, then use other commands, and sometimes type wrong
 //! input.
 
-#![expect(clippy::expect_used, reason = "a test that cannot go on fails")]
-
 mod access;
 mod compatibility;
 mod input;

@@ -3,7 +3,6 @@
 //! Each test covers one row of the failure table and prints its results. By default the tests are short;
 //! `SHOAL_TEST_FULL=1` uses the sizes of the table. They need root for loop devices and strace. Everything is mounted
 //! below temporary directories.
-#![expect(clippy::expect_used, reason = "a test that cannot go on fails")]
 
 mod boot;
 mod damage;

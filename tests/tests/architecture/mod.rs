@@ -1,9 +1,6 @@
 //! Checks the structure of the source code: which modules of `node` use which others, where the storage engine is used,
 //! and the licences of all dependencies.
 
-#![expect(clippy::expect_used, reason = "a source that cannot be read fails the test")]
-
-#[path = "architecture/module_order.rs"]
 mod module_order;
 
 use std::fs;
@@ -103,6 +100,27 @@ fn handlers_reach_the_state_only_through_operations() {
         wrong.extend(
             banned.filter(|name| text.contains(name)).map(|name| format!("{}: {name}", file.display())),
         );
+    }
+    assert!(wrong.is_empty(), "{wrong:#?}");
+}
+
+#[test]
+fn public_async_functions_are_boxed_so_that_they_are_compiled_once() {
+    let mut files = Vec::new();
+    for folder in ["control", "core", "outgoing"] {
+        sources(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../node").join(folder).join("src"), &mut files);
+    }
+    let mut wrong = Vec::new();
+    for file in files {
+        let text = fs::read_to_string(&file).expect("a readable file");
+        for (at, _) in text.match_indices("pub async fn ") {
+            let signature = text[at..].split('{').next().unwrap_or_default();
+            let name = signature.split('(').next().unwrap_or_default();
+            let is_generic = name.contains('<') || signature.contains("impl ");
+            if !is_generic && !text[..at].trim_end().ends_with("#[boxed]") {
+                wrong.push(format!("{}: {name} lacks #[boxed]", file.display()));
+            }
+        }
     }
     assert!(wrong.is_empty(), "{wrong:#?}");
 }

@@ -13,7 +13,6 @@
 //! - `SHOAL_SIM_THREADS=8`: number of parallel runs.
 //! - `SHOAL_SIM_SEED=123`: run only this seed.
 //! - `SHOAL_SIM_TRACE=1`: print all events.
-#![expect(clippy::expect_used, reason = "a test that cannot go on fails")]
 #![allow(unexpected_cfgs, reason = "`tests/simulate` sets tokio_unstable")]
 #![allow(clippy::print_stderr, reason = "the results are for the person who runs the simulation")]
 

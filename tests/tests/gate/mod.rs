@@ -3,8 +3,6 @@
 //!
 //! The tests use a package that exists in no distribution, and an advisory about it.
 
-#![expect(clippy::expect_used, reason = "a test that cannot go on fails")]
-
 mod findings;
 mod keyless;
 mod managed;
@@ -17,6 +15,7 @@ use tests::content::{self, json_bytes, sha256};
 use tests::http::Client;
 use tests::layout::tar;
 use tests::principal::{DEFAULT_ACCOUNT, allow, command_output, create_user, put_policy};
+use tests::registry::Image;
 use tests::wait::wait_for;
 
 /// Vulnerability in the advisory.
@@ -39,7 +38,7 @@ fn import(node: &Server) {
 
 /// Pushes an image of Debian 12 with this version of the package. Returns its digest.
 fn push(client: &Client, repository: &str, tag: &str, version: &str) -> String {
-    push_layer(client, repository, tag, &layer(version))
+    client.push(&Image::with_layer(repository, layer(version)), tag)
 }
 
 /// Creates a layer with Debian 12 and this version of the package.
@@ -48,16 +47,6 @@ fn layer(version: &str) -> Vec<u8> {
         "Package: shoaltest\nStatus: install ok installed\nMaintainer: A <a@debian.org>\nArchitecture: amd64\nVersion: {version}\n\n"
     );
     tar(&[("etc/os-release", 0o644, RELEASE), ("var/lib/dpkg/status", 0o644, status.as_bytes())])
-}
-
-/// Pushes an image with one layer. Returns its digest.
-fn push_layer(client: &Client, repository: &str, tag: &str, layer: &[u8]) -> String {
-    let config =
-        json!({"architecture": "amd64", "os": "linux", "serial": content::unique_number()}).to_string();
-    let manifest = json_bytes(&content::image(config.as_bytes(), &[layer]));
-    client.push_blob(repository, config.as_bytes());
-    client.push_blob(repository, layer);
-    client.put_image(repository, tag, &manifest)
 }
 
 /// Creates a user who may pull from all repositories, but do nothing else.

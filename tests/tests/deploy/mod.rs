@@ -1,7 +1,5 @@
 //! Tests the files in `deploy/`: the sample configuration, the alerts, the dashboard and the Debian package.
 
-#![expect(clippy::expect_used, reason = "a test that cannot go on fails")]
-
 use std::collections::BTreeSet;
 use std::env;
 use std::fs;

@@ -4,8 +4,6 @@
 //! `tests/fixtures/make` stored the data with these releases, and recorded their responses. Later releases may add
 //! members to these responses, but must not change or drop any.
 
-#![expect(clippy::expect_used, reason = "a test that cannot go on fails")]
-
 mod level_9;
 
 use std::fs;
