@@ -14,11 +14,16 @@ use std::time::Duration;
 use cluster_core::record::NodeKind;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use macros::boxed;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::telemetry::log::{error_chain, now_ms};
 use crate::telemetry::metrics::{RunMetrics, TaskMetrics};
+
+/// Pauses of at least this length end at the nearest multiple of it, so that an idle node wakes once for many tasks.
+const TICK: Duration = Duration::from_millis(500);
 
 /// Result of one run. The error is only logged.
 pub type TaskResult = Result<(), Box<dyn Error + Send + Sync>>;
@@ -42,7 +47,8 @@ pub trait PeriodicTask: Send + 'static {
     /// `true`: a run is dropped when the node stops. `false`: the node waits for its end.
     const IS_CANCEL_SAFE: bool = true;
 
-    /// Returns the shortest time from the end of a run to the start of the next. Called again after each run.
+    /// Returns the time from the end of a run to the start of the next, give or take half a [`TICK`]. Called again after
+    /// each run.
     fn interval(&self) -> Duration;
 
     /// Replaces the interval after a failed run.
@@ -56,7 +62,7 @@ pub trait PeriodicTask: Send + 'static {
         Box::pin(std::future::ready(()))
     }
 
-    /// Implement it as a [`macros::boxed`] `async fn`.
+    /// Implement it as a [`macro@boxed`] `async fn`.
     fn run_once(&mut self) -> BoxFuture<'_, TaskResult>;
 
     /// Whether the task has nothing more to do in this process.
@@ -81,6 +87,8 @@ pub struct TaskRunner {
     is_leader: Arc<dyn Fn() -> bool + Send + Sync>,
     has_dead_task: Arc<AtomicBool>,
     metrics: TaskMetrics,
+    /// Ticks count from here.
+    started: Instant,
 }
 
 impl TaskRunner {
@@ -92,7 +100,15 @@ impl TaskRunner {
         is_leader: impl Fn() -> bool + Send + Sync + 'static,
     ) -> Self {
         let (has_dead_task, metrics) = (Arc::default(), TaskMetrics::default());
-        Self { tracker, stop, kind, is_leader: Arc::new(is_leader), has_dead_task, metrics }
+        Self {
+            tracker,
+            stop,
+            kind,
+            is_leader: Arc::new(is_leader),
+            has_dead_task,
+            metrics,
+            started: Instant::now(),
+        }
     }
 
     /// Whether a task has panicked, or has ended before the node was stopped.
@@ -172,10 +188,21 @@ impl TaskRunner {
         task.on_stop().await;
     }
 
-    /// Waits for `delay`. Returns false if the node stops.
+    /// Waits for about `delay`. Returns false if the node stops.
+    #[boxed]
     async fn pause(&self, delay: Duration) -> bool {
-        self.stop.run_until_cancelled(tokio::time::sleep(delay)).await.is_some()
+        let end = self.started + end_of_pause(self.started.elapsed(), delay);
+        self.stop.run_until_cancelled(tokio::time::sleep_until(end)).await.is_some()
     }
+}
+
+/// Returns the end of a pause that begins at `now`. Both count from the first tick.
+fn end_of_pause(now: Duration, delay: Duration) -> Duration {
+    if delay < TICK {
+        return now + delay;
+    }
+    let late = now + delay + TICK / 2;
+    late - Duration::from_nanos((late.as_nanos() % TICK.as_nanos()) as u64)
 }
 
 /// Puts the results of a task's runs into the metrics and the log.

@@ -164,6 +164,13 @@ async fn a_failure_delays_the_next_run_and_shows_in_the_metrics_until_a_success(
     assert_eq!(node.metric(r#"runs_total{task="test",outcome="done"}"#), Some(3));
 }
 
+#[test]
+fn long_pauses_end_together_and_short_ones_keep_their_length() {
+    let end = |now, delay| end_of_pause(Duration::from_millis(now), Duration::from_millis(delay)).as_millis();
+    assert_eq!([end(3, 2000), end(1007, 1000), end(1260, 500), end(1749, 500)], [2000; 4]);
+    assert_eq!([end(1007, 0), end(1007, 250)], [1007, 1257]);
+}
+
 /// Task that has work whenever it is notified. Its second run fails.
 struct Woken {
     work: Arc<Notify>,
