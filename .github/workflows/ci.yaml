@@ -38,7 +38,7 @@ jobs:
           init-shell: none
       - run: .ci/run
       - uses: actions/upload-artifact@v4
-        if: failure()
+        if: failure() || cancelled()
         with:
           name: test-logs
           path: target/test-logs

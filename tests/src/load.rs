@@ -58,6 +58,13 @@ impl Default for Pace {
     }
 }
 
+impl Pace {
+    /// For tests whose kill or power failure must meet writes in flight.
+    pub fn without_pause_in_pushes() -> Self {
+        Self { after_push: Duration::ZERO, ..Self::default() }
+    }
+}
+
 /// Results of a load.
 #[derive(Clone, Debug, Default)]
 pub struct LoadResult {
@@ -90,16 +97,11 @@ struct Progress {
 impl Load {
     /// Starts the clients against one node. Acknowledged pushes are recorded in `journal`.
     pub fn start(client: &Client, options: LoadOptions, journal: &Arc<Journal>) -> Self {
-        Self::start_on(std::slice::from_ref(client), options, journal)
+        Self::start_paced(std::slice::from_ref(client), options, journal, Pace::default())
     }
 
     /// Starts the clients against several nodes. Each push goes to a random node. Each pull starts at a random node and
     /// tries the others until one responds.
-    pub fn start_on(nodes: &[Client], options: LoadOptions, journal: &Arc<Journal>) -> Self {
-        Self::start_paced(nodes, options, journal, Pace::default())
-    }
-
-    /// Like [`Load::start_on`], with other pauses.
     pub fn start_paced(nodes: &[Client], options: LoadOptions, journal: &Arc<Journal>, pace: Pace) -> Self {
         let progress = Arc::new(Progress::default());
         let spawn = |work: fn(&Worker) -> LoadResult| {

@@ -78,7 +78,7 @@ impl ServerOptions {
         Ok(file)
     }
 
-    /// Returns the command that starts a node with these self. `directory` has its password file.
+    /// Returns the command that starts a node with these options. `directory` has its password file.
     pub fn command(&self, listen: &str, directory: &Path) -> Command {
         let binary = self.binary.clone().unwrap_or_else(shoal_binary);
         let mut words = self.wrapper.iter().map(OsStr::new).chain([binary.as_os_str()]);

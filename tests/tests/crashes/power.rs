@@ -75,7 +75,7 @@ fn nothing_acknowledged_is_lost_when_one_node_loses_power() {
         });
         late += rig.journal.forget_within(off, killed + IGNORED_AFTER_CUT);
     }
-    let tally = load.stop();
+    let tally = load.stop_after(20, 50);
     // The load may have read pushes that were removed from the journal since, so ignore its result. The final check
     // counts.
     let verdict = rig.assert_nothing_lost(&LoadResult::default());

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use tests::cluster::{CLUSTER_TIMEOUT, Cluster};
 use tests::http::Client;
 use tests::journal::{Journal, PushReport, random};
-use tests::load::{Load, LoadOptions, LoadResult, REPOSITORY, push_image};
+use tests::load::{Load, LoadOptions, LoadResult, Pace, REPOSITORY, push_image};
 use tests::volume::{FileSystem, Volume};
 use tests::wait::try_wait_for;
 use tests::{Server, wait_until};
@@ -52,7 +52,7 @@ impl TestCluster {
     /// Starts clients that push and pull through all nodes.
     pub(crate) fn load(&self, pushers: usize, pullers: usize) -> Load {
         let options = LoadOptions { pushers, pullers, large_manifests: true };
-        Load::start_on(&self.clients(), options, &self.journal)
+        Load::start_paced(&self.clients(), options, &self.journal, Pace::without_pause_in_pushes())
     }
 
     /// Restarts all nodes in parallel, because none becomes ready alone. Returns how long each one took.

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use tests::content::unique_bytes;
 use tests::journal::{Journal, random_time};
-use tests::load::{Load, LoadOptions, REPOSITORY, push_blob};
+use tests::load::{Load, LoadOptions, Pace, REPOSITORY, push_blob};
 
 use crate::faults::node::{NODE_TIMEOUT, Node, NodeSetup};
 use crate::faults::{report, size};
@@ -20,7 +20,7 @@ fn nothing_acknowledged_is_lost_when_the_process_is_killed_under_load() {
     let journal = Arc::new(Journal::default());
     let mut node = place.start();
     let options = LoadOptions { pushers: clients, pullers: clients, large_manifests: true };
-    let load = Load::start(&place.root(), options, &journal);
+    let load = Load::start_paced(&[place.root()], options, &journal, Pace::without_pause_in_pushes());
     let mut starts = Vec::new();
     let images = || journal.all().iter().filter(|push| push.kind == "manifests").count();
     for _ in 0..kills {
@@ -64,7 +64,7 @@ fn a_node_that_is_killed_again_and_again_takes_writes_soon_after_its_last_start(
     for round in 0..kills {
         if round.is_multiple_of(2) {
             let options = LoadOptions { pushers: 2, pullers: 1, large_manifests: false };
-            let load = Load::start(&place.root(), options, &journal);
+            let load = Load::start_paced(&[place.root()], options, &journal, Pace::without_pause_in_pushes());
             thread::sleep(random_time(Duration::from_millis(50), Duration::from_millis(300)));
             node.kill();
             assert_eq!(load.stop().broken, Vec::<String>::new());

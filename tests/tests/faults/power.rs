@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use tests::blob_files::check_files;
 use tests::journal::{Journal, random_time};
-use tests::load::{Load, LoadOptions};
+use tests::load::{Load, LoadOptions, Pace};
 
 use crate::faults::kill::log_tail;
 use crate::faults::node::{FailedStart, NODE_TIMEOUT, Node, NodeSetup};
@@ -108,7 +108,7 @@ fn push_and_cut_power(
     journal: &Arc<Journal>,
 ) -> (u64, usize) {
     let options = LoadOptions { pushers: 4, pullers: 1, large_manifests: true };
-    let load = Load::start(&place.root(), options, journal);
+    let load = Load::start_paced(&[place.root()], options, journal, Pace::without_pause_in_pushes());
     let switch = volume.power_switch();
     let before = journal.len();
     thread::sleep(random_time(Duration::from_millis(600), Duration::from_millis(1400)));
