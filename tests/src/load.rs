@@ -59,7 +59,7 @@ impl Default for Pace {
 }
 
 impl Pace {
-    /// For tests whose kill or power failure must meet writes in flight.
+    /// Returns a pace at which a kill or a power failure meets writes in flight.
     pub fn without_pause_in_pushes() -> Self {
         Self { after_push: Duration::ZERO, ..Self::default() }
     }
@@ -86,7 +86,7 @@ pub struct Load {
     threads: Vec<JoinHandle<LoadResult>>,
 }
 
-/// What the clients of a load share with it.
+/// State that a load shares with its clients.
 #[derive(Debug, Default)]
 struct Progress {
     stop: AtomicBool,
