@@ -13,6 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use crate::digest::{Algorithm, Digest};
+use crate::image_manifests::is_own_tag;
 use crate::manifest::{Kind, MAX_MANIFEST_BYTES};
 use crate::name::{RepositoryName, Tag};
 use crate::strict_json;
@@ -256,6 +257,13 @@ impl BundledContent {
 #[derive(Deserialize)]
 struct MediaTypeOnly {
     media_type: String,
+}
+
+impl BundledImage {
+    /// Whether its tag attaches it to another manifest.
+    pub fn is_attached(&self) -> bool {
+        self.tag.as_ref().is_some_and(|tag| !is_own_tag(tag, &self.digest))
+    }
 }
 
 #[cfg(test)]

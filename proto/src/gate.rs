@@ -134,6 +134,11 @@ pub struct Gate {
     /// Findings and images that the gate ignores.
     #[serde(default)]
     pub exceptions: Vec<Exception>,
+    /// Whether images that contain only JSON need signatures, too. The cluster sets this when it stores a gate; those from
+    /// before format level 15 lack it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[schemars(skip)]
+    pub uses_roles: bool,
 }
 
 /// Condition on an image's scan. If no field is set, the image only has to be scanned.

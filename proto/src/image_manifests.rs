@@ -4,7 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::digest::Digest;
+use crate::manifest::{Descriptor, Kind, Manifest};
 use crate::name::Tag;
+use crate::referrer::{is_fallback_tag, is_fallback_tag_of, subject_of_fallback_tag};
 
 /// Maximum number of manifests that belong to one image.
 pub const MAX_MANIFESTS: usize = 100_000;
@@ -80,6 +82,45 @@ pub fn manifests_of_image<E>(
     }
     let found = |digest| ImageManifest { digest, tags: tags.remove(&digest).unwrap_or_default() };
     Ok(Ok(order.into_iter().map(found).collect()))
+}
+
+/// Content that a manifest names.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Entries<'a> {
+    /// Entries of an index that are manifests, or have no media type.
+    pub manifests: Vec<&'a Descriptor>,
+    /// Configuration and layers of an image, or the layers that an index lists, as those of build caches do.
+    pub blobs: Vec<&'a Descriptor>,
+}
+
+impl Entries<'_> {
+    /// Returns the entries without a media type. Those that a registry lacks as manifests may be layers.
+    pub fn untyped(&self) -> impl Iterator<Item = &Descriptor> {
+        self.manifests.iter().copied().filter(|entry| entry.media_type.is_empty())
+    }
+}
+
+/// Tells the manifests that a manifest names from its blobs. Some registries fail if they are asked for a layer as a
+/// manifest.
+pub fn entries(manifest: &Manifest) -> Entries<'_> {
+    let is_manifest = |entry: &&Descriptor| {
+        let kind = entry.media_type.as_str();
+        kind.is_empty() || Kind::of_media_type(kind).is_some() || kind.contains(".manifest.")
+    };
+    let (manifests, layers): (Vec<_>, Vec<_>) = manifest.children.iter().partition(is_manifest);
+    Entries { manifests, blobs: manifest.blobs.iter().chain(layers).collect() }
+}
+
+/// Whether the tag names the manifest `tagged` for its own sake. That is any tag but a fallback tag of another digest:
+/// some mirroring tools tag each image with its own.
+pub fn is_own_tag(tag: &Tag, tagged: &Digest) -> bool {
+    !is_fallback_tag(tag) || is_fallback_tag_of(tag, tagged)
+}
+
+/// Returns the manifest to which the tag attaches `tagged`. `None` for own tags, and for SHA-512, whose hashes are
+/// truncated in the tag.
+pub fn subject_of_tag(tag: &Tag, tagged: &Digest) -> Option<Digest> {
+    subject_of_fallback_tag(tag).filter(|subject| subject != tagged)
 }
 
 #[cfg(test)]

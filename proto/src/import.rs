@@ -65,6 +65,9 @@ pub struct Import {
     /// Whether tags that the source deletes are deleted here, too.
     #[serde(default)]
     pub deletes: bool,
+    /// Whether the source is asked not to count the requests as pulls. Follows from the stored document.
+    #[serde(skip)]
+    pub is_no_use: bool,
 }
 
 refuse_arrays!(Import);

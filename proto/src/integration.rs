@@ -7,13 +7,15 @@ use serde::{Deserialize, Serialize};
 
 use crate::json_object::refuse_arrays;
 use crate::name::{RepositoryName, Tag};
+use crate::referrer::is_fallback_tag;
 use crate::settings::matches_wildcards;
 
 /// Maximum number of patterns in one list.
 pub const MAX_PATTERNS: usize = 100;
 /// Maximum length of a pattern, bytes.
 pub const MAX_PATTERN: usize = 256;
-/// `User-Agent` with which an export checks what its target has. Shoal does not record these requests as pulls.
+/// `User-Agent` with which an export checks what its target has, and a mirror reads its source. Shoal does not
+/// record these requests as pulls.
 pub const EXPORT_USER_AGENT: &str = "shoal-export";
 
 /// Repositories and tags that an integration covers. `*` in a pattern matches any run of characters. An empty list of
@@ -60,6 +62,11 @@ impl ImageFilter {
     /// Returns whether an exception names the tag.
     pub fn excepts_tag(&self, tag: &Tag) -> bool {
         !matches_patterns(&[], &self.except_tags, tag.as_str())
+    }
+
+    /// Returns whether this is a fallback tag that goes with its image, whatever `tags` says.
+    pub fn takes_as_attached(&self, tag: &Tag) -> bool {
+        is_fallback_tag(tag) && !self.excepts_tag(tag)
     }
 
     /// Returns whether images without a tag are left out.
@@ -128,6 +135,9 @@ pub struct Webhook {
     /// Value of the header `Authorization`. It is stored encrypted and never shown again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub authorization: Option<String>,
+    /// Whether a push is one event, without those of its platforms and signatures. Always so in the format `slack`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub whole_images: bool,
 }
 
 refuse_arrays!(ImageFilter, Export, Scanner, Webhook);

@@ -39,12 +39,24 @@ pub const MAX_NUMBER: u32 = i32::MAX.unsigned_abs();
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LifecyclePolicy {
     rules: Vec<Rule>,
+    uses_roles: bool,
 }
 
 impl LifecyclePolicy {
     /// Returns the rules by ascending priority, which is the order in which they are applied. There is at least one.
     pub fn rules(&self) -> &[Rule] {
         &self.rules
+    }
+
+    /// Whether images count whose only tags name their own digest. Policies from before format level 15 skip them.
+    pub fn uses_roles(&self) -> bool {
+        self.uses_roles
+    }
+
+    /// Gives a stored policy the meaning that it had when it was set.
+    #[must_use]
+    pub fn with_roles(self, uses_roles: bool) -> Self {
+        Self { uses_roles, ..self }
     }
 
     /// Whether a rule counts from the loss of a tag, counts images by their use, or keeps other tags. Releases

@@ -14,6 +14,7 @@ use crate::digest::Digest;
 use crate::identity::{NodeLabel, RegistryId};
 use crate::json_object::refuse_arrays;
 use crate::name::{Reference, RepositoryName, Tag};
+use crate::referrer::is_fallback_tag;
 use crate::repository_pattern::RepositoryPattern;
 use crate::settings::matches_wildcards;
 
@@ -85,6 +86,11 @@ impl ImageSelector {
             TagsOrDigest::Tags(pattern) => tags.any(|tag| matches_wildcards(pattern, tag.as_str())),
             TagsOrDigest::Digest(expected) => expected == digest,
         }
+    }
+
+    /// Like [`Self::matches_tag`], without fallback tags: signatures come with their images.
+    pub fn matches_own_tag(&self, tag: &Tag) -> bool {
+        self.matches_tag(tag) && !is_fallback_tag(tag)
     }
 
     /// Returns whether a tag matches, in a repository for which [`Self::matches_repository`] is true.

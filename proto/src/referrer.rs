@@ -15,6 +15,12 @@ pub fn fallback_tag(subject: &Digest) -> Option<Tag> {
     format!("{}-{encoded}", subject.algorithm().name()).parse().ok()
 }
 
+/// Returns the tags under which cosign 2 stores the signatures, attestations and SBOMs of `subject`.
+pub fn cosign_tags(subject: &Digest) -> Vec<Tag> {
+    let tag = |ending| format!("{}.{ending}", fallback_tag(subject)?).parse().ok();
+    ["sig", "att", "sbom"].into_iter().filter_map(tag).collect()
+}
+
 /// Returns whether this is a fallback tag of `subject`, with or without an ending.
 pub fn is_fallback_tag_of(tag: &Tag, subject: &Digest) -> bool {
     let ending = fallback_tag(subject).and_then(|start| tag.as_str().strip_prefix(start.as_str()));

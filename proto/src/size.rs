@@ -1,4 +1,4 @@
-//! Parses sizes as people write them, such as `2TiB`, `10 GiB` or `1.5 GB`.
+//! Parses and formats sizes as people write them, such as `2TiB`, `10 GiB` or `1.5 GB`.
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("a size such as 2TiB, 1.5 GiB, 500GB or 1048576 is needed")]
@@ -33,6 +33,17 @@ pub fn parse(text: &str) -> Result<u64, SizeError> {
     let digits = |text: &str| text.parse::<u64>().map(u128::from).map_err(|_| SizeError);
     let scale = decimals.bytes().fold(1, |scale, _| scale * 10);
     u64::try_from(digits(whole)? * factor + digits(decimals)? * factor / scale).map_err(|_| SizeError)
+}
+
+/// Formats a size in bytes, such as `1.5 KiB`.
+pub fn format(count: u64) -> String {
+    const UNITS: [&str; 6] = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];
+    let mut unit = 0;
+    while unit + 1 < UNITS.len() && count >> (10 * (unit + 1)) > 0 {
+        unit += 1;
+    }
+    let tenths = (u128::from(count) * 10) >> (10 * unit);
+    if unit == 0 { format!("{count} B") } else { format!("{}.{} {}", tenths / 10, tenths % 10, UNITS[unit]) }
 }
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ use crate::codec::{WireError, WireField};
 /// Oldest level that this release supports: that of the first release.
 pub const OLDEST: u32 = 6;
 /// Newest level that this release supports.
-pub const NEWEST: u32 = 14;
+pub const NEWEST: u32 = 15;
 /// First level at which a manifest's record has its platform and who pushed it.
 pub const MANIFEST_ORIGINS: u32 = 7;
 /// First level at which blobs can be freed before their leases end.
@@ -76,6 +76,9 @@ pub const WEBHOOK_OPTIONS: u32 = 13;
 pub const IMPORTS: u32 = 14;
 /// First level at which backups can go to a bucket.
 pub const BUCKET_BACKUPS: u32 = 14;
+/// First level at which tags have an origin, lists of referrers do not hold their entries, and new lifecycle policies,
+/// gates and mirrors go by the roles of manifests.
+pub const IMAGE_ROLES: u32 = 15;
 /// Oldest level that the first release supports. That release encodes it as 0, so 0 in a message means this level.
 const UNSPECIFIED: u32 = 2;
 
@@ -237,7 +240,7 @@ mod tests {
     fn an_inverted_range_of_levels_is_refused() {
         assert_eq!(SupportedLevels::from_numbers(4, 3), None);
         // The first release stores 0 instead of its oldest level, but sends it to the node that lets it join.
-        for (levels, numbers) in [(FIRST_RELEASE, (0, 6)), (SupportedLevels::THIS_RELEASE, (6, 14))] {
+        for (levels, numbers) in [(FIRST_RELEASE, (0, 6)), (SupportedLevels::THIS_RELEASE, (6, 15))] {
             assert_eq!(levels.to_wire(), numbers);
             assert_eq!(SupportedLevels::from_numbers(numbers.0, numbers.1), Some(levels));
             assert_eq!(SupportedLevels::from_numbers(levels.oldest, levels.newest), Some(levels));

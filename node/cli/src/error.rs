@@ -3,11 +3,11 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use proto::backup_file::BackupFileError;
 use proto::bundle::BundleError;
 use proto::image_manifests::TooManyManifests;
 use ureq::Timeout;
 
-use crate::backup_file::BackupFileError;
 use crate::bundle_file::BundleFileError;
 use crate::context::ContextError;
 use crate::server_url::ServerUrl;

@@ -10,7 +10,8 @@ use proto::bundle::SizedDigest;
 use proto::deltas::ImageBlobs;
 use proto::digest::Digest;
 use proto::image_manifests::MAX_MANIFESTS;
-use proto::manifest::{Descriptor, Kind, Manifest};
+use proto::image_manifests::entries;
+use proto::manifest::{Descriptor, Manifest};
 use proto::name::RepositoryName;
 use proto::platform::Platform;
 
@@ -35,8 +36,7 @@ pub(crate) fn images_of(
         else {
             continue;
         };
-        let is_manifest = |child: &&Descriptor| Kind::of_media_type(&child.media_type).is_some();
-        unread.extend(manifest.children.iter().rev().filter(is_manifest).map(|child| child.digest));
+        unread.extend(entries(&manifest).manifests.iter().rev().map(|child| child.digest));
         if let Some(configuration) = manifest.blobs.first() {
             images.push(ImageBlobs::new(platform(registry, name, configuration)?, &manifest.blobs));
         }

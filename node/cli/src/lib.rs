@@ -7,7 +7,6 @@
 
 mod agent;
 mod atomic_file;
-mod backup_file;
 mod bundle_file;
 mod client;
 mod commands;
@@ -39,12 +38,10 @@ use client::ClientError;
 use proto::backup::SavedManifest;
 use proto::size;
 
-pub use backup_file::{BackupCounts, BackupFileError, BackupReader};
 pub use commands::Command;
 pub use commands::backup::Command as BackupCommand;
 pub use commands::backup::bucket::{BucketServerArgs, read_recovery_key};
 pub use commands::backup::repository::RestoreRepository;
-pub use commands::backup::schedule::describe_backup;
 pub use help::{check_help, parse, with_help};
 pub(crate) use options::{CommonArgs, OutputArgs, WatchArgs};
 pub use output::{Format, bytes, pairs, render, warn};

@@ -4,6 +4,7 @@ use std::io::{self, Write as _};
 use std::time::{Duration, UNIX_EPOCH};
 
 use comfy_table::{ContentArrangement, Table, presets};
+pub use proto::size::format as bytes;
 use serde::Serialize;
 use serde_json::Value;
 
@@ -85,17 +86,6 @@ fn plain() -> Table {
 fn text(table: &Table) -> String {
     let lines = table.trim_fmt();
     lines.lines().map(|line| format!("{}\n", line.trim())).collect()
-}
-
-/// Formats a size in bytes, such as `1.5 KiB`.
-pub fn bytes(count: u64) -> String {
-    const UNITS: [&str; 6] = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];
-    let mut unit = 0;
-    while unit + 1 < UNITS.len() && count >> (10 * (unit + 1)) > 0 {
-        unit += 1;
-    }
-    let tenths = (u128::from(count) * 10) >> (10 * unit);
-    if unit == 0 { format!("{count} B") } else { format!("{}.{} {}", tenths / 10, tenths % 10, UNITS[unit]) }
 }
 
 /// Formats a number with its noun, such as `1 blob` and `2 blobs`.

@@ -6,6 +6,7 @@ mod response;
 
 use std::io::Read;
 
+use proto::admin::images::{ImageList, ImageListQuery};
 use proto::blob_upload::{BlobUpload, UploadMethod, UploadRequest};
 use proto::bundle::SizedDigest;
 use proto::digest::{Algorithm, Digest};
@@ -16,6 +17,7 @@ use ureq::SendBody;
 use ureq::http::{Method, StatusCode, header};
 
 use crate::client::{Client, ClientError, ConnectionArgs};
+use crate::query::with_query;
 use download::Download;
 pub(crate) use response::{MAX_ATTEMPTS, sleep_before_retry};
 use response::{header_value, is_busy, lacks_referrers_api};
@@ -141,6 +143,11 @@ impl Registry {
         Ok(Some(found))
     }
 
+    /// Returns a page of images with their times. Only Shoal has this list.
+    pub(crate) fn image_list(&self, query: &ImageListQuery) -> Result<ImageList, ClientError> {
+        self.client.get(&with_query("images", query))
+    }
+
     pub(crate) fn repositories(&self) -> Result<Vec<RepositoryName>, ClientError> {
         #[derive(Deserialize)]
         struct Page {
@@ -234,6 +241,8 @@ impl Registry {
         let target = format!("/v2/{name}/manifests/{digest}");
         let headers = [("content-type", manifest.media_type.as_str())];
         let response = self.request(&Method::PUT, &target, &headers, &manifest.bytes)?;
+        // Retention orders images by the millisecond of their push, so the next one must not have the same.
+        std::thread::sleep(std::time::Duration::from_millis(1));
         Ok(header_value(&response, "oci-subject").is_some())
     }
 

@@ -127,7 +127,9 @@ impl From<ImageError> for Error {
     fn from(error: ImageError) -> Self {
         match error {
             ImageError::Access(error) => error.into(),
-            ImageError::NotFound => Self::NoImage,
+            ImageError::NotFound | ImageError::MayNotFetch => Self::NoImage,
+            ImageError::CutOff(_) => Self::Unavailable("this edge cannot reach the cluster"),
+            ImageError::TooMany(refusal) => Self::invalid(refusal),
             ImageError::Upstream { source, has_login } => Self::Conflict(advice(&source, has_login)),
             ImageError::Gate(decision) => Self::conflict(decision),
             ImageError::Registry(error) => error.into(),

@@ -57,6 +57,7 @@ pub async fn set(control: &Control, actor: &Actor, request: NewGate) -> Result<G
     if let Some(scan) = gate.scan.as_mut().filter(|scan| has_level && scan.severity.is_some()) {
         scan.unrated.get_or_insert(DEFAULT_UNRATED);
     }
+    gate.uses_roles = gate.signatures.is_some() && has_roles(control)?;
     let warning = check_data(control, &gate).await?;
     let replace = |previous: Option<Gate>| {
         let exceptions = previous.map(|gate| gate.exceptions).unwrap_or_default();
@@ -64,6 +65,10 @@ pub async fn set(control: &Control, actor: &Actor, request: NewGate) -> Result<G
     };
     control.documents(actor, &registry).update(&id, replace).await?;
     Ok(Gates { warning, ..list_gates(control, actor, &registry).await? })
+}
+
+fn has_roles(control: &Control) -> Result<bool> {
+    Ok(state::node::level(&control.metadata.read_local()?)? >= format_level::IMAGE_ROLES)
 }
 
 /// Fails while a node runs a release that could not read the gate, and so would refuse all pulls.
@@ -193,7 +198,9 @@ async fn list_gates(control: &Control, actor: &Actor, registry: &RegistryId) -> 
                 .or(scan.unrated)
                 .unwrap_or(Severity::Undefined)
         });
-        GateInfo { pattern: id.to_string(), gate, unrated, changed_ms }
+        // Commands of earlier releases refuse a gate with unknown fields.
+        let passes_unsigned_json = !std::mem::take(&mut gate.uses_roles) && gate.signatures.is_some();
+        GateInfo { pattern: id.to_string(), gate, unrated, passes_unsigned_json, changed_ms }
     };
     let gates = control.documents(actor, registry).list().await?.into_iter().map(info).collect();
     Ok(Gates { gates, warning: None })

@@ -10,6 +10,7 @@ pub mod data_dir;
 pub mod edge;
 pub mod http;
 pub mod images;
+pub mod layers;
 pub mod registry;
 pub mod tasks;
 pub mod telemetry;

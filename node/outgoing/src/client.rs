@@ -8,6 +8,7 @@ use std::time::{Duration, Instant, SystemTime};
 use bytes::{Bytes, BytesMut};
 use macros::boxed;
 use proto::import::IMPORT_HEADER;
+use proto::integration::EXPORT_USER_AGENT;
 use reqwest::header::{self, HeaderMap, HeaderValue};
 use reqwest::redirect::Policy;
 use reqwest::{Body, Certificate, Method, RequestBuilder, StatusCode, Url};
@@ -77,6 +78,7 @@ pub struct Client {
     pub(crate) tag_locks: TagLocks,
     /// Value of [`IMPORT_HEADER`] in all requests.
     import_mark: Option<HeaderValue>,
+    has_export_agent: bool,
 }
 
 impl Client {
@@ -121,6 +123,11 @@ impl Client {
         Self { import_mark: mark.parse().ok(), ..self }
     }
 
+    /// Lets all requests name themselves as those of exports do. Another Shoal then does not record them as pulls.
+    pub fn with_export_agent(self, has_export_agent: bool) -> Self {
+        Self { has_export_agent, ..self }
+    }
+
     fn build(
         networks: AllowedNetworks,
         authorities: &[Certificate],
@@ -146,7 +153,15 @@ impl Client {
                 }))
         };
         let (http, uploads) = (builder().read_timeout(READ_TIMEOUT).build()?, builder().build()?);
-        Ok(Self { http, uploads, networks, proxies, tag_locks: TagLocks::default(), import_mark: None })
+        Ok(Self {
+            http,
+            uploads,
+            networks,
+            proxies,
+            tag_locks: TagLocks::default(),
+            import_mark: None,
+            has_export_agent: false,
+        })
     }
 
     /// Sends a request without a body. Follows redirects of `GET` and `HEAD`, but sends `Authorization` and `Cookie`
@@ -216,7 +231,9 @@ impl Client {
         self.check(url).await?;
         let request =
             self.import_mark.iter().fold(request, |request, mark| request.header(IMPORT_HEADER, mark));
-        match request.send().await {
+        let agent =
+            self.has_export_agent.then(|| (header::USER_AGENT, HeaderValue::from_static(EXPORT_USER_AGENT)));
+        match request.headers(HeaderMap::from_iter(agent)).send().await {
             Ok(response) => Ok(HttpResponse::new(response)),
             Err(error) if error.is_connect() && self.proxies.is_proxied(url) => {
                 Err(OutgoingError::ProxyFailed(error.without_url()))

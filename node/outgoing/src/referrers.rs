@@ -30,22 +30,42 @@ struct Descriptor {
     digest: Digest,
 }
 
+/// Answer of the referrers API.
+enum Listing {
+    /// The first referrers, and whether they are all.
+    Listed(Vec<Digest>, bool),
+    NoApi,
+    /// The registry refuses the request, or answers with something else. It may have referrers.
+    Hidden,
+}
+
 impl RegistryClient {
-    /// Returns the digests of the manifests that refer to `subject`, at most [`MAX_REFERRERS`]. If the registry has no
-    /// referrers API or does not allow its use, returns those in the index under the fallback tag.
+    /// Returns the digests of the manifests that refer to `subject`, at most [`MAX_REFERRERS`], and whether these are all. If
+    /// the registry has no referrers API or does not allow its use, returns those in the index under the fallback tag.
     #[boxed]
     pub async fn referrers(
         &self,
         name: &RepositoryName,
         subject: &Digest,
-    ) -> Result<Vec<Digest>, RemoteError> {
-        let Some((referrers, is_complete)) = self.listed_referrers(name, subject).await? else {
-            return self.fallback_referrers(name, subject).await;
-        };
-        if !is_complete {
-            tracing::warn!(%subject, "an image has too many referrers in its upstream registry: the last ones are left out");
+    ) -> Result<(Vec<Digest>, bool), RemoteError> {
+        match self.listed_referrers(name, subject).await? {
+            Listing::Listed(referrers, is_complete) => {
+                if !is_complete {
+                    tracing::warn!(%subject, "an image has too many referrers in its upstream registry: the last ones are left out");
+                }
+                Ok((referrers, is_complete))
+            }
+            unlisted => {
+                let referrers = self.fallback_referrers(name, subject).await?;
+                let is_complete = matches!(unlisted, Listing::NoApi)
+                    && referrers.len() < MAX_REFERRERS
+                    && match fallback_tag(subject) {
+                        Some(tag) if referrers.is_empty() => !self.hides_tag(name, &tag).await,
+                        _ => true,
+                    };
+                Ok((referrers, is_complete))
+            }
         }
-        Ok(referrers)
     }
 
     /// Returns all referrers that the referrers API lists, or an error: never a part of them. Empty without that API.
@@ -56,33 +76,34 @@ impl RegistryClient {
         subject: &Digest,
     ) -> Result<Vec<Digest>, RemoteError> {
         match self.listed_referrers(name, subject).await? {
-            Some((_, false)) => {
+            Listing::Listed(_, false) => {
                 Err(RemoteError::InvalidResponse("its list of referrers is too long, or endless"))
             }
-            listed => Ok(listed.map(|(referrers, _)| referrers).unwrap_or_default()),
+            Listing::Listed(referrers, true) => Ok(referrers),
+            Listing::NoApi | Listing::Hidden => Ok(Vec::new()),
         }
     }
 
-    /// Returns the first referrers, and whether they are all. `None`: the referrers API cannot be used.
     async fn listed_referrers(
         &self,
         name: &RepositoryName,
         subject: &Digest,
-    ) -> Result<Option<(Vec<Digest>, bool)>, RemoteError> {
+    ) -> Result<Listing, RemoteError> {
         let mut referrers = Vec::new();
         let mut next = Some(self.url(&format!("{name}/referrers/{subject}"))?);
         for page in 0..MAX_PAGES {
             let Some(url) = next.take() else { break };
             let accept = HeaderMap::from_iter([(header::ACCEPT, HeaderValue::from_static(OCI_INDEX))]);
-            let response = self.request(Method::GET, &url, accept, name, RegistryAction::Pull).await;
-            // Without a login, `request` already turns a denial into `NotFound`.
-            let response = match response.and_then(check_status) {
-                Err(
-                    RemoteError::NotFound
-                    | RemoteError::Inaccessible
-                    | RemoteError::Refused(_)
-                    | RemoteError::Denied(_),
-                ) if page == 0 => return Ok(None),
+            // Not `request`, which can turn a denial into `NotFound`.
+            let response =
+                self.request_logged_in(Method::GET, &url, accept, name, RegistryAction::Pull).await;
+            let response = match response.and_then(|(response, _)| check_status(response)) {
+                Err(RemoteError::NotFound) if page == 0 => return Ok(Listing::NoApi),
+                Err(RemoteError::Inaccessible | RemoteError::Refused(_) | RemoteError::Denied(_))
+                    if page == 0 =>
+                {
+                    return Ok(Listing::Hidden);
+                }
                 response => response?,
             };
             next = next_page(&response);
@@ -90,7 +111,7 @@ impl RegistryClient {
             match serde_json::from_slice::<Index>(&body) {
                 Ok(index) => referrers.extend(index.manifests.into_iter().map(|manifest| manifest.digest)),
                 // Some servers answer unknown paths with a web page.
-                Err(_) if page == 0 => return Ok(None),
+                Err(_) if page == 0 => return Ok(Listing::Hidden),
                 Err(_) => return Err(RemoteError::InvalidResponse("its list of referrers is no index")),
             }
             if referrers.len() >= MAX_REFERRERS {
@@ -99,7 +120,17 @@ impl RegistryClient {
         }
         let is_complete = referrers.len() <= MAX_REFERRERS && next.is_none();
         referrers.truncate(MAX_REFERRERS);
-        Ok(Some((referrers, is_complete)))
+        Ok(Listing::Listed(referrers, is_complete))
+    }
+
+    /// Whether the registry neither has a tag nor says that it lacks it. For other requests, a denial can mean "not found".
+    #[boxed]
+    pub async fn hides_tag(&self, name: &RepositoryName, tag: &Tag) -> bool {
+        let Ok(url) = self.url(&format!("{name}/manifests/{tag}")) else { return true };
+        let response =
+            self.request_logged_in(Method::HEAD, &url, HeaderMap::new(), name, RegistryAction::Pull).await;
+        !response
+            .is_ok_and(|(response, _)| matches!(check_status(response), Ok(_) | Err(RemoteError::NotFound)))
     }
 
     async fn fallback_referrers(
@@ -161,7 +192,7 @@ mod tests {
         let client = Client::new("127.0.0.1".parse().expect("networks")).expect("a client");
         let registry = RegistryClient::new(client, url.parse().expect("a URL"), None);
         let (name, subject) = ("app".parse().expect("a name"), Digest::of(Algorithm::Sha256, b"{}"));
-        assert_eq!(registry.referrers(&name, &subject).await.expect("a list"), []);
+        assert_eq!(registry.referrers(&name, &subject).await.expect("a list").0, []);
         server.join().expect("the server ends");
     }
 }

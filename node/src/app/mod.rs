@@ -33,7 +33,6 @@ use blobs::BlobStore;
 use cluster::{Metadata, MetadataConfig, Role, Start};
 use cluster_core::record::NodeKind;
 use cluster_core::state;
-use control::nodes::status::Monitors;
 use forming::Forming;
 use membership::MembershipSetup;
 use node::Node;
@@ -57,7 +56,6 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::config::Config;
-use control::Control;
 use control::certificates::NodeCertificate;
 use control::edges::edge_sync::EdgeSync;
 use control::nodes::registration::StopReason;
@@ -77,10 +75,8 @@ pub(crate) fn run(config: Config) -> Result<()> {
     }
     raise_open_files();
     let (joins_by_key, data_dir) = (config.joins_by_key(), config.data_dir.clone());
-    let served = tokio::runtime::Builder::new_multi_thread()
-        .enable_all()
-        .build()?
-        .block_on(serve(config, |_, _, _| {}));
+    let served =
+        tokio::runtime::Builder::new_multi_thread().enable_all().build()?.block_on(serve(config, |_, _| {}));
     let reason = served.as_ref().err().and_then(|error| error.downcast_ref::<StopReason>());
     // The next start joins as a new node. Supervisors such as Helm would take an exit in between for a failure.
     if joins_by_key && reason == Some(&StopReason::Removed) && is_marked_removed(&data_dir) {
@@ -90,7 +86,7 @@ pub(crate) fn run(config: Config) -> Result<()> {
 }
 
 /// `on_built` gets what operations need and the token that stops the node, before it serves clients.
-async fn serve(config: Config, on_built: impl FnOnce(&Control, &Monitors, &CancellationToken)) -> Result<()> {
+async fn serve(config: Config, on_built: impl FnOnce(&node::Node, &CancellationToken)) -> Result<()> {
     let dir = config.data_dir.clone();
     let mut data = tokio::task::spawn_blocking(move || DataDir::open(&dir)).await??;
     let listener = listen(&config)?;
@@ -151,7 +147,7 @@ async fn serve(config: Config, on_built: impl FnOnce(&Control, &Monitors, &Cance
     // first start.
     let parts = open_parts(&setup, address_book, stopping, runner).await?;
     let node = Node::build(&config, &parts, gossip, &key, &cluster, &tasks, certificate.clone())?;
-    on_built(&node.control, &node.monitors, &stop);
+    on_built(&node, &stop);
     let address = listener.local_addr()?;
     let opened = async {
         forming.wait_until_open(&parts.metadata, &parts.own_address).await?;
@@ -317,6 +313,14 @@ fn print_address(config: &Config, address: SocketAddr, certificate: Option<&Node
         "listening on {scheme}://{address}\n{trust}log in with: docker login {host} --username {ROOT_USER}\n"
     ))
 }
+
+#[cfg(test)]
+#[path = "one_node_test.rs"]
+mod one_node;
+
+#[cfg(test)]
+#[path = "shapes_test.rs"]
+mod shapes;
 
 #[cfg(test)]
 #[path = "operations_test.rs"]

@@ -66,8 +66,9 @@ use control::storage::scrub::ScrubState;
 
 /// Services of a node, which are ready to run.
 pub(super) struct Node {
-    pub(super) control: Control,
-    pub(super) monitors: Monitors,
+    /// What tests call without HTTP.
+    #[cfg(test)]
+    pub(super) operations: (Control, Monitors, node_core::registry::Registry),
     router: axum::Router,
     metrics: Arc<Metrics>,
     certificate: Option<Arc<NodeCertificate>>,
@@ -244,7 +245,7 @@ impl Node {
         runner.start(Prefetch::new(node, registry.clone(), pins));
         runner.start(UpstreamPrefetch::new(registry.clone()));
         runner.start(PendingTags::new(registry.clone()));
-        runner.start(UpstreamImageEviction::new(registry));
+        runner.start(UpstreamImageEviction::new(registry.clone()));
         runner.start(BandwidthLimiter::new(bandwidth, holders, config.data_dir.clone()));
         runner.start(PasswordCleanup::new(metadata.clone(), node));
         if let Some(delivery) = delivery {
@@ -261,7 +262,14 @@ impl Node {
             runner.supervise("edge_contact", |stop| edge.run(stop));
         }
         https::start(&control, certificate.clone(), runner)?;
-        Ok(Self { control, monitors, router, metrics, certificate, stop_signal })
+        Ok(Self {
+            #[cfg(test)]
+            operations: (control, monitors, registry),
+            router,
+            metrics,
+            certificate,
+            stop_signal,
+        })
     }
 
     /// Handles requests once `opened` has succeeded. After SIGTERM or SIGINT, waits for running requests and for the

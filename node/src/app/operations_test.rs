@@ -1,8 +1,5 @@
 //! Tests the operations of the crate `control` against one node in this process, without HTTP.
 
-use std::net::Ipv4Addr;
-
-use clap::Parser;
 use cluster_core::access::Caller;
 use control::access::iam;
 use control::lifecycle::{exclusions, policies};
@@ -10,55 +7,9 @@ use control::nodes::{self, replacement};
 use control::scans::on_push;
 use control::{DocumentRefusal, Error, repositories};
 use futures::future::try_join_all;
-use node_core::auth::actor::Actor;
-use node_core::auth::client_info::ClientInfo;
-use node_core::auth::{AuthMethod, Identity};
-use node_core::telemetry::request_id::RequestId;
-use serde::de::DeserializeOwned;
 use serde_json::json;
 
-use super::*;
-use crate::config::Flags;
-
-#[derive(Parser)]
-struct Line {
-    #[command(flatten)]
-    flags: Flags,
-}
-
-/// Starts a new cluster of one node, runs `test` with its operations and its root, and stops the node.
-async fn with_node(test: impl AsyncFnOnce(&Control, &Actor)) {
-    with_monitored_node(async |control, root, _| test(control, root).await).await;
-}
-
-async fn with_monitored_node(test: impl AsyncFnOnce(&Control, &Actor, Monitors)) {
-    let folder = tempfile::tempdir().expect("a folder");
-    let data = folder.path().join("data");
-    let data = data.to_str().expect("a path in UTF-8");
-    let line = ["shoal", "--data-dir", data, "--listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0"];
-    let config = Config::load(&Line::parse_from(line).flags).expect("valid settings");
-    let (send, built) = tokio::sync::oneshot::channel();
-    let serving = serve(config, |control, monitors, stop| {
-        drop(send.send((control.clone(), monitors.clone(), stop.clone())))
-    });
-    let testing = async {
-        let Ok((control, monitors, stop)) = built.await else { return };
-        test(&control, &actor(&control, Caller::Root(control.default_registry().account.clone())), monitors)
-            .await;
-        stop.cancel();
-    };
-    tokio::join!(Box::pin(serving), testing).0.expect("the node runs and stops");
-}
-
-fn actor(control: &Control, caller: Caller) -> Actor {
-    let client =
-        ClientInfo { address: Ipv4Addr::LOCALHOST.into(), tls: false, request_id: RequestId::next() };
-    control.actor(Identity::of(caller, AuthMethod::Password), client)
-}
-
-fn input<T: DeserializeOwned>(document: serde_json::Value) -> T {
-    serde_json::from_value(document).expect("a valid input")
-}
+use super::one_node::{actor, input, with_monitored_node, with_node};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_operation_authorizes_before_it_tells_anything_about_the_state() {
@@ -112,7 +63,7 @@ async fn concurrent_changes_of_one_document_are_all_kept() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_only_node_cannot_be_replaced_drained_or_removed() {
-    with_monitored_node(async |control, root, monitors| {
+    with_monitored_node(async |control, root, monitors, _| {
         let id = || control.this_node().to_string();
         let results = [
             (replacement::begin(control, root, id(), input(json!({ "by": id() }))).await, "replace itself"),

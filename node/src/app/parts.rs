@@ -123,6 +123,7 @@ impl NodeParts {
             host_names: config.host_names.clone(),
             scans: node_core::registry::scan::ScanCaches::default(),
             gates: node_core::registry::gate::Gates::default(),
+            served: node_core::registry::served_images::ServedImages::default(),
         }
     }
 

@@ -10,13 +10,14 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use blobs::BlobStore;
-use cli::{BackupCounts, Format, bytes, pairs, render, warn};
+use cli::{Format, bytes, pairs, render, warn};
 use cluster::{BootstrapConfig, Position, StorageError};
 use cluster_core::record::format_cluster_id;
 use cluster_core::state::migration::{MigrationError, add_copy, digest_of_blob, migrate_value};
 use cluster_core::view::Pair;
 use peer::{PeerAddress, PeerKey};
 use proto::backup::BackupHeader;
+use proto::backup_file::BackupCounts;
 use proto::digest::Digest;
 use proto::identity::NodeId;
 use serde::Serialize;

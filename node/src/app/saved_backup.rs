@@ -1,15 +1,16 @@
 //! Reads backup files for the commands that work without a running node: checks a whole file, and returns its blobs and
 //! its key-value pairs. All functions block.
 
+use std::fs::File;
 use std::path::Path;
 
 use anyhow::{Context, Result};
 use blobs::BlobCopy;
-use cli::{BackupCounts, BackupFileError, BackupReader};
 use cluster::StorageError;
 use cluster_core::state::saved_state::{Contradictions, SavedStateCheck, default_registry};
 use cluster_core::view::Pair;
 use proto::backup::{BackupHeader, Frame, ReferencedBlob};
+use proto::backup_file::{BackupCounts, BackupFileError, BackupReader};
 use proto::identity::RegistryId;
 
 /// Content of a complete and undamaged backup file.
@@ -25,7 +26,7 @@ impl CheckedBackup {
     /// Reads the whole file.
     pub(super) fn read(file: &Path) -> Result<Self, BackupFileError> {
         let (mut check, mut registry) = (SavedStateCheck::default(), None);
-        let (head, counts) = BackupReader::verify_with(file, |frame| match frame {
+        let (head, counts) = BackupReader::open(file, File::open)?.verify_with(|frame| match frame {
             Frame::Head(_) => {}
             // A blob with an invalid digest is skipped, so the check reports that the backup's list of blobs lacks it.
             Frame::Blob(blob) => {
@@ -51,7 +52,7 @@ pub(super) fn describe(contradictions: &Contradictions) -> Vec<String> {
 
 /// Returns the blobs that a verified backup needs.
 pub(super) fn blobs(file: &Path) -> Result<Vec<BlobCopy>> {
-    let (mut reader, mut blobs) = (BackupReader::open(file)?, Vec::new());
+    let (mut reader, mut blobs) = (BackupReader::open(file, File::open)?, Vec::new());
     // All blobs come before the first pair.
     while let Some(frame @ (Frame::Head(_) | Frame::Blob(_))) = reader.next_frame()? {
         if let Frame::Blob(blob) = frame {
@@ -79,7 +80,7 @@ fn parse_blob(blob: &ReferencedBlob) -> Result<BlobCopy> {
 pub(super) fn pairs(
     file: &Path,
 ) -> Result<impl Iterator<Item = Result<Pair, StorageError>> + Send + use<>, BackupFileError> {
-    let mut reader = BackupReader::open(file)?;
+    let mut reader = BackupReader::open(file, File::open)?;
     Ok(std::iter::from_fn(move || {
         loop {
             match reader.next_frame() {

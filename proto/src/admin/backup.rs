@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::bucket::{BucketKind, BucketUrl, BucketUrlError};
 use crate::name::RepositoryName;
+use crate::size;
 
 /// Shortest time between two backups, seconds.
 pub const MIN_INTERVAL_SECONDS: u64 = 60;
@@ -165,6 +166,24 @@ pub struct BackupStatus {
     pub next_ms: Option<u64>,
     /// Why the last attempt failed, or why none will start.
     pub failure: Option<String>,
+}
+
+impl LastBackup {
+    /// Describes a complete backup in one line.
+    pub fn describe(&self) -> String {
+        let LastBackup { name, blobs, blob_bytes, copied_bytes, missing_blobs, prune_failure, .. } = self;
+        let (all, new) = (size::format(*blob_bytes), size::format(*copied_bytes));
+        let missing = match missing_blobs {
+            0 => String::new(),
+            missing => format!("; {missing} blobs could not be read: see `shoal blob damaged`"),
+        };
+        let pruning =
+            prune_failure.iter().map(|reason| format!("; old backups or blobs were not deleted: {reason}"));
+        format!(
+            "{name}: {blobs} blobs, {all}, of which {new} were new{missing}{}",
+            pruning.collect::<String>()
+        )
+    }
 }
 
 #[cfg(test)]

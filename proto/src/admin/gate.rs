@@ -76,6 +76,9 @@ pub struct GateInfo {
     /// severities.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unrated: Option<Severity>,
+    /// Whether the gate is from an earlier release, and asks for no signature of artifacts that contain only JSON.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub passes_unsigned_json: bool,
     /// Time of the last change, milliseconds since 1970.
     pub changed_ms: u64,
 }

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::event::EventInfo;
 use super::repositories::FreedSpace;
 use crate::finding::Severity;
+use crate::role::Role;
 
 /// Parameters of `GET /api/v1/images`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -59,6 +60,8 @@ pub struct ImageInfo {
     pub digest: String,
     /// Sorted by name.
     pub tags: Vec<String>,
+    #[serde(default)]
+    pub role: Role,
     /// Media type of the manifest.
     pub media_type: String,
     /// Type of an artifact that is no container image, such as `application/vnd.cncf.helm.config.v1+json`.
@@ -251,6 +254,9 @@ pub struct ImageHistoryQuery {
     pub before: Option<u64>,
     /// At most 1000; absent: 100.
     pub limit: Option<usize>,
+    /// Whether a push is one change, without those of its platforms and signatures.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub whole_images: bool,
 }
 
 /// Page of changes, the newest first. It can have fewer than requested, or none, although more follow.

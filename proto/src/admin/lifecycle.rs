@@ -20,7 +20,7 @@ pub struct LifecyclePlanRequest {
 pub struct LifecyclePlan {
     /// Identifies the plan, to apply it later.
     pub id: String,
-    /// Number of images in the repository.
+    /// Number of manifests in the repository. This number and the next two include platforms and attachments.
     pub images: u64,
     /// Number of images that expire, or have expired if the plan was applied.
     pub expire: u64,
@@ -29,6 +29,9 @@ pub struct LifecyclePlan {
     /// Number of images that stay, but lose some of their tags.
     #[serde(default)]
     pub untag: u64,
+    /// The same numbers without platforms and attachments. Absent: the node runs an earlier release.
+    #[serde(default)]
+    pub whole_images: Option<PlannedImages>,
     /// Whether the registry accepts `sinceImageUntagged`, `countBy` and `otherTags`.
     #[serde(default)]
     pub accepts_usage_options: bool,
@@ -92,4 +95,24 @@ pub struct Restored {
     /// Digests of platforms that the index names and the repository lacks.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub missing_platforms: Vec<String>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct PlannedImages {
+    pub images: u64,
+    pub expire: u64,
+    pub archive: u64,
+}
+
+impl LifecyclePlan {
+    /// Returns the numbers that people read.
+    pub fn counts(&self) -> PlannedImages {
+        let Self { images, expire, archive, .. } = *self;
+        self.whole_images.unwrap_or(PlannedImages { images, expire, archive })
+    }
+
+    /// Returns the number of platforms and attachments that expire or are archived.
+    pub fn other_manifests(&self) -> u64 {
+        (self.expire + self.archive).saturating_sub(self.counts().expire + self.counts().archive)
+    }
 }

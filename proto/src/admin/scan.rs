@@ -46,6 +46,9 @@ pub struct ScanInfo {
     pub tags: Vec<String>,
     /// Tags of the indexes that contain the image.
     pub index_tags: Vec<String>,
+    /// For a platform without a tag of its own, the digest of an index that contains it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub part_of: Option<String>,
     /// Status in the terms of Amazon ECR, such as `COMPLETE`. `NOT_SCANNED`: no scan was requested for this image of an
     /// index.
     pub status: String,
@@ -273,6 +276,9 @@ pub struct SearchHit {
     pub tags: Vec<String>,
     /// Tags of the indexes that contain the image.
     pub index_tags: Vec<String>,
+    /// For an entry of an index, its platform, such as `linux/arm64`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub platform: Option<String>,
     pub package: String,
     /// Installed version.
     pub version: String,

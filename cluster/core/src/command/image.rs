@@ -20,8 +20,11 @@ pub enum PushRules {
     /// Amazon ECR's PutImage: the repository and the children of an index must exist, and the push must change
     /// something.
     Ecr,
-    /// Pull-through cache: tags of images that were pushed to this cluster do not move.
+    /// Pull-through cache: tags that a client has set do not move.
     Upstream,
+    /// Like `Oci`, for an image in the trash: it and its tags get back their origins. Needs level
+    /// [`IMAGE_ROLES`](crate::format_level::IMAGE_ROLES).
+    Trash,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -115,6 +115,7 @@ impl WireField<wire::PutImage> for PutImage {
             manifest: self.manifest.to_wire(),
             is_of_ecr: self.rules == PushRules::Ecr,
             is_from_upstream: self.rules == PushRules::Upstream,
+            is_from_trash: self.rules == PushRules::Trash,
         }
     }
 
@@ -122,6 +123,7 @@ impl WireField<wire::PutImage> for PutImage {
         let rules = match (put.is_of_ecr, put.is_from_upstream) {
             (true, _) => PushRules::Ecr,
             (_, true) => PushRules::Upstream,
+            _ if put.is_from_trash => PushRules::Trash,
             _ => PushRules::Oci,
         };
         Ok(Self { manifest: WireField::from_wire(put.manifest, "manifest")?, rules })

@@ -271,7 +271,8 @@ fn invalid_kinds_and_values_are_refused() {
         let refused = decode(Some(Kind::SetStorageClass(set)));
         assert!(matches!(refused, Err(DecodeError::Field("target"))), "{target}");
     }
-    let empty = wire::PutImage { manifest: None, is_of_ecr: true, is_from_upstream: false };
+    let empty =
+        wire::PutImage { manifest: None, is_of_ecr: true, is_from_upstream: false, is_from_trash: false };
     assert!(matches!(decode(Some(Kind::Put(empty))), Err(DecodeError::Field("manifest"))));
 }
 

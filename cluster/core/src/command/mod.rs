@@ -27,6 +27,7 @@ use proto::upload::UploadId;
 
 use crate::format_level;
 use crate::key::RepositoryId;
+use crate::record::RepositoryDocument;
 use crate::record::{Job, RegistryDocument};
 pub use author::Author;
 pub use image::{ImageCommand, ImageRefusal};
@@ -96,6 +97,9 @@ impl Command {
                     format_level::IMAGE_USE
                 }
                 ImageCommand::Import(_) => format_level::IMPORTS,
+                ImageCommand::Put(ref put) if put.rules == image::PushRules::Trash => {
+                    format_level::IMAGE_ROLES
+                }
                 ImageCommand::Put(ref put) if put.manifest.origin.is_some() => format_level::MANIFEST_ORIGINS,
                 ImageCommand::RecordScan(ref result) if result.scan.findings_hash != 0 => {
                     format_level::ADVISORY_UPDATES
@@ -159,22 +163,36 @@ impl Command {
                     &[format_level::LATE_LAYERS, format_level::LATE_LAYER_EVENTS]
                 }
                 ImageCommand::LinkBlob { .. } => &[format_level::LATE_LAYERS],
-                ImageCommand::Put(_) => {
-                    &[format_level::LATE_LAYERS, format_level::IMAGE_USE, format_level::PREFIX_QUOTAS]
-                }
+                ImageCommand::Put(_) => &[
+                    format_level::LATE_LAYERS,
+                    format_level::IMAGE_USE,
+                    format_level::PREFIX_QUOTAS,
+                    format_level::IMAGE_ROLES,
+                ],
+                ImageCommand::Import(_)
+                | ImageCommand::Delete { .. }
+                | ImageCommand::SetStorageClass { .. } => &[format_level::IMAGE_ROLES],
+                ImageCommand::DeleteOrArchive(_) => &[format_level::IMAGE_USE, format_level::IMAGE_ROLES],
                 ImageCommand::DeleteTag { digest: Some(_), .. } => {
                     &[format_level::CONDITIONAL_UNTAGGING, format_level::IMAGE_USE]
                 }
-                ImageCommand::DeleteTag { .. } | ImageCommand::DeleteOrArchive(_) => {
-                    &[format_level::IMAGE_USE]
-                }
+                ImageCommand::DeleteTag { .. } => &[format_level::IMAGE_USE],
                 // These record events.
                 ImageCommand::RecordPulls(_) | ImageCommand::RecordScan(_) => &[format_level::CHANGE_INDEX],
                 _ => &[],
             },
-            Self::Repository(command) if matches!(**command, RepositoryCommand::Create(_)) => {
-                &[format_level::LIFECYCLE_PATTERNS]
-            }
+            Self::Repository(command) => match **command {
+                RepositoryCommand::Create(_) => {
+                    &[format_level::LIFECYCLE_PATTERNS, format_level::IMAGE_ROLES]
+                }
+                RepositoryCommand::SetDocument { kind: RepositoryDocument::LifecyclePolicy, .. } => {
+                    &[format_level::IMAGE_ROLES]
+                }
+                RepositoryCommand::PutRegistryDocument(ref put) if put.kind.can_use_roles() => {
+                    &[format_level::IMAGE_ROLES]
+                }
+                _ => &[],
+            },
             Self::Principal(command) => match **command {
                 // Their limits are higher, and older releases would drop the new fields of a user that they change.
                 PrincipalCommand::CreateUser(_)

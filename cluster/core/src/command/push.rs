@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use proto::digest::Digest;
+use proto::manifest::Manifest;
 use proto::name::{RepositoryName, Tag};
 use proto::upload::UploadId;
 
@@ -92,6 +93,26 @@ impl Condition {
 }
 
 impl PutManifest {
+    /// Returns the command for a manifest, without tags, condition and origin.
+    pub fn new(repository: RepositoryId, digest: Digest, content: Vec<u8>, manifest: Manifest) -> Self {
+        let (foreign, required): (Vec<_>, Vec<_>) = manifest.blobs.iter().partition(|blob| blob.foreign);
+        Self {
+            repository,
+            digest,
+            media_type: manifest.kind.media_type().to_owned(),
+            content,
+            blobs: required.into_iter().map(|blob| (blob.digest, blob.size)).collect(),
+            foreign_layers: foreign.into_iter().map(|blob| blob.digest).collect(),
+            children: manifest.children.iter().map(|child| child.digest).collect(),
+            subject: manifest.subject,
+            artifact_type: manifest.artifact_type,
+            annotations: if manifest.subject.is_some() { manifest.annotations } else { BTreeMap::new() },
+            tags: Vec::new(),
+            condition: None,
+            origin: None,
+        }
+    }
+
     pub(super) fn estimated_len(&self) -> usize {
         let annotations: usize = self.annotations.iter().map(|(name, text)| name.len() + text.len()).sum();
         self.content.len() + annotations + 80 * (self.blobs.len() + self.children.len()) + 1024

@@ -1,6 +1,6 @@
 //! Keys of manifests, tags and images. The table in [`crate::key`] shows the values.
 
-use proto::digest::{Algorithm, Digest};
+use proto::digest::Digest;
 use proto::identity::RegistryId;
 use proto::name::Tag;
 
@@ -144,12 +144,4 @@ pub(crate) fn parse_trashed(key: &[u8]) -> Option<(RepositoryId, Digest)> {
 /// Prefixes of every [`index_of_child`] key and of every [`referrer`] key of a repository.
 pub(crate) fn parts(id: &RepositoryId) -> [Vec<u8>; 2] {
     [repository_prefix(b'I', id), repository_prefix(b'f', id)]
-}
-
-/// Parses the two digests that follow a prefix of [`parts`].
-pub(crate) fn parse_digests(rest: &[u8]) -> Option<(Digest, Digest)> {
-    [Algorithm::Sha256, Algorithm::Sha512].into_iter().find_map(|algorithm| {
-        let (first, second) = rest.split_at_checked(1 + algorithm.hash_len())?;
-        Digest::from_bytes(first).zip(Digest::from_bytes(second))
-    })
 }

@@ -4,8 +4,8 @@
 //! earlier rules did with them. Later rules never act on an image that a rule has selected, even if that rule did not
 //! act on it. So at most one rule acts on an image, while the counts of later rules still include it.
 //!
-//! An index and its platforms count as one image. Referrers and cosign's signatures share the decision of their subject
-//! and are not counted.
+//! Only manifests with the role [`Role::Image`] displace images, so an index counts once with its platforms. Attachments
+//! share the decision of their subjects. An image with a subject that is here changes only if both are due.
 //!
 //! Some extensions go beyond ECR. A rule with the action `retain` protects the selected images that its count does not
 //! match, and leaves the others to later rules. A rule with `artifactTypeList` also selects referrers.
@@ -13,19 +13,26 @@
 //! Only a rule that asks for it deletes by another order than ECR's. Otherwise the use of an image can only spare it.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use proto::digest::{Algorithm, Digest};
+use proto::digest::Digest;
 use proto::lifecycle::{
     Action, Count, LifecyclePolicy, Rule, Selection, StorageClass, TagPattern, TagStatus,
 };
 use proto::name::Tag;
-use proto::referrer::{fallback_tag, subject_of_fallback_tag};
+use proto::referrer::is_fallback_tag_of;
+use proto::role::Role;
 
+use crate::key::RepositoryId;
 use crate::record::ImageState;
 use crate::state::image::ParentIndexes;
+use crate::state::image::{self, ListedImage, Relations};
+use crate::state::{StateResult, tag};
+use crate::view::View;
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
+/// Images that are read from the state at once.
+const PAGE_SIZE: usize = 1000;
 
 /// Image that a policy is applied to.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,11 +43,60 @@ pub struct LifecycleImage {
     /// See [`crate::state::image::last_use_ms`].
     pub last_use_ms: u64,
     pub state: ImageState,
-    /// Indexes of the repository that contain the image.
+    pub role: Role,
+    /// Indexes of the repository that hold the image.
     pub parent_indexes: ParentIndexes,
-    /// Manifest that the image refers to, such as the signed image of a signature.
-    pub subject: Option<Digest>,
+    /// Lists of referrers that name it. Only a rule that selects the image itself waits for them.
+    pub lists: ParentIndexes,
+    /// See [`Relations::subjects`](crate::state::image::Relations::subjects).
+    pub subjects: Vec<Digest>,
+    /// Whether it names any subject, even one that is missing.
+    pub has_subject: bool,
     pub artifact_type: Option<String>,
+}
+
+/// Reads all images of a repository, the oldest first.
+pub fn read_images<V: View>(view: &V, id: &RepositoryId) -> StateResult<Vec<LifecycleImage>, V> {
+    let first_of = |indexes: &[Digest]| -> StateResult<ParentIndexes, V> {
+        let mut found = ParentIndexes { any: indexes.first().copied(), active: None };
+        for index in indexes {
+            if !image::is_archived(view, id, index)? {
+                found.active = Some(*index);
+                break;
+            }
+        }
+        Ok(found)
+    };
+    let (mut images, mut after) = (Vec::new(), None);
+    loop {
+        let page = image::images(view, id, after.as_ref(), PAGE_SIZE)?;
+        for ListedImage { digest, image, .. } in page.items {
+            let Relations { role, indexes, subjects, has_subject } =
+                image::relations_of(view, id, &digest, &image.manifest)?;
+            let mut lists = Vec::new();
+            if image.manifest.subject.is_some() {
+                lists = image::manifests_containing(view, id, &digest, indexes.len() + PAGE_SIZE)?;
+                lists.retain(|index| indexes.binary_search(index).is_err());
+            }
+            images.push(LifecycleImage {
+                digest,
+                tags: tag::tags_of_manifest(view, id, &digest)?,
+                pushed_ms: image.manifest.pushed_ms,
+                last_use_ms: image::last_use_ms(view, id, &image)?,
+                state: image.state,
+                role,
+                parent_indexes: first_of(&indexes)?,
+                lists: first_of(&lists)?,
+                subjects,
+                has_subject,
+                artifact_type: image.manifest.artifact_type,
+            });
+        }
+        after = page.next;
+        if after.is_none() {
+            return Ok(images);
+        }
+    }
 }
 
 /// Decision of a lifecycle policy about an image, with its reason.
@@ -58,8 +114,12 @@ pub enum LifecycleDecision {
     Protected,
     /// The image was imported without the time of its push, so no rule can order or age it.
     Undated,
-    /// The image is a referrer and shares the decision of its subject, which may be a referrer itself.
+    /// The image shares the decision of its subjects, of which this is the first. They may be referrers themselves.
     Referrer { subject: Digest },
+    /// A rule acts on the image when its subjects are due, too.
+    DueWithSubject { priority: u32, action: Action, subject: Digest },
+    /// Its only tags name its own digest, and the policy is from before such images counted.
+    OwnDigestTag,
     /// No rule selects the image.
     Unselected,
 }
@@ -75,25 +135,25 @@ impl LifecycleImage {
         moved_ms.unwrap_or(self.pushed_ms)
     }
 
-    /// Returns the image to which this one is attached: its subject, or the image that all its tags name. `sha512` has
-    /// the images with SHA-512 digests by fallback tag, because such a tag contains only half of the hash.
-    fn subject(&self, sha512: &BTreeMap<String, Digest>) -> Option<Digest> {
-        let named = |tag: &Tag| {
-            let start = tag.as_str().split('.').next().unwrap_or_default();
-            subject_of_fallback_tag(tag).or_else(|| sha512.get(start).copied())
-        };
-        self.subject.or_else(|| {
-            let subject = named(self.tags.first()?)?;
-            self.tags.iter().all(|tag| named(tag) == Some(subject)).then_some(subject)
-        })
+    /// Whether all its tags name its own digest, as those of some mirroring tools do.
+    fn has_only_own_digest_tags(&self) -> bool {
+        !self.has_subject
+            && !self.tags.is_empty()
+            && self.tags.iter().all(|tag| is_fallback_tag_of(tag, &self.digest))
     }
 
-    /// Returns an index that must be expired or archived before the same can be done to the image.
-    fn blocking_index(&self, action: Action) -> Option<Digest> {
-        match action {
-            Action::Expire => self.parent_indexes.any,
-            Action::Archive => self.parent_indexes.active,
+    /// Returns 0 for ordinary images, 1 for images with a subject, and 2 for the rest. An image is displaced only by those
+    /// with the same or a lower number.
+    fn tier(&self) -> usize {
+        match self.role {
+            Role::Image | Role::Part => usize::from(self.has_subject),
+            Role::Attachment | Role::Leftover => 2,
         }
+    }
+
+    /// Returns an index that must be expired or archived before a rule can do the same to the image.
+    fn blocking_index(&self, action: Action) -> Option<Digest> {
+        blocking(self.parent_indexes, action).or(blocking(self.lists, action))
     }
 
     /// Whether `rule` can only remove some of the image's tags.
@@ -111,7 +171,7 @@ impl LifecycleImage {
     /// its last use, because the next pull would have to fetch a deleted image again.
     fn age_begins_ms(&self, rule: &Rule) -> u64 {
         let since_ms = self.in_class_since_ms();
-        if self.state.is_from_upstream { since_ms.max(self.unpulled_since_ms(rule)) } else { since_ms }
+        if self.state.is_evictable() { since_ms.max(self.unpulled_since_ms(rule)) } else { since_ms }
     }
 
     /// Returns the time from which the days without a pull are counted. ECR has this count for rules that archive, so
@@ -120,6 +180,13 @@ impl LifecycleImage {
         let as_in_ecr =
             self.state.last_pull_ms.unwrap_or(self.pushed_ms).max(self.state.activated_ms.unwrap_or(0));
         if rule.action == Some(Action::Archive) { as_in_ecr } else { as_in_ecr.max(self.last_use_ms) }
+    }
+}
+
+fn blocking(indexes: ParentIndexes, action: Action) -> Option<Digest> {
+    match action {
+        Action::Expire => indexes.any,
+        Action::Archive => indexes.active,
     }
 }
 
@@ -135,50 +202,75 @@ pub fn evaluate(
     now_ms: u64,
     log_ms: u64,
 ) -> Vec<LifecycleDecision> {
-    let subjects = find_subjects(images);
+    let is_skipped = |image: &LifecycleImage| !policy.uses_roles() && image.has_only_own_digest_tags();
+    let is_attached: Vec<bool> =
+        images.iter().map(|image| !image.subjects.is_empty() || is_skipped(image)).collect();
+    let is_dependent = |index: usize| images[index].role == Role::Image && !images[index].subjects.is_empty();
     // Newest first. The digest decides between equal times, so that the order is always the same.
     let mut newest_first: Vec<usize> = (0..images.len()).collect();
     newest_first.sort_by_key(|index| (Reverse(images[*index].in_class_since_ms()), images[*index].digest));
-    // The first decision about an image is final.
-    let mut decisions: Vec<Option<LifecycleDecision>> = images
-        .iter()
-        .map(|image| (image.state.protected_until_ms > Some(now_ms)).then_some(LifecycleDecision::Protected))
-        .collect();
     // Undated images are not counted either: by the time of their import, they would displace the newest ones.
     newest_first.retain(|index| !images[*index].state.is_undated);
+    // The first decision about an image is final. `alone` has those that a dependent image gets without its subject.
+    let (mut decisions, mut alone) = (vec![None; images.len()], vec![None; images.len()]);
     for rule in policy.rules() {
-        let may_be_referrer = !rule.selection.artifact_types.is_empty();
+        let is_direct = |index: usize| !rule.selection.artifact_types.is_empty() || !is_attached[index];
         let selected = newest_first.iter().copied().filter(|index| {
-            (may_be_referrer || subjects[*index].is_none()) && selects(&rule.selection, &images[*index])
+            (is_direct(*index) || is_dependent(*index)) && selects(&rule.selection, &images[*index])
         });
         let selected: Vec<usize> = selected.collect();
-        for (index, newer) in selected.iter().copied().zip(count_newer(rule, images, &selected)) {
+        for (index, newer) in selected.iter().copied().zip(count_newer(rule, images, &selected, is_direct)) {
             let image = &images[index];
             let is_due = is_due(rule, image, newer, (now_ms, log_ms));
-            let decision = decide(rule, image, subjects[index], is_due);
-            decisions[index] = decisions[index].or(decision);
+            if is_direct(index) {
+                decisions[index] = decisions[index].or(decide(rule, image, is_attached[index], is_due));
+            }
+            alone[index] = alone[index].or(decide(rule, image, false, is_due));
         }
     }
-    let decisions = decisions.into_iter().zip(subjects).zip(images);
-    decisions
-        .map(|((decision, subject), image)| match (decision, subject) {
-            (Some(decision), _) => decision,
-            (None, Some(subject)) => LifecycleDecision::Referrer { subject },
-            (None, None) if image.state.is_undated => LifecycleDecision::Undated,
-            (None, None) => LifecycleDecision::Unselected,
-        })
-        .collect()
+    let conclude = |(index, image): (usize, &LifecycleImage)| {
+        use LifecycleDecision::{
+            Due, DueWithSubject, OwnDigestTag, Protected, Referrer, Undated, Unselected,
+        };
+        let undecided = if image.state.is_undated { Undated } else { Unselected };
+        match (decisions[index], alone[index], image.subjects.first().copied()) {
+            _ if image.state.protected_until_ms > Some(now_ms) => Protected,
+            (None, Some(Due { priority, action }), Some(subject)) if is_dependent(index) => {
+                DueWithSubject { priority, action, subject }
+            }
+            (Some(decision), Some(Due { .. }), _) => decision,
+            (decision, alone, _) if is_dependent(index) => match alone {
+                Some(LifecycleDecision::Untag { priority }) if decision != alone => {
+                    LifecycleDecision::Kept { priority }
+                }
+                alone => alone.unwrap_or(undecided),
+            },
+            (Some(decision), ..) => decision,
+            (None, _, Some(subject)) => Referrer { subject },
+            (None, ..) if is_skipped(image) => OwnDigestTag,
+            (None, ..) => undecided,
+        }
+    };
+    images.iter().enumerate().map(conclude).collect()
 }
 
-/// Returns for each selected image how many of the others are newer, without the platforms of indexes. `selected` has
-/// positions in `images`, the last pushed first.
-fn count_newer(rule: &Rule, images: &[LifecycleImage], selected: &[usize]) -> Vec<usize> {
+/// Returns for each selected image how many newer ones displace it. Entries of indexes displace none, nor those for which
+/// `may_count` is false. `selected` has positions in `images`, the last pushed first.
+fn count_newer(
+    rule: &Rule,
+    images: &[LifecycleImage],
+    selected: &[usize],
+    may_count: impl Fn(usize) -> bool,
+) -> Vec<usize> {
     let image = |place: usize| &images[selected[place]];
     let count = |order: &[usize]| {
-        let (mut counts, mut newer) = (vec![0; order.len()], 0);
+        let (mut counts, mut newer) = (vec![0; order.len()], [0; 3]);
         for place in order {
-            counts[*place] = newer;
-            newer += usize::from(image(*place).parent_indexes.any.is_none());
+            let tier = image(*place).tier();
+            counts[*place] = newer[..=tier].iter().sum();
+            newer[tier] += usize::from(
+                may_count(selected[*place]) && image(*place).blocking_index(Action::Expire).is_none(),
+            );
         }
         counts
     };
@@ -195,7 +287,7 @@ fn count_newer(rule: &Rule, images: &[LifecycleImage], selected: &[usize]) -> Ve
             .map(|(first, latest)| first.min(latest))
             .collect();
     }
-    let has_cached = order.iter().any(|place| image(*place).state.is_from_upstream);
+    let has_cached = order.iter().any(|place| image(*place).state.is_evictable());
     if !has_cached || (rule.action == Some(Action::Archive) && !is_by_use) {
         return by_push;
     }
@@ -203,7 +295,7 @@ fn count_newer(rule: &Rule, images: &[LifecycleImage], selected: &[usize]) -> Ve
     order.sort_by_key(|place| Reverse((image(*place).age_begins_ms(rule), image(*place).state.last_pull_ms)));
     let counts = by_push.into_iter().zip(count(&order)).enumerate();
     counts
-        .map(|(place, (by_push, by_use))| match image(place).state.is_from_upstream {
+        .map(|(place, (by_push, by_use))| match image(place).state.is_evictable() {
             // Pulls of cached images must not displace one that was pushed here: it cannot be fetched again.
             false => by_push,
             true if is_by_use => by_use,
@@ -212,23 +304,8 @@ fn count_newer(rule: &Rule, images: &[LifecycleImage], selected: &[usize]) -> Ve
         .collect()
 }
 
-/// Returns the subject of each image, if it is one of `images` too.
-fn find_subjects(images: &[LifecycleImage]) -> Vec<Option<Digest>> {
-    let digests: BTreeSet<&Digest> = images.iter().map(|image| &image.digest).collect();
-    let sha512 = digests.iter().filter(|digest| digest.algorithm() == Algorithm::Sha512);
-    let sha512: BTreeMap<String, Digest> =
-        sha512.filter_map(|digest| Some((fallback_tag(digest)?.to_string(), **digest))).collect();
-    let subjects = images.iter().map(|image| image.subject(&sha512));
-    subjects.map(|subject| subject.filter(|subject| digests.contains(subject))).collect()
-}
-
 /// Returns the decision of a rule about an image that it selects. `None`: the rule leaves the image to later rules.
-fn decide(
-    rule: &Rule,
-    image: &LifecycleImage,
-    subject: Option<Digest>,
-    is_due: bool,
-) -> Option<LifecycleDecision> {
+fn decide(rule: &Rule, image: &LifecycleImage, is_attached: bool, is_due: bool) -> Option<LifecycleDecision> {
     let priority = rule.priority;
     if is_due && image.has_tags_spared_by(rule) {
         return Some(LifecycleDecision::Untag { priority });
@@ -241,7 +318,7 @@ fn decide(
         // The action is `retain`, which protects only the images that are not due.
         None if is_due => None,
         // The referrer still shares the decision of its subject.
-        Some(_) if subject.is_some() => None,
+        Some(_) if is_attached => None,
         _ => Some(LifecycleDecision::Kept { priority }),
     }
 }
@@ -254,34 +331,36 @@ pub struct DueImage<'a> {
 }
 
 /// Returns the images on which rules act, in the order of [`LifecycleImage::in_class_since_ms`]. A referrer is included
-/// if its subject is, unless an index that contains the referrer prevents the action.
+/// if the same happens to all its subjects, unless an index that holds the referrer prevents it.
 pub fn due<'a>(images: &'a [LifecycleImage], decisions: &[LifecycleDecision]) -> Vec<DueImage<'a>> {
-    let indexes: BTreeMap<&Digest, usize> =
-        images.iter().enumerate().map(|(index, image)| (&image.digest, index)).collect();
-    let mut decisions = decisions.to_vec();
-    let mut due = Vec::new();
-    for (index, image) in images.iter().enumerate() {
-        // Follows the referrer to its subject, and on until an image has a decision of its own. All images on this path
-        // get the decision, so that no part of the path is followed twice.
-        let (mut path, mut end) = (Vec::new(), index);
-        while let LifecycleDecision::Referrer { subject } = decisions[end]
-            && let Some(next) = indexes.get(&subject)
-        {
-            // Tags can form a circle. It ends here, and no rule acts on its images.
-            decisions[end] = LifecycleDecision::Unselected;
-            path.push(end);
-            end = *next;
-        }
-        for referrer in path {
-            decisions[referrer] = decisions[end];
-        }
-        if let LifecycleDecision::Due { priority, action } = decisions[index]
-            && image.blocking_index(action).is_none()
-            && (action, image.state.class) != (Action::Archive, StorageClass::Archived)
-        {
-            due.push(DueImage { image, priority, action });
+    let (mut due, mut referrers) = (Vec::new(), BTreeMap::<&Digest, Vec<usize>>::new());
+    for (index, (image, decision)) in images.iter().zip(decisions).enumerate() {
+        match *decision {
+            LifecycleDecision::Due { priority, action } => due.push(DueImage { image, priority, action }),
+            LifecycleDecision::Referrer { .. } | LifecycleDecision::DueWithSubject { .. } => {
+                image.subjects.iter().for_each(|subject| referrers.entry(subject).or_default().push(index));
+            }
+            _ => {}
         }
     }
+    // Numbers of each referrer's subjects that expire, and that are archived. A circle of tags is never reached.
+    let (mut due_subjects, mut next) = (BTreeMap::<(usize, bool), usize>::new(), 0);
+    while let Some(DueImage { image: subject, priority, action }) = due.get(next).copied() {
+        next += 1;
+        for index in referrers.remove(&subject.digest).unwrap_or_default() {
+            let (image, count) =
+                (&images[index], due_subjects.entry((index, action == Action::Expire)).or_default());
+            *count += 1;
+            let is_willing = !matches!(decisions[index], LifecycleDecision::DueWithSubject { action: own, .. } if own != action);
+            if *count == image.subjects.len()
+                && is_willing
+                && blocking(image.parent_indexes, action).is_none()
+            {
+                due.push(DueImage { image, priority, action });
+            }
+        }
+    }
+    due.retain(|due| (due.action, due.image.state.class) != (Action::Archive, StorageClass::Archived));
     due.sort_by_key(|due| (due.image.in_class_since_ms(), due.image.digest));
     due
 }

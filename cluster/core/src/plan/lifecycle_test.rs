@@ -4,6 +4,8 @@
 use std::collections::BTreeSet;
 
 use proptest::prelude::*;
+use proto::digest::Algorithm;
+use proto::image_manifests::is_own_tag;
 use proto::lifecycle::ArtifactType;
 use proto::policy::Extensions;
 
@@ -30,10 +32,35 @@ fn image(name: &str, tags: &[&str], pushed_days: u64) -> LifecycleImage {
         pushed_ms: ago(pushed_days),
         last_use_ms: 0,
         state: ImageState::default(),
+        role: Role::Image,
         parent_indexes: ParentIndexes::default(),
-        subject: None,
+        lists: ParentIndexes::default(),
+        subjects: Vec::new(),
+        has_subject: false,
         artifact_type: None,
     }
+}
+
+/// Completes what the state derives: the subjects that tags name, and the roles.
+fn with_roles(images: &[LifecycleImage]) -> Vec<LifecycleImage> {
+    let complete = |image: &LifecycleImage| {
+        let (own, fallback): (Vec<&Tag>, Vec<&Tag>) =
+            image.tags.iter().partition(|tag| is_own_tag(tag, &image.digest));
+        let is_named = |other: &Digest| {
+            image.subjects.contains(other) || fallback.iter().any(|tag| is_fallback_tag_of(tag, other))
+        };
+        let subjects: Vec<Digest> = images.iter().map(|other| other.digest).filter(is_named).collect();
+        let has_subject = !image.subjects.is_empty() || !fallback.is_empty();
+        let role = match () {
+            () if !own.is_empty() => Role::Image,
+            () if image.parent_indexes.any.is_some() => Role::Part,
+            () if !subjects.is_empty() => Role::Attachment,
+            () if has_subject => Role::Leftover,
+            () => Role::Image,
+        };
+        LifecycleImage { role, subjects, has_subject, ..image.clone() }
+    };
+    images.iter().map(complete).collect()
 }
 
 /// Children of each index.
@@ -94,7 +121,7 @@ fn policy(rules: &[String]) -> LifecyclePolicy {
 
 /// Returns the names of the images on which rules act, each with the rule's priority.
 fn acted_on(rules: &[String], named: &[(&str, LifecycleImage)]) -> BTreeSet<String> {
-    let images: Vec<LifecycleImage> = named.iter().map(|(_, image)| image.clone()).collect();
+    let images = with_roles(&Vec::from_iter(named.iter().map(|(_, image)| image.clone())));
     let fates = evaluate(&policy(rules), &images, ago(0), ago(0));
     let due = named.iter().zip(fates).filter_map(|((name, _), fate)| match fate {
         LifecycleDecision::Due { priority, .. } => Some(format!("{name} by {priority}")),
@@ -164,7 +191,7 @@ fn rules_select_count_and_shield_as_the_examples_say() {
 #[test]
 fn children_go_after_their_index_and_referrers_with_their_subject() {
     let by_index = ParentIndexes { any: Some(digest("ix")), active: Some(digest("ix")) };
-    let signature = LifecycleImage { subject: Some(digest("ix")), ..image("sig", &[], 20) };
+    let signature = LifecycleImage { subjects: vec![digest("ix")], ..image("sig", &[], 20) };
     let mut images = vec![("ix", image("ix", &["app-2"], 20)), ("sig", signature)];
     images.extend(
         ["c1", "c2"].map(|name| (name, LifecycleImage { parent_indexes: by_index, ..image(name, &[], 20) })),
@@ -174,7 +201,7 @@ fn children_go_after_their_index_and_referrers_with_their_subject() {
     assert_eq!(acted_on(&[untagged(10)], &images), set(&["solo by 10"]), "L6");
     let both = [rule(1, &patterns(r#"["app-*"]"#), &pushed(7), EXPIRE), untagged(2)];
     assert_eq!(acted_on(&both, &images), set(&["ix by 1", "solo by 2"]), "L7");
-    let all: Vec<LifecycleImage> = images.iter().map(|(_, image)| image.clone()).collect();
+    let all = with_roles(&Vec::from_iter(images.iter().map(|(_, image)| image.clone())));
     let fates = evaluate(&policy(&both), &all, ago(0), ago(0));
     let deleted: BTreeSet<(Digest, u32)> =
         due(&all, &fates).iter().map(|due| (due.image.digest, due.priority)).collect();
@@ -199,10 +226,11 @@ fn keep_the_last_three_keeps_three_images_with_their_platforms_and_signatures() 
             images.push((name.clone(), image(&name, &[&signature(ending)], 0)));
         }
         let sbom = format!("{index}-referrer");
-        images.push((sbom.clone(), LifecycleImage { subject: Some(digest(&index)), ..image(&sbom, &[], 0) }));
+        images
+            .push((sbom.clone(), LifecycleImage { subjects: vec![digest(&index)], ..image(&sbom, &[], 0) }));
         images.push((index.clone(), image(&index, &[&format!("v{number}")], number)));
     }
-    let all: Vec<LifecycleImage> = images.iter().map(|(_, image)| image.clone()).collect();
+    let all = with_roles(&Vec::from_iter(images.iter().map(|(_, image)| image.clone())));
     let decisions = evaluate(&policy(&[rule(1, ANY, &more_than(3), EXPIRE)]), &all, ago(0), ago(0));
     let due: BTreeSet<Digest> = due(&all, &decisions).iter().map(|due| due.image.digest).collect();
     let expected = ["ix4", "ix5"].map(|index| {
@@ -212,25 +240,25 @@ fn keep_the_last_three_keeps_three_images_with_their_platforms_and_signatures() 
 }
 
 #[test]
-fn an_image_with_a_tag_of_its_own_or_without_subject_is_no_signature() {
+fn an_image_with_a_subject_waits_for_it_and_a_signature_without_one_does_not() {
     let signature = format!("sha256-{}.sig", digest("app").hex());
     let images = [
         ("app", image("app", &["v1"], 1)),
         ("both", image("both", &[&signature, "v2"], 9)),
         ("orphan", image("orphan", &[&format!("sha256-{}.sig", digest("gone").hex())], 9)),
     ];
-    assert_eq!(acted_on(&[rule(1, ANY, &more_than(1), EXPIRE)], &images), set(&["both by 1", "orphan by 1"]));
+    assert_eq!(acted_on(&[rule(1, ANY, &more_than(1), EXPIRE)], &images), set(&["orphan by 1"]));
 }
 
 #[test]
 fn signatures_follow_images_with_sha512_digests() {
     let [old, new] = ["old", "new"].map(|name| Digest::of(Algorithm::Sha512, name.as_bytes()));
     let signature = format!("sha512-{}.sig", &old.hex()[..64]);
-    let images = [
+    let images = with_roles(&[
         LifecycleImage { digest: old, ..image("old", &["v1"], 9) },
         LifecycleImage { digest: new, ..image("new", &["v2"], 1) },
         image("signature", &[&signature], 0),
-    ];
+    ]);
     let decisions = evaluate(&policy(&[rule(1, ANY, &more_than(1), EXPIRE)]), &images, ago(0), ago(0));
     let due: BTreeSet<Digest> = due(&images, &decisions).iter().map(|due| due.image.digest).collect();
     assert_eq!(due, BTreeSet::from([old, digest("signature")]));
@@ -255,7 +283,7 @@ fn images_age_although_a_clock_was_ahead_when_they_were_pushed() {
 #[test]
 fn images_whose_tags_name_each_other_stay() {
     let signature_of = |name: &str| format!("sha256-{}.sig", digest(name).hex());
-    let images = [image("a", &[&signature_of("b")], 9), image("b", &[&signature_of("a")], 9)];
+    let images = with_roles(&[image("a", &[&signature_of("b")], 9), image("b", &[&signature_of("a")], 9)]);
     let decisions = evaluate(&policy(&[rule(1, ANY, &pushed(1), EXPIRE)]), &images, ago(0), ago(0));
     assert!(due(&images, &decisions).is_empty());
 }
@@ -351,7 +379,7 @@ fn rules_that_extend_ecr_select_and_retain_images() {
     assert_eq!(acted_on(&rest, &repository()), set(&["n1 by 2", "n2 by 2", "u1 by 2"]));
 
     let of_type = |name, days| LifecycleImage {
-        subject: Some(digest("app")),
+        subjects: vec![digest("app")],
         artifact_type: Some("application/spdx+json".to_owned()),
         ..image(name, &[], days)
     };
@@ -395,7 +423,11 @@ fn matched_by_count<'a>(count: Count, pool: &[&'a LifecycleImage], now_ms: u64) 
     match count {
         Count::ImagesMoreThan(kept) => {
             let newer = |place: usize| {
-                pool[..place].iter().filter(|image| image.parent_indexes.any.is_none()).count()
+                let displaces = |image: &&&LifecycleImage| {
+                    image.parent_indexes.any.is_none()
+                        && (image.role == Role::Image || pool[place].role == Role::Attachment)
+                };
+                pool[..place].iter().filter(displaces).count()
             };
             (0..pool.len()).filter(|place| newer(*place) >= kept as usize).map(|place| pool[place]).collect()
         }
@@ -420,7 +452,7 @@ fn evaluate_directly(
     indexes: &Indexes,
     now_ms: u64,
 ) -> BTreeSet<(Digest, u32)> {
-    let refers = |image: &LifecycleImage| images.iter().any(|other| Some(other.digest) == image.subject);
+    let refers = |image: &LifecycleImage| image.has_subject;
     let is_protected = |digest: &Digest, action: Action| {
         index_containing(images, indexes, *digest, action == Action::Archive).is_some()
     };
@@ -452,7 +484,7 @@ fn evaluate_directly(
     let follows = |image: &LifecycleImage| {
         let mut followed = image;
         while !claimed.contains(&followed.digest)
-            && let Some(subject) = images.iter().find(|other| Some(other.digest) == followed.subject)
+            && let Some(subject) = images.iter().find(|other| followed.subjects.contains(&other.digest))
         {
             followed = subject;
         }
@@ -472,10 +504,12 @@ fn any_images() -> impl Strategy<Value = (Vec<LifecycleImage>, Indexes)> {
         let mut indexes = Indexes::new();
         let all = images.into_iter().enumerate().map(|(number, image)| {
             let (tags, pushed_days, is_archived, (pulled, archived, activated), (child, subject)) = image;
-            let tags: Vec<&str> = tags.into_iter().collect();
+
             // A manifest can only name digests that existed before it.
             let earlier =
                 |link: Option<usize>| link.filter(|to| *to < number).map(|to| digest(&to.to_string()));
+            // Tagged images with a subject are compared with the former planner, in `lifecycle_property`.
+            let tags: Vec<&str> = tags.into_iter().filter(|_| earlier(subject).is_none()).collect();
             let class = if is_archived { StorageClass::Archived } else { StorageClass::Active };
             let [last_pull_ms, archived_ms, activated_ms] =
                 [pulled, archived, activated].map(|days| days.map(ago));
@@ -490,13 +524,13 @@ fn any_images() -> impl Strategy<Value = (Vec<LifecycleImage>, Indexes)> {
                     protected_until_ms,
                     ..ImageState::default()
                 },
-                subject: earlier(subject),
+                subjects: Vec::from_iter(earlier(subject)),
                 artifact_type: pushed_days.is_multiple_of(3).then(|| "a/b".to_owned()),
                 ..self::image(&number.to_string(), &tags, pushed_days)
             }
         });
         let all: Vec<LifecycleImage> = all.collect();
-        (with_parent_indexes(&all, &indexes), indexes)
+        (with_roles(&with_parent_indexes(&all, &indexes)), indexes)
     })
 }
 

@@ -15,6 +15,9 @@ pub struct DocumentRecord {
     pub changed_ms: u64,
     /// Index of the log entry that last changed the document. Caches compare it to detect changes.
     pub changed_index: u64,
+    /// Whether a lifecycle policy, its pattern or template, or an import was set at
+    /// [`crate::format_level::IMAGE_ROLES`] or later. Older ones keep their meaning. False for other kinds.
+    pub uses_roles: bool,
 }
 
 /// Kind of document that a registry can have: one of each kind, unless the kind says otherwise. Keys and messages have
@@ -135,6 +138,11 @@ impl RegistryDocument {
         }
     }
 
+    /// Whether documents of this kind have [`DocumentRecord::uses_roles`].
+    pub(crate) fn can_use_roles(self) -> bool {
+        matches!(self, Self::LifecyclePattern | Self::CreationTemplate | Self::Import)
+    }
+
     /// Returns the quota for the number of documents of this kind in a registry, if the kind has one.
     pub(crate) fn quota(self) -> Option<Quota> {
         match self {
@@ -150,4 +158,4 @@ wire_field!(RegistryDocument as u32: |kind| kind.number().into(), |number| {
     RegistryDocument::ALL.into_iter().find(|kind| u32::from(kind.number()) == number)
 });
 
-record!(DocumentRecord = Document { text, created_ms, changed_ms, changed_index });
+record!(DocumentRecord = Document { text, created_ms, changed_ms, changed_index, uses_roles });

@@ -2,11 +2,13 @@
 
 use proto::wire::record as wire;
 
+use super::TagOrigin;
 use super::{
     BlobRecord, ClusterRecord, LinkRecord, LogTimeRecord, ManifestOrigin, ManifestRecord, NodeKeyRecord,
     Record, ReferrerRecord, RootRecord, TagRecord, record,
 };
 use crate::codec::message;
+use crate::codec::{choice, optional_number};
 
 message!(ClusterRecord = Cluster { cluster_id, is_incomplete } split { registry = (account, region) });
 
@@ -23,7 +25,9 @@ impl Record for ClusterRecord {
 record!(LogTimeRecord = LogTime { time_ms });
 record!(RootRecord = Root { password_hash });
 record!(NodeKeyRecord = NodeKey { public_key });
-record!(TagRecord = Tag { digest, media_type, size, pushed_ms, updated_index });
+record!(TagRecord = Tag { digest, media_type, size, pushed_ms, updated_index, origin });
+choice!(TagOrigin: u32 => { Client = 1, Upstream = 2 });
+optional_number!(TagOrigin: u32);
 message! {
     ManifestRecord = Manifest {
         media_type, size, pushed_ms, blobs, children, foreign_layers, subject, artifact_type, origin

@@ -49,7 +49,14 @@ fn records_of_version_1_keep_their_bytes() {
     );
     check(&RepositoryRecord::new(300), "0108ac02");
     let media_type = "m".to_owned();
-    let tag = TagRecord { digest, media_type: media_type.clone(), size: 2, pushed_ms: 3, updated_index: 4 };
+    let tag = TagRecord {
+        digest,
+        media_type: media_type.clone(),
+        size: 2,
+        pushed_ms: 3,
+        updated_index: 4,
+        origin: None,
+    };
     check(&tag, "010a210144136fa355b3678a1146ad16f7e8649e94fb4fc21fe77e8310c060f61caaff8a12016d180220032804");
     let manifest = ManifestRecord {
         media_type: media_type.clone(),
@@ -298,7 +305,13 @@ fn what_is_set_of_a_repository_keeps_its_bytes_and_takes_version_2() {
         RepositoryRecord::decode(&[2, 26, 1, b'/']),
         Err(RecordError::InvalidField("mutability"))
     ));
-    let document = DocumentRecord { text: "{}".into(), created_ms: 1, changed_ms: 2, changed_index: 3 };
+    let document = DocumentRecord {
+        text: "{}".into(),
+        created_ms: 1,
+        changed_ms: 2,
+        changed_index: 3,
+        uses_roles: false,
+    };
     check(&document, "010a027b7d100118022003");
 }
 

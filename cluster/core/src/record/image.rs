@@ -21,7 +21,8 @@ pub struct ImageState {
     pub activated_ms: Option<u64>,
     /// The image is neither deleted nor archived before this time.
     pub protected_until_ms: Option<u64>,
-    /// Whether the image came from an upstream registry, and no client has pushed it here since.
+    /// Whether the image came from the upstream registry of a cache, which may have more of its platforms and signatures.
+    /// Before [`crate::format_level::IMAGE_ROLES`], a push cleared this.
     pub is_from_upstream: bool,
     /// The image has at most this many tags. `None`: unknown, which is usual for images with few tags.
     pub tag_bound: Option<u64>,
@@ -33,6 +34,15 @@ pub struct ImageState {
     /// Whether the image was imported without a known time of its push. It is dated by its import, and lifecycle rules
     /// skip it.
     pub is_undated: bool,
+    /// Whether an index that held the image was deleted, at [`crate::format_level::IMAGE_ROLES`] or later.
+    pub was_part: bool,
+}
+
+impl ImageState {
+    /// Whether the image is only a copy of upstream's, which can be fetched again: no client has pushed it here.
+    pub fn is_evictable(&self) -> bool {
+        self.is_from_upstream && self.pushed_again_ms.is_none()
+    }
 }
 
 /// State of an image. Images in their initial state have no such record.
@@ -69,6 +79,7 @@ impl WireField<wire::Image> for ImageRecord {
             pushed_again_ms: self.state.pushed_again_ms,
             untagged_ms: self.state.untagged_ms,
             is_undated: self.state.is_undated,
+            was_part: self.state.was_part,
         }
     }
 
@@ -84,6 +95,7 @@ impl WireField<wire::Image> for ImageRecord {
             pushed_again_ms: image.pushed_again_ms,
             untagged_ms: image.untagged_ms,
             is_undated: image.is_undated,
+            was_part: image.was_part,
         };
         Ok(Self { pushed_ms: image.pushed_ms, state })
     }
@@ -106,7 +118,7 @@ pub struct ReplicaRecord {
 record!(ReplicaRecord = Replica { at_ms, failure, backfill });
 
 /// Image in the trash: a lifecycle rule or a user deleted it, but it can still be restored.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TrashRecord {
     pub media_type: String,
     pub tags: Vec<Tag>,
@@ -116,9 +128,33 @@ pub struct TrashRecord {
     pub deleted_ms: u64,
     /// The image may be deleted for good after this time.
     pub until_ms: u64,
+    /// Those of `tags` that have the origin [`super::TagOrigin::Client`].
+    pub client_tags: Vec<Tag>,
+    /// Those of `tags` that have the origin [`super::TagOrigin::Upstream`].
+    pub upstream_tags: Vec<Tag>,
+    /// See [`ImageState::is_from_upstream`].
+    pub is_from_upstream: bool,
+    /// Whether a client has pushed an image from upstream.
+    pub was_pushed_again: bool,
+    /// See [`ImageState::was_part`].
+    pub was_part: bool,
 }
 
-record!(TrashRecord = Trash { media_type, tags, blobs, subject, deleted_ms, until_ms });
+record!(
+    TrashRecord = Trash {
+        media_type,
+        tags,
+        blobs,
+        subject,
+        deleted_ms,
+        until_ms,
+        client_tags,
+        upstream_tags,
+        is_from_upstream,
+        was_pushed_again,
+        was_part
+    }
+);
 
 #[cfg(test)]
 mod tests {
@@ -144,7 +180,15 @@ mod tests {
         let digest = Digest::of(proto::digest::Algorithm::Sha256, b"{}");
         let tags = vec!["a".parse().unwrap()];
         let (media_type, blobs) = ("m".to_owned(), vec![digest]);
-        let trashed = TrashRecord { media_type, tags, blobs, subject: None, deleted_ms: 1, until_ms: 2 };
+        let trashed = TrashRecord {
+            media_type,
+            tags,
+            blobs,
+            subject: None,
+            deleted_ms: 1,
+            until_ms: 2,
+            ..TrashRecord::default()
+        };
         let expected = [&[1, 10, 1, b'm', 18, 1, b'a', 26, 33][..], &digest.to_bytes(), &[32, 1, 40, 2]];
         assert_eq!(trashed.encode(), expected.concat());
         assert_eq!(TrashRecord::decode(&trashed.encode()).unwrap(), trashed);

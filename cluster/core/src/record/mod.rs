@@ -174,6 +174,17 @@ pub struct TagRecord {
     pub pushed_ms: u64,
     /// Index of that push's log entry.
     pub updated_index: u64,
+    /// `None`: the tag was set before [`crate::format_level::IMAGE_ROLES`]. See [`crate::state::image::tag_origin`].
+    pub origin: Option<TagOrigin>,
+}
+
+/// Who set a tag last.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TagOrigin {
+    /// A push, a copy or a replication.
+    Client,
+    /// A cache or an import. Only such a tag follows its source.
+    Upstream,
 }
 
 /// Manifest of a repository, without its content.
@@ -198,6 +209,13 @@ pub struct ManifestRecord {
     pub artifact_type: Option<String>,
     /// `None`: unknown, because the manifest was pushed before [`crate::format_level::MANIFEST_ORIGINS`].
     pub origin: Option<ManifestOrigin>,
+}
+
+impl ManifestRecord {
+    /// Whether the manifest lists others. An empty index does not.
+    pub fn is_index(&self) -> bool {
+        !self.children.is_empty()
+    }
 }
 
 /// Facts about the first push of a manifest that its content does not show.

@@ -70,7 +70,7 @@ fn is_needed<V: View>(
     digest: &Digest,
     link: &LinkRecord,
 ) -> StateResult<bool, V> {
-    if link.references > 0 || image::parent_indexes(view, id, digest)?.any.is_some() {
+    if link.references > 0 || !image::manifests_containing(view, id, digest, 1)?.is_empty() {
         return Ok(true);
     }
     let catalog_data = repository::document(view, id, RepositoryDocument::CatalogData)?;

@@ -99,7 +99,14 @@ fn the_moves_of_a_tag_outlast_their_events_but_those_of_a_deleted_tag_do_not() {
         moves.into_iter().map(|(number, _)| number).collect::<Vec<_>>()
     };
     // The tag exists.
-    let record = TagRecord { digest, media_type: String::new(), size: 2, pushed_ms: 1, updated_index: 1 };
+    let record = TagRecord {
+        digest,
+        media_type: String::new(),
+        size: 2,
+        pushed_ms: 1,
+        updated_index: 1,
+        origin: None,
+    };
     tag::point(&mut view, id, &tag, &record).unwrap();
     let others = vec![created.clone(); 4];
     assert_eq!(push(&mut view, &[moved(None, Some(digest))]), [1]);

@@ -3,13 +3,19 @@
 //! Events from before [`format_level::CHANGE_INDEX`](crate::format_level::CHANGE_INDEX) are not indexed. They are
 //! searched in the log until it has dropped the last of them.
 
+use proto::image_manifests::is_own_tag;
 use proto::name::Tag;
+use proto::role::Role;
 
+use super::records::StateError;
 use super::records::StateResult;
 use super::{change_index, event};
+use super::{image, tag};
+use crate::key;
 use crate::key::RepositoryId;
 use crate::record::{Change, EventRecord};
 use crate::view::ReverseView;
+use crate::view::View;
 
 /// Maximum number of events that one page reads from the log.
 const MAX_EVENTS_READ: usize = 10_000;
@@ -86,4 +92,65 @@ fn is_wanted(change: &Change, tag: Option<&Tag>) -> bool {
         (_, Some(_)) | (Change::ImagePulled(_) | Change::ImageScanned(..), None) => false,
         _ => true,
     }
+}
+
+/// Whether no manifest or tag of the repository has changed after the event `number`. False if that is unknown.
+pub fn is_unchanged_since<V: ReverseView>(view: &V, id: &RepositoryId, number: u64) -> StateResult<bool, V> {
+    let newest = event::newest_number(view)?;
+    if newest <= number {
+        return Ok(newest == number);
+    }
+    // An edge that knows only some repositories has the numbers of events, but not the events.
+    let has_all = event::oldest_number(view)? <= number + 1
+        && event::unindexed_end(view)?.is_none_or(|end| end <= number + 1)
+        && view.get(&key::event(newest)).map_err(StateError::View)?.is_some();
+    Ok(has_all
+        && event::newest_indexed_events(view, id, None, 1)?.items.iter().all(|(last, _)| *last <= number))
+}
+
+/// How much of an image an event is about, by the state now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum EventScope {
+    /// People would want to read it.
+    Whole,
+    /// The push of an image that has or had a tag. The event of that tag says more.
+    TaggedPush,
+    /// The push of an image without a tag. It may still get one, or become a part of an index.
+    UntaggedPush,
+    /// The event is about a part or an attachment, or about the tag of one.
+    Detail,
+}
+
+pub fn event_scope<V: View>(view: &V, event: &EventRecord) -> StateResult<EventScope, V> {
+    let (id, digest) = match &event.change {
+        Change::TagMoved { tag, from, to }
+            if to.or(*from).is_some_and(|tagged| !is_own_tag(tag, &tagged)) =>
+        {
+            return Ok(EventScope::Detail);
+        }
+        Change::ImagePushed(digest)
+        | Change::ImageDeleted(digest)
+        | Change::ImageArchived(digest)
+        | Change::ImageRestored(digest)
+        | Change::ImagePulled(digest) => (&event.repository, digest),
+        _ => return Ok(EventScope::Whole),
+    };
+    let Some(found) = image::image(view, id, digest)? else {
+        return Ok(if image::is_trashed_detail(view, id, digest)? {
+            EventScope::Detail
+        } else {
+            EventScope::Whole
+        });
+    };
+    Ok(match image::role_of(view, id, digest, &found.manifest)? {
+        Role::Part | Role::Attachment | Role::Leftover => EventScope::Detail,
+        Role::Image if !matches!(event.change, Change::ImagePushed(_)) => EventScope::Whole,
+        Role::Image
+            if found.state.untagged_ms.is_some()
+                || tag::first_tag_of_manifest(view, id, digest, "")?.is_some() =>
+        {
+            EventScope::TaggedPush
+        }
+        Role::Image => EventScope::UntaggedPush,
+    })
 }

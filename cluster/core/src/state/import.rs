@@ -22,9 +22,10 @@ use super::page::first_keys;
 use super::records::{ApplyContext, StateResult, write};
 use super::{manifest, tag};
 use crate::key::{self, RepositoryId};
+use crate::record::TagOrigin;
 use crate::record::{DocumentRecord, RegistryDocument};
 use crate::view::{View, ViewMut};
-pub use plan::{TagPlan, is_wanted, plan_tag};
+pub use plan::{KnownTag, TagPlan, is_wanted, plan_tag};
 
 const KIND: RegistryDocument = RegistryDocument::Imported;
 /// Hexadecimal digits of a repository's hash. With them, the longest name and digest still fit into an id.
@@ -79,22 +80,18 @@ impl RepositoryRecords {
             && self.imported_ms(view, digest)?.is_some())
     }
 
-    /// Returns the images that a tag names now, and at its last import.
-    pub fn tag<V: View>(&self, view: &V, name: &Tag) -> StateResult<(Option<Digest>, Option<Digest>), V> {
-        let here = tag::tag(view, &self.repository, name)?.map(|record| record.digest);
+    pub fn tag<V: View>(&self, view: &V, name: &Tag) -> StateResult<KnownTag, V> {
+        let here = tag::tag(view, &self.repository, name)?;
         let imported = self.read(view, &self.id(&Reference::Tag(name.clone())))?;
-        Ok((here, imported.and_then(|record| record.text.parse().ok())))
-    }
-
-    /// Whether the tag was neither pushed nor deleted here.
-    pub fn follows_source<V: View>(&self, view: &V, name: &Tag) -> StateResult<bool, V> {
-        let (here, imported) = self.tag(view, name)?;
-        Ok(here == imported)
+        Ok(KnownTag {
+            is_of_client: here.as_ref().is_some_and(|record| record.origin == Some(TagOrigin::Client)),
+            here: here.map(|record| record.digest),
+            imported: imported.and_then(|record| record.text.parse().ok()),
+        })
     }
 
     pub fn plan_tag<V: View>(&self, view: &V, name: &Tag, source: Digest) -> StateResult<TagPlan, V> {
-        let (here, imported) = self.tag(view, name)?;
-        Ok(plan_tag(here, imported, source))
+        Ok(plan_tag(self.tag(view, name)?, source))
     }
 
     /// Returns all tags that were imported.
@@ -138,8 +135,13 @@ impl RepositoryRecords {
             Reference::Digest(_) => String::new(),
         };
         if self.read(view, &id)?.is_none_or(|record| record.text != text) {
-            let record =
-                DocumentRecord { text, created_ms: now_ms, changed_ms: now_ms, changed_index: context.index };
+            let record = DocumentRecord {
+                text,
+                created_ms: now_ms,
+                changed_ms: now_ms,
+                changed_index: context.index,
+                uses_roles: false,
+            };
             write(view, key::registry_document(&self.repository.registry, KIND, &id), &record);
         }
         Ok(())

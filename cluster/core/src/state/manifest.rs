@@ -2,6 +2,7 @@
 
 use proto::digest::Digest;
 
+use super::page::filtered_page;
 use super::records::{StateError, StateResult, inconsistent, read};
 use crate::key::{self, RepositoryId};
 use crate::record::ManifestRecord;
@@ -51,4 +52,19 @@ pub fn manifest_content<V: View>(
         return Err(inconsistent(key, "the manifest's content does not match its digest"));
     }
     Ok(Some(content))
+}
+
+/// Returns manifests of any repository that have blobs, all of which `has_blob`, at most `limit`. May read all manifests.
+pub fn with_all_blobs<V: View>(
+    view: &V,
+    has_blob: impl Fn(&Digest) -> bool,
+    limit: usize,
+) -> StateResult<Vec<(RepositoryId, Digest)>, V> {
+    let page = filtered_page(view, key::MANIFESTS, None::<Vec<u8>>, limit, |row| {
+        let ManifestRecord { blobs, .. } = row.record()?;
+        (!blobs.is_empty() && blobs.iter().all(&has_blob))
+            .then(|| row.check(key::parse_manifest(row.key)))
+            .transpose()
+    })?;
+    Ok(page.items)
 }

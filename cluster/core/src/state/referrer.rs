@@ -2,6 +2,7 @@
 
 use proto::digest::Digest;
 
+use super::manifest::manifest;
 use super::page::{Page, filtered_page};
 use super::records::StateResult;
 use crate::key::{self, RepositoryId};
@@ -24,4 +25,9 @@ pub fn referrers<V: View>(
         let is_match = artifact_type.is_none() || record.artifact_type.as_deref() == artifact_type;
         Ok(is_match.then_some((row.digest()?, record)))
     })
+}
+
+/// Returns the manifest among whose referrers the referrers API lists this one.
+pub fn listed_under<V: View>(view: &V, id: &RepositoryId, digest: &Digest) -> StateResult<Option<Digest>, V> {
+    Ok(manifest(view, id, digest)?.and_then(|record| record.subject))
 }

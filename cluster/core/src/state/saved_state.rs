@@ -8,6 +8,7 @@ use proto::backup::SavedManifest;
 use proto::digest::Digest;
 use proto::identity::RegistryId;
 
+use super::image::{Extent, whole};
 use super::migration::digest_of_blob;
 use super::page::all_rows;
 use super::records::StateResult;
@@ -171,23 +172,28 @@ impl SavedRepository {
         }
     }
 
-    /// Returns all manifests whose content was saved. Indexes come last.
+    /// Returns all manifests whose content was saved, the oldest first. An index comes after its entries.
     ///
     /// # Errors
     /// A value is damaged.
     pub fn manifests(&self) -> StateResult<Vec<SavedManifest>, MemoryView> {
         let (view, id) = (&self.rows, &self.id);
-        let mut manifests = Vec::new();
-        for digest in all_rows(view, &key::manifests(id), |row| row.digest())? {
-            let Some(record) = manifest::manifest_with_late_layers(view, id, &digest)? else { continue };
-            let ManifestRecord { media_type, blobs, children, .. } = record;
-            let Some(content) = manifest::manifest_content(view, id, &digest)? else { continue };
-            let tags = tag::tags_of_manifest(view, id, &digest)?;
-            manifests
-                .push((!children.is_empty(), SavedManifest { digest, media_type, content, blobs, tags }));
+        let mut oldest_first = all_rows(view, &key::manifests(id), |row| {
+            Ok((row.record::<ManifestRecord, _>()?.pushed_ms, row.digest()?))
+        })?;
+        oldest_first.sort();
+        let (mut manifests, mut known) = (Vec::new(), BTreeSet::new());
+        for (_, image) in oldest_first {
+            let parts = whole(view, id, &image, Extent::Parts)?.unwrap_or_default();
+            for digest in parts.digests().chain([image]).filter(|digest| known.insert(*digest)) {
+                let Some(record) = manifest::manifest_with_late_layers(view, id, &digest)? else { continue };
+                let Some(content) = manifest::manifest_content(view, id, &digest)? else { continue };
+                let (ManifestRecord { media_type, blobs, .. }, tags) =
+                    (record, tag::tags_of_manifest(view, id, &digest)?);
+                manifests.push(SavedManifest { digest, media_type, content, blobs, tags });
+            }
         }
-        manifests.sort_by_key(|(has_children, _)| *has_children);
-        Ok(manifests.into_iter().map(|(_, manifest)| manifest).collect())
+        Ok(manifests)
     }
 }
 

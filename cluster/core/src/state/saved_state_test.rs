@@ -43,8 +43,14 @@ fn state(names: &[&str]) -> Vec<Pair> {
         origin: None,
     };
     let v1 = "v1".parse().unwrap();
-    let tag =
-        TagRecord { digest: image, media_type: "type".to_owned(), size: 5, pushed_ms: 0, updated_index: 1 };
+    let tag = TagRecord {
+        digest: image,
+        media_type: "type".to_owned(),
+        size: 5,
+        pushed_ms: 0,
+        updated_index: 1,
+        origin: None,
+    };
     for name in names {
         view.put(
             key::link(&id(name), &layer),

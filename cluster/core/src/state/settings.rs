@@ -4,7 +4,10 @@
 //! A repository's record also has the version of each of its documents: the log index of the last change. Requests read
 //! that record anyway, so the versions cost no further read.
 
+use std::collections::btree_map::Entry;
+
 use proto::identity::RegistryId;
+use proto::settings::CreationTemplate;
 use proto::settings::{DocumentId, MAX_RESOURCE_TAGS, Quota, matches_wildcards};
 
 use super::document::{document, documents};
@@ -85,14 +88,18 @@ fn create<V: ViewMut>(
     write(view, key::repository_count(&id.registry), &CountRecord { count: count + 1 });
     let created_ms = context.now_ms;
     let mut record = RepositoryRecord { settings: create.settings, ..RepositoryRecord::new(created_ms) };
+    let mut uses_roles = has_roles(context) && templates_use_roles(view, id)?;
     if context.entry_level >= format_level::LIFECYCLE_PATTERNS
+        && let Entry::Vacant(entry) = create.documents.entry(RepositoryDocument::LifecyclePolicy)
         && let Some(policy) = policy_of_pattern(view, id)?
     {
-        create.documents.entry(RepositoryDocument::LifecyclePolicy).or_insert(policy);
+        uses_roles = has_roles(context) && policy.uses_roles;
+        entry.insert(policy.text);
     }
     for (kind, text) in create.documents {
         *record.document_index_mut(kind) = Some(context.index);
-        write(view, key::repository_document(id, kind), &new_document(context, text));
+        let uses_roles = uses_roles && kind == RepositoryDocument::LifecyclePolicy;
+        write(view, key::repository_document(id, kind), &new_document(context, text, uses_roles));
         if kind == RepositoryDocument::LifecyclePolicy {
             job::schedule(view, context, &Job::Lifecycle(id.clone()))?;
         }
@@ -102,12 +109,27 @@ fn create<V: ViewMut>(
 }
 
 /// Returns the lifecycle policy of the matching pattern that has the most characters other than `*`.
-fn policy_of_pattern<V: View>(view: &V, id: &RepositoryId) -> StateResult<Option<String>, V> {
+fn policy_of_pattern<V: View>(view: &V, id: &RepositoryId) -> StateResult<Option<DocumentRecord>, V> {
     let mut patterns =
         documents(view, &id.registry, RegistryDocument::LifecyclePattern, None, usize::MAX)?.items;
     patterns.retain(|(pattern, _)| matches_wildcards(pattern.as_str(), id.name.as_str()));
     let closest = patterns.into_iter().max_by_key(|(pattern, _)| pattern.as_str().replace('*', "").len());
-    Ok(closest.map(|(_, policy)| policy.text))
+    Ok(closest.map(|(_, policy)| policy))
+}
+
+fn has_roles(context: ApplyContext) -> bool {
+    context.entry_level >= format_level::IMAGE_ROLES
+}
+
+/// Whether all templates that a new repository may get its lifecycle policy from use roles.
+fn templates_use_roles<V: View>(view: &V, id: &RepositoryId) -> StateResult<bool, V> {
+    for template in CreationTemplate::ids_for(&id.name) {
+        let stored = document(view, &id.registry, RegistryDocument::CreationTemplate, &template)?;
+        if stored.is_some_and(|stored| !stored.uses_roles) {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 fn change_settings<V: ViewMut>(
@@ -143,17 +165,24 @@ fn is_too_long(text: &str) -> bool {
 }
 
 /// Creates the record of a new document.
-fn new_document(context: ApplyContext, text: String) -> DocumentRecord {
+fn new_document(context: ApplyContext, text: String, uses_roles: bool) -> DocumentRecord {
     let (created_ms, changed_ms) = (context.now_ms, context.now_ms);
-    DocumentRecord { text, created_ms, changed_ms, changed_index: context.index }
+    DocumentRecord { text, created_ms, changed_ms, changed_index: context.index, uses_roles }
 }
 
-/// Returns the record with the new text. `None`: the text is the same, so that a repeated request changes nothing.
-fn with_text(before: Option<&DocumentRecord>, context: ApplyContext, text: String) -> Option<DocumentRecord> {
+/// Returns the record with the new text. `None`: it means the same, so that a repeated request changes nothing.
+fn with_text(
+    before: Option<&DocumentRecord>,
+    context: ApplyContext,
+    text: String,
+    uses_roles: bool,
+) -> Option<DocumentRecord> {
     match before {
-        None => Some(new_document(context, text)),
-        Some(before) if before.text == text => None,
-        Some(before) => Some(DocumentRecord { created_ms: before.created_ms, ..new_document(context, text) }),
+        None => Some(new_document(context, text, uses_roles)),
+        Some(before) if before.text == text && (before.uses_roles || !uses_roles) => None,
+        Some(before) => {
+            Some(DocumentRecord { created_ms: before.created_ms, ..new_document(context, text, uses_roles) })
+        }
     }
 }
 
@@ -172,7 +201,8 @@ fn put_in_repository<V: ViewMut>(
         return Ok(refused(RepositoryRefusal::DocumentTooLong));
     }
     let before = repository::document(view, id, kind)?;
-    if let Some(after) = with_text(before.as_ref(), context, text) {
+    let uses_roles = has_roles(context) && kind == RepositoryDocument::LifecyclePolicy;
+    if let Some(after) = with_text(before.as_ref(), context, text, uses_roles) {
         *record.document_index_mut(kind) = Some(context.index);
         write(view, key::repository_document(id, kind), &after);
         write(view, key::repository(id), &record);
@@ -229,7 +259,11 @@ fn put_in_registry<V: ViewMut>(
             return Ok(refused(RepositoryRefusal::LimitReached));
         }
     }
-    let after = with_text(before.as_ref(), context, put.text);
+    // An update of a template may be about anything, so it leaves the meaning of its lifecycle policy as it is.
+    let is_old_template = put.kind == RegistryDocument::CreationTemplate
+        && before.as_ref().is_some_and(|before| !before.uses_roles);
+    let uses_roles = has_roles(context) && put.kind.can_use_roles() && !is_old_template;
+    let after = with_text(before.as_ref(), context, put.text, uses_roles);
     if let Some(after) = &after {
         write(view, key::registry_document(&put.registry, put.kind, &put.id), after);
     }

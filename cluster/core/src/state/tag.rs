@@ -84,6 +84,17 @@ pub fn first_tag_of_manifest<V: View>(
     Ok(names_with_prefix(view, &key::tags_of_manifest(id, digest), start, None, 1)?.items.pop())
 }
 
+/// Returns the tags that point to a manifest and begin with `start`, at most `limit`.
+pub(super) fn tags_of_manifest_with_prefix<V: View>(
+    view: &V,
+    id: &RepositoryId,
+    digest: &Digest,
+    start: &str,
+    limit: usize,
+) -> StateResult<Vec<Tag>, V> {
+    Ok(names_with_prefix(view, &key::tags_of_manifest(id, digest), start, None, limit)?.items)
+}
+
 /// Returns all tags that point to a manifest.
 pub fn tags_of_manifest<V: View>(view: &V, id: &RepositoryId, digest: &Digest) -> StateResult<Vec<Tag>, V> {
     all_rows(view, &key::tags_of_manifest(id, digest), |row| row.parse())

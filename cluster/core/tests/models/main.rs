@@ -2,4 +2,5 @@
 
 mod collection_model;
 mod first_release;
+mod lifecycle_property;
 mod policy_property;

@@ -14,12 +14,12 @@ use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
 use proto::backup::{BackupHeader, Frame};
+use proto::backup_file::{BackupCounts, BackupFileError, BackupReader};
 use proto::bundle::SizedDigest;
 use proto::digest::Digest;
 use serde::Serialize;
 
 use crate::atomic_file::write_atomically;
-use crate::backup_file::{BackupCounts, BackupFileError, BackupReader};
 use crate::client::{Client, ClientError};
 use crate::output::{Format, bytes, format_time, pairs, render, render_one_of_many};
 use crate::progress::TransferProgress;
@@ -81,7 +81,7 @@ pub(crate) fn run(command: Command) -> Result<String, ClientError> {
             list(&file, output).map(|()| String::new())
         }
         Command::Inspect { file, blobs: false, output: OutputArgs { output } } => {
-            let (head, counts) = BackupReader::verify(&file)?;
+            let (head, counts) = BackupReader::open(&file, File::open)?.verify()?;
             Ok(show(output, &head, counts, None))
         }
         Command::Schedule(args) => schedule::set(&args),
@@ -113,7 +113,7 @@ fn save(file: &Path, blobs: Option<&Path>, options: &CommonArgs) -> Result<Strin
         }
     })?;
     let copied = blobs.map(|dir| save_blobs(&client, file, dir)).transpose()?;
-    let (head, counts) = BackupReader::verify(file)?;
+    let (head, counts) = BackupReader::open(file, File::open)?.verify()?;
     Ok(show(options.output, &head, counts, copied))
 }
 
@@ -140,7 +140,7 @@ impl<R: Read> Read for Tee<'_, R> {
 
 /// Copies the blobs that the backup needs and `dir` does not have.
 fn save_blobs(client: &Client, file: &Path, dir: &Path) -> Result<CopiedBlobs, ClientError> {
-    let (mut reader, mut blobs) = (BackupReader::open(file)?, Vec::new());
+    let (mut reader, mut blobs) = (BackupReader::open(file, File::open)?, Vec::new());
     while let Some(frame) = reader.next_frame()? {
         let Frame::Blob(blob) = frame else { continue };
         let digest: Result<Digest, _> = blob.digest.parse();
@@ -152,8 +152,8 @@ fn save_blobs(client: &Client, file: &Path, dir: &Path) -> Result<CopiedBlobs, C
 
 /// Prints one line for each blob, after the whole file was checked.
 fn list(file: &Path, output: Format) -> Result<(), ClientError> {
-    BackupReader::verify(file)?;
-    let mut reader = BackupReader::open(file)?;
+    BackupReader::open(file, File::open)?.verify()?;
+    let mut reader = BackupReader::open(file, File::open)?;
     let mut out = io::BufWriter::new(io::stdout().lock());
     while let Some(frame) = reader.next_frame()? {
         let Frame::Blob(blob) = frame else { continue };

@@ -240,6 +240,7 @@ impl SetArgs {
             scan: self.scan_condition(),
             signatures: self.signature_condition()?,
             exceptions: Vec::new(),
+            uses_roles: false,
         };
         Ok(NewGate { registry: self.args.registry(), pattern: self.pattern.to_string(), gate })
     }

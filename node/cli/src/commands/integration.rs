@@ -105,6 +105,9 @@ pub struct WebhookSettings {
     /// Send one sentence for each event, as the incoming webhooks of Slack and Mattermost take it
     #[arg(long, conflicts_with = "eventbridge")]
     slack: bool,
+    /// Send one event for a push, without those of its platforms and signatures, as --slack always does
+    #[arg(long)]
+    whole_images: bool,
     /// File with the value of the header Authorization, such as: Bearer TOKEN; - is standard input
     #[arg(long, value_name = "FILE")]
     authorization: Option<PathBuf>,
@@ -168,6 +171,7 @@ impl IntegrationKind for WebhookSettings {
             kinds: self.kinds.into_iter().collect(),
             format,
             authorization,
+            whole_images: self.whole_images,
         })
     }
 

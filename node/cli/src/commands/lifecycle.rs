@@ -8,9 +8,11 @@ use std::collections::BTreeMap;
 
 use clap::Subcommand;
 use proto::admin::lifecycle::LifecyclePlan;
+use proto::admin::lifecycle::PlannedImages;
 use proto::admin::lifecycle_policy::{LifecyclePolicyInfo, NewLifecyclePolicy};
 use serde_json::Value;
 
+use self::plan::with_others;
 use super::registry_args::{RegistryArgs, RepositoryArgs};
 use crate::client::{Client, ClientError};
 use crate::confirm::Confirmation;
@@ -128,15 +130,18 @@ pub(crate) fn run(command: Command) -> Result<String, ClientError> {
         Command::Apply { repository: RepositoryArgs { repository, args }, rules, plan: id, yes } => {
             let (client, policy) = (args.client()?, rules.policy()?);
             let (now, policy) = plan_rules(&client, &args, &repository, &rules, policy.as_deref())?;
+            let now = now.counts();
             if !yes && now.expire * 2 > now.images {
                 let message =
                     format!("{} of {} images would expire: add --yes to confirm", now.expire, now.images);
                 return Err(ClientError::refused(message));
             }
             let done = plan(&client, &args, &repository, policy, Some(id))?;
-            Ok(render(args.options.output, &done, |LifecyclePlan { expire, archive, kept, .. }| {
+            Ok(render(args.options.output, &done, |done: &LifecyclePlan| {
+                let (PlannedImages { expire, archive, .. }, kept) = (done.counts(), done.kept);
+                let others = with_others(done.other_manifests());
                 format!(
-                    "{expire} images expired, {archive} archived, {kept} kept, because they changed since the plan\n"
+                    "{expire} images expired, {archive} archived{others}, {kept} kept, because they changed since the plan\n"
                 )
             }))
         }
@@ -158,10 +163,11 @@ fn set(
         if !plan.accepts_usage_options {
             rules.warn_of_basic_dialect();
         }
-        if plan.expire == plan.images && plan.images > 0 && !allow_delete_all {
+        let counts = plan.counts();
+        if counts.expire == counts.images && counts.images > 0 && !allow_delete_all {
             let message = format!(
                 "this would delete all {} images of {repository}: keep some, or add --allow-delete-all",
-                plan.images
+                counts.images
             );
             return Err(ClientError::refused(message));
         }
@@ -263,21 +269,24 @@ fn run_now(repositories: &RepositoriesArgs, confirmation: Confirmation) -> Resul
         let plan = plan(&client, args, &repository, None, None)?;
         planned.push(Effect::new(repository, plan));
     }
-    planned.retain(|effect| effect.expire + effect.archive + effect.untag > 0);
+    planned.retain(|effect| effect.expire + effect.archive + effect.untag + effect.other_manifests > 0);
     if !planned.is_empty() {
         confirm(&planned, "Do it now?", confirmation)?;
     }
     for effect in &mut planned {
         let done = plan(&client, args, &effect.repository, None, Some(effect.plan.clone()))?;
-        (effect.expire, effect.archive, effect.untag) = (done.expire, done.archive, done.untag);
+        (effect.expire, effect.archive, effect.untag) =
+            (done.counts().expire, done.counts().archive, done.untag);
+        effect.other_manifests = done.other_manifests();
     }
     Ok(render(args.options.output, &planned, |planned| match &planned[..] {
         [] => "There is nothing to delete or archive.\n".to_owned(),
         planned => planned
             .iter()
-            .map(|Effect { repository, expire, archive, untag, .. }| {
+            .map(|Effect { repository, expire, archive, untag, other_manifests, .. }| {
+                let others = with_others(*other_manifests);
                 let untagged = if *untag > 0 { format!(", {untag} lost tags") } else { String::new() };
-                format!("{repository}: {expire} images deleted, {archive} archived{untagged}\n")
+                format!("{repository}: {expire} images deleted, {archive} archived{others}{untagged}\n")
             })
             .collect(),
     }))

@@ -29,6 +29,7 @@ pub(super) fn find(client: &Client, wanted: [&Option<String>; 3]) -> Result<Sear
 pub(super) fn show(found: &SearchHits) -> String {
     let row = |hit: &SearchHit| {
         let image = name(&hit.repository, &hit.digest, &hit.tags, &hit.index_tags);
+        let image = hit.platform.iter().fold(image, |image, platform| format!("{image} {platform}"));
         vec![image, hit.package.clone(), hit.version.clone(), hit.fixed_version.clone().unwrap_or_default()]
     };
     let table = if found.hits.is_empty() {

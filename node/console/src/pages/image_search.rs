@@ -30,6 +30,7 @@ struct HitRow {
     image: String,
     address: String,
     tags: Vec<String>,
+    platform: Option<String>,
     /// Registry of the image. `None`: the page shows the same registry.
     registry: Option<String>,
     package: String,
@@ -98,6 +99,7 @@ fn hit_row(hit: &SearchHit, registry: &str) -> HitRow {
             &[("registry", hit.registry.as_str())],
         ),
         tags: tags.take(8).collect(),
+        platform: hit.platform.as_deref().map(shorten),
         registry: Some(hit.registry.clone()).filter(|other| other != registry),
         package: shorten(&hit.package),
         version: shorten(&hit.version),
@@ -116,6 +118,7 @@ mod tests {
             digest: format!("sha256:{}", "a".repeat(64)),
             tags: Vec::new(),
             index_tags: vec!["v1".to_owned(), "latest".to_owned()],
+            platform: None,
             package: "openssl<script>".to_owned(),
             version: "3.0.11\u{202e}".to_owned(),
             fixed_version: Some("3.0.15".to_owned()),

@@ -254,6 +254,7 @@ mod tests {
             has_signature: true,
             has_sbom: false,
             protected_until_ms: None,
+            role: proto::role::Role::Image,
         }
     }
 

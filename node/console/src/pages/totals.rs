@@ -19,8 +19,8 @@ const LARGEST: usize = 3;
 /// Scanned images by their most severe finding.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FindingTotals {
-    by_worst: BTreeMap<Severity, u32>,
-    scanned: u32,
+    /// By repository and digest. The platforms of an index are one image. `None`: it has no findings.
+    worst: BTreeMap<(String, String), Option<Severity>>,
     /// Whether there were too many scans to count all.
     pub is_partial: bool,
 }
@@ -28,10 +28,17 @@ pub struct FindingTotals {
 impl FindingTotals {
     pub fn add(&mut self, scan: &ScanInfo) {
         let worst = scan.counts.iter().rev().find(|(_, count)| **count > 0);
-        if let Some((severity, _)) = worst {
-            *self.by_worst.entry(*severity).or_default() += 1;
+        if worst.is_some() || scan.status == "COMPLETE" {
+            let image = (scan.repository.clone(), scan.part_of.as_ref().unwrap_or(&scan.digest).clone());
+            let known = self.worst.entry(image).or_default();
+            *known = worst.map(|(severity, _)| *severity).max(*known);
         }
-        self.scanned += u32::from(worst.is_some() || scan.status == "COMPLETE");
+    }
+
+    fn by_worst(&self) -> BTreeMap<Severity, u32> {
+        let mut counts = BTreeMap::new();
+        self.worst.values().flatten().for_each(|severity| *counts.entry(*severity).or_default() += 1);
+        counts
     }
 }
 
@@ -104,19 +111,19 @@ pub(super) fn of_repositories(frame: &Frame, list: &RepositoryList) -> Tile {
 
 pub(super) fn of_findings(frame: &Frame, totals: &FindingTotals) -> Tile {
     let (name, address) = ("Findings", frame.link("/findings", &[]));
-    if totals.scanned == 0 {
+    let (by_worst, images) = (totals.by_worst(), totals.worst.len() as u64);
+    if images == 0 {
         let note = "Switch them on with: shoal scan enable".to_owned();
         return Tile { name, address, figure: "No scans yet".to_owned(), note, ..Tile::default() };
     }
-    let severe: u32 = totals.by_worst.range(Severity::High..).map(|(_, images)| images).sum();
-    let scanned = count(totals.scanned.into(), "scanned image");
-    let parts = totals
-        .by_worst
+    let severe: u32 = by_worst.range(Severity::High..).map(|(_, images)| images).sum();
+    let scanned = count(images, "scanned image");
+    let parts = by_worst
         .iter()
         .rev()
         .map(|(severity, images)| (format!("{images} {}", severity.word()), u64::from(*images)));
-    let mut bar = Bar::new("Images by their most severe finding".to_owned(), totals.scanned.into(), parts);
-    for (part, severity) in bar.parts.iter_mut().zip(totals.by_worst.keys().rev()) {
+    let mut bar = Bar::new("Images by their most severe finding".to_owned(), images, parts);
+    for (part, severity) in bar.parts.iter_mut().zip(by_worst.keys().rev()) {
         part.color = super::severity::color(*severity);
     }
     Tile {
@@ -128,7 +135,7 @@ pub(super) fn of_findings(frame: &Frame, totals: &FindingTotals) -> Tile {
             if totals.is_partial { "the first " } else { "" }
         ),
         bar: Some(bar),
-        badges: badges(&totals.by_worst),
+        badges: badges(&by_worst),
         ..Tile::default()
     }
 }
@@ -140,20 +147,22 @@ mod tests {
     #[test]
     fn an_image_counts_once_with_its_worst_finding() {
         let mut totals = FindingTotals::default();
-        for (status, counts) in [
-            ("COMPLETE", vec![(Severity::Critical, 2), (Severity::High, 9)]),
-            ("COMPLETE", vec![(Severity::Critical, 0), (Severity::Low, 1)]),
-            ("COMPLETE", vec![]),
-            ("FAILED", vec![]),
+        for (digest, part_of, status, counts) in [
+            ("amd64", Some("index"), "COMPLETE", vec![(Severity::Low, 3)]),
+            ("arm64", Some("index"), "COMPLETE", vec![(Severity::Critical, 2), (Severity::High, 9)]),
+            ("a", None, "COMPLETE", vec![(Severity::Critical, 0), (Severity::Low, 1)]),
+            ("b", None, "COMPLETE", vec![]),
+            ("c", None, "FAILED", vec![]),
         ] {
-            let (registry, repository, digest, tags, index_tags, description) = Default::default();
+            let (registry, repository, tags, index_tags, description) = Default::default();
             let (status, counts) = (status.to_owned(), counts.into_iter().collect());
             totals.add(&ScanInfo {
                 registry,
                 repository,
-                digest,
+                digest: digest.to_owned(),
                 tags,
                 index_tags,
+                part_of: part_of.map(str::to_owned),
                 status,
                 description,
                 ended_ms: None,

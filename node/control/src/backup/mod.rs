@@ -143,7 +143,7 @@ async fn attempt(
             "cannot delete old backups: the next backup tries again"
         );
     }
-    let summary = cli::describe_backup(&last);
+    let summary = last.describe();
     store_result(registry, schedule, last).await?;
     Ok(Some(JobResult::complete(summary)))
 }

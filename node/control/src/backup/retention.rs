@@ -9,8 +9,8 @@ use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use cli::BackupReader;
 use proto::backup::Frame;
+use proto::backup_file::BackupReader;
 use proto::digest::Digest;
 
 /// Form of the names of scheduled backups, with `0` for each digit. All names have the same length, so that their
@@ -78,11 +78,12 @@ fn needed_blobs(dir: &Path) -> io::Result<BTreeSet<Digest>> {
         if start != MAGIC {
             continue;
         }
-        let read = BackupReader::verify_with(&path, |frame| {
+        let visit = |frame: &Frame| {
             if let Frame::Blob(blob) = frame {
                 needed.extend(blob.digest.parse::<Digest>());
             }
-        });
+        };
+        let read = BackupReader::open(&path, File::open).and_then(|reader| reader.verify_with(visit));
         // All commands that write backups give unfinished ones this ending.
         if path.extension().is_none_or(|extension| extension != "new") {
             read.map_err(io::Error::other)?;

@@ -198,11 +198,12 @@ pub async fn refresh(control: &Control, actor: &Actor, request: CacheTarget) -> 
     let newest = newest.map_err(|error| Error::Conflict(advice(&error, has_login)))?;
     let Some(digest) = digest.filter(|digest| newest.is_none_or(|newest| newest == *digest)) else {
         return Err(Error::conflict(
-            "the tag was not changed: it was pushed here, or the repository's tags are immutable",
+            "the tag was not changed: it was pushed here or moved back, or the repository's tags are immutable. \
+             After `shoal image delete` of the tag, it follows again",
         ));
     };
     upstreams.fetch_missing_layers(registry, &repository, &upstream, digest);
-    let signatures = upstreams.refresh_referrers(registry, &repository, &upstream, digest).await;
+    let signatures = upstreams.refresh_attachments(registry, &repository, &upstream, digest).await;
     signatures.map_err(|error| Error::Conflict(advice(&error, has_login)))?;
     Ok(CacheRefresh {
         image: format!("{}:{tag}", repository.name),

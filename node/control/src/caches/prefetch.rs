@@ -44,17 +44,27 @@ impl PeriodicTask for UpstreamPrefetch {
         let rules = rules(&self.registry.metadata.read_local()?)?;
         let mut earlier = std::mem::take(&mut self.passes);
         for rule in rules.iter().filter(|rule| rule.prefetch.is_active(now_ms())) {
-            let Some(selection) = UpstreamSelection::of(&self.registry, &rule.images)? else { continue };
+            let selection = UpstreamSelection::of(&self.registry, &rule.images)?;
+            let fetcher =
+                selection.as_ref().map(|selection| self.registry.fetching_node(&selection.repository));
+            let is_of_other_node = fetcher.transpose()?.flatten().is_some();
             let key = (rule.images.to_string(), rule.changed_index);
             let pass = match earlier.remove(&key) {
                 Some(last) if last.ended.elapsed() < PASS_INTERVAL => last,
-                _ if self.registry.fetching_node(&selection.repository)?.is_some() => continue,
+                _ if is_of_other_node => continue,
                 last => {
-                    let fetched = selection.fetch().await;
+                    let fetched = match &selection {
+                        Some(selection) => selection.fetch().await,
+                        None => Ok(()),
+                    };
+                    let fetched = fetched.and(self.registry.complete_cached_images(&rule.images).await);
                     if let Err(error) = &fetched
                         && !last.is_some_and(|last| last.has_failed)
                     {
-                        let reason = advice(error, selection.upstream.credential.is_some());
+                        let reason = advice(
+                            error,
+                            selection.is_some_and(|selection| selection.upstream.credential.is_some()),
+                        );
                         tracing::warn!(images = %rule.images, reason, "cannot prefetch from an upstream registry");
                     }
                     LastPass { ended: Instant::now(), has_failed: fetched.is_err() }

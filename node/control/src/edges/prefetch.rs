@@ -1,4 +1,5 @@
-//! Fetches the images that prefetch rules assign to this node, before a client pulls them.
+//! Fetches the images that prefetch rules assign to this node, before a client pulls them. An edge also
+//! fetches the signatures of the images that it has served.
 //!
 //! Each node finds its rules in its own state, so no other node has to instruct it, and an edge continues after an
 //! interruption. Clients have priority: while a client waits for bytes, the next fetches are delayed by up to
@@ -48,6 +49,8 @@ pub struct Prefetch {
     registry: Registry,
     pins: PinnedBlobsCache,
     last: Option<LastPass>,
+    /// Whether an edge has looked for the images that it served before this start.
+    knows_served: bool,
 }
 
 /// Input of a scan. As long as it stays the same, so does the result.
@@ -55,6 +58,8 @@ pub struct Prefetch {
 struct PrefetchInput {
     /// Number of the newest event.
     event: u64,
+    /// Changes when an edge serves another image.
+    served: u64,
     /// Active rules for this node, each with whether it allows fetches now.
     rules: Vec<(PrefetchRule, bool)>,
 }
@@ -94,6 +99,10 @@ impl PeriodicTask for Prefetch {
     /// Cancel-safe: the received part of a blob stays.
     #[boxed]
     async fn run_once(&mut self) -> TaskResult {
+        if self.registry.edge.is_some() && !self.knows_served {
+            self.registry.find_served_images().await?;
+            self.knows_served = true;
+        }
         let input = self.input()?;
         let is_due = self.last.as_ref().is_none_or(|last| {
             let since = last.started.elapsed();
@@ -118,7 +127,7 @@ impl PeriodicTask for Prefetch {
 
 impl Prefetch {
     pub fn new(node: NodeId, registry: Registry, pins: PinnedBlobsCache) -> Self {
-        Self { node, registry, pins, last: None }
+        Self { node, registry, pins, last: None, knows_served: false }
     }
 
     fn input(&self) -> Result<PrefetchInput, RegistryError> {
@@ -134,16 +143,24 @@ impl Prefetch {
             let may_fetch = rule.prefetch.may_fetch(now_ms);
             (rule, may_fetch)
         });
-        Ok(PrefetchInput { event: state::event::newest_number(&reader)?, rules: rules.collect() })
+        Ok(PrefetchInput {
+            event: state::event::newest_number(&reader)?,
+            served: self.registry.served.version(),
+            rules: rules.collect(),
+        })
     }
 
     async fn pending_copies(&self, rules: Vec<(PrefetchRule, bool)>) -> Result<PendingCopies, RegistryError> {
-        let reader = self.registry.metadata.read_local()?;
+        let (reader, registry) = (self.registry.metadata.read_local()?, self.registry.clone());
         let list = move || {
-            let (mut blobs, mut allowed_now) = (BTreeMap::new(), BTreeMap::new());
+            let mut blobs = registry.signatures_of_served_images()?;
+            let mut allowed_now = blobs.clone();
             let (since_ms, mut is_waiting) = (now_ms().saturating_sub(MAX_LAYER_WAIT_MS), false);
             for (rule, may_fetch) in &rules {
                 is_waiting = is_waiting || awaits_layers(&reader, &rule.images, since_ms)?;
+                if registry.edge.is_some() {
+                    registry.add_prefetched_images(&rule.images)?;
+                }
                 let needed = blobs_of(&reader, &rule.images)?;
                 if *may_fetch {
                     allowed_now.extend(needed.clone());

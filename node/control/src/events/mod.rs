@@ -5,9 +5,12 @@ pub(crate) mod payload;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use cluster::StateReader;
 use cluster_core::access::Action;
 use cluster_core::key::RepositoryId;
 use cluster_core::record::{Change, EventRecord};
+use cluster_core::state::StateResult;
+use cluster_core::state::history::{EventScope, HistoryPage, event_scope};
 use cluster_core::state::{Page, event};
 use futures::{Stream, stream};
 use macros::boxed;
@@ -18,6 +21,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use tokio::time::Instant;
 
+use self::payload::is_covered_by;
 use crate::events::payload::{EventDetail, to_event_info};
 use crate::names::page_size;
 use crate::{Control, Error, Result};
@@ -109,7 +113,7 @@ pub(crate) fn visible_detail(actor: &Actor, repository: &RepositoryId) -> Result
     Ok(if actor.may_on_cluster(Action::ReadAudit)? { EventDetail::Source } else { EventDetail::Actor })
 }
 
-/// Returns the last changes in a registry before number `before`, the newest first.
+/// Returns the last changes in a registry before number `before`, the newest first, as people read them.
 pub fn newest(
     control: &Control,
     actor: &Actor,
@@ -118,8 +122,52 @@ pub fn newest(
     limit: usize,
 ) -> Result<Events> {
     actor.require_on_cluster(Action::ReadAudit)?;
-    let page = event::newest_events_of_registry(&control.metadata.read_local()?, registry, before, limit)?;
-    Ok(newest_first(page))
+    let reader = control.metadata.read_local()?;
+    let read = |before| {
+        let page = event::newest_events_of_registry(&reader, registry, before, PAGE_SIZE.min(4 * limit))?;
+        Ok(HistoryPage {
+            next: page.items.last().map(|(number, _)| *number).filter(|_| page.more),
+            changes: page.items,
+        })
+    };
+    let HistoryPage { changes, next } =
+        tokio::task::block_in_place(|| whole_image_events(&reader, before, limit, read))?;
+    Ok(Events { next: next.unwrap_or(0), ..newest_first(Page { items: changes, more: false }) })
+}
+
+/// Returns up to `limit` events with one for each push: without those about parts and attachments, and without that of
+/// an image whose tag has one. `read` returns the events before a number.
+pub(crate) fn whole_image_events(
+    reader: &StateReader,
+    mut before: Option<u64>,
+    limit: usize,
+    read: impl Fn(Option<u64>) -> StateResult<HistoryPage, StateReader>,
+) -> StateResult<HistoryPage, StateReader> {
+    /// Pages of `read` after which a shorter page is returned.
+    const MAX_PAGES: usize = 20;
+    let mut changes: Vec<(u64, EventRecord)> = Vec::new();
+    for _ in 0..MAX_PAGES {
+        let page = read(before)?;
+        for (number, event) in page.changes {
+            // This also holds for an image that was deleted since.
+            let is_covered = matches!(event.change, Change::ImagePushed(_))
+                && changes.last().is_some_and(|(_, later)| is_covered_by(&event, later));
+            if is_covered
+                || matches!(event_scope(reader, &event)?, EventScope::Detail | EventScope::TaggedPush)
+            {
+                continue;
+            }
+            if changes.len() == limit {
+                return Ok(HistoryPage { next: changes.last().map(|(number, _)| *number), changes });
+            }
+            changes.push((number, event));
+        }
+        before = page.next;
+        if before.is_none() {
+            break;
+        }
+    }
+    Ok(HistoryPage { changes, next: before })
 }
 
 /// Returns the last events before number `before`.

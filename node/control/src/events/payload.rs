@@ -88,6 +88,19 @@ pub(crate) fn from_event_info(info: &EventInfo) -> Option<EventRecord> {
     })
 }
 
+/// Whether `event`, about an image, is redundant because `other` reports the same change for one of its tags. Amazon
+/// sends one event for each tag, or a single event for an image without tags.
+pub(crate) fn is_covered_by(event: &EventRecord, other: &EventRecord) -> bool {
+    let is_same = match (&event.change, &other.change) {
+        (Change::ImagePushed(image), Change::TagMoved { to: Some(named), .. })
+        | (Change::ImageDeleted(image), Change::TagMoved { from: Some(named), to: None, .. }) => {
+            image == named
+        }
+        _ => false,
+    };
+    is_same && (event.time_ms, &event.repository) == (other.time_ms, &other.repository)
+}
+
 #[cfg(test)]
 mod tests {
     use proto::admin::event::EVENT_KINDS;

@@ -1,7 +1,10 @@
 //! Reads, deletes and archives single manifests by ECR's rules. Deleted ones do not go to the trash.
 
+use cluster_core::state::image::{Extent, whole};
 use macros::boxed;
 use node_core::images::{self, ImageError, Purpose};
+use node_core::images::{Deletion, ReadImage};
+use proto::image_manifests::is_own_tag;
 use std::collections::BTreeSet;
 
 use cluster_core::command::image::{ImageCommand, ImageIdentifier, ImageRefusal};
@@ -77,11 +80,11 @@ async fn pull(
         ImageIdentifier::Digest(digest) => Reference::Digest(*digest),
         ImageIdentifier::Tag(tag) | ImageIdentifier::DigestAndTag(_, tag) => Reference::Tag(tag.clone()),
     };
-    Ok(match images::read(&control.registry, actor, repository, &reference, Purpose::BatchGet).await {
-        Ok((found, _)) if matches!(image, ImageIdentifier::DigestAndTag(named, _) if *named != found.digest) => {
+    Ok(match images::read_here(&control.registry, actor, repository, &reference, Purpose::BatchGet).await {
+        Ok(ReadImage { manifest: found, .. }) if matches!(image, ImageIdentifier::DigestAndTag(named, _) if *named != found.digest) => {
             Err(NotPulled::Refused(ImageRefusal::TagDoesNotMatchDigest))
         }
-        Ok((found, content)) => {
+        Ok(ReadImage { manifest: found, content, .. }) => {
             Ok(PulledManifest { digest: found.digest, media_type: found.media_type, content })
         }
         Err(ImageError::NotFound) => {
@@ -122,7 +125,14 @@ pub async fn delete(
     while !left.is_empty() {
         let (deleted_before, mut contained) = (deleted.images.len(), Vec::new());
         for position in left {
-            match control.registry.delete_image(repository, images[position].clone(), &author).await? {
+            match images::delete(
+                &control.registry,
+                repository,
+                Deletion::Manifest(images[position].clone()),
+                &author,
+            )
+            .await?
+            {
                 Ok(removed) => deleted.images.extend(removed),
                 Err(refusal @ ImageRefusal::ReferencedByIndex(_)) => contained.push((position, refusal)),
                 Err(refusal) => deleted.refused.push((position, refusal)),
@@ -170,7 +180,8 @@ fn authorize_deletion(
     Ok(actor.require_each_tag(Ecr::BatchDeleteImage, repository, &Vec::from_iter(tags))?)
 }
 
-/// Archives an image, or makes an archived one active. This affects all of its tags. Returns its digest.
+/// Archives an image, or makes an archived one active with its platforms and attachments. This affects all of its tags.
+/// Returns its digest.
 #[boxed]
 pub async fn set_storage_class(
     control: &Control,
@@ -187,8 +198,29 @@ pub async fn set_storage_class(
     };
     actor.require_on_image(Ecr::UpdateImageStorageClass, repository, &tags)?;
     state::repository::repository(&reader, repository)?.ok_or(Error::NoRepository)?;
-    drop(reader);
     let digest = found.ok_or(Error::NoImage)?;
+    let mut archived = Vec::new();
+    if target == StorageClass::Active {
+        let whole = tokio::task::block_in_place(|| whole(&reader, repository, &digest, Extent::Restore))?
+            .map_err(Error::invalid)?;
+        for part in whole.digests().filter(|part| *part != digest) {
+            if state::image::is_archived(&reader, repository, &part)? {
+                let tags = state::tag::tags_of_manifest(&reader, repository, &part)?;
+                let own: Vec<Tag> = tags.into_iter().filter(|tag| is_own_tag(tag, &part)).collect();
+                actor.require_each_tag(Ecr::UpdateImageStorageClass, repository, &own)?;
+                archived.push(part);
+            }
+        }
+    }
+    drop(reader);
+    // The image comes last, so that it can be pulled as soon as it is active.
+    for part in archived {
+        let command = ImageCommand::SetStorageClass { repository: repository.clone(), digest: part, target };
+        match control.change_image(actor, command).await {
+            Ok(_) | Err(Error::NoImage) => {}
+            Err(error) => return Err(error),
+        }
+    }
     let command = ImageCommand::SetStorageClass { repository: repository.clone(), digest, target };
     Ok(control.change_image(actor, command).await?.map(|()| digest))
 }

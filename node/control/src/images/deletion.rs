@@ -7,6 +7,7 @@ use cluster_core::command::Author;
 use cluster_core::key::RepositoryId;
 use cluster_core::{format_level, state};
 use macros::boxed;
+use node_core::images::{self, Deletion};
 use proto::admin::images::{ImageDeletion as Report, ImageDeletionQuery};
 use proto::admin::repositories::FreedSpace as FreedSpaceReport;
 use proto::digest::Digest;
@@ -93,9 +94,11 @@ pub(super) async fn delete_planned(
     by: &Author,
 ) -> Result<Option<ImageDeletion>> {
     let (registry, repository, by) = (control.registry.clone(), repository.clone(), by.clone());
-    let deletion = async move { registry.delete_planned(&repository, planned, is_permanent, &by).await };
+    let whole = Deletion::Whole { plan: planned.clone(), is_permanent };
+    let deletion = async move { images::delete(&registry, &repository, whole, &by).await };
     let deleted = control.node.tasks.spawn(deletion).await;
-    Ok(deleted.map_err(|_| Error::Unavailable("the deletion was interrupted: try again"))??)
+    let deleted = deleted.map_err(|_| Error::Unavailable("the deletion was interrupted: try again"))??;
+    Ok(deleted.ok().map(|names| planned.limited_to(&names.into_iter().map(|(digest, _)| digest).collect())))
 }
 
 fn report(

@@ -59,7 +59,7 @@ fn from_state(
     let manifest = manifest.map_err(|_| node_core::registry::RegistryError::Unexpected)?;
     let images = ImageReader { reader, repository, shows_authors };
     let mut platform_images = Vec::new();
-    if !image.manifest.children.is_empty() {
+    if image.manifest.is_index() {
         for platform_image in images.images_of_index(digest, image.manifest.size)? {
             let record = state::manifest::manifest(reader, repository, &platform_image.digest)?;
             let size = record.map(|record| state::image::size(reader, repository, &record)).transpose()?;

@@ -15,6 +15,7 @@ use proto::name::{Reference, Tag};
 use super::trash::restore_image;
 use crate::events::payload::to_event_info;
 use crate::events::visible_detail;
+use crate::events::whole_image_events;
 use crate::names::{page_size, parse_image_reference};
 use crate::{Control, Error, Result};
 use node_core::auth::actor::Actor;
@@ -29,8 +30,14 @@ pub async fn show(control: &Control, actor: &Actor, query: ImageHistoryQuery) ->
     let limit = page_size(query.limit)?;
     let reader = control.read().await?;
     let read_page = || {
-        let HistoryPage { changes, next } =
-            state::history::changes(&reader, &repository, tag.as_ref(), query.before, limit)?;
+        let HistoryPage { changes, next } = {
+            let read = |before| state::history::changes(&reader, &repository, tag.as_ref(), before, limit);
+            if query.whole_images {
+                whole_image_events(&reader, query.before, limit, read)?
+            } else {
+                read(query.before)?
+            }
+        };
         // The history of a deleted repository is available as long as its events are kept.
         if changes.is_empty()
             && next.is_none()

@@ -6,12 +6,15 @@ use cluster::StateReader;
 use cluster_core::key::RepositoryId;
 use cluster_core::record::{EndedScan, ScanState, StorageClass};
 use cluster_core::state::image::Image;
+use cluster_core::state::image::pulled_images;
 use cluster_core::state::{self, StateResult};
 use proto::admin::images::{ArtifactKind, ImageInfo};
 use proto::digest::Digest;
 use proto::finding::Severity;
+use proto::image_manifests::is_own_tag;
 use proto::name::Tag;
 use proto::platform::Platform;
+use proto::role::Role;
 
 use crate::names::tag_names;
 use node_core::registry::configuration::CONFIGURATION_TYPES;
@@ -43,7 +46,7 @@ impl ImageReader<'_> {
         let origin = manifest.origin.as_ref();
         let mut platforms = Vec::new();
         let mut scans = Vec::new();
-        if manifest.children.is_empty() {
+        if !manifest.is_index() {
             platforms.extend(origin.and_then(|origin| origin.platform.as_ref()).map(ToString::to_string));
             scans.push(self.scan(digest)?);
         } else {
@@ -54,8 +57,11 @@ impl ImageReader<'_> {
                 scans.extend(self.scan_of_child(&digest)?);
             }
             if manifest.size > MAX_INDEX_BYTES {
-                for child in manifest.children.iter().take(MAX_PLATFORMS) {
-                    scans.extend(self.scan_of_child(child)?);
+                for child in pulled_images(self.reader, self.repository, digest, MAX_PLATFORMS)?
+                    .unwrap_or_default()
+                    .images
+                {
+                    scans.extend(self.scan_of_child(&child)?);
                 }
             }
         }
@@ -69,6 +75,7 @@ impl ImageReader<'_> {
         Ok(ImageInfo {
             digest: digest.to_string(),
             tags: tag_names(tags),
+            role: role(self.reader, self.repository, digest, image, tags)?,
             media_type: manifest.media_type.clone(),
             artifact_type: manifest
                 .artifact_type
@@ -121,7 +128,7 @@ impl ImageReader<'_> {
     /// stored, like the platforms of a cached image that nobody has pulled.
     fn scan_of_child(&self, digest: &Digest) -> StateResult<Option<Option<EndedScan>>, StateReader> {
         let record = state::manifest::manifest(self.reader, self.repository, digest)?;
-        record.filter(|record| record.children.is_empty()).map(|_| self.scan(digest)).transpose()
+        record.filter(|record| !record.is_index()).map(|_| self.scan(digest)).transpose()
     }
 
     /// Returns the last scan of an image. `None` also if the scan ran without advisory data, so its findings are
@@ -130,6 +137,20 @@ impl ImageReader<'_> {
         let scan = state::image::scan(self.reader, self.repository, digest)?;
         Ok(scan.and_then(|scan| scan.ended).filter(|ended| ended.advisories_digest.is_some()))
     }
+}
+
+/// Returns the role of a manifest whose tags are known. For most, these are enough.
+pub(super) fn role(
+    reader: &StateReader,
+    repository: &RepositoryId,
+    digest: &Digest,
+    image: &Image,
+    tags: &[Tag],
+) -> StateResult<Role, StateReader> {
+    if tags.iter().any(|tag| is_own_tag(tag, digest)) {
+        return Ok(Role::Image);
+    }
+    state::image::role_of(reader, repository, digest, &image.manifest)
 }
 
 /// Returns the findings of the most vulnerable image. `None`: no image was scanned.

@@ -7,7 +7,8 @@ use cluster_core::key::RepositoryId;
 use cluster_core::state::{self, StateResult};
 use macros::boxed;
 use node_core::auth::actor::Actor;
-use node_core::images::{self, ImageError};
+use node_core::images::{ImageError, Route};
+use node_core::layers::{self, Open, Purpose};
 use proto::digest::Digest;
 use proto::ecr::OperationName as Ecr;
 use proto::manifest::Manifest;
@@ -111,15 +112,20 @@ pub async fn download_token(
     let (mut reader, _) = read_repository(control, repository).await?;
     if state::blob::linked_blob(&reader, repository, digest)?.is_none() {
         drop(reader);
-        match images::fetch_layer(&control.registry, actor, repository, *digest).await {
+        let open = Open { purpose: Purpose::Address, route: Route::Here, streams: false };
+        match layers::open(&control.registry, actor, repository, *digest, open).await {
+            Ok(_) | Err(ImageError::NotFound | ImageError::MayNotFetch) => {}
             Err(ImageError::Upstream { .. }) => return Ok(Err(DownloadRefusal::Upstream)),
-            fetched => fetched?,
+            Err(error) => return Err(error.into()),
         }
         reader = control.read().await?;
     }
     Ok(match state::blob::linked_blob(&reader, repository, digest)? {
         None => Err(DownloadRefusal::NotFound),
-        Some((link, _)) if link.references == 0 => Err(DownloadRefusal::Unused),
+        // A cache may have evicted the image since the client read it.
+        Some((link, _)) if link.references == 0 && !control.registry.is_of_cache(repository)? => {
+            Err(DownloadRefusal::Unused)
+        }
         Some(_) => {
             let token = control.node.authenticator.tokens.issue_download(repository, digest);
             Ok(token.map_err(|_| Error::Unavailable("the token for the download cannot be issued"))?)

@@ -13,8 +13,10 @@ use macros::boxed;
 use proto::admin::images::{ImageInfo, ImageList, ImageListQuery, ImageOrder};
 use proto::digest::Digest;
 use proto::name::Tag;
+use proto::role::Role;
 
 use super::info::ImageReader;
+use super::info::role;
 use crate::names::page_size;
 use crate::{Control, Error, Result};
 use node_core::auth::actor::Actor;
@@ -220,19 +222,18 @@ impl Listing<'_> {
             return Ok(None);
         }
         let Some(image) = state::image::image(reader, repository, digest)? else { return Ok(None) };
-        let is_wanted = *parts || !tags.is_empty() || !self.is_part(digest, &image)?;
+        // A search for the beginning of a fallback tag lists attachments, too.
+        let is_named =
+            tag_prefix.as_ref().is_some_and(|prefix| prefix.contains('-') && prefix.starts_with("sha"));
+        let is_wanted = *parts
+            || is_named
+            || match role(reader, repository, digest, &image, &tags)? {
+                Role::Image => true,
+                // Users list images without a tag to clean up.
+                Role::Leftover => self.query.tagged == Some(false),
+                Role::Part | Role::Attachment => false,
+            };
         Ok(is_wanted.then_some((image, tags)))
-    }
-
-    /// Returns whether the image is part of an index, or attached to another image of the repository.
-    fn is_part(&self, digest: &Digest, image: &Image) -> StateResult<bool, StateReader> {
-        let repository = self.images.repository;
-        if let Some(subject) = &image.manifest.subject
-            && state::manifest::manifest(self.reader(), repository, subject)?.is_some()
-        {
-            return Ok(true);
-        }
-        Ok(!state::image::manifests_containing(self.reader(), repository, digest, 1)?.is_empty())
     }
 }
 

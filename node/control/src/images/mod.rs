@@ -18,8 +18,12 @@ use crate::names::named_tag;
 use cluster_core::command::image::{ImageCommand, ImageIdentifier};
 use cluster_core::key::RepositoryId;
 use cluster_core::state;
+use cluster_core::state::image::Whole;
 use macros::boxed;
 use node_core::images::{self, ImageError, Purpose};
+use node_core::images::{CompleteImage, Completion, Deletion};
+use node_core::registry::ManifestRefusal;
+use node_core::registry::upstream::CopyTurn;
 use proto::admin::image::{ImageCopied, ImageCopyRequest, Protection, ProtectionRequest};
 use proto::digest::Digest;
 use proto::name::{Reference, Tag};
@@ -28,10 +32,9 @@ use proto::settings::Scenario;
 use crate::error::UNEXPECTED_RESPONSE;
 use crate::names::{parse_image_name, parse_image_reference};
 use crate::{Control, Error, Result};
-use node_core::auth::actor::{AccessError, Actor, PolicyAction};
+use node_core::auth::actor::{AccessError, Actor};
 use node_core::registry::copy::{ImageCopy, ImageCopyError, ImmutableTags};
 use node_core::registry::image_deletion::{DeletionRefusal, ImageDeletion};
-use node_core::registry::upstream::advice;
 use node_core::telemetry::log::error_chain;
 use proto::ecr::OperationName as Ecr;
 
@@ -58,70 +61,81 @@ pub async fn copy(control: &Control, actor: &Actor, request: ImageCopyRequest) -
     actor.require_in_advance(Ecr::PutImage, &to, tags.first())?;
     control.refuse_on_edge()?;
     let purpose = if request.removes { Purpose::Move } else { Purpose::Copy };
-    let found = match images::read(&control.registry, actor, &from, &reference, purpose).await {
-        Err(ImageError::NotFound) if request.removes => {
-            let moved = moved_image(control, (&from, &reference), (&to, tags.first())).await?;
-            return moved.map(|digest| copied(&to, tags.first(), digest)).ok_or(Error::NoImage);
+    let mut turn = CopyTurn::take(&control.registry, &from).await?;
+    let digest = loop {
+        match copy_once(control, actor, (&from, &reference), (&to, &tags), purpose).await {
+            Ok(digest) => break digest,
+            Err(failure) if failure.is_crowded_out && turn.retry_alone().await => {}
+            Err(CopyFailure { error: Error::NoImage, .. }) if request.removes => {
+                let moved = moved_image(control, (&from, &reference), (&to, tags.first())).await?;
+                return moved.map(|digest| copied(&to, tags.first(), digest)).ok_or(Error::NoImage);
+            }
+            Err(failure) => return Err(failure.error),
         }
-        read => read?.0,
     };
-    // Within a repository, a copy only adds a tag.
-    if from != to {
-        fetch_from_upstream(control, actor, &from, found.digest).await?;
-    }
-    let manifests = control.registry.image_manifests(&from, &found.digest).await?;
-    let mut manifests = manifests.map_err(Error::invalid)?;
-    manifests.last_mut().ok_or(Error::NoImage)?.tags = tags.clone();
-    if from != to {
-        refuse_incomplete(&control.registry.missing_entries(&from, &manifests)?)?;
-    }
-    let all_tags: Vec<Tag> = manifests.iter().flat_map(|manifest| manifest.tags.clone()).collect();
-    actor.require_on_image(Ecr::PutImage, &to, &all_tags)?;
-    let copy = ImageCopy {
-        from: &from,
-        manifests,
-        to: &to,
-        scenario: Scenario::CreateOnPush,
-        immutable_tags: ImmutableTags::RefuseImage,
-        by: actor.author(),
-    };
-    match control.registry.copy_image(copy).await? {
-        Ok(()) => {}
-        Err(ImageCopyError::NotFound) => return Err(Error::NoImage),
-        Err(refusal) => return Err(Error::Conflict(error_chain(&refusal))),
-    }
+    drop(turn);
     // Within a repository, the source stays if it is a digest or the target's tag: deleting it would delete the copy.
     let is_same_image = match &reference {
         Reference::Tag(tag) => tags.first() == Some(tag),
         Reference::Digest(_) => true,
     };
     if request.removes && !(from == to && is_same_image) {
-        remove_source(control, actor, (&from, &reference), found.digest).await?;
+        remove_source(control, actor, (&from, &reference), digest).await?;
     }
-    Ok(copied(&to, tags.first(), found.digest))
+    Ok(copied(&to, tags.first(), digest))
 }
 
-/// Fetches the parts of a cached image that no client has pulled yet. If upstream is unreachable, or the caller may not
-/// fetch from it, the copy goes on with the cached parts.
-async fn fetch_from_upstream(
+struct CopyFailure {
+    error: Error,
+    /// See [`ImageError::is_crowded_out`].
+    is_crowded_out: bool,
+}
+
+impl From<ImageError> for CopyFailure {
+    fn from(error: ImageError) -> Self {
+        Self { is_crowded_out: error.is_crowded_out(), error: error.into() }
+    }
+}
+
+impl From<Error> for CopyFailure {
+    fn from(error: Error) -> Self {
+        Self { error, is_crowded_out: false }
+    }
+}
+
+/// Copies an image with these tags, and returns its digest.
+async fn copy_once(
     control: &Control,
     actor: &Actor,
-    repository: &RepositoryId,
-    image: Digest,
-) -> Result<()> {
+    (from, reference): (&RepositoryId, &Reference),
+    (to, tags): (&RepositoryId, &[Tag]),
+    purpose: Purpose,
+) -> Result<Digest, CopyFailure> {
     let registry = &control.registry;
-    let Some(upstream) = registry.upstream_of(repository)? else { return Ok(()) };
-    if registry.is_pushed_here(repository, &image)? {
-        return Ok(());
+    let digest = images::read_here(registry, actor, from, reference, purpose).await?.manifest.digest;
+    // Within a repository, a copy only adds a tag.
+    let completion = if from == to { Completion::Stored } else { Completion::For(actor) };
+    let CompleteImage { whole: Whole { mut manifests, missing, .. }, lease: _lease } =
+        images::complete(registry, from, digest, completion).await?;
+    manifests.last_mut().ok_or(Error::NoImage)?.tags = tags.to_vec();
+    if from != to {
+        refuse_incomplete(&missing)?;
     }
-    if upstream.import.is_none() {
-        match actor.require(PolicyAction::ImportUpstreamImage, repository) {
-            Err(AccessError::Denied(_)) => return Ok(()),
-            authorized => authorized?,
-        };
+    let all_tags: Vec<Tag> = manifests.iter().flat_map(|manifest| manifest.tags.clone()).collect();
+    actor.require_on_image(Ecr::PutImage, to, &all_tags).map_err(Error::from)?;
+    let (scenario, immutable_tags) = (Scenario::CreateOnPush, ImmutableTags::RefuseImage);
+    let copy = ImageCopy { from, manifests, to, scenario, immutable_tags, by: actor.author() };
+    match registry.copy_image(copy, None).await.map_err(Error::from)? {
+        Ok(()) => Ok(digest),
+        Err(ImageCopyError::NotFound) => Err(ImageError::NotFound.into()),
+        Err(refusal) => Err(CopyFailure {
+            is_crowded_out: matches!(
+                refusal,
+                ImageCopyError::LayerLost(_) | ImageCopyError::Refused(ManifestRefusal::MissingBlobs(_))
+            ),
+            error: Error::Conflict(error_chain(&refusal)),
+        }),
     }
-    let fetched = registry.upstreams.fetch_whole_image(registry, repository, &upstream, image).await;
-    fetched.map_err(|error| Error::Conflict(advice(&error, upstream.credential.is_some())))
 }
 
 fn refuse_incomplete(missing: &[Digest]) -> Result<()> {
@@ -186,7 +200,9 @@ async fn remove_source(
         let is_deleted = match image {
             Reference::Tag(tag) if !planned.remaining_tags.is_empty() => {
                 let tagged = ImageIdentifier::DigestAndTag(copied, tag.clone());
-                control.registry.delete_image(repository, tagged, &author).await?.is_ok()
+                images::delete(&control.registry, repository, Deletion::Manifest(tagged), &author)
+                    .await?
+                    .is_ok()
             }
             _ => deletion::delete_planned(control, repository, planned, false, &author).await?.is_some(),
         };

@@ -8,6 +8,7 @@ use cluster_core::state;
 pub use cluster_core::state::image::{Image, ImageCursor, ImageEntry, NameCursor};
 use macros::boxed;
 use node_core::auth::actor::Actor;
+use node_core::images::{self, Answer, ReferrerList, ReferrerQuery, Route};
 use node_core::registry::ReferrerRow;
 use proto::digest::Digest;
 use proto::ecr::OperationName as Ecr;
@@ -21,9 +22,6 @@ use crate::{Control, Result};
 /// Maximum number of images read for one page. If the filter leaves out all of them, the page is empty but has a
 /// position for the next one.
 const MAX_IMAGES_READ: usize = 5000;
-/// Maximum size of all annotations in a page of referrers, in bytes.
-const MAX_REFERRERS_SIZE: usize = 4 << 20;
-
 #[derive(Clone, Copy, Debug)]
 pub struct Filter {
     /// `None`: either.
@@ -211,10 +209,15 @@ pub async fn referrers(
 ) -> Result<Listed<(ReferrerRow, StorageClass), Digest>> {
     actor.require(Ecr::ListImageReferrers, repository)?;
     read_repository(control, repository).await?;
-    // `Registry::referrers` can filter by one artifact type only. Several types are filtered here.
+    // `images::referrers` can filter by one artifact type only. Several types are filtered here.
     let only = if let [one] = artifact_types { Some((*one).to_owned()) } else { None };
-    let (rows, mut next) =
-        control.registry.referrers(repository, &subject, only, after, MAX_REFERRERS_SIZE).await?;
+    let query =
+        ReferrerQuery { subject, artifact_type: only, after, wants_newest: false, route: Route::Here };
+    let Answer::Here(ReferrerList { rows, mut next, .. }) =
+        images::referrers(&control.registry, actor, repository, query).await?
+    else {
+        return Err(UNEXPECTED_RESPONSE);
+    };
     if rows.len() > limit {
         next = rows.get(limit - 1).map(|(digest, _)| *digest);
     }

@@ -5,7 +5,10 @@ use cluster_core::command::{Author, Condition};
 use cluster_core::key::RepositoryId;
 use cluster_core::record::Change;
 use cluster_core::state::{self, StateResult};
+use node_core::images;
+use node_core::registry::{Source, upstream};
 use proto::digest::Digest;
+use proto::import::AUTHOR_PREFIX;
 use proto::name::Tag;
 
 use super::trashed::{RestoreError, restore, tags_in_trash};
@@ -51,8 +54,13 @@ pub(crate) async fn restore_tag(
     }
     let Some(digest) = before else { return Ok(Err(RestoreError::NotFound)) };
     if state::manifest::manifest(&registry.metadata.read().await?, repository, &digest)?.is_none() {
-        let only_tag = (!may_set(&tags_in_trash(registry, repository, &digest).await?)).then_some(tag);
-        if let Err(refusal) = restore(registry, repository, &digest, only_tag, by).await? {
+        let owner = super::trashed::whole_image_in_trash(registry, repository, digest).await?;
+        let (image, only_tag) = if may_set(&tags_in_trash(registry, repository, &owner).await?) {
+            (owner, None)
+        } else {
+            (digest, Some(tag))
+        };
+        if let Err(refusal) = restore(registry, repository, &image, only_tag, by).await? {
             return Ok(Err(refusal));
         }
     }
@@ -70,7 +78,13 @@ pub(crate) async fn restore_tag(
     }
     let (content, tags, by) = (stored.content, vec![tag.clone()], by.clone());
     let put = ManifestPut { digest, content, manifest, tags, condition: Some(condition), by };
-    Ok(registry.put_manifest(repository, put).await?.map(|()| digest).map_err(RestoreError::Refused))
+    let source =
+        if now.is_none() && followed_upstream(&registry.metadata.read_local()?, repository, tag, digest)? {
+            Source::Upstream
+        } else {
+            Source::Cluster
+        };
+    Ok(images::put(registry, repository, put, source).await?.map(|()| digest).map_err(RestoreError::Refused))
 }
 
 /// Returns the image to which the tag pointed before its last change.
@@ -90,4 +104,18 @@ fn find_previous_image(
             return Ok(None);
         }
     }
+}
+
+/// Whether a cache or an import had set a deleted tag to `image`. It then goes on following its source.
+fn followed_upstream(
+    reader: &StateReader,
+    repository: &RepositoryId,
+    tag: &Tag,
+    image: Digest,
+) -> StateResult<bool, StateReader> {
+    let changes = state::history::changes(reader, repository, Some(tag), None, 2)?.changes;
+    Ok(changes.get(1).is_some_and(|(_, event)| {
+        matches!(event.change, Change::TagMoved { to, .. } if to == Some(image))
+            && (event.actor == upstream::author().name || event.actor.starts_with(AUTHOR_PREFIX))
+    }))
 }

@@ -60,8 +60,7 @@ pub(crate) async fn restore_image(
     condition: Option<Condition>,
 ) -> Result<Restored> {
     let repository = control.repository(request.registry.as_deref(), &request.repository)?;
-    actor.require(Ecr::PutImage, &repository)?;
-    control.refuse_on_edge()?;
+
     let author = &actor.author();
     let digest: Option<Digest> =
         request.digest.map(|text| text.parse()).transpose().map_err(Error::invalid)?;
@@ -69,13 +68,15 @@ pub(crate) async fn restore_image(
         (Some(digest), None) => {
             let digest = trashed::whole_image_in_trash(&control.registry, &repository, digest).await?;
             let tags = trashed::tags_in_trash(&control.registry, &repository, &digest).await?;
-            actor.require_each_tag(Ecr::PutImage, &repository, &tags)?;
+            actor.require_on_image(Ecr::PutImage, &repository, &tags)?;
+            control.refuse_on_edge()?;
             let tags = trashed::restore(&control.registry, &repository, &digest, None, author).await;
             tags.map(|tags| tags.map(|tags| (digest, tag_names(&tags))))
         }
         (to, Some(tag)) => {
             let tag: Tag = tag.parse().map_err(Error::invalid)?;
             actor.require_each_tag(Ecr::PutImage, &repository, std::slice::from_ref(&tag))?;
+            control.refuse_on_edge()?;
             let may_set = |tags: &[Tag]| actor.require_each_tag(Ecr::PutImage, &repository, tags).is_ok();
             let digest = tag_restore::restore_tag(
                 &control.registry,

@@ -1,17 +1,19 @@
 //! Restores images from the trash, or deletes them permanently.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use cluster::{ReadError, StateReader, StorageError};
+use cluster::{ReadError, StorageError};
 use cluster_core::command::{Author, Condition};
 use cluster_core::key::RepositoryId;
-use cluster_core::record::TrashRecord;
-use cluster_core::state::{self, StateError, StateResult};
+use cluster_core::state::image::{
+    Extent, deletable_trash, trashed_manifest, trashed_owner, trashed_whole, whole,
+};
+use cluster_core::state::{self, StateError};
+use node_core::images;
+use node_core::registry::Source;
 use proto::digest::Digest;
-use proto::image_manifests::{ManifestLinks, TooManyManifests, manifests_of_image};
+use proto::image_manifests::TooManyManifests;
+use proto::image_manifests::is_own_tag;
 use proto::manifest::Manifest;
 use proto::name::Tag;
-use proto::referrer::{fallback_tag, is_fallback_tag, is_fallback_tag_of};
 
 use crate::freed_space::{FreedSpace, Scope};
 use node_core::registry::Registry;
@@ -44,7 +46,7 @@ pub(crate) async fn restore(
 ) -> RefusableResult<Vec<Tag>, RestoreError> {
     let order = {
         let reader = registry.metadata.read().await?;
-        match tokio::task::block_in_place(|| related_images(&reader, repository, digest))? {
+        match tokio::task::block_in_place(|| trashed_whole(&reader, repository, digest))? {
             Ok(order) => order,
             Err(refusal) => return Ok(Err(RestoreError::TooMany(refusal))),
         }
@@ -68,7 +70,7 @@ pub(crate) async fn whole_image_in_trash(
     digest: Digest,
 ) -> Result<Digest> {
     let reader = registry.metadata.read().await?;
-    Ok(tokio::task::block_in_place(|| whole_image(&reader, repository, digest))?)
+    Ok(tokio::task::block_in_place(|| trashed_owner(&reader, repository, digest))?)
 }
 
 /// Returns the tags that [`restore`] may restore.
@@ -80,7 +82,7 @@ pub(crate) async fn tags_in_trash(
     let reader = registry.metadata.read().await?;
     let tags = || {
         let mut tags = Vec::new();
-        for image in related_images(&reader, repository, digest)?.unwrap_or_else(|_| vec![*digest]) {
+        for image in trashed_whole(&reader, repository, digest)?.unwrap_or_else(|_| vec![*digest]) {
             let record = state::image::trashed(&reader, repository, &image)?;
             tags.extend(record.into_iter().flat_map(|record| record.tags));
         }
@@ -100,9 +102,10 @@ pub(crate) async fn plan_emptying_trash(
 ) -> RefusableResult<(Vec<Digest>, FreedSpace), DeletionRefusal> {
     let reader = registry.metadata.read().await?;
     Ok(tokio::task::block_in_place(|| {
-        let images = match deletable_images(&reader, repository, digest)? {
+        let images = match deletable_trash(&reader, repository, digest)? {
+            Ok(images) if images.is_empty() => return Ok(Err(DeletionRefusal::NotFound)),
             Ok(images) => images,
-            Err(refusal) => return Ok(Err(refusal)),
+            Err((index, tags)) => return Ok(Err(DeletionRefusal::NeededByIndex { index, tags })),
         };
         let mut blobs = Vec::new();
         for image in &images {
@@ -121,14 +124,14 @@ pub(crate) async fn missing_platforms(
     repository: &RepositoryId,
     index: &Digest,
 ) -> Result<Vec<Digest>> {
-    let (reader, mut missing) = (registry.metadata.read().await?, Vec::new());
-    let record = state::manifest::manifest(&reader, repository, index)?;
-    for platform in record.into_iter().flat_map(|record| record.children) {
-        if state::manifest::manifest(&reader, repository, &platform)?.is_none() {
-            missing.push(platform);
-        }
+    // A cache fetches them when they are pulled.
+    if registry.upstream_of_image(repository, index)?.is_some() {
+        return Ok(Vec::new());
     }
-    Ok(missing)
+    let reader = registry.metadata.read().await?;
+    Ok(tokio::task::block_in_place(|| whole(&reader, repository, index, Extent::Parts))?
+        .unwrap_or_default()
+        .missing)
 }
 
 async fn restore_one(
@@ -141,130 +144,31 @@ async fn restore_one(
     let mut refused = ManifestRefusal::ConditionFailed(None);
     for _ in 0..MAX_ATTEMPTS {
         let reader = registry.metadata.read().await?;
-        let Some((record, content)) = trashed(&reader, repository, digest)? else {
+        let Some((record, content)) = trashed_manifest(&reader, repository, digest)? else {
             return Ok(Err(RestoreError::NotFound));
         };
         let mut tags = Vec::new();
         for tag in record.tags {
             // Attached manifests are found by their fallback tags only.
-            let is_wanted = only_tag.is_none_or(|only| *only == tag) || is_fallback_tag(&tag);
+            let is_wanted = only_tag.is_none_or(|only| *only == tag) || !is_own_tag(&tag, digest);
             if is_wanted && state::tag::tag(&reader, repository, &tag)?.is_none() {
                 tags.push(tag);
             }
         }
         drop(reader);
         let manifest = Manifest::parse(Some(&record.media_type), &content);
-        let manifest = manifest.map_err(|_| RegistryError::Unexpected)?;
+        let mut manifest = manifest.map_err(|_| RegistryError::Unexpected)?;
+        // A cache may not have had all layers. It fetches them when they are pulled.
+        manifest.blobs.iter_mut().for_each(|blob| blob.foreign |= record.is_from_upstream);
         // No existing tag may move. Without tags, it does not matter whether the image exists already.
         let condition = (!tags.is_empty()).then_some(Condition::IfNoneMatchAny);
         let (digest, by) = (*digest, by.clone());
         let put = ManifestPut { digest, content, manifest, tags: tags.clone(), condition, by };
-        match registry.put_manifest(repository, put).await? {
+        match images::put(registry, repository, put, Source::Trash).await? {
             Ok(()) => return Ok(Ok(tags)),
             Err(refusal @ ManifestRefusal::ConditionFailed(_)) => refused = refusal,
             Err(refusal) => return Ok(Err(RestoreError::Refused(refusal))),
         }
     }
     Ok(Err(RestoreError::Refused(refused)))
-}
-
-fn trashed(
-    reader: &StateReader,
-    repository: &RepositoryId,
-    digest: &Digest,
-) -> StateResult<Option<(TrashRecord, Vec<u8>)>, StateReader> {
-    let record = state::image::trashed(reader, repository, digest)?;
-    Ok(record.zip(state::image::trashed_content(reader, repository, digest)?))
-}
-
-/// Returns for each platform of these images in the trash the last of them that contains it.
-fn indexes_of_platforms(
-    reader: &StateReader,
-    repository: &RepositoryId,
-    images: &[(Digest, TrashRecord)],
-) -> StateResult<BTreeMap<Digest, Digest>, StateReader> {
-    let mut indexes = BTreeMap::new();
-    for (index, record) in images {
-        let content = state::image::trashed_content(reader, repository, index)?.unwrap_or_default();
-        let manifest = Manifest::parse(Some(&record.media_type), &content);
-        indexes.extend(
-            manifest.into_iter().flat_map(|manifest| manifest.children).map(|child| (child.digest, *index)),
-        );
-    }
-    Ok(indexes)
-}
-
-/// Like [`related_images`], without those that another index in the trash needs. Refuses if the image is one of these.
-fn deletable_images(
-    reader: &StateReader,
-    repository: &RepositoryId,
-    digest: &Digest,
-) -> StateResult<Result<Vec<Digest>, DeletionRefusal>, StateReader> {
-    let related = related_images(reader, repository, digest)?.unwrap_or_else(|_| vec![*digest]);
-    if related.is_empty() {
-        return Ok(Err(DeletionRefusal::NotFound));
-    }
-    let own = BTreeSet::from_iter(&related);
-    let mut others = state::image::trash(reader, repository, None, usize::MAX)?.items;
-    // A list of referrers only helps to find them.
-    others.retain(|(other, record)| !own.contains(other) && !record.tags.iter().any(is_fallback_tag));
-    let indexes = indexes_of_platforms(reader, repository, &others)?;
-    if let Some((index, record)) = others.into_iter().find(|(other, _)| indexes.get(digest) == Some(other)) {
-        return Ok(Err(DeletionRefusal::NeededByIndex { index, tags: record.tags }));
-    }
-    let mut needed = BTreeSet::new();
-    for platform in related.iter().filter(|image| indexes.contains_key(image)) {
-        needed.extend(related_images(reader, repository, platform)?.unwrap_or_else(|_| vec![*platform]));
-    }
-    Ok(Ok(related.into_iter().filter(|image| !needed.contains(image)).collect()))
-}
-
-fn whole_image(
-    reader: &StateReader,
-    repository: &RepositoryId,
-    mut digest: Digest,
-) -> StateResult<Digest, StateReader> {
-    let mut all = state::image::trash(reader, repository, None, usize::MAX)?.items;
-    // A platform of several indexes was deleted with the last of them.
-    all.sort_by_key(|(_, record)| record.deleted_ms);
-    let indexes = indexes_of_platforms(reader, repository, &all)?;
-    // Each record is visited once, because tags can form a circle.
-    let mut unvisited = BTreeMap::from_iter(all);
-    while let Some(part) = unvisited.remove(&digest).filter(|part| part.tags.iter().all(is_fallback_tag)) {
-        let named =
-            part.tags.first().and_then(|tag| unvisited.keys().find(|other| is_fallback_tag_of(tag, other)));
-        let whole = part.subject.or(named.or(indexes.get(&digest)).copied());
-        digest = whole.filter(|whole| unvisited.contains_key(whole)).unwrap_or(digest);
-    }
-    Ok(digest)
-}
-
-/// Returns the manifests in the trash that belong to an image, followed by the image itself. Empty if the image is not
-/// in the trash.
-fn related_images(
-    reader: &StateReader,
-    repository: &RepositoryId,
-    digest: &Digest,
-) -> StateResult<Result<Vec<Digest>, TooManyManifests>, StateReader> {
-    let mut referrers: BTreeMap<Digest, Vec<Digest>> = BTreeMap::new();
-    // Manifests with fallback tags, by the part of the tag that names the subject.
-    let mut attached: BTreeMap<String, Vec<Digest>> = BTreeMap::new();
-    for (referrer, record) in state::image::trash(reader, repository, None, usize::MAX)?.items {
-        if let Some(subject) = record.subject {
-            referrers.entry(subject).or_default().push(referrer);
-        }
-        for tag in record.tags.iter().filter(|tag| is_fallback_tag(tag)) {
-            let start = tag.as_str().split('.').next().unwrap_or_default();
-            attached.entry(start.to_owned()).or_default().push(referrer);
-        }
-    }
-    let manifests = manifests_of_image(*digest, |one| -> StateResult<_, StateReader> {
-        let Some((record, content)) = trashed(reader, repository, one)? else { return Ok(None) };
-        let manifest = Manifest::parse(Some(&record.media_type), &content);
-        let children = manifest.into_iter().flat_map(|manifest| manifest.children).map(|child| child.digest);
-        let mut referrers = referrers.remove(one).unwrap_or_default();
-        referrers.extend(fallback_tag(one).and_then(|tag| attached.remove(tag.as_str())).unwrap_or_default());
-        Ok(Some(ManifestLinks { children: children.collect(), fallback_tags: Vec::new(), referrers }))
-    })?;
-    Ok(manifests.map(|manifests| manifests.into_iter().map(|manifest| manifest.digest).collect()))
 }

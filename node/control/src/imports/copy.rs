@@ -7,25 +7,30 @@ use std::num::NonZeroUsize;
 
 use cluster_core::command::Command;
 use cluster_core::command::image::{ImageCommand, Pull};
+use cluster_core::record::RegistryDocument;
 use cluster_core::record::StorageClass;
 use cluster_core::state;
 use cluster_core::state::import::{TagPlan, is_wanted};
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _};
 use lru::LruCache;
+use node_core::images;
+use node_core::registry::Source as PutSource;
 use node_core::registry::configuration::configuration_of;
 use node_core::registry::{ManifestPut, ManifestRefusal};
 use outgoing::source::SourceImage;
 use parking_lot::Mutex;
 use proto::admin::imports::PassCounts;
 use proto::digest::Digest;
+use proto::image_manifests::entries;
 use proto::import::{LastPull, SourceTimes, author_name, parse_time};
 use proto::manifest::{Descriptor, Manifest};
+use proto::name::Reference;
 use proto::name::{RepositoryName, Tag};
 use serde_json::Value;
 
 use super::error::{ImportError, ImportResult};
-use super::source::{Failure, MAX_MANIFESTS, SourceRepository, parts_of, with_pauses};
+use super::source::{Failure, MAX_MANIFESTS, SourceRepository, with_pauses};
 
 const MAX_CONCURRENT_BLOBS: usize = 3;
 /// Maximum size of all manifests of an image in bytes. They are in memory while its blobs are copied.
@@ -96,6 +101,9 @@ impl<'a> RepositoryCopy<'a> {
         visited: &'b mut BTreeSet<Digest>,
     ) -> BoxFuture<'b, ImportResult<()>> {
         async move {
+            if nesting.has_new_subject {
+                self.forget_deleted_tags(image).await?;
+            }
             let Some((tags, is_new)) = self.plan(image, nesting)? else { return Ok(()) };
             let mut parts = Vec::new();
             self.read_parts(image.digest, nesting.depth, &mut parts).await?;
@@ -133,6 +141,23 @@ impl<'a> RepositoryCopy<'a> {
         .boxed()
     }
 
+    /// Lets the tags of an attachment return that were deleted with its subject.
+    async fn forget_deleted_tags(&self, attachment: &SourceImage) -> ImportResult<()> {
+        let SourceRepository { source, id, records, .. } = self.repository;
+        for tag in &attachment.tags {
+            let plan = records.plan_tag(&source.registry.metadata.read_local()?, tag, attachment.digest)?;
+            if plan == TagPlan::DeletedHere {
+                let record = records.id(&Reference::Tag(tag.clone()));
+                source
+                    .registry
+                    .metadata
+                    .propose(crate::records::deletion(&id.registry, RegistryDocument::Imported, record))
+                    .await?;
+            }
+        }
+        Ok(())
+    }
+
     /// Returns the tags to move, and whether the image is missing here. `None`: it stays deleted.
     fn plan(&self, image: &SourceImage, nesting: Nesting) -> ImportResult<Option<(Vec<Tag>, bool)>> {
         let SourceRepository { source, id, records, .. } = self.repository;
@@ -161,9 +186,13 @@ impl<'a> RepositoryCopy<'a> {
                 return Err(ImportError::TooLarge);
             }
             let (manifest, content) = self.repository.manifest(digest).await?;
-            for child in parts_of(&manifest).0 {
+            for child in entries(&manifest).manifests {
                 if parts.iter().all(|part| part.digest != child.digest) {
                     match self.read_parts(child.digest, depth + 1, parts).await {
+                        // An entry without a type may be a layer.
+                        Err(error) if error.is_missing() && child.media_type.is_empty() => {
+                            self.copy_blob(&Descriptor { foreign: true, ..child.clone() }).await?
+                        }
                         Err(error) if error.is_missing() => {}
                         read => read?,
                     }
@@ -177,7 +206,7 @@ impl<'a> RepositoryCopy<'a> {
 
     async fn copy_blobs(&self, manifest: &Manifest) -> ImportResult<()> {
         let blobs: BTreeMap<Digest, &Descriptor> =
-            parts_of(manifest).1.into_iter().map(|blob| (blob.digest, blob)).collect();
+            entries(manifest).blobs.into_iter().map(|blob| (blob.digest, blob)).collect();
         let copies: Vec<_> = blobs.into_values().map(|blob| self.copy_blob(blob)).collect();
         futures::stream::iter(copies).buffer_unordered(MAX_CONCURRENT_BLOBS).try_collect().await
     }
@@ -217,7 +246,7 @@ impl<'a> RepositoryCopy<'a> {
         if let (None, Some(root)) = (pushed_ms, parts.last()) {
             let stored = state::image::image(&source.registry.metadata.read_local()?, id, &root.digest)?;
             pushed_ms = stored
-                .filter(|image| !image.state.is_undated && !image.state.is_from_upstream)
+                .filter(|image| !image.state.is_undated && !image.state.is_evictable())
                 .map(|image| image.manifest.pushed_ms);
         }
         if pushed_ms.is_none() {
@@ -254,7 +283,9 @@ impl<'a> RepositoryCopy<'a> {
                 condition: None,
                 by: author_name(&upstream.url).into(),
             };
-            match source.registry.put_imported(id, put, &source.name, times).await? {
+            match images::put(source.registry, id, put, PutSource::Import { name: &source.name, times })
+                .await?
+            {
                 Ok(()) => break,
                 // The image and its other tags are still stored.
                 Err(ManifestRefusal::TagImmutable(tag)) => {
@@ -273,8 +304,7 @@ impl<'a> RepositoryCopy<'a> {
         let SourceRepository { source, id, records, .. } = self.repository;
         let reader = source.registry.metadata.read_local()?;
         let Some(image) = state::image::image(&reader, id, &part.digest)? else { return Ok(false) };
-        let lacks_time =
-            image.state.is_from_upstream || (image.state.is_undated && times.pushed_ms.is_some());
+        let lacks_time = image.state.is_evictable() || (image.state.is_undated && times.pushed_ms.is_some());
         let has_blobs = part
             .manifest
             .blobs

@@ -2,8 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use cluster::StateReader;
+use cluster_core::key::RepositoryId;
 use cluster_core::record::RegistryDocument;
+use cluster_core::state;
+use node_core::images::{self, Deletion};
 use node_core::registry::image_deletion::ImageDeletion;
+use proto::digest::Digest;
 use proto::import::author_name;
 use proto::name::{Reference, Tag};
 
@@ -30,11 +35,18 @@ pub(super) async fn follow_deletions(
         if repository.has(reference.clone()).await? {
             continue;
         }
+        // An image that stays here keeps its signatures, although the source has deleted them with it.
+        let subject = stored_subject(&metadata.read().await?, id, &tag)?;
+        if let Some(subject) = subject
+            && !repository.has(Reference::Digest(subject)).await?
+        {
+            continue;
+        }
         let planned = {
             let reader = metadata.read().await?;
             match records.tag(&reader, &tag)? {
-                (None, _) => None,
-                (here, imported) if here != imported => continue,
+                known if known.here.is_none() => None,
+                known if !known.follows_source() => continue,
                 _ => match tokio::task::block_in_place(|| ImageDeletion::plan(&reader, id, &reference))? {
                     Ok(planned) => Some(planned),
                     // For example a protected image. A later pass tries again.
@@ -43,7 +55,15 @@ pub(super) async fn follow_deletions(
             }
         };
         if let Some(planned) = planned {
-            if source.registry.delete_planned(id, planned, false, &author).await?.is_none() {
+            if images::delete(
+                source.registry,
+                id,
+                Deletion::Whole { plan: planned, is_permanent: false },
+                &author,
+            )
+            .await?
+            .is_err()
+            {
                 continue;
             }
             tracing::info!(repository = %id, %tag, import = %source.name, "deleted a tag that the source no longer has");
@@ -55,4 +75,16 @@ pub(super) async fn follow_deletions(
             .await?;
     }
     Ok(deleted)
+}
+
+/// Returns the manifest here to which a tag attaches another one.
+fn stored_subject(reader: &StateReader, id: &RepositoryId, tag: &Tag) -> ImportResult<Option<Digest>> {
+    let (Some(subject), Some(tagged)) =
+        (state::image::subject_of_tag(reader, id, tag)?, state::tag::tag(reader, id, tag)?)
+    else {
+        return Ok(None);
+    };
+    Ok(state::manifest::manifest(reader, id, &subject)?
+        .map(|_| subject)
+        .filter(|subject| *subject != tagged.digest))
 }

@@ -13,6 +13,7 @@ use cluster_core::record::{Job, RegistryDocument};
 use cluster_core::state;
 use cluster_core::state::import::complete_id;
 use futures::{StreamExt as _, TryStreamExt as _};
+use node_core::registry::upstream::import_settings;
 use node_core::registry::{Registry, RegistryError};
 use node_core::telemetry::log::now_ms;
 use outgoing::source::SourceImage;
@@ -74,7 +75,7 @@ fn read_settings(
     let Some(record) = state::document::document(reader, registry, RegistryDocument::Import, name)? else {
         return Ok(None);
     };
-    Ok(serde_json::from_str(&record.text).ok().map(|settings| (settings, record.changed_index)))
+    Ok(import_settings(&record).map(|settings| (settings, record.changed_index)))
 }
 
 /// Returns the commands that wake the idle imports whose next pass is due.

@@ -262,6 +262,8 @@ async fn open<'a>(
     let (registry, name, settings) = find(control, actor, registry, name).await?;
     let has_login = settings.credential.is_some();
     let failed = |error: ImportError| Error::Conflict(error.reason(has_login));
+    // A comparison is no use of the images of the source.
+    let settings = Import { is_no_use: true, ..settings };
     Source::open(&control.registry, (&registry, &name), settings).await.map_err(failed)
 }
 

@@ -11,8 +11,9 @@ use proto::digest::Digest;
 use proto::settings::Quota;
 
 use super::error::{ImportError, ImportResult};
-use super::source::{Listing, MAX_CONCURRENT_IMAGES, MAX_MANIFESTS, Source, SourceRepository, parts_of};
+use super::source::{Listing, MAX_CONCURRENT_IMAGES, MAX_MANIFESTS, Source, SourceRepository};
 use crate::repository_pages::RepositoryPage;
+use proto::image_manifests::{Entries, entries};
 
 /// Previews the repositories after `after`, as many as fit into a page.
 pub(super) async fn preview(source: &Source<'_>, after: Option<String>) -> ImportResult<ImportPreview> {
@@ -103,7 +104,7 @@ async fn sizes_of(
             Err(error) if error.is_missing() && digest != image.digest => continue,
             read => read?.0,
         };
-        let (children, blobs) = parts_of(&manifest);
+        let Entries { manifests: children, blobs } = entries(&manifest);
         unread.extend(children.into_iter().map(|child| child.digest).filter(|child| seen.insert(*child)));
         sizes.extend(blobs.into_iter().filter(|blob| !blob.foreign).map(|blob| (blob.digest, blob.size)));
         if seen.len() > MAX_MANIFESTS {

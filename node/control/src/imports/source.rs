@@ -5,9 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_core::key::RepositoryId;
+use cluster_core::state;
 use cluster_core::state::import::RepositoryRecords;
 use futures::StreamExt as _;
 use node_core::registry::Registry;
+use node_core::registry::tagged_images::{TaggedImage, repository_images};
 use node_core::registry::upstream::{Pause, PauseReason, Server, UpstreamError, source_of};
 use outgoing::source::{SourceClient, SourceImage};
 use outgoing::{RemoteError, RemoteManifest};
@@ -16,9 +18,10 @@ use proto::admin::imports::Remark;
 use proto::digest::Digest;
 use proto::identity::RegistryId;
 use proto::import::{Import, SourceKind};
-use proto::manifest::{Descriptor, Kind, Manifest};
+use proto::manifest::Manifest;
 use proto::name::{Reference, RepositoryName, Tag};
 use proto::referrer::subject_of_fallback_tag;
+use proto::role::Role;
 use proto::settings::DocumentId;
 use proto::upstream::{Upstream, UpstreamImport};
 
@@ -89,15 +92,6 @@ where
         pauses += 1;
         tokio::time::sleep(pause.max(MIN_PAUSE)).await;
     }
-}
-
-/// Returns the entries of an index that are manifests, and all blobs. The index of a build cache lists blobs, too.
-pub(super) fn parts_of(manifest: &Manifest) -> (Vec<&Descriptor>, Vec<&Descriptor>) {
-    let is_manifest = |entry: &&Descriptor| {
-        Kind::of_media_type(&entry.media_type).is_some() || entry.media_type.contains(".manifest.")
-    };
-    let (children, listed_blobs): (Vec<_>, Vec<_>) = manifest.children.iter().partition(is_manifest);
-    (children, manifest.blobs.iter().chain(listed_blobs).collect())
 }
 
 impl<'a> Source<'a> {
@@ -253,9 +247,30 @@ impl SourceRepository<'_> {
         for (tag, error) in errors {
             failures.push(self.source.failure(format!("{}:{tag}", self.id.name), error).await?);
         }
+        if settings.is_move() {
+            for digest in tokio::task::block_in_place(|| self.incomplete_pinned_images())? {
+                add(&mut images, SourceImage::new(digest, Vec::new()));
+            }
+        }
         let mut images: Vec<SourceImage> = images.into_values().collect();
         images.sort_by_key(|image| image.times.pushed_ms);
         Ok(Listing { images, tags, failures })
+    }
+
+    /// Returns the images that clients have pulled by their digests during a move, and that lack platforms or layers. The
+    /// source does not list them if they have no tag.
+    fn incomplete_pinned_images(&self) -> ImportResult<Vec<Digest>> {
+        let (reader, mut pinned) = (self.source.registry.metadata.read_local()?, Vec::new());
+        for TaggedImage { digest, tags, .. } in repository_images(&reader, &self.id)? {
+            if tags.is_empty()
+                && self.records.imported_ms(&reader, digest)?.is_some()
+                && state::image::role(&reader, &self.id, &digest)? == Some(Role::Image)
+                && !self.source.registry.has_whole_image(&reader, &self.id, &digest)?
+            {
+                pinned.push(digest);
+            }
+        }
+        Ok(pinned)
     }
 
     /// Returns the digest of a manifest, if possible without downloading it.

@@ -9,11 +9,12 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use outgoing::source::SourceImage;
 use parking_lot::Mutex;
 use proto::admin::imports::{Remark, Verification};
+use proto::image_manifests::entries;
 use proto::manifest::Manifest;
 use proto::name::Reference;
 
 use super::error::{ImportError, ImportResult};
-use super::source::{Listing, MAX_CONCURRENT_IMAGES, MAX_MANIFESTS, Source, SourceRepository, parts_of};
+use super::source::{Listing, MAX_CONCURRENT_IMAGES, MAX_MANIFESTS, Source, SourceRepository};
 use crate::repository_pages::RepositoryPage;
 
 /// Compares the repositories after `after`, as many as fit into a page.
@@ -104,7 +105,7 @@ impl Comparison<'_> {
                 };
                 let manifest = stored.parse()?;
                 self.compare_blobs(&item, &manifest)?;
-                manifests.extend(parts_of(&manifest).0.into_iter().map(|child| child.digest));
+                manifests.extend(entries(&manifest).manifests.into_iter().map(|child| child.digest));
                 let attachments = self.repository.attachments(digest).await?;
                 images.extend(
                     attachments.into_iter().map(|attached| (self.repository.item(&attached), attached)),
@@ -124,7 +125,7 @@ impl Comparison<'_> {
         let mut plans = Vec::new();
         for tag in &image.tags {
             let (item, plan) = (format!("{}:{tag}", id.name), records.plan_tag(&reader, tag, digest)?);
-            match (plan, records.tag(&reader, tag)?.0) {
+            match (plan, records.tag(&reader, tag)?.here) {
                 (TagPlan::Move, None) => self.differs(&item, "the tag is missing here".to_owned()),
                 (TagPlan::Move, Some(here)) if here != digest => {
                     self.differs(&item, format!("the tag names {digest} in the source, and {here} here"));
@@ -147,7 +148,7 @@ impl Comparison<'_> {
 
     fn compare_blobs(&self, item: &str, manifest: &Manifest) -> ImportResult<()> {
         let reader = self.repository.source.registry.metadata.read_local()?;
-        for blob in parts_of(manifest).1.into_iter().filter(|blob| !blob.foreign) {
+        for blob in entries(manifest).blobs.into_iter().filter(|blob| !blob.foreign) {
             let digest = blob.digest;
             let record = state::blob::linked_blob(&reader, &self.repository.id, &digest)?;
             if record.is_none_or(|(_, record)| record.is_lost() || record.size != blob.size) {

@@ -4,15 +4,12 @@
 //! The images of a repository arrive in the order of their pushes, because the target's own retention goes by it. An
 //! image that fails becomes a dead letter, and the next ones go on.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
 
-use cluster::StateReader;
-use cluster_core::command::{JobChange, JobCommand};
 use cluster_core::key::RepositoryId;
 use cluster_core::plan::replication::{Step, TagSelection, steps};
 use cluster_core::record::{Change, EventRecord, Job};
-use cluster_core::state;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use proto::admin::event::EventInfo;
@@ -21,22 +18,20 @@ use proto::identity::RegistryId;
 use proto::import::author_name;
 use proto::integration::ImageFilter;
 use proto::settings::DocumentId;
-use tokio_util::sync::CancellationToken;
 
 use super::exporter::Exporter;
+use crate::dead_letter;
+use crate::dead_letter::is_retry_due;
 use crate::events::payload::{EventDetail, from_event_info, to_event_info};
-use crate::integrations::dead_letter;
 use crate::job_run::error::JobError;
 use crate::job_run::progress::{JobProgress, JobResult};
+use crate::push_order::{Place, PushOrder};
 use crate::replication::PendingEvents;
 use node_core::registry::tagged_images::{TaggedImage, images};
 use node_core::registry::{Registry, RegistryError};
 use node_core::telemetry::log::{error_chain, now_ms};
 
 const MAX_CONCURRENT_IMAGES: usize = 4;
-/// Limits of the time until a failed image is tried again. Between them it equals the age of the change, so it doubles.
-const MIN_RETRY_DELAY_MS: u64 = 10 * 1000;
-const MAX_RETRY_DELAY_MS: u64 = 10 * 60 * 1000;
 /// Age up to which a refused deletion is tried again, and at least once. Registries refuse to delete a platform before
 /// its index, and the images of a deleted repository go in any order.
 const DELETION_RETRY_MS: u64 = 60 * 1000;
@@ -167,7 +162,7 @@ impl ExportRun<'_> {
         let mut failures: BTreeMap<RepositoryId, u32> = BTreeMap::new();
         for task in letters.into_iter().filter_map(Task::of_letter) {
             let failures = failures.entry(task.step.repository().clone()).or_default();
-            if *failures < MAX_RETRY_FAILURES && self.execute(task, None).await?.is_some() {
+            if *failures < MAX_RETRY_FAILURES && self.execute(task, &Place::default()).await?.is_some() {
                 *failures += 1;
             }
         }
@@ -181,15 +176,12 @@ impl ExportRun<'_> {
         tasks: Vec<Task>,
         mut on_end: impl FnMut(Option<String>),
     ) -> Result<(), JobError> {
-        let (mut running, mut last_of_repository) = (FuturesUnordered::new(), HashMap::new());
+        let (mut running, mut order) = (FuturesUnordered::new(), PushOrder::default());
         for task in tasks {
-            let ended = CancellationToken::new();
-            let previous = last_of_repository.insert(task.step.repository().clone(), ended.clone());
+            let place = order.next(task.step.repository());
             running.push(async move {
-                let failure = self.execute(task, previous.as_ref()).await?;
-                // A task that fails or has nothing to do has not waited yet.
-                wait_for(previous.as_ref()).await;
-                ended.cancel();
+                let failure = self.execute(task, &place).await?;
+                place.end().await;
                 Ok::<_, JobError>(failure)
             });
             if running.len() == MAX_CONCURRENT_IMAGES
@@ -204,14 +196,10 @@ impl ExportRun<'_> {
         Ok(())
     }
 
-    /// Executes a task after the `previous` one. If it fails, stores it as a dead letter and returns the reason.
-    async fn execute(
-        &self,
-        task: Task,
-        previous: Option<&CancellationToken>,
-    ) -> Result<Option<String>, JobError> {
+    /// Executes a task in its place. If it fails, stores it as a dead letter and returns the reason.
+    async fn execute(&self, task: Task, place: &Place) -> Result<Option<String>, JobError> {
         let (Task { step, event, letter }, metadata, job) = (task, &self.registry.metadata, &self.job);
-        let Err(error) = self.exporter.execute(&step, wait_for(previous)).await else {
+        let Err(error) = self.exporter.execute(&step, place.wait()).await else {
             if let Some(id) = letter {
                 dead_letter::remove(metadata, job, &id).await?;
             }
@@ -229,8 +217,9 @@ impl ExportRun<'_> {
         let age_ms = at_ms.saturating_sub(event.time_ms);
         let may_wait_for_index =
             matches!(step, Step::Delete { .. }) && (letter.is_none() || age_ms < DELETION_RETRY_MS);
-        let delay_ms = age_ms.clamp(MIN_RETRY_DELAY_MS, MAX_RETRY_DELAY_MS);
-        let retry_ms = (!error.is_final() || may_wait_for_index).then_some(at_ms + delay_ms);
+
+        let retry_ms =
+            (!error.is_final() || may_wait_for_index).then_some(dead_letter::retry_ms(&event, at_ms));
         let letter = DeadLetter { event, reason, at_ms, retry_ms };
         dead_letter::store(metadata, job, &letter).await?;
         Ok(Some(letter.reason))
@@ -239,30 +228,6 @@ impl ExportRun<'_> {
     fn letters(&self) -> Result<Vec<(DocumentId, DeadLetter)>, JobError> {
         Ok(dead_letter::list(&self.registry.metadata.read_local()?, &self.job)?)
     }
-}
-
-async fn wait_for(task: Option<&CancellationToken>) {
-    if let Some(ended) = task {
-        ended.cancelled().await;
-    }
-}
-
-/// All letters of an export are tried together, so that younger ones do not arrive before older ones.
-fn is_retry_due<'a>(letters: impl Iterator<Item = &'a DeadLetter>, now_ms: u64) -> bool {
-    letters.filter_map(|letter| letter.retry_ms).max().is_some_and(|retry_ms| retry_ms <= now_ms)
-}
-
-/// Returns the commands that wake idle exports whose failed images are due.
-pub(crate) fn due_retries(reader: &StateReader, now_ms: u64) -> Result<Vec<JobCommand>, RegistryError> {
-    let mut commands = Vec::new();
-    for (job, letters) in dead_letter::of_exports(reader)? {
-        let is_idle = state::job::job(reader, &job)?
-            .is_some_and(|record| record.run.is_none() && record.due_ms.is_none());
-        if is_idle && is_retry_due(letters.iter(), now_ms) {
-            commands.push(JobCommand { job, change: JobChange::Wake });
-        }
-    }
-    Ok(commands)
 }
 
 /// Returns the images in the repositories that the filter of an integration selects.

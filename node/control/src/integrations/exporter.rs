@@ -15,13 +15,16 @@ use std::time::Duration;
 use cluster_core::key::RepositoryId;
 use cluster_core::plan::replication::{Step, TagSelection};
 use cluster_core::record::RegistryDocument;
+use cluster_core::state;
+use node_core::images::{self, ImageError};
+use node_core::registry::RegistryError;
 use outgoing::{BandwidthLimit, RegistryClient, RemoteError};
 use proto::digest::Digest;
 use proto::identity::RegistryId;
 use proto::image_manifests::ImageManifest;
+use proto::image_manifests::is_own_tag;
 use proto::integration::Export;
 use proto::name::{Reference, RepositoryName, Tag};
-use proto::referrer::is_fallback_tag;
 use proto::settings::DocumentId;
 use tokio::sync::OnceCell;
 
@@ -137,8 +140,15 @@ impl<'a> Exporter<'a> {
         let there = &self.remote_name(&repository.name)?;
         let select = || selected_manifests(self.registry, &self.export.selection, repository, digest, tags);
         let mut manifests = tokio::task::block_in_place(select)??;
+        let mut _lease = None;
         if !manifests.is_empty() && self.registry.upstream_of(repository)?.is_some() {
-            self.registry.complete_cached_image(repository, *digest).await.map_err(ExportError::Upstream)?;
+            _lease = match images::complete_for_job(self.registry, repository, *digest).await {
+                Ok(complete) => Some(complete.lease),
+                Err(ImageError::Upstream { source, .. }) => return Err(ExportError::Upstream(source)),
+                Err(ImageError::Registry(error)) => return Err(error.into()),
+                // The selection meets these again.
+                Err(_) => None,
+            };
             manifests = tokio::task::block_in_place(select)??;
         }
         self.blobs.remove_unused();
@@ -198,21 +208,30 @@ impl<'a> Exporter<'a> {
                 (Some(None), _) => true,
                 // A list under a fallback tag keeps the signatures of others.
                 (Some(Some(other)), Reference::Tag(tag)) if other != digest => {
-                    !is_fallback_tag(tag) || self.records.get(repository, &name)? == Some(other)
+                    is_own_tag(tag, &digest) || self.records.get(repository, &name)? == Some(other)
                 }
                 _ => false,
             };
             new_names.extend(is_new.then_some(name));
         }
         // A repeated push would count as a use there. It is needed to list a referrer, and to add layers that came late.
-        let has_late_layers = has_foreign_layers || (!record.children.is_empty() && !record.blobs.is_empty());
-        if is_complete && record.subject.is_none() && !has_late_layers {
+        let has_late_layers = has_foreign_layers || (record.is_index() && !record.blobs.is_empty());
+        let is_referrer = self.listed_under(repository, &digest)?.is_some();
+        if is_complete && !is_referrer && !has_late_layers {
             return Ok(None);
         }
         let stored = store_manifest(&self.remote, there, manifest, &record.media_type, content.into()).await;
         let conflicting = stored.map_err(|error| self.push_error(there, error))?;
         self.records.add(repository, &new_names, &digest).await;
         Ok(conflicting)
+    }
+
+    fn listed_under(
+        &self,
+        repository: &RepositoryId,
+        digest: &Digest,
+    ) -> Result<Option<Digest>, RegistryError> {
+        Ok(state::referrer::listed_under(&self.registry.metadata.read_local()?, repository, digest)?)
     }
 
     /// Sends a blob unless the other registry has it.

@@ -11,12 +11,13 @@ use futures::StreamExt as _;
 use proto::admin::integration::DeadLetter;
 use proto::digest::Digest;
 use proto::identity::RegistryId;
+use proto::role::Role;
 use proto::settings::DocumentId;
 
 use super::export::selected_images;
 use super::scanner::{Adapter, AdapterError};
+use crate::dead_letter;
 use crate::events::payload::{EventDetail, to_event_info};
-use crate::integrations::dead_letter;
 use crate::job_run::error::JobError;
 use crate::job_run::progress::{JobProgress, JobResult};
 use crate::replication::{JobContext, PendingEvents};
@@ -129,7 +130,11 @@ impl ExternalScan<'_> {
                 // An image that is selected by itself was scanned after its own push.
                 if image.digest == *digest || !is_selected(&image.digest)? {
                     let manifest = state::manifest::manifest(&reader, repository, &image.digest)?;
-                    let manifest = manifest.filter(|manifest| manifest.subject.is_none());
+                    let is_scanned = matches!(
+                        state::image::role(&reader, repository, &image.digest)?,
+                        Some(Role::Image | Role::Part)
+                    );
+                    let manifest = manifest.filter(|_| is_scanned);
                     selected.extend(manifest.map(|manifest| (image.digest, manifest.media_type)));
                 }
             }

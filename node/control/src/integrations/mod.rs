@@ -1,7 +1,6 @@
 //! Integrations that receive the events of a registry,
 //! copies of its images, or images to scan. Only for callers that may configure the registry's replication.
 
-pub(crate) mod dead_letter;
 pub(crate) mod export;
 pub(crate) mod exporter;
 pub(crate) mod external_scan;
@@ -15,6 +14,7 @@ mod slack;
 pub(crate) mod webhook;
 pub mod webhook_urls;
 
+use crate::dead_letter;
 use crate::documents::Stored;
 use cluster::StateReader;
 use cluster_core::record::{Job, Outcome, RegistryDocument};

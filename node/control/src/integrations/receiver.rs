@@ -237,19 +237,6 @@ impl WebhookReceiver {
     }
 }
 
-/// Whether `event`, about an image, is redundant because `other` reports the same change for one of its tags. Amazon
-/// sends one event for each tag, or a single event for an image without tags.
-pub(crate) fn is_covered_by(event: &EventRecord, other: &EventRecord) -> bool {
-    let is_same = match (&event.change, &other.change) {
-        (Change::ImagePushed(image), Change::TagMoved { to: Some(named), .. })
-        | (Change::ImageDeleted(image), Change::TagMoved { from: Some(named), to: None, .. }) => {
-            image == named
-        }
-        _ => false,
-    };
-    is_same && (event.time_ms, &event.repository) == (other.time_ms, &other.repository)
-}
-
 fn time(event: &EventInfo) -> String {
     let at = std::time::UNIX_EPOCH + Duration::from_millis(event.time_ms);
     humantime::format_rfc3339_millis(at).to_string()

@@ -12,6 +12,7 @@ use cluster_core::command::ImageCommand;
 use cluster_core::key::RepositoryId;
 use cluster_core::record::RegistryDocument;
 use cluster_core::state;
+use node_core::registry::OWN_AUTHOR;
 use outgoing::header::{self, HeaderMap, HeaderName, HeaderValue};
 use outgoing::{Client, HttpResponse, Login, Method, OutgoingError, StatusCode, Url};
 use proto::admin::scan::{ThirdPartyReport, VulnerabilityReport};
@@ -250,7 +251,7 @@ pub(crate) async fn attach_report(
 ) -> Result<(), AdapterError> {
     let old = attached_reports(registry, repository, image)?;
     let annotation = Some((SCANNER_ANNOTATION, scanner.as_str()));
-    let (kind, by) = ((REPORT_ARTIFACT_TYPE, annotation), "shoal".into());
+    let (kind, by) = ((REPORT_ARTIFACT_TYPE, annotation), OWN_AUTHOR.into());
     let new = registry.attach(repository, image, kind, report, &by).await??;
     for (digest, _) in old.into_iter().filter(|(digest, name)| name == scanner.as_str() && *digest != new) {
         let delete = ImageCommand::DeleteManifest { repository: repository.clone(), digest };

@@ -129,6 +129,9 @@ impl IntegrationSettings for Webhook {
         if self.authorization.is_some() || self.format == EventFormat::Slack {
             control.require_level(format_level::WEBHOOK_OPTIONS).await?;
         }
+        if self.whole_images {
+            control.require_level(format_level::IMAGE_ROLES).await?;
+        }
         let authorization = match self.authorization.take() {
             Some(password) => {
                 let (id, login) = (

@@ -9,9 +9,11 @@ use cluster_core::command::repository::{DocumentCondition, PutRegistryDocument, 
 use cluster_core::key::RepositoryId;
 use cluster_core::record::{EncryptedSecret, Redacted, RegistryDocument};
 use cluster_core::state;
+use node_core::registry::OWN_AUTHOR;
 use proto::digest::Digest;
 use proto::gate::TrustedKey;
 use proto::identity::RegistryId;
+use proto::role::Role;
 use proto::settings::DocumentId;
 use proto::signing::SigningRules;
 use ring::rand::SystemRandom;
@@ -86,8 +88,8 @@ pub(crate) fn signing_keys(registry: &Registry, registry_id: &RegistryId) -> Res
     Ok(keys.collect())
 }
 
-/// Signs a pushed image with every profile that must sign it and has not signed it yet. Manifests that refer to
-/// another image are not signed.
+/// Signs a pushed image with every profile that must sign it and has not signed it yet. Signs only what
+/// gates judge: images, and parts that are no documents.
 pub(crate) async fn sign_pushed(
     registry: &Registry,
     repository: &RepositoryId,
@@ -97,9 +99,18 @@ pub(crate) async fn sign_pushed(
     if profiles.is_empty() {
         return Ok(());
     }
-    let stored = registry.stored_manifest(repository, image)?;
-    let is_standalone = stored.is_some_and(|stored| stored.record.subject.is_none());
-    if !is_standalone || registry.is_document(repository, image).await? {
+    // The signature for an earlier event must be visible.
+    let reader = registry.metadata.read().await.map_err(RegistryError::from)?;
+    let role = state::image::role(&reader, repository, image).map_err(RegistryError::from)?;
+    // The layers of a cached attestation may not be here yet, so its types count, too.
+    let is_typed = state::image::is_typed(&reader, repository, image).map_err(RegistryError::from)?;
+    drop(reader);
+    let is_judged = match role {
+        Some(Role::Image) => true,
+        Some(Role::Part) => !is_typed && !registry.is_document(repository, image).await?,
+        Some(Role::Attachment | Role::Leftover) | None => false,
+    };
+    if !is_judged {
         return Ok(());
     }
     let keys = signing_keys(registry, &repository.registry)?;
@@ -123,7 +134,7 @@ async fn sign(
     let random = SystemRandom::new();
     let sign = |message: &[u8]| pair.sign(&random, message).map(|signature| signature.as_ref().to_vec());
     let bundle = cosign::bundle(image, sign).map_err(|_| SecretsError::NoRandomness)?;
-    let by = "shoal".into();
+    let by = OWN_AUTHOR.into();
     registry.attach(repository, image, (cosign::BUNDLE_TYPE, None), bundle.into(), &by).await??;
     Ok(())
 }

@@ -22,7 +22,11 @@ pub(crate) async fn sign(
     let mut events = PendingEvents::new(&registry.metadata, Job::Signing(registry_id.clone()))?;
     while let Some(batch) = events.next(progress).await? {
         for (number, event) in batch {
-            let Change::ImagePushed(digest) = event.change else { continue };
+            // A tag can make an image of an attachment.
+            let (Change::ImagePushed(digest) | Change::TagMoved { to: Some(digest), .. }) = event.change
+            else {
+                continue;
+            };
             // A signature would vouch for an image that nobody has pushed here.
             let manifest =
                 state::manifest::manifest(&registry.metadata.read_local()?, &event.repository, &digest)?;

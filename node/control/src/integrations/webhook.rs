@@ -4,10 +4,12 @@
 use std::collections::HashMap;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
 
 use cluster_core::key::RepositoryId;
 use cluster_core::record::{Change, EventRecord, Job};
 use cluster_core::state;
+use cluster_core::state::history::{EventScope, event_scope};
 use futures::StreamExt as _;
 use proto::admin::event::EventInfo;
 use proto::admin::integration::DeadLetter;
@@ -17,9 +19,10 @@ use proto::integration::EventFormat;
 use proto::name::Tag;
 use proto::settings::DocumentId;
 
-use super::receiver::{WebhookError, WebhookReceiver, is_covered_by};
+use super::receiver::{WebhookError, WebhookReceiver};
+use crate::dead_letter;
+use crate::events::payload::is_covered_by;
 use crate::events::payload::{EventDetail, to_event_info};
-use crate::integrations::dead_letter;
 use crate::job_run::error::JobError;
 use crate::job_run::progress::{JobProgress, JobResult};
 use crate::replication::PendingEvents;
@@ -32,6 +35,10 @@ const MAX_FAILED_RUNS: u32 = 8;
 const MAX_CONCURRENT_REPOSITORIES: usize = 8;
 /// Events before and after a push or deletion among which its tags are searched.
 const MAX_TAG_EVENTS: usize = 100;
+/// Time after its push for which an image without a tag may still become a part of an index, or get a tag. Later events
+/// wait meanwhile.
+const MAX_INDEX_WAIT: Duration = Duration::from_secs(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Processes the events of a registry until there are no more for a while.
 pub(crate) async fn run(
@@ -93,14 +100,78 @@ impl EventSender<'_> {
             if let Change::ImageScanned(digest, _) = &event.change {
                 info.tags = self.tags(&event.repository, digest).map_err(with_number)?;
             }
-            if self.receiver.selects(&event, &info.kind)
-                && self.has_selected_tag(number, &event).map_err(with_number)?
-                && !self.is_repeated(number, &event).map_err(with_number)?
-            {
+            let is_selected = if let Some(push) = self.push_behind(number, &event).map_err(with_number)? {
+                info = to_event_info(number, push, EventDetail::Source);
+                true
+            } else {
+                self.receiver.selects(&event, &info.kind)
+                    && self.has_selected_tag(number, &event).map_err(with_number)?
+                    && !self.is_repeated(number, &event).map_err(with_number)?
+                    && !self.is_detail(&event).await.map_err(with_number)?
+            };
+            if is_selected {
                 self.send_event(info).await.map_err(with_number)?;
             }
         }
         Ok(())
+    }
+
+    /// If the event gives an image that was pushed by its digest its first tag, and the webhook can learn of that only as
+    /// of a push: returns that push, at the time of the event. Helm pushes so.
+    fn push_behind(&self, number: u64, event: &EventRecord) -> Result<Option<EventRecord>, JobError> {
+        let (Change::TagMoved { to: Some(image), .. }, webhook) = (&event.change, &self.receiver.webhook)
+        else {
+            return Ok(None);
+        };
+        if !webhook.selection.requires_tags()
+            || webhook.kinds.contains("tag.moved")
+            || !self.receiver.selects(event, "image.pushed")
+            || webhook.kinds.is_empty()
+        {
+            return Ok(None);
+        }
+        let reader = self.registry.metadata.read_local()?;
+        for (_, earlier) in
+            state::history::changes(&reader, &event.repository, None, Some(number), MAX_TAG_EVENTS)?.changes
+        {
+            let is_same_entry = earlier.time_ms == event.time_ms;
+            match &earlier.change {
+                Change::ImagePushed(pushed) if pushed == image => {
+                    return Ok((!is_same_entry)
+                        .then(|| EventRecord { change: earlier.change.clone(), ..event.clone() }));
+                }
+                // One push can set several tags. The first of them that the webhook selects stands for it.
+                Change::TagMoved { tag, to, .. }
+                    if *to == Some(*image) && (!is_same_entry || webhook.selection.matches_tag(tag)) =>
+                {
+                    break;
+                }
+                _ => {}
+            }
+        }
+        Ok(None)
+    }
+
+    /// Whether a webhook for whole images leaves the event out. Platforms are pushed before their index, and charts before
+    /// their tag, so this waits for the index or the tag of an untagged image.
+    async fn is_detail(&self, event: &EventRecord) -> Result<bool, JobError> {
+        let webhook = &self.receiver.webhook;
+        if !webhook.whole_images && webhook.format != EventFormat::Slack {
+            return Ok(false);
+        }
+        let age = Duration::from_millis(now_ms().saturating_sub(event.time_ms));
+        let deadline = Instant::now() + MAX_INDEX_WAIT.saturating_sub(age);
+        loop {
+            match event_scope(&self.registry.metadata.read_local()?, event)? {
+                EventScope::UntaggedPush if Instant::now() < deadline => {}
+                EventScope::Whole | EventScope::UntaggedPush => return Ok(false),
+                EventScope::TaggedPush => {
+                    return Ok(webhook.kinds.is_empty() || webhook.kinds.contains("tag.moved"));
+                }
+                EventScope::Detail => return Ok(true),
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
     }
 
     fn tags(&self, repository: &RepositoryId, digest: &Digest) -> Result<Vec<String>, JobError> {

@@ -14,8 +14,8 @@ use macros::boxed;
 use proto::identity::NodeId;
 
 use crate::backup;
+use crate::dead_letter;
 use crate::imports;
-use crate::integrations::export;
 use crate::scans::vulndb;
 use node_core::registry::{RegistryError, propose_all};
 use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
@@ -101,7 +101,7 @@ impl JobScheduler {
         steps.extend(vulndb::stored::due_request(&reader, now_ms)?);
         if self.retries_polled.elapsed() >= RETRY_POLL_INTERVAL {
             self.retries_polled = Instant::now();
-            steps.extend(export::due_retries(&reader, now_ms)?);
+            steps.extend(dead_letter::due_retries(&reader, now_ms)?);
             steps.extend(imports::job::due_passes(&reader, now_ms)?);
         }
         let mut due = state::job::due_jobs(&reader, now_ms, workers.len() * MAX_JOBS_PER_NODE)?;

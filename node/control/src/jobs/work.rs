@@ -206,7 +206,9 @@ impl Run {
             Job::Lifecycle(repository) => {
                 lifecycle::apply_policy(registry, repository, self.clock, progress).await
             }
-            Job::Replication(from, to) => replication::run(&self.context, (from, to), progress).await,
+            Job::Replication(from, to) => {
+                replication::run(&self.context, (from, to), is_requested, progress).await
+            }
             Job::Backfill(from, id) => backfill::run(&self.context, from, id, progress).await,
             Job::Export(from, name) => export::run(registry, (from, name), is_requested, progress).await,
             Job::Import(into, name) => {

@@ -7,8 +7,6 @@ use cluster_core::key::RepositoryId;
 use cluster_core::record::RepositoryDocument;
 use cluster_core::state;
 use cluster_core::state::import::RepositoryRecords;
-use proto::lifecycle::LifecyclePolicy;
-use proto::policy::Extensions;
 
 use super::plan::{LifecycleCounts, RepositoryPlan, execute_steps};
 use crate::job_run::clock::SteadyClock;
@@ -42,7 +40,7 @@ pub(crate) async fn apply_policy(
             )));
         }
     }
-    let policy = LifecyclePolicy::parse(&document.text, Extensions::Allowed)?;
+    let policy = plan::stored_policy(&document)?;
     // Uses the earlier of this node's clock and the log time, which comes from the leaders. A clock that is ahead would
     // expire images too early.
     let now_ms = clock.now_ms().min(state::log_time(&reader)?);
@@ -57,6 +55,7 @@ pub(crate) async fn apply_policy(
     };
     let LifecycleCounts { expired, archived, untagged, kept } =
         execute_steps(metadata, &steps, &"lifecycle".into(), add_progress).await?;
+    let kept = kept.len();
     let summary = format!(
         "{expired} images expired, {archived} archived, {kept} kept because they changed meanwhile, {untagged} lost tags"
     );

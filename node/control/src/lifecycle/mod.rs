@@ -17,8 +17,7 @@ use cluster_core::state;
 use macros::boxed;
 use proto::admin::lifecycle::{ImageDecision, LifecyclePlan, LifecyclePlanRequest};
 use proto::digest::Digest;
-use proto::lifecycle::{Action, LifecyclePolicy};
-use proto::policy::Extensions;
+use proto::lifecycle::Action;
 
 use crate::names::tag_names;
 use crate::{Control, Error, Result};
@@ -54,7 +53,7 @@ pub async fn plan(control: &Control, actor: &Actor, request: LifecyclePlanReques
             let stored = stored.ok_or(Error::NotFound(
                 "the repository has no lifecycle policy: give the rules to try, or store them with `shoal lifecycle set`",
             ))?;
-            LifecyclePolicy::parse(&stored.text, Extensions::Allowed)
+            plan::stored_policy(&stored)
         }
     };
     let policy = policy.map_err(Error::invalid)?;
@@ -79,8 +78,6 @@ pub async fn plan(control: &Control, actor: &Actor, request: LifecyclePlanReques
             actor.require(Ecr::UpdateImageStorageClass, &repository)?;
         }
         let steps: Vec<_> = plan.steps(&repository).collect();
-        drop(plan);
-
         tokio::task::block_in_place(|| {
             steps.iter().try_for_each(|(_, image)| {
                 let action =
@@ -91,8 +88,9 @@ pub async fn plan(control: &Control, actor: &Actor, request: LifecyclePlanReques
         })?;
         let LifecycleCounts { expired, archived, untagged, kept } =
             execute_steps(&control.metadata, &steps, &actor.author(), |_| ()).await?;
+        document.whole_images = Some(plan.whole_images(&kept));
         (document.expire, document.archive, document.untag, document.kept) =
-            (expired, archived, untagged, kept);
+            (expired, archived, untagged, kept.len() as u64);
         document.decisions.clear();
     }
     Ok(document)
@@ -157,6 +155,7 @@ fn plan_document(plan: &RepositoryPlan, id: String, freed_bytes: u64) -> Lifecyc
         expire: due.len() as u64 - archive,
         archive,
         untag: due_tags.len() as u64,
+        whole_images: Some(plan.whole_images(&[])),
         accepts_usage_options: false,
         kept: 0,
         freed_bytes,
@@ -182,6 +181,14 @@ fn reason_to_keep(decision: &LifecycleDecision) -> (Option<u32>, String) {
         LifecycleDecision::Referrer { subject } => {
             (None, format!("it refers to {subject} and stays with it"))
         }
+        LifecycleDecision::DueWithSubject { priority, subject, .. } => {
+            (Some(*priority), format!("it refers to {subject}, which stays"))
+        }
+        LifecycleDecision::OwnDigestTag => (
+            None,
+            "its only tag names its own digest: rules apply to it after the next `shoal lifecycle set`"
+                .to_owned(),
+        ),
         LifecycleDecision::Unselected => (None, "no rule selects it".to_owned()),
     }
 }

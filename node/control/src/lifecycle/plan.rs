@@ -4,21 +4,27 @@
 //! its image is unchanged: an image that was tagged, untagged or used meanwhile stays. Repeated commands have no
 //! effect.
 
+use std::collections::BTreeSet;
 use std::collections::HashMap;
 
 use cluster::{Metadata, StateReader};
 use cluster_core::command::image::{DeleteOrArchive, ImageCommand};
 use cluster_core::command::{Author, Command, Response};
 use cluster_core::key::RepositoryId;
+use cluster_core::plan::lifecycle::read_images;
 use cluster_core::plan::lifecycle::{
     DueImage, DueTags, LifecycleDecision, LifecycleImage, due, due_tags, evaluate,
 };
-use cluster_core::record::{Change, StorageClass};
-use cluster_core::state::image::ParentIndexes;
+use cluster_core::record::Change;
+use cluster_core::record::DocumentRecord;
 use cluster_core::state::{self, StateResult};
+use proto::admin::lifecycle::PlannedImages;
 use proto::digest::{Algorithm, Digest};
+use proto::lifecycle::LifecyclePolicyError;
 use proto::lifecycle::{Action, Count, LifecyclePolicy};
 use proto::name::Tag;
+use proto::policy::Extensions;
+use proto::role::Role;
 use tokio::sync::Semaphore;
 
 use crate::freed_space::{FreedSpace, Scope};
@@ -37,6 +43,11 @@ pub(crate) async fn report_pulls_for_plan(registry: &Registry) {
     if let Err(error) = registry.pulls.report(&registry.metadata).await {
         tracing::warn!(reason = %error_chain(&error), "a lifecycle plan lacks the latest pulls at this node");
     }
+}
+
+/// Reads a stored policy, with the meaning that it had when it was set.
+pub(crate) fn stored_policy(document: &DocumentRecord) -> Result<LifecyclePolicy, LifecyclePolicyError> {
+    Ok(LifecyclePolicy::parse(&document.text, Extensions::Allowed)?.with_roles(document.uses_roles))
 }
 
 /// Decisions of a policy about the images of a repository.
@@ -64,7 +75,7 @@ impl RepositoryPlan {
         let (reader, repository) = (metadata.read().await?, repository.clone());
         let work = move || {
             let _permit = permit;
-            let mut images = images(&reader, &repository)?;
+            let mut images = read_images(&reader, &repository)?;
             if policy.rules().iter().any(|rule| matches!(rule.selection.count, Count::DaysSinceUntagged(_))) {
                 add_earlier_tag_losses(&reader, &repository, &mut images)?;
             }
@@ -72,6 +83,15 @@ impl RepositoryPlan {
             Ok(Self { images, decisions, policy })
         };
         tokio::task::spawn_blocking(work).await.unwrap_or(Err(RegistryError::Unexpected))
+    }
+
+    /// Counts the manifests that have the role of an image. Those in `kept` have not changed, although they were due.
+    pub(crate) fn whole_images(&self, kept: &[Digest]) -> PlannedImages {
+        let (mut due, kept) = (self.due(), BTreeSet::from_iter(kept));
+        due.retain(|due| due.image.role == Role::Image && !kept.contains(&due.image.digest));
+        let archive = due.iter().filter(|due| due.action == Action::Archive).count() as u64;
+        let images = self.images.iter().filter(|image| image.role == Role::Image).count() as u64;
+        PlannedImages { images, expire: due.len() as u64 - archive, archive }
     }
 
     /// Returns the images to which a rule applies, in the order of execution.
@@ -132,51 +152,6 @@ impl RepositoryPlan {
     }
 }
 
-/// Reads all images of a repository. A second pass over the indexes finds the images that they contain, so each index
-/// is read only once.
-fn images(reader: &StateReader, repository: &RepositoryId) -> StateResult<Vec<LifecycleImage>, StateReader> {
-    let (mut images, mut indexes, mut after) = (Vec::new(), Vec::new(), None);
-    loop {
-        let page = state::image::images(reader, repository, after.as_ref(), PAGE_SIZE)?;
-        for listed in page.items {
-            let last_use_ms = state::image::last_use_ms(reader, repository, &listed.image)?;
-            let manifest = listed.image.manifest;
-            if !manifest.children.is_empty() {
-                indexes.push((listed.digest, listed.image.state.class));
-            }
-            images.push(LifecycleImage {
-                tags: state::tag::tags_of_manifest(reader, repository, &listed.digest)?,
-                parent_indexes: ParentIndexes::default(),
-                digest: listed.digest,
-                pushed_ms: manifest.pushed_ms,
-                last_use_ms,
-                state: listed.image.state,
-                subject: manifest.subject,
-                artifact_type: manifest.artifact_type,
-            });
-        }
-        match page.next {
-            None => break,
-            next => after = next,
-        }
-    }
-    let positions: HashMap<Digest, usize> =
-        images.iter().enumerate().map(|(position, image)| (image.digest, position)).collect();
-    for (index, class) in indexes {
-        let manifest = state::manifest::manifest(reader, repository, &index)?;
-        for child in manifest.into_iter().flat_map(|manifest| manifest.children) {
-            if let Some(position) = positions.get(&child) {
-                let parents = &mut images[*position].parent_indexes;
-                parents.any = Some(index);
-                if class == StorageClass::Active {
-                    parents.active = Some(index);
-                }
-            }
-        }
-    }
-    Ok(images)
-}
-
 /// Takes from the repository's history when images lost their tags, where an older release did not record it.
 fn add_earlier_tag_losses(
     reader: &StateReader,
@@ -205,7 +180,7 @@ fn add_earlier_tag_losses(
     Ok(())
 }
 
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct LifecycleCounts {
     /// Number of images moved to the trash.
     pub(crate) expired: u64,
@@ -213,8 +188,8 @@ pub(crate) struct LifecycleCounts {
     pub(crate) archived: u64,
     /// Number of images that have only lost tags.
     pub(crate) untagged: u64,
-    /// Number of images that have changed since they were planned and were kept.
-    pub(crate) kept: u64,
+    /// Images that have changed since they were planned and were kept.
+    pub(crate) kept: Vec<Digest>,
 }
 
 /// Expires and archives images in this order, on behalf of `by`. Calls `on_progress` with the number of images after
@@ -243,7 +218,7 @@ pub(crate) async fn execute_steps(
                 }
                 Response::ImageRefused(why) => {
                     tracing::info!(%repository, %digest, priority, ?why, "kept an image that has changed");
-                    counts.kept += 1;
+                    counts.kept.push(*digest);
                     continue;
                 }
                 _ => return Err(RegistryError::Unexpected),

@@ -45,6 +45,9 @@ struct Preview {
     /// Id of the request that started the preview, so that each preview is unique.
     by: String,
     policy: String,
+    /// Whether it is a stored policy from before format level 15.
+    #[serde(default)]
+    is_without_roles: bool,
 }
 
 /// Image that the policy would expire or archive.
@@ -119,22 +122,22 @@ pub async fn start(
     policy: Option<&str>,
 ) -> Result<Option<String>> {
     actor.require(Ecr::StartLifecyclePolicyPreview, repository)?;
-    let policy = match policy {
+    let (policy, is_without_roles) = match policy {
         Some(text) => {
             control.registry.parse_lifecycle_policy(&repository.registry, text)??;
-            text.to_owned()
+            (text.to_owned(), false)
         }
         None => {
             let (reader, _) = read_repository(control, repository).await?;
             let stored =
                 state::repository::document(&reader, repository, RepositoryDocument::LifecyclePolicy)?;
             let Some(stored) = stored else { return Ok(None) };
-            stored.text
+            (stored.text, !stored.uses_roles)
         }
     };
     // Uses the earlier of this node's clock and the log time, like the lifecycle job.
     let at_ms = now_ms().min(control.metadata.applied_log_time()?);
-    let preview = Preview { at_ms, by: actor.client().request_id.to_string(), policy };
+    let preview = Preview { at_ms, by: actor.client().request_id.to_string(), policy, is_without_roles };
     let (kind, text) = (RepositoryDocument::LifecyclePreview, json!(preview).to_string());
     let command = RepositoryCommand::SetDocument { repository: repository.clone(), kind, text };
     control.change_repository(actor, repository, command).await?;
@@ -174,7 +177,12 @@ pub async fn get(
         _ if age_ms > VALIDITY_MS => Outcome::Expired,
         Err(_) => Outcome::Failed,
         Ok(policy) => {
-            let rows = rows(&control.metadata, repository, policy, preview.at_ms);
+            let rows = rows(
+                &control.metadata,
+                repository,
+                policy.with_roles(!preview.is_without_roles),
+                preview.at_ms,
+            );
             Outcome::Complete(cache.get((repository.clone(), stored.changed_index), rows).await?)
         }
     };

@@ -144,6 +144,7 @@ impl ProblemMonitor {
             blobs: counts.blobs,
             failed_jobs: counts.failed_jobs.clone(),
             incomplete_exports: counts.incomplete_exports.clone(),
+            incomplete_replications: counts.incomplete_replications.clone(),
             expiring_robots: counts.expiring_robots.clone(),
             scanning: scanning_facts(&self.registry, &reader)?,
             backups: scheduled_backups(&reader)?,

@@ -1,7 +1,7 @@
 //! Reads the blob counts, failed jobs, incomplete exports and expiring robot tokens that the cluster's status shows. The
 //! first read after a start or a snapshot counts the totals, so only its duration grows with the number of images.
 
-use crate::integrations::dead_letter;
+use crate::dead_letter;
 use cluster::Metadata;
 use cluster_core::plan::problems::{ExpiringRobot, FailedJob, IncompleteExport};
 use cluster_core::record::{Job, JobRecord, Outcome};
@@ -17,6 +17,7 @@ pub(crate) struct StateCounts {
     pub(crate) blobs_in_one_region: u64,
     pub(crate) failed_jobs: Vec<FailedJob>,
     pub(crate) incomplete_exports: Vec<IncompleteExport>,
+    pub(crate) incomplete_replications: Vec<IncompleteExport>,
     pub(crate) expiring_robots: Vec<ExpiringRobot>,
 }
 
@@ -29,9 +30,14 @@ impl StateCounts {
             failed_jobs.extend(state::job::job(&reader, &job)?.and_then(|record| failed_job(&job, &record)));
         }
         let blobs = incomplete_blobs::count(&reader, &totals, now_ms)?;
-        let exports = dead_letter::of_exports(&reader)?;
-        let incomplete_exports =
-            exports.iter().filter_map(|(job, letters)| incomplete_export(job, letters)).collect();
+        let incomplete = |prefix| -> Result<Vec<_>, RegistryError> {
+            Ok(dead_letter::of_jobs(&reader, prefix)?
+                .iter()
+                .filter_map(|(job, letters)| incomplete_export(job, letters))
+                .collect())
+        };
+        let (incomplete_exports, incomplete_replications) =
+            (incomplete("export/")?, incomplete("replication/")?);
         let expiring = |id, token| ExpiringRobot::of(id, token, now_ms);
         let expiring_robots = state::principal::robot_token::filter_robot_tokens(&reader, expiring)?;
         Ok(Self {
@@ -40,6 +46,7 @@ impl StateCounts {
             blobs_in_one_region: totals.blobs_in_one_region,
             failed_jobs,
             incomplete_exports,
+            incomplete_replications,
         })
     }
 }
@@ -47,7 +54,10 @@ impl StateCounts {
 fn incomplete_export(job: &Job, letters: &[DeadLetter]) -> Option<IncompleteExport> {
     let last = letters.iter().max_by_key(|letter| letter.at_ms)?;
     Some(IncompleteExport {
-        name: job.document()?.id.to_string(),
+        name: match job {
+            Job::Replication(_, to) => to.to_string(),
+            _ => job.document()?.id.to_string(),
+        },
         job: job.to_string(),
         changes: letters.len(),
         since_ms: letters.iter().map(|letter| letter.event.time_ms).min()?,

@@ -4,6 +4,7 @@
 //! The result is stored with each image, so that another run continues where this one was interrupted.
 
 use crate::documents::Document as _;
+use crate::push_order::{Place, PushOrder};
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -88,7 +89,9 @@ pub(crate) async fn run(
         if current.status == BackfillStatus::Stopping || has_failed(&counts) {
             break;
         }
-        let copies: Vec<_> = batch.iter().map(|image| copy(&replication, image)).collect();
+        let mut order = PushOrder::default();
+        let copies: Vec<_> =
+            batch.iter().map(|image| copy(&replication, image, order.next(&image.repository))).collect();
         let mut copies = futures::stream::iter(copies).buffer_unordered(MAX_CONCURRENT_COPIES);
         while let Some(result) = copies.next().await {
             let (image, outcome) = result?;
@@ -113,10 +116,13 @@ pub(crate) async fn run(
 async fn copy<'i>(
     replication: &Replication<'_, JobContext>,
     image: &'i TaggedImage,
+    place: Place,
 ) -> Result<(&'i TaggedImage, Option<String>), RegistryError> {
     let destination =
         RepositoryId { registry: replication.target.clone(), name: image.repository.name.clone() };
-    let outcome = replication.copy(&image.repository, image.digest, &TagSelection::All, &destination).await?;
+    let outcome =
+        replication.copy(&image.repository, image.digest, &TagSelection::All, &destination, &place).await?;
+    place.end().await;
     Ok((image, outcome))
 }
 

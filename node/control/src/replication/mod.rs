@@ -7,6 +7,7 @@
 pub(crate) mod backfill;
 pub mod backfills;
 pub mod configuration;
+mod retries;
 pub(crate) mod steps;
 
 use std::sync::Arc;
@@ -18,15 +19,18 @@ use cluster_core::access::{Caller, Context, Permission, Resource};
 use cluster_core::command::{Command, JobChange, JobCommand};
 use cluster_core::key::RepositoryId;
 use cluster_core::plan::replication::steps;
+use cluster_core::plan::replication::{Step, TagSelection};
 use cluster_core::record::{EventRecord, Job};
 use cluster_core::state;
 use futures::StreamExt as _;
+use futures::TryStreamExt;
 use proto::identity::RegistryId;
 use proto::policy::key::ConditionKey;
 use tokio::time::Instant;
 
 use crate::job_run::error::JobError;
 use crate::job_run::progress::{JobProgress, JobResult};
+use crate::push_order::PushOrder;
 use node_core::adapters::holdings::HoldingsService;
 use node_core::auth::Authenticator;
 use node_core::auth::authorizer::Authorizer;
@@ -88,30 +92,53 @@ pub fn time_conditions() -> Context {
     context
 }
 
-/// Processes the events of the registry `from` until there are no more for a while.
+/// Processes the events of the registry `from` until there are no more for a while. First tries the images again that
+/// upstream did not send, if it is time or a person has started the run.
 pub(crate) async fn run(
     context: &JobContext,
     (from, to): (&RegistryId, &RegistryId),
+    is_requested: bool,
     progress: &JobProgress,
 ) -> Result<JobResult, JobError> {
-    let job = Job::Replication(from.clone(), to.clone());
-    let mut events = PendingEvents::new(&context.registry.metadata, job)?;
+    let (metadata, job) = (&context.registry.metadata, Job::Replication(from.clone(), to.clone()));
+    let retry = |(repository, digest)| Step::Copy { repository, digest, tags: TagSelection::All };
+    execute(
+        context,
+        (from, to),
+        retries::due(metadata, &job, is_requested)?.into_iter().map(retry).collect(),
+    )
+    .await?;
+    let mut events = PendingEvents::new(metadata, job)?;
     while let Some(batch) = events.next(progress).await? {
-        let replication = Replication {
-            registry: &context.registry,
-            admission: context,
-            source: from,
-            target: to,
-            rules: rules(&context.registry.metadata.read_local()?, from)?,
-            backfill: None,
-        };
-        let steps = futures::stream::iter(steps(batch.iter().map(|(_, event)| event)));
-        let mut steps = steps.map(|step| replication.execute(step)).buffer_unordered(MAX_CONCURRENT_IMAGES);
-        while let Some(result) = steps.next().await {
-            result?;
-        }
+        execute(context, (from, to), steps(batch.iter().map(|(_, event)| event))).await?;
     }
     Ok(events.finished())
+}
+
+async fn execute(
+    context: &JobContext,
+    (source, target): (&RegistryId, &RegistryId),
+    steps: Vec<Step>,
+) -> Result<(), RegistryError> {
+    let rules = rules(&context.registry.metadata.read_local()?, source)?;
+    let replication = &Replication {
+        registry: &context.registry,
+        admission: context,
+        source,
+        target,
+        rules,
+        backfill: None,
+    };
+    let mut order = PushOrder::default();
+    let steps = futures::stream::iter(steps).map(|step| {
+        let place = order.next(step.repository());
+        async move {
+            replication.execute(step, &place).await?;
+            place.end().await;
+            Ok(())
+        }
+    });
+    steps.buffer_unordered(MAX_CONCURRENT_IMAGES).try_collect().await
 }
 
 /// Events that a job processes, in batches.

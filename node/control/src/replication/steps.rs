@@ -5,8 +5,10 @@ use cluster_core::command::image::{ImageCommand, RecordReplica};
 use cluster_core::command::{Author, Command, ImageRefusal, Response};
 use cluster_core::key::RepositoryId;
 use cluster_core::plan::replication::{Step, TagSelection};
+use cluster_core::record::Job;
 use cluster_core::record::RegistryDocument;
 use cluster_core::state;
+use node_core::images::{self, CompleteImage, ImageError};
 use proto::digest::Digest;
 use proto::identity::RegistryId;
 use proto::replication::{ReplicatedChanges, ReplicationRules};
@@ -18,6 +20,12 @@ use node_core::registry::copy::{ImageCopy, ImageCopyError, ImmutableTags};
 use node_core::registry::tagged_images::tags_pointing_to;
 use node_core::registry::{RefusableResult, RegistryError, RegistryResult as Result};
 use node_core::telemetry::log::error_chain;
+
+use super::retries;
+use crate::push_order::Place;
+
+/// Failure code of an image that is tried again.
+const UPSTREAM_UNAVAILABLE: &str = "UpstreamUnavailable";
 
 /// Decides whether the owner of the target registry accepts images of another account.
 pub(crate) trait Admission: Sync {
@@ -50,20 +58,24 @@ impl<A: Admission> Replication<'_, A> {
     ///
     /// # Errors
     /// Only temporary failures. A permanent failure is stored with the image instead.
-    pub(crate) async fn execute(&self, step: Step) -> Result<()> {
+    pub(crate) async fn execute(&self, step: Step, place: &Place) -> Result<()> {
         let (Step::Copy { repository, .. }
         | Step::Untag { repository, .. }
         | Step::Delete { repository, .. }) = &step;
         let Some(replicated_kinds) = self.rules.replicated_changes(&repository.name, self.target) else {
-            return Ok(());
+            return match &step {
+                Step::Copy { repository, digest, .. } => self.record_retry(repository, *digest, None).await,
+                _ => Ok(()),
+            };
         };
         let there = RepositoryId { registry: self.target.clone(), name: repository.name.clone() };
         if let Step::Copy { repository, digest, tags } = &step {
-            return self.copy(repository, *digest, tags, &there).await.map(drop);
+            return self.copy(repository, *digest, tags, &there, place).await.map(drop);
         }
         if replicated_kinds == ReplicatedChanges::Pushes || !self.admission.admits(self.source, &there)? {
             return Ok(());
         }
+        place.wait().await;
         let Some(deletion) = self.deletion(&step, there)? else { return Ok(()) };
         let command = Command::from(deletion).with_author(self.author());
         match self.registry.metadata.propose(command).await? {
@@ -106,19 +118,27 @@ impl<A: Admission> Replication<'_, A> {
         digest: Digest,
         tags: &TagSelection,
         target_repository: &RepositoryId,
+        place: &Place,
     ) -> Result<Option<String>> {
         let failure = if !self.admission.admits(self.source, target_repository)? {
             Some((
                 "AccessDenied",
                 "the policy of the target registry does not allow the replication".to_owned(),
             ))
-        } else if let Err(error) = self.registry.complete_cached_image(repository, digest).await {
-            Some(("UpstreamUnavailable", error_chain(&error)))
         } else {
-            match self.copy_admitted(repository, digest, tags, target_repository).await {
+            let copied = match images::complete_for_job(self.registry, repository, digest).await {
+                Ok(image) => self.copy_admitted(repository, image, tags, target_repository, place).await,
+                Err(ImageError::Upstream { source, .. }) => Ok(Err(ImageCopyError::Upstream(source))),
+                Err(ImageError::TooMany(refusal)) => Ok(Err(refusal.into())),
+                Err(ImageError::Registry(error)) => Err(error),
+                Err(_) => Ok(Err(ImageCopyError::NotFound)),
+            };
+            match copied {
                 Ok(Ok(())) => None,
                 // The deletion of the image is replicated by its own event.
-                Ok(Err(ImageCopyError::NotFound)) => return Ok(None),
+                Ok(Err(ImageCopyError::NotFound)) => {
+                    return self.record_retry(repository, digest, None).await.map(|()| None);
+                }
                 Ok(Err(refusal)) => Some((failure_code(&refusal), error_chain(&refusal))),
                 Err(RegistryError::OverQuota(quota)) => Some(("LimitExceeded", quota.to_string())),
                 Err(error) => return Err(error),
@@ -127,6 +147,8 @@ impl<A: Admission> Replication<'_, A> {
         if let Some((failure, reason)) = &failure {
             tracing::warn!(%repository, %digest, to = %self.target, failure, reason, "image not replicated completely");
         }
+        let passing = failure.clone().filter(|(code, _)| *code == UPSTREAM_UNAVAILABLE);
+        self.record_retry(repository, digest, passing.map(|(_, reason)| reason)).await?;
         let failure = failure.map(|(code, _)| code.to_owned());
         let result = RecordReplica {
             repository: repository.clone(),
@@ -139,18 +161,27 @@ impl<A: Admission> Replication<'_, A> {
         Ok(failure)
     }
 
+    async fn record_retry(
+        &self,
+        repository: &RepositoryId,
+        digest: Digest,
+        reason: Option<String>,
+    ) -> Result<()> {
+        let job = Job::Replication(self.source.clone(), self.target.clone());
+        retries::record(&self.registry.metadata, &job, repository, digest, reason).await
+    }
+
     async fn copy_admitted(
         &self,
         from: &RepositoryId,
-        digest: Digest,
+        CompleteImage { whole, lease: _lease }: CompleteImage,
         tags: &TagSelection,
         to: &RepositoryId,
+        place: &Place,
     ) -> RefusableResult<(), ImageCopyError> {
-        let mut manifests = match self.registry.image_manifests(from, &digest).await? {
-            Ok(manifests) => manifests,
-            Err(refusal) => return Ok(Err(refusal.into())),
-        };
+        let mut manifests = whole.manifests;
         if let Some(image) = manifests.last_mut() {
+            let digest = image.digest;
             let reader = self.registry.metadata.read_local()?;
             // A failed copy may have left out other tags, and this one clears its status.
             let replicas = state::image::replicas(&reader, from, &digest)?;
@@ -159,7 +190,12 @@ impl<A: Admission> Replication<'_, A> {
             image.tags = tokio::task::block_in_place(|| tags_pointing_to(&reader, from, &digest, tags))?;
         }
         let (scenario, immutable_tags, by) = (Scenario::Replication, ImmutableTags::Skip, self.author());
-        self.registry.copy_image(ImageCopy { from, manifests, to, scenario, immutable_tags, by }).await
+        self.registry
+            .copy_image(
+                ImageCopy { from, manifests, to, scenario, immutable_tags, by },
+                place.previous.as_ref(),
+            )
+            .await
     }
 
     fn author(&self) -> Author {
@@ -170,6 +206,7 @@ impl<A: Admission> Replication<'_, A> {
 fn failure_code(refusal: &ImageCopyError) -> &'static str {
     match refusal {
         ImageCopyError::NotFound => "ImageNotFound",
+        ImageCopyError::Upstream(_) => UPSTREAM_UNAVAILABLE,
         ImageCopyError::LayerLost(_) => "LayerInaccessible",
         ImageCopyError::Refused(ManifestRefusal::OverQuota(_)) | ImageCopyError::TooMany(_) => {
             "LimitExceeded"

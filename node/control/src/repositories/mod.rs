@@ -43,8 +43,8 @@ use proto::ecr::OperationName as Ecr;
 /// Longest time for which one request searches names.
 const MAX_SEARCH_TIME: Duration = Duration::from_millis(200);
 const NAMES_PER_CLOCK_READ: u32 = 256;
-/// Maximum number of platforms and attached artifacts that one request reads to count whole images.
-const MAX_COUNTED_PARTS: usize = 10_000;
+/// Maximum number of manifests that one request reads to count whole images.
+const MAX_COUNTED_PARTS: usize = 30_000;
 /// Tags that are read at once before a forced deletion.
 const TAGS_PER_CHECK: usize = 1000;
 

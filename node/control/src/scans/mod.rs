@@ -25,6 +25,7 @@ use macros::boxed;
 use proto::admin::scan::{PlatformScan, ScanInfo, ScanRequest, ScanResult, Scans, ThirdPartyReports};
 use proto::digest::Digest;
 use proto::finding::Severity;
+use proto::role::Role;
 
 use crate::error::UNEXPECTED_RESPONSE;
 pub use crate::names::PageQuery;
@@ -75,6 +76,9 @@ fn scan_info(
 ) -> Result<ScanInfo> {
     let tags = state::tag::tags_of_manifest(reader, repository, digest)?;
     let index_tags = index_tags(reader, repository, digest)?;
+    let is_part = state::image::role(reader, repository, digest)? == Some(Role::Part);
+    let part_of =
+        if is_part { state::image::manifests_containing(reader, repository, digest, 1)?.pop() } else { None };
     let (status, description) = scan.map_or(("NOT_SCANNED", "Scan it with `shoal scan run`."), status);
     let ended = scan.and_then(|scan| scan.ended.as_ref());
     Ok(ScanInfo {
@@ -83,6 +87,7 @@ fn scan_info(
         digest: digest.to_string(),
         tags: tag_names(&tags),
         index_tags: tag_names(&index_tags),
+        part_of: part_of.map(|index| index.to_string()),
         status: status.to_owned(),
         description: description.to_owned(),
         ended_ms: ended.map(|ended| ended.at_ms),
@@ -145,7 +150,13 @@ fn combined_scan(
 ) -> Result<ScanInfo> {
     let worst = worst_scan(scans).ok_or(Error::Unavailable("there is no scan"))?.clone();
     let index = scan_info(reader, repository, digest, None)?;
-    Ok(ScanInfo { digest: index.digest, tags: index.tags, index_tags: index.index_tags, ..worst })
+    Ok(ScanInfo {
+        digest: index.digest,
+        tags: index.tags,
+        index_tags: index.index_tags,
+        part_of: index.part_of,
+        ..worst
+    })
 }
 
 /// Scans an image, or all images of an index. Repeats earlier scans.

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use cluster::StateReader;
+use cluster_core::format_level;
 use cluster_core::plan::problems::{ScanGate, ScanningFacts};
 use cluster_core::record::RegistryDocument;
 use cluster_core::state;
@@ -11,6 +12,7 @@ use node_core::registry::{Registry, RegistryError};
 use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
 use proto::advisory_source::Feed;
 use proto::gate::{Gate, GateMode, MAX_GATES};
+use proto::identity::RegistryId;
 
 use super::vulndb::stored::StoredUpdates;
 
@@ -45,8 +47,8 @@ impl PeriodicTask for AdvisoryLoader {
     }
 }
 
-/// Returns the gates of all registries that are in use and need a scan.
-fn scan_gates(reader: &StateReader) -> Result<Vec<ScanGate>, RegistryError> {
+/// Returns the gates that are in use, each with its registry, unless that is the default one, and its pattern.
+fn gates_in_use(reader: &StateReader) -> Result<Vec<(Option<RegistryId>, String, Gate)>, RegistryError> {
     let (default, mut gates) = (state::cluster::cluster(reader)?.map(|cluster| cluster.registry), Vec::new());
     for registry in state::document::registries(reader)? {
         for (id, document) in
@@ -54,14 +56,27 @@ fn scan_gates(reader: &StateReader) -> Result<Vec<ScanGate>, RegistryError> {
         {
             let gate = Gate::read(&document.text).ok().filter(|gate| gate.mode != GateMode::Off);
             let registry = Some(registry.clone()).filter(|registry| Some(registry) != default.as_ref());
-            gates.extend(gate.and_then(|gate| gate.scan).map(|condition| ScanGate {
-                registry,
-                pattern: id.to_string(),
-                condition,
-            }));
+            gates.extend(gate.map(|gate| (registry, id.to_string(), gate)));
         }
     }
     Ok(gates)
+}
+
+/// Returns the gates that are in use and have a condition on scans.
+pub(crate) fn scan_gates(reader: &StateReader) -> Result<Vec<ScanGate>, RegistryError> {
+    let gates = gates_in_use(reader)?.into_iter();
+    Ok(gates
+        .filter_map(|(registry, pattern, gate)| Some(ScanGate { registry, pattern, condition: gate.scan? }))
+        .collect())
+}
+
+fn old_signature_gates(reader: &StateReader) -> Result<Vec<(Option<RegistryId>, String)>, RegistryError> {
+    if state::node::level(reader)? < format_level::IMAGE_ROLES {
+        return Ok(Vec::new());
+    }
+    let old =
+        gates_in_use(reader)?.into_iter().filter(|(.., gate)| gate.signatures.is_some() && !gate.uses_roles);
+    Ok(old.map(|(registry, pattern, _)| (registry, pattern)).collect())
 }
 
 pub(crate) fn scanning_facts(
@@ -75,5 +90,6 @@ pub(crate) fn scanning_facts(
         has_updates: updates.is_some(),
         failed_sources: updates.map(|(updates, _)| updates.failed_sources()).unwrap_or_default(),
         gates: scan_gates(reader)?,
+        old_signature_gates: old_signature_gates(reader)?,
     })
 }

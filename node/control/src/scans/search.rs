@@ -17,7 +17,7 @@ use crate::names::tag_names;
 use crate::scans::parse_position;
 use crate::{Control, Error, Result};
 use node_core::auth::actor::Actor;
-use node_core::registry::scan::index_tags;
+use node_core::registry::scan::{index_tags, platform_in_index};
 
 /// Scans read from the state at once.
 const PAGE_SIZE: usize = 100;
@@ -92,12 +92,14 @@ async fn search_image(
     let reader = control.metadata.read_local()?;
     let tags = tag_names(&state::tag::tags_of_manifest(&reader, repository, digest)?);
     let index_tags = tag_names(&index_tags(&reader, repository, digest)?);
+    let platform = platform_in_index(&reader, repository, digest)?;
     let hit = |(package, version, fixed_version)| SearchHit {
         registry: repository.registry.to_string(),
         repository: repository.name.to_string(),
         digest: digest.to_string(),
         tags: tags.clone(),
         index_tags: index_tags.clone(),
+        platform: platform.clone(),
         package,
         version,
         fixed_version,

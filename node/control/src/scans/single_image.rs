@@ -48,9 +48,7 @@ pub async fn start(
     if state::image::is_archived(&reader, repository, &digest)? {
         return Ok(Err(ScanRefusal::Archived));
     }
-    if state::manifest::manifest(&reader, repository, &digest)?
-        .is_some_and(|record| !record.children.is_empty())
-    {
+    if state::manifest::manifest(&reader, repository, &digest)?.is_some_and(|record| record.is_index()) {
         return Ok(Err(ScanRefusal::Index));
     }
     let (last, now_ms) = (state::image::scan(&reader, repository, &digest)?, state::log_time(&reader)?);

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use cluster_core::access::Action;
 use cluster_core::state;
+use cluster_core::state::image::{Extent, whole};
 use macros::boxed;
 use peer::exchange::{Origin, PeerLocality};
 use proto::admin::holder::{
@@ -21,7 +22,7 @@ use crate::names::{AuthorizedImage, find_image};
 use crate::nodes::cluster_view::kind_document;
 use crate::{Control, Error, Result};
 use node_core::auth::actor::Actor;
-use node_core::registry::prefetch::{blobs_of_image, to_blob_copy};
+use node_core::registry::prefetch::{add_copies, to_blob_copy};
 use proto::ecr::OperationName as Ecr;
 
 /// Maximum number of possible sources in the response.
@@ -67,7 +68,8 @@ pub async fn image_sources(control: &Control, actor: &Actor, query: ScanRequest)
     let this_node = control.this_node();
     let (copies, holders) = {
         let (reader, mut found) = (control.metadata.read_local()?, BTreeMap::new());
-        blobs_of_image(&reader, &repository, &digest, &mut found)?.map_err(Error::invalid)?;
+        let whole = whole(&reader, &repository, &digest, Extent::Copy)?.map_err(Error::invalid)?;
+        add_copies(&reader, whole.blobs, &mut found)?;
         let mut holders = Vec::with_capacity(found.len());
         for blob in found.keys() {
             holders.push(state::blob::blob(&reader, blob)?.map(|record| record.copies).unwrap_or_default());

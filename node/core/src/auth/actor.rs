@@ -22,6 +22,9 @@ use super::client_info::ClientInfo;
 use super::denial::{Denial, DenialCause};
 use super::identity::{AuthMethod, Identity};
 
+/// Name of [`PolicyAction::ImportUpstreamImage`] in policies.
+pub(crate) const IMPORT_ACTION: &str = "ecr:BatchImportUpstreamImage";
+
 /// What a caller wants to do, as policies name it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PolicyAction {
@@ -286,7 +289,7 @@ impl Actor {
             PolicyAction::Ecr(operation) => {
                 format!("{}:{}", self.service.as_str(), operation.as_str()).parse()?
             }
-            PolicyAction::ImportUpstreamImage => "ecr:BatchImportUpstreamImage".parse()?,
+            PolicyAction::ImportUpstreamImage => IMPORT_ACTION.parse()?,
             PolicyAction::Named(name) => name,
         };
         Ok(self.describe(Permission::for_operation(name, resource)))

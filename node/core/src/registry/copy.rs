@@ -9,7 +9,8 @@
 mod fallback_tag;
 mod link;
 
-use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
 
 use cluster_core::command::{Author, Condition};
 use cluster_core::key::RepositoryId;
@@ -18,16 +19,19 @@ use cluster_core::state;
 use futures::future::join_all;
 use macros::boxed;
 use proto::digest::{Algorithm, Digest};
+use proto::image_manifests::is_own_tag;
 use proto::image_manifests::{ImageManifest, TooManyManifests};
 use proto::name::Tag;
-use proto::referrer::is_fallback_tag;
 use proto::referrer_list::is_list;
 use proto::settings::Scenario;
+use tokio_util::sync::CancellationToken;
 
 use super::Registry;
-use super::error::{RefusableResult, Result};
+use super::error::RefusableResult;
+use super::push::Source;
 use super::push::{ManifestPut, ManifestRefusal};
 use super::stored_manifest::StoredManifest;
+use super::upstream::UpstreamError;
 use fallback_tag::FallbackTags;
 
 const MAX_CONCURRENT_MANIFESTS: usize = 16;
@@ -46,7 +50,7 @@ pub enum ImmutableTags {
 
 pub struct ImageCopy<'a> {
     pub from: &'a RepositoryId,
-    /// Everything that belongs to the image ([`Registry::image_manifests`]), with the tags for the target repository.
+    /// Everything that belongs to the image (`images::complete`), with the tags for the target repository.
     /// The image itself is last.
     pub manifests: Vec<ImageManifest>,
     /// The target repository. It is created if it does not exist.
@@ -63,6 +67,9 @@ pub enum ImageCopyError {
     NotFound,
     #[error(transparent)]
     TooMany(#[from] TooManyManifests),
+    /// Parts of a cached image could not be fetched.
+    #[error(transparent)]
+    Upstream(Arc<UpstreamError>),
     #[error("no node has the layer {0}")]
     LayerLost(Digest),
     /// The target repository refuses the image, as it would refuse a push.
@@ -75,50 +82,17 @@ pub enum ImageCopyError {
 }
 
 impl Registry {
-    /// Returns all manifests that belong to an image. The image itself is last. Empty if the image cannot be pulled.
-    #[boxed]
-    pub async fn image_manifests(
-        &self,
-        repository: &RepositoryId,
-        image: &Digest,
-    ) -> RefusableResult<Vec<ImageManifest>, TooManyManifests> {
-        let reader = self.metadata.read().await?;
-        Ok(tokio::task::block_in_place(|| state::image::manifests(&reader, repository, image))?)
-    }
-
-    /// Returns the entries of the indexes among `manifests` that the repository has neither as a manifest nor as a
-    /// layer. Lists of referrers are left out, because they go on naming referrers that were deleted.
-    pub fn missing_entries(
-        &self,
-        repository: &RepositoryId,
-        manifests: &[ImageManifest],
-    ) -> Result<Vec<Digest>> {
-        let reader = self.metadata.read_local()?;
-        let present: BTreeSet<Digest> = manifests.iter().map(|manifest| manifest.digest).collect();
-        let find = || {
-            let mut missing = Vec::new();
-            for ImageManifest { digest, .. } in
-                manifests.iter().filter(|one| !one.tags.iter().any(is_fallback_tag))
-            {
-                let record = state::manifest::manifest(&reader, repository, digest)?;
-                for entry in record.into_iter().flat_map(|record| record.children) {
-                    if !present.contains(&entry) && state::blob::link(&reader, repository, &entry)?.is_none()
-                    {
-                        missing.push(entry);
-                    }
-                }
-            }
-            Ok(missing)
-        };
-        tokio::task::block_in_place(find)
-    }
-
-    /// Copies an image. Cancel safe: a repeated call continues.
+    /// Copies an image. It is stored only after `previous` is cancelled, because images are dated by their arrival. Cancel
+    /// safe: a repeated call continues.
     ///
     /// # Errors
     /// Temporary ones: the cluster has no quorum, or the other region cannot be reached.
     #[boxed]
-    pub async fn copy_image(&self, copy: ImageCopy<'_>) -> RefusableResult<(), ImageCopyError> {
+    pub async fn copy_image(
+        &self,
+        copy: ImageCopy<'_>,
+        previous: Option<&CancellationToken>,
+    ) -> RefusableResult<(), ImageCopyError> {
         let Some((image, parts)) = copy.manifests.split_last() else {
             return Ok(Err(ImageCopyError::NotFound));
         };
@@ -138,6 +112,16 @@ impl Registry {
                 }
             }
         }
+        if let Some(previous) = previous {
+            // Linking takes longest, and need not wait.
+            let blobs = self.stored_manifest(copy.from, &image.digest)?.map(|stored| stored.record.blobs);
+            if let Err(lost) = self.link_blobs(copy.to, &blobs.unwrap_or_default()).await? {
+                return Ok(Err(ImageCopyError::LayerLost(lost)));
+            }
+            previous.cancelled().await;
+            // Times have milliseconds, and the digest decides between equal ones.
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
         Ok(self.copy_last(&copy, image).await?.and(conflict))
     }
 
@@ -152,7 +136,7 @@ impl Registry {
         };
         // A list of signatures can itself be the copied image. It must not replace a longer list in the target
         // repository.
-        let is_list_tag = |tag: &Tag| is_fallback_tag(tag) && is_list(&stored.content);
+        let is_list_tag = |tag: &Tag| !is_own_tag(tag, &image.digest) && is_list(&stored.content);
         let (list_tags, tags): (Vec<Tag>, Vec<Tag>) = image.tags.iter().cloned().partition(is_list_tag);
         if !list_tags.is_empty() {
             let list = ImageManifest { digest: image.digest, tags: list_tags };
@@ -251,7 +235,7 @@ impl Registry {
             let there = state::image::image(&reader, copy.to, &digest)?;
             let tags_there = state::tag::tags_of_manifest(&reader, copy.to, &digest)?;
             let there = there
-                .filter(|there| there.state.class == StorageClass::Active && !there.state.is_from_upstream);
+                .filter(|there| there.state.class == StorageClass::Active && !there.state.is_evictable());
             if there.is_some_and(|there| there.manifest.blobs == stored.record.blobs)
                 && tags.iter().all(|tag| tags_there.contains(tag))
             {
@@ -263,7 +247,7 @@ impl Registry {
             // Without tags, the condition would apply to the manifest itself.
             let condition = condition.clone().filter(|_| !tags.is_empty());
             let put = ManifestPut { digest, content, manifest, tags: tags.clone(), condition, by };
-            match self.put_manifest(copy.to, put).await? {
+            match self.store_manifest(copy.to, put, Source::Cluster).await? {
                 Err(ManifestRefusal::TagImmutable(tag)) if copy.immutable_tags == ImmutableTags::Skip => {
                     tags.retain(|other| *other != tag);
                 }

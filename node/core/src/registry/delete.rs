@@ -7,7 +7,7 @@ use cluster_core::record::{ManifestRecord, TagRecord};
 use cluster_core::state;
 use macros::boxed;
 use proto::digest::Digest;
-use proto::name::{Reference, Tag};
+use proto::name::Tag;
 
 use super::Registry;
 use super::error::{RefusableResult, RegistryError, Result};
@@ -23,38 +23,10 @@ pub enum BlobDeletion {
 }
 
 impl Registry {
-    /// Deletes a tag, or a manifest with all of its tags. Returns false if it does not exist. All APIs have the same
-    /// rule: an image that an index contains is not deleted, because the index could no longer be pulled.
-    #[boxed]
-    pub async fn delete_manifest(
-        &self,
-        repository: &RepositoryId,
-        reference: Reference,
-        by: &Author,
-    ) -> Result<bool> {
-        let digest = match reference {
-            Reference::Tag(tag) => return self.delete_tag(repository, tag, None, by).await,
-            Reference::Digest(digest) => digest,
-        };
-        match self.delete_image(repository, ImageIdentifier::Digest(digest), by).await? {
-            Ok(_) => {}
-            Err(ImageRefusal::NotFound) => return Ok(false),
-            Err(ImageRefusal::Protected) => return Err(RegistryError::Protected),
-            Err(ImageRefusal::ReferencedByIndex(index)) => {
-                return Err(RegistryError::ReferencedByIndex(index));
-            }
-            Err(_) => return Err(RegistryError::Unexpected),
-        }
-        // Reads by digest may use an outdated state, so this deletion must reach all nodes before the response. Reads
-        // by tag never do, so deletions of tags need not wait.
-        self.wait_until_applied().await;
-        Ok(true)
-    }
-
     /// Deletes a tag, but not its image. Returns false if the tag does not exist, or points to another image than
     /// `expected`.
     #[boxed]
-    pub async fn delete_tag(
+    pub(crate) async fn delete_tag(
         &self,
         repository: &RepositoryId,
         tag: Tag,
@@ -72,7 +44,7 @@ impl Registry {
     /// Deletes an image by Amazon ECR's rules and returns the deleted digests with their tags. Call
     /// [`Registry::wait_until_applied`] after the last deletion of a request.
     #[boxed]
-    pub async fn delete_image(
+    pub(crate) async fn delete_image(
         &self,
         repository: &RepositoryId,
         image: ImageIdentifier,

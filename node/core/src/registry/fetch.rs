@@ -10,6 +10,7 @@ use macros::boxed;
 use proto::digest::Digest;
 
 use super::Registry;
+use super::edge::CutOff;
 use super::error::{RegistryError, Result};
 use crate::adapters::exchange::{Fetch, StoreSink};
 
@@ -27,6 +28,19 @@ pub enum OpenBlob {
 }
 
 impl Registry {
+    /// Ends when a client should no longer wait for the first bytes of `opened`: at an edge that has to fetch them, and is
+    /// cut off. The fetch itself gives up only after half a minute, because another node may still get the blob.
+    pub fn gives_up_on(&self, opened: &OpenBlob) -> impl Future<Output = CutOff> + use<> {
+        let edge = self.edge.clone().filter(|_| matches!(opened, OpenBlob::Fetching(_)));
+        async move {
+            match edge {
+                Some(edge) => edge.wait_until_cut_off().await,
+                None => std::future::pending().await,
+            }
+            CutOff
+        }
+    }
+
     /// Returns the checked bytes of `range` in order. The stream fails as soon as no other node has the blob any more.
     /// The fetch stops when the last stream and the last clone of `fetch` are dropped.
     pub fn fetched_bytes(

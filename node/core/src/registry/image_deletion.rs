@@ -9,19 +9,17 @@ use cluster::{StateReader, StorageError};
 use cluster_core::command::image::{DeleteOrArchive, ImageCommand};
 use cluster_core::command::{Author, Command, ImageRefusal, Response};
 use cluster_core::key::RepositoryId;
+use cluster_core::state::image::{Extent, whole};
 use cluster_core::state::{self, StateError};
 use futures::future::join_all;
 use macros::boxed;
 use proto::digest::Digest;
-use proto::image_manifests::{MAX_MANIFESTS, ManifestLinks};
 use proto::lifecycle::Action;
 use proto::name::{Reference, Tag};
 
 use super::Registry;
 use super::error::{RefusableResult, RegistryError, Result};
 
-/// Maximum number of indexes that are read for one manifest. A manifest that more indexes contain is not deleted.
-const MAX_INDEXES: usize = 1000;
 /// Number of manifests that are deleted in parallel. Each may move 4 MiB to the trash.
 const MAX_CONCURRENT_DELETIONS: usize = 8;
 /// Maximum number of attempts to delete a part: an image of a deleted index, or an attached artifact. An attempt fails
@@ -55,6 +53,28 @@ impl ImageDeletion {
     /// Returns the digests of the manifests in the order of their deletion.
     pub fn manifests(&self) -> impl Iterator<Item = Digest> {
         self.manifests.iter().map(|manifest| manifest.digest)
+    }
+
+    /// Returns each manifest once for each of its tags, or once without a tag.
+    pub(crate) fn names(&self) -> Vec<(Digest, Option<Tag>)> {
+        let mut names = Vec::new();
+        for DeleteOrArchive { digest, tags, .. } in &self.manifests {
+            names.extend(
+                tags.iter()
+                    .cloned()
+                    .map(Some)
+                    .chain(tags.is_empty().then_some(None))
+                    .map(|tag| (*digest, tag)),
+            );
+        }
+        names
+    }
+
+    /// Leaves out the manifests that were not `deleted`.
+    #[must_use]
+    pub fn limited_to(mut self, deleted: &BTreeSet<Digest>) -> Self {
+        self.manifests.retain(|manifest| deleted.contains(&manifest.digest));
+        self
     }
 
     /// Returns the tags that the deletion removes, including the tags of attached artifacts.
@@ -91,12 +111,19 @@ impl ImageDeletion {
         if is_protected {
             return Ok(Err(DeletionRefusal::Protected));
         }
-        if let Some(index) = state::image::parent_indexes(reader, repository, &digest)?.any {
+        if let Some(index) = state::image::relations(reader, repository, &digest)?
+            .and_then(|mut related| related.indexes.pop())
+        {
             let tags = state::tag::tags_of_manifest(reader, repository, &index)?;
             return Ok(Err(DeletionRefusal::NeededByIndex { index, tags }));
         }
         let removed_tags = first.tags.clone();
-        let manifests = with_parts(reader, repository, first)?;
+        let mut manifests = vec![first];
+        for part in
+            whole(reader, repository, &digest, Extent::Delete)?.unwrap_or_default().digests().rev().skip(1)
+        {
+            manifests.extend(deletion_command(reader, repository, &part)?.map(|(command, _)| command));
+        }
         Ok(Ok(Self { digest, removed_tags, remaining_tags: Vec::new(), manifests }))
     }
 }
@@ -124,53 +151,11 @@ fn deletion_command(
     Ok(Some((command, is_protected)))
 }
 
-/// Returns `first` with the images and attached artifacts that would be unreachable without it: no other index contains
-/// them, and they have no tags but the fallback tags of these images.
-fn with_parts(
-    reader: &StateReader,
-    repository: &RepositoryId,
-    first: DeleteOrArchive,
-) -> Result<Vec<DeleteOrArchive>, StateError<StorageError>> {
-    let (mut known, mut own_tags) = (BTreeSet::from([first.digest]), BTreeSet::new());
-    let (mut manifests, mut next) = (vec![first], 0);
-    while let Some(digest) = manifests.get(next).map(|manifest| manifest.digest) {
-        next += 1;
-        let manifest = state::manifest::manifest(reader, repository, &digest)?;
-        let children = manifest.map(|manifest| manifest.children).unwrap_or_default();
-        let ManifestLinks { children: mut parts, fallback_tags, referrers } =
-            state::image::manifest_links(reader, repository, &digest, children)?;
-        parts.extend(referrers);
-        for (tag, attached) in fallback_tags {
-            own_tags.insert(tag);
-            parts.push(attached);
-        }
-        let mut seen = BTreeSet::new();
-        parts.retain(|part| !known.contains(part) && seen.insert(*part));
-        for part in parts {
-            if manifests.len() == MAX_MANIFESTS {
-                return Ok(manifests);
-            }
-            // A part that another index needs is skipped. If that index is deleted too, it leads to the part again.
-            let indexes = state::image::manifests_containing(reader, repository, &part, MAX_INDEXES)?;
-            if indexes.len() == MAX_INDEXES || !indexes.iter().all(|index| known.contains(index)) {
-                continue;
-            }
-            if let Some((command, false)) = deletion_command(reader, repository, &part)?
-                && command.tags.iter().all(|tag| own_tags.contains(tag))
-            {
-                known.insert(part);
-                manifests.push(command);
-            }
-        }
-    }
-    Ok(manifests)
-}
-
 impl Registry {
     /// Executes a plan. The images go to the trash or are deleted permanently. Returns what was deleted, or `None` if
     /// the image has changed since it was planned and was kept.
     #[boxed]
-    pub async fn delete_planned(
+    pub(crate) async fn delete_planned(
         &self,
         repository: &RepositoryId,
         mut deletion: ImageDeletion,
@@ -186,19 +171,17 @@ impl Registry {
         let mut manifests = std::mem::take(&mut deletion.manifests);
         let parts = manifests.split_off(manifests.len().min(1));
         for image in &manifests {
-            if self.delete_if_unchanged(image, is_permanent, by).await?.is_err() {
+            if self.delete_if_unchanged(image, by).await?.is_err() {
                 return Ok(None);
             }
         }
         let mut deleted = manifests;
         for batch in parts.chunks(MAX_CONCURRENT_DELETIONS) {
-            let results = join_all(batch.iter().map(|part| self.delete_part(part, is_permanent, by))).await;
+            let results = join_all(batch.iter().map(|part| self.delete_part(part, by))).await;
             for (part, result) in batch.iter().zip(results) {
                 let result = match result? {
                     // Its index was in the same batch.
-                    Err(ImageRefusal::ReferencedByIndex(_)) => {
-                        self.delete_part(part, is_permanent, by).await?
-                    }
+                    Err(ImageRefusal::ReferencedByIndex(_)) => self.delete_part(part, by).await?,
                     result => result,
                 };
                 match result {
@@ -210,20 +193,42 @@ impl Registry {
                 }
             }
         }
+        if is_permanent {
+            self.drop_deleted(repository, &deletion.digest, &deleted).await?;
+        }
         self.wait_until_applied().await;
         Ok(Some(ImageDeletion { manifests: deleted, ..deletion }))
     }
 
-    /// Like [`Self::delete_if_unchanged`], but also deletes a part that was pulled since the deletion was planned.
-    async fn delete_part(
+    /// Takes the manifests of a deleted image out of the trash, except those that another index there needs.
+    async fn drop_deleted(
         &self,
-        part: &DeleteOrArchive,
-        is_permanent: bool,
-        by: &Author,
-    ) -> RefusableResult<(), ImageRefusal> {
+        repository: &RepositoryId,
+        image: &Digest,
+        deleted: &[DeleteOrArchive],
+    ) -> Result<()> {
+        let mut needed = BTreeSet::new();
+        if deleted.len() > 1 {
+            let reader = self.metadata.read().await?;
+            needed = tokio::task::block_in_place(|| {
+                state::image::needed_by_other_trash(&reader, repository, image)
+            })?;
+        }
+        for batch in deleted.chunks(MAX_CONCURRENT_DELETIONS) {
+            let dropped = batch.iter().filter(|manifest| !needed.contains(&manifest.digest));
+            join_all(dropped.map(|manifest| self.drop_trashed(repository, &manifest.digest)))
+                .await
+                .into_iter()
+                .collect::<Result<()>>()?;
+        }
+        Ok(())
+    }
+
+    /// Like [`Self::delete_if_unchanged`], but also deletes a part that was pulled since the deletion was planned.
+    async fn delete_part(&self, part: &DeleteOrArchive, by: &Author) -> RefusableResult<(), ImageRefusal> {
         let mut part = part.clone();
         for _ in 1..MAX_ATTEMPTS {
-            match self.delete_if_unchanged(&part, is_permanent, by).await? {
+            match self.delete_if_unchanged(&part, by).await? {
                 Err(ImageRefusal::Changed) => {}
                 result => return Ok(result),
             }
@@ -233,14 +238,13 @@ impl Registry {
                 _ => return Ok(Err(ImageRefusal::Changed)),
             }
         }
-        self.delete_if_unchanged(&part, is_permanent, by).await
+        self.delete_if_unchanged(&part, by).await
     }
 
-    /// Moves a manifest to the trash, or deletes it permanently. Refused if it changed since the deletion was planned.
+    /// Moves a manifest to the trash. Refused if it changed since the deletion was planned.
     async fn delete_if_unchanged(
         &self,
         manifest: &DeleteOrArchive,
-        is_permanent: bool,
         by: &Author,
     ) -> RefusableResult<(), ImageRefusal> {
         let DeleteOrArchive { repository, digest, .. } = manifest;
@@ -252,9 +256,7 @@ impl Registry {
             _ => return Err(RegistryError::Unexpected),
         }
         tracing::info!(%repository, %digest, by = by.name, "image deleted");
-        if is_permanent {
-            self.drop_trashed(repository, digest).await?;
-        }
+
         if let Some(before) = before {
             self.rescan_after_vex_change(repository, before.artifact_type.as_deref(), before.subject).await;
         }

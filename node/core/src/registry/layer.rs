@@ -171,7 +171,7 @@ impl Registry {
         }));
         let response = match rules {
             PushRules::Oci => self.propose_push(repository, command, by).await?,
-            PushRules::Ecr | PushRules::Upstream => self.propose(command).await?,
+            PushRules::Ecr | PushRules::Upstream | PushRules::Trash => self.propose(command).await?,
         };
         match response {
             Response::BlobLinked { generation } => Ok(generation),

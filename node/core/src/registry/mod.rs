@@ -28,6 +28,7 @@ mod push;
 mod quota;
 mod rate;
 pub mod scan;
+pub mod served_images;
 mod staging;
 mod stored_manifest;
 mod system_files;
@@ -36,6 +37,7 @@ mod upload_nodes;
 mod upload_owner;
 pub mod upstream;
 
+use std::time::Duration;
 use std::time::Instant;
 
 use blobs::BlobStore;
@@ -60,7 +62,7 @@ use outbound::OutboundClient;
 pub use propose::{BATCH_SIZE, propose_all};
 pub use pull::{FoundManifest, ReferrerRow};
 pub use pull_times::PullTimes;
-pub use push::{EcrPutRefusal, ManifestPut, ManifestRefusal};
+pub use push::{ManifestPut, ManifestRefusal, OWN_AUTHOR, Source};
 use quota::ExceededQuota;
 use rate::LimitKey;
 pub use rate::RequestLimiter;
@@ -97,6 +99,8 @@ pub struct Registry {
     pub scans: scan::ScanCaches,
     /// Decides which images can be pulled.
     pub gates: gate::Gates,
+    /// Images whose signatures an edge keeps.
+    pub served: served_images::ServedImages,
 }
 
 impl Registry {
@@ -140,6 +144,23 @@ impl Registry {
         match self.edge {
             Some(_) => self.metadata.read_local(),
             None => self.metadata.read().await,
+        }
+    }
+
+    /// Runs a look-up for a `HEAD` request, as clients send before a push. At an edge that takes pushes while it is cut
+    /// off, content that the cluster cannot confirm counts as missing, so that the client pushes it.
+    pub(crate) async fn find_before_push<T>(
+        &self,
+        lookup: impl Future<Output = Result<Option<T>>>,
+    ) -> Result<Option<T>> {
+        /// Maximum time for the cluster to tell whether it has content that this edge lacks.
+        const TIMEOUT: Duration = Duration::from_millis(500);
+        if !self.edge.as_ref().is_some_and(edge::Edge::accepts_pushes) {
+            return lookup.await;
+        }
+        match tokio::time::timeout(TIMEOUT, lookup).await {
+            Err(_) | Ok(Err(RegistryError::Read(ReadError::Unavailable(_)))) => Ok(None),
+            Ok(found) => found,
         }
     }
 

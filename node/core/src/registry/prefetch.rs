@@ -6,12 +6,11 @@ use std::sync::Arc;
 
 use blobs::BlobCopy;
 use cluster::StateReader;
-use cluster_core::key::RepositoryId;
 use cluster_core::record::{ManifestRecord, RegistryDocument};
+use cluster_core::state::image::{Extent, whole};
 use cluster_core::state::{self, StateResult};
 use parking_lot::Mutex;
 use proto::digest::Digest;
-use proto::image_manifests::TooManyManifests;
 use proto::prefetch::{ImageSelector, MAX_RULES, Prefetch};
 
 pub use super::fetch::to_blob_copy;
@@ -54,10 +53,11 @@ pub fn blobs_of(
     for TaggedImage { repository, digest, tags } in
         images(reader, selector.registry(), |name| selector.matches_repository(name))?
     {
-        if selector.matches(&digest, tags.iter())
-            && let Err(reason) = blobs_of_image(reader, &repository, &digest, &mut found)?
-        {
-            tracing::warn!(%repository, %digest, %reason, "image not prefetched");
+        if selector.matches(&digest, tags.iter()) {
+            match whole(reader, &repository, &digest, Extent::Copy)? {
+                Ok(whole) => add_copies(reader, whole.blobs, &mut found)?,
+                Err(reason) => tracing::warn!(%repository, %digest, %reason, "image not prefetched"),
+            }
         }
     }
     Ok(found)
@@ -80,7 +80,7 @@ pub fn awaits_layers(
         if !selector.matches(&digest, tags.iter()) {
             continue;
         }
-        for part in state::image::manifests(reader, &repository, &digest)?.unwrap_or_default() {
+        for part in whole(reader, &repository, &digest, Extent::Copy)?.unwrap_or_default().manifests {
             let record = state::manifest::manifest_with_late_layers(reader, &repository, &part.digest)?;
             let lacks_layers = |record: &ManifestRecord| {
                 record.foreign_layers.iter().any(|layer| !record.blobs.contains(layer))
@@ -93,28 +93,16 @@ pub fn awaits_layers(
     Ok(false)
 }
 
-/// Adds the blobs of everything that belongs to an image to `found`.
-pub fn blobs_of_image(
+/// Adds what the cluster's nodes have of these blobs to `found`.
+pub fn add_copies(
     reader: &StateReader,
-    repository: &RepositoryId,
-    digest: &Digest,
+    blobs: Vec<Digest>,
     found: &mut BTreeMap<Digest, BlobCopy>,
-) -> StateResult<Result<(), TooManyManifests>, StateReader> {
-    let manifests = match state::image::manifests(reader, repository, digest)? {
-        Ok(manifests) => manifests,
-        Err(refusal) => return Ok(Err(refusal)),
-    };
-    for one in manifests {
-        let manifest = state::manifest::manifest_with_late_layers(reader, repository, &one.digest)?;
-        let Some(manifest) = manifest else { continue };
-        for blob in manifest.blobs {
-            // A blob without a record is fetched from its upstream registry when a client pulls it.
-            if let Some(record) = state::blob::blob(reader, &blob)? {
-                found.insert(blob, to_blob_copy(blob, &record));
-            }
-        }
+) -> StateResult<(), StateReader> {
+    for blob in blobs {
+        found.extend(state::blob::blob(reader, &blob)?.map(|record| (blob, to_blob_copy(blob, &record))));
     }
-    Ok(Ok(()))
+    Ok(())
 }
 
 /// Blobs that this node keeps because of prefetch rules.

@@ -1,7 +1,5 @@
 //! Stores manifests.
 
-use std::collections::BTreeMap;
-
 use cluster_core::command::image::{ImageCommand, ImageRefusal, ImportImage, PushRules, PutImage};
 use cluster_core::command::{Author, Command, Condition, PutManifest, Response};
 use cluster_core::format_level;
@@ -18,6 +16,9 @@ use proto::settings::DocumentId;
 use super::Registry;
 use super::error::{RefusableResult, RegistryError, Result};
 use super::quota::ExceededQuota;
+
+/// Author of what the cluster makes by itself, such as signatures and reports. No caller has this name.
+pub const OWN_AUTHOR: &str = "shoal";
 
 pub struct ManifestPut {
     /// Digest of `content`, already checked.
@@ -51,130 +52,125 @@ pub enum ManifestRefusal {
     /// Nodes of older releases could not read the manifest: copies and scans of the image would fail there.
     #[error("until all nodes run this release, mediaType must not be empty or contain capital letters")]
     InexactMediaType,
+    /// Only for [`Source::Ecr`], like the next two.
+    #[error("the repository does not exist")]
+    NoRepository,
+    #[error("the image exists already, with these tags")]
+    AlreadyThere,
+    #[error("the repository lacks images that the index contains")]
+    MissingChildren(Vec<Digest>),
+    /// The source of a move may have another image under this immutable tag.
+    #[error(
+        "the tag {0} is immutable, and the registry that is being imported does not say whether it has it: try again"
+    )]
+    SourceUnavailable(Tag),
+    /// An edge cannot check this push alone.
+    #[error("this site is cut off from the cluster: push without conditions and with one tag at a time")]
+    NeedsCluster,
 }
 
-pub enum EcrPutRefusal {
-    NoRepository,
-    /// The image exists already, with this tag if one was given.
-    AlreadyThere,
-    /// The repository lacks these images, which the index contains.
-    MissingChildren(Vec<Digest>),
-    /// A reason that applies to all APIs.
-    Manifest(ManifestRefusal),
+/// Where a manifest comes from. It decides which rules apply, and which origin its tags get.
+#[derive(Clone, Copy, Debug)]
+pub enum Source<'a> {
+    /// An OCI client, which reached the registry under `host`. The repository is created if necessary.
+    Oci { host: &'a str },
+    /// ECR's `PutImage`: the repository must exist, the image must not, and an index needs all of its images.
+    Ecr,
+    /// Like `Oci`, for what the cluster stores itself: a copy, a signature, a tag that is moved back.
+    Cluster,
+    /// The upstream registry of a cache. Layers may follow later. Tags that a client has set do not move.
+    Upstream,
+    /// The source of an import. Tags that were pushed or deleted here do not move.
+    Import { name: &'a DocumentId, times: SourceTimes },
+    /// The trash. The image and its tags get back their origins.
+    Trash,
 }
 
 impl Registry {
-    /// Stores a manifest and moves tags to it, in one log entry.
+    /// Stores a manifest and moves tags to it, in one log entry. Other crates call `images::put`.
     #[boxed]
-    pub async fn put_manifest(
+    pub(crate) async fn store_manifest(
         &self,
         repository: &RepositoryId,
         put: ManifestPut,
+        source: Source<'_>,
     ) -> RefusableResult<(), ManifestRefusal> {
         if !self.can_all_nodes_read(&put.manifest)? {
             return Ok(Err(ManifestRefusal::InexactMediaType));
         }
-        let (by, subject, kind) = (put.by.clone(), put.manifest.subject, put.manifest.artifact_type.clone());
-        let (origin, digest) = (self.origin(repository, &put).await?, put.digest);
-        let command = put.into_command(repository, origin, PushRules::Oci);
-        let result = match self.propose_push(repository, command, &by).await? {
-            Response::RepositoryRefused(refusal) => return Err(self.creation_error(repository, refusal)),
-            response => self.put_result(repository, &digest, response)?,
-        };
-        if result.is_ok() {
-            self.rescan_after_vex_change(repository, kind.as_deref(), subject).await;
-        }
-        Ok(result)
-    }
-
-    /// Stores a manifest from an upstream registry in an existing repository. Tags that a client has pushed to this
-    /// cluster do not move.
-    #[boxed]
-    pub async fn put_cached(
-        &self,
-        repository: &RepositoryId,
-        put: ManifestPut,
-    ) -> RefusableResult<(), ManifestRefusal> {
-        if !self.can_all_nodes_read(&put.manifest)? {
-            return Ok(Err(ManifestRefusal::InexactMediaType));
+        if matches!(source, Source::Oci { .. } | Source::Ecr | Source::Cluster)
+            && let Err(refusal) = self.check_against_move(repository, &put).await?
+        {
+            return Ok(Err(refusal));
         }
         let (by, digest) = (put.by.clone(), put.digest);
-        // The image's configuration is not here yet, so its platform is unknown.
-        let origin = || ManifestOrigin { pushed_by: by.name.clone(), platform: None };
-        let origin = self.stores_origins()?.then(origin);
-        let command = put.into_command(repository, origin, PushRules::Upstream).with_author(by);
-        self.put_result(repository, &digest, self.propose(command).await?)
-    }
-
-    /// Stores a manifest from the source of the import `import` in an existing repository. Tags that were pushed or
-    /// deleted here do not move.
-    #[boxed]
-    pub async fn put_imported(
-        &self,
-        repository: &RepositoryId,
-        put: ManifestPut,
-        import: &DocumentId,
-        times: SourceTimes,
-    ) -> RefusableResult<(), ManifestRefusal> {
-        let (by, subject, kind) = (put.by.clone(), put.manifest.subject, put.manifest.artifact_type.clone());
-        let (platform, digest) = (self.platform(repository, &put.manifest).await, put.digest);
-        let manifest =
-            put.into_fields(repository, Some(ManifestOrigin { pushed_by: by.name.clone(), platform }));
-        let last_pull_ms = match times.last_pull {
-            LastPull::Never => None,
-            LastPull::At(time_ms) => Some(time_ms),
-            // Becomes the log time. Otherwise rules about unpulled images would delete those that are in use.
-            LastPull::Unknown => Some(u64::MAX),
+        let (subject, kind) = (put.manifest.subject, put.manifest.artifact_type.clone());
+        let command = self.put_command(repository, put, source).await?;
+        let response = match source {
+            Source::Oci { .. } | Source::Cluster | Source::Trash => match self
+                .propose_push(repository, command, &by)
+                .await?
+            {
+                Response::RepositoryRefused(refusal) => return Err(self.creation_error(repository, refusal)),
+                response => response,
+            },
+            Source::Ecr | Source::Upstream | Source::Import { .. } => {
+                self.propose(command.with_author(by)).await?
+            }
         };
-        let command =
-            ImportImage { manifest, import: import.clone(), pushed_ms: times.pushed_ms, last_pull_ms };
-        let response = self.propose(Command::from(ImageCommand::Import(command)).with_author(by)).await?;
         let result = self.put_result(repository, &digest, response)?;
-        if result.is_ok() {
+        // The layers of a cached document are not here yet.
+        if result.is_ok() && !matches!(source, Source::Upstream) {
             self.rescan_after_vex_change(repository, kind.as_deref(), subject).await;
         }
         Ok(result)
     }
 
-    /// Stores an image by Amazon ECR's rules: the repository must exist, the image must not, and an index needs all of
-    /// its images.
-    #[boxed]
-    pub async fn put_image(
+    async fn put_command(
         &self,
         repository: &RepositoryId,
         put: ManifestPut,
-    ) -> RefusableResult<(), EcrPutRefusal> {
-        if !self.can_all_nodes_read(&put.manifest)? {
-            return Ok(Err(EcrPutRefusal::Manifest(ManifestRefusal::InexactMediaType)));
-        }
-        let (by, subject, kind) = (put.by.clone(), put.manifest.subject, put.manifest.artifact_type.clone());
-        let (origin, digest) = (self.origin(repository, &put).await?, put.digest);
-        let command = put.into_command(repository, origin, PushRules::Ecr).with_author(by);
-        Ok(Err(match self.propose(command).await? {
-            Response::ImageRefused(ImageRefusal::NoRepository) => EcrPutRefusal::NoRepository,
-            Response::ImageRefused(ImageRefusal::AlreadyExists) => EcrPutRefusal::AlreadyThere,
-            Response::ImageRefused(ImageRefusal::MissingChildren(children)) => {
-                EcrPutRefusal::MissingChildren(children)
+        source: Source<'_>,
+    ) -> Result<Command> {
+        let level = state::node::level(&self.metadata.read_local()?)?;
+        let rules = match source {
+            Source::Import { name, times } => {
+                let platform = self.platform(repository, &put.manifest).await;
+                let origin = ManifestOrigin { pushed_by: put.by.name.clone(), platform };
+                let last_pull_ms = match times.last_pull {
+                    LastPull::Never => None,
+                    LastPull::At(time_ms) => Some(time_ms),
+                    // Becomes the log time. Otherwise rules about unpulled images would delete those that are in use.
+                    LastPull::Unknown => Some(u64::MAX),
+                };
+                let (manifest, import) = (put.into_fields(repository, Some(origin)), name.clone());
+                return Ok(ImageCommand::Import(ImportImage {
+                    manifest,
+                    import,
+                    pushed_ms: times.pushed_ms,
+                    last_pull_ms,
+                })
+                .into());
             }
-            response => match self.put_result(repository, &digest, response)? {
-                Ok(()) => {
-                    self.rescan_after_vex_change(repository, kind.as_deref(), subject).await;
-                    return Ok(Ok(()));
-                }
-                Err(refusal) => EcrPutRefusal::Manifest(refusal),
-            },
-        }))
-    }
-
-    /// Returns who pushes an image, and its platform. `None` if the image is stored already and keeps its origin, or if
-    /// a node runs a release that cannot store origins.
-    async fn origin(&self, repository: &RepositoryId, put: &ManifestPut) -> Result<Option<ManifestOrigin>> {
-        let stored = state::manifest::manifest(&self.metadata.read_local()?, repository, &put.digest)?;
-        if stored.is_some() || !self.stores_origins()? {
-            return Ok(None);
+            Source::Ecr => PushRules::Ecr,
+            Source::Upstream => PushRules::Upstream,
+            Source::Trash if level >= format_level::IMAGE_ROLES => PushRules::Trash,
+            Source::Oci { .. } | Source::Cluster | Source::Trash => PushRules::Oci,
+        };
+        // An image that is stored already keeps its origin.
+        let is_new =
+            state::manifest::manifest(&self.metadata.read_local()?, repository, &put.digest)?.is_none();
+        let mut origin = None;
+        if level >= format_level::MANIFEST_ORIGINS && (is_new || rules == PushRules::Upstream) {
+            // The configuration of a cached image is not here yet, so its platform is unknown.
+            let platform = if rules == PushRules::Upstream {
+                None
+            } else {
+                self.platform(repository, &put.manifest).await
+            };
+            origin = Some(ManifestOrigin { pushed_by: put.by.name.clone(), platform });
         }
-        let platform = self.platform(repository, &put.manifest).await;
-        Ok(Some(ManifestOrigin { pushed_by: put.by.name.clone(), platform }))
+        Ok(ImageCommand::Put(PutImage { manifest: put.into_fields(repository, origin), rules }).into())
     }
 
     /// Converts the response to the push of the image `digest`.
@@ -190,15 +186,16 @@ impl Registry {
             Response::SizeMismatch(sizes) => ManifestRefusal::SizeMismatch(sizes),
             Response::ConditionFailed { current } => ManifestRefusal::ConditionFailed(current),
             Response::TagImmutable { tag } => ManifestRefusal::TagImmutable(tag),
+            Response::ImageRefused(ImageRefusal::NoRepository) => ManifestRefusal::NoRepository,
+            Response::ImageRefused(ImageRefusal::AlreadyExists) => ManifestRefusal::AlreadyThere,
+            Response::ImageRefused(ImageRefusal::MissingChildren(children)) => {
+                ManifestRefusal::MissingChildren(children)
+            }
             Response::ImageRefused(ImageRefusal::OverQuota(quota)) => {
                 ManifestRefusal::OverQuota(self.exceeded_quota(repository, quota, Some(digest))?)
             }
             _ => return Err(RegistryError::Unexpected),
         }))
-    }
-
-    fn stores_origins(&self) -> Result<bool> {
-        Ok(state::node::level(&self.metadata.read_local()?)? >= format_level::MANIFEST_ORIGINS)
     }
 
     fn can_all_nodes_read(&self, manifest: &Manifest) -> Result<bool> {
@@ -208,32 +205,13 @@ impl Registry {
 }
 
 impl ManifestPut {
-    fn into_command(
-        self,
-        repository: &RepositoryId,
-        origin: Option<ManifestOrigin>,
-        rules: PushRules,
-    ) -> Command {
-        ImageCommand::Put(PutImage { manifest: self.into_fields(repository, origin), rules }).into()
-    }
-
     fn into_fields(self, repository: &RepositoryId, origin: Option<ManifestOrigin>) -> PutManifest {
-        let manifest = self.manifest;
-        let (foreign, required): (Vec<_>, Vec<_>) = manifest.blobs.iter().partition(|blob| blob.foreign);
+        let Self { digest, content, manifest, tags, condition, .. } = self;
         PutManifest {
-            repository: repository.clone(),
-            digest: self.digest,
-            media_type: manifest.kind.media_type().to_owned(),
-            content: self.content,
-            blobs: required.into_iter().map(|blob| (blob.digest, blob.size)).collect(),
-            foreign_layers: foreign.into_iter().map(|blob| blob.digest).collect(),
+            tags,
+            condition,
             origin,
-            children: manifest.children.iter().map(|child| child.digest).collect(),
-            subject: manifest.subject,
-            artifact_type: manifest.artifact_type,
-            annotations: if manifest.subject.is_some() { manifest.annotations } else { BTreeMap::new() },
-            tags: self.tags,
-            condition: self.condition,
+            ..PutManifest::new(repository.clone(), digest, content, manifest)
         }
     }
 }

@@ -27,6 +27,7 @@ use time::format_description::well_known::Rfc3339;
 use super::Registry;
 use super::error::{RefusableResult, RegistryError, Result};
 use super::push::{ManifestPut, ManifestRefusal};
+use super::push::{OWN_AUTHOR, Source};
 use crate::adapters::copies::CopyError;
 
 const MANIFEST_TYPE: &str = "application/vnd.oci.image.manifest.v1+json";
@@ -55,7 +56,7 @@ impl Registry {
         bytes: Bytes,
     ) -> Result<()> {
         let descriptor =
-            self.store(&self.system_repository(repository)?, media_type, bytes, &"shoal".into()).await?;
+            self.store(&self.system_repository(repository)?, media_type, bytes, &OWN_AUTHOR.into()).await?;
         let manifest = artifact_manifest(media_type, &descriptor, &descriptor, None, None);
         self.tag_system_manifests(repository, vec![(name.clone(), manifest)]).await
     }
@@ -80,7 +81,7 @@ impl Registry {
             }
         };
         let body = Box::pin(stream::iter((0..size).step_by(CHUNK_SIZE)).then(read));
-        self.store_stream(&self.system_repository(repository)?, (digest, size), body, &"shoal".into())
+        self.store_stream(&self.system_repository(repository)?, (digest, size), body, &OWN_AUTHOR.into())
             .await?;
         let descriptor = Descriptor { media_type: media_type.to_owned(), digest, size };
         Ok(artifact_manifest(media_type, &descriptor, &descriptor, None, Some((CREATED_ANNOTATION, created))))
@@ -96,7 +97,7 @@ impl Registry {
         for (name, manifest) in manifests {
             let old =
                 state::tag::tag(&self.metadata.read_local()?, &repository, &name)?.map(|tag| tag.digest);
-            let new = self.put(&repository, manifest, vec![name], "shoal".into()).await?;
+            let new = self.put(&repository, manifest, vec![name], OWN_AUTHOR.into()).await?;
             let new = new.map_err(|_| RegistryError::Unexpected)?;
             replaced.extend(old.filter(|old| *old != new));
         }
@@ -130,6 +131,7 @@ impl Registry {
         let manifest = state::manifest::manifest(&self.metadata.read().await?, repository, subject)?;
         let manifest = manifest.ok_or(RegistryError::Unexpected)?;
         let subject = Descriptor { media_type: manifest.media_type, digest: *subject, size: manifest.size };
+        self.make_room_for_attachment(repository, subject.digest, bytes.len() as u64).await?;
         let layer = self.store(repository, media_type, bytes, by).await?;
         let config = self.store(repository, EMPTY_CONFIG_TYPE, Bytes::from_static(b"{}"), by).await?;
         let content = artifact_manifest(media_type, &config, &layer, Some(&subject), annotation);
@@ -184,7 +186,7 @@ impl Registry {
             Manifest::parse(Some(MANIFEST_TYPE), &content).map_err(|_| RegistryError::Unexpected)?;
         let digest = Digest::of(Algorithm::Sha256, &content);
         let put = ManifestPut { digest, content, manifest, tags, condition: None, by };
-        Ok(self.put_manifest(repository, put).await?.map(|()| digest))
+        Ok(self.store_manifest(repository, put, Source::Cluster).await?.map(|()| digest))
     }
 
     /// Deletes the content under `name`.

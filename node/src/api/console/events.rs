@@ -40,7 +40,14 @@ async fn events_of_repository(
     before: Option<u64>,
 ) -> Result<(Vec<EventInfo>, Option<u64>)> {
     let (registry, repository) = (request.registry_name(), name.to_string());
-    let query = ImageHistoryQuery { registry, repository, tag: None, before, limit: Some(PAGE_SIZE) };
+    let query = ImageHistoryQuery {
+        registry,
+        repository,
+        tag: None,
+        before,
+        limit: Some(PAGE_SIZE),
+        whole_images: true,
+    };
     let history = images::history::show(request.control(), &request.actor, query).await?;
     Ok((history.changes.into_iter().map(|change| change.event).collect(), history.next))
 }

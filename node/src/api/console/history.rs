@@ -23,6 +23,7 @@ pub(super) async fn show(request: &PageRequest, name: &RepositoryName) -> Result
         tag: request.query.text("tag"),
         before: request.query.text("before").map(|text| text.parse()).transpose().map_err(Error::invalid)?,
         limit: Some(PAGE_SIZE),
+        whole_images: true,
     };
     let history = images::history::show(request.control(), &request.actor, query).await?;
     let may_put = request.may_change(Ecr::PutImage, &request.repository(name))?;

@@ -8,7 +8,8 @@ use proto::name::{RepositoryName, Tag};
 use super::failure::{EcrResult, server_failure};
 use super::image;
 use super::request::EcrRequest;
-use node_core::registry::{EcrPutRefusal, ManifestPut, ManifestRefusal};
+use node_core::images;
+use node_core::registry::{ManifestPut, ManifestRefusal, Source};
 
 /// Stores a manifest. All layers, and all images of an index, must exist.
 pub(super) async fn put(call: &EcrRequest<'_>) -> EcrResult<Output> {
@@ -52,7 +53,9 @@ pub(super) async fn put(call: &EcrRequest<'_>) -> EcrResult<Output> {
         condition: None,
         by: call.actor.author(),
     };
-    let stored = call.use_cases().put_image(&call.repository_id(&name), put).await.map_err(server_failure)?;
+    let stored = images::put(&call.state.api.registry, &call.repository_id(&name), put, Source::Ecr)
+        .await
+        .map_err(server_failure)?;
     stored.map_err(|refused| failure(call, &name, &digest, tag.as_ref(), refused))?;
     let tag = tag.as_ref().map(Tag::as_str);
     Ok(Output::new().with("image", image::image_output(call, &name, &digest, tag, content, &media_type)?))
@@ -63,14 +66,14 @@ fn failure(
     name: &RepositoryName,
     digest: &Digest,
     tag: Option<&Tag>,
-    refused: EcrPutRefusal,
+    refused: ManifestRefusal,
 ) -> Failure {
     let account = &call.registry.account;
     let list = |digests: Vec<Digest>| digests.iter().map(Digest::to_string).collect::<Vec<_>>().join(", ");
     match refused {
-        EcrPutRefusal::NoRepository => Failure::repository_not_found(name, account),
-        EcrPutRefusal::AlreadyThere => Failure::image_already_exists(digest, tag, name, account),
-        EcrPutRefusal::MissingChildren(children) => {
+        ManifestRefusal::NoRepository => Failure::repository_not_found(name, account),
+        ManifestRefusal::AlreadyThere => Failure::image_already_exists(digest, tag, name, account),
+        ManifestRefusal::MissingChildren(children) => {
             let text = format!(
                 "The images with the digests [{}], which the manifest names, do not exist in the repository with \
                  name '{name}'",
@@ -78,7 +81,7 @@ fn failure(
             );
             Failure::new(Exception::ReferencedImagesNotFound, text)
         }
-        EcrPutRefusal::Manifest(ManifestRefusal::MissingBlobs(digests)) => {
+        ManifestRefusal::MissingBlobs(digests) => {
             let text = format!(
                 "Layers with digests '[{}]' required for pushing image into repository with name '{name}' in the \
                  registry with id '{account}' do not exist",
@@ -86,19 +89,16 @@ fn failure(
             );
             Failure::new(Exception::LayersNotFound, text)
         }
-        EcrPutRefusal::Manifest(ManifestRefusal::SizeMismatch(_)) => {
+        ManifestRefusal::SizeMismatch(_) => {
             Failure::invalid_parameter("imageManifest", "a layer has another size than the manifest states")
         }
-        EcrPutRefusal::Manifest(ManifestRefusal::OverQuota(exceeded)) => {
-            Failure::new(Exception::LimitExceeded, exceeded.to_string())
+        ManifestRefusal::OverQuota(exceeded) => Failure::new(Exception::LimitExceeded, exceeded.to_string()),
+        ManifestRefusal::TagImmutable(tag) => Failure::image_tag_already_exists(&tag, name),
+        refusal @ ManifestRefusal::InexactMediaType => Failure::invalid_parameter("imageManifest", refusal),
+        refusal @ ManifestRefusal::SourceUnavailable(_) => {
+            Failure::new(Exception::Server, refusal.to_string())
         }
-        EcrPutRefusal::Manifest(ManifestRefusal::TagImmutable(tag)) => {
-            Failure::image_tag_already_exists(&tag, name)
-        }
-        EcrPutRefusal::Manifest(refusal @ ManifestRefusal::InexactMediaType) => {
-            Failure::invalid_parameter("imageManifest", refusal)
-        }
-        // The request has no condition.
-        EcrPutRefusal::Manifest(ManifestRefusal::ConditionFailed(_)) => Failure::server(),
+        // The request has no condition, and an edge forwards it.
+        ManifestRefusal::ConditionFailed(_) | ManifestRefusal::NeedsCluster => Failure::server(),
     }
 }

@@ -4,7 +4,6 @@ use std::fmt::Display;
 use std::str::FromStr;
 
 use axum::http::request::Parts;
-use blobs::BlobStore;
 use cluster_core::access::Context;
 use cluster_core::key::RepositoryId;
 use control::documents::{DocumentPage, Members, Selection};
@@ -13,7 +12,6 @@ use node_core::auth::actor::Actor;
 use node_core::http::forwarded::is_https;
 use node_core::http::registry_host::{RequestOrigin, request_host};
 use node_core::http::server::RequestContext;
-use node_core::registry::Registry;
 use proto::credential::AccessKeyId;
 use proto::ecr::{Failure, Input, Operation, OperationName, Output, PageTokenCodec};
 use proto::identity::{AccountId, RegistryId};
@@ -106,10 +104,6 @@ impl EcrRequest<'_> {
         page.next.as_ref().map(|id| self.page_tokens(&[]).encode(id.as_str()))
     }
 
-    pub(super) fn use_cases(&self) -> &Registry {
-        &self.state.api.registry
-    }
-
     /// Parses all texts in the list `member`.
     pub(super) fn parse_texts<T: FromStr<Err: Display>>(&self, member: &str) -> EcrResult<Vec<T>> {
         let parsed: Result<Vec<T>, T::Err> = self.input.texts(member).map(str::parse).collect();
@@ -138,10 +132,6 @@ impl EcrRequest<'_> {
     /// Returns the requested page size.
     pub(super) fn limit(&self, default: i64) -> usize {
         usize::try_from(self.input.optional_integer("maxResults").unwrap_or(default)).unwrap_or(1)
-    }
-
-    pub(super) fn blobs(&self) -> &BlobStore {
-        &self.use_cases().blobs
     }
 
     /// Starts a response with the registry's id.

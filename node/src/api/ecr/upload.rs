@@ -7,11 +7,11 @@ use std::num::NonZeroUsize;
 
 use axum::body::Body;
 use axum::response::Response;
-use blobs::{BlobError, Upload, UploadOwner};
+use blobs::{BlobError, Upload};
 use bytes::Bytes;
 use cluster_core::command::image::PushRules;
-use futures::stream;
 use lru::LruCache;
+use node_core::layers;
 use parking_lot::Mutex;
 use proto::digest::Digest;
 use proto::ecr::{Exception, Failure, Output};
@@ -21,7 +21,6 @@ use proto::upload::UploadId;
 use super::failure::{EcrResult, server_failure};
 use super::request::EcrRequest;
 use node_core::adapters::request_forwarder::ForwardError;
-use node_core::api::body::BodyError;
 use node_core::api::upload_target::start_elsewhere;
 use node_core::registry::RegistryError;
 use node_core::telemetry::metrics::OperationLabels;
@@ -70,12 +69,12 @@ impl ShortParts {
 pub(super) async fn initiate(call: &EcrRequest<'_>) -> EcrResult<Output> {
     let name = call.push_target(&[])?;
     call.check_exists(&name).await?;
-    call.use_cases().check_storage_quota(&call.repository_id(&name)).map_err(|error| match error {
+    let started =
+        layers::start_ecr_upload(&call.state.api.registry, &call.actor, &call.repository_id(&name)).await;
+    let upload = started.map_err(|error| match error {
         RegistryError::OverQuota(_) => Failure::new(Exception::InvalidParameter, error.to_string()),
-        error => server_failure(error),
+        error => upload_failure(call, &name, error),
     })?;
-    let upload = call.blobs().start_uuid_upload(owner(call, &name)?).await;
-    let upload = upload.map_err(|error| blob_failure(call, &name, error))?;
     let id = upload.id().to_uuid().ok_or_else(Failure::server)?;
     Ok(Output::new().with("uploadId", id).with("partSize", RECOMMENDED_PART_SIZE))
 }
@@ -84,19 +83,24 @@ pub(super) async fn initiate(call: &EcrRequest<'_>) -> EcrResult<Output> {
 pub(super) async fn initiate_elsewhere(call: &EcrRequest<'_>, body: &Bytes) -> EcrResult<Option<Response>> {
     let (name, forwarder) = (call.push_target(&[])?, call.state.api.forwarder.as_ref());
     let started =
-        start_elsewhere(call.use_cases(), forwarder, call.parts, call.connection, body.clone(), 0).await;
+        start_elsewhere(&call.state.api.registry, forwarder, call.parts, call.connection, body.clone(), 0)
+            .await;
     let started = started.map_err(|error| blob_failure(call, &name, error))?;
     Ok(started.map(|(_, response)| response))
 }
 
-fn owner(call: &EcrRequest<'_>, name: &RepositoryName) -> EcrResult<UploadOwner> {
-    call.use_cases().upload_owner(call.actor.caller(), &call.repository_id(name)).map_err(server_failure)
+fn upload_failure(call: &EcrRequest<'_>, name: &RepositoryName, error: RegistryError) -> Failure {
+    match error {
+        RegistryError::Blob(error) => blob_failure(call, name, error),
+        error => server_failure(error),
+    }
 }
 
 /// Returns the session, if it is on this node.
 fn session(call: &EcrRequest<'_>, name: &RepositoryName) -> EcrResult<Upload> {
     let id = UploadId::from_uuid(call.input.text("uploadId")).ok_or_else(|| no_upload(call, name))?;
-    call.blobs().upload(id, &owner(call, name)?).map_err(|error| blob_failure(call, name, error))
+    layers::find_ecr_upload(&call.state.api.registry, &call.actor, &call.repository_id(name), id)
+        .map_err(|error| upload_failure(call, name, error))
 }
 
 fn no_upload(call: &EcrRequest<'_>, name: &RepositoryName) -> Failure {
@@ -151,16 +155,13 @@ pub(super) async fn upload_part(call: &mut EcrRequest<'_>) -> EcrResult<Output> 
     if length == 0 || first.checked_add(length - 1) != Some(last) {
         return Err(invalid(&upload));
     }
-    let room = call.use_cases().room_in_layer(&call.repository_id(&name), first, Some(length));
-    room.map_err(|error| match error {
+    let appended =
+        layers::append(&call.state.api.registry, &call.repository_id(&name), &upload, first, bytes.into())
+            .await;
+    let end = appended.map_err(|error| match error {
         RegistryError::LayerTooLarge(_) => Failure::new(Exception::LimitExceeded, error.to_string()),
-        error => server_failure(error),
-    })?;
-    let body = stream::iter([Ok::<_, BodyError>(Bytes::from(bytes))]);
-    let body = call.use_cases().copies.send_ahead(upload.id(), first, body);
-    let end = upload.append(Some(first), Some(length), body).await.map_err(|error| match error {
-        BlobError::OffsetMismatch { .. } => invalid(&upload),
-        error => blob_failure(call, &name, error),
+        RegistryError::Blob(BlobError::OffsetMismatch { .. }) => invalid(&upload),
+        error => upload_failure(call, &name, error),
     })?;
     call.state.services.short_parts.record_part(upload.id(), length);
     let operation = OperationLabels { operation: "UploadLayerPart" };
@@ -178,18 +179,27 @@ pub(super) async fn complete(call: &EcrRequest<'_>) -> EcrResult<Output> {
     let digests: Vec<Digest> = call.parse_texts("layerDigests")?;
     let digest = *digests.first().ok_or_else(|| Failure::invalid_parameter("layerDigests", "is empty"))?;
     let uuid = call.input.text("uploadId");
-    let (registry, repository) = (call.use_cases(), call.repository_id(&name));
+    let (registry, repository) = (&call.state.api.registry, call.repository_id(&name));
     let output = call
         .repository_output(&name)
         .with("repositoryType", call.repository_type())
         .with("uploadId", uuid)
         .with("layerDigest", digest.to_string());
-    if was_completed(call, &name, &digest).await? {
+    let id = UploadId::from_uuid(uuid);
+    let was_completed = async || match id {
+        Some(id) => layers::was_completed(registry, &call.actor, &repository, id, digest)
+            .await
+            .map_err(server_failure),
+        None => Ok(false),
+    };
+    if was_completed().await? {
         return Ok(output);
     }
     call.check_exists(&name).await?;
     let upload = session(call, &name);
-    if upload.is_err() && was_committed(call, &name, &digest).await? {
+    if let (Err(_), Some(id)) = (&upload, id)
+        && layers::was_committed(registry, &repository, id, digest).await.map_err(server_failure)?
+    {
         return Ok(output);
     }
     let upload = upload?;
@@ -201,12 +211,8 @@ pub(super) async fn complete(call: &EcrRequest<'_>) -> EcrResult<Output> {
         let text = format!("Layer parts other than the last one must have at least {MIN_PART_SIZE} bytes");
         return Err(Failure::new(Exception::LayerPartTooSmall, text));
     }
-    let found = registry.find_blob(&repository, &digest).await.map_err(server_failure)?;
     // If no node can read the existing layer, the new bytes replace it.
-    if let Some((copy, record)) = found
-        && registry.has_bytes(&copy, &record).await
-        && registry.keep_for_push(&repository, digest, &record).await.map_err(server_failure)?
-    {
+    if layers::is_usable(registry, &repository, digest).await.map_err(server_failure)? {
         // The repository has the layer, so the session is not needed any more.
         upload.cancel();
         let text = format!(
@@ -217,10 +223,10 @@ pub(super) async fn complete(call: &EcrRequest<'_>) -> EcrResult<Output> {
         return Err(Failure::new(Exception::LayerAlreadyExists, text));
     }
     let finished =
-        registry.finish_upload(&repository, &upload, digest, PushRules::Ecr, &call.actor.author()).await;
+        layers::commit(registry, &repository, &upload, digest, PushRules::Ecr, &call.actor.author()).await;
     // An earlier request may have finished the upload meanwhile.
     let is_unknown = matches!(finished, Err(RegistryError::Blob(BlobError::UploadUnknown)));
-    if is_unknown && was_completed(call, &name, &digest).await? {
+    if is_unknown && was_completed().await? {
         return Ok(output);
     }
     finished.map_err(|error| match error {
@@ -231,33 +237,9 @@ pub(super) async fn complete(call: &EcrRequest<'_>) -> EcrResult<Output> {
         RegistryError::LayerTooLarge(_) => Failure::new(Exception::InvalidLayer, error.to_string()),
         // The repository was deleted meanwhile.
         RegistryError::NotCreated => Failure::repository_not_found(&name, &call.registry.account),
-        RegistryError::Blob(error) => blob_failure(call, &name, error),
-        error => server_failure(error),
+        error => upload_failure(call, &name, error),
     })?;
     Ok(output)
-}
-
-/// Returns whether a session that this node does not know any more, as after a restart, has created this layer.
-async fn was_committed(call: &EcrRequest<'_>, name: &RepositoryName, digest: &Digest) -> EcrResult<bool> {
-    let id = UploadId::from_uuid(call.input.text("uploadId"));
-    let found =
-        call.use_cases().find_blob(&call.repository_id(name), digest).await.map_err(server_failure)?;
-    Ok(found.is_some_and(|(_, record)| Some(record.generation) == id))
-}
-
-/// Returns whether the session has already created this layer. If so, the client repeats a request whose response was
-/// lost.
-async fn was_completed(call: &EcrRequest<'_>, name: &RepositoryName, digest: &Digest) -> EcrResult<bool> {
-    let (id, owner) = (UploadId::from_uuid(call.input.text("uploadId")), owner(call, name)?);
-    match id.and_then(|id| call.blobs().finished(id, &owner)) {
-        Some(copy) if copy.digest == *digest => {
-            let (repository, author) = (call.repository_id(name), call.actor.author());
-            let repeated =
-                call.use_cases().repeat_finish_upload(&repository, &copy, PushRules::Ecr, &author).await;
-            repeated.map_err(server_failure)
-        }
-        _ => Ok(false),
-    }
 }
 
 #[cfg(test)]

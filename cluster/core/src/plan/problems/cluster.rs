@@ -20,6 +20,9 @@ pub(super) fn cluster_problems(facts: &ClusterFacts) -> Vec<Problem> {
         old_backup(facts),
     ];
     let exports = facts.incomplete_exports.iter().map(incomplete_export);
+    let replications =
+        facts.incomplete_replications.iter().filter_map(|one| incomplete_replication(one, facts.now_ms));
+    let exports = exports.chain(replications);
     problems.into_iter().flatten().chain(facts.failed_jobs.iter().map(failed_job)).chain(exports).collect()
 }
 
@@ -157,6 +160,21 @@ fn incomplete_export(export: &IncompleteExport) -> Problem {
         remedy: format!("`shoal export dead {name}` lists them. Fix the cause, then send all images again:"),
         command: format!("shoal job run '{job}'"),
     }
+}
+
+fn incomplete_replication(replication: &IncompleteExport, now_ms: u64) -> Option<Problem> {
+    /// Age of the oldest waiting image from which the first retries have failed, too.
+    const MIN_AGE_MS: u64 = 30_000;
+    let IncompleteExport { name, job, changes, since_ms, reason } = replication;
+    (now_ms.saturating_sub(*since_ms) >= MIN_AGE_MS).then(|| Problem {
+        kind: ProblemKind::IncompleteReplication,
+        subject: Some(job.clone()),
+        since_ms: Some(*since_ms),
+        summary: format!("cached images that cannot be replicated to {name}: {changes}, the last one in {reason}"),
+        effect: "The other region lacks these images.".to_owned(),
+        remedy: "The cluster tries again by itself. `shoal cache test` shows whether upstream responds. To try now:".to_owned(),
+        command: format!("shoal job run '{job}'"),
+    })
 }
 
 fn old_backup(facts: &ClusterFacts) -> Option<Problem> {

@@ -26,6 +26,8 @@ pub struct ClusterFacts {
     pub blobs: IncompleteBlobs,
     pub failed_jobs: Vec<FailedJob>,
     pub incomplete_exports: Vec<IncompleteExport>,
+    /// Replications that have set images aside. Their names are those of their destinations.
+    pub incomplete_replications: Vec<IncompleteExport>,
     pub expiring_robots: Vec<ExpiringRobot>,
     pub scanning: ScanningFacts,
     /// `None`: no backups are scheduled.

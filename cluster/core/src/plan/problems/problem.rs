@@ -23,16 +23,18 @@ pub enum ProblemKind {
     OldBackup,
     FailedJob,
     IncompleteExport,
+    IncompleteReplication,
     RobotExpires,
     GateWithoutData,
     GatePassesUnrated,
+    GatePassesUnsignedJson,
     FailedSource,
     OldAdvisories,
     DifferentReleases,
 }
 
 impl ProblemKind {
-    pub const ALL: [Self; 22] = [
+    pub const ALL: [Self; 24] = [
         Self::NoQuorum,
         Self::DifferentMetadata,
         Self::DamagedBlobs,
@@ -49,9 +51,11 @@ impl ProblemKind {
         Self::OldBackup,
         Self::FailedJob,
         Self::IncompleteExport,
+        Self::IncompleteReplication,
         Self::RobotExpires,
         Self::GateWithoutData,
         Self::GatePassesUnrated,
+        Self::GatePassesUnsignedJson,
         Self::FailedSource,
         Self::OldAdvisories,
         Self::DifferentReleases,
@@ -76,9 +80,11 @@ impl ProblemKind {
             Self::OldBackup => "old-backup",
             Self::FailedJob => "failed-job",
             Self::IncompleteExport => "incomplete-export",
+            Self::IncompleteReplication => "incomplete-replication",
             Self::RobotExpires => "robot-expires",
             Self::GateWithoutData => "gate-without-data",
             Self::GatePassesUnrated => "gate-passes-unrated",
+            Self::GatePassesUnsignedJson => "gate-passes-unsigned-json",
             Self::FailedSource => "failed-source",
             Self::OldAdvisories => "old-advisories",
             Self::DifferentReleases => "different-releases",

@@ -24,6 +24,9 @@ pub struct ScanningFacts {
     pub has_updates: bool,
     pub failed_sources: Vec<FailedSource>,
     pub gates: Vec<ScanGate>,
+    /// Gates in use that ask for signatures and are from before format level 15: their registries, unless it is the default
+    /// one, and their patterns. Empty while the cluster has an older level.
+    pub old_signature_gates: Vec<(Option<RegistryId>, String)>,
 }
 
 /// Source of advisories whose last update failed.
@@ -55,7 +58,8 @@ pub(super) fn scanning_problems(facts: &ScanningFacts, now_ms: u64) -> Vec<Probl
     let without_data = facts.gates.iter().filter_map(|gate| gate_without_data(gate, facts)).take(MAX_GATES);
     let unrated = facts.gates.iter().filter_map(gate_passes_unrated).take(MAX_GATES);
     let failed = facts.failed_sources.iter().map(failed_source);
-    without_data.chain(unrated).chain(failed).chain(old_advisories(facts, now_ms)).collect()
+    let unsigned = facts.old_signature_gates.iter().map(gate_passes_unsigned_json).take(MAX_GATES);
+    without_data.chain(unrated).chain(unsigned).chain(failed).chain(old_advisories(facts, now_ms)).collect()
 }
 
 /// Returns the remedy and the command that bring new data.
@@ -136,6 +140,21 @@ fn gate_passes_unrated(gate: &ScanGate) -> Option<Problem> {
         remedy: "Count them as high, or keep this decision with `ignore`:".to_owned(),
         command: format!("shoal gate unrated '{}' high{registry}", gate.pattern),
     })
+}
+
+fn gate_passes_unsigned_json((registry, pattern): &(Option<RegistryId>, String)) -> Problem {
+    let name = registry.as_ref().map_or(pattern.clone(), |registry| format!("{pattern} of {registry}"));
+    let option = registry.as_ref().map(|registry| format!(" --registry {registry}")).unwrap_or_default();
+    Problem {
+        kind: ProblemKind::GatePassesUnsignedJson,
+        summary: format!("the gate {name} asks for no signature of artifacts that contain only JSON"),
+        subject: Some(name),
+        since_ms: None,
+        effect: "Unsigned settings or policies can be pulled, as in earlier releases.".to_owned(),
+        remedy: "Sign such artifacts, then repeat `shoal gate set` with the conditions that this shows:"
+            .to_owned(),
+        command: format!("shoal gate list{option}"),
+    }
 }
 
 #[cfg(test)]

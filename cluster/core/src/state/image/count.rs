@@ -5,16 +5,23 @@
 use std::collections::BTreeSet;
 
 use proto::digest::Digest;
+use proto::role::Role;
 use proto::settings::Quota;
 
-use super::super::page::first_keys;
 use super::super::records::{StateError, StateResult, read, write};
-use super::super::{blob, manifest, quota, tag, usage};
+use super::super::{blob, quota, usage};
+use super::lookup::is_archived;
 use super::lookup::{image, state};
+use super::relations::{has_own_tag, role};
 use crate::command::PutManifest;
 use crate::key::{self, RepositoryId};
 use crate::record::{CountRecord, ManifestRecord, StorageClass};
+use crate::state::page::{first_digests, has_at_least};
 use crate::view::{View, ViewMut};
+
+/// Number of manifests up to which all are read for a count. In a larger repository without any index, referrer or
+/// fallback tag, each manifest is taken for an image.
+const ALWAYS_READ: u64 = 100;
 
 /// Applies `change` to an image, and updates the number of images if necessary.
 pub(super) fn change_and_count<V: ViewMut>(
@@ -44,36 +51,39 @@ pub(super) fn active_images<V: View>(view: &V, id: &RepositoryId) -> StateResult
     Ok(record.unwrap_or_default().count)
 }
 
-/// Returns the number of images, leaving out the platforms of an index and attached artifacts unless they have a
-/// tag. Reads rows for each part, and takes their number from `budget`. `None`: the budget is too small.
+/// Returns the number of active manifests with the role [`Role::Image`]. Takes the number of manifests that it reads from
+/// `budget`. `None`: the budget is too small.
 pub fn whole_images<V: View>(view: &V, id: &RepositoryId, budget: &mut usize) -> StateResult<Option<u64>, V> {
-    let [children, referrers] = key::parts(id);
-    let mut parts = BTreeSet::new();
-    for (prefix, is_of_index) in [(children, true), (referrers, false)] {
-        let keys = first_keys(view, &prefix, &key::prefix_end(&prefix), *budget + 1)?;
-        let Some(rest) = budget.checked_sub(keys.len()) else {
-            *budget = 0;
-            return Ok(None);
-        };
-        *budget = rest;
-        for (first, second) in keys.iter().filter_map(|key| key::parse_digests(&key[prefix.len()..])) {
-            if is_of_index {
-                parts.insert(first);
-            } else if manifest::manifest(view, id, &first)?.is_some() {
-                parts.insert(second);
-            }
-        }
+    let active = active_images(view, id)?;
+    if active > ALWAYS_READ && !has_relations(view, id)? {
+        return Ok(Some(active));
     }
-    let mut count = active_images(view, id)?;
-    for digest in &parts {
-        if let Some(record) = manifest::manifest(view, id, digest)?
-            && is_counted(view, id, digest, &record)?
-            && tag::first_tag_of_manifest(view, id, digest, "")?.is_none()
-        {
-            count = count.saturating_sub(1);
-        }
+    if active > *budget as u64 {
+        return Ok(None);
+    }
+    let manifests = first_digests(view, &key::manifests(id), u32::try_from(*budget).unwrap_or(u32::MAX))?;
+    *budget = budget.saturating_sub(manifests.items.len());
+    if manifests.more {
+        return Ok(None);
+    }
+    let mut count = 0;
+    for digest in &manifests.items {
+        let is_image = has_own_tag(view, id, digest)? || role(view, id, digest)? == Some(Role::Image);
+        count += u64::from(is_image && !is_archived(view, id, digest)?);
     }
     Ok(Some(count))
+}
+
+/// Whether the repository has an index, a referrer or a fallback tag.
+fn has_relations<V: View>(view: &V, id: &RepositoryId) -> StateResult<bool, V> {
+    let [children, referrers] = key::parts(id);
+    let tags = |start: &str| [key::tags(id).as_slice(), start.as_bytes()].concat();
+    for prefix in [children, referrers, tags("sha256-"), tags("sha512-")] {
+        if has_at_least(view, &prefix, 1)? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 fn is_counted<V: View>(

@@ -8,6 +8,7 @@ use super::super::page::delete_rows;
 use super::super::records::{ApplyContext, StateResult};
 use super::super::{link, tag};
 use super::protection::is_protected;
+use super::relations::blocking_indexes;
 use super::{count, last_use, rows, scan};
 use crate::command::image::ImageIdentifier;
 use crate::command::{ImageRefusal, Response};
@@ -63,17 +64,25 @@ pub(super) fn delete_image<V: ViewMut>(
     id: &RepositoryId,
     digest: Digest,
 ) -> StateResult<Response, V> {
-    if manifest(view, id, &digest)?.is_none() {
+    let Some(record) = manifest(view, id, &digest)? else {
         return Ok(Response::ImageRefused(ImageRefusal::NotFound));
-    }
+    };
     if is_protected(view, context, id, &digest)? {
         return Ok(Response::ImageRefused(ImageRefusal::Protected));
     }
     // This includes archived indexes, since they still contain their children.
-    if let Some(index) = rows::manifests_containing(view, id, &digest, 1)?.pop() {
+    if let Some(index) = blocking_indexes(view, context, id, &digest, &record)?.any {
         return Ok(Response::ImageRefused(ImageRefusal::ReferencedByIndex(index)));
     }
     let tags = tag::tags_of_manifest(view, id, &digest)?;
+    if context.entry_level >= crate::format_level::IMAGE_ROLES
+        && record.is_index()
+        && !super::is_list(view, id, &digest)?
+    {
+        for entry in &record.children {
+            super::last_use::record_lost_index(view, context, id, entry)?;
+        }
+    }
     delete_manifest(view, id, &digest)?;
     let names = if tags.is_empty() { vec![None] } else { tags.into_iter().map(Some).collect() };
     Ok(Response::ImagesDeleted(names.into_iter().map(|tag| (digest, tag)).collect()))

@@ -52,7 +52,7 @@ pub(in crate::state) fn delete_or_archive<V: ViewMut>(
     }
     match action {
         Action::Expire => {
-            let trashed = trash::trash_record(view, context, &id, &digest, &image.manifest, tags)?;
+            let trashed = trash::trash_record(view, context, &id, &digest, &image, tags)?;
             let response = delete::delete_image(view, context, &id, digest)?;
             if let (Response::ImagesDeleted(_), Some(trashed)) = (&response, trashed) {
                 trash::put(view, &id, &digest, trashed)?;

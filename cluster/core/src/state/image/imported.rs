@@ -9,7 +9,9 @@ use super::lookup::{Image, image, put_state};
 use super::{put, rows};
 use crate::command::image::ImportImage;
 use crate::command::{ImageRefusal, Response};
+use crate::format_level;
 use crate::key::{self, RepositoryId};
+use crate::record::TagOrigin;
 use crate::record::{ManifestRecord, RegistryDocument};
 use crate::state::import::TagPlan;
 use crate::view::ViewMut;
@@ -24,10 +26,13 @@ pub(in crate::state) fn store<V: ViewMut>(
     if document::document(view, &id.registry, RegistryDocument::Import, &name)?.is_none() {
         return Ok(Response::ImageRefused(ImageRefusal::NotFound));
     }
+    let has_origins = context.entry_level >= format_level::IMAGE_ROLES;
     let records = import::RepositoryRecords::new(&name, &id);
     let (mut tags, has_tags) = (Vec::new(), !put.tags.is_empty());
     for tag in put.tags {
-        if records.plan_tag(view, &tag, digest)? == TagPlan::Move {
+        let mut known = records.tag(view, &tag)?;
+        known.is_of_client &= has_origins;
+        if import::plan_tag(known, digest) == TagPlan::Move {
             tags.push(tag);
         }
     }
@@ -38,9 +43,10 @@ pub(in crate::state) fn store<V: ViewMut>(
     put.tags = tags.clone();
     let origin = put.origin.clone();
     // An image that a client has pushed here keeps its times, and so does one that has those of the source.
-    let takes_times =
-        image(view, &id, &digest)?.is_none_or(|image| image.state.is_undated || image.state.is_from_upstream);
-    let response = put::put_manifest(view, context, put)?;
+    let takes_times = image(view, &id, &digest)?.is_none_or(|Image { state, .. }| {
+        state.is_undated || if has_origins { state.is_evictable() } else { state.is_from_upstream }
+    });
+    let response = put::put_manifest(view, context, put, |_| Some(TagOrigin::Upstream))?;
     if !matches!(response, Response::ManifestStored { .. }) {
         return Ok(response);
     }

@@ -1,4 +1,4 @@
-//! When an image was last used, and when it lost a tag. Lifecycle rules and the eviction of cached images go by this.
+//! When an image was last used, and whether it lost a tag or an index. Lifecycle rules and the eviction of cached images go by this.
 
 use std::collections::BTreeSet;
 
@@ -50,6 +50,15 @@ pub(super) fn record_lost_tag<V: ViewMut>(
     digest: &Digest,
 ) -> StateResult<(), V> {
     record(view, context, id, digest, |state| state.untagged_ms = Some(context.now_ms))
+}
+
+pub(super) fn record_lost_index<V: ViewMut>(
+    view: &mut V,
+    context: ApplyContext,
+    id: &RepositoryId,
+    digest: &Digest,
+) -> StateResult<(), V> {
+    record(view, context, id, digest, |state| state.was_part = true)
 }
 
 fn record<V: ViewMut>(

@@ -55,7 +55,7 @@ pub fn upstream_images<V: View>(
     let after = after.map(|image| key::image(&image.repository, &image.digest)[key::IMAGES.len()..].to_vec());
     filtered_page(view, key::IMAGES, after, limit, |row| {
         let ImageRecord { state, .. } = row.record()?;
-        if !state.is_from_upstream {
+        if !state.is_evictable() {
             return Ok(None);
         }
         let (repository, digest) = row.check(key::parse_image(row.key))?;

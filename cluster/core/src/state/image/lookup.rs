@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 
 use proto::digest::Digest;
-use proto::identity::NodeId;
 
 use super::super::records::{ApplyContext, StateResult, read, write};
 use super::super::{blob, manifest};
 use crate::format_level;
 use crate::key::{self, RepositoryId};
 use crate::record::{ImageRecord, ImageState, ManifestRecord, StorageClass};
+use crate::record::{TagOrigin, TagRecord};
 use crate::view::{View, ViewMut};
 
 /// Manifest with the state that can change while the manifest stays the same.
@@ -30,26 +30,6 @@ pub fn image<V: View>(view: &V, id: &RepositoryId, digest: &Digest) -> StateResu
 /// Returns whether the image exists, but is archived and cannot be pulled. Reads a single row.
 pub fn is_archived<V: View>(view: &V, id: &RepositoryId, digest: &Digest) -> StateResult<bool, V> {
     Ok(state(view, id, digest)?.class == StorageClass::Archived)
-}
-
-/// Returns whether `node` has a copy of a blob that the image needs. An index needs the blobs of its images.
-pub fn has_blob_on<V: View>(
-    view: &V,
-    id: &RepositoryId,
-    digest: &Digest,
-    node: NodeId,
-) -> StateResult<bool, V> {
-    let Some(record) = manifest::manifest(view, id, digest)? else { return Ok(false) };
-    let manifests: BTreeSet<&Digest> = record.children.iter().chain([digest]).collect();
-    for digest in manifests {
-        let needed = manifest::manifest(view, id, digest)?.map(|record| record.blobs);
-        for digest in needed.unwrap_or_default() {
-            if blob::blob(view, &digest)?.is_some_and(|record| record.copies.contains(&node)) {
-                return Ok(true);
-            }
-        }
-    }
-    Ok(false)
 }
 
 pub(super) fn state<V: View>(view: &V, id: &RepositoryId, digest: &Digest) -> StateResult<ImageState, V> {
@@ -132,4 +112,14 @@ impl SizeCalculation {
         }
         Ok(blob_bytes.saturating_add(largest_child))
     }
+}
+
+/// Returns who set a tag last. For an older tag, its image tells whether it is of a cache; the records of imports know
+/// their own.
+pub fn tag_origin<V: View>(view: &V, id: &RepositoryId, tag: &TagRecord) -> StateResult<TagOrigin, V> {
+    Ok(match tag.origin {
+        Some(origin) => origin,
+        None if state(view, id, &tag.digest)?.is_from_upstream => TagOrigin::Upstream,
+        None => TagOrigin::Client,
+    })
 }

@@ -13,15 +13,17 @@ mod last_use;
 pub(super) mod late_layer;
 mod list;
 mod lookup;
-mod manifests;
 pub(super) mod protection;
 pub(super) mod put;
+mod relations;
 pub(super) mod replica;
 mod rows;
 pub(super) mod scan;
 pub(super) mod storage_class;
 mod tag_quota;
 pub(super) mod trash;
+mod trash_relations;
+mod whole;
 
 use lookup::put_state;
 
@@ -39,13 +41,20 @@ pub use list::{
     ImageCursor, ImageEntry, ImagePage, ListedImage, NameCursor, NamePage, UpstreamImage, images, names,
     newest_cursors, newest_images, upstream_images,
 };
-pub use lookup::{Image, has_blob_on, image, is_archived, size};
-pub use manifests::{manifest_links, manifests, subject_of_tag};
+pub use lookup::{Image, image, is_archived, size, tag_origin};
 pub use protection::has_protected;
+pub use relations::{
+    ParentIndexes, Relations, attached_tags, is_list, is_typed, relations, relations_of, role, role_of,
+    subject_of_tag,
+};
 pub use replica::replicas;
-pub use rows::{ParentIndexes, manifests_containing, parent_indexes};
+pub use rows::manifests_containing;
 pub use scan::{frequency, scan, scan_rules, scans};
 pub use trash::{trash, trashed, trashed_content};
+pub use trash_relations::{
+    deletable_trash, is_trashed_detail, needed_by_other_trash, trashed_manifest, trashed_owner, trashed_whole,
+};
+pub use whole::{Extent, PulledImages, Whole, has_blob_on, manifests_above, owners, pulled_images, whole};
 
 pub(super) fn record_pulls<V: ViewMut>(
     view: &mut V,

@@ -9,6 +9,7 @@ use proto::settings::{Quota, TagMutability};
 use super::super::manifest::{self, manifest};
 use super::super::records::{ApplyContext, StateResult, write};
 use super::super::{blob, link, repository, tag, usage};
+use super::lookup::tag_origin;
 use super::lookup::{image, put_state, state};
 use super::tag_quota::{self, TagCheck};
 use super::{count, last_use, rows, scan, trash};
@@ -16,6 +17,7 @@ use crate::command::image::{PushRules, PutImage};
 use crate::command::{ImageRefusal, PutManifest, RepositoryRefusal, Response};
 use crate::format_level;
 use crate::key;
+use crate::record::TagOrigin;
 use crate::record::{ImageState, ManifestRecord, ReferrerRecord, StorageClass, TagRecord};
 use crate::view::{View, ViewMut};
 
@@ -26,7 +28,8 @@ pub(in crate::state) fn push<V: ViewMut>(
 ) -> StateResult<Response, V> {
     let PutImage { manifest: mut put, rules } = put;
     let (id, digest) = (put.repository.clone(), put.digest);
-    let mut is_from_upstream = false;
+    let has_origins = context.entry_level >= format_level::IMAGE_ROLES;
+    let mut trashed = None;
     match rules {
         PushRules::Oci => {}
         PushRules::Ecr => {
@@ -35,25 +38,40 @@ pub(in crate::state) fn push<V: ViewMut>(
             }
         }
         PushRules::Upstream => {
-            is_from_upstream = image(view, &id, &digest)?.is_none_or(|image| image.state.is_from_upstream);
-            // A tag that was pushed here is not moved.
             let mut movable_tags = Vec::new();
             for name in put.tags {
-                let record = tag::tag(view, &id, &name)?;
-                let current = record.map_or(Ok(None), |record| image(view, &id, &record.digest))?;
-                if current.is_none_or(|image| image.state.is_from_upstream) {
+                let current = tag::tag(view, &id, &name)?
+                    .map(|record| TagRecord { origin: record.origin.filter(|_| has_origins), ..record });
+                if current.map(|record| tag_origin(view, &id, &record)).transpose()?
+                    != Some(TagOrigin::Client)
+                {
                     movable_tags.push(name);
                 }
             }
             put.tags = movable_tags;
         }
+        PushRules::Trash => trashed = trash::trashed(view, &id, &digest)?,
     }
-    let response = put_manifest(view, context, put)?;
+    let origin_of = |name: &Tag| match &trashed {
+        _ if rules == PushRules::Upstream => Some(TagOrigin::Upstream),
+        Some(trashed) if trashed.upstream_tags.binary_search(name).is_ok() => Some(TagOrigin::Upstream),
+        Some(trashed) if trashed.client_tags.binary_search(name).is_err() => None,
+        _ => Some(TagOrigin::Client),
+    };
+    let response = put_manifest(view, context, put, origin_of)?;
+    let Response::ManifestStored { created, .. } = response else { return Ok(response) };
     // A cache also stores an image again when no client pulls it.
-    if rules != PushRules::Upstream && matches!(response, Response::ManifestStored { created: false, .. }) {
+    if (rules != PushRules::Upstream && !created)
+        || trashed.as_ref().is_some_and(|trashed| trashed.was_pushed_again)
+    {
         last_use::record_repeated_push(view, context, &id, &digest)?;
     }
-    if matches!(response, Response::ManifestStored { .. })
+    let is_from_upstream = match rules {
+        PushRules::Upstream => created.then_some(true),
+        PushRules::Trash => trashed.is_some_and(|trashed| trashed.is_from_upstream).then_some(true),
+        PushRules::Oci | PushRules::Ecr => (!has_origins && !created).then_some(false),
+    };
+    if let Some(is_from_upstream) = is_from_upstream
         && let Some(stored) = image(view, &id, &digest)?
         && stored.state.is_from_upstream != is_from_upstream
     {
@@ -101,6 +119,7 @@ pub(super) fn put_manifest<V: ViewMut>(
     view: &mut V,
     context: ApplyContext,
     mut put: PutManifest,
+    origin_of: impl Fn(&Tag) -> Option<TagOrigin>,
 ) -> StateResult<Response, V> {
     // The image also needs foreign layers that this repository links, and layers that an index lists, as build caches
     // do.
@@ -134,6 +153,7 @@ pub(super) fn put_manifest<V: ViewMut>(
             size: record.size,
             pushed_ms: context.now_ms,
             updated_index: context.index,
+            origin: origin_of(name).filter(|_| context.entry_level >= format_level::IMAGE_ROLES),
         };
         if let Some(former) = tag::point(view, &put.repository, name, &tag)? {
             last_use::record_lost_tag(view, context, &put.repository, &former)?;

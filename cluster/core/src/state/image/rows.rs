@@ -3,11 +3,10 @@
 
 use proto::digest::Digest;
 
-use super::super::page::{first_page, has_match};
+use super::super::page::first_page;
 use super::super::records::StateResult;
-use super::lookup::state;
 use crate::key::{self, RepositoryId};
-use crate::record::{ManifestRecord, StorageClass};
+use crate::record::ManifestRecord;
 use crate::view::{View, ViewMut};
 
 /// Writes the rows of a manifest, which may exist already.
@@ -23,32 +22,6 @@ pub(super) fn remove(view: &mut impl ViewMut, id: &RepositoryId, digest: &Digest
     for child in record.children.iter().chain(&record.foreign_layers) {
         view.delete(key::index_of_child(id, child, digest));
     }
-}
-
-/// Indexes of a repository that contain an image.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct ParentIndexes {
-    /// Any of the indexes. It must be deleted before the image can be deleted.
-    pub any: Option<Digest>,
-    /// Any of the indexes that is not archived. It must be archived before the image can be archived.
-    pub active: Option<Digest>,
-}
-
-/// Returns indexes that contain the image.
-pub fn parent_indexes<V: View>(
-    view: &V,
-    id: &RepositoryId,
-    digest: &Digest,
-) -> StateResult<ParentIndexes, V> {
-    let mut indexes = ParentIndexes::default();
-    has_match(view, &key::indexes_of_child(id, digest), |row| {
-        let index = row.digest()?;
-        indexes.any.get_or_insert(index);
-        let is_active = state(view, id, &index)?.class == StorageClass::Active;
-        indexes.active = is_active.then_some(index);
-        Ok(is_active)
-    })?;
-    Ok(indexes)
 }
 
 /// Returns the indexes that contain an image, or the manifests that name a foreign layer, at most `limit`. A statement

@@ -3,9 +3,10 @@
 use proto::digest::Digest;
 
 use super::super::records::{ApplyContext, StateResult};
+use super::count;
 use super::lookup::{image, put_state};
 use super::protection::is_protected;
-use super::{count, rows};
+use super::relations::blocking_indexes;
 use crate::command::{ImageRefusal, Response};
 use crate::key::RepositoryId;
 use crate::record::{ImageState, StorageClass};
@@ -32,7 +33,7 @@ pub(in crate::state) fn set<V: ViewMut>(
                 return Ok(Response::ImageRefused(ImageRefusal::Protected));
             }
             // Clients that pull the index also pull its children.
-            if let Some(index) = rows::parent_indexes(view, id, digest)?.active {
+            if let Some(index) = blocking_indexes(view, context, id, digest, &image.manifest)?.active {
                 return Ok(Response::ImageRefused(ImageRefusal::IndexNotArchived(index)));
             }
             ImageState { class: target, archived_ms: now, ..image.state }

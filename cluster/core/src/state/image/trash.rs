@@ -13,9 +13,13 @@ use proto::settings::Quota;
 use super::super::page::{Page, page};
 use super::super::records::{ApplyContext, StateError, StateResult, read, write};
 use super::super::{blob, link, manifest, quota};
+use super::lookup::Image;
 use crate::command::Response;
+use crate::format_level;
 use crate::key::{self, RepositoryId};
-use crate::record::{ManifestRecord, TrashRecord};
+use crate::record::TagOrigin;
+use crate::record::TrashRecord;
+use crate::state::tag;
 use crate::view::{View, ViewMut};
 
 const HOUR_MS: u64 = 60 * 60 * 1000;
@@ -27,7 +31,7 @@ pub(super) fn trash_record<V: View>(
     context: ApplyContext,
     id: &RepositoryId,
     digest: &Digest,
-    manifest: &ManifestRecord,
+    Image { manifest, state }: &Image,
     tags: Vec<Tag>,
 ) -> StateResult<Option<(TrashRecord, Vec<u8>)>, V> {
     let hours = quota::limit(view, &id.registry, Quota::TrashHours)?;
@@ -40,14 +44,26 @@ pub(super) fn trash_record<V: View>(
     for child in &manifest.children {
         blobs.extend(blob::link(view, id, child)?.map(|_| *child));
     }
-    let record = TrashRecord {
+    let mut record = TrashRecord {
         media_type: manifest.media_type.clone(),
         tags,
         blobs: blobs.into_iter().collect(),
         subject: manifest.subject,
         deleted_ms: context.now_ms,
         until_ms,
+        ..TrashRecord::default()
     };
+    if context.entry_level >= format_level::IMAGE_ROLES {
+        (record.is_from_upstream, record.was_part) = (state.is_from_upstream, state.was_part);
+        record.was_pushed_again = state.is_from_upstream && !state.is_evictable();
+        for name in &record.tags {
+            match tag::tag(view, id, name)?.and_then(|tag| tag.origin) {
+                Some(TagOrigin::Client) => record.client_tags.push(name.clone()),
+                Some(TagOrigin::Upstream) => record.upstream_tags.push(name.clone()),
+                None => {}
+            }
+        }
+    }
     Ok(Some((record, content)))
 }
 

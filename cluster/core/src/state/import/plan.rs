@@ -4,7 +4,7 @@ use proto::digest::Digest;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TagPlan {
-    /// The tag was imported, and has not moved since.
+    /// The tag names the same image here, and nothing has to be recorded.
     Current,
     /// The tag follows the source.
     Move,
@@ -14,11 +14,30 @@ pub enum TagPlan {
     DeletedHere,
 }
 
-/// Decides on a tag from the images that it names `here`, at its last import, and in the `source` now.
-pub fn plan_tag(here: Option<Digest>, imported: Option<Digest>, source: Digest) -> TagPlan {
+/// What this registry knows of a tag.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct KnownTag {
+    /// Image that it names here.
+    pub here: Option<Digest>,
+    /// Image that it named at its last import.
+    pub imported: Option<Digest>,
+    /// Whether it has the origin [`crate::record::TagOrigin::Client`].
+    pub is_of_client: bool,
+}
+
+impl KnownTag {
+    /// Whether the tag was neither pushed nor deleted here.
+    pub fn follows_source(self) -> bool {
+        self.here == self.imported && !self.is_of_client
+    }
+}
+
+/// Decides on a tag that names the image `source` in the source now.
+pub fn plan_tag(KnownTag { here, imported, is_of_client }: KnownTag, source: Digest) -> TagPlan {
     match here {
-        Some(here) if here == source && imported == Some(source) => TagPlan::Current,
-        // A tag that was pushed to both registries follows the source from now on.
+        Some(here) if here == source && (is_of_client || imported == Some(source)) => TagPlan::Current,
+        Some(_) if is_of_client => TagPlan::PushedHere,
+        // This also takes over a tag of another import, and an older one that was pushed to both registries.
         _ if here == imported || here == Some(source) => TagPlan::Move,
         Some(_) => TagPlan::PushedHere,
         None => TagPlan::DeletedHere,
@@ -51,7 +70,20 @@ mod tests {
             (None, Some(old), TagPlan::DeletedHere),
             (None, Some(new), TagPlan::DeletedHere),
         ] {
-            assert_eq!(plan_tag(here, imported, new), plan, "{here:?} {imported:?}");
+            assert_eq!(
+                plan_tag(KnownTag { here, imported, is_of_client: false }, new),
+                plan,
+                "{here:?} {imported:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn the_source_never_takes_over_the_tag_of_a_client() {
+        let [old, new] = ["old", "new"].map(|text| Digest::of(Algorithm::Sha256, text.as_bytes()));
+        for (here, imported, plan) in [(new, None, TagPlan::Current), (old, Some(old), TagPlan::PushedHere)] {
+            let known = KnownTag { here: Some(here), imported, is_of_client: true };
+            assert_eq!((plan_tag(known, new), known.follows_source()), (plan, false));
         }
     }
 

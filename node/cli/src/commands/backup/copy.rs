@@ -8,12 +8,12 @@ use std::sync::mpsc::channel;
 use std::thread;
 
 use proto::backup::blob_path;
+use proto::backup_file::BackupFileError;
 use proto::bundle::SizedDigest;
 use proto::digest::Digest;
 use serde::Serialize;
 
 use crate::atomic_file::write_atomically;
-use crate::backup_file::BackupFileError;
 use crate::bundle_file::{ContentCheck, VerifyingReader};
 use crate::client::ClientError;
 use crate::progress::TransferProgress;

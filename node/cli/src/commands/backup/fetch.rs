@@ -1,10 +1,12 @@
 //! `shoal backup fetch`: downloads a backup that the cluster saved to another registry.
 
 use std::fs;
+use std::fs::File;
 use std::io::Write as _;
 use std::path::PathBuf;
 
 use proto::backup_artifact::{STATE_TYPE, read_index, read_manifest};
+use proto::backup_file::{BackupFileError, BackupReader};
 use proto::bundle::SizedDigest;
 use proto::digest::Digest;
 use proto::name::{Reference, RepositoryName, Tag};
@@ -13,7 +15,6 @@ use serde::Serialize;
 use super::copy::{CopiedBlobs, copy_blobs, write_verified};
 use crate::CommonArgs;
 use crate::atomic_file::write_atomically;
-use crate::backup_file::{BackupFileError, BackupReader};
 use crate::client::ClientError;
 use crate::output::{bytes, pairs, render};
 use crate::registry::Registry;
@@ -61,7 +62,7 @@ pub(super) fn run(args: &FetchArgs) -> Result<String, ClientError> {
         }
         out.flush().map_err(failed)
     })?;
-    BackupReader::verify(&file)?;
+    BackupReader::open(&file, File::open)?.verify()?;
     let copied =
         copy_blobs(&dir.join("blobs"), &blobs, |part: SizedDigest| Ok(registry.blob(repository, part)))?;
     Ok(render(options.output, &Fetched { file: file.clone(), copied }, |_| {

@@ -143,7 +143,7 @@ fn push_blob(
 fn finish(args: &RestoreRepository, restored: &Restored) -> Result<String, ClientError> {
     let text = render(args.options.output, restored, |restored| {
         let summary = pairs([
-            ("images restored", restored.images.to_string()),
+            ("manifests restored", restored.images.to_string()),
             ("blobs missing", restored.missing.len().to_string()),
         ]);
         let missing: String = restored.missing.iter().map(|digest| format!("  {digest}\n")).collect();

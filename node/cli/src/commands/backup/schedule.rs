@@ -10,7 +10,7 @@ use proto::admin::backup::{
 use super::bucket::{BucketServerArgs, read_recovery_key};
 use crate::CommonArgs;
 use crate::client::ClientError;
-use crate::output::{bytes, format_time, or_dash, pairs, printable};
+use crate::output::{format_time, or_dash, pairs, printable};
 
 const PATH: &str = "backup/schedule";
 
@@ -100,7 +100,7 @@ fn table(status: &BackupStatus) -> String {
         ("target", schedule.target.clone()),
         ("every", interval.to_string()),
         ("node", or_dash(schedule.node.as_ref())),
-        ("last backup", last.as_ref().map_or_else(|| "none yet".to_owned(), describe_backup)),
+        ("last backup", last.as_ref().map_or_else(|| "none yet".to_owned(), LastBackup::describe)),
         (
             "next backup",
             if *is_running { "running now".to_owned() } else { or_dash(next_ms.map(format_time)) },
@@ -109,17 +109,4 @@ fn table(status: &BackupStatus) -> String {
     rows.splice(1..1, schedule.endpoint.iter().map(|endpoint| ("endpoint", endpoint.clone())));
     rows.extend(failure.as_ref().map(|failure| ("last failure", failure.clone())));
     pairs(rows)
-}
-
-/// Describes a complete backup in one line.
-pub fn describe_backup(last: &LastBackup) -> String {
-    let LastBackup { name, blobs, blob_bytes, copied_bytes, missing_blobs, prune_failure, .. } = last;
-    let (all, new) = (bytes(*blob_bytes), bytes(*copied_bytes));
-    let missing = match missing_blobs {
-        0 => String::new(),
-        missing => format!("; {missing} blobs could not be read: see `shoal blob damaged`"),
-    };
-    let pruning =
-        prune_failure.iter().map(|reason| format!("; old backups or blobs were not deleted: {reason}"));
-    format!("{name}: {blobs} blobs, {all}, of which {new} were new{missing}{}", pruning.collect::<String>())
 }

@@ -6,10 +6,11 @@ use std::str::FromStr;
 
 use proto::bundle::{BundleError, BundledContent, BundledImage, MAX_CONTENTS};
 use proto::digest::{Digest, DigestError};
+use proto::image_manifests::{Entries, entries};
 use proto::image_manifests::{ImageManifest, ManifestLinks, manifests_of_image};
 use proto::manifest::{Descriptor, Kind, Manifest};
 use proto::name::{NameError, Reference, RepositoryName, Tag};
-use proto::referrer::{fallback_tag, is_fallback_tag, is_fallback_tag_of};
+use proto::referrer::{fallback_tag, is_fallback_tag_of};
 
 use crate::client::ClientError;
 use crate::registry::Registry;
@@ -116,7 +117,7 @@ impl<'a> ImageCollector<'a> {
     /// lists still name referrers that were deleted.
     pub(super) fn missing_entries(&self) -> Vec<String> {
         let mut missing = self.absent.clone();
-        for list in self.images.iter().filter(|image| image.tag.as_ref().is_some_and(is_fallback_tag)) {
+        for list in self.images.iter().filter(|image| image.is_attached()) {
             for referrer in self.children.get(&list.digest).into_iter().flatten() {
                 missing.remove(&format!("{}@{referrer}", list.repository));
             }
@@ -146,23 +147,18 @@ impl<'a> ImageCollector<'a> {
         };
         let manifest = Manifest::parse(Some(&found.media_type), &found.bytes)
             .map_err(|error| ClientError::refused(format!("{name}@{digest} cannot be read: {error}")))?;
-        for Descriptor { digest, size, foreign, .. } in manifest.blobs {
+        let Entries { manifests: children, blobs } = entries(&manifest);
+        for Descriptor { digest, size, foreign, .. } in blobs {
+            if manifest.kind.is_index() {
+                self.add_layer(name, digest)?;
             // Foreign layers may never have been pushed.
-            if !foreign || self.registry.blob_size(name, &digest)? == Some(size) {
-                self.content_mut(digest, size)?.blob_of.insert(name.clone());
+            } else if !foreign || self.registry.blob_size(name, digest)? == Some(*size) {
+                self.content_mut(*digest, *size)?.blob_of.insert(name.clone());
             }
-        }
-        // Other registries fail if they are asked for a layer as a manifest.
-        let is_layer = |entry: &Descriptor| {
-            !entry.media_type.is_empty() && Kind::of_media_type(&entry.media_type).is_none()
-        };
-        let (layers, children): (Vec<_>, Vec<_>) = manifest.children.into_iter().partition(is_layer);
-        for layer in layers {
-            self.add_layer(name, &layer.digest)?;
         }
         self.manifests.insert((name.clone(), *digest), (manifest.kind, found.bytes.len() as u64));
         if manifest.subject.is_some() {
-            self.referrers.insert(*digest, manifest.artifact_type);
+            self.referrers.insert(*digest, manifest.artifact_type.clone());
         }
         let children: Vec<Digest> = children.iter().map(|child| child.digest).collect();
         self.children.insert(*digest, children.clone());
@@ -204,7 +200,7 @@ impl<'a> ImageCollector<'a> {
         for tag in tags.range::<Tag, _>(&first..).take_while(begins) {
             if is_fallback_tag_of(tag, subject) {
                 let digest = self.registry.digest_of(name, &Reference::Tag(tag.clone()))?;
-                found.extend(digest.map(|digest| (tag.clone(), digest)));
+                found.extend(digest.filter(|digest| digest != subject).map(|digest| (tag.clone(), digest)));
             }
         }
         Ok(found)

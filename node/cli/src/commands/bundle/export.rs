@@ -13,11 +13,11 @@ use proto::bundle::{
 use proto::digest::{Algorithm, Digest};
 use proto::manifest::OCI_INDEX;
 use proto::name::{Reference, RepositoryName, Tag};
-use proto::referrer::is_fallback_tag;
 use serde_json::{Value, json};
 
 use super::collect::{ImageCollector, ImageReference};
 use super::deltas::{DeltaFiles, Manifests, add_manifests};
+use super::order::oldest_first;
 use super::{ExportArgs, show};
 use crate::atomic_file::write_atomically;
 use crate::bundle_file::{BundleFileError, BundleWriter, UnverifiedBundle};
@@ -154,13 +154,11 @@ fn read_extracted_statement(path: &Path) -> Result<Option<(EarlierBundle, Statem
     Ok(Some((EarlierBundle { created_ms: statement.created_ms, id: bundle::bundle_id(&bytes) }, statement)))
 }
 
-/// Collects the images that `--image` and `--repository` name.
+/// Collects the images that `--image` and `--repository` name, those of each repository in the order of their pushes.
 fn collect<'a>(registry: &'a Registry, export: &ExportArgs) -> Result<ImageCollector<'a>, ClientError> {
-    let mut collector = ImageCollector::new(registry);
+    let mut wanted: BTreeMap<RepositoryName, Vec<Reference>> = BTreeMap::new();
     for image in &export.images {
-        if !collector.add_image(image.clone())? {
-            return Err(image.not_found());
-        }
+        wanted.entry(image.repository.clone()).or_default().push(image.reference.clone());
     }
     let not_found = |name: &dyn Display| ClientError::refused(format!("repository {name} was not found"));
     let mut names = BTreeSet::new();
@@ -182,10 +180,16 @@ fn collect<'a>(registry: &'a Registry, export: &ExportArgs) -> Result<ImageColle
             None if is_exact => return Err(not_found(&repository)),
             tags => tags.unwrap_or_default(),
         };
-        for tag in tags {
-            // The tag may have been deleted since it was listed; then there is nothing to add.
-            let (repository, reference) = (repository.clone(), Reference::Tag(tag));
-            collector.add_image(ImageReference { repository, reference })?;
+        wanted.entry(repository).or_default().extend(tags.into_iter().map(Reference::Tag));
+    }
+    let mut collector = ImageCollector::new(registry);
+    for (repository, references) in wanted {
+        for reference in oldest_first(registry, &repository, references) {
+            let image = ImageReference { repository: repository.clone(), reference };
+            // A listed tag may have been deleted since; then there is nothing to add.
+            if !collector.add_image(image.clone())? && export.images.contains(&image) {
+                return Err(image.not_found());
+            }
         }
     }
     collector.remove_deleted();
@@ -203,7 +207,7 @@ fn index(collected: &ImageCollector<'_>, host: &str) -> Vec<u8> {
     };
     let image = |image: &BundledImage| {
         let mut entry = entry(&image.digest);
-        if image.tag.as_ref().is_some_and(|tag| !is_fallback_tag(tag)) {
+        if image.tag.is_some() && !image.is_attached() {
             let name = show::name(image);
             entry["annotations"] = json!({
                 "org.opencontainers.image.ref.name": name, "io.containerd.image.name": format!("{host}/{name}"),

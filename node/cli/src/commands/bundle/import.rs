@@ -11,7 +11,6 @@ use proto::bundle::{BundledContent, BundledImage, SizedDigest};
 use proto::digest::{Algorithm, Digest};
 use proto::manifest::{MAX_MANIFEST_BYTES, OCI_INDEX};
 use proto::name::{Reference, RepositoryName, Tag};
-use proto::referrer::is_fallback_tag;
 use proto::referrer_list::referrer_index;
 use serde::Serialize;
 
@@ -71,7 +70,12 @@ pub(super) fn run(import: &ImportArgs) -> Result<String, ClientError> {
     let manifests = contents().filter(|(content, _)| !content.manifest_of.is_empty());
     let manifests: HashMap<_, _> =
         manifests.map(|(content, entry)| (content.digest, (content, entry))).collect();
-    for image in &bundle.statement.images {
+    // Each move of a tag counts as a push of its image, so tags follow the order of the contents, too.
+    let places: HashMap<Digest, usize> =
+        contents().enumerate().map(|(place, (content, _))| (content.digest, place)).collect();
+    let mut images: Vec<&BundledImage> = bundle.statement.images.iter().collect();
+    images.sort_by_key(|image| places.get(&image.digest).copied());
+    for image in images {
         let (Some(tag), Some((content, entry))) = (&image.tag, manifests.get(&image.digest)) else {
             continue;
         };
@@ -217,13 +221,11 @@ impl BundleImport<'_> {
     /// possible only if nothing but fallback tags name it.
     fn is_list_of_referrers(&self, name: &RepositoryName, content: &BundledContent) -> bool {
         let images = self.bundle.statement.images.iter();
-        let mut tags = images
-            .filter(|image| image.digest == content.digest && image.repository == *name)
-            .map(|image| image.tag.as_ref())
-            .peekable();
+        let mut tags =
+            images.filter(|image| image.digest == content.digest && image.repository == *name).peekable();
         content.media_type.as_deref() == Some(OCI_INDEX)
             && tags.peek().is_some()
-            && tags.all(|tag| tag.is_some_and(is_fallback_tag))
+            && tags.all(BundledImage::is_attached)
     }
 
     /// Adds a referrer to the index under the fallback tag of its subject.

@@ -5,7 +5,6 @@
 use proto::bundle::BundledImage;
 use proto::digest::Digest;
 use proto::name::{Reference, RepositoryName, Tag};
-use proto::referrer::is_fallback_tag;
 use proto::referrer_list::{TagChange, compare};
 use serde::Serialize;
 use serde_json::Value;
@@ -80,7 +79,7 @@ pub(crate) fn move_tag(
 ) -> Result<TagOutcome, ClientError> {
     let mut current = find_digest(registry, &image.repository, &Reference::Tag(tag.clone()))?;
     for _ in 0..MAX_ATTEMPTS {
-        let may_be_list = is_fallback_tag(tag);
+        let may_be_list = image.is_attached();
         let mut outcome = decide_tag(image, current, force && !may_be_list);
         let mut joined = None;
         if let TagOutcome::Conflict { current } = outcome

@@ -5,6 +5,7 @@ use proto::admin::images::{
     ImageDetails, ImageInfo, ImageListQuery, ImageOrder, ImageQuery, LayerInfo, PlatformImage,
 };
 use proto::finding::Severity;
+use proto::role::Role;
 
 use super::ImageArgs;
 use crate::client::ClientError;
@@ -27,6 +28,9 @@ pub struct ListArgs {
     /// Only images without a tag
     #[arg(long, conflicts_with = "tag_prefix")]
     untagged: bool,
+    /// Also list platforms, signatures and other attachments
+    #[arg(long)]
+    parts: bool,
     /// Maximum number of images to show
     #[arg(long, value_name = "COUNT")]
     limit: Option<usize>,
@@ -43,14 +47,21 @@ fn order(name: String) -> ImageOrder {
 }
 
 pub(super) fn list(list: ListArgs) -> Result<String, ClientError> {
-    let ListArgs { sort, tag_prefix, untagged, limit, repository: RepositoryArgs { repository, args } } =
-        list;
+    let ListArgs {
+        sort,
+        tag_prefix,
+        untagged,
+        parts,
+        limit,
+        repository: RepositoryArgs { repository, args },
+    } = list;
     let client = args.client()?;
     let query = ImageListQuery {
         registry: args.registry(),
         repository: repository.clone(),
         tag_prefix,
         tagged: untagged.then_some(false),
+        parts,
         order: sort,
         ..ImageListQuery::default()
     };
@@ -67,7 +78,7 @@ fn table(repository: &str, images: &[ImageInfo]) -> String {
         let pushed_by = image.pushed_by.as_deref().map(principal_name);
         vec![
             name,
-            kind(image),
+            if image.role == Role::Image { kind(image) } else { format!("{} ({})", kind(image), image.role) },
             bytes(image.size_bytes),
             format_time(image.pushed_ms),
             or_dash(pushed_by),

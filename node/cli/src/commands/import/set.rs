@@ -88,6 +88,7 @@ pub(super) fn run(set: SetArgs) -> Result<String, ClientError> {
             every_seconds: set.every.map(|every| every.as_secs()),
             rate: set.rate.unwrap_or(0),
             deletes: set.deletes,
+            is_no_use: false,
         },
         user: set.upstream_user,
         password: set.upstream_password_file.as_deref().map(read_password).transpose()?,

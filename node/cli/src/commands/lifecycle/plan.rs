@@ -2,6 +2,7 @@
 
 use std::io::Write as _;
 
+use proto::admin::lifecycle::PlannedImages;
 use proto::admin::lifecycle::{ImageDecision, LifecyclePlan, LifecyclePlanRequest};
 use serde::Serialize;
 
@@ -49,6 +50,8 @@ pub(super) struct Effect {
     pub(super) expire: u64,
     pub(super) archive: u64,
     pub(super) untag: u64,
+    /// Platforms and attachments that are deleted or archived.
+    pub(super) other_manifests: u64,
     pub(super) freed_bytes: u64,
     #[serde(skip)]
     pub(super) plan: String,
@@ -56,8 +59,10 @@ pub(super) struct Effect {
 
 impl Effect {
     pub(super) fn new(repository: String, plan: LifecyclePlan) -> Self {
-        let LifecyclePlan { id, images, expire, archive, untag, freed_bytes, .. } = plan;
-        Self { repository, images, expire, archive, untag, freed_bytes, plan: id }
+        let (PlannedImages { images, expire, archive }, other_manifests) =
+            (plan.counts(), plan.other_manifests());
+        let LifecyclePlan { id, untag, freed_bytes, .. } = plan;
+        Self { repository, images, expire, archive, untag, other_manifests, freed_bytes, plan: id }
     }
 }
 
@@ -69,18 +74,28 @@ pub(super) fn confirm(
     confirmation: Confirmation,
 ) -> Result<(), ClientError> {
     match effects {
-        [Effect { repository, images, expire, archive, untag, .. }] => {
+        [Effect { repository, images, expire, archive, untag, other_manifests, .. }] => {
+            let others = with_others(*other_manifests);
             let untagged =
                 if *untag > 0 { format!(", and removes tags from {untag}") } else { String::new() };
             let archived = if *archive > 0 { format!(" and archives {archive}") } else { String::new() };
             confirmation.ask(&format!(
-                "This deletes {expire} of {images} images of {repository}{archived}{untagged}. {question}"
+                "This deletes {expire} of {images} images of {repository}{archived}{others}{untagged}. {question}"
             ))
         }
         several => {
             let _ = write!(std::io::stderr(), "{}", effects_table(several));
             confirmation.ask(&format!("This affects {} repositories. {question}", several.len()))
         }
+    }
+}
+
+/// Continues a text about images.
+pub(super) fn with_others(other_manifests: u64) -> String {
+    match other_manifests {
+        0 => String::new(),
+        1 => ", and 1 platform or attachment".to_owned(),
+        count => format!(", and {count} platforms or attachments"),
     }
 }
 
@@ -106,8 +121,16 @@ pub(super) fn plan_table(plan: &LifecyclePlan) -> String {
     let rest = if rest > 0 { format!("and {rest} more\n") } else { String::new() };
     let sum = pairs([
         ("plan", plan.id.clone()),
-        ("expire", format!("{} of {} images", plan.expire, plan.images)),
-        ("archive", plan.archive.to_string()),
+        (
+            "expire",
+            format!(
+                "{} of {} images{}",
+                plan.counts().expire,
+                plan.counts().images,
+                with_others(plan.other_manifests())
+            ),
+        ),
+        ("archive", plan.counts().archive.to_string()),
         ("untag", plan.untag.to_string()),
         ("bytes freed", bytes(plan.freed_bytes)),
     ]);

@@ -172,6 +172,7 @@ mod tests {
             description: String::new(),
             ended_ms: None,
             counts: BTreeMap::new(),
+            part_of: None,
         };
         let image = |platform: &&str| PlatformScan { platform: (*platform).to_owned(), scan: scan.clone() };
         platforms.iter().map(image).collect()

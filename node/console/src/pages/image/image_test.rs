@@ -43,6 +43,7 @@ fn details(text: &str) -> ImageDetails {
             has_signature: false,
             has_sbom: false,
             protected_until_ms: None,
+            role: proto::role::Role::Image,
         },
         images: Vec::new(),
         chart: Some(HelmChart {
@@ -114,6 +115,7 @@ fn scan(text: &str) -> ScanResult {
         description: text.to_owned(),
         ended_ms: Some(NOW_MS),
         counts: BTreeMap::from([(Severity::High, 120)]),
+        part_of: None,
     };
     let (images, base_layers, updates) = (Vec::new(), Vec::new(), Vec::new());
     ScanResult { scan, report: Some(report), images, base_layers, updates }

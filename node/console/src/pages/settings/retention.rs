@@ -125,8 +125,8 @@ pub fn preview(policy: &str, plans: &[(String, LifecyclePlan)], now_ms: u64) -> 
         [] => "No repository has such a name yet.".to_owned(),
         _ => format!(
             "The first run would delete {} of {} and free {}.",
-            number(sum(|plan| plan.expire)),
-            count(sum(|plan| plan.images), "image"),
+            number(sum(|plan| plan.counts().expire)),
+            count(sum(|plan| plan.counts().images), "image"),
             size(sum(|plan| plan.freed_bytes))
         ),
     }];

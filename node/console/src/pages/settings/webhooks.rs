@@ -27,6 +27,9 @@ pub(super) static TEXTS: TopicTexts = TopicTexts {
                     ("slack", "Slack, Mattermost, Rocket.Chat"),
                     ("eventbridge", "Amazon EventBridge"),
                 ])),
+                field("whole", "One event for a push, without its platforms and signatures")
+                    .input(Input::Checkbox)
+                    .argument("--whole-images"),
                 field("kinds", "Events")
                     .input(Input::Words)
                     .argument("--kind {}")
@@ -72,6 +75,7 @@ pub fn listing(webhooks: &[Integration<Webhook>]) -> Listing {
         let marks = [
             (settings.format == EventFormat::Slack, "", "Slack"),
             (settings.format == EventFormat::EventBridge, "", "EventBridge"),
+            (settings.whole_images, "", "whole images"),
         ];
         let kinds: Vec<&str> = settings.kinds.iter().map(String::as_str).collect();
         let kinds = if kinds.is_empty() { "all".to_owned() } else { kinds.join(", ") };

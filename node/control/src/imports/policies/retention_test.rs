@@ -20,7 +20,10 @@ fn deleted(policy: Translated, images: &[(&str, u64)]) -> Vec<String> {
         last_use_ms: ms(NOW_DAYS - age),
         state: Default::default(),
         parent_indexes: Default::default(),
-        subject: None,
+        role: proto::role::Role::Image,
+        lists: Default::default(),
+        subjects: Vec::new(),
+        has_subject: false,
         artifact_type: None,
     };
     let images: Vec<LifecycleImage> = images.iter().map(image).collect();

@@ -11,9 +11,10 @@ use outgoing::{RegistryClient, RemoteError};
 use parking_lot::Mutex;
 use proto::digest::Digest;
 use proto::image_manifests::{MAX_MANIFESTS, TooManyManifests};
+use proto::image_manifests::{entries, is_own_tag, subject_of_tag};
 use proto::integration::ImageFilter;
+use proto::manifest::Kind;
 use proto::name::{Reference, RepositoryName, Tag};
-use proto::referrer::{is_fallback_tag, subject_of_fallback_tag};
 
 use super::error::ExportError;
 use super::records::ExportRecords;
@@ -83,7 +84,7 @@ impl Deletion<'_> {
             if found.is_none_or(|found| found.digest != sent) || !self.is_deletable(tag, sent)? {
                 return Ok(Some("the tag was changed there, or the export no longer selects it"));
             }
-            subjects.extend(subject_of_fallback_tag(tag));
+            subjects.extend(subject_of_tag(tag, &sent));
         } else {
             let Some(manifest) = self.check(self.remote.parsed_manifest(self.there, sent).await)? else {
                 return Ok(Some("it is already gone"));
@@ -93,7 +94,7 @@ impl Deletion<'_> {
                 return Ok(Some("another tag there needs it"));
             }
             let own = tags.deletable.iter().filter(|(_, digest)| *digest == sent);
-            subjects.extend(own.filter_map(|(tag, _)| subject_of_fallback_tag(tag)).chain(manifest.subject));
+            subjects.extend(own.filter_map(|(tag, _)| subject_of_tag(tag, &sent)).chain(manifest.subject));
         }
         for subject in subjects {
             if self.stays_only_there(subject).await? {
@@ -115,8 +116,7 @@ impl Deletion<'_> {
     /// Whether the export may delete a tag that points to `digest` in the target.
     fn is_deletable(&self, tag: &Tag, digest: Digest) -> Result<bool, ExportError> {
         let name = Reference::Tag(tag.clone());
-        let is_selected =
-            self.filter.matches_tag(tag) || (is_fallback_tag(tag) && !self.filter.excepts_tag(tag));
+        let is_selected = self.filter.matches_tag(tag) || self.filter.takes_as_attached(tag);
         Ok(is_selected
             && self.records.get(self.repository, &name)? == Some(digest)
             && !self.records.exists_here(self.repository, &name)?)
@@ -152,12 +152,12 @@ impl Deletion<'_> {
                 }
                 tags.needed.insert(found.digest);
                 // A list of referrers only helps to find them, and may name deleted ones.
-                let is_list = matches!(&name, Reference::Tag(tag) if is_fallback_tag(tag));
+                let is_list = matches!(&name, Reference::Tag(tag) if !is_own_tag(tag, &found.digest));
                 if !found.is_single && !is_list && indexes.insert(found.digest) {
                     let index = self.check(self.remote.parsed_manifest(self.there, found.digest).await)?;
-                    for child in index.map(|index| index.children).unwrap_or_default() {
+                    for child in index.iter().flat_map(|index| entries(index).manifests) {
                         tags.needed.insert(child.digest);
-                        if !child.media_type.contains(".manifest.v") {
+                        if Kind::of_media_type(&child.media_type).is_none_or(Kind::is_index) {
                             unread.push(Reference::Digest(child.digest));
                         }
                     }

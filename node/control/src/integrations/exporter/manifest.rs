@@ -3,9 +3,9 @@
 use bytes::Bytes;
 use outgoing::{RegistryClient, RemoteError};
 use proto::image_manifests::ImageManifest;
+use proto::image_manifests::is_own_tag;
 use proto::manifest::OCI_INDEX;
 use proto::name::{Reference, RepositoryName, Tag};
-use proto::referrer::is_fallback_tag;
 
 /// Stores a manifest under its tags, or under its digest if it has none but fallback tags. Returns a fallback tag that
 /// was not changed, because its manifest cannot be merged with this one.
@@ -17,7 +17,7 @@ pub(super) async fn store_manifest(
     content: Bytes,
 ) -> Result<Option<Tag>, RemoteError> {
     let (fallback_tags, tags): (Vec<&Tag>, Vec<&Tag>) =
-        manifest.tags.iter().partition(|tag| is_fallback_tag(tag));
+        manifest.tags.iter().partition(|tag| !is_own_tag(tag, &manifest.digest));
     let mut names: Vec<Reference> = tags.into_iter().cloned().map(Reference::Tag).collect();
     // A list of referrers is stored only under its tag, by which clients find it. Some registries refuse a list that
     // names deleted manifests. Under a tag these entries can be left out, but under a digest the content cannot change.

@@ -1,11 +1,10 @@
 //! Selects the manifests that an export sends with an image.
 
-use std::collections::BTreeSet;
-
 use cluster::StateReader;
 use cluster_core::key::RepositoryId;
 use cluster_core::plan::replication::TagSelection;
 use cluster_core::state;
+use cluster_core::state::image::{Extent, whole};
 use proto::digest::Digest;
 use proto::image_manifests::{ImageManifest, TooManyManifests};
 use proto::integration::ImageFilter;
@@ -33,20 +32,21 @@ pub(super) fn selected_manifests(
     };
     let mut selected_tags = Vec::new();
     for tag in tags_pointing_to(reader, repository, digest, tags)? {
-        let subject = state::image::subject_of_tag(reader, repository, &tag)?;
+        let subject =
+            state::image::subject_of_tag(reader, repository, &tag)?.filter(|subject| subject != digest);
         let is_attached = !filter.excepts_tag(&tag) && is_selected(subject)?;
         if is_attached || filter.matches_tag(&tag) {
             selected_tags.push(tag);
         }
     }
-    if selected_tags.is_empty() && filter.requires_tags() {
-        let record = state::manifest::manifest(reader, repository, digest)?;
-        if !is_selected(record.and_then(|record| record.subject))? {
-            return Ok(Ok(Vec::new()));
-        }
+    if selected_tags.is_empty()
+        && filter.requires_tags()
+        && !is_selected(state::referrer::listed_under(reader, repository, digest)?)?
+    {
+        return Ok(Ok(Vec::new()));
     }
-    let mut manifests = match state::image::manifests(reader, repository, digest)? {
-        Ok(manifests) => manifests,
+    let mut manifests = match whole(reader, repository, digest, Extent::Copy)? {
+        Ok(whole) => whole.manifests,
         Err(refusal) => return Ok(Err(refusal)),
     };
     for manifest in &mut manifests {
@@ -66,21 +66,13 @@ fn has_selected_tag(
     repository: &RepositoryId,
     image: Digest,
 ) -> Result<bool> {
-    let (mut to_visit, mut seen) = (vec![image], BTreeSet::new());
-    while let Some(digest) = to_visit.pop() {
-        if !seen.insert(digest) {
-            continue;
+    for digest in state::image::owners(reader, repository, image)? {
+        if state::tag::tags_of_manifest(reader, repository, &digest)?
+            .iter()
+            .any(|tag| filter.matches_tag(tag))
+        {
+            return Ok(true);
         }
-        for tag in state::tag::tags_of_manifest(reader, repository, &digest)? {
-            if filter.matches_tag(&tag) {
-                return Ok(true);
-            }
-            to_visit.extend(state::image::subject_of_tag(reader, repository, &tag)?);
-        }
-        to_visit.extend(
-            state::manifest::manifest(reader, repository, &digest)?.and_then(|record| record.subject),
-        );
-        to_visit.extend(state::image::manifests_containing(reader, repository, &digest, usize::MAX)?);
     }
     Ok(false)
 }

@@ -14,8 +14,8 @@ use proto::admin::imports::{Remark, Verification};
 use proto::digest::Digest;
 use proto::identity::RegistryId;
 use proto::image_manifests::ImageManifest;
+use proto::image_manifests::is_own_tag;
 use proto::name::{Reference, RepositoryName};
-use proto::referrer::{fallback_tag, subject_of_fallback_tag};
 
 use super::selection::selected_manifests;
 use super::{ExportError, Exporter};
@@ -94,8 +94,7 @@ impl Exporter<'_> {
             let found =
                 self.remote.find_manifest(there, &Reference::Tag(tag.clone())).await.map_err(failed)?;
             // The target's own list of referrers may have more entries.
-            let is_list =
-                subject_of_fallback_tag(tag).and_then(|subject| fallback_tag(&subject)).as_ref() == Some(tag);
+            let is_list = !is_own_tag(tag, &digest) && !tag.as_str().contains('.');
             let reason = match found.map(|found| found.digest) {
                 None => "the tag is missing there".to_owned(),
                 Some(other) if other != digest && !is_list => {
@@ -113,8 +112,8 @@ impl Exporter<'_> {
             differs("the manifest is missing there".to_owned());
             return Ok(());
         }
-        if let Some(subject) = stored.record.subject
-            && !self.remote.referrers(there, &subject).await.map_err(failed)?.contains(&digest)
+        if let Some(subject) = self.listed_under(repository, &digest)?
+            && !self.remote.referrers(there, &subject).await.map_err(failed)?.0.contains(&digest)
         {
             differs(format!("it is not listed as a referrer of {subject} there"));
         }

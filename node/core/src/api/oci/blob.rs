@@ -13,11 +13,15 @@ use proto::range::{ByteRange, MAX_RANGES, RangeSelection};
 
 use super::blob_body::{self, Segment};
 use super::error::{Code, OciError, OciResult};
+use super::image_error;
 use super::reply::BLOB_MEDIA_TYPE;
 use super::request::OciRequest;
-use super::{conditions, gate, outbox, reply, upstream_layer};
-use crate::registry::edge::CutOff;
-use crate::registry::{BlobDeletion, OpenBlob};
+use super::upstream::{self, Forwarded};
+use super::{conditions, reply, upstream_layer};
+use crate::auth::AuthMethod;
+use crate::images::Answer;
+use crate::layers::{self, Layer, Open, Purpose};
+use crate::registry::BlobDeletion;
 use crate::telemetry::metrics::OperationLabels;
 
 pub(super) async fn read(
@@ -26,36 +30,12 @@ pub(super) async fn read(
     digest: Digest,
     head: bool,
 ) -> OciResult {
-    let (registry, repository) = (&request.state.registry, request.repository(name));
-    if !head {
-        gate::blob(request, &repository, &digest).await?;
-    }
-    let lookup = registry.find_blob(&repository, &digest);
-    let mut found = match &registry.edge {
-        Some(edge) if head && edge.accepts_pushes() => outbox::find_content(lookup).await?,
-        _ => lookup.await?,
+    let purpose = match request.identity.auth_method {
+        _ if head => Purpose::Check,
+        AuthMethod::Scanner => Purpose::Scan,
+        _ => Purpose::Pull,
     };
-    // Clients that push send a missing blob themselves, so it is not fetched from upstream for them.
-    if found.is_none() && !(head && request.may_push(name)?) {
-        if let Some(response) = upstream_layer::layer(request, name, digest, head).await? {
-            return Ok(with_location(request, response));
-        }
-        found = registry.find_blob(&repository, &digest).await?;
-    }
-    let (copy, record) = found.ok_or_else(OciError::no_such_blob)?;
-    if head {
-        // A client that pushes and gets 404 sends the blob again, which replaces a damaged copy. So the file is checked
-        // for callers that may push, and after damage was found.
-        let may_push = request.may_push(name)?;
-        let needs_check = may_push || registry.blobs.is_damaged(&digest);
-        if needs_check && !registry.has_bytes(&copy, &record).await {
-            return Err(OciError::no_such_blob());
-        }
-        if may_push && !registry.keep_for_push(&repository, digest, &record).await? {
-            return Err(OciError::no_such_blob());
-        }
-    }
-    respond(request, copy, &record, head).await
+    answer(request, &request.repository(name), digest, purpose).await
 }
 
 /// Answers a request with a token of GetDownloadUrlForLayer.
@@ -64,10 +44,48 @@ pub(super) async fn download(
     repository: &RepositoryId,
     digest: Digest,
 ) -> OciResult {
-    gate::blob(request, repository, &digest).await?;
-    let found = request.state.registry.find_blob(repository, &digest).await?;
-    let (copy, record) = found.ok_or_else(OciError::no_such_blob)?;
-    respond(request, copy, &record, request.is_head()).await
+    answer(request, repository, digest, Purpose::Download).await
+}
+
+async fn answer(
+    request: &OciRequest<'_>,
+    repository: &RepositoryId,
+    digest: Digest,
+    purpose: Purpose,
+) -> OciResult {
+    let (registry, actor, head) = (&request.state.registry, request.actor(), request.is_head());
+    let failed = |error| image_error::convert(request, &repository.name, error, OciError::no_such_blob);
+    let mut open = Open { purpose, route: upstream::first_route(request), streams: true };
+    loop {
+        let response = match layers::open(registry, &actor, repository, digest, open).await.map_err(failed)? {
+            Answer::Here(Layer::Stored(copy, record)) => return respond(request, copy, &record, head).await,
+            Answer::Here(Layer::PassedOn((size, bytes))) => upstream_layer::response(
+                &digest,
+                size,
+                if head { Body::empty() } else { Body::from_stream(bytes) },
+            ),
+            Answer::Here(Layer::Arriving(import, size)) => {
+                match upstream_layer::arriving(request, import, &digest, size)? {
+                    Some(response) => response,
+                    None => {
+                        open.streams = false;
+                        continue;
+                    }
+                }
+            }
+            Answer::Forward(forward) => {
+                match Box::pin(upstream_layer::forward(request, repository, digest, forward.node)).await? {
+                    Ok(Forwarded::Answered(response)) => response,
+                    Ok(Forwarded::Failed(route)) => {
+                        open.route = route;
+                        continue;
+                    }
+                    Err(cut_off) => return Err(failed(cut_off.into())),
+                }
+            }
+        };
+        return Ok(with_location(request, response));
+    }
 }
 
 /// Sends the requested bytes, from this node or another one.
@@ -168,16 +186,14 @@ async fn open(
 ) -> OciResult<Body> {
     let registry = request.state.registry.clone();
     let opened = registry.open_blob(copy, record).await?;
-    let edge = registry.edge.clone().filter(|_| matches!(opened, OpenBlob::Fetching(_)));
+    let cut_off = registry.gives_up_on(&opened);
     let frames = request.connection.frames.clone();
     let sending = blob_body::BlobSource { registry, copy: *copy, record: record.clone(), frames };
     let body = blob_body::body(sending, opened, segments);
-    let Some(edge) = edge else { return Ok(body.await?) };
-    // The fetch itself gives up only after half a minute, because another node may still get the blob.
     tokio::select! {
         biased;
         body = body => Ok(body?),
-        () = edge.wait_until_cut_off() => Err(CutOff.into()),
+        cut_off = cut_off => Err(cut_off.into()),
     }
 }
 

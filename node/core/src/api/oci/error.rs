@@ -83,6 +83,10 @@ pub(super) struct OciError {
 }
 
 impl OciError {
+    pub(super) fn http_status(&self) -> StatusCode {
+        self.status
+    }
+
     /// Whether this node's disk has no room for the request.
     pub(super) fn is_out_of_space(&self) -> bool {
         self.status == StatusCode::INSUFFICIENT_STORAGE

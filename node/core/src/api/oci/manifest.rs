@@ -1,10 +1,17 @@
 //! `GET`, `HEAD`, `PUT` and `DELETE /v2/<name>/manifests/<reference>`.
 
+use super::image_error;
+use super::request::host;
+use super::upstream::Forwarded;
 use crate::images::{self, Purpose};
+use crate::images::{Answer, Deletion, ImageError, Read, ReadImage};
+use crate::registry::upstream::Freshness;
+use crate::registry::{RegistryError, Source};
 use axum::body::Body;
 use axum::http::{HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use cluster_core::key::RepositoryId;
+use cluster_core::command::ImageRefusal;
+use cluster_core::command::image::ImageIdentifier;
 use proto::digest::{Algorithm, Digest};
 use proto::integration::EXPORT_USER_AGENT;
 use proto::manifest::Manifest;
@@ -15,8 +22,8 @@ use super::error::{Code, OciError, OciResult};
 use super::manifest_body::read_manifest_body;
 use super::operation::MAX_TAGS_PER_PUSH;
 use super::request::OciRequest;
-use super::upstream::{self, UpstreamCheck};
-use super::{conditions, gate, outbox, reply, upstream_referrers};
+use super::upstream;
+use super::{conditions, reply};
 use crate::auth::AuthMethod;
 use crate::registry::{FoundManifest, ManifestPut, ManifestRefusal};
 use crate::telemetry::metrics::OperationLabels;
@@ -34,40 +41,38 @@ pub(super) async fn read(
     name: &RepositoryName,
     reference: &Reference,
 ) -> OciResult {
-    let (registry, repository) = (&request.state.registry, request.repository(name));
-    let upstream = registry.upstream_of(&repository)?;
-    // Rare steps are boxed, so that their memory is not part of every read.
-    let upstream_check = match &upstream {
-        Some(upstream) => {
-            match Box::pin(upstream::check_upstream(request, name, reference, upstream)).await {
-                // An edge that is cut off takes pushes, which begin with this request.
-                Err(_) if request.is_head() && registry.outbox.is_some() && request.may_push(name)? => {
-                    UpstreamCheck::Current
-                }
-                checked => checked?,
-            }
+    let (registry, repository, actor) = (&request.state.registry, request.repository(name), request.actor());
+    let failed = |error| match error {
+        ImageError::NotFound
+            if !request.is_head() && registry.is_excluded_from_cache(&repository).unwrap_or(false) =>
+        {
+            let message =
+                "no such manifest here, and the cache excludes this repository: see `shoal cache list`";
+            OciError::new(Code::ManifestUnknown, message)
         }
-        None => UpstreamCheck::Current,
+        error => image_error::convert(request, name, error, OciError::no_such_manifest),
     };
-    let resolved = match upstream_check {
-        UpstreamCheck::Forwarded(response) => return Ok(response),
-        UpstreamCheck::Incomplete(ref resolved) | UpstreamCheck::Stale(_, Some(ref resolved)) => resolved,
-        _ => reference,
+    let mut read = Read {
+        purpose: purpose(request),
+        needs_content: !request.is_head(),
+        wants_newest: upstream::wants_newest(request),
+        route: upstream::first_route(request),
     };
-    let (manifest, content) = find(request, &repository, resolved).await?;
-    if let Some(upstream) = &upstream
-        && let UpstreamCheck::Forwarded(response) =
-            Box::pin(upstream_referrers::check_signatures(request, name, upstream, &manifest.digest)).await?
-    {
-        return Ok(response);
-    }
-    let warning =
-        images::admit(registry, &request.actor(), &repository, &manifest.digest, purpose(request)).await;
-    if let (Err(_), UpstreamCheck::Incomplete(_), Some(upstream)) = (&warning, &upstream_check, &upstream) {
-        // An image that is refused because it has no scan is scanned once its layers are here.
-        registry.upstreams.fetch_missing_layers(registry, &repository, upstream, manifest.digest);
-    }
-    let warning = warning.map_err(gate::not_admitted)?;
+    let ReadImage { manifest, content, freshness, violation } = loop {
+        let forward =
+            match images::read(registry, &actor, &repository, reference, read).await.map_err(failed)? {
+                Answer::Here(image) => break image,
+                Answer::Forward(forward) => forward,
+            };
+        // Boxed, so that its memory is not part of every read.
+        match Box::pin(upstream::forward(request, &repository, Some(reference), forward))
+            .await
+            .map_err(failed)?
+        {
+            Forwarded::Answered(response) => return Ok(response),
+            Forwarded::Failed(route) => read.route = route,
+        }
+    };
     let cache = match reference {
         Reference::Tag(_) => "no-cache",
         Reference::Digest(_) => "private, max-age=31536000, immutable",
@@ -75,22 +80,19 @@ pub(super) async fn read(
     if conditions::not_modified(&request.parts.headers, &manifest.digest) {
         return Ok(with_content_headers(StatusCode::NOT_MODIFIED.into_response(), &manifest, cache));
     }
-    if content.is_some() {
-        if let (UpstreamCheck::Incomplete(_), Some(upstream)) = (&upstream_check, &upstream) {
-            registry.upstreams.fetch_missing_layers(registry, &repository, upstream, manifest.digest);
-        }
+    if read.needs_content {
         let operation = OperationLabels { operation: "ReadManifest" };
         request.state.metrics.response_bytes.get_or_create(&operation).inc_by(manifest.size);
     }
-    let mut response = Response::new(content.map_or_else(Body::empty, Body::from));
+    let mut response = Response::new(if read.needs_content { Body::from(content) } else { Body::empty() });
     response.headers_mut().reserve(USUAL_HEADERS);
     response.headers_mut().insert(header::CONTENT_LENGTH, manifest.size.into());
     reply::append_header(&mut response, header::CONTENT_TYPE, &manifest.media_type);
-    if let UpstreamCheck::Stale(age, _) = upstream_check {
+    if let Freshness::Stale(age) = freshness {
         reply::mark_stale(&mut response, age);
     }
-    if let Some(decision) = warning {
-        gate::warn(&mut response, &decision);
+    if let Some(decision) = violation {
+        image_error::warn(&mut response, &decision);
     }
     Ok(with_content_headers(response, &manifest, cache))
 }
@@ -105,32 +107,6 @@ fn purpose(request: &OciRequest<'_>) -> Purpose {
         (true, false) => Purpose::ExportPull,
         (true, true) => Purpose::ExportCheck,
     }
-}
-
-/// Returns the manifest, with its bytes unless the request is a `HEAD` request.
-async fn find(
-    request: &OciRequest<'_>,
-    repository: &RepositoryId,
-    reference: &Reference,
-) -> OciResult<(FoundManifest, Option<Vec<u8>>)> {
-    let registry = &request.state.registry;
-    if !request.is_head() {
-        let Some((manifest, content)) = registry.read_manifest(repository, reference).await? else {
-            if registry.is_excluded_from_cache(repository)? {
-                let message =
-                    "no such manifest here, and the cache excludes this repository: see `shoal cache list`";
-                return Err(OciError::new(Code::ManifestUnknown, message));
-            }
-            return Err(OciError::no_such_manifest());
-        };
-        return Ok((manifest, Some(content)));
-    }
-    let manifest = registry.find_manifest(repository, reference);
-    let manifest = match &registry.edge {
-        Some(edge) if edge.accepts_pushes() => outbox::find_content(manifest).await?,
-        _ => manifest.await?,
-    };
-    Ok((manifest.ok_or_else(OciError::no_such_manifest)?, None))
 }
 
 fn with_content_headers(mut response: Response, manifest: &FoundManifest, cache: &'static str) -> Response {
@@ -178,13 +154,7 @@ pub(super) async fn put(
     let (content, by) = (content.to_vec(), request.author());
     let put = ManifestPut { digest, content, manifest, tags: tags.clone(), condition, by };
     let (registry, repository) = (&request.state.registry, request.repository(name));
-    let stored = match &registry.outbox {
-        None => {
-            Box::pin(registry.fetch_moving_layers(&repository, &put.manifest)).await?;
-            registry.put_manifest(&repository, put).await?
-        }
-        Some(outbox) => outbox::put(request, outbox, repository, put).await?,
-    };
+    let stored = images::put(registry, &repository, put, Source::Oci { host: host(request.parts)? }).await?;
     stored.map_err(|refusal| refusal_error(name, refusal))?;
     let mut response = reply::created(&format!("/v2/{name}/manifests/{digest}"), &digest);
     if let Some(subject) = subject {
@@ -239,7 +209,13 @@ fn refusal_error(name: &RepositoryName, refusal: ManifestRefusal) -> OciError {
             }
         }
         ManifestRefusal::OverQuota(exceeded) => OciError::new(Code::Denied, exceeded.to_string()),
-        ManifestRefusal::InexactMediaType => OciError::new(Code::ManifestInvalid, refusal.to_string()),
+        ManifestRefusal::SourceUnavailable(_) | ManifestRefusal::NeedsCluster => {
+            OciError::unavailable(refusal.to_string())
+        }
+        ManifestRefusal::InexactMediaType
+        | ManifestRefusal::NoRepository
+        | ManifestRefusal::AlreadyThere
+        | ManifestRefusal::MissingChildren(_) => OciError::new(Code::ManifestInvalid, refusal.to_string()),
         // Amazon ECR's message, which some build tools look for.
         ManifestRefusal::TagImmutable(tag) => OciError::new(
             Code::TagInvalid,
@@ -257,9 +233,24 @@ pub(super) async fn delete(
     reference: Reference,
 ) -> OciResult {
     let (repository, by) = (request.repository(name), request.author());
-    if request.state.registry.delete_manifest(&repository, reference, &by).await? {
-        Ok(reply::empty(StatusCode::ACCEPTED))
-    } else {
-        Err(OciError::no_such_manifest())
+    let registry = &request.state.registry;
+    let (deletion, is_by_digest) = match reference {
+        Reference::Tag(tag) => (Deletion::Tag(tag), false),
+        Reference::Digest(digest) => (Deletion::Manifest(ImageIdentifier::Digest(digest)), true),
+    };
+    match images::delete(registry, &repository, deletion, &by).await? {
+        Ok(_) => {}
+        Err(ImageRefusal::NotFound) => return Err(OciError::no_such_manifest()),
+        Err(ImageRefusal::Protected) => return Err(RegistryError::Protected.into()),
+        Err(ImageRefusal::ReferencedByIndex(index)) => {
+            return Err(RegistryError::ReferencedByIndex(index).into());
+        }
+        Err(_) => return Err(RegistryError::Unexpected.into()),
     }
+    // Reads by digest may use an outdated state, so this deletion must reach all nodes before the response. Reads by tag
+    // never do.
+    if is_by_digest {
+        registry.wait_until_applied().await;
+    }
+    Ok(reply::empty(StatusCode::ACCEPTED))
 }

@@ -17,8 +17,8 @@ use super::operation::Operation;
 use super::query::Query;
 use super::reply;
 use super::request::{OciRequest, OciState};
-use super::upstream::may_import;
 use crate::auth::{AuthError, Identity};
+use crate::images;
 use crate::registry::upstream::MirrorTarget;
 
 /// Parameter of the token endpoint that marks a login for an image of another registry.
@@ -27,16 +27,24 @@ pub(super) const TOKEN_PARAMETER: &str = "mirror";
 pub(super) const REFUSAL_PATH: &str = "/mirror-refusals";
 
 /// Returns `operation` with the repository's name in this registry. After 404, containerd asks the original registry.
-pub(super) fn resolve_mirror(request: &mut OciRequest<'_>, operation: Operation) -> OciResult<Operation> {
+/// The second value is another repository that may be meant, if the first does not have the content.
+pub(super) fn resolve_mirror(
+    request: &mut OciRequest<'_>,
+    operation: Operation,
+) -> OciResult<(Operation, Option<RepositoryName>)> {
     let query = Query::parse(request.parts.uri.query());
     let upstream = query.get("ns").filter(|_| request.parts.method.is_safe()).zip(operation.repository());
-    let Some((host, name)) = upstream else { return Ok(operation) };
+    let Some((host, name)) = upstream else { return Ok((operation, None)) };
     let message = match request.state.registry.mirror_target(&request.registry_id, host, name)? {
         MirrorTarget::Cached(name) => {
             request.is_for_other_registry = true;
-            return Ok(operation.with_repository(name));
+            return Ok((operation.with_repository(name), None));
         }
-        MirrorTarget::Own => return Ok(operation),
+        MirrorTarget::Ambiguous { name, whole } => {
+            request.is_for_other_registry = true;
+            return Ok((operation.with_repository(name), Some(whole)));
+        }
+        MirrorTarget::Own => return Ok((operation, None)),
         MirrorTarget::Excluded => {
             "the cache of the registry in `ns` excludes this repository: see `shoal cache list`".to_owned()
         }
@@ -68,7 +76,9 @@ pub(super) fn warn_if_cached_only(request: &OciRequest<'_>, name: &RepositoryNam
 
 /// If the state cannot be read, the request fails for that reason, and is no refusal.
 fn may_fetch(request: &OciRequest<'_>, name: &RepositoryName) -> bool {
-    may_import(request, name).unwrap_or(true)
+    let repository = request.repository(name);
+    let Ok(Some(upstream)) = request.state.registry.upstream_of(&repository) else { return true };
+    images::may_fetch(&request.actor(), &repository, &upstream).unwrap_or(true)
 }
 
 fn count_refusal(request: &OciRequest<'_>) {

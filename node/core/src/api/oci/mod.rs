@@ -11,8 +11,7 @@ mod download;
 mod edge;
 mod error;
 mod error_table;
-mod finished_upload;
-mod gate;
+mod image_error;
 mod manifest;
 mod manifest_body;
 mod metering;
@@ -32,7 +31,6 @@ mod token_reply;
 mod upload;
 mod upstream;
 mod upstream_layer;
-mod upstream_referrers;
 
 use std::sync::Arc;
 
@@ -93,35 +91,46 @@ async fn api_endpoint(State(api): State<Arc<OciState>>, request: Request) -> Res
 /// Authenticates, authorizes and answers a request.
 async fn handle(api: &OciState, parts: &Parts, body: Body, operation: Operation) -> OciResult {
     let mut request = OciRequest::begin(api, parts)?;
-    let operation = mirror::resolve_mirror(&mut request, operation)?;
-    let identity = access::authorize(&request, &operation).await;
-    request.identity = identity.inspect_err(|error| mirror::note_refusal(&request, None, error))?;
-    edge::wait_for_index(&request).await?;
+    let (operation, whole_name) = mirror::resolve_mirror(&mut request, operation)?;
+    let Some(whole_name) = whole_name else { return answer(&mut request, operation, body).await };
+    let result = Box::pin(answer(&mut request, operation.clone(), body)).await;
+    if result.as_ref().map_or_else(OciError::http_status, Response::status) != StatusCode::NOT_FOUND {
+        return result;
+    }
+    Box::pin(answer(&mut request, operation.with_repository(whole_name), Body::empty())).await
+}
+
+async fn answer(request: &mut OciRequest<'_>, operation: Operation, body: Body) -> OciResult {
+    let api = request.state;
+    let identity = access::authorize(request, &operation).await;
+    request.identity = identity.inspect_err(|error| mirror::note_refusal(request, None, error))?;
+    let request = &*request;
+    edge::wait_for_index(request).await?;
     let route = match &api.registry.edge {
-        Some(edge) => Box::pin(edge::route(&request, edge, &operation, body)).await?,
+        Some(edge) => Box::pin(edge::route(request, edge, &operation, body)).await?,
         None => EdgeRoute::here(body),
     };
     let repository = operation.repository().map(|name| request.repository(name));
     let is_pull = matches!(operation, Operation::ReadManifest(..));
     let result = match route.leader {
-        Some(leader) => Box::pin(edge::forward(&request, leader, route.body)).await,
+        Some(leader) => Box::pin(edge::forward(request, leader, route.body)).await,
         None => {
-            let result = execute(&request, operation, route.body).await;
+            let result = execute(request, operation, route.body).await;
             if let Err(error) = &result {
                 mirror::note_refusal(
-                    &request,
+                    request,
                     repository.as_ref().filter(|_| is_pull).map(|id| &id.name),
                     error,
                 );
             }
-            edge::add_consistency_headers(&request, route.consistency, result)
+            edge::add_consistency_headers(request, route.consistency, result)
         }
     };
     if result.is_err() {
         record_user(&request.identity.name());
     }
     if let Some(repository) = repository {
-        metering::count_response(&request, &repository, is_pull, &result);
+        metering::count_response(request, &repository, is_pull, &result);
     }
     result
 }

@@ -7,11 +7,11 @@ use proto::name::RepositoryName;
 
 use super::access::mount_challenge;
 use super::error::OciResult;
-use super::gate;
 use super::operation::MAX_SOURCES;
 use super::query::Query;
 use super::request::OciRequest;
 use crate::auth::authorizer::AccessResult;
+use crate::layers;
 use crate::registry::account_setting::AccountSettings;
 
 /// Mounts the blob if the caller may read it in one of the sources. Returns whether it was mounted.
@@ -39,7 +39,8 @@ pub(super) async fn mount(
         match request.check(Action::ReadBlob, Some(&from))? {
             AccessResult::Allowed => {
                 // A blob that the source's gate refuses must not become readable here.
-                let pulled = gate::blob(request, &request.repository(&from), &digest).await;
+                let pulled =
+                    layers::admit(&request.state.registry, &request.repository(&from), &digest).await;
                 allowed.extend(pulled.is_ok().then_some(from));
             }
             AccessResult::InsufficientScope if !named.is_empty() => {

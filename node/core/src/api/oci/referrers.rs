@@ -1,22 +1,20 @@
 //! `GET /v2/<name>/referrers/<digest>`: lists the manifests that refer to another one.
 
-use std::collections::HashSet;
-
 use axum::http::{HeaderName, StatusCode};
 use proto::digest::Digest;
 use proto::manifest::OCI_INDEX;
-use proto::name::{Reference, RepositoryName};
-use proto::referrer::fallback_tag;
+use proto::name::RepositoryName;
 use serde_json::{Value, json};
 
 use super::error::{Code, OciError, OciResult};
+use super::image_error;
 use super::request::OciRequest;
-use super::upstream::UpstreamCheck;
-use super::{reply, upstream_referrers};
-use crate::registry::ReferrerRow;
+use super::upstream::{self, Forwarded};
+use crate::images::{self, Answer, ReferrerList, ReferrerQuery};
+use crate::registry::upstream::Freshness;
 
-/// Size of a page, in bytes. It is large, because some clients ignore `Link` and read only the first page.
-const MAX_RESPONSE_SIZE: usize = 4 << 20;
+use super::reply;
+use crate::registry::ReferrerRow;
 
 pub(super) async fn list(request: &OciRequest<'_>, name: &RepositoryName, subject: &Digest) -> OciResult {
     let query = request.query();
@@ -27,21 +25,27 @@ pub(super) async fn list(request: &OciRequest<'_>, name: &RepositoryName, subjec
     let last = last.map_err(|_| OciError::new(Code::DigestInvalid, "last must be a digest"))?;
     let repository = request.repository(name);
     let registry = &request.state.registry;
-    let checked = upstream_referrers::check_referrers(request, name, subject).await?;
-    if let UpstreamCheck::Forwarded(response) = checked {
-        return Ok(response);
-    }
-    let (rows, more) =
-        registry.referrers(&repository, subject, filter.clone(), last, MAX_RESPONSE_SIZE).await?;
-    let mut known: HashSet<Digest> = rows.iter().map(|row| row.0).collect();
-    let mut entries: Vec<Value> = rows.into_iter().map(descriptor).collect();
-    if last.is_none() {
-        let older = fallback_referrers(request, name, subject, filter.as_deref()).await?;
-        entries.extend(older.into_iter().filter(|entry| {
-            let digest = entry["digest"].as_str().and_then(|text| text.parse().ok());
-            digest.is_some_and(|digest| known.insert(digest))
-        }));
-    }
+    let (actor, failed) =
+        (request.actor(), |error| image_error::convert(request, name, error, OciError::no_such_manifest));
+    let mut query = ReferrerQuery {
+        subject: *subject,
+        artifact_type: filter.clone(),
+        after: last,
+        wants_newest: upstream::wants_newest(request),
+        route: upstream::first_route(request),
+    };
+    let ReferrerList { rows, next: more, freshness } = loop {
+        let forward =
+            match images::referrers(registry, &actor, &repository, query.clone()).await.map_err(failed)? {
+                Answer::Here(list) => break list,
+                Answer::Forward(forward) => forward,
+            };
+        match upstream::forward(request, &repository, None, forward).await.map_err(failed)? {
+            Forwarded::Answered(response) => return Ok(response),
+            Forwarded::Failed(route) => query.route = route,
+        }
+    };
+    let entries: Vec<Value> = rows.into_iter().map(descriptor).collect();
     let index = json!({"schemaVersion": 2, "mediaType": OCI_INDEX, "manifests": entries});
     let mut response = reply::document(StatusCode::OK, OCI_INDEX, index.to_string());
     if filter.is_some() {
@@ -53,7 +57,7 @@ pub(super) async fn list(request: &OciRequest<'_>, name: &RepositoryName, subjec
         let parameters: Vec<_> = filter.chain([("last", last.as_str())]).collect();
         reply::link_next_page(&mut response, &format!("/v2/{name}/referrers/{subject}"), &parameters);
     }
-    if let UpstreamCheck::Stale(age, _) = checked {
+    if let Freshness::Stale(age) = freshness {
         reply::mark_stale(&mut response, age);
     }
     Ok(response)
@@ -68,25 +72,4 @@ fn descriptor((digest, row): ReferrerRow) -> Value {
         entry["annotations"] = json!(row.annotations);
     }
     entry
-}
-
-/// Returns the referrers that older clients stored under the fallback tag.
-async fn fallback_referrers(
-    request: &OciRequest<'_>,
-    name: &RepositoryName,
-    subject: &Digest,
-    filter: Option<&str>,
-) -> OciResult<Vec<Value>> {
-    let (registry, repository) = (&request.state.registry, request.repository(name));
-    let Some(tag) = fallback_tag(subject) else {
-        return Ok(Vec::new());
-    };
-    let found = registry.read_manifest(&repository, &Reference::Tag(tag)).await?;
-    let Some((_, content)) = found.filter(|(found, _)| found.media_type == OCI_INDEX) else {
-        return Ok(Vec::new());
-    };
-    let index: Value = serde_json::from_slice(&content).unwrap_or_default();
-    let entries = index["manifests"].as_array().cloned().unwrap_or_default();
-    let is_wanted = |entry: &Value| filter.is_none() || entry["artifactType"].as_str() == filter;
-    Ok(entries.into_iter().filter(is_wanted).collect())
 }

@@ -144,11 +144,6 @@ impl OciRequest<'_> {
         }
     }
 
-    /// Whether this caller may push to the repository.
-    pub(super) fn may_push(&self, name: &RepositoryName) -> OciResult<bool> {
-        Ok(self.check(Action::FinishUpload, Some(name))? == AccessResult::Allowed)
-    }
-
     pub(super) fn query(&self) -> Query<'_> {
         Query::parse(self.parts.uri.query())
     }

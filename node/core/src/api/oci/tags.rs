@@ -5,9 +5,11 @@ use proto::name::{RepositoryName, Tag};
 use serde_json::json;
 
 use super::error::{Code, OciError, OciResult};
+use super::image_error::{self, client_error};
 use super::reply;
 use super::request::OciRequest;
-use super::upstream::{FORWARD_MARGIN, client_error, forward_to_fetcher, may_import, wants_newest};
+use super::upstream::{FORWARD_MARGIN, first_route, forward_to, wants_newest};
+use crate::images::{self, Fetcher, ImageError};
 use crate::registry::upstream::{Freshness, LIST_TIMEOUT};
 
 pub(super) async fn list(request: &OciRequest<'_>, name: &RepositoryName) -> OciResult {
@@ -21,8 +23,19 @@ pub(super) async fn list(request: &OciRequest<'_>, name: &RepositoryName) -> Oci
     };
     let found = match registry.upstream_of(&repository)? {
         // A caller that may only pull what is cached gets the cached tags.
-        Some(upstream) if may_import(request, name)? => {
-            let forwarded = forward_to_fetcher(request, name, request.parts);
+        Some(upstream)
+            if images::may_fetch(&request.actor(), &repository, &upstream).map_err(|error| {
+                image_error::convert(request, name, error.into(), OciError::no_such_manifest)
+            })? =>
+        {
+            let forwarded = async {
+                match images::fetcher(registry, &repository, first_route(request), false)? {
+                    Fetcher::Other(node) => {
+                        Ok::<_, ImageError>(forward_to(request, node, request.parts).await?)
+                    }
+                    Fetcher::ThisNode | Fetcher::Nobody => Ok(None),
+                }
+            };
             match tokio::time::timeout(LIST_TIMEOUT + FORWARD_MARGIN, forwarded).await {
                 Ok(Ok(Some(response))) => return Ok(response),
                 Ok(Ok(None)) => {

@@ -4,6 +4,7 @@ use axum::body::Body;
 use axum::http::{HeaderName, StatusCode, header};
 use axum::response::Response;
 use blobs::{BlobError, Upload, UploadOwner};
+use cluster_core::access::Action;
 use cluster_core::command::image::PushRules;
 use cluster_core::key::RepositoryId;
 use http_body::Body as _;
@@ -16,9 +17,11 @@ use proto::upload::UploadId;
 use super::error::{Code, OciError, OciResult};
 use super::operation::UploadVerb;
 use super::remote_upload::{RemoteUpload, out_of_space};
+use super::reply;
 use super::request::OciRequest;
-use super::{finished_upload, outbox, reply};
 use crate::api::body::{BodyError, with_counter, with_max_size, with_min_speed};
+use crate::auth::authorizer::AccessResult;
+use crate::layers;
 use crate::registry::RegistryError;
 use crate::telemetry::metrics::OperationLabels;
 
@@ -29,12 +32,8 @@ pub(super) async fn start(request: &OciRequest<'_>, name: &RepositoryName, body:
     request.refuse_encoding()?;
     let (registry, repository) = (&request.state.registry, request.repository(name));
     let query = request.query();
-    // An edge gets here only while it is cut off: otherwise it forwards this request to the leader.
-    let is_edge = registry.edge.is_some();
-    if !is_edge {
-        registry.check_may_create_repository(&repository).await?;
-    }
-    if let Some(wanted) = query.once("mount")?.filter(|_| !is_edge) {
+    let can_mount = layers::check_start(registry, &repository).await?;
+    if let Some(wanted) = query.once("mount")?.filter(|_| can_mount) {
         let digest = digest(wanted)?;
         if super::mount::mount(request, name, digest, &query).await? {
             return Ok(reply::created(&blob_path(name, &digest), &digest));
@@ -87,18 +86,13 @@ async fn upload_whole(
     Ok(reply::created(&blob_path(name, &digest), &digest))
 }
 
-/// Returns how many bytes may follow the first `offset` bytes of a layer. Fails if `announced` more would be too many.
 fn room_in_layer(
     request: &OciRequest<'_>,
     repository: &RepositoryId,
     offset: u64,
     announced: Option<u64>,
 ) -> OciResult<u64> {
-    let registry = &request.state.registry;
-    if let Some(outbox) = &registry.outbox {
-        outbox.check_room(offset.saturating_add(announced.unwrap_or(0)))?;
-    }
-    Ok(registry.room_in_layer(repository, offset, announced)?)
+    Ok(layers::room(&request.state.registry, repository, offset, announced)?)
 }
 
 /// Turns an upload into a blob of the repository.
@@ -108,13 +102,8 @@ async fn commit(
     upload: &Upload,
     digest: Digest,
 ) -> OciResult<()> {
-    let registry = &request.state.registry;
-    match &registry.outbox {
-        None => {
-            Ok(registry.finish_upload(repository, upload, digest, PushRules::Oci, &request.author()).await?)
-        }
-        Some(outbox) => outbox::finish(registry, outbox, repository, upload, digest).await,
-    }
+    Ok(layers::commit(&request.state.registry, repository, upload, digest, PushRules::Oci, &request.author())
+        .await?)
 }
 
 /// Cancels an upload when dropped. A finished upload is not affected.
@@ -217,7 +206,10 @@ async fn finish_again(
     owner: &UploadOwner,
 ) -> OciResult {
     let digest = requested_digest(request)?;
-    if finished_upload::complete(request, name, id, owner, digest).await? {
+    let may_read = request.check(Action::StatBlob, Some(name))? == AccessResult::Allowed;
+    let (registry, repository) = (&request.state.registry, request.repository(name));
+    if layers::commit_again(registry, &repository, (id, owner), digest, (&request.author(), may_read)).await?
+    {
         Ok(reply::created(&blob_path(name, &digest), &digest))
     } else {
         Err(OciError::no_such_upload())

@@ -9,12 +9,14 @@ use cluster_core::state;
 use macros::boxed;
 use proto::digest::Digest;
 use proto::gate::{Gate, SignatureCondition, TrustedKey};
-use serde::de::IgnoredAny;
+use proto::role::Role;
 use tokio::time::Instant;
 
 use super::cosign::{Artifact, Layer};
 use super::decision::{GateInput, ScanResult};
+use super::document::LayerContent;
 use super::signers::Signers;
+use super::subject::own_signatures;
 use super::subject::{Image, ScanProgress, Subject};
 use crate::registry::Registry;
 use crate::registry::configuration::configuration_of;
@@ -58,20 +60,21 @@ enum ManifestKind {
     UnknownLayers,
 }
 
-/// Collects the input of `gate`. `None`: the manifest contains only documents, so gates do not apply to it.
+/// Collects the input of `gate`. `None`: the manifest is no image and contains only documents, so gates do not apply to it.
 pub(super) async fn collect(
     registry: &Registry,
     repository: &RepositoryId,
-    subject: &Subject,
+    Subject { contents, related }: &Subject,
     gate: &Gate,
 ) -> Result<Option<CollectedInput>> {
     let mut reader = ImageReader::new(registry, repository);
-    let mut input = GateInput { digests: subject.digests.clone(), ..GateInput::default() };
-    let (mut unscanned, mut is_document) = (Vec::new(), true);
-    for image in &subject.images {
-        let kind = reader.manifest_kind(&image.digest).await?;
+    let mut input = GateInput { digests: related.digests.clone(), ..GateInput::default() };
+    let (mut unscanned, mut is_exempt) = (Vec::new(), related.role != Role::Image || !gate.uses_roles);
+    let widest = if related.role == Role::Image { LayerContent::Json } else { LayerContent::Text };
+    for image in &contents.images {
+        let kind = reader.manifest_kind(&image.digest, widest).await?;
         let mut needs_scan = image.scan_progress == ScanProgress::Never;
-        is_document &= matches!(kind, ManifestKind::Documents);
+        is_exempt &= matches!(kind, ManifestKind::Documents);
         let scan = match kind {
             ManifestKind::Documents | ManifestKind::Artifact => continue,
             ManifestKind::UnknownLayers => {
@@ -93,14 +96,14 @@ pub(super) async fn collect(
         input.scans.push((image.digest, scan));
         unscanned.extend(needs_scan.then_some(image.digest));
     }
-    if is_document && subject.is_whole && subject.index_of_layers.is_none() {
+    if is_exempt && contents.is_whole && contents.index_of_layers.is_none() {
         return Ok(None);
     }
-    if let Some(index) = subject.index_of_layers {
+    if let Some(index) = contents.index_of_layers {
         let reason = "the index lists layers, which can only be scanned as part of an image".to_owned();
         input.scans.push((index, ScanResult::Unavailable(reason)));
     }
-    if let Some((index, reason)) = subject.exceeded_limit() {
+    if let Some((index, reason)) = contents.exceeded_limit() {
         input.scans.push((index, ScanResult::Unavailable(reason)));
     }
     if let Some(condition) = &gate.scan
@@ -110,14 +113,14 @@ pub(super) async fn collect(
         input.missing_data = condition.missing_data(|feed| data.has_feed(feed));
     }
     if let Some(condition) = &gate.signatures {
-        let signers = reader.signers(subject, condition).await?;
+        let signers = reader.signers(&related.signatures, &related.digests, condition).await?;
         (input.signers, input.rejected_signatures) = (signers.names, signers.rejections);
     }
     Ok(Some(CollectedInput { input, unscanned, is_cacheable: reader.is_cacheable }))
 }
 
 impl Registry {
-    /// Returns the names of the keys that signed an image or an index that contains it.
+    /// Returns the names of the keys that signed this very digest.
     #[boxed]
     pub async fn signed_by(
         &self,
@@ -126,18 +129,18 @@ impl Registry {
         keys: &[TrustedKey],
     ) -> Result<BTreeSet<String>> {
         let condition = SignatureCondition { keys: keys.to_vec(), ..SignatureCondition::default() };
-        match Subject::read(&self.metadata.read_local()?, repository, image)? {
-            Some(subject) => {
-                Ok(ImageReader::new(self, repository).signers(&subject, &condition).await?.names)
-            }
-            None => Ok(BTreeSet::new()),
-        }
+        let signatures = [own_signatures(&self.metadata.read_local()?, repository, image)?];
+        Ok(ImageReader::new(self, repository).signers(&signatures, &[*image].into(), &condition).await?.names)
     }
 
-    /// Whether the manifest contains only documents, as signatures do.
+    /// Whether the manifest contains only documents, as signatures do. False for an index.
     #[boxed]
     pub async fn is_document(&self, repository: &RepositoryId, digest: &Digest) -> Result<bool> {
-        Ok(matches!(ImageReader::new(self, repository).manifest_kind(digest).await?, ManifestKind::Documents))
+        let is_index = state::manifest::manifest(&self.metadata.read_local()?, repository, digest)?
+            .is_some_and(|record| record.is_index());
+        let mut reader = ImageReader::new(self, repository);
+        Ok(!is_index
+            && matches!(reader.manifest_kind(digest, LayerContent::Text).await?, ManifestKind::Documents))
     }
 }
 
@@ -186,20 +189,23 @@ impl<'a> ImageReader<'a> {
         }
     }
 
-    async fn manifest_kind(&mut self, digest: &Digest) -> Result<ManifestKind> {
+    /// Layers up to the kind `widest` count as documents.
+    async fn manifest_kind(&mut self, digest: &Digest, widest: LayerContent) -> Result<ManifestKind> {
         let stored = self.registry.stored_manifest(self.repository, digest)?;
         let manifest = stored.ok_or(RegistryError::Unexpected)?.parse()?;
-        if is_image(&manifest) {
+        // `oras attach` types every file as a layer of an image, unless it is told otherwise.
+        if is_image(&manifest) && (widest < LayerContent::Text || configuration_of(&manifest).is_some()) {
             return Ok(ManifestKind::Image);
         }
-        // The pusher chooses the media types, and some clients unpack layers of any type. So the content of the layers
-        // decides.
         let layers = manifest.blobs.get(1..).unwrap_or_default();
         let bytes = layers.iter().fold(0_u64, |sum, layer| sum.saturating_add(layer.size));
         let mut is_document = bytes <= MAX_DOCUMENTS_SIZE;
         for layer in layers {
-            let is_json = |content: Vec<u8>| serde_json::from_slice::<IgnoredAny>(&content).is_ok();
-            is_document = is_document && self.read(&layer.digest).await?.is_some_and(is_json);
+            is_document = is_document
+                && self
+                    .read(&layer.digest)
+                    .await?
+                    .is_some_and(|content| LayerContent::of(&content) <= widest);
         }
         let is_loosely_typed = manifest
             .blobs
@@ -207,19 +213,21 @@ impl<'a> ImageReader<'a> {
             .is_some_and(|config| LOOSE_CONFIGURATION_TYPES.contains(&config.media_type.as_str()));
         Ok(match (is_document, is_loosely_typed || configuration_of(&manifest).is_some()) {
             (true, _) => ManifestKind::Documents,
+            _ if is_image(&manifest) => ManifestKind::Image,
             (false, true) => ManifestKind::UnknownLayers,
             (false, false) => ManifestKind::Artifact,
         })
     }
 
-    /// Checks the signatures of the image and of the indexes that contain it.
+    /// Checks which of `signatures` are about one of `digests`.
     async fn signers<'c>(
         &mut self,
-        subject: &Subject,
+        signatures: &[Vec<Digest>],
+        digests: &BTreeSet<Digest>,
         condition: &'c SignatureCondition,
     ) -> Result<Signers<'c>> {
         let (mut signers, deadline) = (Signers::new(condition), Instant::now() + SIGNATURES_TIMEOUT);
-        for manifests in &subject.signatures {
+        for manifests in signatures {
             for layer in self.signature_layers(manifests)? {
                 let is_late = Instant::now() > deadline;
                 self.is_cacheable &= !is_late;
@@ -227,7 +235,7 @@ impl<'a> ImageReader<'a> {
                     return Ok(signers);
                 }
                 if let Some(content) = self.read(&layer.digest).await? {
-                    signers.check(&layer, &content, &subject.digests);
+                    signers.check(&layer, &content, digests);
                 }
             }
         }

@@ -6,6 +6,7 @@
 
 pub mod cosign;
 mod decision;
+mod document;
 mod gate_input;
 mod images_with_blob;
 mod key;
@@ -20,6 +21,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
+use cluster::StateReader;
 use cluster_core::command::image::ImageCommand;
 use cluster_core::key::RepositoryId;
 use cluster_core::record::{DocumentRecord, ManifestRecord, RegistryDocument};
@@ -32,6 +34,7 @@ use proto::digest::Digest;
 use proto::gate::{Gate, GateMode, GatePattern, MAX_GATES};
 use proto::name::Reference;
 
+use self::subject::{Contents, RelatedHash};
 use super::Registry;
 use super::error::{RegistryError, Result};
 use super::upstream::is_complete;
@@ -44,8 +47,9 @@ pub use key::PublicKey;
 pub use keyless::TrustRoot;
 use outbox_decision::check_queued_image;
 use subject::Subject;
+pub use subject::signature_manifests;
 
-/// Maximum number of entries in each of the two caches: decisions, and blobs that passed.
+/// Maximum number of entries in each cache.
 const CACHE_CAPACITY: NonZeroUsize = NonZeroUsize::new(10_000).unwrap();
 /// Time for which the blobs of an image that passed are served without another decision.
 const PASSED_TTL: Duration = Duration::from_secs(60);
@@ -58,7 +62,7 @@ struct GateCacheKey {
     pattern: GatePattern,
     /// See [`DocumentRecord::changed_index`].
     changed_index: u64,
-    /// See [`Subject::fingerprint`].
+    /// See [`Contents::fingerprint`].
     subject: Digest,
     /// Digest of the current advisories.
     advisories: Option<Digest>,
@@ -79,6 +83,7 @@ struct PassedBlob {
 pub struct Gates {
     decisions: Arc<Mutex<LruCache<GateCacheKey, Arc<GateDecision>>>>,
     passed: Arc<Mutex<LruCache<PassedBlob, Instant>>>,
+    related: Arc<Mutex<LruCache<(RepositoryId, Digest), RelatedHash>>>,
     blob_indexes: Arc<tokio::sync::Mutex<BlobIndexes>>,
     /// Locks that let only one request at a time decide on an image. The digest's last byte selects the lock.
     locks: Arc<[tokio::sync::Mutex<()>; MAX_CONCURRENT_DECISIONS]>,
@@ -91,6 +96,7 @@ impl Default for Gates {
         Self {
             decisions: Arc::new(Mutex::new(LruCache::sparse(CACHE_CAPACITY))),
             passed: Arc::new(Mutex::new(LruCache::sparse(CACHE_CAPACITY))),
+            related: Arc::new(Mutex::new(LruCache::sparse(CACHE_CAPACITY))),
             blob_indexes: Arc::default(),
             locks: Arc::default(),
             counts: Arc::default(),
@@ -101,6 +107,24 @@ impl Default for Gates {
 impl Gates {
     fn cached(&self, key: &GateCacheKey) -> Option<Arc<GateDecision>> {
         self.decisions.lock().get(key).cloned()
+    }
+
+    /// Returns the hash of everything in the state that a decision about `contents` depends on.
+    fn fingerprint(
+        &self,
+        reader: &StateReader,
+        repository: &RepositoryId,
+        contents: &Contents,
+    ) -> Result<Digest> {
+        let key = (repository.clone(), *contents.digest());
+        let known = self.related.lock().get(&key).cloned();
+        let related = match known.map(|known| known.confirmed(reader, repository)).transpose()?.flatten() {
+            Some(related) => related,
+            None => tokio::task::block_in_place(|| RelatedHash::read(reader, repository, contents))?,
+        };
+        let fingerprint = contents.fingerprint(&related);
+        self.related.lock().put(key, related);
+        Ok(fingerprint)
     }
 
     fn remember_passed(&self, blobs: impl IntoIterator<Item = PassedBlob>) {
@@ -139,6 +163,12 @@ impl Registry {
         Ok(matching.max_by_key(|(pattern, _)| pattern.specificity()))
     }
 
+    /// Whether the repository's gate asks for signatures, and is from before format level 15 or cannot be read.
+    pub(super) fn has_old_signature_gate(&self, repository: &RepositoryId) -> Result<bool> {
+        let is_old = |gate: Gate| gate.signatures.is_some() && !gate.uses_roles;
+        Ok(self.gate_of(repository)?.is_some_and(|(_, gate)| Gate::read(&gate.text).ok().is_none_or(is_old)))
+    }
+
     /// Returns the decision of the repository's gate about an image. `None`: there is no gate or no image. Reads no
     /// layers.
     #[boxed]
@@ -148,8 +178,8 @@ impl Registry {
         digest: &Digest,
     ) -> Result<Option<Arc<GateDecision>>> {
         let Some((pattern, document)) = self.gate_of(repository)? else { return Ok(None) };
-        let subject = Subject::read(&self.metadata.read_local()?, repository, digest)?;
-        let Some(subject) = subject else {
+        let reader = self.metadata.read_local()?;
+        let Some(contents) = Contents::read(&reader, repository, digest)? else {
             let is_queued = self.queued_push(repository, &Reference::Digest(*digest))?.is_some();
             return if is_queued { check_queued_image(pattern, &document) } else { Ok(None) };
         };
@@ -157,13 +187,16 @@ impl Registry {
             repository: repository.clone(),
             pattern,
             changed_index: document.changed_index,
-            subject: subject.fingerprint(),
+            subject: self.gates.fingerprint(&reader, repository, &contents)?,
             advisories: self.advisories_digest()?,
             today: Day::of_ms(now_ms()),
         };
         if let Some(cached) = self.gates.cached(&key) {
             return Ok(Some(cached));
         }
+        let subject = tokio::task::block_in_place(|| Subject::read(&reader, repository, digest))?
+            .ok_or(RegistryError::Unexpected)?;
+        drop(reader);
         // Many clients often pull a new image at once. One of them computes the decision for all.
         let slot = digest.to_bytes().last().map_or(0, |byte| usize::from(*byte) % MAX_CONCURRENT_DECISIONS);
         let _guard = self.gates.locks[slot].lock().await;

@@ -12,11 +12,13 @@ use proto::upstream::Upstream;
 
 use super::cosign;
 use super::gate_input::MAX_DOCUMENTS_SIZE;
-use super::subject::Subject;
+use super::subject::signature_manifests;
 use crate::registry::Registry;
+use crate::registry::configuration::configuration_of;
 use crate::registry::error::Result;
 use crate::registry::scan::is_image;
 use crate::registry::upstream::UpstreamError;
+use crate::registry::upstream::Withdrawals;
 
 const MAX_CONCURRENT_SIGNATURES: usize = 4;
 
@@ -29,7 +31,9 @@ impl Registry {
         upstream: &Upstream,
         image: &Digest,
     ) -> Result<(), Arc<UpstreamError>> {
-        self.upstreams.refresh_referrers(self, repository, upstream, *image).await?;
+        self.upstreams
+            .refresh_referrers(self, repository, upstream, *image, Withdrawals::UnlessGated)
+            .await?;
         if let Ok(tag) = cosign::signature_tag(image).parse() {
             match self.upstreams.fetch_tag(self, repository, upstream, &tag).await {
                 Err(error) if error.is_missing() => {}
@@ -45,13 +49,13 @@ impl Registry {
     /// Returns the manifests whose layers a gate reads: the signatures of an image, and `image` itself if it is a small
     /// artifact and no container image, because it may be a signature.
     async fn gate_documents(&self, repository: &RepositoryId, image: &Digest) -> Result<Vec<Digest>> {
-        let subject = Subject::read(&self.metadata.read_local()?, repository, image)?;
-        let mut documents = subject.map(|subject| subject.signatures.concat()).unwrap_or_default();
+        let mut documents = signature_manifests(&self.metadata.read_local()?, repository, image)?;
         if let Some((found, content)) = self.read_manifest(repository, &Reference::Digest(*image)).await?
             && let Ok(manifest) = Manifest::parse(Some(&found.media_type), &content)
         {
             let size = manifest.blobs.iter().fold(0_u64, |sum, blob| sum.saturating_add(blob.size));
-            documents.extend((!is_image(&manifest) && size <= MAX_DOCUMENTS_SIZE).then_some(*image));
+            let is_artifact = !is_image(&manifest) || configuration_of(&manifest).is_none();
+            documents.extend((is_artifact && size <= MAX_DOCUMENTS_SIZE).then_some(*image));
         }
         Ok(documents)
     }

@@ -8,6 +8,7 @@ use cluster_core::key::RepositoryId;
 use cluster_core::state;
 use macros::boxed;
 use proto::digest::Digest;
+use proto::image_manifests::entries;
 use proto::name::{Reference, Tag};
 use proto::settings::TagMutability;
 
@@ -77,12 +78,15 @@ impl Outbox {
     /// Adds a manifest. Its blobs must be in the outbox or, as far as this edge knows, in the cluster. Durable when it
     /// returns. `host` is the registry's host name that the client used.
     #[boxed]
-    pub async fn add_push(
+    pub(crate) async fn add_push(
         &self,
         repository: RepositoryId,
         put: ManifestPut,
         host: String,
     ) -> Result<Result<(), ManifestRefusal>, OutboxError> {
+        if put.condition.is_some() || put.tags.len() > 1 {
+            return Ok(Err(ManifestRefusal::NeedsCluster));
+        }
         self.change(move |outbox| {
             let reader = outbox.0.metadata.read_local()?;
             let reference = put.tags.first().cloned().map_or(Reference::Digest(put.digest), Reference::Tag);
@@ -97,7 +101,8 @@ impl Outbox {
                 return Ok(Err(refusal));
             }
             check_limits(&outbox.index(), 0, put.content.len() as u64, outbox.0.limit)?;
-            let own = put.manifest.blobs.iter().filter(|blob| !blob.foreign);
+            let named = entries(&put.manifest);
+            let own = named.blobs.iter().copied().chain(named.untyped()).filter(|blob| !blob.foreign);
             let blobs: BTreeSet<Digest> = own.map(|blob| blob.digest).collect();
             let references: usize = outbox.index().pushes.values().map(|push| push.blobs.len()).sum();
             check_number("references to blobs", references + blobs.len(), MAX_BLOB_REFERENCES)?;

@@ -8,6 +8,7 @@ use cluster_core::key::RepositoryId;
 use cluster_core::state;
 use proto::digest::Digest;
 use proto::name::Tag;
+use proto::platform::Platform;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -71,7 +72,7 @@ pub fn images_of(
     let Some(record) = state::manifest::manifest(reader, repository, digest)? else {
         return Ok(Err(ScanError::NotFound));
     };
-    if record.children.is_empty() {
+    if !record.is_index() {
         return Ok(Ok(vec![PlatformImage { platform: String::new(), digest: *digest }]));
     }
     let content = state::manifest::manifest_content(reader, repository, digest)?.unwrap_or_default();
@@ -82,7 +83,7 @@ pub fn images_of(
     let mut images = Vec::new();
     for image in named {
         let found = state::manifest::manifest(reader, repository, &image.digest)?;
-        images.extend(found.filter(|found| found.children.is_empty()).map(|_| image));
+        images.extend(found.filter(|found| !found.is_index()).map(|_| image));
     }
     Ok(if images.is_empty() { Err(ScanError::Index) } else { Ok(images) })
 }
@@ -94,6 +95,23 @@ pub fn index_tags(reader: &StateReader, repository: &RepositoryId, digest: &Dige
         tags.extend(state::tag::tags_of_manifest(reader, repository, &index)?);
     }
     Ok(tags)
+}
+
+/// Returns the platform that an index states for an image. `None`: no index contains it, or none states one.
+pub fn platform_in_index(
+    reader: &StateReader,
+    repository: &RepositoryId,
+    digest: &Digest,
+) -> Result<Option<String>> {
+    let Some(index) = state::image::manifests_containing(reader, repository, digest, 1)?.pop() else {
+        return Ok(None);
+    };
+    let content = state::manifest::manifest_content(reader, repository, &index)?.unwrap_or_default();
+    let named = named_images(&content, MAX_IMAGES)
+        .unwrap_or_default()
+        .into_iter()
+        .find(|image| image.digest == *digest);
+    Ok(named.map(|image| image.platform).filter(|platform| platform.parse::<Platform>().is_ok()))
 }
 
 #[cfg(test)]

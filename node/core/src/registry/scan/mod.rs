@@ -35,7 +35,7 @@ use super::Registry;
 use super::error::{RefusableResult, RegistryError};
 use advisory_store::LoadedAdvisories;
 pub use advisory_store::{ADVISORIES_REPOSITORY, AdvisoryImportError};
-pub use index::{PlatformImage, images_of, index_tags, named_images};
+pub use index::{PlatformImage, images_of, index_tags, named_images, platform_in_index};
 pub use rescan::AdvisoryChanges;
 pub use status::{count_by_severity, counts_by_severity, status, summarize, to_record_counts};
 use vex::Statements;
@@ -160,7 +160,7 @@ impl Registry {
         manifest: &Manifest,
         from: LayerSource<'_>,
     ) -> RefusableResult<Inventory, ScanError> {
-        if !manifest.children.is_empty() {
+        if manifest.kind.is_index() {
             return Ok(Err(ScanError::Index));
         }
         if !is_image(manifest) {

@@ -18,8 +18,8 @@ use crate::telemetry::log::error_chain;
 const BATCH_SIZE: usize = 4;
 /// Maximum number of an image's referrers that are read, and maximum size of their annotations in bytes. The rest is
 /// ignored. Only users who may push to the repository can exceed these limits, and no other repository is affected.
-const MAX_ROWS: usize = 1000;
-const MAX_BYTES: usize = 4 << 20;
+const MAX_ROWS: usize = 100_000;
+const MAX_BYTES: usize = 16 << 20;
 /// Configuration of most OCI artifacts.
 const EMPTY_CONFIG: &[u8] = b"{}";
 

@@ -1,6 +1,6 @@
 //! Deletes cached images to make room, first those that were used longest ago. They can be fetched again.
 //!
-//! Images that a client pushed are never deleted, nor protected ones, nor those that a prefetch rule would fetch
+//! Images that a client pushed are never deleted, nor protected or leased ones, nor those that a prefetch rule would fetch
 //! again.
 
 use std::collections::BTreeSet;
@@ -9,19 +9,21 @@ use std::sync::atomic::Ordering::Relaxed;
 use cluster::StateReader;
 use cluster_core::key::RepositoryId;
 use cluster_core::state::image::UpstreamImage;
+use cluster_core::state::image::{Image, manifests_above};
 use cluster_core::state::{self, StateResult};
 use cluster_core::view::View;
 use macros::boxed;
 use proto::digest::Digest;
+use proto::image_manifests::MAX_MANIFESTS;
 use proto::name::Reference;
 use proto::settings::{Quota, matches_wildcards};
 
-use super::parents::manifests_above;
 use super::{PullThroughCache, author};
 use crate::registry::Registry;
 use crate::registry::error::{RegistryError, Result};
 use crate::registry::image_deletion::ImageDeletion;
 use crate::registry::prefetch::{self, PrefetchRule};
+use crate::registry::push::OWN_AUTHOR;
 use crate::telemetry::log::now_ms;
 
 /// Images that are read from the state at once.
@@ -54,7 +56,7 @@ impl PullThroughCache {
         let reader = registry.metadata.read().await?;
         let mut needed = BTreeSet::new();
         for part in addition.parts {
-            needed.append(&mut manifests_above(&reader, repository, *part)?);
+            needed.append(&mut manifests_above(&reader, repository, *part, MAX_MANIFESTS)?);
         }
         let rules = prefetch::rules(&reader)?;
         let images = tokio::task::spawn_blocking(move || longest_unused_first(&reader)).await;
@@ -83,7 +85,7 @@ impl PullThroughCache {
         Ok(None)
     }
 
-    /// Executes a plan of [`plan_eviction`]. False: the image has changed, and stays.
+    /// Executes a plan of [`plan_eviction`]. False: the image has changed or is leased, and stays.
     #[boxed]
     pub async fn evict(
         &self,
@@ -91,6 +93,9 @@ impl PullThroughCache {
         repository: &RepositoryId,
         plan: ImageDeletion,
     ) -> Result<bool> {
+        if plan.manifests().any(|manifest| self.is_leased(repository, manifest)) {
+            return Ok(false);
+        }
         let is_deleted = registry.delete_planned(repository, plan, true, &author()).await?.is_some();
         self.0.evicted_total.fetch_add(u64::from(is_deleted), Relaxed);
         Ok(is_deleted)
@@ -99,6 +104,23 @@ impl PullThroughCache {
     /// Returns the number of images that this process has deleted to make room.
     pub fn evicted_total(&self) -> u64 {
         self.0.evicted_total.load(Relaxed)
+    }
+}
+
+impl Registry {
+    /// In a cache, deletes other images if the quotas have no room for an artifact that the cluster attaches to `subject`.
+    pub(in crate::registry) async fn make_room_for_attachment(
+        &self,
+        repository: &RepositoryId,
+        subject: Digest,
+        bytes: u64,
+    ) -> Result<()> {
+        if self.is_of_cache(repository)? {
+            self.upstreams
+                .make_room(self, repository, Addition { parts: &[subject], bytes, is_image: true })
+                .await?;
+        }
+        Ok(())
     }
 }
 
@@ -131,7 +153,9 @@ pub fn plan_eviction(
 ) -> Result<Option<ImageDeletion>> {
     let UpstreamImage { repository, digest, .. } = image;
     // A signature goes only with its image. Otherwise an outage, or a copy that is under way, would miss it.
-    if is_attached(reader, repository, digest)? {
+    if state::image::relations(reader, repository, digest)?
+        .is_some_and(|related| !related.subjects.is_empty())
+    {
         return Ok(None);
     }
     let Ok(plan) = ImageDeletion::plan(reader, repository, &Reference::Digest(*digest))? else {
@@ -148,28 +172,17 @@ pub fn plan_eviction(
         return Ok(None);
     }
     for manifest in plan.manifests() {
-        // For example a signature that a client has pushed.
-        if !state::image::image(reader, repository, &manifest)?.is_some_and(|one| one.state.is_from_upstream)
+        // For example a signature that a client has pushed. The cluster can make its own again.
+        let is_own = |image: &Image| {
+            image.manifest.origin.as_ref().is_some_and(|origin| origin.pushed_by == OWN_AUTHOR)
+        };
+        if !state::image::image(reader, repository, &manifest)?
+            .is_some_and(|one| one.state.is_evictable() || is_own(&one))
         {
             return Ok(None);
         }
     }
     Ok(Some(plan))
-}
-
-/// Whether a manifest refers to another one of the repository, by its subject or by a fallback tag.
-fn is_attached(reader: &StateReader, repository: &RepositoryId, digest: &Digest) -> Result<bool> {
-    let record = state::manifest::manifest(reader, repository, digest)?;
-    let mut subjects = Vec::from_iter(record.and_then(|record| record.subject));
-    for tag in state::tag::tags_of_manifest(reader, repository, digest)? {
-        subjects.extend(state::image::subject_of_tag(reader, repository, &tag)?);
-    }
-    for subject in subjects.iter().filter(|subject| *subject != digest) {
-        if state::manifest::manifest(reader, repository, subject)?.is_some() {
-            return Ok(true);
-        }
-    }
-    Ok(false)
 }
 
 /// Returns all images of upstream registries, the least recently used first.

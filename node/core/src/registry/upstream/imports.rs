@@ -8,21 +8,23 @@ use std::time::Duration;
 
 use cluster::StateReader;
 use cluster_core::key::RepositoryId;
+use cluster_core::record::DocumentRecord;
 use cluster_core::record::RegistryDocument;
 use cluster_core::state;
 use cluster_core::state::import::RepositoryRecords;
-use macros::boxed;
 use proto::digest::{Algorithm, Digest};
 use proto::import::Import;
-use proto::manifest::Manifest;
 use proto::name::Reference;
-use proto::referrer::is_fallback_tag;
+use proto::name::Tag;
+use proto::settings::TagMutability;
 use proto::upstream::{Upstream, UpstreamImport};
 
 use super::UpstreamError;
 use crate::registry::Registry;
 use crate::registry::credential;
+use crate::registry::error::RefusableResult;
 use crate::registry::error::Result;
+use crate::registry::push::{ManifestPut, ManifestRefusal};
 
 /// Returns the imports that cover a repository, with its name in their sources. The longest prefix comes first.
 pub fn imports_of(reader: &StateReader, repository: &RepositoryId) -> Result<Vec<Upstream>> {
@@ -31,12 +33,18 @@ pub fn imports_of(reader: &StateReader, repository: &RepositoryId) -> Result<Vec
     for (name, record) in
         state::document::documents(reader, &repository.registry, kind, None, usize::MAX)?.items
     {
-        let Ok(settings) = serde_json::from_str::<Import>(&record.text) else { continue };
+        let Some(settings) = import_settings(&record) else { continue };
         let import = UpstreamImport { name, settings: Arc::new(settings), is_rate_limited: false };
         imports.extend(source_of(import, repository));
     }
     imports.sort_by_key(|upstream| upstream.repository.as_str().len());
     Ok(imports)
+}
+
+/// Reads the document of an import. `None`: only a newer release can.
+pub fn import_settings(record: &DocumentRecord) -> Option<Import> {
+    let settings: Import = serde_json::from_str(&record.text).ok()?;
+    Some(Import { is_no_use: record.uses_roles && !settings.is_move(), ..settings })
 }
 
 /// Returns the repository in the source of `import` from which `repository` is copied, if there is one.
@@ -59,21 +67,49 @@ pub fn import_mark(reader: &StateReader) -> Result<String> {
 }
 
 impl Registry {
-    /// During a move, fetches the layers of a pushed manifest that only the source has. A client that adds a tag to an
-    /// image sends none of them. If that fails, the push is refused for its missing blobs.
-    #[boxed]
-    pub async fn fetch_moving_layers(&self, repository: &RepositoryId, manifest: &Manifest) -> Result<()> {
+    /// Prepares the push of a client during a move. Refuses to take an immutable tag that the source has for another image,
+    /// also before it is copied. Fetches the layers that only the source has, since a client that adds a tag to an image
+    /// sends none of them. If that fails, the push is refused for its missing blobs.
+    pub(in crate::registry) async fn check_against_move(
+        &self,
+        repository: &RepositoryId,
+        put: &ManifestPut,
+    ) -> RefusableResult<(), ManifestRefusal> {
         let Some(source) = self.upstream_of(repository)?.filter(|upstream| upstream.import.is_some()) else {
-            return Ok(());
+            return Ok(Ok(()));
         };
-        for blob in manifest.blobs.iter().filter(|blob| !blob.foreign) {
+        for tag in &put.tags {
+            let reference = Reference::Tag(tag.clone());
+            if !is_immutable(self, repository, tag)?
+                || self.find_manifest(repository, &reference).await?.is_some()
+            {
+                continue;
+            }
+            if self
+                .upstreams
+                .refresh(self, repository, &source, &reference)
+                .await
+                .is_err_and(|error| !error.is_missing())
+            {
+                return Ok(Err(ManifestRefusal::SourceUnavailable(tag.clone())));
+            }
+            if self
+                .upstreams
+                .newest_image(self, repository, tag)
+                .await?
+                .is_some_and(|(there, _)| there != put.digest)
+            {
+                return Ok(Err(ManifestRefusal::TagImmutable(tag.clone())));
+            }
+        }
+        for blob in put.manifest.blobs.iter().filter(|blob| !blob.foreign) {
             if self.find_blob(repository, &blob.digest).await?.is_none()
                 && self.upstreams.fetch_layer(self, repository, &source, blob.digest).await.is_err()
             {
                 break;
             }
         }
-        Ok(())
+        Ok(Ok(()))
     }
 }
 
@@ -88,8 +124,8 @@ pub(super) fn may_ask(
     let records = RepositoryRecords::new(name, repository);
     Ok(match reference {
         Reference::Tag(tag) => {
-            let is_signature = is_fallback_tag(tag) && !settings.selection.excepts_tag(tag);
-            (is_signature || settings.selects_tag(tag)) && records.follows_source(reader, tag)?
+            (settings.selection.takes_as_attached(tag) || settings.selects_tag(tag))
+                && records.tag(reader, tag)?.follows_source()
         }
         // A new index may have a platform that was deleted with an older one.
         Reference::Digest(digest) => {
@@ -118,4 +154,10 @@ pub(super) fn can_do_without(
         && !error.is_unusable()
         && error.retry_after().is_none()
         && registry.metadata.read_local().is_ok_and(has_first_pass)
+}
+
+/// Whether the repository does not let the tag move.
+pub(super) fn is_immutable(registry: &Registry, repository: &RepositoryId, tag: &Tag) -> Result<bool> {
+    let record = state::repository::repository(&registry.metadata.read_local()?, repository)?;
+    Ok(record.is_some_and(|record| record.settings.mutability.mode_for(tag) == TagMutability::Immutable))
 }

@@ -39,6 +39,8 @@ const CHUNK_SIZE: usize = 256 << 10;
 pub(super) type LayerImports = Mutex<HashMap<(RepositoryId, Digest), Arc<LayerImport>>>;
 /// Bytes for one client.
 type ClientStream = BoxStream<'static, UpstreamResult<Bytes>>;
+/// Size of a layer that is not stored, if upstream tells it, and its bytes.
+pub type PassedLayer = (Option<u64>, ClientStream);
 
 /// A layer that is being fetched.
 pub struct LayerImport {
@@ -205,7 +207,7 @@ impl PullThroughCache {
         repository: &RepositoryId,
         upstream: &Upstream,
         digest: Digest,
-    ) -> UpstreamResult<(Option<u64>, ClientStream)> {
+    ) -> UpstreamResult<PassedLayer> {
         let (layer, response) = self.open_layer(registry, repository, upstream, digest).await?;
         let (size, hasher) = (layer.size, Hasher::new(digest.algorithm()));
         // An empty layer is checked here, because the client sees its response as complete before the stream can fail.

@@ -5,23 +5,27 @@ use std::time::Instant;
 
 use cluster_core::command::Condition;
 use cluster_core::key::RepositoryId;
+use cluster_core::record::TagOrigin;
 use cluster_core::state;
 use futures::StreamExt as _;
 use macros::boxed;
 use outgoing::{RemoteError, RemoteManifest};
 use proto::digest::Digest;
+use proto::image_manifests::entries;
 use proto::import::SourceTimes;
 use proto::manifest::Manifest;
 use proto::name::{Reference, Tag};
-use proto::settings::TagMutability;
 use proto::upstream::Upstream;
 
+use super::Withdrawals;
 use super::eviction::Addition;
+use super::imports::is_immutable;
 use super::imports::{can_do_without, may_ask};
 use super::server::Server;
 use super::{NOT_FOUND_TTL, PullThroughCache, UpstreamError, UpstreamResult, author, author_for};
 use crate::registry::Registry;
 use crate::registry::error::{RefusableResult, Result};
+use crate::registry::push::Source;
 use crate::registry::push::{ManifestPut, ManifestRefusal};
 use crate::registry::stored_manifest::StoredManifest;
 use crate::telemetry::log::error_chain;
@@ -60,6 +64,9 @@ impl PullThroughCache {
             if done.as_ref().is_err_and(UpstreamError::is_missing) {
                 if let (Reference::Tag(tag), None) = (&reference, &upstream.import)
                     && matches!(local_tag(&registry, &repository, tag), Ok(Some(_)))
+                    && !this
+                        .drop_withdrawn_tag(&registry, &repository, &upstream, tag, Withdrawals::UnlessGated)
+                        .await
                 {
                     tracing::warn!(
                         %repository,
@@ -242,12 +249,11 @@ fn missing(upstream: &Upstream) -> UpstreamError {
     UpstreamError::Remote { host: upstream.url.clone(), source: RemoteError::NotFound }
 }
 
-/// Returns the image to which a tag points here, and whether it came from upstream.
+/// Returns the image to which a tag points here, and whether the tag follows upstream.
 fn local_tag(registry: &Registry, repository: &RepositoryId, tag: &Tag) -> Result<Option<(Digest, bool)>> {
     let reader = registry.metadata.read_local()?;
     let Some(record) = state::tag::tag(&reader, repository, tag)? else { return Ok(None) };
-    let image = state::image::image(&reader, repository, &record.digest)?;
-    Ok(image.map(|image| (record.digest, image.state.is_from_upstream)))
+    Ok(Some((record.digest, state::image::tag_origin(&reader, repository, &record)? == TagOrigin::Upstream)))
 }
 
 /// Whether this is a tag that a client has pushed here.
@@ -274,8 +280,10 @@ fn find_missing_layers(
     let Some(stored) = StoredManifest::read(&reader, repository, digest)? else { return Ok(None) };
     let manifest = stored.parse()?;
     let (mut layers, mut is_whole) = (Vec::new(), true);
-    for blob in
-        manifest.blobs.iter().filter(|blob| !blob.foreign && !stored.record.blobs.contains(&blob.digest))
+    for blob in entries(&manifest)
+        .blobs
+        .iter()
+        .filter(|blob| !blob.foreign && !stored.record.blobs.contains(&blob.digest))
     {
         is_whole = false;
         if state::blob::link(&reader, repository, &blob.digest)?.is_none() {
@@ -293,12 +301,6 @@ pub(super) fn lacks_layers(stored: &StoredManifest) -> Result<bool> {
 /// Whether all layers of the image are here. True if the image does not exist.
 pub fn is_complete(registry: &Registry, repository: &RepositoryId, digest: &Digest) -> Result<bool> {
     Ok(find_missing_layers(registry, repository, digest)?.is_none())
-}
-
-/// Whether the repository does not let the tag move.
-fn is_immutable(registry: &Registry, repository: &RepositoryId, tag: &Tag) -> Result<bool> {
-    let record = state::repository::repository(&registry.metadata.read_local()?, repository)?;
-    Ok(record.is_some_and(|record| record.settings.mutability.mode_for(tag) == TagMutability::Immutable))
 }
 
 /// Returns what a manifest adds to its repository: the size of its layers that no image needs yet, such as those of an
@@ -331,15 +333,13 @@ pub(super) async fn store_manifest(
     // The state accepts a manifest whose foreign layers are missing.
     manifest.blobs.iter_mut().for_each(|blob| blob.foreign = true);
     let put = ManifestPut { digest, content, manifest, tags, condition, by: author() };
-    let Some(upstream) = registry.upstream_of(repository)? else {
-        return registry.put_cached(repository, put).await;
-    };
-    match &upstream.import {
+    let upstream = registry.upstream_of(repository)?;
+    match upstream.as_ref().and_then(|upstream| Some((upstream, upstream.import.as_ref()?))) {
         // The next pass adds the times.
-        Some(import) => {
-            let put = ManifestPut { by: author_for(&upstream), ..put };
-            registry.put_imported(repository, put, &import.name, SourceTimes::default()).await
+        Some((upstream, import)) => {
+            let source = Source::Import { name: &import.name, times: SourceTimes::default() };
+            registry.store_manifest(repository, ManifestPut { by: author_for(upstream), ..put }, source).await
         }
-        None => registry.put_cached(repository, put).await,
+        None => registry.store_manifest(repository, put, Source::Upstream).await,
     }
 }

@@ -15,6 +15,9 @@ use crate::registry::host_names::HostNames;
 pub enum MirrorTarget {
     /// A repository of a cache of the host.
     Cached(RepositoryName),
+    /// The name begins with the prefix of the cache. It is that of a repository of the cache, unless upstream lacks what is
+    /// asked for there. Then it is a name in the other registry, and the repository is `whole`.
+    Ambiguous { name: RepositoryName, whole: RepositoryName },
     /// The host is this cluster.
     Own,
     /// The host has a cache, whose patterns exclude the repository.
@@ -42,10 +45,14 @@ impl Registry {
         let prefixed = candidates.iter().filter_map(|names: &MirrorNames| names.with_prefix.as_ref());
         let mut prefixed: Vec<&RepositoryName> = prefixed.collect();
         if candidates.iter().any(|names| names.has_prefix) {
-            // A name in the other registry can begin like the prefix by chance. Then it has been served so before.
-            let is_by_chance = !exists(name)? && prefixed.first().map_or(Ok(false), |other| exists(other))?;
-            if !is_by_chance {
-                prefixed = vec![name];
+            // A name in the other registry can begin like the prefix by chance.
+            let is_cached = |name| self.upstream_of(&id(name)).map(|upstream| upstream.is_some());
+            match prefixed.first().copied() {
+                Some(whole) if !exists(name)? && exists(whole)? => {}
+                Some(whole) if is_cached(name)? && is_cached(whole)? => {
+                    return Ok(MirrorTarget::Ambiguous { name: name.clone(), whole: whole.clone() });
+                }
+                _ => prefixed = vec![name],
             }
         }
         for name in &prefixed {

@@ -11,9 +11,9 @@ mod edge_layer;
 mod eviction;
 mod imports;
 mod layer;
+mod lease;
 mod manifest;
 mod mirror;
-mod parents;
 mod pending_tag;
 mod prefetch;
 mod read;
@@ -48,6 +48,7 @@ use proto::import::author_name;
 use proto::name::{Reference, RepositoryName, Tag};
 use proto::settings::Scenario;
 use proto::upstream::Upstream;
+use proto::upstream::UpstreamImport;
 use tokio_util::task::TaskTracker;
 
 use super::Registry;
@@ -58,19 +59,22 @@ pub use advice::{advice, connection_advice};
 use circuit_breaker::is_outage;
 pub use circuit_breaker::{Pause, PauseReason};
 pub use eviction::{longest_unused_first, plan_eviction};
-pub use imports::{import_mark, imports_of, source_of};
-pub use layer::{HELD_BACK_SIZE, LayerImport};
+pub use imports::{import_mark, import_settings, imports_of, source_of};
+pub use layer::{HELD_BACK_SIZE, LayerImport, PassedLayer};
+pub use lease::{CopyTurn, ImageLease};
 pub use manifest::is_complete;
 pub use mirror::MirrorTarget;
 use pending_tag::PendingTag;
 pub use prefetch::UpstreamSelection;
 pub use read::{CachedContent, Freshness, REFRESH_TIMEOUT, ReadOptions, Resolved};
+
 pub use rule::{CacheRuleError, RuleTimes};
 pub use server::Server;
 use server::ServerKey;
 use single_flight::SingleFlight;
 pub use tag_list::LIST_TIMEOUT;
 use tag_list::TagList;
+pub use whole_image::Patience;
 
 /// Capacity of each cache in [`PullThroughCache`].
 const CACHE_CAPACITY: NonZeroUsize = NonZeroUsize::new(100_000).unwrap();
@@ -139,6 +143,14 @@ impl UpstreamError {
         }
     }
 
+    /// Whether a quota has no room for the content.
+    pub fn lacks_room(&self) -> bool {
+        matches!(
+            self,
+            Self::Refused(ManifestRefusal::OverQuota(_)) | Self::Registry(RegistryError::OverQuota(_))
+        )
+    }
+
     /// Whether the upstream registry sent content that is invalid or that this cluster refuses.
     fn is_unusable(&self) -> bool {
         use RemoteError::{InvalidResponse, Outgoing};
@@ -166,6 +178,15 @@ impl UpstreamError {
     }
 }
 
+/// Whether signatures that upstream has withdrawn are dropped here, too.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Withdrawals {
+    /// Yes, except below a signature gate from before format level 15: it must go on serving what it serves.
+    UnlessGated,
+    /// Yes: an operator has asked for it.
+    Always,
+}
+
 pub type UpstreamResult<T> = Result<T, Arc<UpstreamError>>;
 
 /// Fetches images from upstream registries. Clones share its state.
@@ -191,8 +212,9 @@ struct Inner {
     /// Held while images are deleted for a quota.
     eviction: tokio::sync::Mutex<()>,
     evicted_total: AtomicU64,
+    leases: lease::Leases,
     manifests: SingleFlight<(RepositoryId, Reference), UpstreamResult<()>>,
-    referrers: SingleFlight<(RepositoryId, Digest), UpstreamResult<()>>,
+    referrers: SingleFlight<(RepositoryId, Digest, Withdrawals), UpstreamResult<()>>,
     whole_images: SingleFlight<(RepositoryId, Digest), UpstreamResult<()>>,
     /// Background fetches of the missing layers of an image.
     completions: SingleFlight<(RepositoryId, Digest), ()>,
@@ -217,6 +239,7 @@ impl PullThroughCache {
             listings: SingleFlight::default(),
             eviction: tokio::sync::Mutex::default(),
             evicted_total: AtomicU64::default(),
+            leases: lease::Leases::default(),
             manifests: SingleFlight::default(),
             referrers: SingleFlight::default(),
             whole_images: SingleFlight::default(),
@@ -323,17 +346,18 @@ impl Registry {
         self.ensure_repository(repository, scenario, &author_for(upstream)).await
     }
 
-    /// Whether a client has pushed the image to this cluster. Upstream is not asked about such images.
-    pub fn is_pushed_here(&self, repository: &RepositoryId, digest: &Digest) -> Result<bool> {
+    /// Returns the upstream registry that may have more of an image: its platforms, layers and signatures. `None` also for
+    /// an image that only a client has pushed here.
+    pub fn upstream_of_image(&self, repository: &RepositoryId, digest: &Digest) -> Result<Option<Upstream>> {
+        let Some(upstream) = self.upstream_of(repository)? else { return Ok(None) };
         let reader = self.metadata.read_local()?;
-        if state::image::image(&reader, repository, digest)?.is_none_or(|image| image.state.is_from_upstream)
-        {
-            return Ok(false);
-        }
-        let Some(import) = self.upstream_of(repository)?.and_then(|upstream| upstream.import) else {
-            return Ok(true);
+        let imported_ms = |import: &UpstreamImport| {
+            RepositoryRecords::new(&import.name, repository).imported_ms(&reader, *digest)
         };
-        Ok(RepositoryRecords::new(&import.name, repository).imported_ms(&reader, *digest)?.is_none())
+        let is_fetched = state::image::image(&reader, repository, digest)?
+            .is_none_or(|image| image.state.is_from_upstream)
+            || upstream.import.as_ref().map(imported_ms).transpose()?.flatten().is_some();
+        Ok(is_fetched.then_some(upstream))
     }
 
     /// Returns the node that fetches for a repository. `None`: it is this node.
@@ -366,6 +390,7 @@ fn author_for(upstream: &Upstream) -> Author {
     if upstream.import.is_some() { author_name(&upstream.url).into() } else { author() }
 }
 
-fn author() -> Author {
+/// Returns the author of everything that caches do.
+pub fn author() -> Author {
     "pull-through cache".into()
 }

@@ -12,22 +12,27 @@ use cluster::StateReader;
 use cluster_core::command::Condition;
 use cluster_core::key::RepositoryId;
 use cluster_core::state;
+use cluster_core::state::image::manifests_above;
 use macros::boxed;
 use proto::digest::Digest;
 use proto::name::{Reference, Tag};
 use proto::upstream::{IndexEntry, Upstream, index_entries};
 
 use super::manifest::{lacks_layers, store_manifest};
-use super::parents::{MAX_DEPTH, manifests_above};
 use super::{PullThroughCache, UpstreamError, UpstreamResult};
 use crate::registry::Registry;
 use crate::registry::error::Result;
 use crate::registry::push::ManifestRefusal;
 use crate::registry::stored_manifest::StoredManifest;
+use crate::registry::tagged_images::TaggedImage;
 use crate::telemetry::log::error_chain;
 
 /// Age up to which [`PullThroughCache::store_complete_tags`] checks a pending tag. Later, only a pull does.
 const MAX_WATCH_TIME: Duration = Duration::from_secs(3600);
+/// Maximum number of nested indexes above an image.
+const MAX_DEPTH: usize = 3;
+/// Maximum number of manifests that are read for a new layer or image.
+const MAX_PARENTS: usize = 256;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PendingTag {
@@ -205,7 +210,9 @@ impl PullThroughCache {
         repository: &RepositoryId,
         part: Digest,
     ) {
-        let find = || manifests_above(&registry.metadata.read_local()?, repository, part);
+        let find = || -> Result<_> {
+            Ok(manifests_above(&registry.metadata.read_local()?, repository, part, MAX_PARENTS)?)
+        };
         let Ok(images) = find() else { return };
         self.store_tags(registry, |(owner, _), pending| {
             owner == repository && images.contains(&pending.digest)
@@ -235,6 +242,16 @@ impl PullThroughCache {
             }
             tokio::task::coop::consume_budget().await;
         }
+    }
+
+    /// Returns the pending tags with their images.
+    pub(super) fn pending_images(&self) -> Vec<TaggedImage> {
+        let image = |((repository, tag), pending): (&(RepositoryId, Tag), &PendingTag)| TaggedImage {
+            repository: repository.clone(),
+            digest: pending.digest,
+            tags: [tag.clone()].into(),
+        };
+        self.0.pending_tags.lock().iter().map(image).collect()
     }
 
     /// Returns the number of tags whose images have not arrived yet.
@@ -294,7 +311,7 @@ fn can_be_pulled(reader: &StateReader, repository: &RepositoryId, image: Digest)
             let is_here = match StoredManifest::read(reader, repository, &digest)? {
                 // The index of a build cache lists layers.
                 None => state::blob::link(reader, repository, &digest)?.is_some(),
-                Some(stored) if stored.record.children.is_empty() => !lacks_layers(&stored)?,
+                Some(stored) if !stored.record.is_index() => !lacks_layers(&stored)?,
                 Some(stored) => {
                     level.extend(index_entries(&stored.content).into_iter().map(|entry| entry.digest));
                     false

@@ -1,22 +1,28 @@
 //! Fetches the images that prefetch rules name from upstream. Nodes then prefetch them like pushed ones.
 //!
-//! Only a rule for one repository does this. A pattern such as `*:*` would fetch every tag of every cached repository.
+//! Only a rule for one repository fetches new tags. A pattern such as `*:*` would fetch every tag of every cached
+//! repository, so it only completes the images that are cached already.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_core::key::RepositoryId;
+use cluster_core::record::RegistryDocument;
+use cluster_core::state;
 use macros::boxed;
+use proto::digest::Digest;
 use proto::name::Reference;
+use proto::name::RepositoryName;
 use proto::prefetch::ImageSelector;
-use proto::referrer::is_fallback_tag;
 use proto::upstream::Upstream;
 
 use super::read::{REFRESH_TIMEOUT, ReadOptions};
+use super::whole_image::Patience;
 use super::whole_image::is_whole;
 use super::{PullThroughCache, UpstreamError, UpstreamResult, advice};
 use crate::registry::Registry;
 use crate::registry::error::Result;
+use crate::registry::tagged_images::{TaggedImage, images};
 
 /// Maximum number of upstream's tags that one rule fetches.
 pub(super) const MAX_TAGS: usize = 100;
@@ -66,7 +72,7 @@ impl<'a> UpstreamSelection<'a> {
         let found = registry.find_manifest(repository, &resolved).await.map_err(UpstreamError::from)?;
         match found {
             Some(found) if !self.is_here(&resolved).await.map_err(UpstreamError::from)? => {
-                registry.complete_cached_image(repository, found.digest).await
+                complete(registry, repository, found.digest).await
             }
             _ => Ok(()),
         }
@@ -113,7 +119,7 @@ impl<'a> UpstreamSelection<'a> {
         let max_age = self.cache().ttl(upstream).max(MIN_LIST_AGE);
         let tags = self.cache().upstream_tags(registry, repository, upstream, max_age).await?;
         // Signatures come with their images.
-        let tags = tags.iter().filter(|tag| selector.matches_tag(tag) && !is_fallback_tag(tag));
+        let tags = tags.iter().filter(|tag| selector.matches_own_tag(tag));
         let references: Vec<_> = tags.cloned().map(Reference::Tag).collect();
         if references.len() > MAX_TAGS {
             return Err(Arc::new(UpstreamError::TooManyTags(references.len())));
@@ -124,4 +130,46 @@ impl<'a> UpstreamSelection<'a> {
     fn cache(&self) -> &PullThroughCache {
         &self.registry.upstreams
     }
+}
+
+impl Registry {
+    /// Fetches the other platforms and the signatures of the cached images that a rule matches, in the repositories for
+    /// which this node fetches. One image that fails does not stop the others. Cancel safe.
+    #[boxed]
+    pub async fn complete_cached_images(&self, selector: &ImageSelector) -> UpstreamResult<()> {
+        let mut result = Ok(());
+        for TaggedImage { repository, digest, .. } in
+            tokio::task::block_in_place(|| self.cached_images(selector)).map_err(UpstreamError::from)?
+        {
+            if !is_whole(self, &repository, &digest).await.map_err(UpstreamError::from)? {
+                result = result.and(complete(self, &repository, digest).await);
+            }
+        }
+        result
+    }
+
+    fn cached_images(&self, selector: &ImageSelector) -> Result<Vec<TaggedImage>> {
+        let (reader, kind) = (self.metadata.read_local()?, RegistryDocument::PullThroughCacheRule);
+        if state::document::documents(&reader, selector.registry(), kind, None, 1)?.items.is_empty() {
+            return Ok(Vec::new());
+        }
+        let is_fetched_here = |name: &RepositoryName| {
+            let repository = RepositoryId { registry: selector.registry().clone(), name: name.clone() };
+            selector.matches_repository(name)
+                && matches!(self.upstream_of(&repository), Ok(Some(upstream)) if upstream.import.is_none())
+                && matches!(self.fetching_node(&repository), Ok(None))
+        };
+        let mut found = self.upstreams.pending_images();
+        found.retain(|image| {
+            image.repository.registry == *selector.registry() && is_fetched_here(&image.repository.name)
+        });
+        found.extend(images(&reader, selector.registry(), is_fetched_here)?);
+        found.retain(|image| selector.matches(&image.digest, image.tags.iter()));
+        Ok(found)
+    }
+}
+
+async fn complete(registry: &Registry, repository: &RepositoryId, image: Digest) -> UpstreamResult<()> {
+    let _lease = registry.upstreams.lease(repository, image).await;
+    registry.fetch_whole_image(repository, image, Patience::Job).await
 }

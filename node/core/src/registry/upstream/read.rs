@@ -143,29 +143,6 @@ impl PullThroughCache {
         })
     }
 
-    /// Calls [`Self::cached_manifest`] and [`Self::resolve`], and starts to fetch the layers. For callers that do not
-    /// forward requests.
-    #[boxed]
-    pub async fn read_through(
-        &self,
-        registry: &Registry,
-        repository: &RepositoryId,
-        upstream: &Upstream,
-        reference: &Reference,
-    ) -> UpstreamResult<Reference> {
-        let options = ReadOptions { needs_layers: true, ..ReadOptions::default() };
-        let cached = self.cached_manifest(registry, repository, upstream, reference, options).await;
-        let Some(cached) = cached.map_err(UpstreamError::from)? else { return Ok(reference.clone()) };
-        let Resolved { reference, .. } =
-            self.resolve(registry, repository, upstream, reference, cached).await?;
-        if let Some(found) =
-            registry.find_manifest(repository, &reference).await.map_err(UpstreamError::from)?
-        {
-            self.fetch_missing_layers(registry, repository, upstream, found.digest);
-        }
-        Ok(reference)
-    }
-
     /// Runs `refresh` unless the content is fresh. If the content is here, a failure only makes it stale.
     pub async fn revalidate(
         &self,

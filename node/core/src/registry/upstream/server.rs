@@ -37,8 +37,8 @@ pub(super) struct ServerKey {
     url: String,
     /// Id of the credential, and the log index of its last change.
     credential: Option<(DocumentId, u64)>,
-    /// Pinned address and ECR's region, if the server is the source of an import.
-    import: Option<(Option<IpAddr>, Option<String>)>,
+    /// Pinned address, ECR's region and [`Import::is_no_use`], if the server is the source of an import.
+    import: Option<(Option<IpAddr>, Option<String>, bool)>,
 }
 
 impl PullThroughCache {
@@ -87,7 +87,7 @@ impl PullThroughCache {
             registry: registry_id.clone(),
             url: url.to_owned(),
             credential,
-            import: import.map(|import| (import.address, import.ecr_region.clone())),
+            import: import.map(|import| (import.address, import.ecr_region.clone(), import.is_no_use)),
         };
         if let Some(known) = self.0.servers.lock().get(&key) {
             return Ok(known.clone());
@@ -121,7 +121,7 @@ impl Server {
             client = pinned.map_err(|error| UpstreamError::Remote { host, source: error.into() })?;
         }
         let reader = registry.metadata.read_local().map_err(RegistryError::from)?;
-        let client = client.with_import_mark(&import_mark(&reader)?);
+        let client = client.with_import_mark(&import_mark(&reader)?).with_export_agent(import.is_no_use);
         let region = import.ecr_region.as_deref().and_then(|region| region.parse().ok());
         Ok(Self::new(RegistryClient::new(client, base, login).with_ecr_region(region)))
     }

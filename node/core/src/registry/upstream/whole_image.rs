@@ -5,78 +5,102 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster::StateReader;
 use cluster_core::key::RepositoryId;
+use cluster_core::state::image::{Extent, Whole, whole};
 use futures::{StreamExt as _, TryStreamExt as _};
-use macros::boxed;
 use outgoing::RemoteError;
 use proto::digest::Digest;
 use proto::image_manifests::MAX_MANIFESTS;
+use proto::image_manifests::TooManyManifests;
 use proto::name::Reference;
-use proto::referrer::fallback_tag;
+use proto::referrer::cosign_tags;
 use proto::upstream::Upstream;
 
+use super::Withdrawals;
 use super::{PullThroughCache, REFRESH_TIMEOUT, UpstreamError, UpstreamResult, is_complete};
 use crate::registry::Registry;
+use crate::registry::error::RefusableResult;
 use crate::registry::error::Result;
-use crate::registry::push::ManifestRefusal;
 
 const MAX_CONCURRENT_MANIFESTS: usize = 4;
-/// Endings of the tags under which cosign stores signatures, attestations and SBOMs.
-const COSIGN_TAG_ENDINGS: [&str; 3] = ["sig", "att", "sbom"];
 /// Longest pause of a rate limit that a fetch waits for, and how often it does. Some registries allow one manifest a
 /// second.
 const MAX_PAUSE: Duration = Duration::from_secs(2);
 const MAX_PAUSES: usize = 30;
 
+/// How long upstream is waited for if only signatures and other attachments may be missing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Patience {
+    /// Until it answers or fails: a user has asked for this one copy.
+    User,
+    /// Some seconds. A silent registry must not hold up the other images of a job.
+    Job,
+}
+
 impl Registry {
-    /// Makes a cached image as complete as a pushed one, for a job that copies it. Does nothing for other images.
-    /// Fails if platforms or layers that upstream has are still missing. Cancel safe.
-    #[boxed]
-    pub async fn complete_cached_image(
+    /// Makes a cached image as complete as a pushed one: fetches the images of an index and the manifests attached to any of
+    /// them, with their layers. Skips those that upstream does not have. Fails if platforms or layers that it has are still
+    /// missing. Does nothing for other images. Dropping the future does not stop the fetch, and a repeated call joins it.
+    pub(crate) async fn fetch_whole_image(
         &self,
         repository: &RepositoryId,
         image: Digest,
+        patience: Patience,
     ) -> UpstreamResult<()> {
-        let Some(upstream) = self.upstream_of(repository).map_err(UpstreamError::from)? else {
+        let Some(upstream) = self.upstream_of_image(repository, &image).map_err(UpstreamError::from)? else {
             return Ok(());
         };
-        if self.is_pushed_here(repository, &image).map_err(UpstreamError::from)? {
-            return Ok(());
-        }
         let is_whole = || async { is_whole(self, repository, &image).await.map_err(UpstreamError::from) };
         // The passes of an import bring the signatures.
-        if upstream.import.is_some() && is_whole().await? {
+        if patience == Patience::Job && upstream.import.is_some() && is_whole().await? {
             return Ok(());
         }
         let mut fetch = std::pin::pin!(self.upstreams.join_fetch(self, repository, &upstream, image));
         let fetched = match tokio::time::timeout(REFRESH_TIMEOUT, &mut fetch).await {
             Ok(fetched) => fetched,
-            // A silent registry must not hold up the job only because it may have signatures.
-            Err(_) if is_whole().await? => return Ok(()),
+            Err(_) if patience == Patience::Job && is_whole().await? => return Ok(()),
             Err(_) => fetch.await,
         };
-        if fetched.is_err() && is_whole().await? { Ok(()) } else { fetched }
+        match fetched {
+            Err(error)
+                if (patience == Patience::Job || error.is_outage() || is_denial(&error))
+                    && is_whole().await? =>
+            {
+                Ok(())
+            }
+            fetched => fetched,
+        }
+    }
+
+    /// Whether all platforms of an image are here, and the layers of all its manifests. Blocks.
+    pub fn has_whole_image(
+        &self,
+        reader: &StateReader,
+        repository: &RepositoryId,
+        image: &Digest,
+    ) -> Result<bool> {
+        let whole = whole(reader, repository, image, Extent::Copy)?.unwrap_or_default();
+        for manifest in whole.digests() {
+            if !is_complete(self, repository, &manifest)? {
+                return Ok(false);
+            }
+        }
+        Ok(whole.missing.is_empty())
+    }
+
+    /// Returns an image with everything that a copy takes along. Empty if the image cannot be pulled.
+    pub(crate) async fn whole_image(
+        &self,
+        repository: &RepositoryId,
+        image: &Digest,
+    ) -> RefusableResult<Whole, TooManyManifests> {
+        let reader = self.metadata.read().await?;
+        Ok(tokio::task::block_in_place(|| whole(&reader, repository, image, Extent::Copy))?)
     }
 }
 
 impl PullThroughCache {
-    /// Fetches the images of an index and the manifests attached to any of them, with their layers. Skips those that
-    /// upstream does not have. If upstream is unavailable or refuses the login, keeps the cached parts: callers check
-    /// whether they are enough. Dropping the future does not stop the fetch, and a repeated call joins it.
-    #[boxed]
-    pub async fn fetch_whole_image(
-        &self,
-        registry: &Registry,
-        repository: &RepositoryId,
-        upstream: &Upstream,
-        image: Digest,
-    ) -> UpstreamResult<()> {
-        match self.join_fetch(registry, repository, upstream, image).await {
-            Err(error) if error.is_outage() || is_denial(&error) => Ok(()),
-            done => done,
-        }
-    }
-
     async fn join_fetch(
         &self,
         registry: &Registry,
@@ -101,8 +125,17 @@ impl PullThroughCache {
         let mut fetched = BTreeSet::new();
         // Each round can add manifests that name further ones. Callers refuse an image with more than the maximum.
         while fetched.len() <= MAX_MANIFESTS {
-            let mut parts = known_parts(registry, repository, &image).await.map_err(UpstreamError::from)?;
-            parts.retain(|part| fetched.insert(*part));
+            let Whole { manifests, missing, .. } = registry
+                .whole_image(repository, &image)
+                .await
+                .map_err(UpstreamError::from)?
+                .unwrap_or_default();
+            let mut parts: Vec<Digest> =
+                manifests.iter().map(|part| part.digest).filter(|part| fetched.insert(*part)).collect();
+            // Entries come second: those that are layers are here by then, and are not requested as manifests.
+            if parts.is_empty() {
+                parts.extend(missing.into_iter().filter(|entry| fetched.insert(*entry)));
+            }
             if parts.is_empty() {
                 break;
             }
@@ -123,7 +156,7 @@ impl PullThroughCache {
         upstream: &Upstream,
         digest: Digest,
     ) -> UpstreamResult<()> {
-        if registry.is_pushed_here(repository, &digest).map_err(UpstreamError::from)? {
+        if registry.upstream_of_image(repository, &digest).map_err(UpstreamError::from)?.is_none() {
             return Ok(());
         }
         if registry.stored_manifest(repository, &digest).map_err(UpstreamError::from)?.is_none() {
@@ -131,13 +164,11 @@ impl PullThroughCache {
             unless_absent(patiently(|| self.refresh(registry, repository, upstream, &reference)).await)?;
         }
         patiently(|| self.fetch_layers(registry, repository, upstream, digest)).await?;
-        for ending in COSIGN_TAG_ENDINGS {
-            let Some(Ok(tag)) = fallback_tag(&digest).map(|tag| format!("{tag}.{ending}").parse()) else {
-                continue;
-            };
+        for tag in cosign_tags(&digest) {
             unless_absent(patiently(|| self.fetch_tag(registry, repository, upstream, &tag)).await)?;
         }
-        patiently(|| self.refresh_referrers(registry, repository, upstream, digest)).await
+        patiently(|| self.refresh_referrers(registry, repository, upstream, digest, Withdrawals::UnlessGated))
+            .await
     }
 }
 
@@ -154,24 +185,18 @@ async fn patiently<F: Future<Output = UpstreamResult<()>>>(step: impl Fn() -> F)
 }
 
 /// Accepts that upstream lacks a part, or has one that cannot be stored.
-fn unless_absent(fetched: UpstreamResult<()>) -> UpstreamResult<()> {
+pub(super) fn unless_absent(fetched: UpstreamResult<()>) -> UpstreamResult<()> {
     match fetched {
-        Err(error) if matches!(*error, UpstreamError::Refused(ManifestRefusal::OverQuota(_))) => Err(error),
+        Err(error) if error.lacks_room() => Err(error),
         // Some registries answer 400 for a tag that they do not have.
         Err(error) if error.is_missing() || error.is_unusable() || is_bad_request(&error) => Ok(()),
         fetched => fetched,
     }
 }
 
-/// Whether all platforms of an image are here, and the layers of all its manifests.
 pub(super) async fn is_whole(registry: &Registry, repository: &RepositoryId, image: &Digest) -> Result<bool> {
-    let manifests = registry.image_manifests(repository, image).await?.unwrap_or_default();
-    for manifest in &manifests {
-        if !is_complete(registry, repository, &manifest.digest)? {
-            return Ok(false);
-        }
-    }
-    Ok(registry.missing_entries(repository, &manifests)?.is_empty())
+    let reader = registry.metadata.read().await?;
+    tokio::task::block_in_place(|| registry.has_whole_image(&reader, repository, image))
 }
 
 fn is_denial(error: &UpstreamError) -> bool {
@@ -180,11 +205,4 @@ fn is_denial(error: &UpstreamError) -> bool {
 
 fn is_bad_request(error: &UpstreamError) -> bool {
     matches!(error, UpstreamError::Remote { source: RemoteError::Refused(_), .. })
-}
-
-/// Returns the cached manifests of the image, and the missing entries of its indexes.
-async fn known_parts(registry: &Registry, repository: &RepositoryId, image: &Digest) -> Result<Vec<Digest>> {
-    let manifests = registry.image_manifests(repository, image).await?.unwrap_or_default();
-    let missing = registry.missing_entries(repository, &manifests)?;
-    Ok(manifests.iter().map(|manifest| manifest.digest).chain(missing).collect())
 }

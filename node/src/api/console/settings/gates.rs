@@ -64,6 +64,7 @@ fn gate(form: &FilledForm) -> Result<Gate> {
         scan: severity.map(|_| scan),
         signatures,
         exceptions: Vec::new(),
+        uses_roles: false,
     })
 }
 

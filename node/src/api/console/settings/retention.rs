@@ -170,7 +170,8 @@ async fn set(request: &PageRequest, form: &FilledForm, target: Target, is_previe
     let mut plans = Vec::new();
     for repository in target.existing {
         let mut plan = plan(request, &repository, &policy).await?;
-        if plan.expire == plan.images && plan.images > 0 && !form.is_checked("all") {
+        let counts = plan.counts();
+        if counts.expire == counts.images && counts.images > 0 && !form.is_checked("all") {
             return Err(Error::Invalid(format!(
                 "this would delete all images of {repository}: keep some, or allow it below"
             )));

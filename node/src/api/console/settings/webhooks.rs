@@ -50,5 +50,6 @@ fn webhook(form: &FilledForm) -> Webhook {
             _ => EventFormat::CloudEvents,
         },
         authorization: form.optional("authorization"),
+        whole_images: form.is_checked("whole"),
     }
 }

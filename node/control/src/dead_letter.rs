@@ -1,11 +1,13 @@
-//! Dead letters: events that a webhook or another registry did not take. They are kept so that an operator can
-//! inspect and resend them.
+//! Dead letters: events that a webhook or another registry did not take, and cached images that a replication could not
+//! complete. They are kept so that an operator can inspect and resend them.
 
 use cluster::{Metadata, StateReader};
 use cluster_core::command::repository::{DocumentCondition, PutRegistryDocument};
 use cluster_core::command::{Command, RepositoryCommand};
+use cluster_core::command::{JobChange, JobCommand};
 use cluster_core::record::{Job, RegistryDocument};
 use cluster_core::state;
+use proto::admin::event::EventInfo;
 use proto::admin::integration::DeadLetter;
 use proto::identity::RegistryId;
 use proto::settings::DocumentId;
@@ -15,10 +17,16 @@ use node_core::registry::{RegistryError, RegistryResult as Result};
 const DOCUMENT_KIND: RegistryDocument = RegistryDocument::DeadLetter;
 /// Maximum number of events kept per job. The oldest are deleted.
 pub(crate) const MAX_LETTERS: usize = 1000;
+/// Limits of the time until a failed image is tried again. Between them it equals the age of the change, so it doubles.
+const MIN_RETRY_DELAY_MS: u64 = 10 * 1000;
+const MAX_RETRY_DELAY_MS: u64 = 10 * 60 * 1000;
 
 /// Returns the registry that stores a job's dead letters, and the prefix of their ids.
 fn location(job: &Job) -> Option<(&RegistryId, String)> {
     let document = job.document()?;
+    if let Job::Replication(from, to) = job {
+        return Some((from, format!("{}/{to}/", job.kind())));
+    }
     // Names of integrations contain no slash, so one prefix cannot begin another.
     Some((document.registry, format!("{}/{}/", job.kind(), document.id)))
 }
@@ -36,16 +44,16 @@ pub(crate) fn list(reader: &StateReader, job: &Job) -> Result<Vec<(DocumentId, D
     .collect()
 }
 
-/// Returns the exports of the cluster that have dead letters, with these letters.
-pub(crate) fn of_exports(reader: &StateReader) -> Result<Vec<(Job, Vec<DeadLetter>)>> {
-    let mut exports = Vec::new();
-    for job in state::job::jobs_with_prefix(reader, "export/", None, usize::MAX)?.items {
+/// Returns the jobs whose names begin with `prefix` and that have dead letters, with these letters.
+pub(crate) fn of_jobs(reader: &StateReader, prefix: &str) -> Result<Vec<(Job, Vec<DeadLetter>)>> {
+    let mut jobs = Vec::new();
+    for job in state::job::jobs_with_prefix(reader, prefix, None, usize::MAX)?.items {
         let letters = list(reader, &job)?;
         if !letters.is_empty() {
-            exports.push((job, letters.into_iter().map(|(_, letter)| letter).collect()));
+            jobs.push((job, letters.into_iter().map(|(_, letter)| letter).collect()));
         }
     }
-    Ok(exports)
+    Ok(jobs)
 }
 
 pub(crate) async fn store(metadata: &Metadata, job: &Job, letter: &DeadLetter) -> Result<()> {
@@ -78,6 +86,29 @@ pub(crate) async fn remove(metadata: &Metadata, job: &Job, id: &DocumentId) -> R
     let delete = RepositoryCommand::DeleteRegistryDocument { registry, kind, id };
     metadata.propose(Command::Repository(Box::new(delete))).await?;
     Ok(())
+}
+
+/// Returns when a change that has failed at `at_ms` is tried again.
+pub(crate) fn retry_ms(event: &EventInfo, at_ms: u64) -> u64 {
+    at_ms + at_ms.saturating_sub(event.time_ms).clamp(MIN_RETRY_DELAY_MS, MAX_RETRY_DELAY_MS)
+}
+
+/// All letters of a job are tried together, so that younger ones do not arrive before older ones.
+pub(crate) fn is_retry_due<'a>(letters: impl Iterator<Item = &'a DeadLetter>, now_ms: u64) -> bool {
+    letters.filter_map(|letter| letter.retry_ms).max().is_some_and(|retry_ms| retry_ms <= now_ms)
+}
+
+/// Returns the commands that wake idle exports and replications whose failed images are due.
+pub(crate) fn due_retries(reader: &StateReader, now_ms: u64) -> Result<Vec<JobCommand>> {
+    let mut commands = Vec::new();
+    for (job, letters) in of_jobs(reader, "export/")?.into_iter().chain(of_jobs(reader, "replication/")?) {
+        let is_idle = state::job::job(reader, &job)?
+            .is_some_and(|record| record.run.is_none() && record.due_ms.is_none());
+        if is_idle && is_retry_due(letters.iter(), now_ms) {
+            commands.push(JobCommand { job, change: JobChange::Wake });
+        }
+    }
+    Ok(commands)
 }
 
 #[cfg(test)]

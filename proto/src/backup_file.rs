@@ -1,11 +1,11 @@
-//! Reads backup files (format: `proto::backup`).
+//! Reads backup files (format: [`crate::backup`]). The caller opens them.
 
-use std::fs::File;
-use std::io::{self, BufReader, Read};
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-use proto::backup::{BackupError, BackupHeader, Decoder, Frame};
 use serde::Serialize;
+
+use crate::backup::{BackupError, BackupHeader, Decoder, Frame};
 
 const CHUNK_SIZE: usize = 1 << 20;
 
@@ -29,23 +29,24 @@ pub struct BackupReader<R> {
     buffer: Vec<u8>,
 }
 
-impl BackupReader<BufReader<File>> {
-    /// Opens a backup file.
+impl<R: Read> BackupReader<R> {
+    /// Reads the backup at `path`, which `open` opens.
     ///
     /// # Errors
     /// [`BackupFileError::Io`].
-    pub fn open(path: &Path) -> Result<Self, BackupFileError> {
-        let file =
-            File::open(path).map_err(|reason| BackupFileError::Io { path: path.to_owned(), reason })?;
-        Ok(Self::new(BufReader::new(file), path))
+    pub fn open<'a>(path: &'a Path, open: fn(&'a Path) -> io::Result<R>) -> Result<Self, BackupFileError> {
+        Ok(Self::new(
+            open(path).map_err(|reason| BackupFileError::Io { path: path.to_owned(), reason })?,
+            path,
+        ))
     }
 
     /// Reads and checks a whole file, so that later readers may trust its frames.
     ///
     /// # Errors
     /// See [`BackupFileError`].
-    pub fn verify(path: &Path) -> Result<(BackupHeader, BackupCounts), BackupFileError> {
-        Self::verify_with(path, |_| ())
+    pub fn verify(self) -> Result<(BackupHeader, BackupCounts), BackupFileError> {
+        self.verify_with(|_| ())
     }
 
     /// Like [`Self::verify`], and calls `visit` with each frame. Use what `visit` collected only if this succeeds.
@@ -53,13 +54,12 @@ impl BackupReader<BufReader<File>> {
     /// # Errors
     /// See [`BackupFileError`].
     pub fn verify_with(
-        path: &Path,
+        mut self,
         mut visit: impl FnMut(&Frame),
     ) -> Result<(BackupHeader, BackupCounts), BackupFileError> {
-        let mut reader = Self::open(path)?;
         let mut counts = BackupCounts::default();
         let mut head = None;
-        while let Some(frame) = reader.next_frame()? {
+        while let Some(frame) = self.next_frame()? {
             counts.add_frame(&frame);
             visit(&frame);
             if let Frame::Head(found) = frame {
@@ -67,12 +67,10 @@ impl BackupReader<BufReader<File>> {
             }
         }
         // Cannot fail: the decoder refuses a backup without a head.
-        let truncated = || BackupFileError::Content { path: path.to_owned(), reason: BackupError::Truncated };
+        let truncated = || BackupFileError::Content { path: self.path, reason: BackupError::Truncated };
         Ok((head.ok_or_else(truncated)?, counts))
     }
-}
 
-impl<R: Read> BackupReader<R> {
     /// Reads from `input`. Errors name `path`.
     pub fn new(input: R, path: &Path) -> Self {
         Self { input, path: path.to_owned(), decoder: Some(Decoder::default()), buffer: vec![0; CHUNK_SIZE] }

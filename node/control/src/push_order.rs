@@ -1,0 +1,40 @@
+//! Lets copies run side by side, while those of one repository take effect in their order. A registry dates images by
+//! their arrival, and its retention goes by these dates.
+
+use std::collections::HashMap;
+
+use cluster_core::key::RepositoryId;
+use tokio_util::sync::CancellationToken;
+
+/// Has for each repository the end of its last copy.
+#[derive(Default)]
+pub(crate) struct PushOrder(HashMap<RepositoryId, CancellationToken>);
+
+/// Place of one copy. It must be started after those before it, and be ended unless all later ones are dropped.
+#[derive(Default)]
+pub(crate) struct Place {
+    /// Cancelled when the copy before this one has ended.
+    pub(crate) previous: Option<CancellationToken>,
+    ended: CancellationToken,
+}
+
+impl PushOrder {
+    pub(crate) fn next(&mut self, repository: &RepositoryId) -> Place {
+        let ended = CancellationToken::new();
+        Place { previous: self.0.insert(repository.clone(), ended.clone()), ended }
+    }
+}
+
+impl Place {
+    pub(crate) async fn wait(&self) {
+        if let Some(previous) = &self.previous {
+            previous.cancelled().await;
+        }
+    }
+
+    pub(crate) async fn end(self) {
+        // A copy that fails or has nothing to do has not waited yet.
+        self.wait().await;
+        self.ended.cancel();
+    }
+}

@@ -1,0 +1,118 @@
+//! Responses for images and layers that cannot be read, or that do not meet the repository's gate.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::auth::actor::IMPORT_ACTION;
+use axum::http::{StatusCode, header};
+use axum::response::Response;
+use cluster_core::access::{Permission, Resource};
+use outgoing::{OutgoingError, RemoteError};
+use proto::name::RepositoryName;
+
+use super::error::{Code, OciError};
+use super::reply;
+use super::request::OciRequest;
+use crate::auth::Identity;
+use crate::auth::actor::AccessError;
+use crate::images::{self, ImageError};
+use crate::registry::gate::GateDecision;
+use crate::registry::upstream::{Pause, PauseReason, UpstreamError};
+use crate::registry::{ManifestRefusal, RegistryError};
+
+/// Warns of an image that is served although it does not pass, in a header that clients print (RFC 9111 §5.5).
+pub(super) fn warn(response: &mut Response, decision: &GateDecision) {
+    // The text can contain names of packages, which the pusher chooses.
+    reply::warn(response, decision.to_string().replace(['"', '\\'], "'"));
+}
+
+/// Converts the error of a read. `missing` returns the error for content that does not exist.
+pub(super) fn convert(
+    request: &OciRequest<'_>,
+    name: &RepositoryName,
+    error: ImageError,
+    missing: fn() -> OciError,
+) -> OciError {
+    let (registry, repository) = (&request.state.registry, request.repository(name));
+    if request.is_head()
+        && images::counts_as_missing(registry, &request.actor(), &repository, &error).unwrap_or(false)
+    {
+        return missing();
+    }
+    match error {
+        ImageError::NotFound => missing(),
+        ImageError::MayNotFetch => {
+            let identity = Identity { grants: None, ..request.identity.clone() };
+            let Ok(action) = IMPORT_ACTION.parse() else { return OciError::unavailable("no such action") };
+            let permission = Permission::for_operation(action, Resource::Repository(repository));
+            request.denied(&identity, &permission, "fetch the image, which is not cached yet")
+        }
+        ImageError::Gate(decision) => OciError::new(Code::Denied, decision.to_string()),
+        ImageError::Upstream { source, .. } => client_error(&source),
+        ImageError::CutOff(_) => {
+            OciError::unavailable("this site cannot reach the node that fetches the image")
+        }
+        ImageError::Registry(error) => error.into(),
+        ImageError::Access(AccessError::Read(error)) => error.into(),
+        ImageError::Access(_) | ImageError::TooMany(_) => {
+            OciError::unavailable("the image cannot be read: try again")
+        }
+    }
+}
+
+fn rate_limited(left: Duration) -> OciError {
+    // Rounded up, so that the client does not retry too early.
+    let seconds = left.as_millis().div_ceil(1000).to_string();
+    OciError::new(Code::TooManyRequests, "the upstream registry limits this registry's requests")
+        .header(header::RETRY_AFTER, &seconds)
+}
+
+/// Converts an error of upstream for the client. The host and the reason are only logged.
+pub(super) fn client_error(error: &Arc<UpstreamError>) -> OciError {
+    let response = convert_error(error);
+    // An outage is logged once, not for every request.
+    if error.is_outage() {
+        return response.routine();
+    }
+    tracing::info!(reason = %crate::telemetry::log::error_chain(error), "cannot fetch from upstream");
+    response
+}
+
+fn convert_error(error: &UpstreamError) -> OciError {
+    let gateway =
+        |message: &'static str| OciError::new(Code::Unavailable, message).status(StatusCode::BAD_GATEWAY);
+    if let Some(left) = error.retry_after() {
+        return rate_limited(left);
+    }
+    match error {
+        error if error.is_missing() => OciError::no_such_manifest(),
+        UpstreamError::Remote { source: RemoteError::Denied(_), .. }
+        | UpstreamError::Paused { pause: Pause { reason: PauseReason::WrongLogin, .. }, .. }
+        | UpstreamError::Outbound(_) => gateway(
+            "the upstream registry denied access: check the credential of the pull-through cache rule or import",
+        ),
+        UpstreamError::Refused(ManifestRefusal::OverQuota(exceeded)) => {
+            OciError::new(Code::Denied, exceeded.to_string())
+        }
+        UpstreamError::Registry(error @ (RegistryError::OverQuota(_) | RegistryError::LayerTooLarge(_))) => {
+            OciError::new(Code::Denied, error.to_string())
+        }
+        UpstreamError::Remote {
+            source: RemoteError::InvalidResponse(_) | RemoteError::Outgoing(OutgoingError::TooLarge(_)),
+            ..
+        }
+        | UpstreamError::Refused(_) => gateway("the upstream registry sent content that cannot be stored"),
+        UpstreamError::Remote { source: RemoteError::OwnCluster, .. } => {
+            gateway("the source of the import is this registry itself: see `shoal import list`")
+        }
+        UpstreamError::Remote { source: RemoteError::Refused(_), .. } => {
+            gateway("the upstream registry refuses the request")
+        }
+        UpstreamError::Remote { .. } | UpstreamError::Paused { .. } => {
+            gateway("the upstream registry does not respond")
+        }
+        UpstreamError::Registry(_) | UpstreamError::TooManyTags(_) | UpstreamError::Stopping => {
+            OciError::unavailable("the image could not be stored: try again")
+        }
+    }
+}

@@ -1,0 +1,71 @@
+//! Makes an image ready to be copied: fetches what only upstream has, and keeps it from being evicted.
+
+use cluster_core::key::RepositoryId;
+use cluster_core::state::image::Whole;
+use macros::boxed;
+use proto::digest::Digest;
+
+use super::{ImageError, may_fetch};
+use crate::auth::actor::Actor;
+use crate::registry::Registry;
+use crate::registry::upstream::{CopyTurn, ImageLease, Patience};
+
+/// Who needs the image.
+#[derive(Clone, Copy)]
+pub enum Completion<'a> {
+    /// A caller. If it may not fetch from upstream, it gets the cached parts.
+    For(&'a Actor),
+    /// A replication or an export.
+    Job,
+    /// Nothing is fetched.
+    Stored,
+}
+
+pub struct CompleteImage {
+    /// Never empty. `missing` has the entries that upstream lacks, too, or that were not fetched.
+    pub whole: Whole,
+    pub lease: ImageLease,
+}
+
+/// Returns an image with everything that belongs to it. Hold a [`CopyTurn`], and retry if
+/// [`ImageError::is_crowded_out`]. Cancel safe.
+#[boxed]
+pub async fn complete(
+    registry: &Registry,
+    repository: &RepositoryId,
+    digest: Digest,
+    completion: Completion<'_>,
+) -> Result<CompleteImage, ImageError> {
+    let lease = registry.upstreams.lease(repository, digest).await;
+    if let Some(upstream) = registry.upstream_of(repository)? {
+        let patience = match completion {
+            Completion::For(actor) => may_fetch(actor, repository, &upstream)?.then_some(Patience::User),
+            Completion::Job => Some(Patience::Job),
+            Completion::Stored => None,
+        };
+        if let Some(patience) = patience {
+            registry
+                .fetch_whole_image(repository, digest, patience)
+                .await
+                .map_err(ImageError::of_upstream(&upstream))?;
+        }
+    }
+    let whole = registry.whole_image(repository, &digest).await??;
+    if whole.manifests.is_empty() { Err(ImageError::NotFound) } else { Ok(CompleteImage { whole, lease }) }
+}
+
+/// Calls [`complete`] for a replication or an export, if necessary again and alone.
+#[boxed]
+pub async fn complete_for_job(
+    registry: &Registry,
+    repository: &RepositoryId,
+    digest: Digest,
+) -> Result<CompleteImage, ImageError> {
+    let mut turn = CopyTurn::take(registry, repository).await?;
+    loop {
+        match complete(registry, repository, digest, Completion::Job).await {
+            Err(error) if error.is_crowded_out() && turn.retry_alone().await => {}
+            result => return result,
+        }
+    }
+}

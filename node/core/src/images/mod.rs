@@ -1,0 +1,187 @@
+//! The ways to read, store, delete and complete an image, for every API and job.
+//!
+//! They choose between this node's state, an upstream registry and the outbox of an edge. Where another node has to
+//! answer, they say so, and the API forwards its request. `layers` does the same for blobs.
+
+mod change;
+mod complete;
+mod read;
+mod referrers;
+
+use std::sync::Arc;
+
+use crate::auth::actor::PolicyAction;
+use cluster::ReadError;
+use cluster_core::access::Action;
+use cluster_core::key::RepositoryId;
+use proto::identity::NodeId;
+use proto::image_manifests::TooManyManifests;
+use proto::upstream::Upstream;
+
+pub use self::change::{Deletion, delete, put};
+pub use self::complete::{CompleteImage, Completion, complete, complete_for_job};
+pub use self::read::{Purpose, Read, ReadImage, read, read_here};
+pub use self::referrers::{ReferrerList, ReferrerQuery, referrers};
+use crate::auth::actor::{AccessError, Actor};
+use crate::registry::edge::CutOff;
+use crate::registry::gate::GateDecision;
+use crate::registry::upstream::UpstreamError;
+use crate::registry::{Registry, RegistryError};
+
+#[derive(Debug, thiserror::Error)]
+pub enum ImageError {
+    #[error(transparent)]
+    Access(#[from] AccessError),
+    /// The image does not exist, or is archived.
+    #[error("there is no such image")]
+    NotFound,
+    #[error("the upstream registry did not send the image")]
+    Upstream {
+        source: Arc<UpstreamError>,
+        /// Whether the cache has a login for it.
+        has_login: bool,
+    },
+    /// Only upstream can have the content, and the caller may not make the cache fetch it.
+    #[error("the image is not cached")]
+    MayNotFetch,
+    #[error(transparent)]
+    CutOff(#[from] CutOff),
+    #[error(transparent)]
+    TooMany(#[from] TooManyManifests),
+    #[error("{0}")]
+    Gate(Arc<GateDecision>),
+    #[error(transparent)]
+    Registry(#[from] RegistryError),
+}
+
+impl From<ReadError> for ImageError {
+    fn from(error: ReadError) -> Self {
+        Self::Registry(error.into())
+    }
+}
+
+impl ImageError {
+    pub(crate) fn of_upstream(upstream: &Upstream) -> impl Fn(Arc<UpstreamError>) -> Self {
+        let has_login = upstream.credential.is_some();
+        move |source| Self::Upstream { source, has_login }
+    }
+
+    /// Whether a copy from a cache may succeed if it runs alone: it has found no room, or has lost its source.
+    pub fn is_crowded_out(&self) -> bool {
+        self.lacks_room() || matches!(self, Self::NotFound)
+    }
+
+    pub(crate) fn lacks_room(&self) -> bool {
+        matches!(self, Self::Upstream { source, .. } if source.lacks_room())
+    }
+}
+
+/// Where content may come from that only upstream has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Route {
+    /// From the node that fetches for the repository, if that is another one.
+    Anywhere,
+    /// This node fetches. The request was forwarded already, cannot be forwarded, or the other node is unreachable.
+    Here,
+    /// Nothing is fetched: the other node has failed, and what is cached will do.
+    Cached,
+}
+
+pub enum Answer<T> {
+    Here(T),
+    Forward(Forward),
+}
+
+/// Another node has to answer.
+#[derive(Clone, Copy, Debug)]
+pub struct Forward {
+    pub node: NodeId,
+    /// Whether [`Route::Cached`] has an answer.
+    pub is_cached: bool,
+    /// What that node compares with upstream.
+    pub checks: Checked,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub enum Checked {
+    /// The requested manifest or layer.
+    Content,
+    /// What is attached to this manifest.
+    Referrers(proto::digest::Digest),
+}
+
+/// What a client that sends `HEAD` may be about to do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Intent {
+    Pull,
+    /// Its token is for pulls only, but its owner may push. Helm checks with such a token what it has to send. So this is
+    /// a pull, except that the content counts as missing in an outage.
+    PossiblePush,
+    /// Its login allows pushes. The client sends what is missing, so that is not waited for.
+    Push,
+}
+
+impl Intent {
+    pub fn of(actor: &Actor, repository: &RepositoryId) -> Result<Self, AccessError> {
+        Ok(if actor.may(Action::FinishUpload, repository)? {
+            Self::Push
+        } else if actor.identity().grants.is_some()
+            && actor.without_scope().may(Action::FinishUpload, repository)?
+        {
+            Self::PossiblePush
+        } else {
+            Self::Pull
+        })
+    }
+}
+
+/// Whether `actor` may make the cluster fetch from upstream. The images of a move belong to this registry already, so the
+/// permission to pull them is enough. A token's scope does not matter: Docker asks only for `pull`.
+pub fn may_fetch(actor: &Actor, repository: &RepositoryId, upstream: &Upstream) -> Result<bool, AccessError> {
+    Ok(upstream.import.is_some()
+        || actor.without_scope().may(PolicyAction::ImportUpstreamImage, repository)?)
+}
+
+/// Who asks upstream for a request.
+pub(crate) enum Fetcher {
+    ThisNode,
+    Other(NodeId),
+    /// What is cached is served as it is.
+    Nobody,
+}
+
+/// Chooses the node that asks upstream. An edge cannot do so for its clients.
+pub(crate) fn fetcher(
+    registry: &Registry,
+    repository: &RepositoryId,
+    route: Route,
+    is_cached: bool,
+) -> Result<Fetcher, ImageError> {
+    Ok(match route {
+        Route::Here => Fetcher::ThisNode,
+        Route::Cached => Fetcher::Nobody,
+        Route::Anywhere => match registry.fetching_node(repository)? {
+            Some(node) => Fetcher::Other(node),
+            None if registry.edge.is_none() => Fetcher::ThisNode,
+            None if is_cached => Fetcher::Nobody,
+            None => return Err(CutOff.into()),
+        },
+    })
+}
+
+/// Whether a check for content that has failed with `error` is answered with "not found", so that a push can go on.
+pub fn counts_as_missing(
+    registry: &Registry,
+    actor: &Actor,
+    repository: &RepositoryId,
+    error: &ImageError,
+) -> Result<bool, AccessError> {
+    let is_outage = match error {
+        ImageError::Upstream { source, .. } => source.is_outage(),
+        ImageError::CutOff(_) | ImageError::Registry(RegistryError::Read(ReadError::Unavailable(_))) => {
+            registry.edge.as_ref().is_some_and(|edge| edge.accepts_pushes())
+        }
+        _ => false,
+    };
+    Ok(is_outage && Intent::of(actor, repository)? != Intent::Pull)
+}

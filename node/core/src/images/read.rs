@@ -1,0 +1,309 @@
+//! Reads an image for a caller: authorizes, asks upstream, resolves the tag, applies the gate and records the pull.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster_core::access::Action;
+use cluster_core::key::RepositoryId;
+use macros::boxed;
+use proto::digest::Digest;
+use proto::ecr::OperationName;
+use proto::name::Reference;
+use proto::upstream::Upstream;
+
+use super::{Answer, Checked, Fetcher, Forward, ImageError, Intent, Route, fetcher, may_fetch};
+use crate::auth::actor::{AccessError, Actor};
+use crate::registry::gate::GateDecision;
+use crate::registry::upstream::{CachedContent, Freshness, ReadOptions, Resolved};
+use crate::registry::{FoundManifest, Registry};
+
+/// Time after which upstream is asked again for missing signatures. An image is often signed shortly after its push.
+const MISSING_SIGNATURES_TTL: Duration = Duration::from_secs(30);
+
+/// Number of times that one read fetches an image which is evicted at once.
+const MAX_FETCHES: u32 = 3;
+
+/// Why an image is read. Replication and this cluster's exports read the state directly: they are exempt from all of
+/// this.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Purpose {
+    /// An OCI client reads the manifest.
+    Pull,
+    /// An OCI client asks for the digest only. If it has the image already, that is its whole pull.
+    Check,
+    /// ECR's `BatchGetImage`.
+    BatchGet,
+    Copy,
+    /// A copy that deletes its source.
+    Move,
+    /// A third-party scanner reads the image.
+    Scan,
+    /// [`Self::Pull`] by an export or a mirror of another cluster, which compares its images with those here.
+    ExportPull,
+    /// [`Self::Check`] by such an export.
+    ExportCheck,
+}
+
+impl Purpose {
+    /// The OCI API authorizes its requests itself, because its denials tell the client how to log in.
+    fn is_authorized(self) -> bool {
+        !matches!(self, Self::BatchGet | Self::Copy | Self::Move)
+    }
+
+    /// A move that is repeated after its end would fetch the image again.
+    fn asks_upstream(self) -> bool {
+        self != Self::Move
+    }
+
+    /// Whether retention counts the read as a use of the image.
+    fn is_use(self) -> bool {
+        !matches!(self, Self::Move | Self::Scan | Self::ExportPull | Self::ExportCheck)
+    }
+
+    /// Whether the manifest is served although the gate refuses the image. Its layers never are, so nobody can run it.
+    fn is_exempt(
+        self,
+        actor: &Actor,
+        repository: &RepositoryId,
+        decision: &GateDecision,
+    ) -> Result<bool, AccessError> {
+        // A client that adds a signature first reads the manifest, with a token for pulls only.
+        let signs =
+            || Ok(decision.lacks_signatures() && actor.without_scope().may(Action::PutManifest, repository)?);
+        // A client that pushes first checks whether its tag exists, with a token for pushes.
+        let pushes = || {
+            Ok::<_, AccessError>(
+                actor.identity().grants.is_some() && actor.may(Action::PutManifest, repository)?,
+            )
+        };
+        match self {
+            Self::Check | Self::ExportCheck if pushes()? => Ok(true),
+            Self::Pull | Self::Check | Self::ExportPull | Self::ExportCheck => signs(),
+            // Gates depend on the findings of scanners.
+            Self::Scan => Ok(true),
+            Self::BatchGet | Self::Copy | Self::Move => Ok(false),
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct Read {
+    pub purpose: Purpose,
+    /// False: the client asks only for the digest, the type and the size.
+    pub needs_content: bool,
+    /// The client wants only an image that upstream confirms now.
+    pub wants_newest: bool,
+    pub route: Route,
+}
+
+pub struct ReadImage {
+    pub manifest: FoundManifest,
+    /// Bytes of the manifest. Empty unless they are needed.
+    pub content: Vec<u8>,
+    pub freshness: Freshness,
+    /// Decision of the gate, if the image is served although it does not pass.
+    pub violation: Option<Arc<GateDecision>>,
+}
+
+/// Returns a manifest, or the node that has to return it.
+#[boxed]
+pub async fn read(
+    registry: &Registry,
+    actor: &Actor,
+    repository: &RepositoryId,
+    reference: &Reference,
+    read: Read,
+) -> Result<Answer<ReadImage>, ImageError> {
+    if !read.purpose.is_authorized() {
+        let tags = match reference {
+            Reference::Tag(tag) => std::slice::from_ref(tag),
+            Reference::Digest(_) => &[],
+        };
+        actor.require_on_image(OperationName::BatchGetImage, repository, tags)?;
+    }
+    let reader = Reader { registry, actor, repository, read };
+    match registry.upstream_of(repository)?.filter(|_| read.purpose.asks_upstream()) {
+        // Boxed, so that its memory is not part of every read.
+        Some(upstream) => Box::pin(reader.read_under_quota(&upstream, reference)).await,
+        None => {
+            let (manifest, content) = reader.find(reference).await?;
+            let violation = reader.admit(&manifest.digest).await?;
+            Ok(Answer::Here(ReadImage { manifest, content, freshness: Freshness::Current, violation }))
+        }
+    }
+}
+
+/// Calls [`read`] for an API that forwards no requests.
+#[boxed]
+pub async fn read_here(
+    registry: &Registry,
+    actor: &Actor,
+    repository: &RepositoryId,
+    reference: &Reference,
+    purpose: Purpose,
+) -> Result<ReadImage, ImageError> {
+    let here = Read { purpose, needs_content: true, wants_newest: false, route: Route::Here };
+    match read(registry, actor, repository, reference, here).await {
+        Ok(Answer::Here(image)) => Ok(image),
+        Ok(Answer::Forward(_)) | Err(ImageError::MayNotFetch) => Err(ImageError::NotFound),
+        Err(ImageError::Upstream { source, .. }) if source.is_missing() => Err(ImageError::NotFound),
+        Err(error) => Err(error),
+    }
+}
+
+struct Reader<'a> {
+    registry: &'a Registry,
+    actor: &'a Actor,
+    repository: &'a RepositoryId,
+    read: Read,
+}
+
+impl Reader<'_> {
+    async fn find(&self, reference: &Reference) -> Result<(FoundManifest, Vec<u8>), ImageError> {
+        let Self { registry, repository, .. } = *self;
+        let found = if self.read.needs_content {
+            registry.read_manifest(repository, reference).await?
+        } else {
+            let found = registry.find_before_push(registry.find_manifest(repository, reference)).await?;
+            found.map(|found| (found, Vec::new()))
+        };
+        found.ok_or(ImageError::NotFound)
+    }
+
+    /// Under a small quota, other fetches can take the room of the image, or evict it before it is read.
+    async fn read_under_quota(
+        &self,
+        upstream: &Upstream,
+        reference: &Reference,
+    ) -> Result<Answer<ReadImage>, ImageError> {
+        let read = || {
+            self.registry
+                .upstreams
+                .with_room(|| self.read_through(upstream, reference), ImageError::lacks_room)
+        };
+        let mut attempts = if upstream.import.is_none() { MAX_FETCHES } else { 1 };
+        loop {
+            attempts -= 1;
+            match read().await {
+                Err(ImageError::NotFound) if attempts > 0 => {}
+                result => return result,
+            }
+        }
+    }
+
+    async fn read_through(
+        &self,
+        upstream: &Upstream,
+        reference: &Reference,
+    ) -> Result<Answer<ReadImage>, ImageError> {
+        let Self { registry, actor, repository, read } = *self;
+        let (cache, may_fetch) = (&registry.upstreams, may_fetch(actor, repository, upstream)?);
+        let options = ReadOptions { wants_newest: read.wants_newest, needs_layers: read.needs_content };
+        let (mut resolved, mut fetches) =
+            (Resolved { reference: reference.clone(), freshness: Freshness::Current }, false);
+        if let Some(mut cached) =
+            cache.cached_manifest(registry, repository, upstream, reference, options).await?
+        {
+            // A client that pushes its own image below the prefix first checks whether the manifest exists.
+            cached.may_precede_push = !read.needs_content && Intent::of(actor, repository)? == Intent::Push;
+            if !may_fetch && !cached.exists && !cached.may_precede_push {
+                return Err(ImageError::MayNotFetch);
+            }
+            match may_fetch.then(|| fetcher(registry, repository, read.route, cached.exists)).transpose()? {
+                None => {}
+                Some(Fetcher::Nobody) => resolved.freshness = cached.freshness(),
+                Some(Fetcher::Other(node)) => {
+                    return Ok(Answer::Forward(Forward {
+                        node,
+                        is_cached: cached.exists,
+                        checks: Checked::Content,
+                    }));
+                }
+                Some(Fetcher::ThisNode) => {
+                    resolved = cache
+                        .resolve(registry, repository, upstream, reference, cached)
+                        .await
+                        .map_err(ImageError::of_upstream(upstream))?;
+                    // A copy fetches the layers itself, under its lease.
+                    fetches = resolved.freshness == Freshness::Current && read.purpose != Purpose::Copy;
+                }
+            }
+        }
+        let (manifest, content) = self.find(&resolved.reference).await?;
+        let digest = manifest.digest;
+        if may_fetch && let Some(cached) = self.missing_signatures(&digest).await? {
+            match fetcher(registry, repository, read.route, true)? {
+                Fetcher::Nobody => {}
+                Fetcher::Other(node) => {
+                    return Ok(Answer::Forward(Forward {
+                        node,
+                        is_cached: true,
+                        checks: Checked::Referrers(digest),
+                    }));
+                }
+                // Without an answer, the gate decides with the signatures that are here.
+                Fetcher::ThisNode => {
+                    _ = cache
+                        .revalidate(
+                            repository,
+                            upstream,
+                            cached,
+                            registry.fetch_signatures(repository, upstream, &digest),
+                        )
+                        .await
+                }
+            }
+        }
+        let admitted = self.admit(&digest).await;
+        // An image that is refused because it has no scan is scanned once its layers are here.
+        if (fetches && read.needs_content)
+            || (admitted.is_err() && (fetches || (may_fetch && read.purpose == Purpose::Copy)))
+        {
+            cache.fetch_missing_layers(registry, repository, upstream, digest);
+        }
+        Ok(Answer::Here(ReadImage { manifest, content, freshness: resolved.freshness, violation: admitted? }))
+    }
+
+    /// Returns what is known of the signatures of a cached image, if upstream has to be asked because the gate would
+    /// refuse the image without more of them.
+    async fn missing_signatures(&self, digest: &Digest) -> Result<Option<CachedContent>, ImageError> {
+        let Self { registry, repository, .. } = *self;
+        let decision = registry.check_image(repository, digest).await?;
+        let age = registry.upstreams.age(repository, &Reference::Digest(*digest)).map(|(age, _)| age);
+        // Signatures may be pushed after their image, so they are checked more often than tags.
+        let is_fresh = age.is_some_and(|age| age < MISSING_SIGNATURES_TTL);
+        let is_needed = !is_fresh
+            && decision.is_some_and(|decision| decision.lacks_signatures())
+            && registry.upstream_of_image(repository, digest)?.is_some();
+        Ok(is_needed.then_some(CachedContent { exists: true, is_fresh, age, may_precede_push: false }))
+    }
+
+    /// Applies the gate, and records the use of the image. Requests a scan if the gate needs one. Returns the decision if
+    /// the image is served although it does not pass.
+    async fn admit(&self, digest: &Digest) -> Result<Option<Arc<GateDecision>>, ImageError> {
+        let Self { registry, actor, repository, read: Read { purpose, .. } } = *self;
+        let mut violation = None;
+        if purpose != Purpose::Scan
+            && let Some(decision) = registry.check_image(repository, digest).await?
+        {
+            registry.scan_for_gate(repository, &decision).await;
+            if decision.reasons.is_empty() {
+                registry.remember_passed_blobs(repository, digest, &decision)?;
+            } else {
+                let is_served = decision.is_allowed() || purpose.is_exempt(actor, repository, &decision)?;
+                registry.gates.record_violation(repository, digest, &decision, is_served);
+                if !is_served {
+                    return Err(ImageError::Gate(decision));
+                }
+                violation = Some(decision);
+            }
+        }
+        if purpose.is_use() {
+            registry.record_pull(actor.caller(), repository, digest)?;
+            if registry.edge.is_some() {
+                registry.served.add(repository, *digest);
+            }
+        }
+        Ok(violation)
+    }
+}

@@ -1,0 +1,149 @@
+//! The ways to open a layer for a caller and to upload one, for every API. Like [`crate::images`], they choose
+//! between the cluster, an upstream registry and the outbox of an edge. The API has authorized the caller.
+
+mod upload;
+
+use std::sync::Arc;
+
+use blobs::BlobCopy;
+
+use cluster_core::key::RepositoryId;
+use cluster_core::record::BlobRecord;
+use macros::boxed;
+use proto::digest::Digest;
+
+use proto::upstream::Upstream;
+
+pub use self::upload::{
+    append, check_start, commit, commit_again, find_ecr_upload, is_usable, room, start_ecr_upload,
+    was_committed, was_completed,
+};
+use crate::auth::actor::Actor;
+use crate::images::{Answer, Checked, Fetcher, Forward, ImageError, Intent, Route, fetcher, may_fetch};
+use crate::registry::Registry;
+use crate::registry::upstream::{HELD_BACK_SIZE, LayerImport, PassedLayer};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Purpose {
+    Pull,
+    /// The client asks whether the layer exists, perhaps before a push.
+    Check,
+    /// A third-party scanner reads it. Gates depend on its findings.
+    Scan,
+    /// A client asks for the address of a download, at which the gate is applied.
+    Address,
+    /// A client has such an address. Nothing is fetched for it.
+    Download,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct Open {
+    pub purpose: Purpose,
+    pub route: Route,
+    /// Whether the caller can use [`Layer::Arriving`].
+    pub streams: bool,
+}
+
+#[expect(
+    clippy::large_enum_variant,
+    reason = "nearly all are stored, and a box would cost each pull an allocation"
+)]
+pub enum Layer {
+    Stored(BlobCopy, BlobRecord),
+    /// It is being fetched from upstream, and has this size. Smaller layers are checked before any byte is sent.
+    Arriving(Arc<LayerImport>, u64),
+    /// It comes from upstream and cannot be stored, for example because the disk is full.
+    PassedOn(PassedLayer),
+}
+
+/// Returns a layer, or the node that has to return it. Dropping the future does not stop a fetch.
+#[boxed]
+pub async fn open(
+    registry: &Registry,
+    actor: &Actor,
+    repository: &RepositoryId,
+    digest: Digest,
+    open: Open,
+) -> Result<Answer<Layer>, ImageError> {
+    if matches!(open.purpose, Purpose::Pull | Purpose::Download) {
+        admit(registry, repository, &digest).await?;
+    }
+    let is_check = open.purpose == Purpose::Check;
+    let pushes = is_check && Intent::of(actor, repository)? == Intent::Push;
+    let lookup = registry.find_blob(repository, &digest);
+    let mut found = if is_check { registry.find_before_push(lookup).await? } else { lookup.await? };
+    // Clients that push send a missing blob themselves, so it is not fetched from upstream for them.
+    if found.is_none() && !pushes && open.purpose != Purpose::Download {
+        if let Some(upstream) = registry.upstream_of(repository)?
+            && let Some(answer) = Box::pin(registry.upstreams.with_room(
+                || fetch(registry, actor, (repository, &upstream), digest, open),
+                ImageError::lacks_room,
+            ))
+            .await?
+        {
+            return Ok(answer);
+        }
+        found = registry.find_blob(repository, &digest).await?;
+    }
+    let (copy, record) = found.ok_or(ImageError::NotFound)?;
+    // A client that pushes and gets 404 sends the blob again, which replaces a damaged copy. So the file is checked for
+    // callers that may push, and after damage was found.
+    let needs_check = pushes || (is_check && registry.blobs.is_damaged(&digest));
+    if (needs_check && !registry.has_bytes(&copy, &record).await)
+        || (pushes && !registry.keep_for_push(repository, digest, &record).await?)
+    {
+        return Err(ImageError::NotFound);
+    }
+    Ok(Answer::Here(Layer::Stored(copy, record)))
+}
+
+/// Refuses a layer that only images contain which the gate refuses.
+pub(crate) async fn admit(
+    registry: &Registry,
+    repository: &RepositoryId,
+    digest: &Digest,
+) -> Result<(), ImageError> {
+    let Some(decision) = registry.check_blob(repository, digest).await? else { return Ok(()) };
+    registry.gates.record_violation(repository, digest, &decision, false);
+    Err(ImageError::Gate(decision))
+}
+
+/// `None`: upstream does not have the layer, or it is stored now.
+async fn fetch(
+    registry: &Registry,
+    actor: &Actor,
+    (repository, upstream): (&RepositoryId, &Upstream),
+    digest: Digest,
+    open: Open,
+) -> Result<Option<Answer<Layer>>, ImageError> {
+    if !may_fetch(actor, repository, upstream)? {
+        return Err(ImageError::MayNotFetch);
+    }
+    // During a move, each full node fetches for its own clients. A forwarded layer would break off if the other node
+    // fails, and unlike a public registry, the source does not count downloads.
+    let route = if upstream.import.is_some() && registry.edge.is_none() { Route::Here } else { open.route };
+    match fetcher(registry, repository, route, false)? {
+        Fetcher::ThisNode => {}
+        Fetcher::Nobody => return Ok(None),
+        Fetcher::Other(node) => {
+            return Ok(Some(Answer::Forward(Forward { node, is_cached: false, checks: Checked::Content })));
+        }
+    }
+    let (cache, failed) = (&registry.upstreams, ImageError::of_upstream(upstream));
+    let stored = match cache.import(registry, repository, upstream, digest).await {
+        Ok(None) => Ok(()),
+        Ok(Some(import)) => match import.size.filter(|size| open.streams && *size > HELD_BACK_SIZE) {
+            Some(size) => return Ok(Some(Answer::Here(Layer::Arriving(import, size)))),
+            None => import.done().await,
+        },
+        Err(error) => Err(error),
+    };
+    match stored {
+        Err(error) if error.is_storage_failure() && open.purpose != Purpose::Address => {
+            let passed = cache.pass_on(registry, repository, upstream, digest).await.map_err(failed)?;
+            Ok(Some(Answer::Here(Layer::PassedOn(passed))))
+        }
+        Err(error) if !error.is_missing() => Err(failed(error)),
+        _ => Ok(None),
+    }
+}
