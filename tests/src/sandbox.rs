@@ -75,7 +75,11 @@ impl Sandbox {
 
     /// Creates a sandbox for clients that use another password.
     pub fn with_password(server: &Server, password: &str) -> Self {
-        match Self::create(server.host(), server.user(), password, None) {
+        Self::of_user(server, server.user(), password)
+    }
+
+    pub fn of_user(server: &Server, user: &str, password: &str) -> Self {
+        match Self::create(server.host(), user, password, None) {
             Ok(sandbox) => sandbox,
             Err(error) => panic!("cannot create a directory for clients: {error:#}"),
         }

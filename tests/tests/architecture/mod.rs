@@ -7,7 +7,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// Module of `node` or `node/core`, and the other modules of these crates that it may use.
-const ALLOWED_USES: [(&str, &[&str]); 13] = [
+const ALLOWED_USES: [(&str, &[&str]); 14] = [
     ("telemetry", &[]),
     ("allocator", &["telemetry"]),
     ("tasks", &["telemetry"]),
@@ -19,7 +19,8 @@ const ALLOWED_USES: [(&str, &[&str]); 13] = [
     ("registry", &["adapters", "telemetry"]),
     ("edge", &["adapters", "auth", "http", "registry", "tasks", "telemetry"]),
     ("images", &["auth", "registry"]),
-    ("api", &["adapters", "auth", "http", "images", "registry", "telemetry"]),
+    ("layers", &["auth", "images", "registry"]),
+    ("api", &["adapters", "auth", "http", "images", "layers", "registry", "telemetry"]),
     (
         "app",
         &[
@@ -32,6 +33,7 @@ const ALLOWED_USES: [(&str, &[&str]); 13] = [
             "data_dir",
             "edge",
             "http",
+            "images",
             "registry",
             "tasks",
             "telemetry",
@@ -102,6 +104,64 @@ fn handlers_reach_the_state_only_through_operations() {
         );
     }
     assert!(wrong.is_empty(), "{wrong:#?}");
+}
+
+/// Returns the files below a folder of the repository, with their code: without tests and comments.
+fn code_below(folder: &str) -> Vec<(String, String)> {
+    let (root, mut files) = (Path::new(env!("CARGO_MANIFEST_DIR")).join(".."), Vec::new());
+    sources(&root.join(folder), &mut files);
+    files.retain(|file| !file.to_string_lossy().ends_with("_test.rs"));
+    let read = |file: PathBuf| {
+        let text = fs::read_to_string(&file).expect("a readable file");
+        let lines = text.split("#[cfg(test)]").next().unwrap_or_default().lines();
+        let code: Vec<&str> = lines.filter(|line| !line.trim_start().starts_with("//")).collect();
+        (file.strip_prefix(&root).expect("below the root").display().to_string(), code.join("\n"))
+    };
+    files.into_iter().map(read).collect()
+}
+
+#[test]
+fn only_the_state_decides_what_a_manifest_is() {
+    /// These walk other registries, of which the state knows nothing.
+    const REMOTE_WALKS: [&str; 5] = [
+        "node/cli/src/commands/bundle/collect.rs",
+        "node/control/src/imports/source.rs",
+        "node/control/src/integrations/exporter/deletion.rs",
+        "node/outgoing/src/fallback_index.rs",
+        "node/outgoing/src/referrers.rs",
+    ];
+    let decides = |line: &&str| {
+        let tests_subject =
+            ["is_some", "is_none", "filter", "and_then", "map_or"].map(|test| format!(".subject.{test}"));
+        let banned =
+            [".children", "is_fallback_tag", "subject_of_fallback_tag", " fallback_tag(", ".subject =="];
+        banned.iter().copied().chain(tests_subject.iter().map(String::as_str)).any(|part| line.contains(part))
+            || (line.contains(".subject")
+                && ["if ", "match ", "let Some"].iter().any(|part| line.contains(part)))
+    };
+    let mut wrong = Vec::new();
+    for (file, code) in code_below("node") {
+        // Tokens and certificates have subjects, too.
+        if code.to_lowercase().contains("manifest") && !REMOTE_WALKS.contains(&file.as_str()) {
+            wrong.extend(code.lines().filter(decides).map(|line| format!("{file}: {}", line.trim())));
+        }
+    }
+    assert!(
+        wrong.is_empty(),
+        "ask `state::image::relations` or `whole`, or `proto::image_manifests`: {wrong:#?}"
+    );
+}
+
+#[test]
+fn handlers_of_the_oci_api_name_the_edge_and_its_outbox_only_to_forward() {
+    const FORWARDING: [&str; 7] =
+        ["edge.rs", "mirror.rs", "mod.rs", "outbox.rs", "token.rs", "upstream.rs", "upstream_layer.rs"];
+    let mut files = code_below("node/core/src/api/oci");
+    files.retain(|(file, code)| {
+        let name = file.rsplit('/').next().unwrap_or_default();
+        !FORWARDING.contains(&name) && (code.contains(".edge") || code.contains(".outbox"))
+    });
+    assert!(files.is_empty(), "{:?}", files.iter().map(|(file, _)| file).collect::<Vec<_>>());
 }
 
 #[test]

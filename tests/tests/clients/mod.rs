@@ -5,6 +5,7 @@
 //! `specs/oci-registry-api.md` describes the requests of each client. Each test has its own node, home directory and
 //! content, so all can run in parallel.
 
+mod attachments;
 mod bundles;
 mod console;
 mod cosign;

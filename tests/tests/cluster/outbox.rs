@@ -208,3 +208,22 @@ fn a_push_that_began_while_an_edge_was_cut_off_ends_when_it_is_linked() {
     assert_pulled(&cluster.nodes[0], &next, "v1", None);
     assert_pulled(&edge, &next, "v1", None);
 }
+
+#[test]
+fn a_build_cache_is_delivered_with_the_layers_that_its_index_lists() {
+    let mut cluster = Cluster::start(1);
+    let edge = edge(&mut cluster, "1GiB");
+    kill_cluster(&mut cluster);
+    let (root, layer) = (edge.root(), unique_bytes(100));
+    let path = format!("/v2/team/app/blobs/{}", sha256(&layer));
+    // Helm checks with a token for pulls what it has to send.
+    let helm = tests::http::Client::bearer(edge.host(), &root.token(&["repository:team/app:pull"]));
+    wait_until("the layer to count as missing", CLUSTER_TIMEOUT, || helm.head(&path).send().status == 404);
+    root.push_blob("team/app", &layer);
+    let index = content::json_bytes(&content::index(&[content::descriptor(media_type::LAYER, &layer)]));
+    root.put_manifest("team/app", "cache", media_type::INDEX, &index).assert_status(201);
+
+    restart_cluster(&mut cluster);
+    wait_until("the delivery", CLUSTER_TIMEOUT, || tag(&cluster.nodes[0], "team/app", "cache").status == 200);
+    assert_eq!(cluster.nodes[0].root().get(&path).send().assert_status(200).body, layer);
+}

@@ -124,7 +124,12 @@ fn difference(recorded: &Value, response: &HttpResponse) -> Option<String> {
         let found = sha256(&response.body);
         return (found != digest).then(|| format!("expected content {digest}, found {found}"));
     }
-    first_difference(recorded.get("response")?, &response.json())
+    let mut documents = [recorded.get("response")?.clone(), response.json()];
+    // The repeated requests are pulls, too. A lifecycle job that is due reports them at any moment.
+    for events in documents.iter_mut().filter_map(|document| document.get_mut("events")?.as_array_mut()) {
+        events.retain(|event| event["kind"] != "image.pulled");
+    }
+    first_difference(&documents[0], &documents[1])
 }
 
 /// Returns the path of the first member that differs, with both values. `found` may have more members.

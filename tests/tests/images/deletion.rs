@@ -1,11 +1,12 @@
 //! Tests `DELETE /api/v1/images`, and restoring deleted images.
 
 use serde_json::{Value, json};
+use tests::content::{json_bytes, media_type};
 use tests::http::Client;
 use tests::raw::HttpResponse;
 use tests::registry::unique_repository;
 
-use crate::images::{assert_refused, attach, get, node, post, push_index};
+use crate::images::{assert_refused, attach, get, node, post, push_index, string_fields};
 
 fn delete(client: &Client, image: &str, options: &str) -> HttpResponse {
     client.delete(format!("/api/v1/images?image={image}{options}")).send()
@@ -109,4 +110,53 @@ fn a_protected_image_cannot_be_deleted_and_shared_layers_are_not_counted() {
     assert!(shown["protected_until_ms"].is_u64(), "{shown}");
     assert_refused(&delete(&root, &format!("{repository}:v1"), ""), 409, "protected");
     assert_eq!(status(&root, &repository, "v1"), 200);
+}
+
+#[test]
+fn a_permanent_deletion_leaves_the_platform_of_another_index_in_the_trash() {
+    let (root, repository) = (node().root(), unique_repository("deleted"));
+    let (first, [shared, _]) = push_index(&root, &repository, "a");
+    let mut index = root.get(format!("/v2/{repository}/manifests/a")).send().json();
+    index["manifests"].as_array_mut().expect("entries").truncate(1);
+    root.put_manifest(&repository, "b", media_type::INDEX, &json_bytes(&index)).assert_status(201);
+    deleted(&root, &format!("{repository}:a"), "");
+    deleted(&root, &format!("{repository}:b"), "&permanent=true");
+    assert_refused(&undo(&root, &json!({"image": format!("{repository}:b")})), 404, "");
+    undo(&root, &json!({"image": format!("{repository}@{first}")})).assert_status(200);
+    assert_eq!(status(&root, &repository, &shared), 200);
+}
+
+#[test]
+fn a_deleted_image_is_one_change_and_comes_back_whole_by_the_tag_of_its_signature() {
+    let (root, repository) = (node().root(), unique_repository("deleted"));
+    let (index, _) = push_index(&root, &repository, "v1");
+    let signature = format!("{}.sig", index.replace(':', "-"));
+    root.push_image(&repository, &signature);
+    attach(&root, &repository, &index);
+    deleted(&root, &format!("{repository}:v1"), "");
+    let history = get(&root, &format!("/api/v1/images/history?repository={repository}&whole_images=true"));
+    assert_eq!(
+        string_fields(&history["changes"], "kind"),
+        ["image.deleted", "tag.deleted", "tag.moved", "repository.created"],
+        "{history}"
+    );
+    undo(&root, &json!({"image": format!("{repository}:{signature}")})).assert_status(200);
+    assert_eq!(status(&root, &repository, "v1"), 200);
+}
+
+#[test]
+fn the_platforms_of_a_deleted_index_displace_no_image() {
+    let (root, repository) = (node().root(), unique_repository("deleted"));
+    root.push_image(&repository, "release");
+    let (index, _) = push_index(&root, &repository, "pr-1");
+    root.delete(format!("/v2/{repository}/manifests/{index}")).send().assert_status(202);
+    let selection = json!({"tagStatus": "any", "countType": "imageCountMoreThan", "countNumber": 2});
+    let policy =
+        json!({"rules": [{"rulePriority": 1, "selection": selection, "action": {"type": "expire"}}]});
+    let plan =
+        post(&root, "/api/v1/lifecycle", &json!({"repository": repository, "policy": policy.to_string()}))
+            .json();
+    assert_eq!(plan["whole_images"], json!({"images": 1, "expire": 0, "archive": 0}));
+    let untagged = get(&root, &format!("/api/v1/images?repository={repository}&tagged=false"));
+    assert_eq!(string_fields(&untagged["images"], "role"), ["leftover"; 2]);
 }

@@ -1,6 +1,8 @@
 //! Tests `/api/v1/images/history` and `/api/v1/images/undo`.
 
 use serde_json::{Value, json};
+use tests::content::unique_number;
+use tests::principal::{DEFAULT_ACCOUNT, create_user, put_policy};
 use tests::registry::unique_repository;
 
 use crate::images::{assert_refused, get, node, post, string_fields};
@@ -62,4 +64,25 @@ fn a_history_is_read_page_by_page_and_says_what_can_be_restored() {
     assert_eq!(restorable, 1);
     let unknown = root.get("/api/v1/images/history?repository=history/none").send();
     assert_refused(&unknown, 404, "no such repository");
+}
+
+#[test]
+fn moving_a_tag_back_is_decided_as_the_push_of_this_tag() {
+    let (root, repository) = (node().root(), unique_repository("history"));
+    let name = format!("dev{}", unique_number());
+    let user = create_user(node(), DEFAULT_ACCOUNT, &name);
+    let condition = json!({"StringLike": {"shoal:ImageTag": "dev-*"}});
+    let statements = json!([
+        {"Effect": "Allow", "Action": ["ecr:Describe*", "ecr:BatchGet*"], "Resource": "*"},
+        {"Effect": "Allow", "Action": "ecr:PutImage", "Resource": "*", "Condition": condition},
+    ]);
+    let policy = json!({"Version": "2012-10-17", "Statement": statements}).to_string();
+    put_policy(node(), DEFAULT_ACCOUNT, &format!("user/{name}"), "dev", &policy);
+    for (tag, status) in [("dev-1", 200), ("release", 403)] {
+        for _ in 0..2 {
+            root.push_image(&repository, tag);
+        }
+        post(&user, "/api/v1/images/undo", &json!({"image": format!("{repository}:{tag}")}))
+            .assert_status(status);
+    }
 }

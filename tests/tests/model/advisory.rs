@@ -29,7 +29,7 @@ pub(crate) fn reaches_the_gate(world: &World, content: &Content, repo: Repo, ima
     Admin(&root).set("gates", &json!({"pattern": repository, "gate": {"scan": {"severity": "HIGH"}}}))?;
     all_nodes_say(None)?;
 
-    let affected = content.image(image).single_images().last().expect("an image");
+    let affected = content.image(image).single_images().iter().take(2).next_back().expect("an image");
     let id = format!("PYSEC-{}", unique_number());
     let last_event = Admin(&root).get("events?last=1")?["events"][0]["id"].clone();
     world.feeds.publish(&[advisory(&id, "PyPI", &package_of(&affected.blobs[2]))]);

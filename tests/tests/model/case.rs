@@ -15,11 +15,14 @@ use crate::model::api::admin::Admin;
 use crate::model::api::ecr::Ecr;
 use crate::model::api::oci::Oci;
 use crate::model::api::transfer::Transfer as _;
+use crate::model::content::PINNED_TAG;
 use crate::model::content::{CACHE_QUOTA_BYTES, Content, public_key};
 use crate::model::import::Move;
 use crate::model::invariants::{Decision, Invariants};
 use crate::model::model::{Model, Refusal, SIGNED_UPSTREAM, UPSTREAM_TAGS};
-use crate::model::step::{Call, FULL_NODES, Image, Node, Operation, Reference, Repo, Right, Step, Tag, User};
+use crate::model::step::{
+    Api, Call, Extent, FULL_NODES, Image, Node, Operation, Reference, Repo, Right, Step, Tag, User,
+};
 use crate::model::update::Update;
 use crate::model::world::{Link, World};
 
@@ -102,6 +105,7 @@ impl<'a> Case<'a> {
         self.world.settle()?;
         match step {
             Step::CutUpstream => self.invariants().cache_serves_what_it_served(),
+            Step::RetagCached(..) => self.invariants().cache_keeps_the_tag_of_a_client(),
             Step::Replicate(repo) => self.invariants().replica_is_complete(repo),
             Step::Export(repo) => self.invariants().export_is_complete(repo),
             Step::CollectGarbage | Step::AdvanceClock | Step::Restart(_) => {
@@ -170,6 +174,7 @@ impl<'a> Case<'a> {
                 self.set(&path, &json!({"name": "bytes-per-repository", "limit": limit}))
             }
             Step::Publish(tag, image) => self.publish(tag, image),
+            Step::RetagCached(tag, api) => self.retag_cached(tag, api),
             Step::CutUpstream => {
                 self.invariants().cache_has_stored_its_tags()?;
                 self.upstream.cut();
@@ -257,6 +262,30 @@ impl<'a> Case<'a> {
             upstream.push(self.content.signature(image), None)?;
         }
         Ok(upstream.push(self.content.image(image), Some(tag.name()))?)
+    }
+
+    /// The tag follows upstream until a client sets it, and never afterwards.
+    fn retag_cached(&self, from: Tag, api: Api) -> anyhow::Result<()> {
+        let (root, outside, content) = (self.world.root(), self.world.root_outside(), &self.content);
+        let (cache, upstream) =
+            (Oci::new(&root, content, Repo::Cache), Oci::named(&outside, content.upstream_repository()));
+        let other = if self.model.cache.upstream[&from] == Image::A { Image::Multi } else { Image::A };
+        upstream.push(content.image(other), Some(PINNED_TAG))?;
+        let served = cache.pull(content, PINNED_TAG, Extent::Whole)?;
+        ensure!(served == self.model.cache.pinned.unwrap_or(other), "{PINNED_TAG} is {served:?}");
+        let image = content.image(cache.pull(content, from.name(), Extent::Whole)?);
+        match api {
+            Api::Admin => {
+                let to = format!("{}:{PINNED_TAG}", content.repository(Repo::Cache));
+                self.set(
+                    "copies",
+                    &json!({"from": content.image_name(Repo::Cache, Reference::Tag(from)), "to": to}),
+                )?;
+            }
+            Api::Ecr => Ecr::new(&root, content, Repo::Cache).push(image, Some(PINNED_TAG))?,
+            _ => cache.push(image, Some(PINNED_TAG))?,
+        }
+        Ok(())
     }
 
     /// Ends the outage, and waits for the end of the pause that each node makes after its own failures. Uses ECR's API,

@@ -9,6 +9,8 @@ use tests::layout::tar;
 
 use crate::model::step::{Image, Reference, Repo};
 
+/// A tag of the cache that clients set, too. Like cosign's tags, it is left out of the lists that the model compares.
+pub(crate) const PINNED_TAG: &str = "stable";
 const LAYER_BYTES: usize = 16 << 10;
 /// Room for [`Image::Multi`], which has three layers, but not for a fourth layer.
 pub(crate) const CACHE_QUOTA_BYTES: usize = LAYER_BYTES * 7 / 2;
@@ -49,7 +51,41 @@ impl Manifest {
             entries.push(entry);
             platforms.push(platform);
         }
+        let attestation = Self::attestation(&platforms[0]);
+        let mut entry = descriptor(attestation.media_type, &attestation.bytes);
+        entry["platform"] = json!({"architecture": "unknown", "os": "unknown"});
+        entry["annotations"] = json!({"vnd.docker.reference.type": "attestation-manifest", "vnd.docker.reference.digest": platforms[0].digest});
+        entries.push(entry);
+        platforms.push(attestation);
         Self::new(media_type::INDEX, &content::index(&entries), Vec::new(), platforms)
+    }
+
+    /// Returns an attestation as buildx lists it in an index.
+    fn attestation(platform: &Self) -> Self {
+        let statement = json_bytes(
+            &json!({"_type": "https://in-toto.io/Statement/v1", "subject": [{"name": platform.digest}]}),
+        );
+        let config =
+            json_bytes(&json!({"architecture": "unknown", "os": "unknown", "serial": unique_number()}));
+        let mut document = content::image(&config, &[]);
+        document["layers"] = json!([descriptor("application/vnd.in-toto+json", &statement)]);
+        Self::new(media_type::IMAGE, &document, vec![config, statement], Vec::new())
+    }
+
+    /// Returns the tag under which cosign 2 keeps the signatures of this manifest.
+    pub(crate) fn signature_tag(&self) -> String {
+        format!("{}.sig", self.digest.replace(':', "-"))
+    }
+
+    /// Returns a new manifest for [`Self::signature_tag`]. It replaces the one before, which is left over.
+    pub(crate) fn tagged_signature(&self) -> Self {
+        let signature = self.signature();
+        let mut document: Value = serde_json::from_slice(&signature.bytes).expect("JSON");
+        document
+            .as_object_mut()
+            .expect("an object")
+            .retain(|name, _| !["subject", "artifactType"].contains(&name.as_str()));
+        Self::new(media_type::IMAGE, &document, signature.blobs, Vec::new())
     }
 
     /// Returns a signature as cosign attaches it by the referrers API.
@@ -66,7 +102,7 @@ impl Manifest {
         Self::new(media_type::IMAGE, &document, vec![config, payload], Vec::new())
     }
 
-    /// Returns the images of an index, or else the image itself.
+    /// Returns the entries of an index, its attestation last, or else the image itself.
     pub(crate) fn single_images(&self) -> &[Self] {
         if self.platforms.is_empty() { std::slice::from_ref(self) } else { &self.platforms }
     }

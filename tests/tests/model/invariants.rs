@@ -11,6 +11,7 @@ use crate::model::api::oci::Oci;
 use crate::model::api::transfer::{Transfer as _, platform_count};
 use crate::model::api::{ACCOUNT, HOME_REGION, REPLICA_REGION, elements};
 use crate::model::content::Content;
+use crate::model::content::PINNED_TAG;
 use crate::model::model::{Answer, Held, Model, Outcome, Refusal};
 use crate::model::step::{Api, Call, Extent, Image, Node, Operation, Reference, Repo, Tag, User};
 use crate::model::world::{EXPORT, World};
@@ -51,7 +52,15 @@ impl Invariants<'_> {
     pub(crate) fn nothing_is_lost(&self) -> Result<()> {
         self.repository_is_as_modelled(Repo::Team, Node::Full(1))?;
         self.repository_is_as_modelled(Repo::Prod, Node::Full(2))?;
+        self.cache_keeps_the_tag_of_a_client()?;
         if self.model.cache.is_cut_off { self.cache_serves_what_it_served() } else { Ok(()) }
+    }
+
+    pub(crate) fn cache_keeps_the_tag_of_a_client(&self) -> Result<()> {
+        let (root, Some(image)) = (self.world.root(), self.model.cache.pinned) else { return Ok(()) };
+        let pulled = Oci::new(&root, self.content, Repo::Cache).pull(self.content, PINNED_TAG, Extent::Whole);
+        ensure!(pulled == Ok(image), "{PINNED_TAG} should stay at {image:?}: {pulled:?}");
+        Ok(())
     }
 
     /// The cache stores a tag that it has served, though not before the client has the layers.
@@ -118,8 +127,10 @@ impl Invariants<'_> {
 
     fn edge_stores(&self, repo: Repo, held: Held) -> Result<()> {
         let (root, repository) = (self.world.root_at(Node::Edge), self.content.repository(repo));
-        for single in self.content.image(held.image).single_images().iter().take(platform_count(held.extent))
-        {
+        let singles = self.content.image(held.image).single_images().iter().take(platform_count(held.extent));
+        // A gate that is set later needs the signature. Of a cache, the cluster itself may lack it.
+        let is_signed = repo != Repo::Cache && self.model.is_signed(repo, held.image);
+        for single in singles.chain(is_signed.then(|| self.content.signature(held.image))) {
             self.world.eventually(&format!("the edge to store {held:?} of {repo:?}"), || {
                 let sources = Admin(&root).get(&format!("pulls?image={repository}@{}", single.digest))?;
                 let stored = elements(&sources["blobs"])
@@ -139,16 +150,11 @@ impl Invariants<'_> {
         let replica = Oci::new(&root, self.content, repo).in_region(REPLICA_REGION);
         for (tag, held) in self.model.held(repo) {
             let manifest = self.content.image(held.image);
-            // An outage that begins before the cache has all parts fails the replication until a backfill.
-            let may_fail = repo == Repo::Cache && self.model.cache.had_outage;
-            let status = self.world.eventually(&format!("the replication of {held:?}"), || {
+            self.world.eventually(&format!("the replication of {held:?}"), || {
                 let status = Ecr::new(&root, self.content, repo).replication_status(&manifest.digest)?;
-                ensure!(status == "COMPLETE" || (may_fail && status == "FAILED"), "its status is {status}");
-                Ok(status)
+                ensure!(status == "COMPLETE", "its status is {status}");
+                Ok(())
             })?;
-            if status == "FAILED" {
-                continue;
-            }
             replica
                 .pull_by_digest(manifest, held.extent)
                 .with_context(|| format!("{held:?} is reported complete"))?;
@@ -185,6 +191,11 @@ impl Invariants<'_> {
             ensure!(oci.has_referrer(self.content.image(image), signature)?, "{image:?} lacks its signature");
             oci.pull_by_digest(signature, Extent::Whole)
                 .with_context(|| format!("the signature of {image:?}"))?;
+            // Upstream signs only by the referrers API, so copies of its images have no such tag.
+            if source == Repo::Team {
+                oci.digest(&self.content.image(image).signature_tag())
+                    .with_context(|| format!("cosign's tag of {image:?}"))?;
+            }
         }
         Ok(())
     }

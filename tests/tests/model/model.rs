@@ -95,8 +95,8 @@ struct Trashed {
 pub(crate) struct Cache {
     pub(crate) upstream: BTreeMap<Tag, Image>,
     pub(crate) is_cut_off: bool,
-    /// The upstream registry has been cut off in this case.
-    pub(crate) had_outage: bool,
+    /// The image to which a client has set a tag of its own. It is never dropped.
+    pub(crate) pinned: Option<Image>,
     /// What each tag last served with its layers.
     pub(crate) served: BTreeMap<Tag, Held>,
     /// Images that a tag has named upstream since it last served one. The cache may have any of them.
@@ -137,7 +137,7 @@ impl Model {
         let cache = Cache {
             upstream: UPSTREAM_TAGS.into(),
             is_cut_off: false,
-            had_outage: false,
+            pinned: None,
             served: BTreeMap::new(),
             candidates: UPSTREAM_TAGS.map(|(tag, image)| (tag, [image].into())).into(),
             may_evict: false,
@@ -176,10 +176,17 @@ impl Model {
             Step::Gate(repo, is_on) => is_on != self.repository(repo).has_gate,
             Step::CutUpstream => !self.cache.is_cut_off && !self.cache.served.is_empty(),
             Step::ReconnectUpstream => self.cache.is_cut_off,
-            Step::Prefetch(Repo::Cache, _) => !self.cache.is_cut_off && !self.cache.may_evict,
+            Step::Prefetch(Repo::Cache, _) | Step::RetagCached(..) => {
+                !self.cache.is_cut_off && !self.cache.may_evict
+            }
             Step::Prefetch(repo, tag) => self.image(repo, tag).is_some(),
             // An index whose platforms are not all cached cannot be copied whole in an outage.
-            Step::Replicate(Repo::Cache) | Step::Export(Repo::Cache) if self.cache.is_cut_off => false,
+            Step::Replicate(Repo::Cache) | Step::Export(Repo::Cache)
+                if self.cache.is_cut_off
+                    && self.cache.served.values().any(|held| held.extent < Extent::Whole) =>
+            {
+                false
+            }
             Step::Replicate(repo) | Step::Export(repo) => !self.held(repo).is_empty(),
             Step::Advise(Repo::Cache, _) if self.cache.may_evict || self.cache.is_cut_off => false,
             Step::Advise(repo, tag) => {
@@ -279,15 +286,13 @@ impl Model {
                 obstacles.may(Refusal::Unavailable, may_fail);
                 // A client that may push asks before its own push, which an outage must not stop.
                 obstacles.may(Refusal::NotFound, may_fail && self.has_right(call.user, Right::Push));
-                // A copy also needs the layers of a signature that a job has begun to fetch.
-                let is_copy = matches!(call.operation, Operation::Copy(..));
-                obstacles.may(Refusal::Unavailable, is_copy && self.cache.is_cut_off);
-                // The quota has room for one image, and jobs fetch others meanwhile. Only the OCI API can pass on
-                // layers without storing them, and any API can lose a manifest between its fetch and the response.
-                let needs_room = is_copy || (call.api == Api::Ecr && extent > Extent::Head);
-                obstacles.may(Refusal::Quota, needs_room && self.cache.may_evict);
-                obstacles.may(Refusal::Unavailable, needs_room && self.cache.may_evict);
-                obstacles.may(Refusal::NotFound, self.cache.may_evict);
+                // The quota has room for one image, which a client's own may take for good.
+                let may_be_full = self.cache.may_evict && self.cache.pinned.is_some();
+                obstacles.may(Refusal::Quota, may_be_full);
+                obstacles.may(
+                    Refusal::NotFound,
+                    may_be_full && extent == Extent::Head && self.has_right(call.user, Right::Push),
+                );
             }
             Repo::Replica => {}
             Repo::Team | Repo::Prod => {
@@ -354,6 +359,10 @@ impl Model {
             (Operation::Push(repo, _, image), Err(_)) => {
                 self.repository_mut(repo).once_sent.insert(image);
             }
+            // The first of the two signatures may have been stored.
+            (Operation::Sign(repo, image), Err(Refusal::Quota)) => {
+                self.repository_mut(repo).once_signed.insert(image);
+            }
             (operation, Ok(_)) => {
                 let Some(repo) = operation.target() else { return };
                 self.repository_mut(repo).apply(call);
@@ -370,11 +379,7 @@ impl Model {
             Step::Grant(right) => self.right = right,
             Step::DenyRelease(is_on) => self.is_release_denied = is_on,
             Step::Disable(is_on) => self.is_disabled = is_on,
-            Step::Gate(repo, is_on) => {
-                self.repository_mut(repo).has_gate = is_on;
-                // The edge fetches a signature only when a gate needs it for a pull.
-                self.at_edge.retain(|(other, _), _| *other != repo || !is_on);
-            }
+            Step::Gate(repo, is_on) => self.repository_mut(repo).has_gate = is_on,
             Step::Quota(Repo::Cache, true) => {
                 self.cache.may_evict = true;
                 self.cache.served.clear();
@@ -385,7 +390,12 @@ impl Model {
                 self.cache.upstream.insert(tag, image);
                 self.cache.candidates.entry(tag).or_default().insert(image);
             }
-            Step::CutUpstream => (self.cache.is_cut_off, self.cache.had_outage) = (true, true),
+            Step::CutUpstream => self.cache.is_cut_off = true,
+            Step::RetagCached(tag, _) => {
+                let image = self.cache.upstream[&tag];
+                self.cache.pinned = Some(image);
+                self.record_pull(Repo::Cache, tag, Held { image, extent: Extent::Whole }, false);
+            }
             Step::ReconnectUpstream => self.cache.is_cut_off = false,
             Step::Prefetch(repo, tag) => {
                 let image = self.tags(repo)[&tag];

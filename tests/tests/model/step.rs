@@ -41,7 +41,7 @@ impl Tag {
 pub(crate) enum Image {
     A,
     B,
-    /// An index of two platforms.
+    /// An index of two platforms and an attestation.
     Multi,
 }
 
@@ -110,6 +110,7 @@ pub(crate) enum Operation {
     Pull(Repo, Tag, Extent),
     /// Gives the image of the first tag the second one too.
     Retag(Repo, Tag, Tag),
+    /// Signs by the referrers API, and under cosign's tag.
     Sign(Repo, Image),
     /// Copies to the same tag of [`Repo::Prod`].
     Copy(Repo, Tag),
@@ -197,6 +198,8 @@ pub(crate) enum Step {
     Quota(Repo, bool),
     /// Moves a tag in the upstream registry.
     Publish(Tag, Image),
+    /// Gives the image of a cached tag a tag that the upstream registry moves, too.
+    RetagCached(Tag, Api),
     CutUpstream,
     ReconnectUpstream,
     /// Makes the edge fetch an image.
@@ -325,6 +328,7 @@ fn step(theme: Theme) -> impl Strategy<Value = Step> {
         theme.weight([6, 2, 4]) => (pushed_repo(), mostly()).prop_map(|(repo, is_on)| Step::Gate(repo, is_on)),
         theme.weight([5, 3, 1]) => (stored_repo(theme), any::<bool>()).prop_map(|(repo, is_on)| Step::Quota(repo, is_on)),
         theme.weight([1, 16, 1]) => (tag(), image()).prop_map(|(tag, image)| Step::Publish(tag, image)),
+        theme.weight([1, 3, 1]) => (tag(), select(&[Api::Oci, Api::Ecr, Api::Admin])).prop_map(|(tag, api)| Step::RetagCached(tag, api)),
         theme.weight([1, 8, 1]) => Just(Step::CutUpstream),
         theme.weight([1, 3, 1]) => Just(Step::ReconnectUpstream),
         theme.weight([5, 4, 1]) => (stored_repo(theme), tag()).prop_map(|(repo, tag)| Step::Prefetch(repo, tag)),
@@ -369,6 +373,9 @@ fn call(
         let api = *api.get(operation.apis());
         // Edges refuse the changes of operators.
         let is_refused = node == Node::Edge && matches!(api, Api::Admin | Api::Console);
+        // No other node trusts a token of an edge, so it cannot make the cluster fetch.
+        let is_refused =
+            is_refused || (node, api, operation.source()) == (Node::Edge, Api::OciSignIn, Some(Repo::Cache));
         Step::Call(Call { operation, user, api, node: if is_refused { Node::Full(0) } else { node } })
     })
 }

@@ -10,6 +10,7 @@ mod retention;
 mod through;
 mod unusual;
 mod webhooks;
+mod whole_images;
 
 use serde_json::{Value, json};
 use tests::amazon::access_key;

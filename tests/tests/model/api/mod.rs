@@ -16,6 +16,7 @@ use tests::signing_client::SigningClient;
 use tests::wait::try_wait_for;
 
 use crate::model::content::Content;
+use crate::model::content::PINNED_TAG;
 use crate::model::model::{Answer, Outcome, Refusal};
 use crate::model::step::{Api, Operation, Repo, Tag};
 
@@ -131,7 +132,10 @@ fn tag_list<'a>(names: impl IntoIterator<Item = &'a serde_json::Value>) -> Outco
         let tag = Tag::ALL.into_iter().find(|tag| name == tag.name());
         tag.ok_or_else(|| Refusal::Other(format!("nobody pushed the tag {name}")))
     };
-    names.into_iter().map(parse).collect::<Result<_, _>>().map(Answer::Tags)
+    let is_modelled = |name: &&serde_json::Value| {
+        *name != PINNED_TAG && !name.as_str().is_some_and(|name| name.starts_with("sha256-"))
+    };
+    names.into_iter().filter(is_modelled).map(parse).collect::<Result<_, _>>().map(Answer::Tags)
 }
 
 fn repository_list(content: &Content, names: &[&serde_json::Value]) -> Answer {

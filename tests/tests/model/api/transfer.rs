@@ -26,7 +26,11 @@ pub(crate) trait Transfer {
                 return self.pull(content, tag.name(), extent).map(Answer::Image);
             }
             Operation::Push(_, tag, image) => self.push(content.image(image), Some(tag.name()))?,
-            Operation::Sign(_, image) => self.push(content.signature(image), None)?,
+            Operation::Sign(_, image) => {
+                self.push(content.signature(image), None)?;
+                let signed = content.image(image);
+                self.push(&signed.tagged_signature(), Some(&signed.signature_tag()))?;
+            }
             Operation::Retag(_, from, to) => {
                 let image = identify(content, &sha256(&self.manifest(from.name())?))?;
                 self.put_manifest(content.image(image), Some(to.name()))?;

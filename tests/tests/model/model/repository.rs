@@ -112,7 +112,7 @@ impl Repository {
         (reference == Reference::Digest(image) || !keeps_image).then_some(image)
     }
 
-    /// Returns the images that [`Operation::Expire`] deletes.
+    /// Returns the images that [`Operation::Expire`] deletes. Attachments never change that, with or without their image.
     pub(super) fn expiring(&self) -> Vec<Image> {
         let tagged = self.images.iter().rev().filter(|image| !self.tags_of(**image).is_empty());
         tagged.skip(1).filter(|image| !self.protected.contains_key(image)).copied().collect()
