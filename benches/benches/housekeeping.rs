@@ -50,7 +50,10 @@ fn image(number: u64) -> LifecycleImage {
         last_use_ms: number * 60_000,
         state: ImageState::default(),
         parent_indexes: ParentIndexes::default(),
-        subject: None,
+        role: Default::default(),
+        lists: ParentIndexes::default(),
+        subjects: Vec::new(),
+        has_subject: false,
         artifact_type: None,
     }
 }
