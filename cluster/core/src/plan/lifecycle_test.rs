@@ -482,15 +482,18 @@ fn evaluate_directly(
         claimed.extend(shielded.map(|image| image.digest));
     }
     let follows = |image: &LifecycleImage| {
-        let mut followed = image;
+        let (mut followed, mut chain) = (image, vec![image.digest]);
         while !claimed.contains(&followed.digest)
             && let Some(subject) = images.iter().find(|other| followed.subjects.contains(&other.digest))
         {
             followed = subject;
+            chain.push(subject.digest);
         }
         let (priority, action) = *marked.get(&followed.digest)?;
         let is_done = action == Action::Archive && image.state.class == StorageClass::Archived;
-        (!is_done && !is_protected(&image.digest, action)).then_some((image.digest, priority))
+        // A referrer stays with a subject that an index holds.
+        (!is_done && !chain.iter().any(|digest| is_protected(digest, action)))
+            .then_some((image.digest, priority))
     };
     images.iter().filter_map(follows).collect()
 }
