@@ -105,6 +105,13 @@ pub(crate) struct Cache {
     may_evict: bool,
 }
 
+impl Cache {
+    /// The quota has room for one image, which a client's own may take for good. A tag then stays as in an outage.
+    fn may_be_full(&self) -> bool {
+        self.may_evict && self.pinned.is_some()
+    }
+}
+
 /// An image that some place must be able to serve, and how much of it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Held {
@@ -207,7 +214,7 @@ impl Model {
     fn answers(&self, call: Call) -> Vec<Answer> {
         match call.operation {
             Operation::Pull(Repo::Cache, tag, _) | Operation::Copy(Repo::Cache, tag)
-                if self.cache.is_cut_off =>
+                if self.cache.is_cut_off || self.cache.may_be_full() =>
             {
                 self.cache.candidates[&tag].iter().copied().map(Answer::Image).collect()
             }
@@ -286,9 +293,10 @@ impl Model {
                 obstacles.may(Refusal::Unavailable, may_fail);
                 // A client that may push asks before its own push, which an outage must not stop.
                 obstacles.may(Refusal::NotFound, may_fail && self.has_right(call.user, Right::Push));
-                // The quota has room for one image, which a client's own may take for good.
-                let may_be_full = self.cache.may_evict && self.cache.pinned.is_some();
+                let may_be_full = self.cache.may_be_full();
                 obstacles.may(Refusal::Quota, may_be_full);
+                // ECR's API has one exception for each layer that a cache cannot get.
+                obstacles.may(Refusal::Unavailable, may_be_full && call.api == Api::Ecr);
                 obstacles.may(
                     Refusal::NotFound,
                     may_be_full && extent == Extent::Head && self.has_right(call.user, Right::Push),
