@@ -53,7 +53,7 @@ fn image(number: u64) -> LifecycleImage {
         role: Default::default(),
         lists: ParentIndexes::default(),
         subjects: Vec::new(),
-        has_subject: false,
+        named_subjects: 0,
         artifact_type: None,
     }
 }

@@ -5,7 +5,7 @@
 //! act on it. So at most one rule acts on an image, while the counts of later rules still include it.
 //!
 //! Only manifests with the role [`Role::Image`] displace images, so an index counts once with its platforms. Attachments
-//! share the decision of their subjects. An image with a subject that is here changes only if both are due.
+//! share the decision of their subjects. An image with a stored subject changes only if both are due.
 //!
 //! Some extensions go beyond ECR. A rule with the action `retain` protects the selected images that its count does not
 //! match, and leaves the others to later rules. A rule with `artifactTypeList` also selects referrers.
@@ -50,8 +50,8 @@ pub struct LifecycleImage {
     pub lists: ParentIndexes,
     /// See [`Relations::subjects`](crate::state::image::Relations::subjects).
     pub subjects: Vec<Digest>,
-    /// Whether it names any subject, even one that is missing.
-    pub has_subject: bool,
+    /// Number of subjects that it names, including missing ones.
+    pub named_subjects: usize,
     pub artifact_type: Option<String>,
 }
 
@@ -71,7 +71,7 @@ pub fn read_images<V: View>(view: &V, id: &RepositoryId) -> StateResult<Vec<Life
     loop {
         let page = image::images(view, id, after.as_ref(), PAGE_SIZE)?;
         for ListedImage { digest, image, .. } in page.items {
-            let Relations { role, indexes, subjects, has_subject } =
+            let Relations { role, indexes, subjects, named_subjects } =
                 image::relations_of(view, id, &digest, &image.manifest)?;
             let mut lists = Vec::new();
             if image.manifest.subject.is_some() {
@@ -88,7 +88,7 @@ pub fn read_images<V: View>(view: &V, id: &RepositoryId) -> StateResult<Vec<Life
                 parent_indexes: first_of(&indexes)?,
                 lists: first_of(&lists)?,
                 subjects,
-                has_subject,
+                named_subjects,
                 artifact_type: image.manifest.artifact_type,
             });
         }
@@ -135,9 +135,20 @@ impl LifecycleImage {
         moved_ms.unwrap_or(self.pushed_ms)
     }
 
+    /// Whether it is an image that has a stored subject, such as one of nydus.
+    fn is_dependent(&self) -> bool {
+        self.role == Role::Image && !self.subjects.is_empty()
+    }
+
+    /// Whether a rule with `artifactTypeList` deletes it only if the rules would delete it as an image, too. Before format
+    /// level 15, a manifest with several subjects was an image, so each earlier rule that selected it shielded it.
+    fn is_also_judged_alone(&self) -> bool {
+        self.is_dependent() || (!self.subjects.is_empty() && self.named_subjects > 1)
+    }
+
     /// Whether all its tags name its own digest, as those of some mirroring tools do.
     fn has_only_own_digest_tags(&self) -> bool {
-        !self.has_subject
+        self.named_subjects == 0
             && !self.tags.is_empty()
             && self.tags.iter().all(|tag| is_fallback_tag_of(tag, &self.digest))
     }
@@ -146,7 +157,7 @@ impl LifecycleImage {
     /// with the same or a lower number.
     fn tier(&self) -> usize {
         match self.role {
-            Role::Image | Role::Part => usize::from(self.has_subject),
+            Role::Image | Role::Part => usize::from(self.named_subjects > 0),
             Role::Attachment | Role::Leftover => 2,
         }
     }
@@ -205,25 +216,26 @@ pub fn evaluate(
     let is_skipped = |image: &LifecycleImage| !policy.uses_roles() && image.has_only_own_digest_tags();
     let is_attached: Vec<bool> =
         images.iter().map(|image| !image.subjects.is_empty() || is_skipped(image)).collect();
-    let is_dependent = |index: usize| images[index].role == Role::Image && !images[index].subjects.is_empty();
     // Newest first. The digest decides between equal times, so that the order is always the same.
     let mut newest_first: Vec<usize> = (0..images.len()).collect();
     newest_first.sort_by_key(|index| (Reverse(images[*index].in_class_since_ms()), images[*index].digest));
     // Undated images are not counted either: by the time of their import, they would displace the newest ones.
     newest_first.retain(|index| !images[*index].state.is_undated);
-    // The first decision about an image is final. `alone` has those that a dependent image gets without its subject.
+    // The first decision about an image is final. `alone` has those that it would get without its subjects.
     let (mut decisions, mut alone) = (vec![None; images.len()], vec![None; images.len()]);
     for rule in policy.rules() {
         let is_direct = |index: usize| !rule.selection.artifact_types.is_empty() || !is_attached[index];
         let selected = newest_first.iter().copied().filter(|index| {
-            (is_direct(*index) || is_dependent(*index)) && selects(&rule.selection, &images[*index])
+            (is_direct(*index) || images[*index].is_also_judged_alone())
+                && selects(&rule.selection, &images[*index])
         });
         let selected: Vec<usize> = selected.collect();
         for (index, newer) in selected.iter().copied().zip(count_newer(rule, images, &selected, is_direct)) {
             let image = &images[index];
             let is_due = is_due(rule, image, newer, (now_ms, log_ms));
             if is_direct(index) {
-                decisions[index] = decisions[index].or(decide(rule, image, is_attached[index], is_due));
+                let follows = is_attached[index] && image.role != Role::Image;
+                decisions[index] = decisions[index].or(decide(rule, image, follows, is_due));
             }
             alone[index] = alone[index].or(decide(rule, image, false, is_due));
         }
@@ -233,13 +245,17 @@ pub fn evaluate(
             Due, DueWithSubject, OwnDigestTag, Protected, Referrer, Undated, Unselected,
         };
         let undecided = if image.state.is_undated { Undated } else { Unselected };
-        match (decisions[index], alone[index], image.subjects.first().copied()) {
+        let direct = match decisions[index] {
+            Some(decision) if image.is_also_judged_alone() => confirmed(decision, alone[index]),
+            decision => decision,
+        };
+        match (direct, alone[index], image.subjects.first().copied()) {
             _ if image.state.protected_until_ms > Some(now_ms) => Protected,
-            (None, Some(Due { priority, action }), Some(subject)) if is_dependent(index) => {
+            (None, Some(Due { priority, action }), Some(subject)) if image.is_dependent() => {
                 DueWithSubject { priority, action, subject }
             }
             (Some(decision), Some(Due { .. }), _) => decision,
-            (decision, alone, _) if is_dependent(index) => match alone {
+            (decision, alone, _) if image.is_dependent() => match alone {
                 Some(LifecycleDecision::Untag { priority }) if decision != alone => {
                     LifecycleDecision::Kept { priority }
                 }
@@ -252,6 +268,17 @@ pub fn evaluate(
         }
     };
     images.iter().enumerate().map(conclude).collect()
+}
+
+/// Weakens a decision that deletes a manifest or its tags, unless the manifest would get it without its subjects, too.
+fn confirmed(decision: LifecycleDecision, alone: Option<LifecycleDecision>) -> Option<LifecycleDecision> {
+    use LifecycleDecision::{Due, Kept, Untag};
+    match (decision, alone) {
+        (Due { action: Action::Expire, .. }, Some(Due { action: Action::Expire, .. })) => Some(decision),
+        (Due { action: Action::Expire, .. }, _) => None,
+        (Untag { priority }, _) if alone != Some(decision) => Some(Kept { priority }),
+        _ => Some(decision),
+    }
 }
 
 /// Returns for each selected image how many newer ones displace it. Entries of indexes displace none, nor those for which
@@ -305,7 +332,8 @@ fn count_newer(
 }
 
 /// Returns the decision of a rule about an image that it selects. `None`: the rule leaves the image to later rules.
-fn decide(rule: &Rule, image: &LifecycleImage, is_attached: bool, is_due: bool) -> Option<LifecycleDecision> {
+/// `follows`: without a decision, the image shares that of its subjects.
+fn decide(rule: &Rule, image: &LifecycleImage, follows: bool, is_due: bool) -> Option<LifecycleDecision> {
     let priority = rule.priority;
     if is_due && image.has_tags_spared_by(rule) {
         return Some(LifecycleDecision::Untag { priority });
@@ -317,8 +345,7 @@ fn decide(rule: &Rule, image: &LifecycleImage, is_attached: bool, is_due: bool) 
         }),
         // The action is `retain`, which protects only the images that are not due.
         None if is_due => None,
-        // The referrer still shares the decision of its subject.
-        Some(_) if is_attached => None,
+        Some(_) if follows => None,
         _ => Some(LifecycleDecision::Kept { priority }),
     }
 }
@@ -440,3 +467,7 @@ fn is_due(rule: &Rule, image: &LifecycleImage, newer: usize, (now_ms, log_ms): (
 #[cfg(test)]
 #[path = "lifecycle_test.rs"]
 mod tests;
+
+#[cfg(test)]
+#[path = "lifecycle_reference_test.rs"]
+mod reference_tests;

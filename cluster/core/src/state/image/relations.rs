@@ -32,8 +32,8 @@ pub struct Relations {
     pub indexes: Vec<Digest>,
     /// Subjects that the repository has, sorted.
     pub subjects: Vec<Digest>,
-    /// Whether it names any subject, even one that is missing.
-    pub has_subject: bool,
+    /// Number of subjects that it names, including missing ones.
+    pub named_subjects: usize,
 }
 
 /// Returns `None` if the repository does not have the manifest.
@@ -48,7 +48,7 @@ pub fn relations_of<V: View>(
     digest: &Digest,
     record: &ManifestRecord,
 ) -> StateResult<Relations, V> {
-    let (subjects, has_subject) = subjects(view, id, digest, record)?;
+    let (subjects, named_subjects) = subjects(view, id, digest, record)?;
     let mut indexes = Vec::new();
     for index in manifests_containing(view, id, digest, MAX_READS)? {
         if holds(view, id, &index, record)? {
@@ -56,7 +56,7 @@ pub fn relations_of<V: View>(
         }
     }
     indexes.sort();
-    Ok(Relations { role: role_of(view, id, digest, record)?, indexes, subjects, has_subject })
+    Ok(Relations { role: role_of(view, id, digest, record)?, indexes, subjects, named_subjects })
 }
 
 /// Returns only the role, which costs less. `None`: the repository does not have the manifest.
@@ -77,13 +77,13 @@ pub fn role_of<V: View>(
     if has_match(view, &key::indexes_of_child(id, digest), |row| holds(view, id, &row.digest()?, record))? {
         return Ok(Role::Part);
     }
-    let (subjects, has_subject) = subjects(view, id, digest, record)?;
+    let (subjects, named_subjects) = subjects(view, id, digest, record)?;
     if !subjects.is_empty() {
         return Ok(Role::Attachment);
     }
     // An image that once had a tag of its own was more than a platform.
     let was_only_part = |state: ImageState| state.was_part && state.untagged_ms.is_none();
-    let is_leftover = has_subject
+    let is_leftover = named_subjects > 0
         || was_only_part(state(view, id, digest)?)
         || shares_subject(view, id, record)?
         || is_typed(view, id, digest)?;
@@ -140,29 +140,29 @@ pub(super) fn shares_subject<V: View>(
     Ok(!subjects.is_empty())
 }
 
-/// Returns the subjects that the repository has, and whether the manifest names any.
+/// Returns the subjects that the repository has, and how many the manifest names.
 pub(super) fn subjects<V: View>(
     view: &V,
     id: &RepositoryId,
     digest: &Digest,
     record: &ManifestRecord,
-) -> StateResult<(Vec<Digest>, bool), V> {
-    let (mut named, mut has_subject) = (Vec::from_iter(record.subject), record.subject.is_some());
+) -> StateResult<(Vec<Digest>, usize), V> {
+    // `None` stands for the missing SHA-512 subjects, whose tags have only half of the hash.
+    let mut named = Vec::from_iter(record.subject.map(Some));
     for start in ["sha256-", "sha512-"] {
         for name in tag::tags_of_manifest_with_prefix(view, id, digest, start, MAX_SUBJECTS)? {
             if !is_own_tag(&name, digest) {
-                has_subject = true;
-                named.extend(subject_of_tag(view, id, &name)?);
+                named.push(subject_of_tag(view, id, &name)?);
             }
         }
     }
     named.sort();
     named.dedup();
     let mut stored = Vec::new();
-    for subject in named {
-        stored.extend(manifest(view, id, &subject)?.map(|_| subject));
+    for subject in named.iter().flatten() {
+        stored.extend(manifest(view, id, subject)?.map(|_| *subject));
     }
-    Ok((stored, has_subject))
+    Ok((stored, named.len()))
 }
 
 /// Returns the manifest that a fallback tag names. `None` for other tags.

@@ -63,11 +63,12 @@ fn any_policy() -> impl Strategy<Value = LifecyclePolicy> {
         json!({"tagStatus": "tagged", "tagPrefixList": ["v"]}),
         json!({"tagStatus": "tagged", "tagPrefixList": ["sha256-"]}),
         json!({"tagStatus": "tagged", "tagPatternList": ["v*"], "artifactTypeList": ["text/spdx"]}),
+        json!({"tagStatus": "tagged", "tagPatternList": ["sha256-*"], "artifactTypeList": ["text/spdx"]}),
         json!({"tagStatus": "any", "artifactTypeList": ["text/spdx"]}),
     ];
     let archive = json!({"type": "transition", "targetStorageClass": "archive"});
-    let actions =
-        vec![json!({"type": "expire"}), json!({"type": "expire"}), archive, json!({"type": "retain"})];
+    let (expire, untag) = (json!({"type": "expire"}), json!({"type": "expire", "otherTags": "keep"}));
+    let actions = vec![expire.clone(), expire, untag, archive, json!({"type": "retain"})];
     let rule = (select(selections), any::<bool>(), 1..5_u32, select(actions));
     prop::collection::vec(rule, 1..4).prop_filter_map("the rules conflict", |rules| {
         let rules =
@@ -158,6 +159,12 @@ fn old_images(view: &MemoryView, images: &[LifecycleImage]) -> Vec<level_14::Lif
     images.iter().map(old).collect()
 }
 
+fn expired_at_level_14(policy: &LifecyclePolicy, images: &[level_14::LifecycleImage]) -> BTreeSet<Digest> {
+    let decisions = level_14::evaluate(policy, images, NOW_MS, NOW_MS);
+    let due = level_14::due(images, &decisions).into_iter();
+    due.filter(|due| due.action == Action::Expire).map(|due| due.image.digest).collect()
+}
+
 fn due(policy: &LifecyclePolicy, images: &[LifecycleImage]) -> BTreeMap<Digest, Action> {
     let decisions = lifecycle::evaluate(policy, images, NOW_MS, NOW_MS);
     lifecycle::due(images, &decisions).into_iter().map(|due| (due.image.digest, due.action)).collect()
@@ -170,13 +177,28 @@ proptest! {
         let images = lifecycle::read_images(&view, &repository()).unwrap();
         let old_images = old_images(&view, &images);
         let old_decisions = level_14::evaluate(&policy, &old_images, NOW_MS, NOW_MS);
-        let old = level_14::due(&old_images, &old_decisions);
+        let old = expired_at_level_14(&policy, &old_images);
         let (new, decisions) = (due(&policy, &images), lifecycle::evaluate(&policy, &images, NOW_MS, NOW_MS));
-        for (image, decision) in images.iter().zip(decisions).filter(|(image, _)| new.get(&image.digest) == Some(&Action::Expire)) {
-            let was_due = old.iter().any(|due| (due.image.digest, due.action) == (image.digest, Action::Expire));
-            let follows = image.role == Role::Attachment && matches!(decision, LifecycleDecision::Referrer { .. });
-            prop_assert!(was_due || follows, "{image:?} {decision:?}");
-            prop_assert!(!follows || image.subjects.iter().all(|subject| new.get(subject) == Some(&Action::Expire)));
+        let expires = |digest: &Digest| new.get(digest) == Some(&Action::Expire);
+        for (number, (image, decision)) in images.iter().zip(decisions).enumerate() {
+            if let LifecycleDecision::Untag { priority } = decision {
+                prop_assert_eq!(old_decisions[number], level_14::LifecycleDecision::Untag { priority }, "{:?}", image);
+            }
+            if !expires(&image.digest) || old.contains(&image.digest) {
+                continue;
+            }
+            let follows = match decision {
+                LifecycleDecision::Referrer { .. } => image.role == Role::Attachment,
+                // Its subject is such an attachment. Level 14 would delete the image, too, once that subject is gone.
+                LifecycleDecision::DueWithSubject { .. } => {
+                    let mut detached = old_images.clone();
+                    let subject = detached[number].subject.replace(digest(NUMBERS));
+                    subject.is_some_and(|subject| !old.contains(&subject))
+                        && expired_at_level_14(&policy, &detached).contains(&image.digest)
+                }
+                _ => false,
+            };
+            prop_assert!(follows && image.subjects.iter().all(expires), "{image:?} {decision:?}");
         }
     }
 
@@ -184,7 +206,7 @@ proptest! {
     fn attachments_and_leftovers_never_change_which_images_are_due(pushes in prop::collection::vec(any_push(), 1..10), policy in any_policy()) {
         let images = lifecycle::read_images(&state_after(&pushes), &repository()).unwrap();
         let mut plain = images.clone();
-        plain.retain(|image| image.role == Role::Image && !image.has_subject);
+        plain.retain(|image| image.role == Role::Image && image.named_subjects == 0);
         let (with_all, alone) = (due(&policy, &images), due(&policy, &plain));
         for image in &plain {
             prop_assert_eq!(with_all.get(&image.digest), alone.get(&image.digest), "{:?}", image);

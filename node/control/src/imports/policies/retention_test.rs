@@ -23,7 +23,7 @@ fn deleted(policy: Translated, images: &[(&str, u64)]) -> Vec<String> {
         role: proto::role::Role::Image,
         lists: Default::default(),
         subjects: Vec::new(),
-        has_subject: false,
+        named_subjects: 0,
         artifact_type: None,
     };
     let images: Vec<LifecycleImage> = images.iter().map(image).collect();
