@@ -76,7 +76,7 @@ pub async fn log_request(
     let began = Instant::now();
     let context = parts.extensions.get::<RequestContext>();
     let remote = context.map(|context| context.remote);
-    let path: String = path.chars().take(MAX_LOGGED_CHARS).collect();
+    let path = path.char_indices().nth(MAX_LOGGED_CHARS).map_or(path, |(end, _)| &path[..end]);
     let span = tracing::info_span!(
         "request",
         operation,
@@ -90,7 +90,7 @@ pub async fn log_request(
     );
     async {
         let response = work.await;
-        log_response(parts, remote, &path, &response, began);
+        log_response(parts, remote, path, &response, began);
         response
     }
     .instrument(span)

@@ -49,8 +49,7 @@ impl Registry {
     }
 
     /// Returns the manifest with its bytes, which match the digest. Both come from the same log index.
-    #[boxed]
-    pub async fn read_manifest(
+    pub(crate) async fn read_manifest(
         &self,
         repository: &RepositoryId,
         reference: &Reference,

@@ -12,7 +12,8 @@ use super::error::{Code, OciError, OciResult};
 const MAX_ENTITY_TAGS: usize = 256;
 
 pub(super) fn etag(digest: &Digest) -> String {
-    format!("\"{digest}\"")
+    // One allocation of the right size: each pull formats this.
+    ["\"", digest.algorithm().name(), ":", &digest.hex(), "\""].concat()
 }
 
 /// Formats a time in milliseconds since 1970 for `Last-Modified`. `None`: HTTP dates cannot express years after 9999.

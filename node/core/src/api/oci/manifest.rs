@@ -110,8 +110,7 @@ fn purpose(request: &OciRequest<'_>) -> Purpose {
 }
 
 fn with_content_headers(mut response: Response, manifest: &FoundManifest, cache: &'static str) -> Response {
-    reply::append_header(&mut response, reply::CONTENT_DIGEST, &manifest.digest.to_string());
-    reply::append_header(&mut response, header::ETAG, &conditions::etag(&manifest.digest));
+    reply::set_digest_headers(&mut response, &manifest.digest);
     if let Some(date) = conditions::http_date(manifest.pushed_ms) {
         reply::append_header(&mut response, header::LAST_MODIFIED, &date);
     }

@@ -89,10 +89,15 @@ fn with_common_headers(mut response: Response) -> Response {
     response
 }
 
+pub(super) fn set_digest_headers(response: &mut Response, digest: &Digest) {
+    let etag = conditions::etag(digest);
+    append_header(response, CONTENT_DIGEST, etag.trim_matches('"'));
+    append_header(response, header::ETAG, &etag);
+}
+
 /// Sets the headers that every response about a blob has.
 pub(super) fn set_blob_headers(response: &mut Response, digest: &Digest) {
-    append_header(response, CONTENT_DIGEST, &digest.to_string());
-    append_header(response, header::ETAG, &conditions::etag(digest));
+    set_digest_headers(response, digest);
     let headers = response.headers_mut();
     // Browsers must not treat pushed content as a page of the registry.
     headers.insert(header::CONTENT_SECURITY_POLICY, HeaderValue::from_static("default-src 'none'; sandbox"));
