@@ -1,8 +1,10 @@
 //! Tests pull-through caches. The upstream registry is another node on this machine.
 
+use tests::amazon::access_key;
 use tests::content::{descriptor, index, json_bytes, media_type, sha256, unique_bytes};
 use tests::http::Client;
 use tests::principal::{DEFAULT_ACCOUNT, allow, create_user, put_policy};
+use tests::signing_client::SigningClient;
 use tests::{Server, ServerOptions};
 
 use crate::image_commands::{json, node, refused, run};
@@ -171,6 +173,18 @@ fn a_quota_that_stops_a_fetch_is_named() {
     let refused = pull(&format!("blobs/{}", sha256(&image.layer)));
     refused.assert_error(403, "DENIED");
     assert!(refused.text().contains("shoal quota set layer-bytes"), "{}", refused.text());
+
+    let ecr = SigningClient::new(&access_key(&node));
+    let input = serde_json::json!({"repositoryName": "hub/app", "layerDigest": sha256(&image.layer)});
+    let said = ecr.call(node.host(), "GetDownloadUrlForLayer", &input).text();
+    assert!(said.contains("shoal quota set layer-bytes"), "{said}");
+    run(&node, &["quota", "set", "layer-bytes", "1000000"]);
+    node.root().push_image("hub/app", "own");
+    run(&node, &["quota", "set", "images-per-repository", "1"]);
+    upstream.root().push_image("app", "v2");
+    let input = serde_json::json!({"repositoryName": "hub/app", "imageIds": [{"imageTag": "v2"}]});
+    let said = ecr.call(node.host(), "BatchGetImage", &input).text();
+    assert!(said.contains("shoal quota set images-per-repository"), "{said}");
 }
 
 #[test]

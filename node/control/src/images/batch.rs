@@ -94,7 +94,9 @@ async fn pull(
             })
         }
         Err(ImageError::Gate(decision)) => Err(NotPulled::Inaccessible(decision.to_string())),
-        Err(ImageError::Upstream { .. }) => Err(NotPulled::Upstream),
+        Err(ImageError::Upstream { source, .. }) => {
+            Err(source.exceeded_quota().map_or(NotPulled::Upstream, NotPulled::Inaccessible))
+        }
         Err(error) => return Err(error.into()),
     })
 }

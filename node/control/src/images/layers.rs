@@ -91,13 +91,15 @@ fn media_types(
     Ok(types)
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DownloadRefusal {
     NotFound,
     /// No image has the layer.
     Unused,
     /// The layer is not cached, and the upstream registry did not send it.
     Upstream,
+    /// The layer is not cached, and a quota keeps it out. The text names the quota.
+    OverQuota(String),
 }
 
 /// Returns a token with which anybody can download the layer for an hour. A cache fetches the layer first.
@@ -115,7 +117,11 @@ pub async fn download_token(
         let open = Open { purpose: Purpose::Address, route: Route::Here, streams: false };
         match layers::open(&control.registry, actor, repository, *digest, open).await {
             Ok(_) | Err(ImageError::NotFound | ImageError::MayNotFetch) => {}
-            Err(ImageError::Upstream { .. }) => return Ok(Err(DownloadRefusal::Upstream)),
+            Err(ImageError::Upstream { source, .. }) => {
+                return Ok(Err(source
+                    .exceeded_quota()
+                    .map_or(DownloadRefusal::Upstream, DownloadRefusal::OverQuota)));
+            }
             Err(error) => return Err(error.into()),
         }
         reader = control.read().await?;

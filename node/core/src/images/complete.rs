@@ -8,9 +8,9 @@ use proto::digest::Digest;
 use super::{ImageError, may_fetch};
 use crate::auth::actor::Actor;
 use crate::registry::Registry;
-use crate::registry::upstream::{CopyTurn, ImageLease, Patience};
+use crate::registry::upstream::{CopyTurn, ImageLease, Requester};
 
-/// Who needs the image.
+/// Party that needs the image.
 #[derive(Clone, Copy)]
 pub enum Completion<'a> {
     /// A caller. If it may not fetch from upstream, it gets the cached parts.
@@ -38,14 +38,14 @@ pub async fn complete(
 ) -> Result<CompleteImage, ImageError> {
     let lease = registry.upstreams.lease(repository, digest).await;
     if let Some(upstream) = registry.upstream_of(repository)? {
-        let patience = match completion {
-            Completion::For(actor) => may_fetch(actor, repository, &upstream)?.then_some(Patience::User),
-            Completion::Job => Some(Patience::Job),
+        let requester = match completion {
+            Completion::For(actor) => may_fetch(actor, repository, &upstream)?.then_some(Requester::User),
+            Completion::Job => Some(Requester::Job),
             Completion::Stored => None,
         };
-        if let Some(patience) = patience {
+        if let Some(requester) = requester {
             registry
-                .fetch_whole_image(repository, digest, patience)
+                .fetch_whole_image(repository, digest, requester)
                 .await
                 .map_err(ImageError::of_upstream(&upstream))?;
         }

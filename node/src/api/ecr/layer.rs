@@ -57,6 +57,7 @@ pub(super) async fn download_url(call: &EcrRequest<'_>) -> EcrResult<Output> {
             let text = format!("The upstream registry did not send the layer with digest '{digest}'");
             Err(Failure::new(Exception::UnableToGetUpstreamLayer, text))
         }
+        Err(DownloadRefusal::OverQuota(text)) => Err(Failure::new(Exception::UnableToGetUpstreamLayer, text)),
         Ok(token) => {
             let url = format!("{}/download/{token}", call.endpoint()?);
             Ok(Output::new().with("downloadUrl", url).with("layerDigest", digest.to_string()))

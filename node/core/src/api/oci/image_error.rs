@@ -18,7 +18,6 @@ use crate::auth::actor::AccessError;
 use crate::images::{self, ImageError};
 use crate::registry::gate::GateDecision;
 use crate::registry::upstream::{Pause, PauseReason, UpstreamError};
-use crate::registry::{ManifestRefusal, RegistryError};
 
 /// Warns of an image that is served although it does not pass, in a header that clients print (RFC 9111 §5.5).
 pub(super) fn warn(response: &mut Response, decision: &GateDecision) {
@@ -84,6 +83,9 @@ fn convert_error(error: &UpstreamError) -> OciError {
     if let Some(left) = error.retry_after() {
         return rate_limited(left);
     }
+    if let Some(message) = error.exceeded_quota() {
+        return OciError::new(Code::Denied, message);
+    }
     match error {
         error if error.is_missing() => OciError::no_such_manifest(),
         UpstreamError::Remote { source: RemoteError::Denied(_), .. }
@@ -91,12 +93,6 @@ fn convert_error(error: &UpstreamError) -> OciError {
         | UpstreamError::Outbound(_) => gateway(
             "the upstream registry denied access: check the credential of the pull-through cache rule or import",
         ),
-        UpstreamError::Refused(ManifestRefusal::OverQuota(exceeded)) => {
-            OciError::new(Code::Denied, exceeded.to_string())
-        }
-        UpstreamError::Registry(error @ (RegistryError::OverQuota(_) | RegistryError::LayerTooLarge(_))) => {
-            OciError::new(Code::Denied, error.to_string())
-        }
         UpstreamError::Remote {
             source: RemoteError::InvalidResponse(_) | RemoteError::Outgoing(OutgoingError::TooLarge(_)),
             ..

@@ -74,7 +74,7 @@ use server::ServerKey;
 use single_flight::SingleFlight;
 pub use tag_list::LIST_TIMEOUT;
 use tag_list::TagList;
-pub use whole_image::Patience;
+pub use whole_image::Requester;
 
 /// Capacity of each cache in [`PullThroughCache`].
 const CACHE_CAPACITY: NonZeroUsize = NonZeroUsize::new(100_000).unwrap();
@@ -149,6 +149,17 @@ impl UpstreamError {
             self,
             Self::Refused(ManifestRefusal::OverQuota(_)) | Self::Registry(RegistryError::OverQuota(_))
         )
+    }
+
+    /// Returns the message for clients if a quota of this registry has stopped the fetch.
+    pub fn exceeded_quota(&self) -> Option<String> {
+        match self {
+            Self::Refused(ManifestRefusal::OverQuota(exceeded)) => Some(exceeded.to_string()),
+            Self::Registry(error @ (RegistryError::OverQuota(_) | RegistryError::LayerTooLarge(_))) => {
+                Some(error.to_string())
+            }
+            _ => None,
+        }
     }
 
     /// Whether the upstream registry sent content that is invalid or that this cluster refuses.

@@ -17,7 +17,7 @@ use proto::prefetch::ImageSelector;
 use proto::upstream::Upstream;
 
 use super::read::{REFRESH_TIMEOUT, ReadOptions};
-use super::whole_image::Patience;
+use super::whole_image::Requester;
 use super::whole_image::is_whole;
 use super::{PullThroughCache, UpstreamError, UpstreamResult, advice};
 use crate::registry::Registry;
@@ -171,5 +171,5 @@ impl Registry {
 
 async fn complete(registry: &Registry, repository: &RepositoryId, image: Digest) -> UpstreamResult<()> {
     let _lease = registry.upstreams.lease(repository, image).await;
-    registry.fetch_whole_image(repository, image, Patience::Job).await
+    registry.fetch_whole_image(repository, image, Requester::Job).await
 }

@@ -29,42 +29,43 @@ const MAX_CONCURRENT_MANIFESTS: usize = 4;
 const MAX_PAUSE: Duration = Duration::from_secs(2);
 const MAX_PAUSES: usize = 30;
 
-/// How long upstream is waited for if only signatures and other attachments may be missing.
+/// Origin of a fetch. It decides how long upstream is waited for if only attachments may be missing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Patience {
-    /// Until it answers or fails: a user has asked for this one copy.
+pub enum Requester {
+    /// A user has asked for this one copy, and waits for upstream's answer.
     User,
-    /// Some seconds. A silent registry must not hold up the other images of a job.
+    /// A job waits some seconds. A silent registry must not hold up the other images of a job.
     Job,
 }
 
 impl Registry {
-    /// Makes a cached image as complete as a pushed one: fetches the images of an index and the manifests attached to any of
-    /// them, with their layers. Skips those that upstream does not have. Fails if platforms or layers that it has are still
-    /// missing. Does nothing for other images. Dropping the future does not stop the fetch, and a repeated call joins it.
+    /// Makes a cached image as complete as a pushed one: fetches the images of an index and the manifests attached to
+    /// any of them, with their layers. Skips those that upstream does not have. Fails if platforms or layers that it
+    /// has are still missing. Does nothing for other images. Dropping the future does not stop the fetch, and a
+    /// repeated call joins it.
     pub(crate) async fn fetch_whole_image(
         &self,
         repository: &RepositoryId,
         image: Digest,
-        patience: Patience,
+        requester: Requester,
     ) -> UpstreamResult<()> {
         let Some(upstream) = self.upstream_of_image(repository, &image).map_err(UpstreamError::from)? else {
             return Ok(());
         };
         let is_whole = || async { is_whole(self, repository, &image).await.map_err(UpstreamError::from) };
         // The passes of an import bring the signatures.
-        if patience == Patience::Job && upstream.import.is_some() && is_whole().await? {
+        if requester == Requester::Job && upstream.import.is_some() && is_whole().await? {
             return Ok(());
         }
         let mut fetch = std::pin::pin!(self.upstreams.join_fetch(self, repository, &upstream, image));
         let fetched = match tokio::time::timeout(REFRESH_TIMEOUT, &mut fetch).await {
             Ok(fetched) => fetched,
-            Err(_) if patience == Patience::Job && is_whole().await? => return Ok(()),
+            Err(_) if requester == Requester::Job && is_whole().await? => return Ok(()),
             Err(_) => fetch.await,
         };
         match fetched {
             Err(error)
-                if (patience == Patience::Job || error.is_outage() || is_denial(&error))
+                if (requester == Requester::Job || error.is_outage() || is_denial(&error))
                     && is_whole().await? =>
             {
                 Ok(())
@@ -161,19 +162,25 @@ impl PullThroughCache {
         }
         if registry.stored_manifest(repository, &digest).map_err(UpstreamError::from)?.is_none() {
             let reference = Reference::Digest(digest);
-            unless_absent(patiently(|| self.refresh(registry, repository, upstream, &reference)).await)?;
+            unless_absent(
+                with_short_pauses(|| self.refresh(registry, repository, upstream, &reference)).await,
+            )?;
         }
-        patiently(|| self.fetch_layers(registry, repository, upstream, digest)).await?;
+        with_short_pauses(|| self.fetch_layers(registry, repository, upstream, digest)).await?;
         for tag in cosign_tags(&digest) {
-            unless_absent(patiently(|| self.fetch_tag(registry, repository, upstream, &tag)).await)?;
+            unless_absent(with_short_pauses(|| self.fetch_tag(registry, repository, upstream, &tag)).await)?;
         }
-        patiently(|| self.refresh_referrers(registry, repository, upstream, digest, Withdrawals::UnlessGated))
-            .await
+        with_short_pauses(|| {
+            self.refresh_referrers(registry, repository, upstream, digest, Withdrawals::UnlessGated)
+        })
+        .await
     }
 }
 
 /// Repeats a step after the short pauses of a rate limit.
-async fn patiently<F: Future<Output = UpstreamResult<()>>>(step: impl Fn() -> F) -> UpstreamResult<()> {
+async fn with_short_pauses<F: Future<Output = UpstreamResult<()>>>(
+    step: impl Fn() -> F,
+) -> UpstreamResult<()> {
     for _ in 0..MAX_PAUSES {
         let done = step().await;
         match done.as_ref().err().and_then(|error| error.retry_after()) {
