@@ -29,7 +29,7 @@ pub struct LifecyclePlan {
     /// Number of images that stay, but lose some of their tags.
     #[serde(default)]
     pub untag: u64,
-    /// The same numbers without platforms and attachments. Absent: the node runs an earlier release.
+    /// The counts without platforms and attachments. Absent: the node runs an earlier release.
     #[serde(default)]
     pub whole_images: Option<PlannedImages>,
     /// Whether the registry accepts `sinceImageUntagged`, `countBy` and `otherTags`.
@@ -73,6 +73,9 @@ pub struct TrashedImage {
     pub deleted_ms: u64,
     /// Time of its final deletion.
     pub until_ms: u64,
+    /// Whether it is a platform or an attachment that was deleted with or after its image.
+    #[serde(default)]
+    pub is_part: bool,
 }
 
 /// Request to restore an image from the trash, or to move a tag back to an earlier image.

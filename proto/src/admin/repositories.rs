@@ -127,8 +127,11 @@ pub struct RepositoryDeletionQuery {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RepositoryDeletion {
     pub name: String,
-    /// Number of images that were deleted with the repository.
+    /// Number of manifests that were deleted with the repository.
     pub images: u64,
+    /// See [`RepositoryInfo::whole_images`].
+    #[serde(default)]
+    pub whole_images: Option<u64>,
     pub freed: FreedSpace,
 }
 

@@ -70,6 +70,21 @@ fn a_moved_tag_is_explained_and_put_back() {
 }
 
 #[test]
+fn the_trash_and_a_deleted_repository_count_an_image_once() {
+    let node = node();
+    let manifests = node.root().push_platforms("app", "v1");
+    node.root().push_platforms("app", "v2");
+    run(&node, &["image", "delete", "app:v1", "--yes"]);
+    let listed = |table: &str| manifests.iter().filter(|digest| table.contains(*digest)).count();
+    let table = run(&node, &["image", "trash", "app"]);
+    assert!(listed(&table) == 1 && table.contains("v1") && table.contains(": 2. --parts"), "{table}");
+    assert_eq!(listed(&run(&node, &["image", "trash", "app", "--parts"])), 3);
+    assert_eq!(listed(&json(&node, &["image", "trash", "app"]).to_string()), 3);
+    let question = refused(&node, &["repo", "delete", "app"]);
+    assert!(question.contains("app has 1 image and 2 other manifests"), "{question}");
+}
+
+#[test]
 fn repositories_are_created_and_deleted_with_their_images() {
     let node = node();
     run(&node, &["repo", "create", "team/app", "--immutable-tags"]);

@@ -72,7 +72,13 @@ pub enum Command {
     /// and computes their deltas here
     UpdateCost(UpdateCostArgs),
     /// List deleted images that can be restored
-    Trash(RepositoryArgs),
+    Trash {
+        #[command(flatten)]
+        repository: RepositoryArgs,
+        /// Also list platforms, signatures and other attachments. JSON always has them
+        #[arg(long)]
+        parts: bool,
+    },
     /// Restore a deleted image with those of its tags that are not in use. `undo` does the same
     #[command(hide = true)]
     Restore {
@@ -209,9 +215,9 @@ pub(crate) fn run(command: Command) -> Result<String, ClientError> {
         Command::Delete(args) => delete::delete(args),
         Command::History(args) => history::history(args),
         Command::Undo { image, to } => history::undo(image, to),
-        Command::Trash(RepositoryArgs { repository, args }) => {
+        Command::Trash { repository: RepositoryArgs { repository, args }, parts } => {
             let images = trash(&repository, &args)?;
-            Ok(render(args.options.output, &images, |images| trash_table(&repository, images)))
+            Ok(render(args.options.output, &images, |images| trash_table(&repository, images, parts)))
         }
         Command::Protect { target, days } => protect(target, days),
         Command::Unprotect(target) => protect(target, Some(0)),
@@ -264,13 +270,18 @@ fn trash(repository: &str, args: &RegistryArgs) -> Result<Vec<TrashedImage>, Cli
     Ok(images)
 }
 
-fn trash_table(repository: &str, images: &[TrashedImage]) -> String {
+fn trash_table(repository: &str, images: &[TrashedImage], lists_parts: bool) -> String {
     if images.is_empty() {
         return format!("the trash of {repository} is empty\n");
     }
     let row = |image: &TrashedImage| {
-        let TrashedImage { digest, tags, deleted_ms, until_ms } = image;
+        let TrashedImage { digest, tags, deleted_ms, until_ms, .. } = image;
         vec![digest.clone(), join_or_dash(tags), format_time(*deleted_ms), format_time(*until_ms)]
     };
-    columns(&["DIGEST", "TAGS", "DELETED", "KEPT UNTIL"], images.iter().map(row))
+    let (shown, hidden): (Vec<_>, Vec<_>) = images.iter().partition(|image| lists_parts || !image.is_part);
+    let table = columns(&["DIGEST", "TAGS", "DELETED", "KEPT UNTIL"], shown.into_iter().map(row));
+    match hidden.len() {
+        0 => table,
+        hidden => format!("{table}\nPlatforms and attachments in the trash: {hidden}. --parts lists them\n"),
+    }
 }

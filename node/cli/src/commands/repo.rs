@@ -139,7 +139,7 @@ fn delete(repository: RepositoryArgs, confirmation: Confirmation) -> Result<Stri
     if plan.images > 0 {
         let question = format!(
             "{name} has {}, {}. They cannot be restored. Delete the repository?",
-            count(plan.images, "image"),
+            contents(&plan),
             bytes(plan.freed.bytes)
         );
         confirmation.ask(&question)?;
@@ -148,11 +148,20 @@ fn delete(repository: RepositoryArgs, confirmation: Confirmation) -> Result<Stri
     let done = send(&client, plan.images > 0, false)?;
     Ok(render(args.options.output, &done, |done| match done.images {
         0 => format!("{name} is deleted\n"),
-        images => {
+        _ => {
             let (space, time) = (bytes(done.freed.bytes), format_time(done.freed.by_ms));
-            format!("{name} is deleted, with {}. This frees {space} by {time}\n", count(images, "image"))
+            format!("{name} is deleted, with {}. This frees {space} by {time}\n", contents(done))
         }
     }))
+}
+
+fn contents(deletion: &RepositoryDeletion) -> String {
+    match deletion.whole_images {
+        Some(whole) if whole < deletion.images => {
+            format!("{} and {}", count(whole, "image"), count(deletion.images - whole, "other manifest"))
+        }
+        _ => count(deletion.images, "image"),
+    }
 }
 
 fn images(repository: &RepositoryInfo) -> String {

@@ -37,13 +37,17 @@ pub async fn list(control: &Control, actor: &Actor, query: TrashQuery) -> Result
     let after: Option<Digest> = query.after.map(|text| text.parse()).transpose().map_err(Error::invalid)?;
     let reader = control.metadata.read().await?;
     let page = state::image::trash(&reader, &repository, after.as_ref(), PAGE_SIZE)?;
-    let images = page.items.into_iter().map(|(digest, record)| TrashedImage {
-        digest: digest.to_string(),
-        tags: tag_names(&record.tags),
-        deleted_ms: record.deleted_ms,
-        until_ms: record.until_ms,
-    });
-    Ok(Trash { images: images.collect(), more: page.more })
+    let mut images = Vec::new();
+    for (digest, record) in page.items {
+        images.push(TrashedImage {
+            digest: digest.to_string(),
+            tags: tag_names(&record.tags),
+            deleted_ms: record.deleted_ms,
+            until_ms: record.until_ms,
+            is_part: state::image::is_trashed_detail(&reader, &repository, &digest)?,
+        });
+    }
+    Ok(Trash { images, more: page.more })
 }
 
 /// Restores an image, or the previous image of a tag.
@@ -60,7 +64,6 @@ pub(crate) async fn restore_image(
     condition: Option<Condition>,
 ) -> Result<Restored> {
     let repository = control.repository(request.registry.as_deref(), &request.repository)?;
-
     let author = &actor.author();
     let digest: Option<Digest> =
         request.digest.map(|text| text.parse()).transpose().map_err(Error::invalid)?;

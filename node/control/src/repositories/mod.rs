@@ -295,7 +295,7 @@ fn plan_deletion(
     }
     let freed = freed_space::FreedSpace::of_repository(reader, repository, scope)?;
     let freed = FreedSpace { bytes: freed.bytes, by_ms: freed.freed_by_ms(reader, now_ms)? };
-    Ok(RepositoryDeletion { name: info.name, images: info.images, freed })
+    Ok(RepositoryDeletion { name: info.name, images: info.images, whole_images: info.whole_images, freed })
 }
 
 /// Fails unless the repository exists. For the steps of a push through ECR's API, which creates none.
