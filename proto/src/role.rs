@@ -1,4 +1,4 @@
-//! What a manifest is to its repository: an image, a part of one, or something attached to one.
+//! The role of a manifest in its repository: an image, a part of one, or something attached to one.
 //!
 //! `cluster_core::state::image::relations` derives the role. It is never stored, since each push or deletion can change
 //! that of other manifests.
@@ -15,7 +15,7 @@ const ATTACHMENT_TYPES: [&str; 9] =
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Display, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Role {
-    /// What users push and pull by name: a container image, an index, a chart or another artifact.
+    /// A manifest that users push and pull by name: a container image, an index, a chart or another artifact.
     #[default]
     #[display("image")]
     Image,
@@ -25,8 +25,8 @@ pub enum Role {
     /// A signature, an SBOM or another artifact that refers to a manifest of the repository.
     #[display("attachment")]
     Attachment,
-    /// A part whose index is gone, an attachment whose subject is gone or not here yet, or a list of signatures that a longer
-    /// one has replaced.
+    /// A part whose index is gone, an attachment whose subject is gone or not here yet, or a list of signatures that a
+    /// longer one has replaced.
     #[display("leftover")]
     Leftover,
 }

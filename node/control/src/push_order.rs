@@ -10,22 +10,23 @@ use tokio_util::sync::CancellationToken;
 #[derive(Default)]
 pub(crate) struct PushOrder(HashMap<RepositoryId, CancellationToken>);
 
-/// Place of one copy. It must be started after those before it, and be ended unless all later ones are dropped.
+/// Position of one copy in the order. The copy must be started after those before it, and be ended unless all later
+/// ones are dropped.
 #[derive(Default)]
-pub(crate) struct Place {
+pub(crate) struct PushTicket {
     /// Cancelled when the copy before this one has ended.
     pub(crate) previous: Option<CancellationToken>,
     ended: CancellationToken,
 }
 
 impl PushOrder {
-    pub(crate) fn next(&mut self, repository: &RepositoryId) -> Place {
+    pub(crate) fn next(&mut self, repository: &RepositoryId) -> PushTicket {
         let ended = CancellationToken::new();
-        Place { previous: self.0.insert(repository.clone(), ended.clone()), ended }
+        PushTicket { previous: self.0.insert(repository.clone(), ended.clone()), ended }
     }
 }
 
-impl Place {
+impl PushTicket {
     pub(crate) async fn wait(&self) {
         if let Some(previous) = &self.previous {
             previous.cancelled().await;

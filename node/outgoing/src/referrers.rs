@@ -40,8 +40,9 @@ enum Listing {
 }
 
 impl RegistryClient {
-    /// Returns the digests of the manifests that refer to `subject`, at most [`MAX_REFERRERS`], and whether these are all. If
-    /// the registry has no referrers API or does not allow its use, returns those in the index under the fallback tag.
+    /// Returns the digests of the manifests that refer to `subject`, at most [`MAX_REFERRERS`], and whether these are
+    /// all. If the registry has no referrers API or does not allow its use, returns those in the index under the
+    /// fallback tag.
     #[boxed]
     pub async fn referrers(
         &self,
@@ -123,7 +124,8 @@ impl RegistryClient {
         Ok(Listing::Listed(referrers, is_complete))
     }
 
-    /// Whether the registry neither has a tag nor says that it lacks it. For other requests, a denial can mean "not found".
+    /// Whether the registry neither has a tag nor says that it lacks it. For other requests, a denial can mean "not
+    /// found".
     #[boxed]
     pub async fn hides_tag(&self, name: &RepositoryName, tag: &Tag) -> bool {
         let Ok(url) = self.url(&format!("{name}/manifests/{tag}")) else { return true };

@@ -66,7 +66,7 @@ use control::storage::scrub::ScrubState;
 
 /// Services of a node, which are ready to run.
 pub(super) struct Node {
-    /// What tests call without HTTP.
+    /// Entry point of tests that use no HTTP.
     #[cfg(test)]
     pub(super) operations: (Control, Monitors, node_core::registry::Registry),
     router: axum::Router,

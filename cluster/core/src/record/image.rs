@@ -128,9 +128,9 @@ pub struct TrashRecord {
     pub deleted_ms: u64,
     /// The image may be deleted for good after this time.
     pub until_ms: u64,
-    /// Those of `tags` that have the origin [`super::TagOrigin::Client`].
+    /// Subset of `tags` with the origin [`super::TagOrigin::Client`].
     pub client_tags: Vec<Tag>,
-    /// Those of `tags` that have the origin [`super::TagOrigin::Upstream`].
+    /// Subset of `tags` with the origin [`super::TagOrigin::Upstream`].
     pub upstream_tags: Vec<Tag>,
     /// See [`ImageState::is_from_upstream`].
     pub is_from_upstream: bool,

@@ -178,7 +178,7 @@ pub struct TagRecord {
     pub origin: Option<TagOrigin>,
 }
 
-/// Who set a tag last.
+/// Author of a tag's last change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TagOrigin {
     /// A push, a copy or a replication.

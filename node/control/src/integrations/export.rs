@@ -25,7 +25,7 @@ use crate::dead_letter::is_retry_due;
 use crate::events::payload::{EventDetail, from_event_info, to_event_info};
 use crate::job_run::error::JobError;
 use crate::job_run::progress::{JobProgress, JobResult};
-use crate::push_order::{Place, PushOrder};
+use crate::push_order::{PushOrder, PushTicket};
 use crate::replication::PendingEvents;
 use node_core::registry::tagged_images::{TaggedImage, images};
 use node_core::registry::{Registry, RegistryError};
@@ -162,7 +162,7 @@ impl ExportRun<'_> {
         let mut failures: BTreeMap<RepositoryId, u32> = BTreeMap::new();
         for task in letters.into_iter().filter_map(Task::of_letter) {
             let failures = failures.entry(task.step.repository().clone()).or_default();
-            if *failures < MAX_RETRY_FAILURES && self.execute(task, &Place::default()).await?.is_some() {
+            if *failures < MAX_RETRY_FAILURES && self.execute(task, &PushTicket::default()).await?.is_some() {
                 *failures += 1;
             }
         }
@@ -178,10 +178,10 @@ impl ExportRun<'_> {
     ) -> Result<(), JobError> {
         let (mut running, mut order) = (FuturesUnordered::new(), PushOrder::default());
         for task in tasks {
-            let place = order.next(task.step.repository());
+            let ticket = order.next(task.step.repository());
             running.push(async move {
-                let failure = self.execute(task, &place).await?;
-                place.end().await;
+                let failure = self.execute(task, &ticket).await?;
+                ticket.end().await;
                 Ok::<_, JobError>(failure)
             });
             if running.len() == MAX_CONCURRENT_IMAGES
@@ -196,10 +196,10 @@ impl ExportRun<'_> {
         Ok(())
     }
 
-    /// Executes a task in its place. If it fails, stores it as a dead letter and returns the reason.
-    async fn execute(&self, task: Task, place: &Place) -> Result<Option<String>, JobError> {
+    /// Executes a task in its turn. If it fails, stores it as a dead letter and returns the reason.
+    async fn execute(&self, task: Task, ticket: &PushTicket) -> Result<Option<String>, JobError> {
         let (Task { step, event, letter }, metadata, job) = (task, &self.registry.metadata, &self.job);
-        let Err(error) = self.exporter.execute(&step, place.wait()).await else {
+        let Err(error) = self.exporter.execute(&step, ticket.wait()).await else {
             if let Some(id) = letter {
                 dead_letter::remove(metadata, job, &id).await?;
             }

@@ -4,7 +4,7 @@
 //! The result is stored with each image, so that another run continues where this one was interrupted.
 
 use crate::documents::Document as _;
-use crate::push_order::{Place, PushOrder};
+use crate::push_order::{PushOrder, PushTicket};
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -116,13 +116,13 @@ pub(crate) async fn run(
 async fn copy<'i>(
     replication: &Replication<'_, JobContext>,
     image: &'i TaggedImage,
-    place: Place,
+    ticket: PushTicket,
 ) -> Result<(&'i TaggedImage, Option<String>), RegistryError> {
     let destination =
         RepositoryId { registry: replication.target.clone(), name: image.repository.name.clone() };
     let outcome =
-        replication.copy(&image.repository, image.digest, &TagSelection::All, &destination, &place).await?;
-    place.end().await;
+        replication.copy(&image.repository, image.digest, &TagSelection::All, &destination, &ticket).await?;
+    ticket.end().await;
     Ok((image, outcome))
 }
 

@@ -131,10 +131,10 @@ async fn execute(
     };
     let mut order = PushOrder::default();
     let steps = futures::stream::iter(steps).map(|step| {
-        let place = order.next(step.repository());
+        let ticket = order.next(step.repository());
         async move {
-            replication.execute(step, &place).await?;
-            place.end().await;
+            replication.execute(step, &ticket).await?;
+            ticket.end().await;
             Ok(())
         }
     });

@@ -22,7 +22,7 @@ use node_core::registry::{RefusableResult, RegistryError, RegistryResult as Resu
 use node_core::telemetry::log::error_chain;
 
 use super::retries;
-use crate::push_order::Place;
+use crate::push_order::PushTicket;
 
 /// Failure code of an image that is tried again.
 const UPSTREAM_UNAVAILABLE: &str = "UpstreamUnavailable";
@@ -58,7 +58,7 @@ impl<A: Admission> Replication<'_, A> {
     ///
     /// # Errors
     /// Only temporary failures. A permanent failure is stored with the image instead.
-    pub(crate) async fn execute(&self, step: Step, place: &Place) -> Result<()> {
+    pub(crate) async fn execute(&self, step: Step, ticket: &PushTicket) -> Result<()> {
         let (Step::Copy { repository, .. }
         | Step::Untag { repository, .. }
         | Step::Delete { repository, .. }) = &step;
@@ -70,12 +70,12 @@ impl<A: Admission> Replication<'_, A> {
         };
         let there = RepositoryId { registry: self.target.clone(), name: repository.name.clone() };
         if let Step::Copy { repository, digest, tags } = &step {
-            return self.copy(repository, *digest, tags, &there, place).await.map(drop);
+            return self.copy(repository, *digest, tags, &there, ticket).await.map(drop);
         }
         if replicated_kinds == ReplicatedChanges::Pushes || !self.admission.admits(self.source, &there)? {
             return Ok(());
         }
-        place.wait().await;
+        ticket.wait().await;
         let Some(deletion) = self.deletion(&step, there)? else { return Ok(()) };
         let command = Command::from(deletion).with_author(self.author());
         match self.registry.metadata.propose(command).await? {
@@ -118,7 +118,7 @@ impl<A: Admission> Replication<'_, A> {
         digest: Digest,
         tags: &TagSelection,
         target_repository: &RepositoryId,
-        place: &Place,
+        ticket: &PushTicket,
     ) -> Result<Option<String>> {
         let failure = if !self.admission.admits(self.source, target_repository)? {
             Some((
@@ -127,7 +127,7 @@ impl<A: Admission> Replication<'_, A> {
             ))
         } else {
             let copied = match images::complete_for_job(self.registry, repository, digest).await {
-                Ok(image) => self.copy_admitted(repository, image, tags, target_repository, place).await,
+                Ok(image) => self.copy_admitted(repository, image, tags, target_repository, ticket).await,
                 Err(ImageError::Upstream { source, .. }) => Ok(Err(ImageCopyError::Upstream(source))),
                 Err(ImageError::TooMany(refusal)) => Ok(Err(refusal.into())),
                 Err(ImageError::Registry(error)) => Err(error),
@@ -177,7 +177,7 @@ impl<A: Admission> Replication<'_, A> {
         CompleteImage { whole, lease: _lease }: CompleteImage,
         tags: &TagSelection,
         to: &RepositoryId,
-        place: &Place,
+        ticket: &PushTicket,
     ) -> RefusableResult<(), ImageCopyError> {
         let mut manifests = whole.manifests;
         if let Some(image) = manifests.last_mut() {
@@ -193,7 +193,7 @@ impl<A: Admission> Replication<'_, A> {
         self.registry
             .copy_image(
                 ImageCopy { from, manifests, to, scenario, immutable_tags, by },
-                place.previous.as_ref(),
+                ticket.previous.as_ref(),
             )
             .await
     }

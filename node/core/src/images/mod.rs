@@ -98,7 +98,7 @@ pub struct Forward {
     pub node: NodeId,
     /// Whether [`Route::Cached`] has an answer.
     pub is_cached: bool,
-    /// What that node compares with upstream.
+    /// The content that this other node compares with upstream.
     pub checks: Checked,
 }
 
@@ -106,11 +106,11 @@ pub struct Forward {
 pub enum Checked {
     /// The requested manifest or layer.
     Content,
-    /// What is attached to this manifest.
+    /// The attachments of this manifest.
     Referrers(proto::digest::Digest),
 }
 
-/// What a client that sends `HEAD` may be about to do.
+/// Possible next step of a client that sends `HEAD`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Intent {
     Pull,
@@ -142,11 +142,11 @@ pub fn may_fetch(actor: &Actor, repository: &RepositoryId, upstream: &Upstream) 
         || actor.without_scope().may(PolicyAction::ImportUpstreamImage, repository)?)
 }
 
-/// Who asks upstream for a request.
+/// Node that asks upstream for a request.
 pub(crate) enum Fetcher {
     ThisNode,
     Other(NodeId),
-    /// What is cached is served as it is.
+    /// Cached content is served unchecked.
     Nobody,
 }
 

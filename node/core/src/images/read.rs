@@ -241,7 +241,7 @@ impl Reader<'_> {
                         checks: Checked::Referrers(digest),
                     }));
                 }
-                // Without an answer, the gate decides with the signatures that are here.
+                // Without an answer, the gate decides with the stored signatures.
                 Fetcher::ThisNode => {
                     _ = cache
                         .revalidate(

@@ -50,9 +50,9 @@ pub struct Open {
 )]
 pub enum Layer {
     Stored(BlobCopy, BlobRecord),
-    /// It is being fetched from upstream, and has this size. Smaller layers are checked before any byte is sent.
+    /// A running fetch from upstream, with the layer's size in bytes. Smaller layers are checked before any byte is sent.
     Arriving(Arc<LayerImport>, u64),
-    /// It comes from upstream and cannot be stored, for example because the disk is full.
+    /// A layer from upstream that cannot be stored, for example because the disk is full.
     PassedOn(PassedLayer),
 }
 

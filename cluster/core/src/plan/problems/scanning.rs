@@ -24,8 +24,8 @@ pub struct ScanningFacts {
     pub has_updates: bool,
     pub failed_sources: Vec<FailedSource>,
     pub gates: Vec<ScanGate>,
-    /// Gates in use that ask for signatures and are from before format level 15: their registries, unless it is the default
-    /// one, and their patterns. Empty while the cluster has an older level.
+    /// Gates in use that ask for signatures and are from before format level 15: their registries, unless it is the
+    /// default one, and their patterns. Empty while the cluster has an older level.
     pub old_signature_gates: Vec<(Option<RegistryId>, String)>,
 }
 

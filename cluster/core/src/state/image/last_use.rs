@@ -1,4 +1,5 @@
-//! When an image was last used, and whether it lost a tag or an index. Lifecycle rules and the eviction of cached images go by this.
+//! When an image was last used, and whether it lost a tag or an index. Lifecycle rules and the eviction of cached
+//! images go by this.
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,5 @@
-//! Finds the parts and attachments of images in the trash. Its records have no rows for indexes and referrers, so these read all of a
-//! repository's trash.
+//! Finds the parts and attachments of images in the trash. Its records have no rows for indexes and referrers, so these
+//! read all of a repository's trash.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -23,7 +23,7 @@ use crate::view::View;
 /// How much belongs to an image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Extent {
-    /// The entries of its indexes, at every level: what a client pulls.
+    /// The entries of its indexes, at every level. A client pulls these.
     Parts,
     /// Also everything that is attached to any of these. Archived manifests count as missing.
     Copy,

@@ -14,7 +14,7 @@ pub enum TagPlan {
     DeletedHere,
 }
 
-/// What this registry knows of a tag.
+/// State of a tag in this registry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct KnownTag {
     /// Image that it names here.

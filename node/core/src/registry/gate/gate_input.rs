@@ -60,7 +60,8 @@ enum ManifestKind {
     UnknownLayers,
 }
 
-/// Collects the input of `gate`. `None`: the manifest is no image and contains only documents, so gates do not apply to it.
+/// Collects the input of `gate`. `None`: the manifest is no image and contains only documents, so gates do not apply to
+/// it.
 pub(super) async fn collect(
     registry: &Registry,
     repository: &RepositoryId,

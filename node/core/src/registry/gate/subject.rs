@@ -33,7 +33,7 @@ pub(super) struct Subject {
     pub(super) related: Related,
 }
 
-/// What a client gets with a manifest.
+/// Content that a client gets with a manifest.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Contents {
     /// Digest of the image or index itself.
@@ -46,7 +46,7 @@ pub(super) struct Contents {
     pub(super) index_of_layers: Option<Digest>,
 }
 
-/// What else the repository says about a manifest. It changes only with an event, or when a VEX document gets a layer.
+/// Further facts about a manifest in its repository. They change only with an event, or when a VEX document gets a layer.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Related {
     pub(super) role: Role,

@@ -67,9 +67,9 @@ pub fn import_mark(reader: &StateReader) -> Result<String> {
 }
 
 impl Registry {
-    /// Prepares the push of a client during a move. Refuses to take an immutable tag that the source has for another image,
-    /// also before it is copied. Fetches the layers that only the source has, since a client that adds a tag to an image
-    /// sends none of them. If that fails, the push is refused for its missing blobs.
+    /// Prepares the push of a client during a move. Refuses to take an immutable tag that the source has for another
+    /// image, also before it is copied. Fetches the layers that only the source has, since a client that adds a tag to
+    /// an image sends none of them. If that fails, the push is refused for its missing blobs.
     pub(in crate::registry) async fn check_against_move(
         &self,
         repository: &RepositoryId,

@@ -15,8 +15,8 @@ use crate::registry::host_names::HostNames;
 pub enum MirrorTarget {
     /// A repository of a cache of the host.
     Cached(RepositoryName),
-    /// The name begins with the prefix of the cache. It is that of a repository of the cache, unless upstream lacks what is
-    /// asked for there. Then it is a name in the other registry, and the repository is `whole`.
+    /// The name begins with the prefix of the cache. It is that of a repository of the cache, unless upstream lacks
+    /// what is asked for there. Then it is a name in the other registry, and the repository is `whole`.
     Ambiguous { name: RepositoryName, whole: RepositoryName },
     /// The host is this cluster.
     Own,

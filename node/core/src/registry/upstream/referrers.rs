@@ -157,8 +157,8 @@ impl PullThroughCache {
         dropped.inspect_err(|error| log_refresh_error(repository, error)).unwrap_or(false)
     }
 
-    /// Deletes those of a subject's attachments that were only fetched, if upstream still has the subject: a registry that has
-    /// lost or hides an image says nothing about its signatures. Returns whether it deleted any.
+    /// Deletes those of a subject's attachments that were only fetched, if upstream still has the subject: a registry
+    /// that has lost or hides an image says nothing about its signatures. Returns whether it deleted any.
     async fn drop_withdrawn(
         &self,
         registry: &Registry,
