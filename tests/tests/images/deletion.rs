@@ -1,10 +1,13 @@
 //! Tests `DELETE /api/v1/images`, and restoring deleted images.
 
 use serde_json::{Value, json};
+use tests::amazon::access_key;
+use tests::cluster::run_shoal;
 use tests::content::{json_bytes, media_type};
 use tests::http::Client;
 use tests::raw::HttpResponse;
-use tests::registry::unique_repository;
+use tests::registry::{Image, unique_repository};
+use tests::signing_client::SigningClient;
 
 use crate::images::{assert_refused, attach, get, node, post, push_index, string_fields};
 
@@ -159,4 +162,58 @@ fn the_platforms_of_a_deleted_index_displace_no_image() {
     assert_eq!(plan["whole_images"], json!({"images": 1, "expire": 0, "archive": 0}));
     let untagged = get(&root, &format!("/api/v1/images?repository={repository}&tagged=false"));
     assert_eq!(string_fields(&untagged["images"], "role"), ["leftover"; 2]);
+}
+
+#[test]
+fn a_signature_that_was_withdrawn_does_not_come_back_with_its_image() {
+    let (root, repository) = (node().root(), unique_repository("deleted"));
+    let (index, _) = push_index(&root, &repository, "v1");
+    let signature = format!("{}.sig", index.replace(':', "-"));
+    let withdrawn = root.push_image(&repository, &signature).digest;
+    let sbom = attach(&root, &repository, &index);
+    deleted(&root, &format!("{repository}:{signature}"), "");
+    // The trash has times in milliseconds.
+    std::thread::sleep(std::time::Duration::from_millis(2));
+    deleted(&root, &format!("{repository}:v1"), "");
+    undo(&root, &json!({"image": format!("{repository}:v1")})).assert_status(200);
+    assert_eq!(["v1", &sbom, &signature].map(|name| status(&root, &repository, name)), [200, 200, 404]);
+
+    deleted(&root, &format!("{repository}:v1"), "");
+    undo(&root, &json!({"image": format!("{repository}@{withdrawn}")})).assert_status(200);
+    assert_eq!(["v1", &signature].map(|name| status(&root, &repository, name)), [404, 200]);
+}
+
+#[test]
+fn attachments_that_are_older_than_their_image_come_back_after_a_lifecycle_run() {
+    let (root, repository) = (node().root(), unique_repository("deleted"));
+    let image = Image::new(&repository);
+    let signatures: Vec<String> =
+        (0..9).map(|number| format!("{}.{number}", image.digest.replace(':', "-"))).collect();
+    signatures.iter().for_each(|tag| _ = root.push_image(&repository, tag));
+    root.push(&image, "v1");
+    root.push_image(&repository, "v2");
+    let selection = json!({"tagStatus": "any", "countType": "imageCountMoreThan", "countNumber": 1});
+    let policy =
+        json!({"rules": [{"rulePriority": 1, "selection": selection, "action": {"type": "expire"}}]});
+    let mut request = json!({"repository": repository, "policy": policy.to_string()});
+    request["apply"] = post(&root, "/api/v1/lifecycle", &request).json()["id"].take();
+    assert_eq!(post(&root, "/api/v1/lifecycle", &request).json()["expire"], 10);
+    undo(&root, &json!({"image": format!("{repository}:v1")})).assert_status(200);
+    assert!(signatures.iter().all(|tag| status(&root, &repository, tag) == 200));
+}
+
+#[test]
+fn an_image_with_an_archived_attachment_is_not_moved() {
+    let (root, repository) = (node().root(), unique_repository("deleted"));
+    let (index, _) = push_index(&root, &repository, "v1");
+    let sbom = attach(&root, &repository, &index);
+    let input = json!({"repositoryName": repository, "imageId": {"imageDigest": sbom}, "targetStorageClass": "ARCHIVE"});
+    SigningClient::new(&access_key(node()))
+        .call(node().host(), "UpdateImageStorageClass", &input)
+        .assert_status(200);
+    let moved =
+        run_shoal(node(), &["image", "move", &format!("{repository}:v1"), &format!("{repository}/new")]);
+    let said = String::from_utf8_lossy(&moved.stderr);
+    assert!(!moved.status.success() && said.contains(&format!("{sbom} is archived")), "{said}");
+    assert_eq!(status(&root, &repository, "v1"), 200);
 }

@@ -18,7 +18,7 @@ use crate::names::named_tag;
 use cluster_core::command::image::{ImageCommand, ImageIdentifier};
 use cluster_core::key::RepositoryId;
 use cluster_core::state;
-use cluster_core::state::image::Whole;
+use cluster_core::state::image::{Extent, Whole, whole};
 use macros::boxed;
 use node_core::images::{self, ImageError, Purpose};
 use node_core::images::{CompleteImage, Completion, Deletion};
@@ -120,6 +120,9 @@ async fn copy_once(
     manifests.last_mut().ok_or(Error::NoImage)?.tags = tags.to_vec();
     if from != to {
         refuse_incomplete(&missing)?;
+        if purpose == Purpose::Move {
+            refuse_archived(control, from, &digest)?;
+        }
     }
     let all_tags: Vec<Tag> = manifests.iter().flat_map(|manifest| manifest.tags.clone()).collect();
     actor.require_on_image(Ecr::PutImage, to, &all_tags).map_err(Error::from)?;
@@ -145,6 +148,21 @@ fn refuse_incomplete(missing: &[Digest]) -> Result<()> {
          platform by its digest. For a cache, `shoal cache test` says whether its upstream responds",
         missing.len()
     )))
+}
+
+/// A copy leaves out archived attachments, and a move would then delete them.
+fn refuse_archived(control: &Control, repository: &RepositoryId, image: &Digest) -> Result<()> {
+    let reader = control.metadata.read_local()?;
+    let all = tokio::task::block_in_place(|| whole(&reader, repository, image, Extent::Restore))?;
+    for part in all.map_err(Error::invalid)?.digests() {
+        if state::image::is_archived(&reader, repository, &part)? {
+            return Err(Error::Conflict(format!(
+                "the attachment {part} is archived, and would be lost: restore it with `aws ecr \
+                 update-image-storage-class` or delete it, then move the image again"
+            )));
+        }
+    }
+    Ok(())
 }
 
 fn copied(to: &RepositoryId, tag: Option<&Tag>, digest: Digest) -> ImageCopied {

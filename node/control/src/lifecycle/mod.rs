@@ -9,7 +9,7 @@ pub mod policies;
 pub mod preview;
 pub mod pulls;
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 use cluster_core::plan::lifecycle::{LifecycleDecision, LifecycleImage};
 use cluster_core::record::RepositoryDocument;
@@ -23,7 +23,7 @@ use crate::names::tag_names;
 use crate::{Control, Error, Result};
 use node_core::auth::actor::Actor;
 use node_core::telemetry::log::now_ms;
-use plan::{LifecycleCounts, RepositoryPlan, execute_steps};
+use plan::{LifecycleCounts, LifecycleStep, RepositoryPlan, execute_steps};
 use proto::ecr::OperationName as Ecr;
 
 /// Maximum number of decisions in a response.
@@ -79,7 +79,7 @@ pub async fn plan(control: &Control, actor: &Actor, request: LifecyclePlanReques
         }
         let steps: Vec<_> = plan.steps(&repository).collect();
         tokio::task::block_in_place(|| {
-            steps.iter().try_for_each(|(_, image)| {
+            steps.iter().try_for_each(|LifecycleStep { command: image, .. }| {
                 let action =
                     if image.action == Action::Archive { Ecr::UpdateImageStorageClass } else { action };
                 let tags = if image.only_tags.is_empty() { &image.tags } else { &image.only_tags };
@@ -155,7 +155,7 @@ fn plan_document(plan: &RepositoryPlan, id: String, freed_bytes: u64) -> Lifecyc
         expire: due.len() as u64 - archive,
         archive,
         untag: due_tags.len() as u64,
-        whole_images: Some(plan.whole_images(&[])),
+        whole_images: Some(plan.whole_images(&BTreeSet::new())),
         accepts_usage_options: false,
         kept: 0,
         freed_bytes,

@@ -86,8 +86,8 @@ impl RepositoryPlan {
     }
 
     /// Counts the manifests that have the role of an image. Those in `kept` have not changed, although they were due.
-    pub(crate) fn whole_images(&self, kept: &[Digest]) -> PlannedImages {
-        let (mut due, kept) = (self.due(), BTreeSet::from_iter(kept));
+    pub(crate) fn whole_images(&self, kept: &BTreeSet<Digest>) -> PlannedImages {
+        let mut due = self.due();
         due.retain(|due| due.image.role == Role::Image && !kept.contains(&due.image.digest));
         let archive = due.iter().filter(|due| due.action == Action::Archive).count() as u64;
         let images = self.images.iter().filter(|image| image.role == Role::Image).count() as u64;
@@ -103,8 +103,8 @@ impl RepositoryPlan {
         due_tags(&self.policy, &self.images, &self.decisions)
     }
 
-    /// Returns the priority of the rule and the command for each image that changes, as input for [`execute_steps`].
-    pub(crate) fn steps(&self, repository: &RepositoryId) -> impl Iterator<Item = (u32, DeleteOrArchive)> {
+    /// Returns a step for each image that changes, as input for [`execute_steps`].
+    pub(crate) fn steps(&self, repository: &RepositoryId) -> impl Iterator<Item = LifecycleStep> {
         let command = move |image: &LifecycleImage, action, only_tags| DeleteOrArchive {
             repository: repository.clone(),
             digest: image.digest,
@@ -116,13 +116,14 @@ impl RepositoryPlan {
             action,
             only_tags,
         };
-        let images =
-            self.due().into_iter().map(move |due| (due.priority, command(due.image, due.action, Vec::new())));
-        images.chain(
-            self.due_tags()
-                .into_iter()
-                .map(move |due| (due.priority, command(due.image, Action::Expire, due.tags))),
-        )
+        let images = self.due().into_iter().map(move |DueImage { image, priority, action }| LifecycleStep {
+            priority,
+            command: command(image, action, Vec::new()),
+            subjects: image.subjects.clone(),
+        });
+        images.chain(self.due_tags().into_iter().map(move |DueTags { image, priority, tags }| {
+            LifecycleStep { priority, command: command(image, Action::Expire, tags), subjects: Vec::new() }
+        }))
     }
 
     /// Returns a hash that is equal for plans that do the same to the same images.
@@ -189,25 +190,39 @@ pub(crate) struct LifecycleCounts {
     /// Number of images that have only lost tags.
     pub(crate) untagged: u64,
     /// Images that have changed since they were planned and were kept.
-    pub(crate) kept: Vec<Digest>,
+    pub(crate) kept: BTreeSet<Digest>,
 }
 
-/// Expires and archives images in this order, on behalf of `by`. Calls `on_progress` with the number of images after
-/// each batch. If the future is dropped, finished commands keep their effect.
+pub(crate) struct LifecycleStep {
+    /// Priority of the rule.
+    priority: u32,
+    pub(crate) command: DeleteOrArchive,
+    /// The step is left out if one of these is kept because it has changed.
+    subjects: Vec<Digest>,
+}
+
+/// Expires and archives images in this order, then their attachments, on behalf of `by`. So an image that is pulled
+/// meanwhile keeps its signatures, and the trash can tell them from withdrawn ones. Calls `on_progress` with the number
+/// of images after each batch. If the future is dropped, finished commands keep their effect.
 pub(crate) async fn execute_steps(
     metadata: &Metadata,
-    steps: &[(u32, DeleteOrArchive)],
+    steps: &[LifecycleStep],
     by: &Author,
     on_progress: impl Fn(usize),
 ) -> Result<LifecycleCounts> {
     let mut counts = LifecycleCounts::default();
-    for batch in steps.chunks(MAX_CONCURRENT_STEPS) {
-        let command = |(_, image): &(u32, DeleteOrArchive)| {
-            Command::from(ImageCommand::DeleteOrArchive(image.clone())).with_author(by)
-        };
-        let responses = propose_all(metadata, batch.iter().map(command)).await?;
-        for ((priority, image), response) in batch.iter().zip(responses) {
-            let DeleteOrArchive { repository, digest, action, only_tags, .. } = image;
+    let (images, attached): (Vec<_>, Vec<_>) = steps.iter().partition(|step| step.subjects.is_empty());
+    for batch in images.chunks(MAX_CONCURRENT_STEPS).chain(attached.chunks(MAX_CONCURRENT_STEPS)) {
+        let (kept, due): (Vec<&LifecycleStep>, Vec<&LifecycleStep>) =
+            batch.iter().partition(|step| step.subjects.iter().any(|subject| counts.kept.contains(subject)));
+        counts.kept.extend(kept.iter().map(|step| step.command.digest));
+        let commands: Vec<Command> = due
+            .iter()
+            .map(|step| Command::from(ImageCommand::DeleteOrArchive(step.command.clone())).with_author(by))
+            .collect();
+        let responses = propose_all(metadata, commands.into_iter()).await?;
+        for (LifecycleStep { priority, command, .. }, response) in due.into_iter().zip(responses) {
+            let DeleteOrArchive { repository, digest, action, only_tags, .. } = command;
             match response {
                 Response::ImagesDeleted(_) => counts.expired += 1,
                 Response::ImageChanged => counts.archived += 1,
@@ -218,7 +233,7 @@ pub(crate) async fn execute_steps(
                 }
                 Response::ImageRefused(why) => {
                     tracing::info!(%repository, %digest, priority, ?why, "kept an image that has changed");
-                    counts.kept.push(*digest);
+                    counts.kept.insert(*digest);
                     continue;
                 }
                 _ => return Err(RegistryError::Unexpected),

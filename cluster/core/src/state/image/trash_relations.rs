@@ -95,13 +95,13 @@ pub fn needed_by_other_trash<V: View>(
 }
 
 /// Returns the image in the trash of which a manifest there is a platform or an attachment, or else the manifest itself.
-pub fn trashed_owner<V: View>(view: &V, id: &RepositoryId, mut digest: Digest) -> StateResult<Digest, V> {
+pub fn trashed_owner<V: View>(view: &V, id: &RepositoryId, first: Digest) -> StateResult<Digest, V> {
     let mut all = trash(view, id, None, usize::MAX)?.items;
     // A platform of several indexes was deleted with the last of them.
     all.sort_by_key(|(_, record)| record.deleted_ms);
     let indexes = indexes_of_platforms(view, id, &all)?;
     // Each record is visited once, because tags can form a circle.
-    let mut unvisited = BTreeMap::from_iter(all);
+    let (mut digest, mut unvisited) = (first, BTreeMap::from_iter(all));
     while let Some(part) =
         unvisited.remove(&digest).filter(|part| !part.tags.iter().any(|tag| is_own_tag(tag, &digest)))
     {
@@ -110,11 +110,13 @@ pub fn trashed_owner<V: View>(view: &V, id: &RepositoryId, mut digest: Digest) -
         let whole = part.subject.or(named.or(indexes.get(&digest)).copied());
         digest = whole.filter(|whole| unvisited.contains_key(whole)).unwrap_or(digest);
     }
-    Ok(digest)
+    let belongs =
+        digest == first || trashed_whole(view, id, &digest)?.ok().is_none_or(|all| all.contains(&first));
+    Ok(if belongs { digest } else { first })
 }
 
 /// Returns the manifests in the trash that belong to an image, followed by the image itself. Empty if the image is not
-/// in the trash.
+/// in the trash. An attachment that was deleted before the image is left out: it may be a withdrawn signature.
 pub fn trashed_whole<V: View>(
     view: &V,
     id: &RepositoryId,
@@ -123,7 +125,11 @@ pub fn trashed_whole<V: View>(
     let mut referrers: BTreeMap<Digest, Vec<Digest>> = BTreeMap::new();
     // Manifests with fallback tags, by the part of the tag that names the subject.
     let mut attached: BTreeMap<String, Vec<Digest>> = BTreeMap::new();
+    let Some(TrashRecord { deleted_ms, .. }) = trashed(view, id, digest)? else { return Ok(Ok(Vec::new())) };
     for (referrer, record) in trash(view, id, None, usize::MAX)?.items {
+        if record.deleted_ms < deleted_ms {
+            continue;
+        }
         if let Some(subject) = record.subject {
             referrers.entry(subject).or_default().push(referrer);
         }
