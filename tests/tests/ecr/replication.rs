@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use tests::Server;
 use tests::amazon::{access_key, access_key_of};
 use tests::cluster::{CLUSTER_TIMEOUT, Cluster, run_shoal};
-use tests::content::{image, json_bytes, sha256, unique_bytes};
+use tests::content::{image, json_bytes, media_type, sha256, unique_bytes};
 use tests::http::Client;
 use tests::principal::create_account;
 use tests::signing_client::{SigningClient, error_type};
@@ -234,4 +234,33 @@ fn a_backfill_copies_what_was_there_before_and_tells_of_each_image() {
         !String::from_utf8_lossy(&jobs.stdout).contains("backfill"),
         "the job must be deleted after the backfill"
     );
+}
+
+#[test]
+fn a_replica_that_is_tagged_or_protected_in_its_region_stays_whole() {
+    let ground = Fixture::new();
+    let rule = json!({ "destinations": [destination("eu-west-1", "000000000000")], "deleteReplication": { "enabled": true } });
+    ground.replicate(&ground.own, &json!([rule]));
+    let (root, europe) = (ground.node().root(), ground.in_region("eu-west-1", 0));
+    let images = ["tagged", "protected", "plain"].map(|tag| {
+        let [index, platform, _] = root.push_platforms("app", tag);
+        let signature = format!("{}.sig", index.replace(':', "-"));
+        let signed = root.push_image("app", &signature);
+        ground.wait_for_statuses("app", &signed.digest, &[("eu-west-1", "COMPLETE", None)]);
+        [index, platform, signature]
+    });
+    let index = europe.get("/v2/app/manifests/tagged").send().body;
+    europe.put_manifest("app", "in-production", media_type::INDEX, &index).assert_status(201);
+    let shoal =
+        |arguments: &[&str]| assert!(run_shoal(ground.node(), arguments).status.success(), "{arguments:?}");
+    shoal(&["image", "protect", "app:protected", "--registry", "000000000000/eu-west-1"]);
+
+    shoal(&["image", "delete", "app:tagged", "app:protected", "app:plain", "--yes"]);
+    wait_until("the deletions to be replicated", CLUSTER_TIMEOUT, || {
+        images[2].iter().all(|name| !europe.has_manifest("app", name))
+    });
+    for name in images[..2].iter().flatten() {
+        assert!(europe.has_manifest("app", name), "{name}");
+    }
+    assert_eq!(["in-production", "tagged"].map(|tag| europe.has_manifest("app", tag)), [true, false]);
 }

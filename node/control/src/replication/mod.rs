@@ -7,6 +7,7 @@
 pub(crate) mod backfill;
 pub mod backfills;
 pub mod configuration;
+mod deletion;
 mod retries;
 pub(crate) mod steps;
 

@@ -21,7 +21,7 @@ use node_core::registry::tagged_images::tags_pointing_to;
 use node_core::registry::{RefusableResult, RegistryError, RegistryResult as Result};
 use node_core::telemetry::log::error_chain;
 
-use super::retries;
+use super::{deletion, retries};
 use crate::push_order::PushTicket;
 
 /// Failure code of an image that is tried again.
@@ -76,7 +76,11 @@ impl<A: Admission> Replication<'_, A> {
             return Ok(());
         }
         ticket.wait().await;
-        let Some(deletion) = self.deletion(&step, there)? else { return Ok(()) };
+        // The steps before this one must be visible, since they may have removed the image's tags.
+        let reader = self.registry.metadata.read().await?;
+        let planned = tokio::task::block_in_place(|| deletion::command(&reader, &step, there))?;
+        drop(reader);
+        let Some(deletion) = planned else { return Ok(()) };
         let command = Command::from(deletion).with_author(self.author());
         match self.registry.metadata.propose(command).await? {
             Response::Deleted | Response::NotFound => Ok(()),
@@ -84,30 +88,6 @@ impl<A: Admission> Replication<'_, A> {
             Response::ImageRefused(ImageRefusal::Protected) => Ok(()),
             _ => Err(RegistryError::Unexpected),
         }
-    }
-
-    /// Returns the command that repeats a deletion in the target repository. `None`: the tag or image exists in the
-    /// source again, or is not in the target.
-    fn deletion(&self, step: &Step, target_repository: RepositoryId) -> Result<Option<ImageCommand>> {
-        let reader = self.registry.metadata.read_local()?;
-        let (is_needed, command) = match step {
-            Step::Copy { .. } => return Ok(None),
-            Step::Untag { repository, tag, digest } => {
-                let is_back_in_source = state::tag::tag(&reader, repository, tag)?.is_some();
-                let current = state::tag::tag(&reader, &target_repository, tag)?;
-                let is_unchanged = current.is_some_and(|record| record.digest == *digest);
-                let (repository, tag, digest) = (target_repository, tag.clone(), Some(*digest));
-                let delete = ImageCommand::DeleteTag { repository, tag, digest };
-                (!is_back_in_source && is_unchanged, delete)
-            }
-            Step::Delete { repository, digest } => {
-                let is_back_in_source = state::manifest::manifest(&reader, repository, digest)?.is_some();
-                let is_in_target = state::manifest::manifest(&reader, &target_repository, digest)?.is_some();
-                let delete = ImageCommand::DeleteManifest { repository: target_repository, digest: *digest };
-                (!is_back_in_source && is_in_target, delete)
-            }
-        };
-        Ok(is_needed.then_some(command))
     }
 
     /// Copies an image with those of `tags` that point to it. If the image cannot be copied, returns the failure code
