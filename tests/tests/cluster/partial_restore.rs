@@ -78,6 +78,8 @@ fn one_repository_is_restored_into_a_running_cluster() {
     let mut cluster = Cluster::start(1);
     let lost = cluster.nodes[0].root().push_image("team/lost", "v1");
     let other = cluster.nodes[0].root().push_image("team/other", "v1");
+    let [_, platform, _] = cluster.nodes[0].root().push_platforms("team/multi", "v1");
+    let platform = cluster.nodes[0].root().get(format!("/v2/team/multi/manifests/{platform}")).send().json();
     let dir = tempfile::tempdir().expect("a directory");
     let (file, blobs) = (dir.path().join("backup"), dir.path().join("blobs"));
     save(&mut cluster, &file, &blobs);
@@ -110,6 +112,14 @@ fn one_repository_is_restored_into_a_running_cluster() {
     let said = String::from_utf8_lossy(&partial.stdout).into_owned();
     assert!(!partial.status.success() && said.contains(&layer.to_string()), "{said}");
     client.get("/v2/team/other/manifests/v1").send().assert_status(404);
+
+    // So is the index of such a platform.
+    let layer: Digest =
+        platform["layers"][0]["digest"].as_str().and_then(|text| text.parse().ok()).expect("a digest");
+    fs::remove_file(blobs.join(blob_path(&layer))).expect("removed");
+    let working = client.push_image("team/multi", "v1");
+    assert!(!target.run_shoal(&[&restore("team/multi")[..], &["--force"]].concat()).status.success());
+    assert_eq!(client.get("/v2/team/multi/manifests/v1").send().body, working.manifest);
 
     let unknown = target.run_shoal(&restore("team/unknown"));
     let said = String::from_utf8_lossy(&unknown.stderr).into_owned();

@@ -9,6 +9,8 @@ use std::path::{Path, PathBuf};
 use proto::backup::{SavedManifest, blob_path};
 use proto::bundle::{BundledImage, SizedDigest};
 use proto::digest::Digest;
+use proto::image_manifests::{entries, is_own_tag};
+use proto::manifest::Manifest;
 use proto::name::{RepositoryName, Tag};
 use serde::Serialize;
 
@@ -65,8 +67,10 @@ pub(crate) fn run(
 ) -> Result<String, ClientError> {
     let registry = Registry::open(&args.options.connection)?;
     let mut restored = Restored { missing: push_blobs(&registry, args, dir, images)?, ..Restored::default() };
+    let mut left_out = BTreeSet::new();
     for image in images {
-        if image.blobs.iter().any(|digest| restored.missing.contains(digest)) {
+        if image.blobs.iter().any(|digest| restored.missing.contains(digest)) || needs_any(image, &left_out) {
+            left_out.insert(image.digest);
             continue;
         }
         let SavedManifest { digest, media_type, content, tags, .. } = image;
@@ -81,6 +85,16 @@ pub(crate) fn run(
         }
     }
     finish(args, &restored)
+}
+
+/// Whether an index has one of `manifests` as a part. A list of referrers needs none of its entries.
+fn needs_any(index: &SavedManifest, manifests: &BTreeSet<Digest>) -> bool {
+    let is_list = !index.tags.is_empty() && !index.tags.iter().any(|tag| is_own_tag(tag, &index.digest));
+    !manifests.is_empty()
+        && !is_list
+        && Manifest::parse(Some(&index.media_type), &index.content).is_ok_and(|parsed| {
+            entries(&parsed).manifests.iter().any(|entry| manifests.contains(&entry.digest))
+        })
 }
 
 /// Sends the blobs of all images. Returns those that are missing or damaged in the directory.
