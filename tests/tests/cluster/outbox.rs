@@ -227,3 +227,61 @@ fn a_build_cache_is_delivered_with_the_layers_that_its_index_lists() {
     wait_until("the delivery", CLUSTER_TIMEOUT, || tag(&cluster.nodes[0], "team/app", "cache").status == 200);
     assert_eq!(cluster.nodes[0].root().get(&path).send().assert_status(200).body, layer);
 }
+
+/// Returns cosign's list of these signatures, whose layers it pushes.
+fn signatures(node: &Server, layers: &[&[u8]]) -> Vec<u8> {
+    let (root, config) = (node.root(), b"{}");
+    layers.iter().chain([&&config[..]]).for_each(|bytes| _ = root.push_blob("team/app", bytes));
+    let mut list = content::image(config, layers);
+    for layer in list["layers"].as_array_mut().expect("layers") {
+        layer["mediaType"] = "application/vnd.dev.cosign.simplesigning.v1+json".into();
+    }
+    content::json_bytes(&list)
+}
+
+#[test]
+fn a_delivery_neither_replaces_signatures_nor_tags_an_index_without_its_platform() {
+    let mut cluster = Cluster::start(1);
+    let mut edge = edge(&mut cluster, "1GiB");
+    let [grown, shrunk] = ["a", "b"].map(|name| {
+        let image = cluster.nodes[0].root().push_image("team/app", name);
+        let tag = format!("{}.sig", image.digest.replace(':', "-"));
+        cluster.nodes[0].root().put_image(
+            "team/app",
+            &tag,
+            &signatures(&cluster.nodes[0], &[name.as_bytes()]),
+        );
+        self::tag(&edge, "team/app", &tag).assert_status(200);
+        tag
+    });
+    kill_cluster(&mut cluster);
+    edge.root().put_image("team/app", &grown, &signatures(&edge, &[b"a", b"edge"]));
+    edge.root().put_image("team/app", &grown, &signatures(&edge, &[b"a", b"edge", b"again"]));
+    edge.root().put_image("team/app", &shrunk, &signatures(&edge, &[b"b", b"edge"]));
+    let [_, platform, _] = edge.root().push_platforms("team/app", "v1");
+    edge.kill();
+
+    restart_cluster(&mut cluster);
+    let (node, working) = (&cluster.nodes[0], push_when_ready(&cluster.nodes[0], "team/app", "v1"));
+    node.root().put_image("team/app", &grown, &signatures(node, &[b"a", b"centre"]));
+    node.root().put_image("team/app", &shrunk, &signatures(node, &[b"centre"]));
+    edge.restart();
+    let set_aside = || {
+        wait_until("the deliveries", CLUSTER_TIMEOUT, || {
+            listed(&edge).iter().all(|push| !push["refused"].is_null())
+        });
+        listed(&edge)
+    };
+    let count = |name: &str| tag(node, "team/app", name).json()["layers"].as_array().map(Vec::len);
+    let refused = set_aside();
+    assert_eq!((refused.len(), count(&grown), count(&shrunk)), (2, Some(4), Some(1)), "{refused:?}");
+
+    node.root().delete(format!("/v2/team/app/manifests/{platform}")).send().assert_status(202);
+    for push in refused {
+        let retried = run_shoal(&edge, &["edge", "outbox", "retry", &push["id"].to_string(), "--force"]);
+        assert!(retried.status.success(), "{}", String::from_utf8_lossy(&retried.stderr));
+    }
+    let refused = set_aside();
+    assert!(refused.len() == 1 && refused[0].to_string().contains(&platform), "{refused:?}");
+    assert_eq!((count(&shrunk), tag(node, "team/app", "v1").body), (Some(3), working.manifest));
+}

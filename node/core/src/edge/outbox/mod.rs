@@ -7,6 +7,7 @@
 
 mod blob_upload;
 mod delivery_result;
+mod whole_image;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -144,6 +145,13 @@ impl OutboxDelivery {
             }
             content => content?,
         };
+        if let Some(platform) = self.lost_platform(push, &content).await? {
+            let reason = format!("the cluster lacks the platform {platform}: push the image again");
+            return Ok(DeliveryResult::Refused(reason));
+        }
+        if let Some(result) = self.join_list(push, &content).await? {
+            return Ok(result);
+        }
         let name = &push.repository.name;
         let target = match &push.reference {
             Reference::Tag(tag) => format!("/v2/{name}/manifests/{}?tag={tag}", push.digest),
