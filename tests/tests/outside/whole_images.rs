@@ -216,6 +216,26 @@ fn a_mirror_finds_a_repository_that_begins_like_the_prefix() {
 }
 
 #[test]
+fn a_copy_in_an_outage_leaves_out_a_signature_whose_layer_is_not_cached() {
+    let other = other_registry();
+    let image = other.root().push_image("app", "v1");
+    let signature = attach(&other.root(), &image);
+    let layer =
+        other.root().get(format!("/v2/app/manifests/{signature}")).send().json()["layers"][0]["digest"]
+            .take();
+    let (link, _) = failing_link(&other, vec![layer.as_str().expect("a digest").to_owned()], OUTAGE);
+    let ground = cache_of(&format!("http://{}", link.host()));
+    let root = ground.root(0);
+    pull(&root, "lan/app", "v1").expect("the image");
+    assert_eq!(root.referrers("lan/app", &image.digest).len(), 1);
+    run(ground.node(), &["image", "copy", "lan/app:v1", "own/app"]);
+    assert_eq!(pull(&root, "own/app", "v1"), Some(image.digest));
+    assert!(
+        !root.has_manifest("own/app", &signature) && ground.node().log().contains("without the attachments")
+    );
+}
+
+#[test]
 fn a_replication_goes_on_after_an_outage_upstream() {
     let other = other_registry();
     let [index, first, second] = other.root().push_platforms("app", "v1");

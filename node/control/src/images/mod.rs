@@ -115,7 +115,7 @@ async fn copy_once(
     let digest = images::read_here(registry, actor, from, reference, purpose).await?.manifest.digest;
     // Within a repository, a copy only adds a tag.
     let completion = if from == to { Completion::Stored } else { Completion::For(actor) };
-    let CompleteImage { whole: Whole { mut manifests, missing, .. }, lease: _lease } =
+    let CompleteImage { whole: Whole { mut manifests, missing, .. }, lease: _lease, .. } =
         images::complete(registry, from, digest, completion).await?;
     manifests.last_mut().ok_or(Error::NoImage)?.tags = tags.to_vec();
     if from != to {

@@ -142,14 +142,18 @@ impl<'a> Exporter<'a> {
         let mut manifests = tokio::task::block_in_place(select)??;
         let mut _lease = None;
         if !manifests.is_empty() && self.registry.upstream_of(repository)?.is_some() {
-            _lease = match images::complete_for_job(self.registry, repository, *digest).await {
-                Ok(complete) => Some(complete.lease),
+            let complete = match images::complete_for_job(self.registry, repository, *digest).await {
+                Ok(complete) => Some(complete),
                 Err(ImageError::Upstream { source, .. }) => return Err(ExportError::Upstream(source)),
                 Err(ImageError::Registry(error)) => return Err(error.into()),
                 // The selection meets these again.
                 Err(_) => None,
             };
             manifests = tokio::task::block_in_place(select)??;
+            if let Some(complete) = complete {
+                manifests.retain(|manifest| !complete.left_out.contains(&manifest.digest));
+                _lease = Some(complete.lease);
+            }
         }
         self.blobs.remove_unused();
         // Held until the whole image is sent, so that other images do not send these blobs again meanwhile.

@@ -154,7 +154,7 @@ impl<A: Admission> Replication<'_, A> {
     async fn copy_admitted(
         &self,
         from: &RepositoryId,
-        CompleteImage { whole, lease: _lease }: CompleteImage,
+        CompleteImage { whole, lease: _lease, .. }: CompleteImage,
         tags: &TagSelection,
         to: &RepositoryId,
         ticket: &PushTicket,

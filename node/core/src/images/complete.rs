@@ -1,5 +1,7 @@
 //! Makes an image ready to be copied: fetches what only upstream has, and keeps it from being evicted.
 
+use std::collections::BTreeSet;
+
 use cluster_core::key::RepositoryId;
 use cluster_core::state::image::Whole;
 use macros::boxed;
@@ -24,6 +26,8 @@ pub enum Completion<'a> {
 pub struct CompleteImage {
     /// Never empty. `missing` has the entries that upstream lacks, too, or that were not fetched.
     pub whole: Whole,
+    /// Attachments whose layers are not cached, and could not be fetched. `whole` lacks them.
+    pub left_out: BTreeSet<Digest>,
     pub lease: ImageLease,
 }
 
@@ -37,9 +41,10 @@ pub async fn complete(
     completion: Completion<'_>,
 ) -> Result<CompleteImage, ImageError> {
     let lease = registry.upstreams.lease(repository, digest).await;
-    if let Some(upstream) = registry.upstream_of(repository)? {
+    let upstream = registry.upstream_of(repository)?;
+    if let Some(upstream) = &upstream {
         let requester = match completion {
-            Completion::For(actor) => may_fetch(actor, repository, &upstream)?.then_some(Requester::User),
+            Completion::For(actor) => may_fetch(actor, repository, upstream)?.then_some(Requester::User),
             Completion::Job => Some(Requester::Job),
             Completion::Stored => None,
         };
@@ -47,11 +52,22 @@ pub async fn complete(
             registry
                 .fetch_whole_image(repository, digest, requester)
                 .await
-                .map_err(ImageError::of_upstream(&upstream))?;
+                .map_err(ImageError::of_upstream(upstream))?;
         }
     }
-    let whole = registry.whole_image(repository, &digest).await??;
-    if whole.manifests.is_empty() { Err(ImageError::NotFound) } else { Ok(CompleteImage { whole, lease }) }
+    let (mut whole, mut left_out) = (registry.whole_image(repository, &digest).await??, BTreeSet::new());
+    if whole.manifests.is_empty() {
+        return Err(ImageError::NotFound);
+    }
+    if upstream.is_some() {
+        left_out =
+            tokio::task::block_in_place(|| registry.incomplete_attachments(repository, &digest, &whole))?;
+        whole.manifests.retain(|manifest| !left_out.contains(&manifest.digest));
+    }
+    if !left_out.is_empty() && !matches!(completion, Completion::Stored) {
+        tracing::warn!(%repository, %digest, ?left_out, "copying a cached image without the attachments that are not cached");
+    }
+    Ok(CompleteImage { whole, left_out, lease })
 }
 
 /// Calls [`complete`] for a replication or an export, if necessary again and alone.

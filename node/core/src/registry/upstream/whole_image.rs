@@ -63,15 +63,37 @@ impl Registry {
             Err(_) if requester == Requester::Job && is_whole().await? => return Ok(()),
             Err(_) => fetch.await,
         };
-        match fetched {
-            Err(error)
-                if (requester == Requester::Job || error.is_outage() || is_denial(&error))
-                    && is_whole().await? =>
-            {
-                Ok(())
+        let Err(error) = fetched else { return Ok(()) };
+        let is_usable = if error.is_outage() || is_denial(&error) {
+            self.has_all_parts(repository, &image).await.map_err(UpstreamError::from)?
+        } else {
+            requester == Requester::Job && is_whole().await?
+        };
+        if is_usable { Ok(()) } else { Err(error) }
+    }
+
+    /// Whether all platforms of an image are here, with their layers.
+    async fn has_all_parts(&self, repository: &RepositoryId, image: &Digest) -> Result<bool> {
+        let reader = self.metadata.read().await?;
+        tokio::task::block_in_place(|| self.has_extent(&reader, repository, image, Extent::Parts))
+    }
+
+    /// Returns the attachments in `copied` of which only the manifest is cached, as after a client has listed them.
+    pub(crate) fn incomplete_attachments(
+        &self,
+        repository: &RepositoryId,
+        image: &Digest,
+        copied: &Whole,
+    ) -> Result<BTreeSet<Digest>> {
+        let parts =
+            whole(&self.metadata.read_local()?, repository, image, Extent::Parts)?.unwrap_or_default();
+        let (parts, mut incomplete) = (BTreeSet::from_iter(parts.digests().chain([*image])), BTreeSet::new());
+        for attachment in copied.digests().filter(|digest| !parts.contains(digest)) {
+            if !is_complete(self, repository, &attachment)? {
+                incomplete.insert(attachment);
             }
-            fetched => fetched,
         }
+        Ok(incomplete)
     }
 
     /// Whether all platforms of an image are here, and the layers of all its manifests. Blocks.
@@ -81,7 +103,17 @@ impl Registry {
         repository: &RepositoryId,
         image: &Digest,
     ) -> Result<bool> {
-        let whole = whole(reader, repository, image, Extent::Copy)?.unwrap_or_default();
+        self.has_extent(reader, repository, image, Extent::Copy)
+    }
+
+    fn has_extent(
+        &self,
+        reader: &StateReader,
+        repository: &RepositoryId,
+        image: &Digest,
+        extent: Extent,
+    ) -> Result<bool> {
+        let whole = whole(reader, repository, image, extent)?.unwrap_or_default();
         for manifest in whole.digests() {
             if !is_complete(self, repository, &manifest)? {
                 return Ok(false);
