@@ -37,10 +37,20 @@ fn cache_of(url: &str) -> Fixture {
 
 /// Returns a way to `other` that fails for paths with one of `texts` while the switch is on.
 fn failing_link(other: &Server, texts: Vec<String>, status: &'static str) -> (MockServer, Arc<AtomicBool>) {
-    let (client, is_down) = (other.root(), Arc::new(AtomicBool::new(true)));
+    let is_down = Arc::new(AtomicBool::new(true));
     let switch = is_down.clone();
-    let link = MockServer::start(move |asked, stream| {
-        if is_down.load(Relaxed) && texts.iter().any(|text| asked.target.contains(text)) {
+    let fails = move |path: &str| is_down.load(Relaxed) && texts.iter().any(|text| path.contains(text));
+    (link_to(other, move |path| fails(path).then_some(status)), switch)
+}
+
+/// Returns a way to `other`. `intercept` sees each path, and may return a status to answer with.
+fn link_to(
+    other: &Server,
+    intercept: impl Fn(&str) -> Option<&'static str> + Send + Sync + 'static,
+) -> MockServer {
+    let client = other.root();
+    MockServer::start(move |asked, stream| {
+        if let Some(status) = intercept(&asked.target) {
             return respond(stream, status, &[], b"");
         }
         let response = client.request(&asked.method, &asked.target).try_send()?;
@@ -50,8 +60,7 @@ fn failing_link(other: &Server, texts: Vec<String>, status: &'static str) -> (Mo
             stream,
             &[format!("HTTP/1.1 {} \r\n{headers}\r\n", response.status).into_bytes(), response.body].concat(),
         )
-    });
-    (link, switch)
+    })
 }
 
 /// Pulls a manifest with its blobs, and returns its digest. `None`: something is not served.
@@ -233,6 +242,27 @@ fn a_copy_in_an_outage_leaves_out_a_signature_whose_layer_is_not_cached() {
     assert!(
         !root.has_manifest("own/app", &signature) && ground.node().log().contains("without the attachments")
     );
+}
+
+#[test]
+fn a_check_by_a_client_that_may_push_waits_for_the_room_that_a_copy_takes() {
+    let (other, is_copying) = (other_registry(), Arc::new(AtomicBool::new(false)));
+    ["v1", "v2"].iter().for_each(|tag| _ = other.root().push_image("app", tag));
+    let flag = is_copying.clone();
+    let link = link_to(&other, move |path| {
+        if path.ends_with(".sig") {
+            flag.store(true, Relaxed);
+            std::thread::sleep(std::time::Duration::from_secs(1));
+        }
+        None
+    });
+    let ground = cache_of(&format!("http://{}", link.host()));
+    run(ground.node(), &["quota", "set", "images-per-repository", "1"]);
+    std::thread::scope(|scope| {
+        scope.spawn(|| run(ground.node(), &["image", "copy", "lan/app:v1", "own/app"]));
+        wait_until("the copy to hold its lease", CLUSTER_TIMEOUT, || is_copying.load(Relaxed));
+        assert!(ground.root(0).has_manifest("lan/app", "v2"));
+    });
 }
 
 #[test]

@@ -170,6 +170,11 @@ impl Reader<'_> {
         found.ok_or(ImageError::NotFound)
     }
 
+    /// A client that pushes its own image below the prefix of a cache first checks whether the manifest exists.
+    fn may_precede_push(&self) -> Result<bool, AccessError> {
+        Ok(!self.read.needs_content && Intent::of(self.actor, self.repository)? == Intent::Push)
+    }
+
     /// Under a small quota, other fetches can take the room of the image, or evict it before it is read.
     async fn read_under_quota(
         &self,
@@ -186,6 +191,10 @@ impl Reader<'_> {
             attempts -= 1;
             match read().await {
                 Err(ImageError::NotFound) if attempts > 0 => {}
+                // The check before a push must not fail. The push itself gets the quota's message.
+                Err(error) if error.lacks_room() && self.may_precede_push()? => {
+                    return Err(ImageError::NotFound);
+                }
                 result => return result,
             }
         }
@@ -204,8 +213,7 @@ impl Reader<'_> {
         if let Some(mut cached) =
             cache.cached_manifest(registry, repository, upstream, reference, options).await?
         {
-            // A client that pushes its own image below the prefix first checks whether the manifest exists.
-            cached.may_precede_push = !read.needs_content && Intent::of(actor, repository)? == Intent::Push;
+            cached.may_precede_push = self.may_precede_push()?;
             if !may_fetch && !cached.exists && !cached.may_precede_push {
                 return Err(ImageError::MayNotFetch);
             }

@@ -163,6 +163,8 @@ impl PullThroughCache {
         };
         match refreshed {
             Some(Ok(())) => return Ok(Freshness::Current),
+            // Upstream has the image, and there may be room after a running copy.
+            Some(Err(error)) if !cached.exists && error.lacks_room() => return Err(error),
             _ if !cached.exists => {
                 let host = upstream.url.clone();
                 return Err(Arc::new(UpstreamError::Remote { host, source: RemoteError::NotFound }));
