@@ -243,7 +243,7 @@ fn signatures(node: &Server, layers: &[&[u8]]) -> Vec<u8> {
 fn a_delivery_neither_replaces_signatures_nor_tags_an_index_without_its_platform() {
     let mut cluster = Cluster::start(1);
     let mut edge = edge(&mut cluster, "1GiB");
-    let [grown, shrunk] = ["a", "b"].map(|name| {
+    let [grown, shrunk, withdrawn] = ["a", "b", "c"].map(|name| {
         let image = cluster.nodes[0].root().push_image("team/app", name);
         let tag = format!("{}.sig", image.digest.replace(':', "-"));
         cluster.nodes[0].root().put_image(
@@ -258,6 +258,7 @@ fn a_delivery_neither_replaces_signatures_nor_tags_an_index_without_its_platform
     edge.root().put_image("team/app", &grown, &signatures(&edge, &[b"a", b"edge"]));
     edge.root().put_image("team/app", &grown, &signatures(&edge, &[b"a", b"edge", b"again"]));
     edge.root().put_image("team/app", &shrunk, &signatures(&edge, &[b"b", b"edge"]));
+    edge.root().put_image("team/app", &withdrawn, &signatures(&edge, &[b"edge"]));
     let [_, platform, _] = edge.root().push_platforms("team/app", "v1");
     edge.kill();
 
@@ -265,6 +266,7 @@ fn a_delivery_neither_replaces_signatures_nor_tags_an_index_without_its_platform
     let (node, working) = (&cluster.nodes[0], push_when_ready(&cluster.nodes[0], "team/app", "v1"));
     node.root().put_image("team/app", &grown, &signatures(node, &[b"a", b"centre"]));
     node.root().put_image("team/app", &shrunk, &signatures(node, &[b"centre"]));
+    node.root().put_image("team/app", &withdrawn, &signatures(node, &[b"c", b"centre"]));
     edge.restart();
     let set_aside = || {
         wait_until("the deliveries", CLUSTER_TIMEOUT, || {
@@ -274,7 +276,8 @@ fn a_delivery_neither_replaces_signatures_nor_tags_an_index_without_its_platform
     };
     let count = |name: &str| tag(node, "team/app", name).json()["layers"].as_array().map(Vec::len);
     let refused = set_aside();
-    assert_eq!((refused.len(), count(&grown), count(&shrunk)), (2, Some(4), Some(1)), "{refused:?}");
+    assert_eq!((refused.len(), count(&grown), count(&shrunk)), (3, Some(4), Some(1)), "{refused:?}");
+    assert_eq!(count(&withdrawn), Some(2));
 
     node.root().delete(format!("/v2/team/app/manifests/{platform}")).send().assert_status(202);
     for push in refused {
@@ -284,4 +287,5 @@ fn a_delivery_neither_replaces_signatures_nor_tags_an_index_without_its_platform
     let refused = set_aside();
     assert!(refused.len() == 1 && refused[0].to_string().contains(&platform), "{refused:?}");
     assert_eq!((count(&shrunk), tag(node, "team/app", "v1").body), (Some(3), working.manifest));
+    assert_eq!(count(&withdrawn), Some(1));
 }

@@ -146,7 +146,7 @@ pub fn may_fetch(actor: &Actor, repository: &RepositoryId, upstream: &Upstream) 
 pub(crate) enum Fetcher {
     ThisNode,
     Other(NodeId),
-    /// Cached content is served unchecked.
+    /// Cached content is served without asking upstream.
     Nobody,
 }
 

@@ -2,8 +2,8 @@
 //!
 //! A delivery is a normal push. It goes to the leader over the connection between nodes, with the credentials in the
 //! operator's file: an edge has no permissions of its own, and does not store the passwords of its users. A tag moves
-//! only if the cluster still has the digest that this edge knew when the image was pushed. A push that the cluster
-//! refuses is set aside. If the cluster cannot answer, delivery stops and is retried.
+//! only if the cluster still has the digest that this edge knew when the image was pushed; lists of signatures are
+//! joined. A push that the cluster refuses is set aside. If the cluster cannot answer, delivery stops and is retried.
 
 mod blob_upload;
 mod delivery_result;

@@ -1,6 +1,8 @@
 //! Keeps a delivery from damaging an image in the cluster: it must neither replace the signatures of others, nor move
 //! a tag to an index that has lost a platform.
 
+use std::collections::BTreeSet;
+
 use axum::body::Body;
 use axum::http::{Request, header};
 use cluster_core::state;
@@ -26,20 +28,23 @@ impl OutboxDelivery {
         else {
             return Ok(None);
         };
-        let mut suspects: Vec<Digest> =
-            entries(&manifest).manifests.iter().map(|entry| entry.digest).collect();
+        let mut platforms =
+            BTreeSet::from_iter(entries(&manifest).manifests.iter().map(|entry| entry.digest));
         // A client may also leave out platforms on purpose.
-        if !push.is_forced && !suspects.is_empty() {
-            let others = self.outbox.pushes();
-            suspects.retain(|entry| {
-                others.iter().any(|other| {
-                    other.refused.is_some() && (&other.repository, &other.digest) == (&push.repository, entry)
-                })
-            });
+        if !push.is_forced && !platforms.is_empty() {
+            let mut refused = self.outbox.pushes();
+            refused.retain(|other| other.refused.is_some() && other.repository == push.repository);
+            platforms =
+                refused.iter().map(|other| other.digest).filter(|other| platforms.contains(other)).collect();
         }
-        for entry in suspects.into_iter().filter(|entry| !push.blobs.contains(entry)) {
-            if state::manifest::manifest(&self.metadata.read().await?, &push.repository, &entry)?.is_none() {
-                return Ok(Some(entry));
+        if platforms.is_empty() {
+            return Ok(None);
+        }
+        let reader = self.metadata.read().await?;
+        // `blobs` is sorted, and has the entries that may be layers.
+        for platform in platforms.into_iter().filter(|entry| push.blobs.binary_search(entry).is_err()) {
+            if state::manifest::manifest(&reader, &push.repository, &platform)?.is_none() {
+                return Ok(Some(platform));
             }
         }
         Ok(None)
@@ -99,11 +104,16 @@ impl OutboxDelivery {
         let current = state::tag::tag(&reader, &push.repository, tag)?.map(|record| record.digest);
         let Some(current) = current.filter(|current| Some(*current) != push.base) else { return Ok(None) };
         let Some(there) = read(current)? else { return Ok(None) };
-        // The pushed list still has the signatures that the cluster has withdrawn since. Only an operator brings them back.
-        let has_only_grown = match push.base {
-            Some(base) => read(base)?.is_some_and(|base| compare(&base, &there) == TagChange::Move),
+        let may_join = match push.base.map(read).transpose()? {
             None => true,
+            Some(None) => push.is_forced,
+            // A join would bring back a signature that one side has withdrawn. An operator can force that for a withdrawal
+            // in the cluster. Forcing a withdrawal of this site moves the tag.
+            Some(Some(base)) => {
+                let has_only_grown = |list: &[u8]| compare(&base, list) == TagChange::Move;
+                has_only_grown(content) && (push.is_forced || has_only_grown(&there))
+            }
         };
-        Ok((has_only_grown || push.is_forced).then(|| (current, compare(&there, content))))
+        Ok(may_join.then(|| (current, compare(&there, content))))
     }
 }
