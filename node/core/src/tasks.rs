@@ -24,6 +24,12 @@ use crate::telemetry::metrics::{RunMetrics, TaskMetrics};
 
 /// Pauses of at least this length end at the nearest multiple of it, so that an idle node wakes once for many tasks.
 const TICK: Duration = Duration::from_millis(500);
+/// The delay after failures doubles this many times at most.
+const MAX_DOUBLINGS: u32 = 3;
+/// The doubling ends here, so that a task resumes soon after a long outage.
+const MAX_BACKOFF: Duration = Duration::from_secs(60);
+/// A task that keeps failing is logged again after this time.
+const REMINDER: Duration = Duration::from_secs(10 * 60);
 
 /// Result of one run. The error is only logged.
 pub type TaskResult = Result<(), Box<dyn Error + Send + Sync>>;
@@ -51,7 +57,7 @@ pub trait PeriodicTask: Send + 'static {
     /// each run.
     fn interval(&self) -> Duration;
 
-    /// Replaces the interval after a failed run.
+    /// Replaces the interval after a failed run. It grows with further failures, see [`backoff`].
     fn retry_delay(&self) -> Duration {
         self.interval()
     }
@@ -141,6 +147,13 @@ impl TaskRunner {
         self.spawn(name, task(self.stop.clone()).boxed());
     }
 
+    /// Supervises a thread or loop that was started elsewhere, and that cancels `ended` when it ends.
+    pub fn watch(&self, name: &'static str, ended: CancellationToken) {
+        self.supervise(name, |stop| async move {
+            stop.run_until_cancelled(ended.cancelled()).await;
+        });
+    }
+
     fn spawn(&self, name: &'static str, task: BoxFuture<'static, ()>) {
         let (runner, alive) = (self.clone(), self.metrics.alive(name));
         alive.set(1);
@@ -181,8 +194,8 @@ impl TaskRunner {
                 task.run_once().await
             };
             may_be_idle = result.is_ok();
-            delay = if result.is_ok() { task.interval() } else { task.retry_delay() };
             results.record(result);
+            delay = if may_be_idle { task.interval() } else { backoff(task.retry_delay(), results.failures) };
         }
         self.stop.cancelled().await;
         task.on_stop().await;
@@ -194,6 +207,12 @@ impl TaskRunner {
         let end = self.started + end_of_pause(self.started.elapsed(), delay);
         self.stop.run_until_cancelled(tokio::time::sleep_until(end)).await.is_some()
     }
+}
+
+/// Returns the delay after this many failures in a row.
+fn backoff(retry_delay: Duration, failures: u32) -> Duration {
+    let doubled = retry_delay.saturating_mul(1 << failures.saturating_sub(1).min(MAX_DOUBLINGS));
+    doubled.min(MAX_BACKOFF).max(retry_delay)
 }
 
 /// Returns the end of a pause that begins at `now`. Both count from the first tick.
@@ -209,13 +228,15 @@ fn end_of_pause(now: Duration, delay: Duration) -> Duration {
 struct RunResults {
     name: &'static str,
     metrics: RunMetrics,
-    /// Reason why the last run failed. A task may fail four times a second, so only a new reason is logged.
-    failure: Option<String>,
+    /// Failed runs since the last success.
+    failures: u32,
+    /// When these failures were last logged. A task may fail four times a second, each time with another text.
+    logged: Option<Instant>,
 }
 
 impl RunResults {
     fn new(name: &'static str, metrics: &TaskMetrics) -> Self {
-        Self { name, metrics: metrics.runs(name), failure: None }
+        Self { name, metrics: metrics.runs(name), failures: 0, logged: None }
     }
 
     fn record(&mut self, result: TaskResult) {
@@ -224,26 +245,26 @@ impl RunResults {
             Ok(()) => {
                 self.metrics.succeeded.inc();
                 self.metrics.last_success.set(i64::try_from(now_ms() / 1000).unwrap_or(i64::MAX));
-                if self.failure.is_some() {
-                    let failures = self.metrics.consecutive_failures.get();
-                    tracing::info!(task, failures, "a background task works again");
+                if self.failures > 0 {
+                    tracing::info!(task, failures = self.failures, "a background task works again");
                 }
                 self.forget_failures();
             }
             Err(error) => {
                 self.metrics.failed.inc();
                 self.metrics.consecutive_failures.inc();
-                let reason = error_chain(error.as_ref());
-                if self.failure.as_ref() != Some(&reason) {
-                    tracing::warn!(task, reason, "a background task failed, and will try again");
+                self.failures = self.failures.saturating_add(1);
+                if self.logged.is_none_or(|logged| logged.elapsed() >= REMINDER) {
+                    let (reason, failures) = (error_chain(error.as_ref()), self.failures);
+                    tracing::warn!(task, reason, failures, "a background task failed, and will try again");
+                    self.logged = Some(Instant::now());
                 }
-                self.failure = Some(reason);
             }
         }
     }
 
     fn forget_failures(&mut self) {
-        self.failure = None;
+        (self.failures, self.logged) = (0, None);
         self.metrics.consecutive_failures.set(0);
     }
 }

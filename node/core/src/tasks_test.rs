@@ -165,6 +165,40 @@ async fn a_failure_delays_the_next_run_and_shows_in_the_metrics_until_a_success(
 }
 
 #[test]
+fn the_delay_doubles_with_each_failure_up_to_a_limit() {
+    let delays = |seconds| {
+        [1, 2, 3, 4, 1000].map(|failures| backoff(Duration::from_secs(seconds), failures).as_secs())
+    };
+    assert_eq!([delays(1), delays(20), delays(600)], [[1, 2, 4, 8, 8], [20, 40, 60, 60, 60], [600; 5]]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn repeated_failures_are_logged_once_in_ten_minutes_whatever_their_text() {
+    let mut results = RunResults::new("test", &TaskMetrics::default());
+    let mut lines = Vec::new();
+    for minute in 0..25 {
+        results.record(Err(format!("no reply to request {minute}").into()));
+        lines.extend((results.logged == Some(Instant::now())).then_some(minute));
+        sleep(Duration::from_secs(60)).await;
+    }
+    assert_eq!(lines, [0, 10, 20]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_watched_thread_is_dead_if_it_ends_before_the_node_stops() {
+    for ends_first in [false, true] {
+        let (node, ended) = (TestNode::new(NodeKind::Full), CancellationToken::new());
+        node.runner.watch("test", ended.clone());
+        if ends_first {
+            ended.cancel();
+        }
+        node.run_until(1).await;
+        node.stop().await;
+        assert_eq!(node.runner.has_dead_task(), ends_first);
+    }
+}
+
+#[test]
 fn long_pauses_end_together_and_short_ones_keep_their_length() {
     let end = |now, delay| end_of_pause(Duration::from_millis(now), Duration::from_millis(delay)).as_millis();
     assert_eq!([end(3, 2000), end(1007, 1000), end(1260, 500), end(1749, 500)], [2000; 4]);

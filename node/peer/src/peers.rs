@@ -68,6 +68,7 @@ impl Peers {
             tasks: TaskTracker::new(),
             closing: CancellationToken::new(),
             stopped: CancellationToken::new(),
+            loop_ended: CancellationToken::new(),
         });
         let inbound = Arc::new(Inbound::new(shared.clone()));
         let pong = |_, _| futures::future::ready(Some(Vec::new())).boxed();
@@ -224,6 +225,12 @@ impl Peers {
         }
         // Each stream keeps the socket open.
         shared.stream_limits.for_idle_streams(IdleStreams::close_all);
+    }
+
+    /// Returns a token that is cancelled when one of the event loops ends. Before a shutdown that is an internal error,
+    /// after which no connection is made.
+    pub fn loop_ended(&self) -> CancellationToken {
+        self.0.shared.loop_ended.child_token()
     }
 
     pub(crate) fn handle(&self, class: ConnectionClass) -> &SwarmHandle {

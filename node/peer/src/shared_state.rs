@@ -21,4 +21,6 @@ pub(crate) struct SharedState {
     pub(crate) closing: CancellationToken,
     /// Second step of a shutdown: everything is cancelled.
     pub(crate) stopped: CancellationToken,
+    /// Cancelled when one of the event loops ends.
+    pub(crate) loop_ended: CancellationToken,
 }

@@ -86,7 +86,11 @@ pub(crate) fn start(
         handshake_log: LogThrottle::default(),
         accept_log: LogThrottle::default(),
     };
-    shared.tasks.spawn(event_loop.run());
+    let guard = shared.loop_ended.clone().drop_guard();
+    shared.tasks.spawn(async move {
+        let _guard = guard;
+        event_loop.run().await
+    });
     SwarmHandle { table, dials }
 }
 

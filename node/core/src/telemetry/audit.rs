@@ -18,6 +18,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use proto::admin::audit::{AuditEntry, AuditPage};
+use tokio_util::sync::CancellationToken;
 
 use super::log::now_ms;
 
@@ -46,6 +47,8 @@ pub struct AuditLog {
     writer: Option<JoinHandle<()>>,
     counts: Arc<Counts>,
     directory: PathBuf,
+    /// Cancelled when the writer thread ends.
+    pub ended: CancellationToken,
 }
 
 #[derive(Debug, Default)]
@@ -64,17 +67,25 @@ impl AuditLog {
         let counts = Arc::new(Counts::default());
         let log = LogWriter::open(directory.clone(), (size / MAX_FILES).max(MIN_FILE_SIZE))?;
         let (sender, receiver) = sync_channel(QUEUE_CAPACITY);
-        let counted = counts.clone();
-        let writer = std::thread::Builder::new()
-            .name("audit".to_owned())
-            .spawn(move || log.run(&receiver, &counted))?;
-        Ok(Self { sender: Some(sender), writer: Some(writer), counts, directory })
+        let (counted, ended) = (counts.clone(), CancellationToken::new());
+        let guard = ended.clone().drop_guard();
+        let writer = std::thread::Builder::new().name("audit".to_owned()).spawn(move || {
+            let _guard = guard;
+            log.run(&receiver, &counted)
+        })?;
+        Ok(Self { sender: Some(sender), writer: Some(writer), counts, directory, ended })
     }
 
     /// Creates a log that drops all entries.
     #[cfg(test)]
     pub fn disabled() -> Self {
-        Self { sender: None, writer: None, counts: Arc::default(), directory: PathBuf::new() }
+        Self {
+            sender: None,
+            writer: None,
+            counts: Arc::default(),
+            directory: PathBuf::new(),
+            ended: CancellationToken::new(),
+        }
     }
 
     /// Queues an entry for the writer thread.
