@@ -133,6 +133,12 @@ impl GrantPattern {
         // Only a `*` of this pattern can match a `*` of the other.
         matches_wildcards(&self.0, other)
     }
+
+    /// Returns the pattern of everything with the same first part, such as `team/*` for `team/web/app`. A pattern without
+    /// a slash is returned as it is.
+    pub fn top_prefix(&self) -> Self {
+        self.0.split_once('/').map_or_else(|| self.clone(), |(first, _)| Self(format!("{first}/*")))
+    }
 }
 
 /// Name of the policy of a user, group or role that holds its grants.

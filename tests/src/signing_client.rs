@@ -93,19 +93,32 @@ impl SigningClient {
         change: impl FnOnce(&mut Headers),
     ) -> HttpResponse {
         let target = format!("{}.{operation}", self.service.target_prefix());
-        let headers = [
-            ("content-type", b"application/x-amz-json-1.1".as_slice()),
-            ("host", host.as_bytes()),
-            ("x-amz-target", target.as_bytes()),
-        ];
+        self.post(host, ("application/x-amz-json-1.1", Some(target)), body, change)
+    }
+
+    /// Calls STS with this form.
+    pub fn call_sts(&self, host: &str, form: &str) -> HttpResponse {
+        let signer = Signer { service: "sts".parse().expect("a service"), ..self.signer.clone() };
+        let (client, body) = (Self { signer, ..self.clone() }, format!("Version=2011-06-15&{form}"));
+        client.post(host, ("application/x-www-form-urlencoded", None), body.as_bytes(), |_| {})
+    }
+
+    fn post(
+        &self,
+        host: &str,
+        (media_type, target): (&str, Option<String>),
+        body: &[u8],
+        change: impl FnOnce(&mut Headers),
+    ) -> HttpResponse {
+        let mut sent: Headers = vec![("content-type".into(), media_type.into())];
+        sent.extend(target.map(|target| ("x-amz-target".into(), target)));
+        let mut headers: Vec<_> =
+            sent.iter().map(|(name, value)| (name.as_str(), value.as_bytes())).collect();
+        headers.insert(1, ("host", host.as_bytes()));
         let request = Request { method: "POST", path: "/", query: "", headers: &headers };
         let digest = Digest::of(Algorithm::Sha256, body);
         let now = SystemTime::now() + self.clock_ahead;
         let added = self.signer.sign(&request, &digest, now.into()).expect("signed");
-        let mut sent: Headers = vec![
-            ("content-type".into(), "application/x-amz-json-1.1".into()),
-            ("x-amz-target".into(), target),
-        ];
         sent.extend(added.into_iter().map(|(name, value)| (name.to_owned(), value)));
         change(&mut sent);
         let client = Client::anonymous(host);

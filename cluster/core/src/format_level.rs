@@ -12,7 +12,7 @@ use crate::codec::{WireError, WireField};
 /// Oldest level that this release supports: that of the first release.
 pub const OLDEST: u32 = 6;
 /// Newest level that this release supports.
-pub const NEWEST: u32 = 15;
+pub const NEWEST: u32 = 16;
 /// First level at which a manifest's record has its platform and who pushed it.
 pub const MANIFEST_ORIGINS: u32 = 7;
 /// First level at which blobs can be freed before their leases end.
@@ -79,6 +79,12 @@ pub const BUCKET_BACKUPS: u32 = 14;
 /// First level at which tags have an origin, lists of referrers do not hold their entries, and new lifecycle policies,
 /// gates and mirrors go by the roles of manifests.
 pub const IMAGE_ROLES: u32 = 15;
+/// First level at which a log time that is in the future can be set back.
+pub const TIME_REWIND: u32 = 16;
+/// First level at which the passwords of linked users expire, and at which a link can be removed.
+pub const PASSWORD_EXPIRY: u32 = 16;
+/// First level at which teams own robot tokens and webhooks.
+pub const TEAMS: u32 = 16;
 /// Oldest level that the first release supports. That release encodes it as 0, so 0 in a message means this level.
 const UNSPECIFIED: u32 = 2;
 

@@ -11,6 +11,7 @@ pub mod command;
 pub mod format_level;
 pub mod incarnation;
 pub mod key;
+pub mod majority_time;
 pub mod node_report;
 pub mod plan;
 pub mod readiness;

@@ -37,6 +37,8 @@ pub struct NodeReport {
     pub exhausted_file_limit: Option<u64>,
     /// See [`crate::state_check::Comparison::DiffersFromLeader`].
     pub differs_from_leader: bool,
+    /// See [`crate::readiness::NodeFacts::can_store`].
+    pub cannot_store: bool,
 }
 
 /// Results of the probes that a node sends to full nodes.

@@ -123,6 +123,11 @@ pub enum Obstacle {
 }
 
 impl NodeFacts {
+    /// Whether this node can write the files that jobs need.
+    pub fn can_store(&self) -> bool {
+        self.volume == VolumeState::Writable && self.metadata != MetadataState::DiskFull && !self.lacks_room()
+    }
+
     /// Whether this node itself has no room for an upload.
     pub fn lacks_room(&self) -> bool {
         self.free_bytes.is_some_and(|free| free < MIN_FREE_BYTES)

@@ -5,6 +5,7 @@
 //! had no effect: see [`unanswered`].
 
 use cluster_core::command::{Batch, Command};
+use cluster_core::state::rewind::MIN_REWIND_MS;
 use cluster_core::{format_level, state};
 use openraft::error::{Fatal, RaftError};
 use proto::wire::raft as wire;
@@ -18,7 +19,7 @@ use super::propose::{
     Committed, PROPOSE_TIMEOUT, Proposal, ProposalSource, ProposeError, ProposeResult, UNKNOWN_OUTCOME,
     earliest_deadline, expire,
 };
-use super::unanswered;
+use super::{majority_clock, unanswered};
 use crate::environment;
 use crate::raft::transport::Member;
 use crate::storage::EncodedBatch;
@@ -150,12 +151,12 @@ async fn write_entry(
     slot: &mut Option<OwnedSemaphorePermit>,
 ) -> Vec<ProposeResult> {
     let all = |error: ProposeError| vec![Err(error); proposals.len()];
-    let Some(now_ms) = clock_ms(group) else { return all(ProposeError::ClockInvalid) };
-    let (log_ms, level) = group.state.reader().map_or((0, format_level::OLDEST), |view| {
-        let level = state::node::level(&view).unwrap_or(format_level::OLDEST);
-        (state::log_time(&view).unwrap_or(0), level)
-    });
-    let time_ms = group.log_clock.next_ms(now_ms, log_ms);
+    let time_ms = match entry_time(group, deadline).await {
+        Ok(time_ms) => time_ms,
+        Err(error) => return all(error),
+    };
+    let level = group.state.reader().ok().and_then(|view| state::node::level(&view).ok());
+    let level = level.unwrap_or(format_level::OLDEST);
     let batch = Batch::encode_commands(time_ms, &commands(proposals), level);
     let encoded = EncodedBatch::with_command_ids(batch, command_ids(proposals));
     let mut apply_starts = group.state.apply_notifier.apply_starts();
@@ -182,6 +183,21 @@ async fn write_entry(
         Ok(Err(RaftError::APIError(_))) | Err(_) => all(UNKNOWN_OUTCOME),
         Ok(Err(RaftError::Fatal(fatal))) => all(error_from_fatal(fatal)),
     }
+}
+
+/// Returns the time of the next entry.
+async fn entry_time(group: &RaftContext, deadline: Instant) -> Result<u64, ProposeError> {
+    let mut log_ms = group.log_time();
+    let now_ms = majority_clock::now(group, log_ms).ms();
+    if log_ms.saturating_sub(now_ms) >= MIN_REWIND_MS {
+        // The last entry may set the log time back. This one must not bring the old time again.
+        let _ = tokio::time::timeout_at(deadline, group.raft.ensure_linearizable()).await;
+        log_ms = group.log_time();
+    }
+    if now_ms < MIN_CLOCK_MS {
+        return Err(if clock_ms(group).is_none() { ProposeError::ClockInvalid } else { NO_LEADER });
+    }
+    Ok(group.log_clock.next_ms(now_ms, log_ms))
 }
 
 /// Returns the request that passes the proposals to the leader of `term`.

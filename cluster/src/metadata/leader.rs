@@ -26,6 +26,7 @@ pub(super) struct RaftContext {
     pub(super) transport: TransportHandle,
     pub(super) state: StateStore,
     pub(super) log_clock: Arc<LogClock>,
+
     pub(super) accepted_requests: Arc<AcceptedRequests>,
     /// Whether the leader, if it is another node, reported a nearly full disk with its last read index.
     pub(super) is_leader_disk_low: Arc<AtomicBool>,
@@ -80,6 +81,11 @@ impl RaftContext {
     /// probably replaced soon.
     pub(super) fn was_led_lately(&self) -> bool {
         self.leader() == Leader::ThisNode || raft::was_led_lately(&self.transport)
+    }
+
+    /// Log time of the applied state. 0: it cannot be read.
+    pub(super) fn log_time(&self) -> u64 {
+        self.state.reader().ok().and_then(|view| cluster_core::state::log_time(&view).ok()).unwrap_or(0)
     }
 
     /// Newest term that this node knows.

@@ -1,6 +1,6 @@
 //! Chooses the times of log entries.
 //!
-//! The log time never goes back. If the clock of a leader was ahead and is then corrected, the log time is ahead of it.
+//! Only an operator sets the log time back. If most clocks were ahead and are then corrected, the log time is ahead.
 //! If the log time waited for the clock, all pushes would have the same time, and no job would become due. Instead it
 //! advances at half speed until the clock has caught up.
 
@@ -13,6 +13,8 @@ use tokio::time::Instant;
 pub(super) struct LogClock {
     /// A log time, and when it was current. `Some` while the log time is ahead of the clock.
     reference: Mutex<Option<(u64, Instant)>>,
+    /// The last time on which a majority of the voters agreed, and when that was.
+    pub(super) agreed: Mutex<Option<(u64, Instant)>>,
 }
 
 impl LogClock {

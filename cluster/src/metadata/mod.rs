@@ -21,6 +21,7 @@ mod edge_sync;
 mod leader;
 mod log_clock;
 mod low_disk;
+mod majority_clock;
 mod membership;
 mod message;
 mod node_report;
@@ -198,6 +199,13 @@ impl Metadata {
     /// [`ReadError::StorageFailed`].
     pub fn applied_log_time(&self) -> Result<u64, ReadError> {
         state::log_time(&self.read_local()?).map_err(|error| ReadError::StorageFailed(Arc::new(error)))
+    }
+
+    /// Time by which this node would date an entry now, milliseconds since 1970. Only a leader knows the clocks of the
+    /// other voters.
+    pub fn leader_time(&self) -> u64 {
+        let (group, log_ms) = (&self.inner.group, self.inner.group.log_time());
+        group.log_clock.next_ms(majority_clock::now(group, log_ms).ms(), log_ms)
     }
 
     /// Index of the last entry that this node has applied; 0 before the first. Existing views have no later entries.

@@ -30,6 +30,7 @@ pub(super) fn to_wire(report: NodeReport) -> wire::NodeReport {
         network,
         exhausted_file_limit,
         differs_from_leader,
+        cannot_store,
     } = report;
     let usage = |DiskUsage { used_bytes, available_bytes }| wire::DiskUsage { used_bytes, available_bytes };
     let fetch = |fetch: RunningFetch| wire::RunningFetch {
@@ -57,6 +58,7 @@ pub(super) fn to_wire(report: NodeReport) -> wire::NodeReport {
         network_faults: network.faults.into_iter().map(fault_to_wire).collect(),
         exhausted_file_limit,
         differs_from_leader,
+        cannot_store,
     }
 }
 
@@ -74,6 +76,7 @@ pub(super) fn from_wire(report: wire::NodeReport) -> NodeReport {
         network_faults,
         exhausted_file_limit,
         differs_from_leader,
+        cannot_store,
     } = report;
     let usage = |wire::DiskUsage { used_bytes, available_bytes }| DiskUsage { used_bytes, available_bytes };
     let fetch = |fetch: wire::RunningFetch| {
@@ -107,6 +110,7 @@ pub(super) fn from_wire(report: wire::NodeReport) -> NodeReport {
         },
         exhausted_file_limit,
         differs_from_leader,
+        cannot_store,
     }
 }
 
@@ -144,6 +148,7 @@ mod tests {
             needs_both: true,
         };
         let report = NodeReport {
+            cannot_store: true,
             network: NetworkReport { reached: [other].into(), faults: [(other, fault)].into() },
             exhausted_file_limit: Some(8),
             deltas: DeltaSavings {

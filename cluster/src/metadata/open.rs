@@ -18,6 +18,7 @@ use tokio_util::sync::CancellationToken;
 use super::batcher::Batcher;
 use super::leader::RaftContext;
 use super::low_disk::watch_free_space;
+use super::majority_clock::watch_clocks;
 use super::membership::{Members, MembershipChanger};
 use super::repeats::AcceptedRequests;
 use super::state_check::StateCheck;
@@ -193,6 +194,7 @@ fn start_tasks(dir: PathBuf, group: RaftContext, raft_handler: RaftRequestHandle
     let batcher = Batcher { group: group.clone(), log: log.clone(), outgoing, nodes, counters: counted };
     let proposals = batcher.start(&mut tasks, stop.clone());
     tasks.spawn(watch_free_space(group.clone(), stop.clone()));
+    tasks.spawn(watch_clocks(group.clone(), stop.clone()));
     let check_results = Arc::default();
     let check = StateCheck {
         group: group.clone(),

@@ -36,7 +36,7 @@ impl Metadata {
         self.propose_within(command, PROPOSE_TIMEOUT).boxed()
     }
 
-    /// Advances the log time to the leader's clock and changes nothing else. Cancel safe.
+    /// Advances the log time to the present and changes nothing else. Cancel safe.
     pub fn tick(&self) -> BoxFuture<'_, Result<(), ProposeError>> {
         async move {
             let ticked = self.inner.proposals.propose(None, ProposalSource::ThisNode, PROPOSE_TIMEOUT).await;

@@ -43,8 +43,9 @@ pub(super) async fn call(
     let guard = &transport.rollback_guard;
     let request = message::encode_request(request, guard.incarnation);
     let reply = transport.call(to, Service::Raft, request, timeout).await?;
-    let (reply, incarnation) = message::decode_reply(&reply).ok_or(CallError::InvalidReply)?;
+    let (reply, incarnation, clock_ms) = message::decode_reply(&reply).ok_or(CallError::InvalidReply)?;
     guard.check_peer(to.node, incarnation).map_err(CallError::Ignored)?;
+    transport.clocks.record(to.node.get(), clock_ms);
     if let Some(vote) = message::vote_in(&reply) {
         guard.check_vote(vote).map_err(CallError::Ignored)?;
     }

@@ -19,6 +19,7 @@ mod election;
 mod leader_log;
 mod message;
 mod network;
+mod peer_clocks;
 mod request_handler;
 mod rollback;
 mod snapshot_receiver;

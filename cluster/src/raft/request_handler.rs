@@ -16,6 +16,7 @@ use super::election::{self, LeadershipTransfer};
 use super::message::{self, ElectionReason, ReplyKind, RequestKind};
 use super::rollback::RollbackGuard;
 use super::snapshot_receiver::IncomingSnapshot;
+use crate::environment;
 use crate::storage::{StateStore, TypeConfig};
 
 #[derive(Debug)]
@@ -54,7 +55,8 @@ impl RaftRequestHandler {
             tracing::debug!(node.id = %from, reason, "refused a Raft request");
             ReplyKind::Refused(wire::Refused { reason: reason.to_owned() })
         });
-        message::encode_reply(reply, self.rollback_guard.incarnation)
+        let clock_ms = NodeId::new(self.node).and_then(environment::clock_ms).unwrap_or(0);
+        message::encode_reply(reply, self.rollback_guard.incarnation, clock_ms)
     }
 
     async fn dispatch(&self, raft: &Raft, from: u64, kind: RequestKind) -> ReplyResult {

@@ -14,6 +14,7 @@ use proto::identity::NodeId;
 use tokio::time::Instant;
 
 use super::check_quorum::QuorumCheck;
+use super::peer_clocks::PeerClocks;
 use super::rollback::RollbackGuard;
 
 /// Maximum size of a request and of a reply, in bytes.
@@ -102,12 +103,18 @@ impl<T: Transport> DynTransport for T {
 pub(crate) struct TransportHandle {
     transport: Arc<dyn DynTransport>,
     pub(super) quorum_check: QuorumCheck,
+    pub(crate) clocks: PeerClocks,
     pub(super) rollback_guard: Arc<RollbackGuard>,
 }
 
 impl TransportHandle {
     pub(crate) fn new(transport: Arc<dyn DynTransport>, rollback_guard: Arc<RollbackGuard>) -> Self {
-        Self { transport, quorum_check: QuorumCheck::default(), rollback_guard }
+        Self {
+            transport,
+            quorum_check: QuorumCheck::default(),
+            clocks: PeerClocks::default(),
+            rollback_guard,
+        }
     }
 
     /// Like [`Transport::call`], but enforces the timeout for every implementation.

@@ -120,6 +120,10 @@ pub(crate) fn quota() -> ArgValueCompleter {
     completer(|_| entries("quotas", "quotas", "name"))
 }
 
+pub(crate) fn team() -> ArgValueCompleter {
+    completer(|_| entries("teams", "teams", "name"))
+}
+
 pub(crate) fn credential() -> ArgValueCompleter {
     completer(|_| entries("credentials", "credentials", "name"))
 }

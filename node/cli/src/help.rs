@@ -19,12 +19,12 @@ const GROUPS: [(&str, &str); 6] = [
     ("Images", "repo image lifecycle gc cache scan vulndb gate usage quota events"),
     (
         "Access",
-        "grant revoke grants who-can robot user group role provider kubelet-credentials policy access-key account audit",
+        "grant revoke grants who-can team robot user group role provider kubelet-credentials policy access-key account audit",
     ),
     ("Other registries and sites", "credential import export bundle prefetch edge host-name webhook scanner"),
     (
         "Cluster",
-        "cluster node join-token certificate layout job blob upload scrub bandwidth encryption-key support-bundle",
+        "cluster node join-token certificate layout job blob upload scrub bandwidth time encryption-key support-bundle",
     ),
     ("Backup", "backup recover root-password"),
 ];

@@ -126,6 +126,13 @@ pub fn warn(message: &str) {
     let _ = writeln!(io::stderr(), "shoal: {}", printable(message));
 }
 
+/// Tells a lead that a report has only the repositories of her teams.
+pub(crate) fn warn_if_limited(teams: &[proto::grant::GrantPattern]) {
+    if !teams.is_empty() {
+        warn(&format!("note: this covers only your teams: {}", join_or_dash(teams)));
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

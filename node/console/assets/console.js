@@ -92,7 +92,15 @@ function updateCommand(form) {
     const { field, argument, missing, words } = part.dataset;
     const value = (values.get(field) ?? "").trim() || missing;
     const all = (words === undefined ? [value] : value.split(/[\s,]/)).filter((word) => word && argument);
-    part.textContent = all.map((word) => ` ${argument.replace("{}", () => quote(word))}`).join("");
+    const template = (word) => (word.startsWith("-") ? argument.replace(" {}", "={}") : argument);
+    part.textContent = all.map((word) => ` ${template(word).replace("{}", () => quote(word))}`).join("");
+  }
+  const positional = [...form.querySelectorAll("[data-positional]")];
+  const last = form.querySelector("[data-last]");
+  if (last) last.textContent = "";
+  if (positional.some((part) => /^ '?-/.test(part.textContent))) {
+    last.textContent = ` --${positional.map((part) => part.textContent).join("")}`;
+    for (const part of positional) part.textContent = "";
   }
 }
 

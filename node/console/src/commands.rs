@@ -15,6 +15,8 @@ pub struct RegistryAddress {
 /// Commands and the docker setting for a first push, for `first_push.html`.
 pub(crate) struct FirstPush {
     pub(crate) commands: Vec<String>,
+    /// `false`: the commands only log in.
+    pub(crate) has_push: bool,
     pub(crate) docker_setting: Option<String>,
 }
 
@@ -50,9 +52,14 @@ impl RegistryAddress {
         [format!("docker tag {} {target}", quote(local)), format!("docker push {target}")]
     }
 
-    pub(crate) fn first_push(&self, frame: &Frame, image: &str) -> FirstPush {
-        let commands = self.own_login(frame).into_iter().chain(self.push(image)).collect();
-        FirstPush { commands, docker_setting: self.docker_setting() }
+    pub(crate) fn first_push(&self, frame: &Frame) -> FirstPush {
+        let push = frame.example_repository.iter().flat_map(|name| self.push(&format!("{name}:v1")));
+        let commands = self.own_login(frame).into_iter().chain(push).collect();
+        FirstPush {
+            commands,
+            has_push: frame.example_repository.is_some(),
+            docker_setting: self.docker_setting(),
+        }
     }
 
     /// Returns the command that pulls an image, a Helm chart or another artifact. `image` is `repository:tag` or

@@ -7,6 +7,7 @@ pub enum Section {
     #[default]
     Overview,
     Repositories,
+    Teams,
     Events,
     Cluster,
     Settings,
@@ -14,8 +15,9 @@ pub enum Section {
 }
 
 /// Links in the header, in this order.
-const NAVIGATION: [(Section, &str, &str); 5] = [
+const NAVIGATION: [(Section, &str, &str); 6] = [
     (Section::Repositories, "Repositories", "/repositories"),
+    (Section::Teams, "Teams", "/teams"),
     (Section::Events, "Events", "/events"),
     (Section::Cluster, "Cluster", "/cluster"),
     (Section::Settings, "Settings", "/settings"),
@@ -42,6 +44,8 @@ pub struct Frame {
     pub notice: Option<String>,
     /// Whether the node is an edge. Its console is read-only.
     pub is_edge: bool,
+    /// Repository to which the user may push, on pages that show how.
+    pub example_repository: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

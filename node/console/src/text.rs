@@ -88,7 +88,9 @@ pub fn short_digest(digest: &str) -> String {
 /// itself, and empty if the reader may not know the author.
 pub fn author(actor: &str) -> String {
     match actor.strip_prefix("arn:").and_then(|arn| arn.rsplit([':', '/']).next()) {
-        Some(name) if actor.contains(":robot/") => format!("robot {}", shorten(name)),
+        Some(name) if actor.contains(":robot/") || actor.contains(":team-robot/") => {
+            format!("robot {}", shorten(name))
+        }
         Some(name) => shorten(name),
         None if actor.is_empty() => "unknown".to_owned(),
         None => shorten(actor),

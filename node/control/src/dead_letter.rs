@@ -14,6 +14,8 @@ use proto::settings::DocumentId;
 
 use node_core::registry::{RegistryError, RegistryResult as Result};
 
+use crate::job_run::clock::due_ms;
+
 const DOCUMENT_KIND: RegistryDocument = RegistryDocument::DeadLetter;
 /// Maximum number of events kept per job. The oldest are deleted.
 pub(crate) const MAX_LETTERS: usize = 1000;
@@ -95,7 +97,8 @@ pub(crate) fn retry_ms(event: &EventInfo, at_ms: u64) -> u64 {
 
 /// All letters of a job are tried together, so that younger ones do not arrive before older ones.
 pub(crate) fn is_retry_due<'a>(letters: impl Iterator<Item = &'a DeadLetter>, now_ms: u64) -> bool {
-    letters.filter_map(|letter| letter.retry_ms).max().is_some_and(|retry_ms| retry_ms <= now_ms)
+    let retries = letters.filter_map(|letter| Some(due_ms(letter.at_ms, letter.retry_ms?, now_ms)));
+    retries.max().is_some_and(|retry_ms| retry_ms <= now_ms)
 }
 
 /// Returns the commands that wake idle exports and replications whose failed images are due.

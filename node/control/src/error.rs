@@ -1,6 +1,7 @@
 //! Reasons why an operation fails. Each API has one table that turns them into its responses.
 
 use cluster_core::record::RegistryDocument;
+use node_core::auth::AuthError;
 use node_core::images::ImageError;
 use node_core::registry::upstream::advice;
 use proto::lifecycle::LifecyclePolicyError;
@@ -34,6 +35,9 @@ pub enum Error {
     Throttled,
     #[error("{0}")]
     NotFound(&'static str),
+    /// Like `NotFound`, with a message that names what was probably meant.
+    #[error("{0}")]
+    NotFoundWithHint(String),
     #[error("there is no such repository: `shoal repo list` shows all")]
     NoRepository,
     #[error("there is no such image, or it cannot be pulled")]
@@ -137,6 +141,27 @@ impl From<ImageError> for Error {
     }
 }
 
+impl From<AuthError> for Error {
+    fn from(error: AuthError) -> Self {
+        match error {
+            AuthError::Unavailable(_) | AuthError::ProviderDown(_) => {
+                Self::Unavailable("logins cannot be checked now")
+            }
+            AuthError::NoAuthority(reason) => Self::Unavailable(reason.message()),
+            AuthError::InvalidAtEdge
+            | AuthError::Disabled
+            | AuthError::PasswordExpired
+            | AuthError::NoLongerValid
+            | AuthError::OtherUser(_)
+            | AuthError::NoToken
+            | AuthError::ShortLived(_)
+            | AuthError::ProviderToken(_) => Self::LoginRefused(error.to_string()),
+            AuthError::Throttled => Self::Throttled,
+            _ => Self::LoginNeeded,
+        }
+    }
+}
+
 impl From<AccessError> for Error {
     fn from(error: AccessError) -> Self {
         match error {
@@ -226,7 +251,7 @@ fn limit_message(limit: Limit) -> String {
         Limit::SessionSeconds => "seconds of a session (at least 900)",
         Limit::AccessKeys => "access keys of one principal (delete one first)",
         Limit::RobotTokens => "robot tokens of an account",
-        Limit::RobotTokensOfOwner => "robot tokens of one principal",
+        Limit::RobotTokensOfOwner => "robot tokens of one user or team",
         Limit::TokenPolicyBytes => "bytes of a robot token's policy",
         Limit::RevokedTokens => "revoked authorization tokens",
     };

@@ -37,6 +37,7 @@ mod repository_pages;
 pub mod scans;
 pub mod settings;
 pub mod storage;
+pub mod teams;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -38,7 +38,7 @@ pub use presence::DataDirPresence;
 use private_file::remove;
 pub use private_file::{make_private, write_private};
 use removal::REMOVED_FILE;
-pub use removal::{is_marked_removed, mark_removed};
+pub use removal::{is_former_member, is_marked_removed, mark_former_member, mark_removed};
 
 const FORMAT_LINE: &str = "shoal-data 1\n";
 const START_COUNT_FILE: &str = "starts";

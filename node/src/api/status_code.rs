@@ -9,6 +9,7 @@ pub(super) fn status_code(error: &Error) -> StatusCode {
         Error::Denied(_) => StatusCode::FORBIDDEN,
         Error::Throttled => StatusCode::TOO_MANY_REQUESTS,
         Error::NotFound(_)
+        | Error::NotFoundWithHint(_)
         | Error::NoRepository
         | Error::NoImage
         | Error::Document { refusal: DocumentRefusal::NotFound, .. } => StatusCode::NOT_FOUND,

@@ -1,6 +1,8 @@
 //! Builds all services of a node, runs them while it handles requests, and stops them.
 
+use control::access::providers::password_expiry::PasswordExpiryStart;
 use control::{Control, NodeServices};
+use node_core::auth::authority::Authority;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
@@ -104,19 +106,19 @@ impl Node {
         let copies = parts.copies(holders.clone());
         let registry = parts.registry(config, &copies, &edge, tasks);
         let forwarder = RequestForwarder::new(peers.clone(), address_book.clone(), tasks.clone());
+        let authority = Authority::new(metadata.clone(), node, edge.clone(), parts.removed.clone());
         let readiness = Arc::new(ReadinessMonitor::new(
-            node,
+            authority.clone(),
             registry.clone(),
             forwarder.clone(),
             parts.data_dir.clone(),
             parts.stopping.clone(),
-            parts.removed.clone(),
             runner.clone(),
         ));
         let bandwidth = BandwidthUsage::new(config.bandwidth.clone(), metadata.clone());
         let pins = PinnedBlobsCache::default();
         let region_loss_bytes = Arc::new(AtomicU64::new(0));
-        let tokens = Tokens::new(key, cluster.cluster_id, cluster.registry.clone());
+        let tokens = Tokens::new(key, cluster.cluster_id, cluster.registry.clone(), registry.clock.clone());
         let access_settings = access_settings(config, cluster);
         let authorizer = Arc::new(Authorizer::new(access_settings.clone(), audit.clone()));
         let observed = ObservedJobs {
@@ -135,13 +137,18 @@ impl Node {
             metadata.clone(),
             tokens.providers.clone(),
             registry.outbound.client.clone(),
-            edge.is_some(),
+            edge.as_ref().map(|_| forwarder.clone()),
             sign_on.key_reads.clone(),
         );
         let web_identities =
             WebIdentities::new(provider_keys, authorizer.clone(), sign_on.provider_tokens.clone());
-        let authenticator =
-            Authenticator::new(metadata.clone(), tokens, web_identities, config.cluster_key_file.clone());
+        let authenticator = Authenticator::new(
+            metadata.clone(),
+            authority,
+            tokens,
+            web_identities,
+            config.cluster_key_file.clone(),
+        );
         let cluster_clock = authenticator.tokens.clock.clone();
         let problems = Arc::new(ProblemMonitor::new(
             registry.clone(),
@@ -206,6 +213,7 @@ impl Node {
             .merge(admin::router(admin))
             .merge(acme::router(control.clone()));
         let registration = parts.registration(config, gossip);
+        registration.recall_removal();
         let stop_signal = registration.stop_signal.clone();
         let root_password = RootPasswordService {
             metadata: metadata.clone(),
@@ -215,11 +223,12 @@ impl Node {
             is_edge: edge.is_some(),
         };
         let context = JobContext { registry: registry.clone(), authorizer, authenticator, holdings };
-        runner.start(Worker::new(node, context, metrics.jobs.clone()));
-        runner.start(JobScheduler::new(metadata.clone()));
+        runner.start(Worker::new(node, context, readiness.clone(), metrics.jobs.clone()));
+        runner.start(JobScheduler::new(metadata.clone(), problems.clone()));
         runner.start(Membership::new(metadata.clone()));
         runner.start(WebhookUrlEncryption { registry: registry.clone() });
         runner.start(ProviderKeyRefresh::new(control.clone()));
+        runner.start(PasswordExpiryStart::new(control.clone()));
         runner.start(AdvisoryLoader(registry.clone()));
         runner.start(ProblemCheck(problems));
         runner.start(ReadinessCheck::new(readiness.clone()));
@@ -258,6 +267,8 @@ impl Node {
             .supervise("dropped_files", |stop| dropped_files::delete(metadata.clone(), blobs.clone(), stop));
         runner.supervise("registration", |stop| registration.run(stop));
         runner.supervise("root_password", |stop| root_password.run(config.data_dir.clone(), stop));
+        runner.watch("audit_log", audit.ended.clone());
+        runner.watch("peer_connections", peers.loop_ended());
         if let Some(edge) = edge {
             runner.supervise("edge_contact", |stop| edge.run(stop));
         }

@@ -15,6 +15,7 @@ use node_core::adapters::exchange_server;
 use node_core::adapters::holdings::HoldingsService;
 use node_core::adapters::secrets::SecretStore;
 use node_core::adapters::{hole_punching, join};
+use node_core::auth::cluster_clock::ClusterClock;
 use node_core::data_dir::DataDirPresence;
 use node_core::registry::Registry;
 use node_core::registry::edge::Edge;
@@ -109,6 +110,7 @@ impl NodeParts {
         }
         let outbound = OutboundClient { client: client.ok(), secrets: self.secrets.clone() };
         Registry {
+            clock: Arc::new(ClusterClock::new(self.metadata.applied_log_time().unwrap_or_default())),
             metadata: self.metadata.clone(),
             blobs: self.blobs.clone(),
             staging: node_core::registry::StagingDeadlines::default(),

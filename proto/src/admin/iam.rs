@@ -8,6 +8,7 @@ mod response;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::grant::GrantPattern;
 use crate::oidc::ProviderName;
 
 pub use response::{
@@ -68,6 +69,8 @@ pub enum IamCall {
         /// The person's claim `sub`.
         subject: String,
     },
+    /// Makes a linked user a local one, whose password does not expire. Ends its sessions. Response: [`Done`].
+    UnlinkUser { user: String },
     /// Gives a user, group or role all permissions in its account, or takes them back. Response: [`Done`].
     SetAdministrator { entity: IamEntityRef, is_administrator: bool },
     /// Adds a user to a group, whose policies then apply to the user. Response: [`Done`].
@@ -113,6 +116,10 @@ pub enum IamCall {
     CreateRobotToken {
         /// User whose permissions the token has.
         user: Option<String>,
+        /// Team that owns the token instead, such as `payments/*`. If both are absent, a lead's token belongs to her team
+        /// that has all repositories of `grants`, and any other token to the caller.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        team: Option<GrantPattern>,
         /// Display name.
         name: String,
         /// Policy document that restricts the token further.
@@ -123,13 +130,24 @@ pub enum IamCall {
         /// Absent: the token does not expire.
         ttl_seconds: Option<u64>,
     },
-    /// Lists robot tokens. Response: [`RobotTokens`].
+    /// Lists the robot tokens of a user, and those that it made for teams. A lead also gets her teams'. Response: [`RobotTokens`].
     ListRobotTokens { user: Option<String> },
     /// Lists the robot tokens that the caller may manage: all of the account, or else the caller's own and those that
     /// are limited to repositories which the caller administers. Response: [`RobotTokens`].
     ListManagedRobotTokens {},
     /// Revokes a robot token permanently. `id` may also be a name that only one token of the user has. Response: [`Done`].
     RevokeRobotToken { user: Option<String>, id: String },
+    /// Gives a robot token to a team. It keeps its login and its own expiry. Response: [`RobotTokenInfo`].
+    TransferRobotToken {
+        user: Option<String>,
+        /// As for [`Self::RevokeRobotToken`].
+        id: String,
+        /// Absent: the smallest team that has all its repositories.
+        team: Option<GrantPattern>,
+        /// Its new rights. Empty: it keeps those that it has.
+        #[serde(default)]
+        grants: Vec<RobotGrant>,
+    },
     /// Grants a right on repositories, as a statement in an ordinary policy. Response: [`Done`].
     Grant(GrantRequest),
     /// Revokes a right that [`Self::Grant`] gave. Response: [`Done`].
@@ -168,7 +186,8 @@ impl IamCall {
             | Self::DeletePolicy { policy, .. } => Some(policy),
             Self::UpdateAccessKey { id, .. }
             | Self::DeleteAccessKey { id, .. }
-            | Self::RevokeRobotToken { id, .. } => Some(id),
+            | Self::RevokeRobotToken { id, .. }
+            | Self::TransferRobotToken { id, .. } => Some(id),
             Self::CreateRobotToken { name, .. } => Some(name),
             Self::Grant(request) | Self::RevokeGrant(request) => Some(request.repositories.as_str()),
             Self::GrantWorkload(grant) | Self::RevokeWorkloadGrant(grant) => {

@@ -5,6 +5,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::event::EventInfo;
+use crate::grant::GrantPattern;
 
 /// Request to create or replace an integration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -15,6 +16,9 @@ pub struct CreateIntegration<T> {
     /// [`Webhook`](crate::integration::Webhook), [`Export`](crate::integration::Export) or
     /// [`Scanner`](crate::integration::Scanner).
     pub settings: T,
+    /// Webhooks only: team whose leads manage it, such as `payments/*`. Absent: a lead's own team, or else none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub team: Option<GrantPattern>,
 }
 
 /// Response to [`CreateIntegration`].
@@ -26,6 +30,9 @@ pub struct IntegrationCreated {
     /// response.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub secret: Option<String>,
+    /// Team whose leads manage the webhook.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub team: Option<GrantPattern>,
 }
 
 /// All integrations of one kind in a registry.
@@ -49,6 +56,9 @@ pub struct Integration<T> {
     pub failure: Option<String>,
     /// Number of events that were deleted before the integration could process them.
     pub missed: u64,
+    /// Team whose leads manage the webhook.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub team: Option<GrantPattern>,
 }
 
 /// Name of an integration, for requests that test or delete it.

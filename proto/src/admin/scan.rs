@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::vulndb::{SourceInfo, UpdateStatus};
 use crate::digest::Digest;
 use crate::finding::{Report, Severity};
+use crate::grant::GrantPattern;
 use crate::package::PackageKind;
 
 /// Request to scan an image, or to read its scan.
@@ -65,6 +66,9 @@ pub struct ScanInfo {
 pub struct Scans {
     /// Sorted by repository and digest.
     pub scans: Vec<ScanInfo>,
+    /// Present: the caller is a lead, and only the repositories of these teams are included.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub teams: Vec<GrantPattern>,
     /// Value of `after` for the next page; absent: this is the last page.
     pub next: Option<String>,
 }
@@ -256,12 +260,15 @@ pub struct PackageSearch {
 }
 
 /// Page of search results.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SearchHits {
     /// One entry for each matching package of an image.
     pub hits: Vec<SearchHit>,
     /// Number of images whose packages are unknown, so that they were not searched.
     pub not_searched: u64,
+    /// Present: the caller is a lead, and only the repositories of these teams are included.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub teams: Vec<GrantPattern>,
     /// Value of `after` for the next page; absent: this is the last page.
     pub next: Option<String>,
 }

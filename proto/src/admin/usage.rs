@@ -3,6 +3,8 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::grant::GrantPattern;
+
 /// Maximum number of repositories in one response.
 pub const MAX_REPOSITORIES: usize = 100_000;
 
@@ -25,6 +27,9 @@ pub struct Usage {
     pub peer_bytes: u64,
     /// Bytes sent between nodes of different regions.
     pub other_region_bytes: u64,
+    /// Present: the caller is a lead, and only the repositories of these teams are included.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub teams: Vec<GrantPattern>,
 }
 
 /// Usage of one repository or of one day.

@@ -23,6 +23,8 @@ const MAX_CLAIMS_TEXT: usize = 2000;
 /// Reasons why a token is refused, whatever its keys and roles are. Messages repeat only what the token says.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TokenError {
+    #[error("the token was signed before the last `shoal provider logout`: get a new one")]
+    BeforeLogout,
     #[error(
         "the token is no JWT: it needs three parts in base64url, of which the first two are JSON objects"
     )]
@@ -206,6 +208,23 @@ impl ProviderToken {
     /// Returns for how many seconds the provider issued the token. Without a time of issue, it is the time left.
     pub fn lifetime_s(&self, now_s: u64) -> u64 {
         self.expires_s.saturating_sub(self.issued_s.or(self.not_before_s).unwrap_or(now_s))
+    }
+
+    /// Whether this is the token of a GitLab job, which expires with the job's timeout however short that is.
+    pub fn lasts_for_its_job(&self) -> bool {
+        self.claims.text("project_path").is_some()
+    }
+
+    /// Fails if the token was signed in the second `logout_s` or before it. One that does not say when it was signed
+    /// counts as signed a day before its end.
+    pub fn check_signed_after(&self, logout_s: Option<u64>) -> Result<(), TokenError> {
+        let signed_s =
+            self.issued_s.or(self.not_before_s).unwrap_or(self.expires_s.saturating_sub(24 * 3600));
+        if logout_s.is_some_and(|logout_s| signed_s <= logout_s) {
+            Err(TokenError::BeforeLogout)
+        } else {
+            Ok(())
+        }
     }
 }
 

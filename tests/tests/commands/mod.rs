@@ -6,6 +6,7 @@ mod compatibility;
 mod input;
 mod login;
 mod scan;
+mod teams;
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};

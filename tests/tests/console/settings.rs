@@ -3,12 +3,14 @@
 use std::process::Command;
 
 use serde_json::json;
+use tests::cluster::CLUSTER_TIMEOUT;
 use tests::console::{form, form_token_at, plain_text, sign_in_at, submit};
 use tests::issuer::{Issuer, allow_loopback};
+use tests::mock_server::{MockServer, ReceivedRequest, respond};
 use tests::principal::{DEFAULT_ACCOUNT, command_output, create_user};
 use tests::raw::HttpResponse;
 use tests::server::shoal_binary;
-use tests::{Server, ServerOptions};
+use tests::{Server, ServerOptions, wait_until};
 
 use crate::console::pages::{run_in_browser, run_scripts};
 
@@ -198,7 +200,9 @@ fn the_settings_are_accessible() {
 
 /// Starts a node at which `lead` administers `team/*`. All that belongs to another team has "payroll" in its name.
 fn start_with_two_teams() -> (Server, String) {
-    let node = Server::start(ServerOptions::default());
+    let mut options = ServerOptions::default();
+    allow_loopback(&mut options);
+    let node = Server::start(options);
     let shoal = |line: &str| command_output(&node, DEFAULT_ACCOUNT, &line.split(' ').collect::<Vec<_>>());
     for name in ["lead", "colleague", "payroll-lead"] {
         create_user(&node, DEFAULT_ACCOUNT, name);
@@ -211,6 +215,9 @@ fn start_with_two_teams() -> (Server, String) {
     shoal("grant payroll-lead admin payroll/*");
     shoal("robot create payroll-ci --of payroll-lead --pull payroll/*");
     shoal("lifecycle set payroll/* --keep-last 9 --yes");
+    shoal("webhook set payroll-chat http://127.0.0.1:1 --team payroll/* --kind image.deleted");
+    shoal("quota set bytes 1GiB --repository payroll/*");
+    shoal("robot create payroll-deploy --team payroll/* --pull payroll/*");
     (node, digest)
 }
 
@@ -228,6 +235,24 @@ fn a_team_lead_manages_her_team_in_the_browser() {
 }
 
 #[test]
+#[ignore = "needs Chromium: tests/run"]
+fn a_team_keeps_its_robot_and_webhook_when_a_lead_leaves() {
+    let (node, _) = start_with_two_teams();
+    let receiver = MockServer::start(|_, stream| respond(stream, "200 OK", &[], b""));
+    for line in ["grant colleague admin team/*", "quota set bytes 1MiB --repository team/*"] {
+        command_output(&node, DEFAULT_ACCOUNT, &line.split(' ').collect::<Vec<_>>());
+    }
+    let webhook = format!("http://{}/deploy", receiver.host());
+    run_in_browser(
+        json!({"scripts": "handover_scripts", "urls": [node.url()], "user": "root", "password": node.password(), "webhook": webhook}),
+    );
+    assert_eq!(node.root().tags("team/by-robot"), ["v1"]);
+    let has_event =
+        |request: &ReceivedRequest| String::from_utf8_lossy(&request.body).contains("team/by-robot:v1");
+    wait_until("the event", CLUSTER_TIMEOUT, || receiver.requests().iter().any(has_event));
+}
+
+#[test]
 fn a_team_lead_sees_and_changes_nothing_of_another_team() {
     let (node, digest) = start_with_two_teams();
     let (root, lead) = (
@@ -235,14 +260,26 @@ fn a_team_lead_sees_and_changes_nothing_of_another_team() {
         Browser::new(&node, "lead", "the password of lead"),
     );
     let topics =
-        ["members", "robots", "retention", "users", "groups", "gates", "caches", "webhooks", "quotas"];
+        ["members", "robots", "retention", "webhooks", "users", "groups", "gates", "caches", "quotas"];
     let before = topics.map(|topic| root.rows(topic));
-    for path in ["/", "/repositories?q=app", "/settings/members", "/settings/robots", "/settings/retention"] {
+    for path in [
+        "/",
+        "/repositories?q=app",
+        "/settings/members",
+        "/settings/robots",
+        "/settings/retention",
+        "/settings/webhooks",
+        "/teams",
+        "/teams/team",
+        "/usage",
+        "/findings?package=x",
+    ] {
         assert!(!lead.get(path).assert_status(200).text().contains("payroll"), "{path}");
     }
-    for topic in topics[3..].iter().chain(&["audit"]) {
+    for topic in topics[4..].iter().chain(&["audit"]) {
         lead.get(&format!("/settings/{topic}")).assert_status(403);
     }
+    lead.get("/teams/payroll").assert_status(404);
     let others = [
         ("members", "do=add&who=lead&permission=pull&repositories=payroll/*"),
         ("members", "do=add&who=colleague&permission=admin&repositories=*"),
@@ -259,10 +296,10 @@ fn a_team_lead_sees_and_changes_nothing_of_another_team() {
         ("users", "do=password&name=payroll-lead&password=SECRET"),
         ("users", "do=logout&name=payroll-lead"),
         ("caches", "do=test&prefix=hub"),
-        ("webhooks", "do=test&name=chat"),
+        ("robots", "do=transfer&id=payroll-ci&user=payroll-lead"),
     ];
     let of_administrators =
-        CREATIONS.into_iter().chain(REMOVALS).filter(|(topic, _)| topics[3..].contains(topic));
+        CREATIONS.into_iter().chain(REMOVALS).filter(|(topic, _)| topics[4..].contains(topic));
     for (topic, query) in others.into_iter().chain(of_administrators) {
         assert_eq!(lead.send(topic, query, &root.command(topic, query)).status, 403, "{query}");
     }

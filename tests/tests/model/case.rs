@@ -9,7 +9,6 @@ use tests::content::unique_number;
 use tests::signing_client::SigningClient;
 use tests::wait::try_wait_for;
 
-use crate::model::advisory;
 use crate::model::api::Login;
 use crate::model::api::admin::Admin;
 use crate::model::api::ecr::Ecr;
@@ -25,6 +24,7 @@ use crate::model::step::{
 };
 use crate::model::update::Update;
 use crate::model::world::{Link, World};
+use crate::model::{advisory, team_robot};
 
 /// Longest time for which a cache sends no requests after an outage. After a short one it is ten seconds.
 const LONGEST_UPSTREAM_PAUSE: Duration = Duration::from_secs(300);
@@ -34,6 +34,8 @@ pub(crate) struct Case<'a> {
     model: Model,
     content: Content,
     alice: Login,
+    /// Set at the end of the start.
+    robot: Option<Login>,
     upstream: Link,
     /// Set between the two steps of an update.
     update: Option<Update>,
@@ -57,7 +59,8 @@ impl<'a> Case<'a> {
         let key = admin.post("iam", &json!({"call": "CreateAccessKey", "user": name}))?;
         let cache = json!({"upstream": upstream.url, "prefix": content.cache_prefix(), "tag_ttl_seconds": 0});
         admin.set("caches", &cache)?;
-        let case = Self {
+        let mut case = Self {
+            robot: None,
             started_ms: world.now().duration_since(UNIX_EPOCH)?.as_millis(),
             world,
             model: Model::new(),
@@ -73,6 +76,8 @@ impl<'a> Case<'a> {
         case.change_right("Grant", case.model.right)?;
         [Repo::Team, Repo::Prod].into_iter().try_for_each(|repo| case.create_repository(repo))?;
         UPSTREAM_TAGS.into_iter().try_for_each(|(tag, image)| case.publish(tag, image))?;
+        case.world.settle()?;
+        case.robot = Some(team_robot::create(case.world, &case.content, &case.alice)?);
         case.world.settle()?;
         Ok(case)
     }
@@ -210,6 +215,10 @@ impl<'a> Case<'a> {
             Step::BeginMove(node) => Move::begin(self.world, node).map(|moving| self.moving = Some(moving)),
             Step::FinishMove(node) => {
                 self.moving.take().map_or(Ok(()), |moving| moving.finish(self.world, node))
+            }
+            Step::UseTeamRobot(node) => {
+                let robot = self.robot.as_ref().context("no robot")?;
+                team_robot::works_within_its_team(self.world, (&self.model, &self.content), robot, node)
             }
             Step::CollectGarbage => self.world.run_job("collection"),
             Step::AdvanceClock => self.world.advance_clock(),

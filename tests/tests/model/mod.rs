@@ -25,6 +25,7 @@ mod invariants;
 #[expect(clippy::module_inception, reason = "the suite is named after its model")]
 mod model;
 mod step;
+mod team_robot;
 mod update;
 mod world;
 

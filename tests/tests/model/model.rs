@@ -422,6 +422,7 @@ impl Model {
             | Step::CollectGarbage
             | Step::Advise(..)
             | Step::NameEdge
+            | Step::UseTeamRobot(_)
             | Step::BeginUpdate(_)
             | Step::FinishUpdate(_)
             | Step::BeginMove(_)

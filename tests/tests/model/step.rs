@@ -227,6 +227,8 @@ pub(crate) enum Step {
     BeginMove(Node),
     /// Finishes that move, and pulls at the node.
     FinishMove(Node),
+    /// Uses the robot that Alice made for her team.
+    UseTeamRobot(Node),
 }
 
 /// What most steps of a case are about. Steps of all kinds in equal shares would rarely build on each other.
@@ -263,8 +265,16 @@ pub(crate) fn steps(theme: Theme) -> impl Strategy<Value = Vec<Step>> {
         named_edge,
         update(theme),
         moving(theme),
+        team_robot(),
     )
-        .prop_map(|parts| <[Vec<Step>; 8]>::from(parts).concat())
+        .prop_map(|parts| <[Vec<Step>; 9]>::from(parts).concat())
+}
+
+/// Uses a team's robot before and after its maker is disabled.
+fn team_robot() -> impl Strategy<Value = Vec<Step>> {
+    (node(), node()).prop_map(|(first, second)| {
+        vec![Step::UseTeamRobot(first), Step::Disable(true), Step::UseTeamRobot(second)]
+    })
 }
 
 /// Sends two versions of an image to the edge, with any two steps between.

@@ -22,7 +22,7 @@ pub fn grant_command(
     let principal = || match caller {
         Caller::User(_, name) => Some(format!("user/{name}")),
         Caller::Session { role, .. } => Some(format!("role/{role}")),
-        Caller::Root(_) | Caller::Anonymous | Caller::Service(_) => None,
+        Caller::Root(_) | Caller::Anonymous | Caller::Service(_) | Caller::TeamRobot { .. } => None,
     };
     match reason {
         DenyReason::NoAllow => Some(format!("shoal grant {} {right} {name}", principal()?)),

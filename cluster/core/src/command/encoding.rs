@@ -126,6 +126,7 @@ message!(InitCluster = InitCluster { cluster_id, registry, root_password_hash, i
 oneof!(Command = Kind {
     InitCluster(init) = InitCluster(init),
     CompleteCluster = CompleteCluster(wire::CompleteCluster {}),
+    RewindTime { to_ms } = RewindTime(wire::RewindTime { to_ms }),
     RenewLease { digest } = RenewLease(wire::RenewLease { digest }),
     UnlinkBlob { repository, digest } = UnlinkBlob(wire::UnlinkBlob { repository, digest }),
     DropBlob { digest, generation } = DropBlob(wire::DropBlob { digest, generation }),

@@ -42,7 +42,8 @@ pub use response::{Response, TokenRefusal};
 /// Content of one Raft entry: commands that share one time. An empty batch only advances log time.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Batch {
-    /// Wall clock of the proposer, in milliseconds since 1970. Log time is the largest value so far.
+    /// Time that the leader gave the entry, in milliseconds since 1970. Log time is the largest value so far, unless
+    /// [`Command::RewindTime`] sets it back.
     pub time_ms: u64,
     /// Commands in the order in which they are applied. Each one is atomic: if it is refused, it changes nothing.
     pub commands: Vec<Command>,
@@ -55,6 +56,8 @@ pub enum Command {
     InitCluster(InitCluster),
     /// Lets an incomplete cluster serve clients, see [`InitCluster::is_incomplete`].
     CompleteCluster,
+    /// Sets a log time that is in the future back, see [`crate::state::rewind`].
+    RewindTime { to_ms: u64 },
     /// Renews the lease that keeps a blob without links from being deleted.
     RenewLease { digest: Digest },
     /// Makes a blob unreadable in a repository.
@@ -122,6 +125,13 @@ impl Command {
                 | PrincipalCommand::LinkUser { .. }
                 | PrincipalCommand::SetUserDisabled { .. } => format_level::SIGN_ON,
                 PrincipalCommand::RehashPassword { .. } => format_level::IMPORTS,
+                PrincipalCommand::UnlinkUser { .. } | PrincipalCommand::BeginPasswordExpiry => {
+                    format_level::PASSWORD_EXPIRY
+                }
+                PrincipalCommand::CreateRobotToken(ref create) if create.team.is_some() => {
+                    format_level::TEAMS
+                }
+                PrincipalCommand::TransferRobotToken { .. } => format_level::TEAMS,
                 _ => format_level::OLDEST,
             },
             Self::Repository(command) => match **command {
@@ -148,6 +158,7 @@ impl Command {
                 _ => format_level::OLDEST,
             },
             Self::CompleteCluster => format_level::INCOMPLETE_CLUSTERS,
+            Self::RewindTime { .. } => format_level::TIME_REWIND,
             Self::Authored(authored) => authored.command.required_level(),
             _ => format_level::OLDEST,
         }
@@ -202,6 +213,9 @@ impl Command {
                 | PrincipalCommand::PutPolicy { .. }
                 | PrincipalCommand::DeletePolicy { .. }
                 | PrincipalCommand::ReplacePolicy { .. } => &[format_level::SIGN_ON],
+                PrincipalCommand::SignIn(_) | PrincipalCommand::LinkUser { .. } => {
+                    &[format_level::PASSWORD_EXPIRY]
+                }
                 _ => &[],
             },
             // Older releases would serve clients at once. `cluster_level` is ignored, because it is always the oldest

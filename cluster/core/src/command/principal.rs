@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 
 use proto::arn::EntityName;
 use proto::credential::{AccessKeyId, PolicyName};
+use proto::grant::GrantPattern;
 use proto::identity::AccountId;
 use proto::oidc::ProviderName;
 
@@ -139,6 +140,8 @@ pub struct CreateRobotToken {
     pub policy: Option<String>,
     /// Log time. `None`: the token does not expire.
     pub expires_ms: Option<u64>,
+    /// See `RobotTokenRecord::team`. Needs level [`TEAMS`](crate::format_level::TEAMS).
+    pub team: Option<GrantPattern>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -159,6 +162,11 @@ pub enum PrincipalCommand {
     /// Replaces the hash of a user's password by another hash of the same password. Does nothing if the stored hash is
     /// not `before`. Needs level [`IMPORTS`](crate::format_level::IMPORTS).
     RehashPassword { account: AccountId, user: EntityName, before: Redacted<String>, hash: Redacted<String> },
+    /// Makes a linked user a local one, and invalidates its tokens. Needs level
+    /// [`PASSWORD_EXPIRY`](crate::format_level::PASSWORD_EXPIRY), like the next one.
+    UnlinkUser { account: AccountId, user: EntityName },
+    /// Lets the passwords of linked users expire from now on, unless they do already.
+    BeginPasswordExpiry,
     /// Creates a group without members or policies.
     CreateGroup { account: AccountId, name: EntityName },
     /// Adds a user to a group or removes it.
@@ -187,6 +195,8 @@ pub enum PrincipalCommand {
     DeleteAccessKey { id: AccessKeyId },
     /// Creates a token with which a program can log in. Also deletes expired tokens of the owner.
     CreateRobotToken(CreateRobotToken),
+    /// Gives a robot token to a team, with this policy. Needs level [`TEAMS`](crate::format_level::TEAMS).
+    TransferRobotToken { id: [u8; 16], team: GrantPattern, policy: String },
     /// Deletes a robot token.
     RevokeRobotToken { id: [u8; 16] },
     /// Revokes the authorization token with this id, which expires at `until_ms`.
@@ -225,7 +235,7 @@ impl PrincipalCommand {
             Self::LinkUser { person, .. } => person.issuer.len() + person.subject.len(),
             Self::CreateRole(create) => create.trust_policy.len(),
             Self::UpdateRole(update) => len(&update.trust_policy),
-            Self::PutPolicy { text, .. } => text.len(),
+            Self::PutPolicy { text, .. } | Self::TransferRobotToken { policy: text, .. } => text.len(),
             Self::ReplacePolicy { before, text, .. } => len(before) + len(text),
             Self::CreateAccessKey(CreateAccessKey { secret, .. })
             | Self::ReencryptAccessKey { secret, .. } => secret.bytes.0.len(),

@@ -20,6 +20,9 @@ oneof!(PrincipalCommand = Kind in PrincipalCommand {
         SetUserDisabled(wire::SetUserDisabled { account, user, is_disabled }),
     RehashPassword { account, user, before, hash } =
         RehashPassword(wire::RehashPassword { account, user, before, hash }),
+    UnlinkUser { account, user } = UnlinkUser(wire::UnlinkUser { account, user }),
+    BeginPasswordExpiry = BeginPasswordExpiry(wire::BeginPasswordExpiry {}),
+    TransferRobotToken { id, team, policy } = TransferRobotToken(wire::TransferRobotToken { id, team, policy }),
     CreateGroup { account, name } = CreateGroup(wire::CreateGroup { account, name }),
     SetMembership(set) = SetMembership(set),
     CreateRole(create) = CreateRole(create),
@@ -58,7 +61,7 @@ message!(SetMembership = SetMembership { account, user, group; membership = is_m
 message!(CreateRole = CreateRole { account, name, trust_policy, max_session_seconds });
 message!(UpdateRole = UpdateRole { account, name, trust_policy, max_session_seconds; tokens = revokes_tokens });
 message!(CreateAccessKey = CreateAccessKey { id, owner } split { secret = (encrypted_secret, key_number) });
-message!(CreateRobotToken = CreateRobotToken { id, owner, name, secret_hash, policy, expires_ms });
+message!(CreateRobotToken = CreateRobotToken { id, owner, name, secret_hash, policy, expires_ms, team });
 message!(Entity = Entity { account, kind, name });
 choice!(Deletion: bool => { IfEmpty = false, Forced = true });
 choice!(Membership: bool => { Member = true, None = false });

@@ -73,6 +73,7 @@ fn any_credential() -> impl Strategy<Value = PrincipalCommand> {
             |(owner, (id, name, hash, policy, expires_ms))| {
                 let secret_hash = Redacted(hash);
                 PrincipalCommand::CreateRobotToken(CreateRobotToken {
+                    team: None,
                     id,
                     owner,
                     name,
@@ -188,6 +189,7 @@ fn commands_of_every_kind() -> Vec<PrincipalCommand> {
         tokens: TokenChange::Invalidate,
     };
     let create_token = CreateRobotToken {
+        team: None,
         id: [7; 16],
         owner: root.clone(),
         name: "ci".to_owned(),

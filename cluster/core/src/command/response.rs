@@ -82,7 +82,8 @@ pub enum Response {
     TooFewCopies { copies: u32, zones: u32 },
     /// No receipt is valid. Each of these nodes is unknown, an edge or lost, or has got a new disk since.
     InvalidReceipts(Vec<NodeId>),
-    /// The copies of some or all blobs, or the sizes of some or all repositories, were counted again.
+    /// The copies of some or all blobs, or the sizes of some or all repositories, were counted again. Also the response
+    /// to `RewindTime`.
     Recounted { is_done: bool },
     /// The change of accounts or principals was made, now or by an earlier command.
     PrincipalChanged,

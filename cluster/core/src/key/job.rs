@@ -35,6 +35,14 @@ pub(crate) fn repository_event(id: &RepositoryId, number: u64) -> Vec<u8> {
     append(repository_events(id), &number.to_be_bytes())
 }
 
+/// Prefix of every [`tag_move_count`] and [`tag_move`] key.
+pub(crate) const TAG_MOVES: &[u8] = b"2";
+
+/// Whether this is a [`tag_move_count`] key, which has no zero byte after its tag.
+pub(crate) fn is_tag_move_count(key: &[u8]) -> bool {
+    key.starts_with(TAG_MOVES) && key.split(|byte| *byte == 0).nth(4).is_none()
+}
+
 pub(crate) fn tag_move_count(id: &RepositoryId, tag: &Tag) -> Vec<u8> {
     append(repository_prefix(b'2', id), tag.as_str().as_bytes())
 }

@@ -4,6 +4,8 @@
 //! first byte  rest                                                  value
 //! c           -                                                     record Cluster
 //! c           "time"                                                record LogTime
+//! c           "rewind"                                              record Rewind
+//! c           "passwords"                                           record PasswordExpiry
 //! p           account                                               record Root
 //! k           node, 8 bytes big endian                              record NodeKey
 //! n           node                                                  record Node
@@ -48,6 +50,7 @@
 //! A           account [user] 0 id of an access key                  empty: the user, or else root, owns the key
 //! S           id of a robot token, 16 bytes                         record RobotToken
 //! O           account [user] 0 id of a robot token                  empty: the user, or else root, owns the token
+//! O           account "/" team 0 id of a robot token                empty: the team owns the token
 //! J           name of a job                                         record Job
 //! e           [account] ["/scans"] 0 due_ms, 8 bytes, job           empty: the job is due at that time
 //! W           node, 8 bytes big endian, job                         empty: the node runs the job

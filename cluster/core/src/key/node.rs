@@ -5,6 +5,8 @@ use proto::identity::NodeId;
 
 pub(crate) const CLUSTER: &[u8] = b"c";
 pub(crate) const LOG_TIME: &[u8] = b"ctime";
+pub(crate) const REWIND: &[u8] = b"crewind";
+pub(crate) const PASSWORD_EXPIRY: &[u8] = b"cpasswords";
 
 /// Prefix of every [`node_key`] key. Its value is the public key of a node.
 pub(crate) const NODE_KEYS: &[u8] = b"k";

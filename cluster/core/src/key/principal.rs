@@ -4,6 +4,7 @@
 use proto::arn::EntityName;
 use proto::credential::{AccessKeyId, PolicyName};
 use proto::digest::{Algorithm, Digest};
+use proto::grant::GrantPattern;
 use proto::identity::AccountId;
 
 use crate::record::{Entity, EntityKind, Owner};
@@ -70,10 +71,13 @@ pub(crate) fn member(account: &AccountId, group: &EntityName, user: &EntityName)
     [&members(account, group), user.unique_name().as_bytes()].concat()
 }
 
+/// Prefix of every [`user_of_person`] key.
+pub(crate) const PEOPLE: &[u8] = b"4";
+
 pub(crate) fn user_of_person(account: &AccountId, issuer: &str, subject: &str) -> Vec<u8> {
     // An issuer has no zero byte.
     let hash = Digest::of(Algorithm::Sha256, format!("{issuer}\0{subject}").as_bytes());
-    [b"4", account.as_str().as_bytes(), hash.hash()].concat()
+    [PEOPLE, account.as_str().as_bytes(), hash.hash()].concat()
 }
 
 /// Prefix of every [`access_key`] key.
@@ -113,6 +117,15 @@ pub(crate) fn robot_tokens(account: &AccountId) -> Vec<u8> {
 /// Prefix of every [`robot_token_of_owner`] key of an owner.
 pub(crate) fn robot_tokens_of_owner(owner: &Owner) -> Vec<u8> {
     owner_prefix(b'O', owner)
+}
+
+/// Prefix of every [`robot_tokens_of_team`] key of an account. No name of a user begins with a slash.
+pub(crate) fn robot_tokens_of_teams(account: &AccountId) -> Vec<u8> {
+    [robot_tokens(account).as_slice(), b"/"].concat()
+}
+
+pub(crate) fn robot_tokens_of_team(account: &AccountId, team: &GrantPattern) -> Vec<u8> {
+    [robot_tokens_of_teams(account).as_slice(), team.as_str().as_bytes(), b"\0"].concat()
 }
 
 pub(crate) fn robot_token_of_owner(owner: &Owner, id: &[u8; 16]) -> Vec<u8> {

@@ -120,6 +120,13 @@ pub(crate) fn usage(day: u32, id: Option<&RepositoryId>) -> Vec<u8> {
     [usage_of_day(day), name.into_bytes()].concat()
 }
 
+/// Returns the repository of a key that begins with one.
+pub(crate) fn parse_repository_of(key: &[u8]) -> Option<RepositoryId> {
+    let mut parts = key.get(1..)?.split(|byte| *byte == 0).map(|part| std::str::from_utf8(part).ok());
+    let registry = RegistryId { account: parts.next()??.parse().ok()?, region: parts.next()??.parse().ok()? };
+    Some(RepositoryId { registry, name: parts.next()??.parse().ok()? })
+}
+
 pub(super) fn parse_repository_and_digest(rest: &[u8]) -> Option<(RepositoryId, Digest)> {
     let mut parts = rest.splitn(4, |byte| *byte == 0);
     let mut text = || parts.next().and_then(|part| std::str::from_utf8(part).ok());

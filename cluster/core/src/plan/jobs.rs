@@ -8,37 +8,78 @@ use std::collections::{BTreeMap, VecDeque};
 
 use proto::identity::{AccountId, NodeId};
 
-use crate::record::Job;
+use crate::record::{Job, JobClass};
 
-/// Maximum concurrent runs on one node, not counting scans.
+/// Maximum concurrent transfers on one node, and as many runs of housekeeping.
 const MAX_RUNS_PER_NODE: usize = 4;
-/// Maximum concurrent scans on one node. Higher than for other runs, because a short scan spends most of its time
-/// waiting.
-const MAX_SCANS_PER_NODE: usize = 16;
+/// Maximum concurrent scans on one node, and as many reactions to events. Higher than for other runs, because a short
+/// run spends most of its time waiting.
+const MAX_SHORT_RUNS_PER_NODE: usize = 16;
 /// Maximum number of jobs from one waiting list that [`assign`] gives to one node.
-pub const MAX_JOBS_PER_NODE: usize = MAX_SCANS_PER_NODE;
-/// Maximum concurrent runs of one account on all nodes. Scans are counted separately.
+pub const MAX_JOBS_PER_NODE: usize = MAX_SHORT_RUNS_PER_NODE;
+/// Maximum concurrent runs of one account and one class on all nodes.
 pub const MAX_RUNS_PER_ACCOUNT: usize = 32;
+
+/// How well a node can run jobs. The best is first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Availability {
+    Ready,
+    /// It has missed a request for its status, or has lately stopped reporting on a job.
+    Doubtful,
+    /// Its disk is full or has failed.
+    CannotStore,
+    /// It does not respond, or was removed.
+    Away,
+}
+
+/// Returns the nodes that get new jobs: the best ones. So garbage collection still runs if all disks are full.
+pub fn workers(nodes: &BTreeMap<NodeId, Availability>) -> Vec<NodeId> {
+    let best = nodes.values().min().filter(|best| **best != Availability::Away);
+    nodes.iter().filter(|(_, availability)| Some(*availability) == best).map(|(node, _)| *node).collect()
+}
+
+/// Returns why a run has to leave its node, if it has to. `best` is the availability of the best worker.
+pub fn reason_to_move(job: &Job, of_node: Availability, best: Availability) -> Option<&'static str> {
+    match of_node {
+        // Its target is another disk, which only this node may have.
+        _ if *job == Job::Backup => None,
+        Availability::Away if best != Availability::Away => Some("the node is away"),
+        Availability::CannotStore if best == Availability::Ready => {
+            Some("the node's disk is full or has failed")
+        }
+        _ => None,
+    }
+}
 
 /// Assigns waiting jobs to nodes that have a free slot.
 ///
-/// `waiting` has one list for each account and one for the cluster, ordered by due time; scans are in lists of their
-/// own. `running` has all current runs, including those of nodes that are missing in `nodes`, which get no new jobs.
-/// Scans and other jobs do not use each other's slots.
-pub fn assign(waiting: Vec<Vec<Job>>, running: &[(NodeId, Job)], nodes: &[NodeId]) -> Vec<(NodeId, Job)> {
-    let has_scans = |jobs: &Vec<Job>| jobs.first().is_some_and(Job::is_scan);
-    let (scans, other_jobs): (Vec<_>, Vec<_>) = waiting.into_iter().partition(has_scans);
-    let running = |are_scans| running.iter().filter(move |(_, job)| job.is_scan() == are_scans);
-    let mut assigned = assign_fairly(other_jobs, running(false), nodes, MAX_RUNS_PER_NODE);
-    assigned.extend(assign_fairly(scans, running(true), nodes, MAX_SCANS_PER_NODE));
+/// `waiting` has lists of one class and one account, ordered by due time. `running` has all current runs, including
+/// those of nodes that are missing in `nodes`, which get no new jobs. `avoided` returns the node at which the last run
+/// of a job got nowhere: that one gets the job only if no other has a free slot.
+pub fn assign(
+    waiting: Vec<Vec<Job>>,
+    running: &[(NodeId, Job)],
+    nodes: &[NodeId],
+    avoided: impl Fn(&Job) -> Option<NodeId>,
+) -> Vec<(NodeId, Job)> {
+    let (mut assigned, mut waiting) = (Vec::new(), waiting);
+    for class in JobClass::ALL {
+        let of_class = waiting.extract_if(.., |jobs| jobs.first().map(Job::class) == Some(class)).collect();
+        let running = running.iter().filter(|(_, job)| job.class() == class);
+        let slots = match class {
+            JobClass::Event | JobClass::Scan => MAX_SHORT_RUNS_PER_NODE,
+            JobClass::Transfer | JobClass::Housekeeping => MAX_RUNS_PER_NODE,
+        };
+        assigned.extend(assign_fairly(of_class, running, (nodes, slots), &avoided));
+    }
     assigned
 }
 
 fn assign_fairly<'a>(
     waiting: Vec<Vec<Job>>,
     running: impl Iterator<Item = &'a (NodeId, Job)>,
-    nodes: &[NodeId],
-    max_per_node: usize,
+    (nodes, max_per_node): (&[NodeId], usize),
+    avoided: &impl Fn(&Job) -> Option<NodeId>,
 ) -> Vec<(NodeId, Job)> {
     let mut loads: Vec<(NodeId, usize)> = nodes.iter().map(|node| (*node, 0)).collect();
     let mut shares: BTreeMap<Option<AccountId>, usize> = BTreeMap::new();
@@ -53,10 +94,12 @@ fn assign_fairly<'a>(
     let mut queues: Vec<(usize, VecDeque<Job>)> = waiting.into_iter().filter_map(queue).collect();
     let mut assigned = Vec::new();
     loop {
-        let node = loads.iter_mut().filter(|(_, load)| *load < max_per_node).min_by_key(|(_, load)| *load);
-        let queue =
+        let queues =
             queues.iter_mut().filter(|(share, jobs)| *share < MAX_RUNS_PER_ACCOUNT && !jobs.is_empty());
-        let (Some((node, load)), Some((share, jobs))) = (node, queue.min_by_key(|(share, _)| *share)) else {
+        let Some((share, jobs)) = queues.min_by_key(|(share, _)| *share) else { return assigned };
+        let (avoided, free) =
+            (jobs.front().and_then(avoided), loads.iter_mut().filter(|(_, load)| *load < max_per_node));
+        let Some((node, load)) = free.min_by_key(|(node, load)| (Some(*node) == avoided, *load)) else {
             return assigned;
         };
         assigned.extend(jobs.pop_front().map(|job| (*node, job)));
@@ -70,6 +113,42 @@ mod tests {
 
     fn node(id: u64) -> NodeId {
         NodeId::new(id).unwrap()
+    }
+
+    fn assign(waiting: Vec<Vec<Job>>, running: &[(NodeId, Job)], nodes: &[NodeId]) -> Vec<(NodeId, Job)> {
+        super::assign(waiting, running, nodes, |_| None)
+    }
+
+    fn named(name: &str) -> Job {
+        name.replacen('/', "/000000000001/home/", 1).parse().unwrap()
+    }
+
+    #[test]
+    fn short_jobs_and_backups_do_not_wait_for_transfers() {
+        let running: Vec<_> =
+            (0..MAX_RUNS_PER_NODE).map(|site| (node(1), named(&format!("export/{site}")))).collect();
+        let waiting = vec![vec![named("import/old")], vec![named("webhook/deploy")], vec![Job::Backup]];
+        let wanted = [(node(1), named("webhook/deploy")), (node(1), Job::Backup)];
+        assert_eq!(assign(waiting, &running, &[node(1)]), wanted);
+    }
+
+    #[test]
+    fn a_job_that_got_nowhere_goes_to_another_node_if_there_is_one() {
+        let assignee = |nodes: &[NodeId]| super::assign(vec![jobs(1, 1)], &[], nodes, |_| Some(node(1)))[0].0;
+        assert_eq!((assignee(&[node(1), node(2)]), assignee(&[node(1)])), (node(2), node(1)));
+    }
+
+    #[test]
+    fn jobs_go_to_the_best_nodes_and_leave_the_others() {
+        use Availability::{Away, CannotStore, Doubtful, Ready};
+        let chosen = |all: &[Availability]| workers(&(1..).map(node).zip(all.iter().copied()).collect());
+        assert_eq!(chosen(&[Away, Ready, CannotStore, Doubtful, Ready]), [node(2), node(5)]);
+        assert_eq!(chosen(&[CannotStore, Away, CannotStore]), [node(1), node(3)]);
+        assert_eq!(chosen(&[Away]), []);
+
+        let moves = |of_node, best| reason_to_move(&Job::Collection, of_node, best).is_some();
+        assert!(moves(Away, CannotStore) && moves(CannotStore, Ready));
+        assert!(!moves(Doubtful, Ready) && !moves(CannotStore, CannotStore) && !moves(Away, Away));
     }
 
     fn jobs(account: u8, count: usize) -> Vec<Job> {
@@ -107,7 +186,7 @@ mod tests {
         let scans: Vec<Job> = (0..100).map(scan).collect();
         let running = [(node(1), scans[99].clone()), (node(1), jobs(1, 2).remove(1))];
         let assigned = assign(vec![scans, jobs(1, 1)], &running, &[node(1)]);
-        assert_eq!(assigned.iter().filter(|(_, job)| job.is_scan()).count(), MAX_SCANS_PER_NODE - 1);
-        assert_eq!(assigned.len(), MAX_SCANS_PER_NODE);
+        assert_eq!(assigned.iter().filter(|(_, job)| job.is_scan()).count(), MAX_SHORT_RUNS_PER_NODE - 1);
+        assert_eq!(assigned.len(), MAX_SHORT_RUNS_PER_NODE);
     }
 }

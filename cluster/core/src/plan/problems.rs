@@ -9,14 +9,16 @@ mod facts;
 mod history;
 mod network;
 mod node;
+mod password;
 mod problem;
 mod robot;
 mod scanning;
+mod time;
 
 pub use facts::{ClusterFacts, FailedJob, IncompleteExport, ObservedNode, ScheduledBackups};
 pub use history::{ProblemChanges, ProblemHistory};
 pub use problem::{Problem, ProblemKind};
-pub use robot::ExpiringRobot;
+pub use robot::{ExpiringRobot, needs_warning};
 pub use scanning::{FailedSource, ScanGate, ScanningFacts};
 
 /// Returns all problems, the most urgent first.
@@ -26,6 +28,8 @@ pub fn find_problems(facts: &ClusterFacts) -> Vec<Problem> {
     problems.extend(certificate::renewal_problems(&facts.nodes));
     problems.extend(network::network_problems(facts));
     problems.extend(robot::robot_problems(&facts.expiring_robots, facts.now_ms));
+    problems.extend(password::password_problem(&facts.linked_passwords, facts.now_ms));
+    problems.extend(time::time_ahead(facts));
     problems.extend(scanning::scanning_problems(&facts.scanning, facts.now_ms));
     problems.sort_by_key(|problem| problem.kind);
     problems

@@ -1,5 +1,6 @@
 //! Records of access keys and robot tokens, and of revoked authorization tokens.
 
+use proto::grant::GrantPattern;
 use proto::wire::record as wire;
 
 use super::{Owner, Redacted, record};
@@ -30,10 +31,10 @@ pub struct AccessKeyRecord {
     pub created_ms: u64,
 }
 
-/// Token that a machine uses as its password, for example with Docker. It never changes.
+/// Token that a machine uses as its password, for example with Docker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RobotTokenRecord {
-    /// Principal in whose name the token acts.
+    /// Principal in whose name the token acts. A team's token was only made by it, and outlasts it.
     pub owner: Owner,
     pub name: String,
     /// SHA-256 of the secret.
@@ -43,6 +44,15 @@ pub struct RobotTokenRecord {
     /// `None`: the token does not expire.
     pub expires_ms: Option<u64>,
     pub created_ms: u64,
+    /// Repositories that own the token, such as `payments/*`. It can do no more than `admin` on them.
+    pub team: Option<GrantPattern>,
+}
+
+impl RobotTokenRecord {
+    /// Returns the principal in whose name the token acts. `None`: it belongs to a team.
+    pub fn personal_owner(&self) -> Option<&Owner> {
+        self.team.is_none().then_some(&self.owner)
+    }
 }
 
 /// Authorization token that was revoked before it expired.
@@ -66,7 +76,7 @@ wire_field!(EncryptedSecret as (Vec<u8>, u32): |secret| (secret.bytes.0.clone(),
 record!(AccessKeyRecord = AccessKey { created_ms; state = is_active } split {
     owner = (account, user), secret = (encrypted_secret, key_number)
 });
-record!(RobotTokenRecord = RobotToken { name, secret_hash, policy, expires_ms, created_ms } split {
+record!(RobotTokenRecord = RobotToken { name, secret_hash, policy, expires_ms, created_ms, team } split {
     owner = (account, user)
 });
 record!(RevokedRecord = RevokedAuthorization { until_ms });

@@ -5,7 +5,7 @@ use proto::wire::record as wire;
 use super::TagOrigin;
 use super::{
     BlobRecord, ClusterRecord, LinkRecord, LogTimeRecord, ManifestOrigin, ManifestRecord, NodeKeyRecord,
-    Record, ReferrerRecord, RootRecord, TagRecord, record,
+    Record, ReferrerRecord, RewindRecord, RootRecord, TagRecord, record,
 };
 use crate::codec::message;
 use crate::codec::{choice, optional_number};
@@ -23,6 +23,7 @@ impl Record for ClusterRecord {
 }
 
 record!(LogTimeRecord = LogTime { time_ms });
+record!(RewindRecord = Rewind { from_ms, to_ms, index });
 record!(RootRecord = Root { password_hash });
 record!(NodeKeyRecord = NodeKey { public_key });
 record!(TagRecord = Tag { digest, media_type, size, pushed_ms, updated_index, origin });

@@ -69,6 +69,31 @@ pub struct JobDocument<'a> {
     pub id: DocumentId,
 }
 
+/// Class of jobs with slots of its own, so that its jobs never wait for those of another class.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum JobClass {
+    /// Short reactions to an event, for which a client or a gate may wait.
+    Event,
+    Scan,
+    /// Copies of images to or from another registry, which can take hours.
+    Transfer,
+    Housekeeping,
+}
+
+impl JobClass {
+    pub const ALL: [Self; 4] = [Self::Event, Self::Scan, Self::Transfer, Self::Housekeeping];
+
+    /// Returns the class of a result of [`Job::kind`].
+    pub(crate) fn of_kind(kind: &[u8]) -> Self {
+        match kind {
+            b"webhook" | b"signing" | b"replication" => Self::Event,
+            b"scan" | b"scanner" | b"matching" => Self::Scan,
+            b"export" | b"import" | b"backfill" => Self::Transfer,
+            _ => Self::Housekeeping,
+        }
+    }
+}
+
 impl Job {
     /// All results of [`Job::kind`].
     pub const KINDS: [&str; 13] = [
@@ -104,6 +129,10 @@ impl Job {
             Self::Backup => "backup",
             Self::Vulndb => "vulndb",
         }
+    }
+
+    pub fn class(&self) -> JobClass {
+        JobClass::of_kind(self.kind().as_bytes())
     }
 
     /// Returns whether the job scans images. There can be many such jobs, and they can take long.

@@ -35,12 +35,13 @@ pub(crate) use event::EventRangeRecord;
 pub use event::{Change, EventRecord};
 pub(crate) use image::{CountRecord, ImageRecord};
 pub use image::{ImageState, ReplicaRecord, TrashRecord};
-pub use job::{Job, JobDocument, JobError};
+pub use job::{Job, JobClass, JobDocument, JobError};
 pub use join_token::JoinTokenRecord;
 pub(crate) use node::NodeLevels;
 pub use node::{
     LayoutRecord, MAX_LABELS, MAX_RELEASE_LENGTH, NodeKind, NodeRecord, NodeState, REPLICAS, VoterPin,
 };
+pub(crate) use principal::PasswordExpiryRecord;
 pub use principal::{
     AccountRecord, Entity, EntityHead, EntityKind, GroupRecord, Owner, Person, PolicyRecord, RoleRecord,
     UserOfPersonRecord, UserRecord,
@@ -140,6 +141,15 @@ pub fn format_cluster_id(cluster_id: [u8; 16]) -> String {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct LogTimeRecord {
     pub(crate) time_ms: u64,
+}
+
+/// The last time that the log time was set back.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RewindRecord {
+    pub from_ms: u64,
+    pub to_ms: u64,
+    /// Index of the log entry.
+    pub index: u64,
 }
 
 /// Root user of an account.

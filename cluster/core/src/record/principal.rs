@@ -147,6 +147,12 @@ pub struct Person {
     pub signed_in_ms: u64,
 }
 
+/// Passwords of linked users expire since this time. Earlier sign-ins count as if they had happened then.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct PasswordExpiryRecord {
+    pub(crate) since_ms: u64,
+}
+
 /// User as whom a person signs in.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UserOfPersonRecord {
@@ -182,6 +188,7 @@ message!(EntityHead = Entity { name, created_ms, changed_index, policies, policy
 record!(UserRecord = User { password_hash, tokens_valid_from_index, groups, is_disabled, person; head = entity });
 message!(Person = Person { provider, issuer, subject, signed_in_ms });
 record!(UserOfPersonRecord = UserOfPerson { name });
+record!(PasswordExpiryRecord = PasswordExpiry { since_ms });
 record!(GroupRecord = Group { ; head = entity });
 record!(RoleRecord = Role {
     trust_policy, max_session_seconds, tokens_valid_from_index; head = entity

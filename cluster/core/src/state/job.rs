@@ -5,13 +5,16 @@
 //! is identified by the log entry that started it, and reports are accepted for the current run only. So a node whose
 //! run was given up as lost can no longer change the job, and its other commands are checked when they are applied.
 
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
+
 use proto::identity::NodeId;
 
-use super::page::{Page, all_rows, first_keys, names_with_prefix, page};
+use super::page::{Page, all_rows, first_keys, names_with_prefix, page, try_scan};
 use super::records::{ApplyContext, StateError, StateResult, inconsistent, read, write};
 use crate::command::{JobRefusal, Response};
 use crate::key;
-use crate::record::{EndedRun, Job, JobRecord, JobRun, Outcome};
+use crate::record::{EndedRun, Job, JobClass, JobRecord, JobRun, Outcome};
 use crate::view::{View, ViewMut};
 
 pub(super) use crate::command::job::{JobChange, JobCommand};
@@ -226,21 +229,30 @@ pub fn current_runs<V: View>(view: &V) -> StateResult<Vec<(NodeId, Job)>, V> {
     })
 }
 
-/// Returns the jobs that are due, in one list for each account and one for the cluster, with at most `limit` jobs each.
-/// Scans are in separate lists with the same limit. Jobs that are not due are not read.
+/// Returns the jobs that are due, in lists of one class and one account, or the cluster, with at most `limit` jobs each.
+/// Jobs that are not due are not read, nor are the scans beyond the limit.
 pub fn due_jobs<V: View>(view: &V, now_ms: u64, limit: usize) -> StateResult<Vec<Vec<Job>>, V> {
-    let (mut queues, mut from) = (Vec::new(), key::DUE_JOBS.to_vec());
+    let (mut lists, mut from) = (Vec::new(), key::DUE_JOBS.to_vec());
     while let Some(queue) = next_queue(view, &from)? {
         let end = [queue.as_slice(), &now_ms.saturating_add(1).to_be_bytes()].concat();
-        let keys = first_keys(view, &queue, &end, limit)?;
-        let jobs = keys.iter().map(|key| parse(&key[queue.len() + 8..]));
-        let jobs = jobs.collect::<StateResult<Vec<Job>, V>>()?;
-        if !jobs.is_empty() {
-            queues.push(jobs);
-        }
+        let mut by_class: BTreeMap<JobClass, Vec<Job>> = BTreeMap::new();
+        try_scan(
+            |visit| view.scan(&queue, &end, visit),
+            |key, _| {
+                let name = &key[queue.len() + 8..];
+                let class = JobClass::of_kind(name.split(|byte| *byte == b'/').next().unwrap_or_default());
+                let jobs = by_class.entry(class).or_default();
+                if jobs.len() < limit {
+                    jobs.push(parse(name)?);
+                }
+                let is_done = jobs.len() == limit && jobs.last().is_none_or(Job::is_scan);
+                Ok(if is_done { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
+            },
+        )?;
+        lists.extend(by_class.into_values().filter(|jobs| !jobs.is_empty()));
         from = key::prefix_end(&queue);
     }
-    Ok(queues)
+    Ok(lists)
 }
 
 /// Returns the key prefix of the first queue of waiting jobs at or after the key `from`.

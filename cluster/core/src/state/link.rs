@@ -8,11 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use proto::digest::Digest;
 
 use super::blob::{LEASE_MS, STAGING_MS, blob, link, linked_blob};
-use super::records::{ApplyContext, StateResult, inconsistent, write};
+use super::records::{ApplyContext, StateResult, inconsistent, last_rewind, write};
 use super::{cluster, copies, repository, usage};
 use crate::command::{CommitBlob, MountBlob, RepositoryRefusal, Response};
 use crate::key::{self, RepositoryId};
-use crate::record::{BlobRecord, LinkRecord};
+use crate::record::{BlobRecord, LinkRecord, RewindRecord};
 use crate::view::{View, ViewMut};
 
 pub(super) fn commit<V: ViewMut>(
@@ -20,7 +20,7 @@ pub(super) fn commit<V: ViewMut>(
     context: ApplyContext,
     commit: &CommitBlob,
 ) -> StateResult<Response, V> {
-    if context.now_ms > commit.staging_deadline_ms {
+    if is_staging_over(view, context.now_ms, commit.staging_deadline_ms)? {
         return Ok(Response::StagingExpired);
     }
     let stored = blob(view, &commit.digest)?;
@@ -55,6 +55,15 @@ pub(super) fn commit<V: ViewMut>(
     }
     write_link(view, context, &commit.repository, &commit.digest, record)?;
     Ok(Response::BlobLinked { generation })
+}
+
+/// Whether the log time has ever been past the deadline of this commit.
+fn is_staging_over<V: View>(view: &V, now_ms: u64, deadline_ms: u64) -> StateResult<bool, V> {
+    let is_over_before = |rewind: RewindRecord| {
+        let of_later_uploads = rewind.to_ms.saturating_add(STAGING_MS)..=now_ms.saturating_add(STAGING_MS);
+        deadline_ms < rewind.from_ms && !of_later_uploads.contains(&deadline_ms)
+    };
+    Ok(now_ms > deadline_ms || last_rewind(view)?.is_some_and(is_over_before))
 }
 
 pub(super) fn mount<V: ViewMut>(

@@ -13,7 +13,7 @@ use crate::view::Pair;
 
 /// First bytes of the keys whose values stay the same, in the order of the table in [`key`]. They include the current
 /// runs of jobs, which will end as lost.
-const KEPT_KINDS: &[u8] = b"prtmMTflLiosqICZzNBHQwdDaUGRPgKASOJeWVEY32FxX";
+const KEPT_KINDS: &[u8] = b"prtmMTflLiosqICZzNBHQwdDaUGRPgKASOJeWVEY324FxX";
 /// First bytes of the keys that belong to Raft or to the old nodes, such as join tokens and copies.
 const DROPPED_KINDS: &[u8] = b"\0knjyhvu1";
 
@@ -52,7 +52,9 @@ pub fn migrate_value(
             let record = BlobRecord::decode(&value).map_err(damaged)?;
             Ok(Some(BlobRecord { copies: Vec::new(), ..record }.encode()))
         }
-        key::LOG_TIME => Ok(Some(value)),
+        key::LOG_TIME | key::PASSWORD_EXPIRY => Ok(Some(value)),
+        // It guards uploads to the old nodes.
+        key::REWIND => Ok(None),
         [kind, ..] if KEPT_KINDS.contains(kind) => Ok(Some(value)),
         [kind, ..] if DROPPED_KINDS.contains(kind) => Ok(None),
         _ => Err(MigrationError::Unknown(key.to_vec())),

@@ -37,6 +37,7 @@ mod records;
 pub mod referrer;
 pub mod removal;
 pub mod repository;
+pub mod rewind;
 pub mod saved_state;
 mod settings;
 pub mod tag;
@@ -46,7 +47,7 @@ pub mod usage;
 use image::late_layer::{add_new_to_manifests, add_to_manifests};
 pub use page::Page;
 use records::{ApplyContext, write};
-pub use records::{StateError, StateResult, log_time};
+pub use records::{StateError, StateResult, last_rewind, log_time};
 
 use crate::command::{AuthoredCommand, Batch, Command, ImageCommand, Response};
 use crate::format_level;
@@ -76,7 +77,7 @@ pub fn apply_entry<V: ViewMut>(
     batch: Batch,
 ) -> StateResult<Vec<Response>, V> {
     let before_ms = log_time(view)?;
-    let now_ms = before_ms.max(batch.time_ms);
+    let mut now_ms = before_ms.max(batch.time_ms);
     if now_ms > before_ms {
         write(view, key::LOG_TIME.to_vec(), &LogTimeRecord { time_ms: now_ms });
     }
@@ -84,17 +85,23 @@ pub fn apply_entry<V: ViewMut>(
     let mut known_level = None;
     for command in batch.commands {
         let cluster_level = known_level.map_or_else(|| node::level(view), Ok)?;
-        known_level = (!may_change_level(&command)).then_some(cluster_level);
+        known_level = (!may_change_context(&command)).then_some(cluster_level);
         responses.push(apply_one(view, ApplyContext { now_ms, index, entry_level, cluster_level }, command)?);
+        if known_level.is_none() {
+            now_ms = log_time(view)?;
+        }
     }
     Ok(responses)
 }
 
-/// Whether the command may add or remove a node, or change the levels that it supports.
-fn may_change_level(command: &Command) -> bool {
+/// Whether the command may change the log time or the cluster's level.
+fn may_change_context(command: &Command) -> bool {
     match command {
-        Command::InitCluster(_) | Command::CompleteCluster | Command::Node(_) => true,
-        Command::Authored(authored) => may_change_level(&authored.command),
+        Command::InitCluster(_)
+        | Command::CompleteCluster
+        | Command::RewindTime { .. }
+        | Command::Node(_) => true,
+        Command::Authored(authored) => may_change_context(&authored.command),
         Command::RenewLease { .. }
         | Command::UnlinkBlob { .. }
         | Command::DropBlob { .. }
@@ -114,6 +121,7 @@ fn apply_one<V: ViewMut>(view: &mut V, context: ApplyContext, command: Command) 
     match command {
         Command::InitCluster(init) => cluster::init(view, &init),
         Command::CompleteCluster => cluster::complete(view),
+        Command::RewindTime { to_ms } => rewind::apply(view, context, to_ms),
         Command::RenewLease { digest } => link::renew_lease(view, context, &digest),
         Command::UnlinkBlob { repository, digest } => link::unlink(view, &repository, &digest),
         Command::DropBlob { digest, generation } => collection::drop_blob(view, context, &digest, generation),

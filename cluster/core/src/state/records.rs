@@ -1,7 +1,7 @@
 //! Reads and writes the records of the state.
 
 use crate::key;
-use crate::record::{LogTimeRecord, Record, RecordError};
+use crate::record::{LogTimeRecord, Record, RecordError, RewindRecord};
 use crate::view::{View, ViewMut};
 
 /// The state cannot be read, so this node must stop.
@@ -53,6 +53,11 @@ impl ApplyContext {
 /// Returns the largest time that any batch has carried, in milliseconds since 1970; 0 before the first batch.
 pub fn log_time<V: View>(view: &V) -> StateResult<u64, V> {
     Ok(read::<LogTimeRecord, V>(view, key::LOG_TIME)?.map_or(0, |record| record.time_ms))
+}
+
+/// Returns when the log time was last set back, if ever.
+pub fn last_rewind<V: View>(view: &V) -> StateResult<Option<RewindRecord>, V> {
+    read(view, key::REWIND)
 }
 
 /// Returns the record at `key`, if it exists.

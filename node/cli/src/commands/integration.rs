@@ -8,6 +8,7 @@ use proto::admin::integration::{
     CreateIntegration, DeadLetter, DeadLetters, Integration, IntegrationCreated, IntegrationList,
     IntegrationRef, IntegrationTest,
 };
+use proto::grant::GrantPattern;
 use proto::integration::{EventFormat, Export, ImageFilter, Scanner, Webhook};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -111,6 +112,9 @@ pub struct WebhookSettings {
     /// File with the value of the header Authorization, such as: Bearer TOKEN; - is standard input
     #[arg(long, value_name = "FILE")]
     authorization: Option<PathBuf>,
+    /// Team whose leads manage it, such as 'payments/*' [default: your team, if you are a lead]
+    #[arg(long, value_name = "TEAM", add = crate::complete::team())]
+    team: Option<GrantPattern>,
 }
 
 #[derive(Debug, clap::Args)]
@@ -150,6 +154,10 @@ pub(crate) trait IntegrationKind: clap::Args {
     type Settings: Serialize + DeserializeOwned;
     const PATH: &str;
     fn settings(self, selection: ImageFilter) -> Result<Self::Settings, ClientError>;
+    fn team(&self) -> Option<GrantPattern> {
+        None
+    }
+
     /// Returns the URL of the other server.
     fn url(settings: &Self::Settings) -> &str;
 }
@@ -157,6 +165,10 @@ pub(crate) trait IntegrationKind: clap::Args {
 impl IntegrationKind for WebhookSettings {
     type Settings = Webhook;
     const PATH: &str = "webhooks";
+
+    fn team(&self) -> Option<GrantPattern> {
+        self.team.clone()
+    }
 
     fn settings(self, selection: ImageFilter) -> Result<Webhook, ClientError> {
         let format = match self {
@@ -227,11 +239,12 @@ pub(crate) fn run<T: IntegrationKind>(command: Command<T>) -> Result<String, Cli
     match command {
         Command::List(args) => args.options.get(&args.path(path, &[]), show::<T>),
         Command::Set { name, settings, selected, args } => {
-            let settings = settings.settings(selected.into())?;
-            let request = CreateIntegration { registry: args.registry(), name, settings };
+            let (team, settings) = (settings.team(), settings.settings(selected.into())?);
+            let request = CreateIntegration { registry: args.registry(), name, settings, team };
             args.options.post(path, &request, |created: &IntegrationCreated| {
                 let secret = created.secret.clone().map(|secret| ("secret", secret));
-                pairs([("job", created.job.clone())].into_iter().chain(secret))
+                let team = created.team.as_ref().map(|team| ("team", team.to_string()));
+                pairs([("job", created.job.clone())].into_iter().chain(team).chain(secret))
             })
         }
         Command::Remove { integration: IntegrationArgs { name, args }, confirmation } => {
@@ -254,15 +267,20 @@ pub(crate) fn run<T: IntegrationKind>(command: Command<T>) -> Result<String, Cli
 }
 
 fn show<T: IntegrationKind>(all: &IntegrationList<T::Settings>) -> String {
+    let has_teams = all.integrations.iter().any(|integration| integration.team.is_some());
     let row = |integration: &Integration<T::Settings>| {
         let waits = integration.waits_since_ms.map_or("nothing waits".to_owned(), format_time);
         let mut failure = or_dash(integration.failure.as_ref());
         if integration.missed > 0 {
             failure += &format!(" ({} events were not kept long enough)", integration.missed);
         }
-        vec![integration.name.clone(), T::url(&integration.settings).to_owned(), waits, failure]
+        let mut row =
+            vec![integration.name.clone(), T::url(&integration.settings).to_owned(), waits, failure];
+        row.extend(has_teams.then(|| or_dash(integration.team.as_ref())));
+        row
     };
-    columns(&["NAME", "URL", "WAITS SINCE", "FAILURE"], all.integrations.iter().map(row))
+    let titles = ["NAME", "URL", "WAITS SINCE", "FAILURE", "TEAM"];
+    columns(&titles[..titles.len() - usize::from(!has_teams)], all.integrations.iter().map(row))
 }
 
 fn show_dead(dead: &DeadLetters) -> String {

@@ -50,6 +50,8 @@ mod search;
 pub(crate) mod secrets;
 pub(crate) mod status;
 pub(crate) mod support_bundle;
+pub(crate) mod team;
+pub(crate) mod time;
 pub(crate) mod token;
 pub(crate) mod trust;
 pub(crate) mod upload;
@@ -134,9 +136,15 @@ pub enum Command {
     /// Create, list and delete access keys for the AWS CLI
     #[command(subcommand, name = "access-key", alias = "key")]
     Key(key::Command),
-    /// Create, list and revoke logins for machines, such as CI jobs
+    /// Create, list, transfer and revoke logins for machines, such as CI jobs
     #[command(subcommand)]
     Robot(robot::Command),
+    /// Show teams: the repositories on which leads have the grant admin
+    #[command(subcommand)]
+    Team(team::Command),
+    /// Show the cluster's time, and repair one that is in the future
+    #[command(subcommand)]
+    Time(time::Command),
     /// Show and rotate the keys that encrypt stored secrets
     #[command(subcommand, name = "encryption-key", alias = "secrets")]
     Secrets(secrets::Command),
@@ -247,6 +255,8 @@ pub(crate) fn run(command: Command) -> Result<String, ClientError> {
         Command::Events(command) => events::run(&command),
         Command::Key(command) => key::run(command),
         Command::Robot(command) => robot::run(command),
+        Command::Team(command) => team::run(command),
+        Command::Time(command) => time::run(command),
         Command::Secrets(command) => secrets::run(command),
         Command::Credential(command) => credential::run(command),
         Command::Edge(command) => edge::run(command),
@@ -277,7 +287,7 @@ mod tests {
     use super::*;
 
     /// Value names of arguments that name a thing which the server knows.
-    const THINGS: [&str; 16] = [
+    const THINGS: [&str; 17] = [
         "CACHE",
         "IMAGE",
         "IMAGES",
@@ -292,6 +302,7 @@ mod tests {
         "REPOSITORIES",
         "REPOSITORY",
         "SCANNER",
+        "TEAM",
         "TOKEN",
         "UPLOAD",
     ];

@@ -95,6 +95,11 @@ fn table(entity: &Entity) -> String {
         rows.push((members, format!("{}{more}", entity.members.join(", "))));
     }
     rows.extend(entity.has_password.map(|has| ("password", if has { "yes" } else { "no" }.to_owned())));
+    rows.extend(
+        entity
+            .password_ends_ms
+            .map(|ms| ("password ends", format!("{}, without a sign-in before", format_time(ms)))),
+    );
     rows.extend(entity.max_session_seconds.map(|seconds| ("longest session", format!("{seconds} s"))));
     // A document can have several lines, which a table would join.
     let trust = entity.trust_policy.as_ref().map(|text| format!("trust policy:\n{}\n", text.trim_end()));

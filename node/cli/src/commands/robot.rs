@@ -13,7 +13,7 @@ use proto::grant::{Grant, GrantPattern, Right};
 use super::iam::OwnerArgs;
 use crate::client::ClientError;
 use crate::confirm::Confirmation;
-use crate::output::{columns, format_time, pairs, render, warn};
+use crate::output::{columns, format_time, or_dash, pairs, render, warn};
 use crate::text_file::read_json;
 use crate::yaml::to_yaml;
 
@@ -21,11 +21,24 @@ use crate::yaml::to_yaml;
 pub enum Command {
     /// Create a token for a machine and print its `docker login` command; the password is not shown again
     Create(Box<CreateArgs>),
-    /// List the tokens, without their passwords
+    /// List your tokens and those of your teams, without their passwords
     List {
         /// Also list those of other users that you may manage
         #[arg(long, conflicts_with = "of")]
         all: bool,
+        #[command(flatten)]
+        owner: OwnerArgs,
+    },
+    /// Give a token to a team, so that it outlasts its user. Its login stays, and so do its rights unless you give others
+    Transfer {
+        /// Name or id of the token, as `shoal robot list` shows it
+        #[arg(value_name = "TOKEN", add = crate::complete::robot_token())]
+        id: String,
+        /// Team, such as 'payments/*' [default: the smallest one with all its repositories]
+        #[arg(long, value_name = "TEAM", add = crate::complete::team())]
+        team: Option<GrantPattern>,
+        #[command(flatten)]
+        rights: RightsArgs,
         #[command(flatten)]
         owner: OwnerArgs,
     },
@@ -42,10 +55,7 @@ pub enum Command {
 }
 
 #[derive(Debug, clap::Args)]
-pub struct CreateArgs {
-    /// Purpose of the token
-    #[arg(value_name = "NAME")]
-    name: String,
+pub struct RightsArgs {
     /// Allow pulls from these repositories, such as 'team/*'. Can be given several times
     #[arg(long, value_name = "REPOSITORIES", add = crate::complete::repository())]
     pull: Vec<GrantPattern>,
@@ -55,6 +65,28 @@ pub struct CreateArgs {
     /// Allow everything in these repositories, deleting included. Can be given several times
     #[arg(long, value_name = "REPOSITORIES", add = crate::complete::repository())]
     admin: Vec<GrantPattern>,
+}
+
+impl RightsArgs {
+    fn into_grants(self) -> Vec<RobotGrant> {
+        let rights = [(Right::Pull, self.pull), (Right::Push, self.push), (Right::Admin, self.admin)];
+        let grants = |(right, all): (Right, Vec<_>)| {
+            all.into_iter().map(move |repositories| RobotGrant { right, repositories })
+        };
+        rights.into_iter().flat_map(grants).collect()
+    }
+}
+
+#[derive(Debug, clap::Args)]
+pub struct CreateArgs {
+    /// Purpose of the token
+    #[arg(value_name = "NAME")]
+    name: String,
+    #[command(flatten)]
+    rights: RightsArgs,
+    /// Team that owns the token, such as 'payments/*' [default: your team with these repositories, or else you]
+    #[arg(long, value_name = "TEAM", conflicts_with_all = ["of", "policy"], add = crate::complete::team())]
+    team: Option<GrantPattern>,
     /// File with an IAM policy, instead of these rights
     #[arg(long, value_name = "FILE", conflicts_with_all = ["pull", "push", "admin"])]
     policy: Option<PathBuf>,
@@ -78,7 +110,19 @@ pub(crate) fn run(command: Command) -> Result<String, ClientError> {
         Command::List { all, owner: OwnerArgs { of: user, account } } => {
             let call =
                 if all { IamCall::ListManagedRobotTokens {} } else { IamCall::ListRobotTokens { user } };
-            account.show(&call, |tokens| list(tokens, all))
+            account.show(&call, |found: &RobotTokens| list(&found.tokens, all))
+        }
+        Command::Transfer { id, team, rights: new, owner: OwnerArgs { of: user, account } } => {
+            let call = IamCall::TransferRobotToken { user, id, team, grants: new.into_grants() };
+            account.show(&call, |token: &RobotTokenInfo| {
+                let expires = token.expires_ms.map_or("never".to_owned(), format_time);
+                pairs([
+                    ("robot", token.name.clone()),
+                    ("team", or_dash(token.team.as_ref())),
+                    ("can", rights(token)),
+                    ("expires", expires),
+                ])
+            })
         }
         Command::Revoke { id, confirmation, owner: OwnerArgs { of: user, account } } => {
             confirmation.ask_if_terminal(&format!("Revoke token {id} for good?"))?;
@@ -89,26 +133,22 @@ pub(crate) fn run(command: Command) -> Result<String, ClientError> {
 }
 
 fn create(args: CreateArgs) -> Result<String, ClientError> {
-    let CreateArgs { name, pull, push, admin, policy, until, ttl, pull_secret: hosts, owner } = args;
+    let CreateArgs { name, rights, team, policy, until, ttl, pull_secret: hosts, owner } = args;
     let OwnerArgs { of: user, account } = owner;
     let policy = policy.as_deref().map(read_json).transpose()?;
     let ttl_seconds = match until {
         Some(day) => Some(seconds_until_end_of(day)?),
         None => ttl.map(|ttl| ttl.as_secs()),
     };
-    let rights = [(Right::Pull, pull), (Right::Push, push), (Right::Admin, admin)];
-    let grants: Vec<RobotGrant> = rights
-        .into_iter()
-        .flat_map(|(right, all)| all.into_iter().map(move |repositories| RobotGrant { right, repositories }))
-        .collect();
+    let grants = rights.into_grants();
     let connection = account.connection()?;
-    if policy.is_none() && grants.is_empty() {
+    if policy.is_none() && grants.is_empty() && team.is_none() {
         let owner = user.clone().unwrap_or_else(|| connection.user.clone());
         warn(&format!(
             "warning: this token has all permissions of {owner} on images; limit it with --pull or --push"
         ));
     }
-    let call = IamCall::CreateRobotToken { user, name: name.clone(), policy, grants, ttl_seconds };
+    let call = IamCall::CreateRobotToken { user, team, name: name.clone(), policy, grants, ttl_seconds };
     if !hosts.is_empty() {
         let secret = pull_secret::secret(&name, &hosts, &account.call(&call)?);
         return Ok(render(account.options.output, &secret, to_yaml));
@@ -126,16 +166,18 @@ fn seconds_until_end_of(day: Day) -> Result<u64, ClientError> {
 
 /// `host` is the registry. The user name contains `$`, so a shell needs it in quotes.
 fn show(token: &RobotToken, host: &str) -> String {
-    pairs([
+    let rows = [
         ("id", token.id.clone()),
         ("user", token.user.clone()),
         ("password", token.password.clone()),
         ("expires", token.expires_ms.map_or("never".to_owned(), format_time)),
         ("log in", format!("docker login {host} --username '{}'", token.user)),
-    ])
+    ];
+    pairs(rows.into_iter().chain(token.team.as_ref().map(|team| ("team", team.to_string()))))
 }
 
-fn list(tokens: &RobotTokens, shows_users: bool) -> String {
+pub(super) fn list(tokens: &[RobotTokenInfo], shows_users: bool) -> String {
+    let shows_teams = tokens.iter().any(|token| token.team.is_some());
     let row = |token: &RobotTokenInfo| {
         let ends = match token.expires_ms {
             None => "never".to_owned(),
@@ -145,10 +187,12 @@ fn list(tokens: &RobotTokens, shows_users: bool) -> String {
         let mut row =
             vec![token.id.clone(), token.name.clone(), format_time(token.created_ms), ends, rights(token)];
         row.extend(shows_users.then(|| token.user.clone().unwrap_or_else(|| "root".to_owned())));
+        row.extend(shows_teams.then(|| or_dash(token.team.as_ref())));
         row
     };
-    let titles = ["ID", "NAME", "CREATED", "EXPIRES", "CAN", "USER"];
-    columns(&titles[..titles.len() - usize::from(!shows_users)], tokens.tokens.iter().map(row))
+    let mut titles = vec!["ID", "NAME", "CREATED", "EXPIRES", "CAN"];
+    titles.extend(shows_users.then_some("USER").into_iter().chain(shows_teams.then_some("TEAM")));
+    columns(&titles, tokens.iter().map(row))
 }
 
 fn rights(token: &RobotTokenInfo) -> String {

@@ -15,7 +15,7 @@ use super::registry_args::RegistryArgs;
 use super::{report, search};
 use crate::CommonArgs;
 use crate::client::ClientError;
-use crate::output::render;
+use crate::output::{render, warn_if_limited};
 use result::ImageArgs;
 
 #[derive(Debug, Subcommand)]
@@ -104,7 +104,7 @@ pub(crate) fn run(command: Command) -> Result<String, ClientError> {
                 scans.extend(page.scans);
                 match page.next {
                     Some(next) => after = format!("?after={next}"),
-                    None => break,
+                    None => break warn_if_limited(&page.teams),
                 }
             }
             Ok(render(options.output, &scans, |scans| list(scans)))

@@ -4,7 +4,7 @@ use proto::admin::scan::{SearchHit, SearchHits};
 
 use super::findings::name;
 use crate::client::{Client, ClientError};
-use crate::output::columns;
+use crate::output::{columns, warn_if_limited};
 use crate::query::percent_encoded;
 
 /// Returns all images with a package, optionally below a version, or with a vulnerability. `wanted` has the package,
@@ -14,14 +14,17 @@ pub(super) fn find(client: &Client, wanted: [&Option<String>; 3]) -> Result<Sear
     let given =
         given.filter_map(|(name, value)| Some(format!("{name}={}", percent_encoded(value.as_ref()?))));
     let query = given.collect::<Vec<_>>().join("&");
-    let (mut all, mut after) = (SearchHits { hits: Vec::new(), not_searched: 0, next: None }, String::new());
+    let (mut all, mut after) = (SearchHits::default(), String::new());
     loop {
         let page: SearchHits = client.get(&format!("scans/search?{query}{after}"))?;
         all.hits.extend(page.hits);
         all.not_searched += page.not_searched;
         match page.next {
             Some(next) => after = format!("&after={next}"),
-            None => return Ok(all),
+            None => {
+                warn_if_limited(&page.teams);
+                return Ok(SearchHits { teams: page.teams, ..all });
+            }
         }
     }
 }

@@ -10,7 +10,7 @@ use serde_json::json;
 
 use crate::CommonArgs;
 use crate::client::ClientError;
-use crate::output::{bytes, columns, render};
+use crate::output::{bytes, columns, render, warn_if_limited};
 use crate::query::with_query;
 use crate::text_file::read_json;
 
@@ -89,6 +89,7 @@ pub(crate) fn run(command: Command) -> Result<String, ClientError> {
         let message = "too many repositories, more than 100000: use --registry, or fewer days";
         return Err(ClientError::refused(message));
     }
+    warn_if_limited(&usage.teams);
     let days = if by == Grouping::Day { 1 } else { usage.days.len().max(1) as u64 };
     let line = |used: UsageRow| {
         let amount = prices.as_ref().map(|prices| prices.amount(&used));
@@ -161,6 +162,9 @@ fn as_table(lines: &[UsageLine], currency: Option<&str>) -> String {
 
 fn summary(usage: &Usage) -> String {
     let mut text = format!("\nfrom {} to {}\n", usage.from, usage.to);
+    if !usage.teams.is_empty() {
+        return text;
+    }
     for registry in &usage.registries {
         let (all, unique) = (bytes(registry.bytes), bytes(registry.unique_bytes));
         text += &format!("{} has {all} now, {unique} without duplicate layers\n", registry.registry);

@@ -4,7 +4,7 @@ use std::io::{self, IsTerminal as _};
 use std::path::PathBuf;
 
 use clap::Subcommand;
-use proto::admin::iam::{Done, IamCall, IamEntityKind};
+use proto::admin::iam::{Done, IamCall, IamEntityKind, RobotTokens};
 use proto::oidc::ProviderName;
 use ring::rand::{SecureRandom as _, SystemRandom};
 use serde::Serialize;
@@ -45,7 +45,7 @@ pub enum Command {
     Logout(UserArgs),
     /// Make a user an administrator, who may do everything in the account
     Admin(AdminArgs),
-    /// Disable a user: its password, sign-ins, access keys and robot tokens stop working, but nothing is deleted
+    /// Disable a user: its password, sign-ins, access keys and own robot tokens stop working, but nothing is deleted
     Disable(PrincipalArgs),
     /// Enable a disabled user again
     Enable(PrincipalArgs),
@@ -60,6 +60,8 @@ pub enum Command {
         #[arg(value_name = "SUB")]
         subject: String,
     },
+    /// Make a linked user a local one, whose password, keys and robot tokens need no sign-in
+    Unlink(PrincipalArgs),
     /// Add a user to a group, whose policies then apply to it.
     Join {
         #[command(flatten)]
@@ -186,8 +188,14 @@ pub(crate) fn run(command: Command) -> Result<String, ClientError> {
         Command::Disable(args) => set_disabled(args, true),
         Command::Enable(args) => set_disabled(args, false),
         Command::Link { name: PrincipalArgs { name: user, account }, provider, subject } => {
-            let message = format!("{subject} at {provider} signs in as user {user} from now on");
+            let message = format!(
+                "{subject} at {provider} signs in as user {user} from now on\nits password, keys and own robot tokens work until 90 days after the last sign-in"
+            );
             account.change(&IamCall::LinkUser { user, provider, subject }, &message)
+        }
+        Command::Unlink(PrincipalArgs { name: user, account }) => {
+            let message = format!("user {user} is a local user, which keeps its groups and permissions");
+            account.change(&IamCall::UnlinkUser { user }, &message)
         }
         Command::Join { name: PrincipalArgs { name: user, account }, group } => {
             let message = format!("user {user} is in group {group}");
@@ -206,7 +214,18 @@ fn set_disabled(
     is_disabled: bool,
 ) -> Result<String, ClientError> {
     let message = format!("user {user} is {}", if is_disabled { "disabled" } else { "enabled" });
-    account.change(&IamCall::SetUserDisabled { user, is_disabled }, &message)
+    // Read before, since afterwards all her tokens count as expired.
+    let robots = is_disabled
+        .then(|| account.call::<RobotTokens>(&IamCall::ListRobotTokens { user: Some(user.clone()) }));
+    let shown = account.change(&IamCall::SetUserDisabled { user: user.clone(), is_disabled }, &message)?;
+    match robots {
+        Some(Ok(robots)) => robots.notes_on_disabling(&user).iter().for_each(|note| warn(note)),
+        Some(Err(error)) => {
+            warn(&format!("warning: its robot tokens stop too, but cannot be listed: {error}"))
+        }
+        None => {}
+    }
+    Ok(shown)
 }
 
 /// Stores the new password in the logins that have the old one of this connection.

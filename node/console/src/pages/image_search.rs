@@ -55,6 +55,9 @@ impl ImageSearchPage {
             Some(hits) if hits.hits.is_empty() => Some(match (&hits.next, &search.after) {
                 (Some(_), _) => "None of the images that were searched so far.",
                 (None, Some(_)) => "No further images.",
+                (None, None) if !hits.teams.is_empty() => {
+                    "No image of your teams, as far as images were scanned."
+                }
                 (None, None) => "No image of this cluster, as far as images were scanned.",
             }),
             _ => None,
@@ -129,7 +132,7 @@ mod tests {
         let search =
             PackageSearch { vulnerability: Some("CVE-1&<b>".to_owned()), ..PackageSearch::default() };
         let next = next.map(str::to_owned);
-        let hits = hits.map(|hits| SearchHits { hits, not_searched: 2, next });
+        let hits = hits.map(|hits| SearchHits { hits, not_searched: 2, next, ..SearchHits::default() });
         ImageSearchPage::new(Frame::default(), &search, hits.as_ref(), "0/local").render().expect("a page")
     }
 

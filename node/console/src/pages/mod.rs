@@ -22,6 +22,7 @@ mod repository;
 pub mod settings;
 mod severity;
 mod sign_in;
+mod team;
 mod totals;
 mod usage;
 
@@ -46,5 +47,5 @@ pub use paging::PAGE_SIZE;
 pub use repositories::{RepositoriesPage, RepositoryFilter, RepositoryListRights};
 pub use repository::{ImageFilter, RepositoryPage, RepositoryPermissions};
 pub use sign_in::{AuthorizePage, SignInPage};
-pub use totals::FindingTotals;
+pub use team::{TeamPage, TeamsPage};
 pub use usage::UsagePage;

@@ -2,6 +2,7 @@
 
 use askama::Template;
 use proto::admin::event::EventInfo;
+use proto::admin::finding_totals::FindingTotals;
 use proto::admin::repositories::RepositoryList;
 use proto::admin::usage::Usage;
 use proto::admin::{ClusterProblem, Status};
@@ -9,7 +10,7 @@ use proto::admin::{ClusterProblem, Status};
 use super::fetch::node_name;
 use super::image::TextLink;
 use super::repository::worst_findings;
-use super::totals::{self, FindingTotals, Tile};
+use super::totals::{self, Tile};
 use crate::commands::{FirstPush, RegistryAddress};
 use crate::frame::Frame;
 use crate::text::{DisplayTime, author, short_digest, shorten};
@@ -86,7 +87,7 @@ impl OverviewPage {
             state: ServiceState::new(obstacles, *status),
             problems: status.map(|status| problem_rows(&frame, status, *now_ms)).unwrap_or_default(),
             tiles,
-            first_push: address.first_push(&frame, "team/app:v1"),
+            first_push: address.first_push(&frame),
             changes: events
                 .map(|events| events.iter().map(|event| change_row(&frame, event, *now_ms)).collect()),
             all_events: frame.link("/events", &[]),

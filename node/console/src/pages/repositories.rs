@@ -1,9 +1,14 @@
 //! The list of repositories.
 
+use proto::grant::GrantPattern;
+use proto::settings::matches_wildcards;
+use std::collections::BTreeMap;
+
 use askama::Template;
 use proto::admin::repositories::{RepositoryInfo, RepositoryList};
 
 use super::paging::{PAGE_SIZE, Paging};
+use super::team;
 use crate::chart::Bar;
 use crate::commands::{FirstPush, RegistryAddress};
 use crate::frame::Frame;
@@ -20,7 +25,7 @@ pub struct RepositoriesPage {
     everything: String,
     /// Address of the same search anywhere in the names.
     anywhere: Option<String>,
-    rows: Vec<RepositoryRow>,
+    groups: Vec<TeamGroup>,
     first_push: FirstPush,
     paging: Paging,
     /// Address that continues an unfinished search.
@@ -41,10 +46,39 @@ pub struct RepositoryFilter {
 }
 
 /// Rights of the user besides reading the list.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RepositoryListRights {
+    /// Teams whose pages the user may open.
+    pub teams: Vec<GrantPattern>,
     pub can_create: bool,
     pub can_see_usage: bool,
+}
+
+struct TeamGroup {
+    /// Empty: the repositories have no prefix.
+    name: String,
+    address: Option<String>,
+    rows: Vec<RepositoryRow>,
+}
+
+/// Groups rows by the smallest of `teams` that has their repository, or else by the first part of its name.
+fn by_team<'a>(
+    frame: &Frame,
+    teams: &[GrantPattern],
+    rows: impl Iterator<Item = (&'a str, RepositoryRow)>,
+) -> Vec<TeamGroup> {
+    let mut groups: BTreeMap<String, Vec<RepositoryRow>> = BTreeMap::new();
+    for (name, row) in rows {
+        let prefixes = teams.iter().map(GrantPattern::as_str).filter(|team| team.ends_with("/*"));
+        let team = prefixes.filter(|team| matches_wildcards(team, name)).max_by_key(|team| team.len());
+        let first_part = || name.split_once('/').map(|(first, _)| format!("{first}/*"));
+        groups.entry(team.map(str::to_owned).or_else(first_part).unwrap_or_default()).or_default().push(row);
+    }
+    let group = |(name, rows): (String, _)| {
+        let address = teams.iter().find(|team| team.as_str() == name).map(|team| team::address(frame, team));
+        TeamGroup { name, address, rows }
+    };
+    groups.into_iter().map(group).collect()
 }
 
 struct RepositoryRow {
@@ -104,8 +138,12 @@ impl RepositoriesPage {
             has_filter: !filter.text.is_empty() || paging.is_later || list.repositories.len() > 1,
             everything: frame.link(PATH, &[]),
             anywhere: can_widen.then(|| RepositoryFilter { is_anywhere: true, ..start }.link(&frame)),
-            rows: list.repositories.iter().map(row).collect(),
-            first_push: address.first_push(&frame, "team/app:v1"),
+            groups: by_team(
+                &frame,
+                &rights.teams,
+                list.repositories.iter().map(|info| (&*info.name, row(info))),
+            ),
+            first_push: address.first_push(&frame),
             links: links.map(|(_, name, path)| (name, frame.link(path, &[]))).collect(),
             filter,
             paging,
@@ -143,8 +181,16 @@ mod tests {
         let list =
             RepositoryList { repositories: names.iter().map(info).collect(), next: next.map(str::to_owned) };
         let address = RegistryAddress::new("https://registry.example");
-        let frame = Frame { user: Some("<i>".to_owned()), ..Frame::default() };
-        let rights = RepositoryListRights { can_create: true, can_see_usage: false };
+        let frame = Frame {
+            user: Some("<i>".to_owned()),
+            example_repository: Some("team/app".to_owned()),
+            ..Frame::default()
+        };
+        let rights = RepositoryListRights {
+            teams: vec!["team/*".parse().expect("a team")],
+            can_create: true,
+            can_see_usage: false,
+        };
         RepositoriesPage::new(frame, &list, filter, rights, &address, 180_000).render().expect("a page")
     }
 
@@ -174,6 +220,13 @@ mod tests {
         }
         let html = filtered_page(&[], filter, None);
         assert!(!html.contains("Search on") && html.contains("Show all"), "{html}");
+    }
+
+    #[test]
+    fn repositories_are_grouped_by_team_with_links_to_the_own_ones() {
+        let html = page(&["shop/web", "solo", "team/app"], "", None);
+        let places = [">solo<", ">shop/*</th>", ">shop/web<", r#"href="/teams/team">team/*<"#, ">team/app<"];
+        assert!(places.map(|text| html.find(text).expect(text)).is_sorted(), "{html}");
     }
 
     #[test]

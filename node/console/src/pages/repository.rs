@@ -157,7 +157,7 @@ impl RepositoryPage {
             has_images: repository.images > 0,
             show_all_link: ImageFilter { shows_untagged: true, ..ImageFilter::default() }.link(&frame, &path),
             rows: rows.collect(),
-            first_push: address.first_push(&frame, &format!("{}:v1", repository.name)),
+            first_push: address.first_push(&frame),
             paging,
             path,
             frame,

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use proto::admin::finding_totals::FindingTotals;
 use proto::admin::repositories::RepositoryList;
-use proto::admin::scan::ScanInfo;
 use proto::admin::usage::{Usage, UsageRow};
 use proto::finding::Severity;
 
@@ -15,32 +15,6 @@ use crate::text::{count, number, shorten, size};
 
 /// Number of the largest repositories that a bar tells apart.
 const LARGEST: usize = 3;
-
-/// Scanned images by their most severe finding.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct FindingTotals {
-    /// By repository and digest. The platforms of an index are one image. `None`: it has no findings.
-    worst: BTreeMap<(String, String), Option<Severity>>,
-    /// Whether there were too many scans to count all.
-    pub is_partial: bool,
-}
-
-impl FindingTotals {
-    pub fn add(&mut self, scan: &ScanInfo) {
-        let worst = scan.counts.iter().rev().find(|(_, count)| **count > 0);
-        if worst.is_some() || scan.status == "COMPLETE" {
-            let image = (scan.repository.clone(), scan.part_of.as_ref().unwrap_or(&scan.digest).clone());
-            let known = self.worst.entry(image).or_default();
-            *known = worst.map(|(severity, _)| *severity).max(*known);
-        }
-    }
-
-    fn by_worst(&self) -> BTreeMap<Severity, u32> {
-        let mut counts = BTreeMap::new();
-        self.worst.values().flatten().for_each(|severity| *counts.entry(*severity).or_default() += 1);
-        counts
-    }
-}
 
 /// One figure, for `overview.html`.
 #[derive(Default)]
@@ -56,32 +30,35 @@ pub(super) struct Tile {
     pub(super) badges: Vec<SeverityBadge>,
 }
 
+/// Returns a tile with one column for each day.
+pub(super) fn of_days(
+    name: &'static str,
+    days: &[UsageRow],
+    value: fn(&UsageRow) -> u64,
+    write: fn(u64) -> String,
+) -> Tile {
+    let columns = days.iter().map(|day| (format!("{}: {}", day.name, write(value(day))), value(day)));
+    let drawing = Some(Columns::new(format!("{name} by day. The usage page has the figures."), columns));
+    Tile { name, drawing, ..Tile::default() }
+}
+
+pub(super) fn of_pulls(frame: &Frame, days: &[UsageRow]) -> Tile {
+    Tile {
+        address: frame.link("/usage", &[]),
+        figure: number(days.iter().map(|day| day.pulls).sum()),
+        note: format!("in {}", count(days.len() as u64, "day")),
+        ..of_days("Pulls", days, |day| day.pulls, number)
+    }
+}
+
 pub(super) fn of_usage(frame: &Frame, usage: &Usage) -> [Tile; 2] {
-    let tile = |name, figure, note: &str, value: fn(&UsageRow) -> u64, write: fn(u64) -> String| {
-        let columns =
-            usage.days.iter().map(|day| (format!("{}: {}", day.name, write(value(day))), value(day)));
-        let drawing = Some(Columns::new(format!("{name} by day. The usage page has the figures."), columns));
-        Tile {
-            name,
-            address: frame.link("/usage", &[]),
-            figure,
-            note: note.to_owned(),
-            drawing,
-            ..Tile::default()
-        }
+    let storage = Tile {
+        address: frame.link("/usage", &[]),
+        figure: size(usage.registries.iter().map(|registry| registry.unique_bytes).sum()),
+        note: "shared layers count once".to_owned(),
+        ..of_days("Storage", &usage.days, |day| day.byte_days, size)
     };
-    let stored = usage.registries.iter().map(|registry| registry.unique_bytes).sum();
-    let pulls = usage.days.iter().map(|day| day.pulls).sum();
-    [
-        tile("Storage", size(stored), "shared layers count once", |day| day.byte_days, size),
-        tile(
-            "Pulls",
-            number(pulls),
-            &format!("in {}", count(usage.days.len() as u64, "day")),
-            |day| day.pulls,
-            number,
-        ),
-    ]
+    [storage, of_pulls(frame, &usage.days)]
 }
 
 /// Returns the storage for a user who sees only some repositories.
@@ -110,11 +87,24 @@ pub(super) fn of_repositories(frame: &Frame, list: &RepositoryList) -> Tile {
 }
 
 pub(super) fn of_findings(frame: &Frame, totals: &FindingTotals) -> Tile {
+    let tile = of_worst_findings(frame, &totals.by_worst(), totals.images(), totals.is_partial);
+    if totals.images() == 0 {
+        Tile { note: "Switch them on with: shoal scan enable".to_owned(), ..tile }
+    } else {
+        tile
+    }
+}
+
+/// `by_worst` counts those of the scanned `images` that have findings.
+pub(super) fn of_worst_findings(
+    frame: &Frame,
+    by_worst: &BTreeMap<Severity, u32>,
+    images: u64,
+    is_partial: bool,
+) -> Tile {
     let (name, address) = ("Findings", frame.link("/findings", &[]));
-    let (by_worst, images) = (totals.by_worst(), totals.worst.len() as u64);
     if images == 0 {
-        let note = "Switch them on with: shoal scan enable".to_owned();
-        return Tile { name, address, figure: "No scans yet".to_owned(), note, ..Tile::default() };
+        return Tile { name, address, figure: "No scans yet".to_owned(), ..Tile::default() };
     }
     let severe: u32 = by_worst.range(Severity::High..).map(|(_, images)| images).sum();
     let scanned = count(images, "scanned image");
@@ -132,16 +122,18 @@ pub(super) fn of_findings(frame: &Frame, totals: &FindingTotals) -> Tile {
         figure: number(severe.into()),
         note: format!(
             "of {}{scanned} with high or critical findings",
-            if totals.is_partial { "the first " } else { "" }
+            if is_partial { "the first " } else { "" }
         ),
         bar: Some(bar),
-        badges: badges(&by_worst),
+        badges: badges(by_worst),
         ..Tile::default()
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use proto::admin::scan::ScanInfo;
+
     use super::*;
 
     #[test]

@@ -118,6 +118,10 @@ impl Period {
 }
 
 fn summary(usage: &Usage) -> String {
+    if !usage.teams.is_empty() {
+        let teams: Vec<&str> = usage.teams.iter().map(|team| team.as_str()).collect();
+        return format!("Your teams: {}", teams.join(", "));
+    }
     let stored: u64 = usage.registries.iter().map(|registry| registry.bytes).sum();
     let unique: u64 = usage.registries.iter().map(|registry| registry.unique_bytes).sum();
     format!("{} stored now, {} if shared layers count once", size(stored), size(unique))

@@ -1,6 +1,7 @@
-//! Lets a user with the grant `admin` on some repositories manage their members, robots and retention.
+//! Lets a user with the grant `admin` on some repositories manage their members, robots, webhooks and retention.
 
-use cluster_core::access::Resource;
+use cluster_core::access::{Action, Resource};
+use cluster_core::key::RepositoryId;
 use cluster_core::state::delegation;
 use node_core::auth::DenialCause;
 use node_core::auth::actor::{AccessError, Actor, PolicyAction};
@@ -41,15 +42,26 @@ impl<'a> Delegation<'a> {
         grant.owner == self.account && self.covers(grant.repositories.as_str())
     }
 
+    fn registry(&self) -> RegistryId {
+        RegistryId { account: self.account.clone(), region: self.control.default_registry().region.clone() }
+    }
+
     /// Whether the caller administers the repositories, and no Deny limits its own use of `right` there.
     pub(crate) fn may_give(&self, right: Right, repositories: &GrantPattern) -> Result<bool> {
-        let registry = RegistryId {
-            account: self.account.clone(),
-            region: self.control.default_registry().region.clone(),
-        };
+        let registry = self.registry();
         let reader = self.control.metadata.read_local()?;
         Ok(self.covers(repositories.as_str())
             && !delegation::is_limited(&reader, self.actor.caller(), &registry, right, repositories)?)
+    }
+
+    /// Returns the smallest of the caller's teams that has all repositories of `patterns`. For a lead of `*`, the first
+    /// part of a name is a team too.
+    pub(crate) fn team_of(&self, patterns: &[GrantPattern]) -> Option<GrantPattern> {
+        let prefix = Some(patterns.first()?.top_prefix()).filter(|prefix| self.covers(prefix.as_str()));
+        delegation::smallest_team(
+            self.patterns.iter().cloned().chain(prefix),
+            patterns.iter().map(GrantPattern::as_str),
+        )
     }
 
     /// Fails unless the caller has the permission, or `is_delegated`. A denial names what the caller can manage.
@@ -68,5 +80,50 @@ impl<'a> Delegation<'a> {
             missing.denial.cause = DenialCause::NotDelegated(patterns.join(", "));
         }
         Ok(result?)
+    }
+}
+
+/// The repositories that a report about the cluster includes for its reader.
+#[derive(Clone, Debug)]
+pub(crate) enum ReportScope {
+    All,
+    Teams(AccountId, Vec<GrantPattern>),
+}
+
+impl ReportScope {
+    /// Returns all repositories for a caller that may run `action` on the cluster, and those of her teams for a lead.
+    /// Fails for others.
+    pub(crate) fn of(control: &Control, actor: &Actor, action: Action) -> Result<Self> {
+        let own = actor.caller().account().unwrap_or(&control.default_registry().account);
+        let delegation = Delegation::of(control, actor, own)?;
+        if !delegation.is_any() || actor.may_on_cluster(action)? {
+            actor.require_on_cluster(action)?;
+            return Ok(Self::All);
+        }
+        // A Deny still applies.
+        delegation.require(action, &delegation.registry(), true)?;
+        Ok(Self::Teams(delegation.account, delegation.patterns))
+    }
+
+    /// Whether it has all repositories of `registry` that `pattern` can match.
+    pub(crate) fn covers(&self, registry: &RegistryId, pattern: &str) -> bool {
+        match self {
+            Self::All => true,
+            Self::Teams(account, teams) => {
+                *account == registry.account && teams.iter().any(|team| team.includes(pattern))
+            }
+        }
+    }
+
+    pub(crate) fn has(&self, repository: &RepositoryId) -> bool {
+        self.covers(&repository.registry, repository.name.as_str())
+    }
+
+    /// Returns the teams; none for [`Self::All`].
+    pub(crate) fn teams(&self) -> Vec<GrantPattern> {
+        match self {
+            Self::All => Vec::new(),
+            Self::Teams(_, teams) => teams.clone(),
+        }
     }
 }

@@ -5,6 +5,7 @@ use cluster_core::command::{RepositoryCommand, RepositoryRefusal};
 use cluster_core::key::RepositoryId;
 use cluster_core::record::{Entity, EntityKind, RegistryDocument, RepositoryDocument};
 use cluster_core::state;
+use cluster_core::state::delegation::outlasts_grants;
 use macros::boxed;
 use node_core::auth::actor::Actor;
 use node_core::registry::account_setting::AccountSettings;
@@ -17,6 +18,7 @@ use proto::policy::{Policy, PolicyKind};
 use proto::settings::DocumentId;
 use serde_json::Value;
 
+use super::delegation::Delegation;
 use crate::documents::{Document, Members, stored_as_text};
 use crate::names::read_repository;
 use crate::{Control, Error, Result};
@@ -91,9 +93,29 @@ pub async fn set(
         let reason = "The policy would prevent you from changing it again; set force to store it anyway";
         return Err(Error::invalid_member(MEMBER, reason));
     }
+    refuse_own_permission(control, actor, repository, text).await?;
     let (kind, text) = (RepositoryDocument::Policy, text.to_owned());
     let command = RepositoryCommand::SetDocument { repository: repository.clone(), kind, text };
     control.change_repository(actor, repository, command).await.map(drop)
+}
+
+/// Fails if a lead gives herself a permission that would outlast her grant.
+async fn refuse_own_permission(
+    control: &Control,
+    actor: &Actor,
+    repository: &RepositoryId,
+    text: &str,
+) -> Result<()> {
+    let is_lead =
+        Delegation::of(control, actor, &repository.registry.account)?.covers(repository.name.as_str());
+    if !is_lead || actor.may(Ecr::PutRegistryPolicy, &repository.registry)? {
+        return Ok(());
+    }
+    if outlasts_grants(actor.caller(), repository, read(control, repository).await?.as_deref(), text) {
+        let reason = "the policy would give you a permission that outlasts your grant: name others only, or ask an administrator";
+        return Err(Error::invalid_member(MEMBER, reason));
+    }
+    Ok(())
 }
 
 #[boxed]

@@ -42,6 +42,7 @@ pub async fn find(control: &Control, token: &str) -> Result<Option<ConsoleSessio
     match control.node.authenticator.verify_console_session(token).await {
         Ok(session) => Ok(Some(session)),
         Err(AuthError::Unavailable(error)) => Err(error.into()),
+        Err(error @ AuthError::NoAuthority(_)) => Err(error.into()),
         Err(_) => Ok(None),
     }
 }

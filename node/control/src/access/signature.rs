@@ -9,8 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use cluster::{Metadata, ReadError};
-use cluster_core::access::Caller;
-use cluster_core::record::{AccessKeyRecord, KeyState};
+
 use cluster_core::state;
 use lru::LruCache;
 use macros::boxed;
@@ -19,11 +18,10 @@ use proto::credential::AccessKeyId;
 use proto::digest::Digest;
 use proto::sigv4::{self, Scope, SecretKey, SigV4Error, SignedRequest, SigningKey};
 
-use super::temporary_credentials::{self, Session};
+use super::temporary_credentials;
 use node_core::adapters::secrets::{SecretStore, SecretsError};
-use node_core::auth::provider::{ProviderCache, ProviderSession};
-use node_core::auth::{AuthMethod, Identity};
-use node_core::telemetry::log::now_ms;
+use node_core::auth::authority::NoAuthority;
+use node_core::auth::{AuthError, AuthMethod, Authenticator, Basis, Identity};
 
 /// Maximum difference between a client's clock and this node's.
 const MAX_CLOCK_SKEW: Duration = Duration::from_secs(15 * 60);
@@ -36,6 +34,8 @@ pub enum SignatureError {
     Refused(#[from] SigV4Error),
     #[error("The security token included in the request is expired")]
     Expired,
+    #[error(transparent)]
+    NoAuthority(#[from] NoAuthority),
     #[error("signatures cannot be checked now")]
     Unavailable(#[from] ReadError),
     #[error("signatures cannot be checked now")]
@@ -44,31 +44,15 @@ pub enum SignatureError {
 
 #[derive(Clone, Debug)]
 pub struct Signer {
-    pub caller: Caller,
-    /// Long-term access key of the signature, or the one that created the session.
-    pub key: Option<AccessKeyId>,
-    /// Expiry of the session. `None`: a long-term key signed the request.
-    pub ends_ms: Option<u64>,
-    /// The provider through which the session began.
-    pub provider: Option<ProviderSession>,
-    /// Applied log index, read before the signer was identified. Credentials that are issued to the signer get this
-    /// index, so a later revocation makes them invalid.
-    pub index: u64,
+    /// Its log index was read before the signer was identified. Credentials that are issued to the signer get this index,
+    /// so a later revocation makes them invalid. It expires only if it is a session.
+    pub identity: Identity,
     /// Day, region and service of the signature.
     pub scope: Scope,
 }
 
-impl Signer {
-    pub fn identity(&self) -> Identity {
-        Identity {
-            provider: self.provider.clone(),
-            ..Identity::of(self.caller.clone(), AuthMethod::Signature)
-        }
-    }
-}
-
 pub struct SignatureVerifier {
-    providers: Arc<ProviderCache>,
+    authenticator: Arc<Authenticator>,
     metadata: Metadata,
     secrets: SecretStore,
     signing_keys: Mutex<LruCache<(sigv4::AccessKeyId, Scope), SigningKey>>,
@@ -80,8 +64,8 @@ impl SignatureVerifier {
     pub fn new(control: &Control) -> Result<Self, SigV4Error> {
         let (metadata, secrets) = (control.metadata.clone(), control.registry.outbound.secrets.clone());
         let signing_keys = Mutex::new(LruCache::sparse(SIGNING_KEY_CAPACITY));
-        let providers = control.node.authenticator.tokens.providers.clone();
-        Ok(Self { providers, metadata, secrets, signing_keys, dummy_secret: "nobody".parse()? })
+        let authenticator = control.node.authenticator.clone();
+        Ok(Self { authenticator, metadata, secrets, signing_keys, dummy_secret: "nobody".parse()? })
     }
 
     /// Refuses a request with an unknown access key or session, before its body is read.
@@ -92,6 +76,7 @@ impl SignatureVerifier {
 
     /// Returns the owner of the access key or session in a request, if it exists and is valid.
     async fn find_key(&self, signed: &SignedRequest) -> Result<Option<(Signer, SigningKey)>, SignatureError> {
+        self.authenticator.authority.check_member()?;
         match signed.token() {
             None => self.long_term_key(signed).await,
             Some(token) => self.session_key(signed, token).await,
@@ -110,7 +95,7 @@ impl SignatureVerifier {
         let verified = signed.verify(&signing_key, body, now.into(), MAX_CLOCK_SKEW);
         let signer = signer.ok_or(SigV4Error::Unrecognized)?;
         verified?;
-        if signer.ends_ms.is_some_and(|ends_ms| now_ms() >= ends_ms) {
+        if signer.identity.expires_s.is_some_and(|end_s| self.authenticator.tokens.now_s() >= end_s) {
             return Err(SignatureError::Expired);
         }
         // Caches the key only after a successful check. Otherwise a client without the secret could fill the cache with
@@ -126,7 +111,15 @@ impl SignatureVerifier {
     ) -> Result<Option<(Signer, SigningKey)>, SignatureError> {
         let Ok(id) = signed.key_id().as_str().parse::<AccessKeyId>() else { return Ok(None) };
         let index = self.metadata.applied_index();
-        let Some(record) = self.active_key(&id)? else { return Ok(None) };
+        let record = state::principal::access_key::access_key(&self.metadata.read_local()?, &id)
+            .map_err(ReadError::from)?;
+        let Some(record) = record else { return Ok(None) };
+        let basis = Basis { key: Some(id.clone()), ..Basis::NONE };
+        let mut identity = Identity { basis, ..Identity::of(record.owner.into(), AuthMethod::Signature) };
+        if !self.is_valid(&identity)? {
+            return Ok(None);
+        }
+        identity.basis.index = Some(index);
         let signing_key = match self.cached_key(signed) {
             Some(cached) => cached,
             None => {
@@ -135,18 +128,13 @@ impl SignatureVerifier {
                 SigningKey::derive(&secret, signed.scope())
             }
         };
-        let (caller, scope) = (record.owner.into(), signed.scope().clone());
-        Ok(Some((Signer { caller, key: Some(id), ends_ms: None, provider: None, index, scope }, signing_key)))
+        Ok(Some((Signer { identity, scope: signed.scope().clone() }, signing_key)))
     }
 
-    /// Returns an access key, unless it or its user is disabled, or the user has not signed in for too long.
-    fn active_key(&self, id: &AccessKeyId) -> Result<Option<AccessKeyRecord>, ReadError> {
-        let reader = self.metadata.read_local()?;
-        let record = state::principal::access_key::access_key(&reader, id)?;
-        let Some(record) = record.filter(|record| record.state == KeyState::Active) else { return Ok(None) };
-        match state::principal::user::credentials_end_ms(&reader, &record.owner)? {
-            Some(end_ms) if end_ms < state::log_time(&reader)? => Ok(None),
-            _ => Ok(Some(record)),
+    fn is_valid(&self, identity: &Identity) -> Result<bool, ReadError> {
+        match self.authenticator.tokens.check_login(&self.metadata.read_local()?, identity) {
+            Err(AuthError::Unavailable(error)) => Err(error),
+            result => Ok(result.is_ok()),
         }
     }
 
@@ -158,15 +146,13 @@ impl SignatureVerifier {
     ) -> Result<Option<(Signer, SigningKey)>, SignatureError> {
         let session = temporary_credentials::decrypt(&self.secrets, signed.key_id().as_str(), token).await;
         let Some(session) = session else { return Ok(None) };
-        let index = self.metadata.applied_index();
-        if !session.is_valid(&self.metadata.read_local()?, &self.providers).map_err(ReadError::from)? {
+        // Clients get another error for an expired session.
+        if !self.is_valid(&Identity { expires_s: None, ..session.identity.clone() })? {
             return Ok(None);
         }
         let signing_key =
             self.cached_key(signed).unwrap_or_else(|| SigningKey::derive(&session.secret, signed.scope()));
-        let Session { caller, key, ends_ms, provider, .. } = session;
-        let scope = signed.scope().clone();
-        Ok(Some((Signer { caller, key, ends_ms: Some(ends_ms), provider, index, scope }, signing_key)))
+        Ok(Some((Signer { identity: session.identity, scope: signed.scope().clone() }, signing_key)))
     }
 
     fn cached_key(&self, signed: &SignedRequest) -> Option<SigningKey> {

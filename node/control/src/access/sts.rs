@@ -5,6 +5,7 @@ use cluster_core::record::{Entity, EntityKind};
 use cluster_core::state::principal::principal_info::principal_info;
 use cluster_core::state::principal::role;
 use macros::boxed;
+use node_core::auth::Identity;
 use node_core::auth::actor::Actor;
 use node_core::auth::client_info::ClientInfo;
 use node_core::auth::web_identity::{AssumedRole, RoleRequest, WebIdentityError};
@@ -12,7 +13,6 @@ use proto::arn::{EntityName, SessionName};
 use proto::identity::AccountId;
 use proto::policy::action::ActionName;
 
-use super::signature::Signer;
 use super::temporary_credentials;
 pub use super::temporary_credentials::Credentials;
 use crate::{Control, Error, Result};
@@ -46,6 +46,12 @@ pub struct RoleSession {
 /// at every node, so a node without contact to the cluster must not issue them.
 #[boxed]
 pub async fn catch_up(control: &Control) -> Result<()> {
+    control
+        .node
+        .authenticator
+        .authority
+        .check_member()
+        .map_err(|reason| Error::Unavailable(reason.message()))?;
     Ok(control.metadata.wait_until_current().await?)
 }
 
@@ -77,10 +83,9 @@ pub async fn assume_role(control: &Control, actor: &Actor, request: AssumeRole) 
         max_seconds = max_seconds.min(MAX_CHAINED_ROLE_SECONDS);
     }
     let seconds = duration(seconds, DEFAULT_ROLE_SECONDS, max_seconds)?;
-    let (caller, secrets) =
-        (Caller::Session { account, role, name: session }, &control.registry.outbound.secrets);
+    let caller = Caller::Session { account, role, name: session };
     let credentials = temporary_credentials::issue(
-        secrets,
+        control,
         &caller,
         (None, actor.identity().provider.clone()),
         seconds,
@@ -124,31 +129,28 @@ pub async fn web_identity_session(
         .map_err(|range| Error::Invalid(format!("DurationSeconds must be {range}")))?;
     catch_up(control).await?;
     let (caller, origin) = (assumed.caller.clone(), (None, Some(assumed.provider.new_session())));
-    let credentials =
-        temporary_credentials::issue(&control.registry.outbound.secrets, &caller, origin, seconds, index)
-            .await?;
+    let credentials = temporary_credentials::issue(control, &caller, origin, seconds, index).await?;
     Ok(RoleSession { user_id: caller.user_id(assumed.role.head.created_ms), caller, credentials })
 }
 
-/// Returns temporary credentials of the caller, which scripts can use instead of the long-term key of `signer`. If
+/// Returns temporary credentials of the caller, which scripts can use instead of its long-term key. If
 /// that key is disabled, the credentials become invalid too.
 #[boxed]
-pub async fn session_token(
-    control: &Control,
-    actor: &Actor,
-    signer: &Signer,
-    seconds: Option<u64>,
-) -> Result<Credentials> {
-    let caller = actor.caller();
-    if signer.ends_ms.is_some() {
+pub async fn session_token(control: &Control, actor: &Actor, seconds: Option<u64>) -> Result<Credentials> {
+    let Identity { caller, basis, expires_s, .. } = actor.identity();
+    if expires_s.is_some() {
         return Err(Error::LoginRefused("Cannot call GetSessionToken with session credentials".to_owned()));
     }
     let max_seconds = if caller.is_root() { MAX_ROOT_SECONDS } else { MAX_USER_SECONDS };
-    let (seconds, secrets) =
-        (duration(seconds, DEFAULT_USER_SECONDS, max_seconds)?, &control.registry.outbound.secrets);
-    let credentials =
-        temporary_credentials::issue(secrets, caller, (signer.key.as_ref(), None), seconds, signer.index)
-            .await?;
+    let seconds = duration(seconds, DEFAULT_USER_SECONDS, max_seconds)?;
+    let credentials = temporary_credentials::issue(
+        control,
+        caller,
+        (basis.key.as_ref(), None),
+        seconds,
+        basis.index.unwrap_or(0),
+    )
+    .await?;
     let action = "sts:GetSessionToken".parse().map_err(Error::invalid)?;
     let account = caller.account().cloned().ok_or(Error::LoginNeeded)?;
     let permission = Permission::for_operation(action, Resource::Account(account));

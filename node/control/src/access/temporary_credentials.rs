@@ -7,19 +7,18 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use cluster::StateReader;
+
 use cluster_core::access::Caller;
-use cluster_core::record::KeyState;
-use cluster_core::state::StateResult;
-use cluster_core::state::principal::{access_key, principal_info};
 use proto::arn::{EntityName, PrincipalArn};
 use proto::credential::AccessKeyId;
 use proto::sigv4::SecretKey;
 use serde::{Deserialize, Serialize};
 
 use node_core::adapters::secrets::{SecretStore, SecretsError};
-use node_core::auth::provider::{ProviderCache, ProviderSession};
-use node_core::telemetry::log::now_ms;
+use node_core::auth::provider::ProviderSession;
+use node_core::auth::{AuthMethod, Basis, Identity};
+
+use crate::Control;
 
 /// Prefix of the ids of temporary access keys. Ids of long-term keys begin with `AKIA`.
 const KEY_ID_PREFIX: &str = "ASIA";
@@ -54,12 +53,8 @@ struct TokenContent {
 
 /// Decrypted session token.
 pub(super) struct Session {
-    pub(super) caller: Caller,
+    pub(super) identity: Identity,
     pub(super) secret: SecretKey,
-    pub(super) ends_ms: u64,
-    pub(super) key: Option<AccessKeyId>,
-    pub(super) provider: Option<ProviderSession>,
-    index: u64,
 }
 
 /// Creates temporary credentials for `caller`. They end after `seconds`, or with `key` or `provider`. `index` is an
@@ -68,7 +63,7 @@ pub(super) struct Session {
 /// # Errors
 /// Fails if the encryption key is not available now.
 pub(super) async fn issue(
-    secrets: &SecretStore,
+    control: &Control,
     caller: &Caller,
     (key, provider): (Option<&AccessKeyId>, Option<ProviderSession>),
     seconds: u64,
@@ -79,8 +74,8 @@ pub(super) async fn issue(
         .and_then(|()| getrandom::fill(&mut random))
         .map_err(|_| SecretsError::NoRandomness)?;
     let key_id = AccessKeyId::of(id).as_str().replacen("AKIA", KEY_ID_PREFIX, 1);
-    let (secret, now_ms) = (STANDARD.encode(random), now_ms());
-    let ends_ms = now_ms + seconds * 1000;
+    let secret = STANDARD.encode(random);
+    let ends_ms = (control.node.authenticator.tokens.now_s() + seconds) * 1000;
     let role = match caller {
         Caller::Session { role, .. } => Some(role.to_string()),
         _ => None,
@@ -96,7 +91,7 @@ pub(super) async fn issue(
     };
     // Serializing texts and numbers cannot fail.
     let content = serde_json::to_vec(&content).unwrap_or_default();
-    let token = secrets.seal_as_text(&key_id, &content).await?;
+    let token = control.registry.outbound.secrets.seal_as_text(&key_id, &content).await?;
     Ok(Credentials { key_id, secret, token, ends_ms })
 }
 
@@ -119,32 +114,15 @@ fn read(content: &[u8]) -> Option<Session> {
         _ => return None,
     };
     let key = content.key.map(|key| key.parse()).transpose().ok()?;
-    let (secret, ends_ms, index) = (content.secret.parse().ok()?, content.ends_ms, content.index);
-    Some(Session { caller, secret, ends_ms, key, provider: content.provider, index })
-}
-
-impl Session {
-    /// Returns whether the session is still valid: its principal exists, its tokens were not revoked, and the access
-    /// key that created it is active.
-    ///
-    /// # Errors
-    /// Fails if the state cannot be read.
-    pub(super) fn is_valid(
-        &self,
-        reader: &StateReader,
-        providers: &ProviderCache,
-    ) -> StateResult<bool, StateReader> {
-        let principal = principal_info::principal_info(reader, &self.caller)?;
-        let is_caller_valid = principal.is_some_and(|info| self.index >= info.tokens_valid_from_index);
-        let is_key_active = match &self.key {
-            None => true,
-            Some(key) => access_key::access_key(reader, key)?
-                .is_some_and(|record| record.state == KeyState::Active && self.caller == record.owner.into()),
-        };
-        let is_current =
-            self.provider.as_ref().map_or(Ok(true), |session| providers.is_current(reader, session))?;
-        Ok(is_caller_valid && is_key_active && is_current)
-    }
+    let (basis, expires_s) =
+        (Basis { index: Some(content.index), key, ..Basis::NONE }, Some(content.ends_ms / 1000));
+    let identity = Identity {
+        basis,
+        provider: content.provider,
+        expires_s,
+        ..Identity::of(caller, AuthMethod::Signature)
+    };
+    Some(Session { identity, secret: content.secret.parse().ok()? })
 }
 
 #[cfg(test)]
@@ -166,7 +144,8 @@ mod tests {
 
     #[test]
     fn a_token_stands_for_a_root_a_user_or_a_role() {
-        let caller = |text, role| read(&content(text, role)).map(|session| session.caller.to_string());
+        let caller =
+            |text, role| read(&content(text, role)).map(|session| session.identity.caller.to_string());
         let role = "arn:aws:sts::000000000001:assumed-role/deploy/run-1";
         for (text, of) in [
             ("arn:aws:iam::000000000001:root", None),

@@ -8,6 +8,8 @@ use proto::admin::backup::StoredBackupSchedule;
 use proto::identity::{NodeId, RegistryId};
 use proto::settings::DocumentId;
 
+use crate::job_run::clock::due_ms;
+
 /// Schedule as the cluster has it.
 pub struct CurrentSchedule {
     /// Whether the schedule was made for this cluster, and not for one from whose backup this cluster was restored.
@@ -44,7 +46,10 @@ pub fn due_request(
         return Ok(None);
     }
     let schedule = CurrentSchedule::read(reader)?;
-    let is_due = schedule.is_some_and(|schedule| schedule.is_own && schedule.stored.next_ms() <= now_ms);
+    let is_due = schedule.is_some_and(|CurrentSchedule { is_own, stored, .. }| {
+        let last_ms = stored.last.as_ref().map_or(0, |last| last.time_ms);
+        is_own && due_ms(last_ms, stored.next_ms(), now_ms) <= now_ms
+    });
     Ok(is_due.then_some(JobCommand { job: Job::Backup, change: JobChange::Request }))
 }
 

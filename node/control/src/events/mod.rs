@@ -35,7 +35,7 @@ const MAX_WAIT: Duration = Duration::from_secs(20);
 const MAX_STREAM_DURATION: Duration = Duration::from_secs(300);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-#[derive(Debug, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct EventsQuery {
     /// Returns events after this number. 0: all that are kept.
@@ -101,7 +101,7 @@ pub async fn list(control: &Control, actor: &Actor, query: EventsQuery) -> Resul
         return newest_events(control, query.before, page_size(query.last)?);
     }
     let until = Instant::now() + Duration::from_secs(query.wait).min(MAX_WAIT);
-    next_events(control, &filter, query.after, until).await
+    next_events(control, actor, &query, until).await
 }
 
 /// Returns what a caller that may describe the repository's images may see of its events. Callers from other accounts
@@ -183,12 +183,21 @@ fn newest_first(page: Page<(u64, EventRecord)>) -> Events {
     Events { events: events.collect(), next: next.unwrap_or(0), missed: false }
 }
 
-/// Returns the next events as soon as there are any, or none at the time `until`.
-async fn next_events(control: &Control, filter: &EventFilter, after: u64, until: Instant) -> Result<Events> {
-    let mut position = after;
+/// Returns the next events as soon as there are any, or none at the time `until`. Fails as soon as the caller's login or
+/// permission ends.
+async fn next_events(
+    control: &Control,
+    actor: &Actor,
+    query: &EventsQuery,
+    until: Instant,
+) -> Result<Events> {
+    let (after, mut position) = (query.after, query.after);
     loop {
         // All nodes have all events in the same order. Events that this node still lacks follow later.
         let reader = control.metadata.read_local()?;
+        // Checked afterwards, so with a state that is no older than these events.
+        control.node.authenticator.check_again(actor.identity()).await?;
+        let filter = EventFilter::authorized(control, actor, query)?;
         let last = event::newest_number(&reader)?;
         // The client has missed events if the cluster was restored from a backup, or if its next event was deleted.
         let missed = after > last || after > 0 && event::oldest_number(&reader)? > after + 1;
@@ -220,18 +229,22 @@ async fn next_events(control: &Control, filter: &EventFilter, after: u64, until:
     }
 }
 
-/// Returns pages of events as they happen. Ends when the node shuts down, or the caller's permission has to be checked
-/// again.
+/// Returns pages of events as they happen. Ends when the node shuts down, when the caller's login or permission
+/// ends, and after [`MAX_STREAM_DURATION`].
 pub fn follow(
     control: &Control,
     actor: &Actor,
     query: &EventsQuery,
 ) -> Result<impl Stream<Item = Events> + Send + use<>> {
-    let filter = EventFilter::authorized(control, actor, query)?;
+    EventFilter::authorized(control, actor, query)?;
     let until = Instant::now() + MAX_STREAM_DURATION;
-    Ok(stream::unfold((control.clone(), filter, query.after), move |(control, filter, after)| async move {
-        let page = next_events(&control, &filter, after, Instant::now() + MAX_WAIT).await.ok()?;
-        let (is_over, next) = (control.node.stopping.load(Relaxed) || Instant::now() >= until, page.next);
-        (!is_over).then_some((page, (control, filter, next)))
-    }))
+    Ok(stream::unfold(
+        (control.clone(), actor.clone(), query.clone()),
+        move |(control, actor, query)| async move {
+            let page = next_events(&control, &actor, &query, Instant::now() + MAX_WAIT).await.ok()?;
+            let (is_over, after) =
+                (control.node.stopping.load(Relaxed) || Instant::now() >= until, page.next);
+            (!is_over).then_some((page, (control, actor, EventsQuery { after, ..query })))
+        },
+    ))
 }

@@ -133,7 +133,11 @@ pub async fn download_token(
             Err(DownloadRefusal::Unused)
         }
         Some(_) => {
-            let token = control.node.authenticator.tokens.issue_download(repository, digest);
+            let token = control.node.authenticator.tokens.issue_download(
+                (actor.identity(), actor.client()),
+                repository,
+                digest,
+            );
             Ok(token.map_err(|_| Error::Unavailable("the token for the download cannot be issued"))?)
         }
     })

@@ -15,7 +15,6 @@ use cluster_core::state::import::complete_id;
 use futures::{StreamExt as _, TryStreamExt as _};
 use node_core::registry::upstream::import_settings;
 use node_core::registry::{Registry, RegistryError};
-use node_core::telemetry::log::now_ms;
 use outgoing::source::SourceImage;
 use proto::admin::imports::{Pass, PassCounts};
 use proto::identity::RegistryId;
@@ -159,7 +158,7 @@ impl PassRun<'_> {
             }
         }
         self.status.mark(complete_id(self.status.name)).await?;
-        pass.ended_ms = Some(metadata.applied_log_time()?.max(now_ms()));
+        pass.ended_ms = Some(metadata.applied_log_time()?.max(self.source.registry.clock.now_ms()));
         let counts = pass.counts;
         self.status.store_progress(&Progress { pass: None, last_pass: Some(pass), ..progress }).await?;
         Ok(counts)

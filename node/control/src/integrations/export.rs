@@ -153,7 +153,7 @@ impl ExportRun<'_> {
     /// Tries those dead letters again whose failure may have passed, if it is time.
     async fn retry_failed(&self) -> Result<(), JobError> {
         let mut letters = self.letters()?;
-        let now_ms = now_ms().max(self.registry.metadata.applied_log_time()?);
+        let now_ms = self.registry.clock.now_ms();
         if !is_retry_due(letters.iter().map(|(_, letter)| letter), now_ms) {
             return Ok(());
         }
@@ -212,7 +212,7 @@ impl ExportRun<'_> {
         {
             return Err(error.into());
         }
-        let (reason, at_ms) = (error_chain(&error), now_ms().max(metadata.applied_log_time()?));
+        let (reason, at_ms) = (error_chain(&error), self.registry.clock.now_ms());
         tracing::warn!(%job, ?step, reason, "image not exported completely");
         let age_ms = at_ms.saturating_sub(event.time_ms);
         let may_wait_for_index =

@@ -1,9 +1,10 @@
 //! Integrations that receive the events of a registry,
-//! copies of its images, or images to scan. Only for callers that may configure the registry's replication.
+//! copies of its images, or images to scan. `manager` decides who may configure them.
 
 pub(crate) mod export;
 pub(crate) mod exporter;
 pub(crate) mod external_scan;
+mod manager;
 pub(crate) mod receiver;
 pub(crate) mod scanner;
 mod settings;
@@ -26,19 +27,20 @@ use proto::admin::integration::{
     IntegrationRef, IntegrationTest,
 };
 use proto::identity::RegistryId;
+use proto::integration::Export;
 use proto::settings::DocumentId;
 use schemars::JsonSchema;
 
 use crate::records;
 use crate::{Control, Error, Result};
 use exporter::Exporter;
+use manager::Manager;
 use node_core::auth::actor::Actor;
 use node_core::telemetry::log::error_chain;
-use proto::ecr::OperationName as Ecr;
+use proto::grant::GrantPattern;
 pub use settings::IntegrationSettings;
 pub(crate) use settings::{check_credential, check_registry};
 
-const CONFIGURE_ACTION: Ecr = Ecr::PutReplicationConfiguration;
 const MAX_NAME_LENGTH: usize = 64;
 
 pub async fn list<T: IntegrationSettings>(
@@ -46,11 +48,19 @@ pub async fn list<T: IntegrationSettings>(
     actor: &Actor,
     query: RegistryQuery,
 ) -> Result<IntegrationList<T>> {
-    let registry = control.authorize_registry(actor, query.registry.as_deref(), CONFIGURE_ACTION)?;
-    let mut integrations = Vec::new();
-    for Stored { id, value, .. } in control.documents(actor, &registry).list().await? {
-        let settings = T::from_stored(control, (&registry, &id), value).await;
-        integrations.extend(describe_integration(&control.metadata.read_local()?, &registry, id, settings)?);
+    let manager = Manager::authorize(control, actor, query.registry.as_deref(), T::IS_FOR_TEAMS)?;
+    let (registry, mut integrations) = (&manager.registry, Vec::new());
+    for Stored { id, value, .. } in control.documents(actor, registry).list().await? {
+        let team = T::team(&value).cloned();
+        if manager.manages(team.as_ref()) {
+            let settings = T::from_stored(control, (registry, &id), value).await;
+            integrations.extend(describe_integration(
+                &control.metadata.read_local()?,
+                registry,
+                id,
+                (settings, team),
+            )?);
+        }
     }
     Ok(IntegrationList { integrations })
 }
@@ -65,7 +75,7 @@ fn describe_integration<T: IntegrationSettings>(
     reader: &StateReader,
     registry: &RegistryId,
     name: DocumentId,
-    settings: T,
+    (settings, team): (T, Option<GrantPattern>),
 ) -> Result<Option<Integration<T>>> {
     let job = T::JOB(registry.clone(), name.clone());
     let Some(record) = state::job::job(reader, &job)? else {
@@ -80,6 +90,7 @@ fn describe_integration<T: IntegrationSettings>(
         waits_since_ms: waits.items.first().map(|(_, event)| event.time_ms),
         failure: failed.map(|ended| ended.summary.clone()),
         missed: record.missed_events,
+        team,
     }))
 }
 
@@ -88,12 +99,17 @@ pub async fn set<T: IntegrationSettings>(
     actor: &Actor,
     request: CreateIntegration<T>,
 ) -> Result<IntegrationCreated> {
-    let registry = control.authorize_registry(actor, request.registry.as_deref(), CONFIGURE_ACTION)?;
-    let id = parse_name(&request.name)?;
-    request.settings.check(&control.metadata.read().await?, &registry)?;
+    let CreateIntegration { registry, name, mut settings, team } = request;
+    let manager = Manager::authorize(control, actor, registry.as_deref(), T::IS_FOR_TEAMS)?;
+    let id = parse_name(&name)?;
+    settings.check(&control.metadata.read().await?, &manager.registry)?;
     control.refuse_on_edge()?;
-    let secret = request.settings.store(control, actor, (&registry, &id)).await?;
-    Ok(IntegrationCreated { job: T::JOB(registry, id).to_string(), secret })
+    if team.is_some() && !T::IS_FOR_TEAMS {
+        return Err(Error::invalid("only webhooks can belong to a team"));
+    }
+    let team = manager.team_for(team, settings.selection()).await?;
+    let secret = settings.store(&manager, &id, team.clone()).await?;
+    Ok(IntegrationCreated { job: T::JOB(manager.registry, id).to_string(), secret, team })
 }
 
 pub(crate) fn parse_name(text: &str) -> Result<DocumentId> {
@@ -105,13 +121,18 @@ pub(crate) fn parse_name(text: &str) -> Result<DocumentId> {
 }
 
 /// Returns the registry and the name in the request. Fails unless the caller may configure the integration.
-fn authorize(
+async fn authorize<T: IntegrationSettings>(
     control: &Control,
     actor: &Actor,
     integration: IntegrationRef,
 ) -> Result<(RegistryId, DocumentId)> {
-    let registry = control.authorize_registry(actor, integration.registry.as_deref(), CONFIGURE_ACTION)?;
-    Ok((registry, parse_name(&integration.name)?))
+    let manager = Manager::authorize(control, actor, integration.registry.as_deref(), T::IS_FOR_TEAMS)?;
+    let id = parse_name(&integration.name)?;
+    if manager.is_lead() {
+        let stored = control.documents(actor, &manager.registry).find::<T::Stored>(&id).await?;
+        stored.filter(|stored| manager.manages(T::team(&stored.value))).ok_or(NOT_FOUND)?;
+    }
+    Ok((manager.registry, id))
 }
 
 const NOT_FOUND: Error = Error::NotFound("there is no integration with this name");
@@ -121,7 +142,7 @@ pub async fn remove<T: IntegrationSettings>(
     actor: &Actor,
     integration: IntegrationRef,
 ) -> Result<IntegrationCreated> {
-    let (registry, id) = authorize(control, actor, integration)?;
+    let (registry, id) = authorize::<T>(control, actor, integration).await?;
     let job = T::JOB(registry.clone(), id.clone());
     if !control.documents(actor, &registry).delete::<T::Stored>(&id).await? {
         return Err(NOT_FOUND);
@@ -133,7 +154,7 @@ pub async fn remove<T: IntegrationSettings>(
     if let Job::Export(registry, name) = &job {
         records::remove_all(&control.metadata, registry, RegistryDocument::Exported, name).await?;
     }
-    Ok(IntegrationCreated { job: job.to_string(), secret: None })
+    Ok(IntegrationCreated { job: job.to_string(), secret: None, team: None })
 }
 
 pub async fn test<T: IntegrationSettings>(
@@ -141,7 +162,7 @@ pub async fn test<T: IntegrationSettings>(
     actor: &Actor,
     request: IntegrationRef,
 ) -> Result<IntegrationTest> {
-    let (registry, id) = authorize(control, actor, request)?;
+    let (registry, id) = authorize::<T>(control, actor, request).await?;
     let failure = match T::test(control, (&registry, &id)).await {
         Ok(None) => return Err(NOT_FOUND),
         Ok(Some(())) => None,
@@ -153,8 +174,12 @@ pub async fn test<T: IntegrationSettings>(
 /// Compares the images that an export selects with those in its target. Changes nothing.
 #[boxed]
 pub async fn verify_export(control: &Control, actor: &Actor, request: PageRequest) -> Result<Verification> {
-    let (registry, id) =
-        authorize(control, actor, IntegrationRef { registry: request.registry, name: request.name })?;
+    let (registry, id) = authorize::<Export>(
+        control,
+        actor,
+        IntegrationRef { registry: request.registry, name: request.name },
+    )
+    .await?;
     control.refuse_on_edge()?;
     control.metadata.wait_until_current().await?;
     let exporter = Exporter::find(&control.registry, &registry, &id).await;
@@ -168,10 +193,17 @@ pub async fn dead_letters<T: IntegrationSettings>(
     actor: &Actor,
     integration: IntegrationRef,
 ) -> Result<DeadLetters> {
-    let (registry, id) = authorize(control, actor, integration)?;
+    let (registry, id) = authorize::<T>(control, actor, integration).await?;
     control.metadata.wait_until_current().await?;
+    let stored = control.documents(actor, &registry).find::<T::Stored>(&id).await.ok().flatten();
     let letters = read_dead_letters(control, &T::JOB(registry, id))?;
-    Ok(DeadLetters { letters: letters.into_iter().map(|(_, letter)| letter).collect() })
+    let mut letters: Vec<DeadLetter> = letters.into_iter().map(|(_, letter)| letter).collect();
+    // Letters from before the webhook belonged to the team may be about others.
+    if let Some(team) = stored.as_ref().and_then(|stored| T::team(&stored.value)) {
+        letters.retain(|letter| team.includes(&letter.event.repository));
+        letters.iter_mut().for_each(|letter| letter.event.source = None);
+    }
+    Ok(DeadLetters { letters })
 }
 
 fn read_dead_letters(control: &Control, job: &Job) -> Result<Vec<(DocumentId, DeadLetter)>> {

@@ -15,6 +15,7 @@ use cluster_core::state;
 use outgoing::header::{self, HeaderMap, HeaderName, HeaderValue};
 use outgoing::{Login, Method, OutgoingError, StatusCode, Url};
 use proto::admin::event::EventInfo;
+use proto::grant::GrantPattern;
 use proto::identity::RegistryId;
 use proto::integration::{EventFormat, Webhook};
 use proto::settings::DocumentId;
@@ -60,6 +61,7 @@ impl From<WebhookError> for JobError {
 pub(crate) struct WebhookReceiver {
     pub(crate) webhook: Webhook,
     secret: hmac::Key,
+    team: Option<GrantPattern>,
     url: Url,
     authorization: Option<String>,
     /// First bytes of the cluster's id, in hexadecimal. They distinguish the event ids of different clusters.
@@ -78,6 +80,9 @@ pub struct StoredWebhook {
     /// Value of the header `Authorization`. `webhook` never has it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) authorization: Option<StoredCredential>,
+    /// Team whose leads manage the webhook. Its selection has only repositories of the team.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) team: Option<GrantPattern>,
 }
 
 impl StoredWebhook {
@@ -138,7 +143,7 @@ impl WebhookReceiver {
         let mut stored: StoredWebhook =
             serde_json::from_str(&found.text).map_err(|_| OutboundError::Settings)?;
         stored.decrypt_url(&registry.outbound.secrets, registry_id, name).await?;
-        let StoredWebhook { webhook, secret, authorization, .. } = stored;
+        let StoredWebhook { webhook, secret, authorization, team, .. } = stored;
         let authorization = match authorization {
             Some(sealed) => Some(
                 credential::login(&registry.outbound.secrets, registry_id, &authorization_id(name)?, sealed)
@@ -153,7 +158,7 @@ impl WebhookReceiver {
         let secret = login.password.strip_prefix("whsec_").and_then(|text| STANDARD.decode(text).ok());
         let secret = hmac::Key::new(hmac::HMAC_SHA256, &secret.ok_or(OutboundError::Settings)?);
         let cluster = cluster.unwrap_or_default()[..4].iter().map(|byte| format!("{byte:02x}")).collect();
-        Ok(Some(Self { webhook, secret, url, authorization, cluster }))
+        Ok(Some(Self { webhook, secret, team, url, authorization, cluster }))
     }
 
     /// Whether the webhook selects this event.
@@ -194,6 +199,12 @@ impl WebhookReceiver {
         event: &EventInfo,
         now_ms: u64,
     ) -> Result<(), WebhookError> {
+        // Leads see neither the addresses of clients, nor refused events from before the webhook was theirs.
+        if self.team.as_ref().is_some_and(|team| !team.includes(&event.repository)) {
+            return Ok(());
+        }
+        let event =
+            &EventInfo { source: event.source.clone().filter(|_| self.team.is_none()), ..event.clone() };
         // The id is a UUID of version 8 (RFC 9562 §5.8), which readers of Amazon's events expect.
         self.post(registry, format!("{}-0000-8000-8000-{:012x}", self.cluster, event.id), event, now_ms).await
     }

@@ -1,16 +1,18 @@
 //! Checks, stores and tests the settings of webhooks, exports and scanners.
 
+use super::manager::Manager;
 use crate::documents::{Document, stored_as_json};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use cluster::StateReader;
 use cluster_core::record::{Job, RegistryDocument};
 use cluster_core::{format_level, state};
-use node_core::auth::actor::Actor;
+use proto::grant::GrantPattern;
+
 use outgoing::{Login, Url};
 use proto::admin::event::EVENT_KINDS;
 use proto::identity::RegistryId;
-use proto::integration::{EventFormat, Export, Scanner, Webhook};
+use proto::integration::{EventFormat, Export, ImageFilter, Scanner, Webhook};
 use proto::name::RepositoryName;
 use proto::settings::DocumentId;
 use schemars::JsonSchema;
@@ -35,6 +37,8 @@ type IntegrationId<'a> = (&'a RegistryId, &'a DocumentId);
 
 /// Maximum number of integrations of one kind in a registry.
 const MAX_INTEGRATIONS: usize = 50;
+/// So that one lead cannot take all places.
+const MAX_WEBHOOKS_OF_LEAD: usize = 10;
 
 /// Makes a type the document of an integration, which has a job of this kind.
 macro_rules! integration_document {
@@ -63,6 +67,15 @@ pub trait IntegrationSettings: Serialize + DeserializeOwned + JsonSchema + Send 
     /// Returns the job that runs an integration.
     const JOB: fn(RegistryId, DocumentId) -> Job;
 
+    /// Whether an integration of this kind can belong to a team.
+    const IS_FOR_TEAMS: bool = false;
+
+    fn team(_: &Self::Stored) -> Option<&GrantPattern> {
+        None
+    }
+
+    fn selection(&mut self) -> &mut ImageFilter;
+
     /// Fails if the settings could never work.
     fn check(&self, reader: &StateReader, registry: &RegistryId) -> Result<()>;
 
@@ -75,9 +88,9 @@ pub trait IntegrationSettings: Serialize + DeserializeOwned + JsonSchema + Send 
     /// Stores the settings. Returns a new secret, which is shown only once.
     fn store(
         self,
-        control: &Control,
-        actor: &Actor,
-        id: IntegrationId<'_>,
+        manager: &Manager<'_>,
+        name: &DocumentId,
+        team: Option<GrantPattern>,
     ) -> impl Future<Output = Result<Option<String>>> + Send;
 
     /// Contacts the integration's server, and fails if that does not work. `None`: there is no such integration.
@@ -90,6 +103,15 @@ pub trait IntegrationSettings: Serialize + DeserializeOwned + JsonSchema + Send 
 impl IntegrationSettings for Webhook {
     type Stored = StoredWebhook;
     const JOB: fn(RegistryId, DocumentId) -> Job = Job::Webhook;
+    const IS_FOR_TEAMS: bool = true;
+
+    fn team(stored: &StoredWebhook) -> Option<&GrantPattern> {
+        stored.team.as_ref()
+    }
+
+    fn selection(&mut self) -> &mut ImageFilter {
+        &mut self.selection
+    }
 
     fn check(&self, _: &StateReader, _: &RegistryId) -> Result<()> {
         check_url(&self.url)?;
@@ -121,10 +143,18 @@ impl IntegrationSettings for Webhook {
 
     async fn store(
         mut self,
-        control: &Control,
-        actor: &Actor,
-        (registry, name): IntegrationId<'_>,
+        manager: &Manager<'_>,
+        name: &DocumentId,
+        team: Option<GrantPattern>,
     ) -> Result<Option<String>> {
+        let Manager { control, actor, registry, .. } = manager;
+        let others = control.documents(actor, registry).list::<StoredWebhook>().await?.into_iter();
+        let of_lead = others.filter(|other| other.id != *name && manager.manages(other.value.team.as_ref()));
+        if manager.is_lead() && of_lead.count() >= MAX_WEBHOOKS_OF_LEAD {
+            return Err(Error::Conflict(format!(
+                "your teams have {MAX_WEBHOOKS_OF_LEAD} webhooks: remove one first"
+            )));
+        }
         let secrets = &control.registry.outbound.secrets;
         if self.authorization.is_some() || self.format == EventFormat::Slack {
             control.require_level(format_level::WEBHOOK_OPTIONS).await?;
@@ -146,12 +176,15 @@ impl IntegrationSettings for Webhook {
         let login = Login { user: String::new(), password, realm: None };
         let id = secret_id(name).map_err(Error::invalid)?;
         let secret = credential::seal(secrets, (registry, &id), None, &login).await?;
-        let mut new = StoredWebhook { webhook: self, secret, encrypted_url: None, authorization };
+        let mut new = StoredWebhook { webhook: self, secret, encrypted_url: None, authorization, team };
         if state::node::level(&control.metadata.read_local()?)? >= format_level::ENCRYPTED_WEBHOOK_URLS {
             new.encrypt_url(secrets, registry, name).await?;
         }
         // A webhook that exists keeps its secret, because its receiver knows that.
         let replace = |previous: Option<StoredWebhook>| {
+            if previous.as_ref().is_some_and(|previous| !manager.manages(previous.team.as_ref())) {
+                return Err(Error::conflict("a webhook of others has this name: choose another one"));
+            }
             Ok(StoredWebhook {
                 secret: previous.map_or_else(|| new.secret.clone(), |previous| previous.secret),
                 ..new.clone()
@@ -173,6 +206,10 @@ impl IntegrationSettings for Export {
     type Stored = Self;
     const JOB: fn(RegistryId, DocumentId) -> Job = Job::Export;
 
+    fn selection(&mut self) -> &mut ImageFilter {
+        &mut self.selection
+    }
+
     fn check(&self, reader: &StateReader, registry: &RegistryId) -> Result<()> {
         check_registry(&self.url)?;
         self.selection.check().map_err(Error::invalid)?;
@@ -188,10 +225,11 @@ impl IntegrationSettings for Export {
 
     async fn store(
         self,
-        control: &Control,
-        actor: &Actor,
-        (registry, name): IntegrationId<'_>,
+        manager: &Manager<'_>,
+        name: &DocumentId,
+        _: Option<GrantPattern>,
     ) -> Result<Option<String>> {
+        let Manager { control, actor, registry, .. } = manager;
         control.documents(actor, registry).update(name, |_| Ok(self.clone())).await.map(|_| None)
     }
 
@@ -207,6 +245,10 @@ impl IntegrationSettings for Scanner {
     type Stored = Self;
     const JOB: fn(RegistryId, DocumentId) -> Job = Job::Scanner;
 
+    fn selection(&mut self) -> &mut ImageFilter {
+        &mut self.selection
+    }
+
     fn check(&self, reader: &StateReader, registry: &RegistryId) -> Result<()> {
         check_url(&self.url)?;
         check_registry(&self.registry)?;
@@ -220,10 +262,11 @@ impl IntegrationSettings for Scanner {
 
     async fn store(
         self,
-        control: &Control,
-        actor: &Actor,
-        (registry, name): IntegrationId<'_>,
+        manager: &Manager<'_>,
+        name: &DocumentId,
+        _: Option<GrantPattern>,
     ) -> Result<Option<String>> {
+        let Manager { control, actor, registry, .. } = manager;
         control.documents(actor, registry).update(name, |_| Ok(self.clone())).await.map(|_| None)
     }
 

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use cluster_core::state::rewind::MIN_REWIND_MS;
 use node_core::telemetry::log::now_ms;
 
 /// Wall clock that jumps ahead by a minute at most, so that setting the clock of a machine cannot make anything expire.
@@ -29,6 +30,12 @@ impl SteadyClock {
         let elapsed_ms = u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX);
         wall_ms.min(self.started_ms.saturating_add(elapsed_ms).saturating_add(TOLERANCE_MS))
     }
+}
+
+/// Returns when work is due that was planned at `planned_ms` for `next_ms`. A plan from the future, which a wrong clock
+/// has made, is due at once.
+pub(crate) fn due_ms(planned_ms: u64, next_ms: u64, now_ms: u64) -> u64 {
+    if planned_ms > now_ms.saturating_add(MIN_REWIND_MS) { now_ms } else { next_ms }
 }
 
 #[cfg(test)]

@@ -47,6 +47,8 @@ pub(crate) enum JobError {
         "this node's clock and the cluster's time differ by more than an hour: set the clocks, or start the job by hand"
     )]
     ClockMismatch,
+    #[error("an internal error ended the run: see the log of its node")]
+    Panicked,
     /// The old cluster may still write to the same place.
     #[error("{}", RESTORED_SCHEDULE)]
     RestoredSchedule,

@@ -1,14 +1,15 @@
-//! The leader assigns due jobs to nodes, and ends the runs of nodes that no longer report.
+//! The leader assigns due jobs to nodes, and takes them from nodes that are away, full or no longer report.
 //!
 //! The whole state is replicated, and each step is one entry, so the next leader continues where this one stopped.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use cluster::{Metadata, StateChanges};
+use cluster::{Metadata, StateChanges, StateReader};
 use cluster_core::command::{Command, JobChange, JobCommand};
-use cluster_core::plan::jobs::{MAX_JOBS_PER_NODE, assign};
-use cluster_core::record::{Job, NodeKind, NodeRecord, NodeState, Outcome};
+use cluster_core::plan::jobs::{self, Availability, MAX_JOBS_PER_NODE, assign, reason_to_move};
+use cluster_core::record::{Job, JobRecord, NodeKind, NodeRecord, NodeState, Outcome};
 use cluster_core::state;
 use macros::boxed;
 use proto::identity::NodeId;
@@ -16,10 +17,10 @@ use proto::identity::NodeId;
 use crate::backup;
 use crate::dead_letter;
 use crate::imports;
+use crate::nodes::problems::ProblemMonitor;
 use crate::scans::vulndb;
 use node_core::registry::{RegistryError, propose_all};
 use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
-use node_core::telemetry::log::now_ms;
 
 /// Shortest time between two checks, however often the state changes.
 const MIN_INTERVAL: Duration = Duration::from_millis(250);
@@ -35,6 +36,7 @@ const RETRY_POLL_INTERVAL: Duration = Duration::from_secs(5);
 pub struct JobScheduler {
     metadata: Metadata,
     changes: StateChanges,
+    monitor: Arc<ProblemMonitor>,
     /// Nodes that stopped reporting during a job, and when this was noticed. The clock of this process is sufficient,
     /// because the time only decides which nodes get no new job.
     lost: BTreeMap<NodeId, Instant>,
@@ -64,11 +66,17 @@ impl PeriodicTask for JobScheduler {
 }
 
 impl JobScheduler {
-    pub fn new(metadata: Metadata) -> Self {
-        Self { changes: metadata.changes(), metadata, lost: BTreeMap::new(), retries_polled: Instant::now() }
+    pub fn new(metadata: Metadata, monitor: Arc<ProblemMonitor>) -> Self {
+        Self {
+            changes: metadata.changes(),
+            metadata,
+            monitor,
+            lost: BTreeMap::new(),
+            retries_polled: Instant::now(),
+        }
     }
 
-    /// Returns the necessary steps, by this node's state and clock. They are checked again when they are applied, with
+    /// Returns the necessary steps, by this node's state and the time that it gives entries. They are checked again when they are applied, with
     /// the same clock.
     fn steps(&mut self) -> Result<Vec<JobCommand>, RegistryError> {
         let reader = self.metadata.read_local()?;
@@ -77,26 +85,20 @@ impl JobScheduler {
         if state::job::job(&reader, &Job::Collection)?.is_none() {
             steps.push(JobCommand { job: Job::Collection, change: JobChange::Request });
         }
-        let now_ms = now_ms().max(state::log_time(&reader)?);
-        let running = state::job::current_runs(&reader)?;
+        let (now_ms, running) = (self.metadata.leader_time(), state::job::current_runs(&reader)?);
+        let all = self.availability(&nodes);
+        let is_active =
+            |node: &NodeId| nodes.iter().any(|(id, record)| id == node && record.state == NodeState::Active);
+        let mut active = all.clone();
+        active.retain(|node, _| is_active(node));
+        let best = active.values().min().copied().unwrap_or(Availability::Away);
         for (node, job) in &running {
-            let run = state::job::job(&reader, job)?.and_then(|record| record.run);
-            if let Some(run) = run.filter(|run| run.lease_until_ms < now_ms) {
-                tracing::warn!(%job, node.id = %node, "a node no longer reports on its job");
-                self.lost.insert(*node, Instant::now());
-                let summary = "the node stopped reporting".to_owned();
-                let change =
-                    JobChange::End { number: run.number, outcome: Outcome::Lost, done: run.done, summary };
-                steps.push(JobCommand { job: job.clone(), change });
-            }
+            let reason = reason_to_move(job, all.get(node).copied().unwrap_or(Availability::Away), best);
+            steps.extend(self.end_of_run(&reader, job, reason, now_ms)?);
         }
-        self.lost.retain(|_, since| since.elapsed() < AVOID_TIME);
-        let can_run_jobs = |node: &NodeRecord| node.kind == NodeKind::Full && node.state == NodeState::Active;
-        let mut workers: Vec<NodeId> =
-            nodes.iter().filter(|(_, record)| can_run_jobs(record)).map(|(node, _)| *node).collect();
-        if workers.iter().any(|node| !self.lost.contains_key(node)) {
-            workers.retain(|node| !self.lost.contains_key(node));
-        }
+        let mut workers = jobs::workers(&active);
+        active.retain(|_, availability| *availability != Availability::Away);
+        let responding: Vec<NodeId> = active.into_keys().collect();
         steps.extend(backup::due_request(&reader, now_ms)?);
         steps.extend(vulndb::stored::due_request(&reader, now_ms)?);
         if self.retries_polled.elapsed() >= RETRY_POLL_INTERVAL {
@@ -110,11 +112,61 @@ impl JobScheduler {
         let (first_job, first_worker) = (turn.checked_rem(due.len()), turn.checked_rem(workers.len()));
         due.rotate_left(first_job.unwrap_or_default());
         workers.rotate_left(first_worker.unwrap_or_default());
-        for (node, job) in assign(due, &running, &workers) {
+        for (node, job) in
+            assign(due, &running, &workers, |job| fruitless_node(&state::job::job(&reader, job).ok()??))
+        {
             let node =
-                if job == Job::Backup { backup::assignee(&reader, node, &workers)? } else { Some(node) };
+                if job == Job::Backup { backup::assignee(&reader, node, &responding)? } else { Some(node) };
             steps.extend(node.map(|node| JobCommand { job, change: JobChange::Start(node) }));
         }
         Ok(steps)
     }
+
+    /// Returns how well each full node can run jobs.
+    fn availability(&mut self, nodes: &[(NodeId, NodeRecord)]) -> BTreeMap<NodeId, Availability> {
+        self.lost.retain(|_, since| since.elapsed() < AVOID_TIME);
+        let unready = self.monitor.unready_nodes();
+        let of = |node: &NodeId| {
+            let doubt = self.lost.contains_key(node).then_some(Availability::Doubtful);
+            unready.get(node).copied().or(doubt).unwrap_or(Availability::Ready)
+        };
+        nodes
+            .iter()
+            .filter(|(_, record)| record.kind == NodeKind::Full)
+            .map(|(node, _)| (*node, of(node)))
+            .collect()
+    }
+
+    /// Returns the step that ends the run of a job, if it has a `reason` to move or no longer reports.
+    fn end_of_run(
+        &mut self,
+        reader: &StateReader,
+        job: &Job,
+        reason: Option<&str>,
+        now_ms: u64,
+    ) -> Result<Option<JobCommand>, RegistryError> {
+        let Some(run) = state::job::job(reader, job)?.and_then(|record| record.run) else { return Ok(None) };
+        let (outcome, summary) = match reason {
+            Some(reason) => {
+                tracing::info!(%job, node.id = %run.node, reason, "moving a job to another node");
+                (Outcome::Unfinished, reason)
+            }
+            None if run.lease_until_ms < now_ms => {
+                tracing::warn!(%job, node.id = %run.node, "a node no longer reports on its job");
+                self.lost.insert(run.node, Instant::now());
+                (Outcome::Lost, "the node stopped reporting")
+            }
+            None => return Ok(None),
+        };
+        let change =
+            JobChange::End { number: run.number, outcome, done: run.done, summary: summary.to_owned() };
+        Ok(Some(JobCommand { job: job.clone(), change }))
+    }
+}
+
+/// Returns the node of a job's last run, if that failed or did nothing.
+fn fruitless_node(record: &JobRecord) -> Option<NodeId> {
+    let last = record.ended.last()?;
+    let is_fruitless = record.failures > 0 || (last.outcome == Outcome::Unfinished && last.run.done == 0);
+    is_fruitless.then_some(last.run.node)
 }

@@ -5,7 +5,9 @@
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
+use std::panic::AssertUnwindSafe;
 use std::pin::pin;
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
@@ -14,6 +16,7 @@ use cluster_core::command::job::MAX_SUMMARY_BYTES;
 use cluster_core::command::{Command, JobChange, JobCommand, Response};
 use cluster_core::record::{Job, JobRun, Outcome};
 use cluster_core::state;
+use futures::FutureExt as _;
 use macros::boxed;
 use proto::identity::NodeId;
 use tokio_util::sync::CancellationToken;
@@ -29,6 +32,7 @@ use crate::job_run::clock::SteadyClock;
 use crate::job_run::error::JobError;
 use crate::job_run::progress::{JobProgress, JobResult};
 use crate::lifecycle::job as lifecycle;
+use crate::nodes::readiness::ReadinessMonitor;
 use crate::replication::backfill;
 use crate::replication::{self, JobContext};
 use crate::scans::job as scan;
@@ -53,6 +57,7 @@ const MAX_CLOCK_DIFFERENCE_MS: u64 = 60 * 60 * 1000;
 
 pub struct Worker {
     node: NodeId,
+    readiness: Arc<ReadinessMonitor>,
     context: JobContext,
     changes: StateChanges,
     metrics: JobMetrics,
@@ -65,7 +70,12 @@ pub struct Worker {
 }
 
 impl Worker {
-    pub fn new(node: NodeId, context: JobContext, metrics: JobMetrics) -> Self {
+    pub fn new(
+        node: NodeId,
+        context: JobContext,
+        readiness: Arc<ReadinessMonitor>,
+        metrics: JobMetrics,
+    ) -> Self {
         // Creates all metrics at the start, so that a first failure shows as an increase.
         for kind in Job::KINDS {
             for outcome in Outcome::ALL.map(Outcome::as_str) {
@@ -77,6 +87,7 @@ impl Worker {
         let changes = context.registry.metadata.changes();
         Self {
             node,
+            readiness,
             context,
             changes,
             metrics,
@@ -111,8 +122,15 @@ impl Worker {
             let Entry::Vacant(entry) = self.runs.entry((job.clone(), record.number)) else { continue };
             let cancelled = entry.insert(CancellationToken::new()).clone();
             let (context, metrics) = (self.context.clone(), self.metrics.clone());
-            let run =
-                Run { job, record, context, metrics, clock: self.clock, progress: JobProgress::default() };
+            let run = Run {
+                job,
+                record,
+                readiness: self.readiness.clone(),
+                context,
+                metrics,
+                clock: self.clock,
+                progress: JobProgress::default(),
+            };
             let stop = self.stop.clone();
             self.tasks.spawn(async move {
                 // The last command of a cancelled run may still take effect.
@@ -154,6 +172,7 @@ struct Run {
     job: Job,
     /// Run as the leader started it.
     record: JobRun,
+    readiness: Arc<ReadinessMonitor>,
     context: JobContext,
     metrics: JobMetrics,
     clock: SteadyClock,
@@ -163,16 +182,19 @@ struct Run {
 impl Run {
     async fn execute(self, stop: CancellationToken) {
         let report_interval = if self.record.is_urgent { URGENT_REPORT_INTERVAL } else { REPORT_INTERVAL };
-        let (outcome, summary) = {
-            let mut result = pin!(self.run_job());
+        let (mut outcome, summary) = {
+            let mut result = pin!(AssertUnwindSafe(self.run_job()).catch_unwind());
             loop {
                 tokio::select! {
-                    result = &mut result => break outcome_of(result),
+                    result = &mut result => break outcome_of(result.unwrap_or(Err(JobError::Panicked))),
                     () = tokio::time::sleep(report_interval) => self.report().await,
                     () = stop.cancelled() => break (Outcome::Unfinished, "the node stopped".to_owned()),
                 }
             }
         };
+        if outcome == Outcome::Failed && self.belongs_elsewhere().await {
+            outcome = Outcome::Unfinished;
+        }
         let done = self.progress.done.load(Relaxed);
         let (job, number) = (&self.job, self.record.number);
         if outcome == Outcome::Failed {
@@ -187,6 +209,16 @@ impl Run {
         self.report_freed_bytes().await;
         // If this report is lost, the leader ends the run as lost and starts another one.
         self.propose(JobChange::End { number, outcome, done, summary }).await;
+    }
+
+    /// Whether the job has failed at a full node, of which the leader did not know yet, while others have room. Not twice
+    /// in a row: if the job comes back, its failures must count, so that it pauses.
+    async fn belongs_elsewhere(&self) -> bool {
+        let reader = self.context.registry.metadata.read_local().ok();
+        let record = reader.and_then(|reader| state::job::job(&reader, &self.job).ok()?);
+        let is_back = record
+            .is_none_or(|record| record.ended.last().is_some_and(|last| last.run.node == self.record.node));
+        !is_back && self.job != Job::Backup && self.readiness.observe().await.has_room_elsewhere
     }
 
     async fn run_job(&self) -> Result<JobResult, JobError> {

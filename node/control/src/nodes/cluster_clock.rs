@@ -37,7 +37,7 @@ impl PeriodicTask for ClusterClockUpdater {
         match (std::mem::replace(&mut self.is_wrong, is_wrong), is_wrong) {
             (false, true) => tracing::warn!(
                 seconds_ahead,
-                "the clocks of this node and of the leader differ: set the clocks of all nodes by NTP"
+                "the clock of this node differs from the cluster's time: see `shoal status`"
             ),
             (true, false) => tracing::info!("the clock of this node agrees with the cluster's time again"),
             _ => {}
@@ -57,9 +57,14 @@ impl ClusterClockUpdater {
         Self { metadata, clock, last_ms, is_wrong: false }
     }
 
-    /// Sets the clock if the log time has advanced.
+    /// Sets the clock if the log time has advanced. After a jump of this node's clock, asks the cluster for its time.
     async fn update(&mut self) -> Result<(), ReadError> {
-        if self.metadata.applied_log_time()? == self.last_ms {
+        if self.clock.has_jumped() {
+            if !self.metadata.has_leader().await || self.metadata.tick().await.is_err() {
+                self.clock.follow_wall_clock();
+                return Ok(());
+            }
+        } else if self.metadata.applied_log_time()? == self.last_ms {
             return Ok(());
         }
         // A node that was cut off first applies old entries.

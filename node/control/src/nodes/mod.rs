@@ -16,6 +16,7 @@ pub mod replacement;
 pub(crate) mod state_counts;
 pub mod status;
 pub mod support;
+pub mod time;
 pub mod tls_names;
 pub mod warnings;
 

@@ -61,6 +61,7 @@ impl PeriodicTask for NodeReporter {
             network: network::report(&self.registry),
             exhausted_file_limit: open_files::exhausted_limit(),
             differs_from_leader: self.registry.metadata.differs_from_leader(),
+            cannot_store: !self.readiness.latest().can_store(),
         });
         Ok(())
     }

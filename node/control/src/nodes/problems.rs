@@ -5,16 +5,18 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use cluster::{PeerStatus, Role, StateReader};
+use cluster_core::plan::jobs::Availability;
 use cluster_core::plan::problems::{
     ClusterFacts, ObservedNode, Problem, ProblemChanges, ProblemHistory, ProblemKind, ScheduledBackups,
     find_problems,
 };
-use cluster_core::readiness::MetadataState;
+use cluster_core::readiness::{MIN_FREE_BYTES, MetadataState};
 use cluster_core::record::NodeRecord;
 use cluster_core::state;
+use cluster_core::state::principal::password_expiry::{LinkedPassword, linked_passwords};
 use macros::boxed;
 use node_core::auth::cluster_clock::ClusterClock;
 use node_core::registry::{Registry, RegistryError};
@@ -42,6 +44,10 @@ pub struct ProblemMonitor {
     /// process, the time of the first request.
     last_responses: Mutex<BTreeMap<NodeId, u64>>,
     history: Mutex<ProblemHistory>,
+    /// Nodes that are not ready for jobs, as of the last check.
+    unready: Mutex<BTreeMap<NodeId, Availability>>,
+    /// Linked passwords, and until when they are used.
+    passwords: Mutex<Option<(Vec<LinkedPassword>, Instant)>>,
 }
 
 impl ProblemMonitor {
@@ -58,6 +64,8 @@ impl ProblemMonitor {
             metrics,
             last_responses: Mutex::default(),
             history: Mutex::default(),
+            unready: Mutex::default(),
+            passwords: Mutex::default(),
         };
         // An edge does not check regularly, so it has no metrics.
         if monitor.registry.edge.is_none() {
@@ -135,11 +143,15 @@ impl ProblemMonitor {
                 report: status.map(|status| status.report.clone()).unwrap_or_default(),
             }
         };
+        let nodes: Vec<ObservedNode> = nodes.into_iter().map(observe).collect();
+        *self.unready.lock() =
+            nodes.iter().filter_map(|node| Some((node.node, unreadiness(node, now_ms)?))).collect();
         Ok(ClusterFacts {
             now_ms,
             has_quorum,
             quorum: voters.len() / 2 + 1,
-            nodes: nodes.into_iter().map(observe).collect(),
+            nodes,
+            linked_passwords: self.linked_passwords(&reader)?,
             wanted_copies: state::node::layout(&reader)?.unwrap_or_default().wanted_copies(),
             blobs: counts.blobs,
             failed_jobs: counts.failed_jobs.clone(),
@@ -149,6 +161,28 @@ impl ProblemMonitor {
             scanning: scanning_facts(&self.registry, &reader)?,
             backups: scheduled_backups(&reader)?,
         })
+    }
+
+    /// Returns the nodes that were not ready for jobs at the last check.
+    pub(crate) fn unready_nodes(&self) -> BTreeMap<NodeId, Availability> {
+        self.unready.lock().clone()
+    }
+
+    /// Asks all nodes, and returns by how much the cluster's time is ahead of the clocks of most voters, if it is.
+    pub(crate) async fn time_ahead_ms(&self) -> Result<Option<u64>, RegistryError> {
+        let statuses = self.registry.metadata.member_statuses(STATUS_TIMEOUT).await;
+        Ok(self.facts(&statuses, true, &self.counts().await?)?.time_ahead_ms())
+    }
+
+    /// Reads all users, but spends at most a thousandth of the time on that.
+    fn linked_passwords(&self, reader: &StateReader) -> Result<Vec<LinkedPassword>, RegistryError> {
+        let started = Instant::now();
+        if let Some((known, _)) = self.passwords.lock().as_ref().filter(|(_, until)| started < *until) {
+            return Ok(known.clone());
+        }
+        let found = tokio::task::block_in_place(|| linked_passwords(reader))?;
+        *self.passwords.lock() = Some((found.clone(), started + started.elapsed() * 1000));
+        Ok(found)
     }
 
     /// Records that the nodes in `statuses` have responded now. Returns the time of each node's last response.
@@ -166,6 +200,17 @@ impl ProblemMonitor {
         let updated: BTreeMap<NodeId, u64> = nodes.iter().map(|(node, _)| last_response(node)).collect();
         *last_responses = updated.clone();
         updated
+    }
+}
+
+/// `None`: the node is ready for jobs.
+fn unreadiness(node: &ObservedNode, now_ms: u64) -> Option<Availability> {
+    // Older releases report only their free space.
+    let is_full = node.report.disk.is_some_and(|disk| disk.free_bytes < MIN_FREE_BYTES);
+    match node.silent_since_ms {
+        Some(_) if node.is_away(now_ms) => Some(Availability::Away),
+        Some(_) => Some(Availability::Doubtful),
+        None => (is_full || node.report.cannot_store).then_some(Availability::CannotStore),
     }
 }
 

@@ -10,13 +10,13 @@ use cluster_core::readiness::{self, EdgeFacts, MetadataState, NodeFacts, Obstacl
 use cluster_core::state;
 use futures::future::join_all;
 use macros::boxed;
+use node_core::auth::authority::Authority;
 use parking_lot::Mutex;
-use proto::identity::NodeId;
 
 use crate::nodes::network;
 use node_core::adapters::request_forwarder::RequestForwarder;
 use node_core::data_dir::DataDirPresence;
-use node_core::registry::edge::{Audience, Edge, RequestKind};
+
 use node_core::registry::{COPIES_AT_PUSH, Registry};
 use node_core::tasks::{PeriodicTask, RunsOn, TaskResult, TaskRunner};
 
@@ -28,14 +28,13 @@ const DISK_TIMEOUT: Duration = Duration::from_secs(2);
 const ROOM_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub struct ReadinessMonitor {
-    node: NodeId,
+    authority: Authority,
     registry: Registry,
     forwarder: RequestForwarder,
     data_dir: DataDirPresence,
     /// Whether the node is shutting down.
     stopping: Arc<AtomicBool>,
-    /// Whether the voters said that this node was removed.
-    removed: Arc<AtomicBool>,
+
     tasks: TaskRunner,
     latest: Mutex<NodeFacts>,
     lacks_quorum: Arc<AtomicBool>,
@@ -43,18 +42,17 @@ pub struct ReadinessMonitor {
 
 impl ReadinessMonitor {
     pub fn new(
-        node: NodeId,
+        authority: Authority,
         registry: Registry,
         forwarder: RequestForwarder,
         data_dir: DataDirPresence,
         stopping: Arc<AtomicBool>,
-        removed: Arc<AtomicBool>,
         tasks: TaskRunner,
     ) -> Self {
         // Before the first observation, no leader has confirmed anything.
         let latest = NodeFacts { metadata: MetadataState::NoQuorum, ..NodeFacts::default() };
         let (latest, lacks_quorum) = (Mutex::new(latest), Arc::new(AtomicBool::new(true)));
-        Self { node, registry, forwarder, data_dir, stopping, removed, tasks, latest, lacks_quorum }
+        Self { authority, registry, forwarder, data_dir, stopping, tasks, latest, lacks_quorum }
     }
 
     /// Returns the flag for [`crate::NodeServices::lacks_quorum`], which each observation updates.
@@ -83,12 +81,15 @@ impl ReadinessMonitor {
     pub async fn observe_locally(&self) -> NodeFacts {
         let (volume, free_bytes) = self.observe_volume().await;
         let edge = match &self.registry.edge {
-            Some(edge) => Some(observe_edge(edge).await),
+            Some(edge) => Some(EdgeFacts {
+                answers_pulls: self.authority.accepts_logins().await,
+                stores_pushes: edge.accepts_pushes(),
+            }),
             None => None,
         };
         let is_leader_disk_low = self.registry.metadata.is_leader_disk_low();
         NodeFacts {
-            is_removed: self.is_removed(),
+            is_removed: self.authority.is_removed(),
             is_forming: self.is_forming(),
             is_leader_disk_low,
             // An unreadable state is an obstacle of its own.
@@ -167,15 +168,6 @@ impl ReadinessMonitor {
         join_all(replies).await.into_iter().filter(|has_room| *has_room).count() >= needed as usize
     }
 
-    /// Whether this node was removed from the cluster. If it was cut off then, its own state still has its record.
-    fn is_removed(&self) -> bool {
-        if self.removed.load(Ordering::Relaxed) {
-            return true;
-        }
-        let Ok(reader) = self.registry.metadata.read_local() else { return false };
-        matches!(state::node::node(&reader, self.node), Ok(None))
-    }
-
     /// Whether the cluster still waits for planned nodes.
     fn is_forming(&self) -> bool {
         let reader = self.registry.metadata.read_local().ok();
@@ -215,11 +207,6 @@ impl PeriodicTask for ReadinessCheck {
         }
         Ok(())
     }
-}
-
-async fn observe_edge(edge: &Edge) -> EdgeFacts {
-    let pull = edge.check_consistency(RequestKind::Content, Audience::Private).await;
-    EdgeFacts { answers_pulls: pull.is_ok(), stores_pushes: edge.accepts_pushes() }
 }
 
 /// Returns the obstacles as lines for people.

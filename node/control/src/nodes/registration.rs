@@ -22,7 +22,7 @@ use proto::identity::NodeId;
 use tokio_util::sync::CancellationToken;
 
 use node_core::adapters::address_gossip::{AddressGossip, GossipResult};
-use node_core::data_dir::mark_removed;
+use node_core::data_dir::{is_former_member, mark_former_member, mark_removed};
 
 /// Time between checks whether another start has replaced this one.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -103,8 +103,8 @@ impl Registration {
                     return self.stop_as_removed(&stop).await;
                 }
                 is_marked = removed.has_all_copies && self.mark_removed();
-                if !self.removed.swap(true, Ordering::Relaxed) {
-                    // Running requests may finish. `/readyz` keeps new ones away until an operator stops the process.
+                if self.note_removal() {
+                    // Running requests may finish. New ones are refused until an operator stops the process.
                     tracing::error!("{}", StopReason::Removed);
                 }
             }
@@ -132,9 +132,32 @@ impl Registration {
         }
     }
 
+    /// Lets this node refuse clients if an earlier start has learnt of its removal.
+    pub fn recall_removal(&self) {
+        if self.member_name().is_some_and(|member| is_former_member(&self.data_dir, &member)) {
+            self.removed.store(true, Ordering::Relaxed);
+        }
+    }
+
+    /// Lets this node refuse clients from now on. Returns whether the removal is news.
+    fn note_removal(&self) -> bool {
+        let is_news = !self.removed.swap(true, Ordering::Relaxed);
+        if let Some(member) = self.member_name().filter(|_| is_news)
+            && let Err(error) = mark_former_member(&self.data_dir, &member)
+        {
+            tracing::warn!(%error, "cannot record that this node was removed");
+        }
+        is_news
+    }
+
+    fn member_name(&self) -> Option<String> {
+        let cluster = cluster_core::state::cluster::cluster(&self.metadata.read_local().ok()?).ok()??;
+        Some(format!("{} {}", cluster_core::record::format_cluster_id(cluster.cluster_id), self.node))
+    }
+
     /// Ends a start of a node that was removed, once the voters can tell whether its copies are still needed.
     async fn stop_as_removed(&self, stop: &CancellationToken) {
-        self.removed.store(true, Ordering::Relaxed);
+        self.note_removal();
         while let Some(removed) = self.address_gossip.find_removal().await {
             if removed.has_all_copies {
                 self.mark_removed();

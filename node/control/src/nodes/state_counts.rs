@@ -38,8 +38,13 @@ impl StateCounts {
         };
         let (incomplete_exports, incomplete_replications) =
             (incomplete("export/")?, incomplete("replication/")?);
-        let expiring = |id, token| ExpiringRobot::of(id, token, now_ms);
-        let expiring_robots = state::principal::robot_token::filter_robot_tokens(&reader, expiring)?;
+        let mut expiring_robots = Vec::new();
+        for (id, token) in
+            state::principal::robot_token::filter_robot_tokens(&reader, |id, token| Some((id, token)))?
+        {
+            let end_ms = state::principal::user::robot_end_ms(&reader, &token)?;
+            expiring_robots.extend(ExpiringRobot::of(id, token, end_ms, now_ms));
+        }
         Ok(Self {
             expiring_robots,
             blobs,

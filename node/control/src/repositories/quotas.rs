@@ -1,6 +1,7 @@
-//! Limits of a registry, of the repositories with a prefix, or of one repository. Only for callers that may manage the
-//! cluster.
+//! Limits of a registry, of the repositories with a prefix, or of one repository. Callers that may manage the
+//! cluster set them. Leads see those of their teams.
 
+use crate::access::delegation::ReportScope;
 use crate::documents::{Document, Stored, stored_as_json};
 use crate::{Control, Error, Result};
 use cluster::StateReader;
@@ -14,7 +15,7 @@ use node_core::auth::actor::Actor;
 use proto::admin::quota::{NewQuota, QuotaInfo, Quotas, RepositoryQuota};
 use proto::identity::RegistryId;
 use proto::name::RepositoryName;
-use proto::settings::Quota;
+use proto::settings::{Quota, matches_wildcards};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -88,10 +89,27 @@ impl Scope {
 
 #[boxed]
 pub async fn list(control: &Control, actor: &Actor, query: QuotaQuery) -> Result<Quotas> {
-    actor.require_on_cluster(Action::ManageCluster)?;
+    let visible = ReportScope::of(control, actor, Action::ManageCluster)?;
     let (registry, scope) =
         (control.registry_id(query.registry.as_deref())?, Scope::parse(query.repository.as_deref())?);
-    list_quotas(control, actor, &registry, &scope).await
+    let is_own = match &query.repository {
+        Some(repositories) => visible.covers(&registry, repositories),
+        None => actor.caller().account() == Some(&registry.account),
+    };
+    if !is_own && !matches!(visible, ReportScope::All) {
+        actor.require_on_cluster(Action::ManageCluster)?;
+    }
+    list_visible(control, actor, &registry, &scope, &visible).await
+}
+
+/// Returns the quotas that were set for the repositories of a team, or for a prefix that has them.
+pub(crate) async fn of_teams(
+    control: &Control,
+    actor: &Actor,
+    registry: &RegistryId,
+    teams: &ReportScope,
+) -> Result<Vec<RepositoryQuota>> {
+    Ok(list_visible(control, actor, registry, &Scope::Registry, teams).await?.of_repositories)
 }
 
 /// Sets a quota, or restores its default.
@@ -118,14 +136,15 @@ pub async fn set(control: &Control, actor: &Actor, query: QuotaQuery, request: N
         Some(limit) => drop(documents.put(&id, QuotaLimit(limit)).await?),
         None => drop(documents.delete::<QuotaLimit>(&id).await?),
     }
-    list_quotas(control, actor, &registry, &scope).await
+    list_visible(control, actor, &registry, &scope, &ReportScope::All).await
 }
 
-async fn list_quotas(
+async fn list_visible(
     control: &Control,
     actor: &Actor,
     registry: &RegistryId,
     scope: &Scope,
+    visible: &ReportScope,
 ) -> Result<Quotas> {
     let stored = if matches!(scope, Scope::Registry) {
         control.documents(actor, registry).list().await?
@@ -141,6 +160,10 @@ async fn list_quotas(
     let mut of_repositories = Vec::new();
     for Stored { id, value: QuotaLimit(limit), .. } in stored {
         let Some((name, repositories)) = id.as_str().split_once('/') else { continue };
+        let has_team = visible.teams().iter().any(|team| matches_wildcards(repositories, team.as_str()));
+        if !visible.covers(registry, repositories) && !has_team {
+            continue;
+        }
         let used = match (name.parse(), repositories.parse()) {
             (Ok(Quota::Bytes), _) => Some(usage::prefix_bytes(&reader, registry, repositories)?),
             (Ok(Quota::RepositoryBytes), Ok(name)) => {

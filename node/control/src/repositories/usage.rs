@@ -1,5 +1,6 @@
 //! Stored and transferred bytes by repository and by day.
 
+use crate::access::delegation::ReportScope;
 use crate::{Control, Error, Result};
 use cluster_core::access::Action;
 use cluster_core::record::RegistryBytesRecord;
@@ -27,7 +28,11 @@ pub struct UsageQuery {
 
 #[boxed]
 pub async fn show(control: &Control, actor: &Actor, query: UsageQuery) -> Result<Usage> {
-    actor.require_on_cluster(Action::ReadMetrics)?;
+    report(control, query, ReportScope::of(control, actor, Action::ReadMetrics)?).await
+}
+
+/// Returns the usage of the repositories in `scope`. Only the report of all has the totals of registries and nodes.
+pub(crate) async fn report(control: &Control, query: UsageQuery, scope: ReportScope) -> Result<Usage> {
     let registry: Option<RegistryId> =
         query.registry.map(|text| text.parse().map_err(Error::invalid)).transpose()?;
     let reader = control.read().await?;
@@ -42,7 +47,10 @@ pub async fn show(control: &Control, actor: &Actor, query: UsageQuery) -> Result
         return Err(Error::Invalid(message));
     }
     let compute = move || {
-        let report = usage::report(&reader, from..=to, today, registry.as_ref())?;
+        let mut report = usage::report(&reader, from..=to, today, registry.as_ref(), |id| scope.has(id))?;
+        if !matches!(scope, ReportScope::All) {
+            (report.registries, report.between_nodes) = Default::default();
+        }
         let mut registries = Vec::new();
         for registry in &report.registries {
             let RegistryBytesRecord { bytes, unique_bytes } = usage::registry_bytes(&reader, registry)?;
@@ -59,6 +67,7 @@ pub async fn show(control: &Control, actor: &Actor, query: UsageQuery) -> Result
             registries,
             peer_bytes: report.between_nodes.near_bytes,
             other_region_bytes: report.between_nodes.far_bytes,
+            teams: scope.teams(),
         })
     };
     let usage = tokio::task::spawn_blocking(compute).await;

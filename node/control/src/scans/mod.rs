@@ -14,13 +14,16 @@ pub mod single_image;
 mod updates;
 pub mod vulndb;
 
+use std::collections::HashMap;
+
+use crate::access::delegation::ReportScope;
 use crate::integrations::scanner;
 use cluster::StateReader;
 use cluster_core::access::Action;
 use cluster_core::command::image::ImageCommand;
 use cluster_core::key::RepositoryId;
 use cluster_core::record::ScanRecord;
-use cluster_core::state;
+use cluster_core::state::{self, Page};
 use macros::boxed;
 use proto::admin::scan::{PlatformScan, ScanInfo, ScanRequest, ScanResult, Scans, ThirdPartyReports};
 use proto::digest::Digest;
@@ -51,21 +54,45 @@ pub(crate) fn parse_position(text: Option<&str>) -> Result<Option<(RepositoryId,
         .transpose()
 }
 
-/// Lists all scans of the cluster.
+/// Lists all scans of the cluster, or those of a lead's teams.
 #[boxed]
 pub async fn list(control: &Control, actor: &Actor, query: PageQuery) -> Result<Scans> {
-    // The list includes images of all accounts.
-    actor.require_on_cluster(Action::ReadAudit)?;
-    let after = parse_position(query.after.as_deref())?;
-    let reader = control.read().await?;
-    let page = state::image::scans(&reader, after.as_ref(), PAGE_SIZE)?;
+    // The whole list includes images of all accounts.
+    let scope = ReportScope::of(control, actor, Action::ReadAudit)?;
+    list_in(&control.read().await?, actor, &scope, query.after.as_deref())
+}
+
+/// Returns the next scans in `scope`, without those whose findings a policy hides from a lead. Blocks.
+fn visible_scans(
+    reader: &StateReader,
+    actor: &Actor,
+    scope: &ReportScope,
+    after: Option<&(RepositoryId, Digest)>,
+    limit: usize,
+) -> Result<Page<(RepositoryId, Digest, ScanRecord)>> {
+    if matches!(scope, ReportScope::All) {
+        return Ok(state::image::scans(reader, after, limit)?);
+    }
+    let mut decided = HashMap::new();
+    let is_visible = |id: &RepositoryId| {
+        let may_read = || actor.may(Ecr::DescribeImageScanFindings, id).unwrap_or(false);
+        scope.has(id) && *decided.entry(id.clone()).or_insert_with(may_read)
+    };
+    Ok(tokio::task::block_in_place(|| state::image::scans_where(reader, after, limit, is_visible))?)
+}
+
+pub(crate) fn list_in(
+    reader: &StateReader,
+    actor: &Actor,
+    scope: &ReportScope,
+    after: Option<&str>,
+) -> Result<Scans> {
+    let page = visible_scans(reader, actor, scope, parse_position(after)?.as_ref(), PAGE_SIZE)?;
     let last = page.items.last().filter(|_| page.more);
     let next = last.map(|(repository, digest, _)| format!("{repository}@{digest}"));
-    let scans = page
-        .items
-        .iter()
-        .map(|(repository, digest, scan)| scan_info(&reader, repository, digest, Some(scan)));
-    Ok(Scans { scans: scans.collect::<Result<_, _>>()?, next })
+    let scans =
+        page.items.iter().map(|(repository, digest, scan)| scan_info(reader, repository, digest, Some(scan)));
+    Ok(Scans { scans: scans.collect::<Result<_, _>>()?, teams: scope.teams(), next })
 }
 
 fn scan_info(

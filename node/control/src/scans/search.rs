@@ -13,8 +13,9 @@ use proto::digest::Digest;
 use proto::finding::{Finding, FixState};
 use proto::package::ImagePackage;
 
+use crate::access::delegation::ReportScope;
 use crate::names::tag_names;
-use crate::scans::parse_position;
+use crate::scans::{parse_position, visible_scans};
 use crate::{Control, Error, Result};
 use node_core::auth::actor::Actor;
 use node_core::registry::scan::{index_tags, platform_in_index};
@@ -24,13 +25,22 @@ const PAGE_SIZE: usize = 100;
 /// Time limit for one response.
 const TIME_LIMIT: Duration = Duration::from_secs(5);
 
+/// A search of the whole cluster includes images of all accounts. A lead searches her teams.
+fn authorize(control: &Control, actor: &Actor) -> Result<ReportScope> {
+    ReportScope::of(control, actor, Action::ReadAudit)
+}
+
+/// Fails unless the caller may search.
+pub fn check_access(control: &Control, actor: &Actor) -> Result<()> {
+    authorize(control, actor).map(drop)
+}
+
 #[boxed]
 pub async fn find(control: &Control, actor: &Actor, search: PackageSearch) -> Result<SearchHits> {
     if search.package.is_some() == search.vulnerability.is_some() {
         return Err(Error::invalid("expected either a package or a vulnerability"));
     }
-    // The search includes images of all accounts.
-    actor.require_on_cluster(Action::ReadAudit)?;
+    let scope = authorize(control, actor)?;
     if search.vulnerability.is_some() && control.registry.advisories().await?.is_none() {
         return Err(Error::conflict("there are no advisories: import them with `shoal vulndb import`"));
     }
@@ -38,7 +48,8 @@ pub async fn find(control: &Control, actor: &Actor, search: PackageSearch) -> Re
     let limit = search.limit.unwrap_or(usize::MAX);
     let (mut position, started) = (parse_position(search.after.as_deref())?, Instant::now());
     loop {
-        let page = state::image::scans(&control.metadata.read_local()?, position.as_ref(), PAGE_SIZE)?;
+        let page =
+            visible_scans(&control.metadata.read_local()?, actor, &scope, position.as_ref(), PAGE_SIZE)?;
         for (repository, digest, scan) in &page.items {
             // The search only uses completed scans, and reads no further layers.
             let image_hits = match scan.ended.as_ref().filter(|ended| ended.advisories_digest.is_some()) {
@@ -52,11 +63,11 @@ pub async fn find(control: &Control, actor: &Actor, search: PackageSearch) -> Re
             position = Some((repository.clone(), *digest));
             if hits.len() >= limit || started.elapsed() > TIME_LIMIT {
                 let next = position.map(|(repository, digest)| format!("{repository}@{digest}"));
-                return Ok(SearchHits { hits, not_searched, next });
+                return Ok(SearchHits { hits, not_searched, teams: scope.teams(), next });
             }
         }
         if !page.more {
-            return Ok(SearchHits { hits, not_searched, next: None });
+            return Ok(SearchHits { hits, not_searched, teams: scope.teams(), next: None });
         }
     }
 }

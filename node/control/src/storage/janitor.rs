@@ -88,7 +88,7 @@ impl Janitor {
             // commit is at most `now` plus the staging time.
             let now = self.metadata.applied_log_time()?;
             for StoredFile { digest, generation, .. } in files {
-                let first_seen = self.orphans.get(&(digest, generation)).copied().unwrap_or(now);
+                let first_seen = self.orphans.get(&(digest, generation)).map_or(now, |seen| now.min(*seen));
                 if self.is_still_orphan(&digest, generation, first_seen, now).await?
                     && orphans.len() < MAX_REMEMBERED
                 {

@@ -4,6 +4,7 @@
 //! `cluster_core::access` makes the decision. It never waits, and between requests it only keeps parsed policies.
 
 use std::collections::BTreeMap;
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 
 use cluster_core::access::policy::{AttachedPolicy, Tags, WebIdentity, evaluate_web_identity};
@@ -12,7 +13,7 @@ use cluster_core::access::{
     denies_tags,
 };
 use cluster_core::record::{Entity, EntityKind};
-use cluster_core::state::principal::{policy, principal_info};
+use cluster_core::state::principal::{policy, principal_info, robot_token};
 use cluster_core::state::{self, StateResult};
 use cluster_core::view::View;
 use proto::admin::audit::AuditEntry;
@@ -223,12 +224,22 @@ impl Authorizer {
         permission: &Permission,
         context: Context,
     ) -> StateResult<Option<(bool, String)>, V> {
-        let identity = Identity::of(caller, AuthMethod::Anonymous);
-        let Some(policies) = self.collect_policies(view, &identity, permission.resource())? else {
+        self.explain_for(view, &Identity::of(caller, AuthMethod::Anonymous), permission, context)
+    }
+
+    /// Like [`Self::explain`], for a caller with the limits of its robot token.
+    pub fn explain_for<V: View>(
+        &self,
+        view: &V,
+        identity: &Identity,
+        permission: &Permission,
+        context: Context,
+    ) -> StateResult<Option<(bool, String)>, V> {
+        let Some(policies) = self.collect_policies(view, identity, permission.resource())? else {
             return Ok(None);
         };
         let explained = |decision: &Decision<'_>| (decision.is_allowed(), decision.to_string());
-        Ok(Some(self.decide_with(&identity, &policies, || context.clone(), permission, explained)))
+        Ok(Some(self.decide_with(identity, &policies, || context.clone(), permission, explained)))
     }
 
     /// Whether the caller could repeat the request if the repository had this policy.
@@ -337,11 +348,16 @@ impl Authorizer {
         }
         let mut session = None;
         if let AuthMethod::RobotToken(id) = identity.auth_method {
-            let Some(record) = robot::valid_token(view, &id)? else { return Ok(None) };
+            let Some(record) = robot_token::robot_token(view, &id)? else { return Ok(None) };
+            if let Some(team) = record.team {
+                caller.push(self.policies.of_team(record.owner.account(), team));
+            }
             if let Some(text) = record.policy {
+                // The policy changes when the token is given to a team.
+                let version = BuildHasherDefault::<DefaultHasher>::default().hash_one(&text);
                 let read = || Ok(vec![(record.name, text)]);
-                let owner = PolicyOwner::Robot(id);
-                session = Some(self.policies.get(owner, record.created_ms, PolicyKind::Identity, read)?);
+                session =
+                    Some(self.policies.get(PolicyOwner::Robot(id), version, PolicyKind::Identity, read)?);
             }
         }
         let registry = match resource.registry() {

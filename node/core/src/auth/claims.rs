@@ -1,16 +1,15 @@
-//! Claims of the tokens that this cluster issues: the principal, the purpose and the expiry. Checks against the state
-//! whether a token is still valid.
+//! Claims of the tokens that this cluster issues: the principal, the purpose and the expiry.
+
+use std::net::IpAddr;
 
 use cluster_core::access::Caller;
-use cluster_core::record::KeyState;
 use cluster_core::state::StateResult;
-use cluster_core::state::principal::robot_token::TokenId;
-use cluster_core::state::principal::{access_key, principal_info, revoked, role};
+use cluster_core::state::principal::{robot_token, role};
 use cluster_core::view::View;
 use proto::arn::PrincipalArn;
 use serde::{Deserialize, Serialize};
 
-use super::identity::{AuthMethod, Identity};
+use super::identity::{AuthMethod, Basis, Identity};
 use super::provider::ProviderSession;
 use super::robot;
 use super::scope::Grant;
@@ -51,6 +50,12 @@ pub(super) struct Claims {
     /// The provider through which the session of this token began.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) provider: Option<ProviderSession>,
+    /// Whether the login for which the token was issued began with a password.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) by_password: bool,
+    /// In download tokens, unless an old release issued them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) requester: Option<Requester>,
     /// In codes for `shoal login`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) command: Option<CommandLogin>,
@@ -68,52 +73,55 @@ pub(super) struct CommandLogin {
     pub(super) expires_s: u64,
 }
 
+/// Caller that asked for a download token, with the values of its connection that policies can test.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Requester {
+    pub(super) caller: String,
+    pub(super) address: IpAddr,
+    pub(super) tls: bool,
+}
+
 impl Claims {
-    /// Returns the token's principal, unless it was deleted or its tokens were revoked after this one was issued.
-    pub(super) fn caller<V: View>(&self, view: &V) -> StateResult<Option<Caller>, V> {
-        let Some(caller) = subject(view, &self.sub)? else { return Ok(None) };
-        let principal = principal_info::principal_info(view, &caller)?;
-        Ok(principal.filter(|principal| self.index >= principal.tokens_valid_from_index).map(|_| caller))
-    }
-
-    /// Returns `caller` with the credential for which the token was issued, or `None` if that credential was revoked.
-    pub(super) fn identity<V: View>(&self, view: &V, caller: Caller) -> StateResult<Option<Identity>, V> {
-        if self.scans {
-            return Ok(Some(Identity::of(caller, AuthMethod::Scanner)));
-        }
-        if let Some(id) = &self.authorization {
-            let Some(id) = robot::parse_id(id) else { return Ok(None) };
-            if !self.is_valid_authorization(view, &caller, &id)? {
-                return Ok(None);
-            }
-        }
-        let Some(id) = &self.robot else {
-            let method = if caller == Caller::Anonymous { AuthMethod::Anonymous } else { AuthMethod::Token };
-            return Ok(Some(Identity::of(caller, method)));
-        };
-        let Some(id) = robot::parse_id(id) else { return Ok(None) };
-        let record = robot::valid_token(view, &id)?;
-        Ok(record.map(|record| robot::identity(id, &record)).filter(|robot| robot.caller == caller))
-    }
-
-    /// Whether the authorization token `id` is still valid: neither the token nor its access key was revoked.
-    pub(super) fn is_valid_authorization<V: View>(
+    /// Returns the login that the token stands for, valid or not. `None`: the token names nobody who exists.
+    pub(super) fn identity<V: View>(
         &self,
         view: &V,
-        caller: &Caller,
-        id: &TokenId,
-    ) -> StateResult<bool, V> {
-        if revoked::is_revoked(view, id)? {
-            return Ok(false);
-        }
-        let Some(key) = &self.key else {
-            // A role has no lasting access key. Its token expires with the session, or is revoked with all tokens of
-            // the role.
-            return Ok(matches!(caller, Caller::Session { .. }));
+        auth_method: AuthMethod,
+    ) -> StateResult<Option<Identity>, V> {
+        let name = self.requester.as_ref().map_or(&self.sub, |requester| &requester.caller);
+        let identity = match &self.robot {
+            Some(id) => {
+                let Some(id) = robot::parse_id(id) else { return Ok(None) };
+                // A token that was given to a team meanwhile has another caller.
+                let record = robot_token::robot_token(view, &id)?;
+                let identity = record.as_ref().map(|record| robot::identity(id, record));
+                identity.filter(|robot| {
+                    matches!(robot.caller, Caller::TeamRobot { .. }) || robot.caller.to_string() == *name
+                })
+            }
+            None => subject(view, name)?.map(|caller| match caller {
+                _ if self.scans => Identity::of(caller, AuthMethod::Scanner),
+                Caller::Anonymous => Identity::ANONYMOUS,
+                caller => Identity::of(caller, auth_method),
+            }),
         };
-        let Ok(key) = key.parse() else { return Ok(false) };
-        let record = access_key::access_key(view, &key)?;
-        Ok(record.is_some_and(|record| record.state == KeyState::Active && *caller == record.owner.into()))
+        let expires_s = Some(self.command.as_ref().map_or(self.exp, |command| command.expires_s));
+        let with_basis =
+            |(identity, basis)| Identity { basis, provider: self.provider.clone(), expires_s, ..identity };
+        Ok(identity.zip(self.basis()).map(with_basis))
+    }
+
+    /// `None`: an id is not valid.
+    fn basis(&self) -> Option<Basis> {
+        let token =
+            self.authorization.as_deref().map(robot::parse_id).map_or(Some(None), |id| id.map(Some))?;
+        let key = self.key.as_deref().map(str::parse).transpose().ok()?;
+        Some(Basis {
+            index: Some(self.index),
+            token,
+            key,
+            is_password: self.by_password || self.password.is_some(),
+        })
     }
 }
 
@@ -136,66 +144,39 @@ fn subject<V: View>(view: &V, text: &str) -> StateResult<Option<Caller>, V> {
 
 #[cfg(test)]
 mod tests {
-    use cluster_core::command::principal::{PasswordChange, PrincipalCommand, SetLogin, TokenChange};
-    use cluster_core::record::{EntityKind, Owner};
+    use cluster_core::record::Owner;
 
-    use super::super::test_state::{DEFAULT_ACCOUNT, TestState, account, user};
+    use super::super::test_state::{DEFAULT_ACCOUNT, TestState, account};
     use super::*;
 
-    fn claims(caller: &str, index: u64, robot: Option<&str>) -> Claims {
-        Claims { sub: caller.to_owned(), robot: robot.map(str::to_owned), index, ..Claims::default() }
-    }
+    const ROOT: &str = "arn:aws:iam::000000000001:root";
 
-    const ALICE: &str = "arn:aws:iam::000000000001:user/alice";
-
-    #[test]
-    fn a_token_counts_from_the_moment_that_its_principals_tokens_count() {
-        let mut state = TestState::new();
-        state.create_user(DEFAULT_ACCOUNT, "alice", None);
-        let made = state.index;
-        let counts = |state: &TestState, index| {
-            let caller = claims(ALICE, index, None).caller(&state.view).expect("a readable state");
-            assert!(caller.is_none() || caller == Some(user(DEFAULT_ACCOUNT, "alice")));
-            caller.is_some()
-        };
-        // Three tokens: of an earlier user of the same name, issued right after the creation, of an old release.
-        assert!(!counts(&state, made - 1) && counts(&state, made) && !counts(&state, 0));
-        let owner = Owner::User(account(DEFAULT_ACCOUNT), "alice".parse().expect("a name"));
-        let (password, tokens) = (PasswordChange::Keep, TokenChange::Invalidate);
-        state.run(PrincipalCommand::SetLogin(SetLogin { owner, password, tokens }));
-        assert!(!counts(&state, state.index - 1) && counts(&state, state.index));
-        state.delete(DEFAULT_ACCOUNT, EntityKind::User, "alice");
-        assert!(!counts(&state, u64::MAX), "a deleted user has no tokens");
+    fn identity(state: &TestState, caller: &str, robot: Option<&str>) -> Option<Identity> {
+        let claims = Claims { sub: caller.to_owned(), robot: robot.map(str::to_owned), ..Claims::default() };
+        claims.identity(&state.view, AuthMethod::Token).expect("a readable state")
     }
 
     #[test]
     fn a_token_names_its_caller_in_one_form_only() {
         let state = TestState::new();
-        let caller = |text: &str| claims(text, u64::MAX, None).caller(&state.view).expect("a readable state");
+        let caller = |text: &str| identity(&state, text, None).map(|identity| identity.caller);
         assert_eq!(caller("anonymous"), Some(Caller::Anonymous));
-        assert_eq!(caller("arn:aws:iam::000000000001:root"), Some(Caller::Root(account(DEFAULT_ACCOUNT))));
-        for text in ["", "root", "000000000001", "arn:aws:iam::000000000009:root", ALICE, "Anonymous"] {
+        assert_eq!(caller(ROOT), Some(Caller::Root(account(DEFAULT_ACCOUNT))));
+        for text in ["", "root", "000000000001", "arn:aws:iam::000000000001:team-robot/a/*/ci", "Anonymous"] {
             assert_eq!(caller(text), None, "{text}");
         }
     }
 
     #[test]
-    fn a_token_of_a_robot_ends_with_it_and_is_its_owners() {
+    fn a_token_of_a_robot_is_its_owners() {
         let mut state = TestState::new();
-        let root = Caller::Root(account(DEFAULT_ACCOUNT));
         let id = state.create_robot(7, Owner::Root(account(DEFAULT_ACCOUNT)), None, None);
-        let proof = |state: &TestState, caller: &Caller, robot: Option<&str>| {
-            let identity =
-                claims("", 0, robot).identity(&state.view, caller.clone()).expect("a readable state");
-            identity.map(|identity| identity.auth_method)
-        };
+        let method = |caller, robot| identity(&state, caller, robot).map(|identity| identity.auth_method);
         let shown = robot::format_id(id);
-        assert_eq!(proof(&state, &root, Some(&shown)), Some(AuthMethod::RobotToken(id)));
-        assert_eq!(proof(&state, &user(DEFAULT_ACCOUNT, "alice"), Some(&shown)), None);
-        assert_eq!(proof(&state, &root, Some("x")), None);
-        assert_eq!(proof(&state, &root, None), Some(AuthMethod::Token));
-        assert_eq!(proof(&state, &Caller::Anonymous, None), Some(AuthMethod::Anonymous));
-        state.run(PrincipalCommand::RevokeRobotToken { id });
-        assert_eq!(proof(&state, &root, Some(&shown)), None);
+        assert_eq!(method(ROOT, Some(&shown)), Some(AuthMethod::RobotToken(id)));
+        assert_eq!(method("arn:aws:iam::000000000001:user/alice", Some(&shown)), None);
+        assert_eq!(method(ROOT, Some("x")), None);
+        assert_eq!(method(ROOT, None), Some(AuthMethod::Token));
+        assert_eq!(method("anonymous", None), Some(AuthMethod::Anonymous));
     }
 }

@@ -1,8 +1,8 @@
-//! The cluster's time. Tokens are issued and expire by this time, so a token of one node is valid at all others, even
+//! The cluster's time. Logins are issued and expire by this time, so a token of one node is valid at all others, even
 //! if their clocks differ.
 //!
-//! The leader's clock sets the time of log entries. Between two entries, the time advances with this node's monotonic
-//! clock.
+//! The clocks of most voters set the time of log entries. Between two entries, the time advances with this node's
+//! monotonic clock. A node that cannot ask the cluster also follows its wall clock, if that shows a later time.
 
 use std::time::Instant;
 
@@ -10,30 +10,65 @@ use parking_lot::Mutex;
 
 use crate::telemetry::log;
 
-#[derive(Debug, Default)]
-pub struct ClusterClock {
-    /// A log time in milliseconds since 1970, and when it was current.
-    reference: Mutex<Option<(u64, Instant)>>,
+/// The wall clock has jumped if it has gained or lost more than this, in milliseconds.
+const MAX_DRIFT_MS: u64 = 20_000;
+
+#[derive(Debug)]
+pub struct ClusterClock(Mutex<Reference>);
+
+/// A log time, with the readings of both clocks when it was current. Times are milliseconds since 1970.
+#[derive(Clone, Copy, Debug)]
+struct Reference {
+    log_ms: u64,
+    wall_ms: u64,
+    at: Instant,
+    follows_wall_clock: bool,
+}
+
+impl Reference {
+    fn elapsed_ms(&self) -> u64 {
+        u64::try_from(self.at.elapsed().as_millis()).unwrap_or(u64::MAX)
+    }
+
+    fn time_ms(&self, elapsed_ms: u64, wall_ms: u64) -> u64 {
+        let by_wall_ms = if self.follows_wall_clock { wall_ms.saturating_sub(self.wall_ms) } else { 0 };
+        self.log_ms.saturating_add(elapsed_ms.max(by_wall_ms))
+    }
 }
 
 impl ClusterClock {
-    /// Records that the log time is `log_ms` now, in milliseconds since 1970.
-    pub fn set(&self, log_ms: u64) {
-        *self.reference.lock() = Some((log_ms, Instant::now()));
+    /// Starts with the later of this node's clock and the log time `log_ms`, which may be old.
+    pub fn new(log_ms: u64) -> Self {
+        Self(Mutex::new(Reference { log_ms, wall_ms: log_ms, at: Instant::now(), follows_wall_clock: true }))
     }
 
-    /// Returns milliseconds since 1970. Uses this node's clock until this process knows a current log time.
+    /// Records that the log time is `log_ms` now.
+    pub fn set(&self, log_ms: u64) {
+        *self.0.lock() =
+            Reference { log_ms, wall_ms: log::now_ms(), at: Instant::now(), follows_wall_clock: false };
+    }
+
+    /// Lets jumps of the wall clock count until the next [`Self::set`].
+    pub fn follow_wall_clock(&self) {
+        self.0.lock().follows_wall_clock = true;
+    }
+
+    /// Whether the wall clock was set, or the machine has slept, since the last [`Self::set`].
+    pub fn has_jumped(&self) -> bool {
+        let reference = *self.0.lock();
+        reference.wall_ms.saturating_add(reference.elapsed_ms()).abs_diff(log::now_ms()) > MAX_DRIFT_MS
+    }
+
+    /// Returns milliseconds since 1970.
     pub fn now_ms(&self) -> u64 {
-        let reference = *self.reference.lock();
-        reference.map_or_else(log::now_ms, |(log_ms, since)| {
-            log_ms.saturating_add(u64::try_from(since.elapsed().as_millis()).unwrap_or(u64::MAX))
-        })
+        let reference = *self.0.lock();
+        reference.time_ms(reference.elapsed_ms(), log::now_ms())
     }
 
     /// Returns by how many seconds the clock of this node is ahead of the cluster's time. Negative if it is behind.
     pub fn seconds_ahead(&self) -> i64 {
-        let seconds = |ms: u64| i64::try_from(ms / 1000).unwrap_or(i64::MAX);
-        seconds(log::now_ms()).saturating_sub(seconds(self.now_ms()))
+        let now_ms = self.now_ms();
+        (log::now_ms().cast_signed() - now_ms.cast_signed()) / 1000
     }
 }
 
@@ -41,13 +76,24 @@ impl ClusterClock {
 mod tests {
     use super::*;
 
+    const HOUR_MS: u64 = 3_600_000;
+
     #[test]
     fn the_cluster_decides_what_time_it_is() {
-        let clock = ClusterClock::default();
-        assert!(clock.seconds_ahead().abs() <= 1);
-        let hour_ms = 3_600_000;
-        clock.set(log::now_ms() + hour_ms);
-        assert!(clock.now_ms() >= log::now_ms() + hour_ms / 2);
+        let clock = ClusterClock::new(log::now_ms() - HOUR_MS);
+        assert!(clock.seconds_ahead().abs() <= 1 && clock.has_jumped());
+        clock.set(log::now_ms() + HOUR_MS);
+        assert!(clock.now_ms() >= log::now_ms() + HOUR_MS / 2);
         assert!((-3601..=-3500).contains(&clock.seconds_ahead()), "{}", clock.seconds_ahead());
+    }
+
+    #[test]
+    fn a_wall_clock_counts_only_without_the_cluster_and_only_forwards() {
+        let linked = Reference { log_ms: 1000, wall_ms: 5000, at: Instant::now(), follows_wall_clock: false };
+        let cut_off = Reference { follows_wall_clock: true, ..linked };
+        assert_eq!(
+            [linked.time_ms(10, 9000), cut_off.time_ms(10, 9000), cut_off.time_ms(10, 0)],
+            [1010, 5000, 1010]
+        );
     }
 }

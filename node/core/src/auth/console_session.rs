@@ -2,7 +2,7 @@
 
 use cluster::StateReader;
 use cluster_core::access::Caller;
-use cluster_core::state::principal::revoked;
+
 use cluster_core::state::principal::robot_token::TokenId;
 use macros::boxed;
 
@@ -10,10 +10,11 @@ use super::Authenticator;
 use super::claims::Claims;
 use super::error::AuthError;
 use super::identity::{AuthMethod, Identity};
-use super::login::{self, Login};
+use super::login::Login;
 use super::provider::ProviderSession;
-use super::robot;
-use super::token::{LEEWAY_SECONDS, TokenError, Tokens, fingerprint};
+
+use super::token::{TokenError, Tokens, check_same_password, fingerprint};
+use super::validity::LEEWAY_SECONDS;
 
 /// Audience of these tokens. No other API accepts them.
 const AUDIENCE: &str = "shoal-console";
@@ -54,18 +55,12 @@ impl Tokens {
 
     /// Returns the session of a verified token, unless it was revoked.
     fn console_session(&self, reader: &StateReader, claims: &Claims) -> Result<ConsoleSession, AuthError> {
-        let id = robot::parse_id(&claims.jti).ok_or(AuthError::ForeignToken)?;
-        if revoked::is_revoked(reader, &id)? {
-            return Err(AuthError::NoLongerValid);
+        let method = if claims.provider.is_some() { AuthMethod::SignIn } else { AuthMethod::Password };
+        let identity = self.revocable_login(reader, claims, method)?;
+        if method == AuthMethod::Password {
+            check_same_password(reader, claims, &identity)?;
         }
-        let mut identity = self.signed_in(reader, claims)?;
-        if claims.provider.is_none() {
-            let login = login::login(reader, identity.caller.clone())?;
-            if login.is_none_or(|login| claims.password != Some(fingerprint(&login.password_hash))) {
-                return Err(AuthError::NoLongerValid);
-            }
-            identity.auth_method = AuthMethod::Password;
-        }
+        let id = identity.basis.token.ok_or(AuthError::ForeignToken)?;
         let ends_ms = claims.exp.saturating_add(LEEWAY_SECONDS).saturating_mul(1000);
         Ok(ConsoleSession { identity, id, ends_ms, index: claims.index })
     }
@@ -75,6 +70,7 @@ impl Authenticator {
     /// Verifies the token of a session, unless it was revoked.
     #[boxed]
     pub async fn verify_console_session(&self, token: &str) -> Result<ConsoleSession, AuthError> {
+        self.authority.check().await?;
         let claims = self.tokens.verify_claims(&self.metadata.read_local()?, token, AUDIENCE)?;
         self.tokens.console_session(&self.state_of(&claims).await?, &claims)
     }

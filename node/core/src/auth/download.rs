@@ -1,13 +1,15 @@
 //! Tokens that read one layer without any other credential, as ECR's `GetDownloadUrlForLayer` returns them.
 
-use cluster::StateReader;
-use cluster_core::access::Caller;
 use cluster_core::key::RepositoryId;
+use macros::boxed;
 use proto::digest::Digest;
 use proto::identity::RegistryId;
 
-use super::claims::Claims;
+use super::Authenticator;
+use super::claims::{Claims, Requester};
+use super::client_info::ClientInfo;
 use super::error::AuthError;
+use super::identity::{AuthMethod, Identity};
 use super::token::{TokenError, Tokens};
 
 /// Audience of tokens that read one layer (`GetDownloadUrlForLayer`).
@@ -15,24 +17,59 @@ const DOWNLOAD_AUDIENCE: &str = "shoal-download";
 /// Lifetime of a download token, in seconds.
 const DOWNLOAD_SECONDS: u64 = 3600;
 
+/// A download token that is still valid.
+pub struct Download {
+    pub repository: RepositoryId,
+    pub digest: Digest,
+    /// The caller that asked for the token, and its connection then. It must still be allowed to read the blob. `None`:
+    /// an old release issued the token.
+    pub requester: Option<(Identity, ClientInfo)>,
+}
+
 impl Tokens {
-    /// Issues a token with which anyone can read one blob of one repository for [`DOWNLOAD_SECONDS`].
-    pub fn issue_download(&self, repository: &RepositoryId, digest: &Digest) -> Result<String, TokenError> {
-        let sub = format!("{}/{}@{digest}", repository.registry, repository.name);
+    /// Issues a token with which anyone can read one blob of one repository for [`DOWNLOAD_SECONDS`]. It ends with the
+    /// login of `identity`.
+    pub fn issue_download(
+        &self,
+        (identity, client): (&Identity, ClientInfo),
+        repository: &RepositoryId,
+        digest: &Digest,
+    ) -> Result<String, TokenError> {
+        let claims = self.claims_for(
+            identity,
+            DOWNLOAD_AUDIENCE,
+            DOWNLOAD_SECONDS,
+            identity.basis.index.unwrap_or(0),
+        )?;
+        let requester =
+            Some(Requester { caller: claims.sub.clone(), address: client.address, tls: client.tls });
         self.sign(&Claims {
-            sub,
-            ..self.new_claims(&Caller::Anonymous, DOWNLOAD_AUDIENCE, DOWNLOAD_SECONDS)?
+            sub: format!("{}/{}@{digest}", repository.registry, repository.name),
+            requester,
+            ..claims
         })
     }
+}
 
-    /// Verifies a token of [`Tokens::issue_download`] and returns its blob.
-    pub fn verify_download(
-        &self,
-        reader: &StateReader,
-        token: &str,
-    ) -> Result<(RepositoryId, Digest), AuthError> {
-        let claims = self.verify_claims(reader, token, DOWNLOAD_AUDIENCE)?;
-        parse_subject(&claims.sub).ok_or(AuthError::ForeignToken)
+impl Authenticator {
+    /// Verifies a token of [`Tokens::issue_download`], which `client` has sent.
+    #[boxed]
+    pub async fn verify_download(&self, token: &str, client: ClientInfo) -> Result<Download, AuthError> {
+        self.authority.check().await?;
+        let claims = self.tokens.verify_claims(&self.metadata.read_local()?, token, DOWNLOAD_AUDIENCE)?;
+        let (repository, digest) = parse_subject(&claims.sub).ok_or(AuthError::ForeignToken)?;
+        let reader = self.state_of(&claims).await?;
+        let Some(Requester { address, tls, .. }) = claims.requester else {
+            self.tokens
+                .check_login(&reader, &Identity { expires_s: Some(claims.exp), ..Identity::ANONYMOUS })?;
+            return Ok(Download { repository, digest, requester: None });
+        };
+        let identity = self.tokens.login(&reader, &claims, AuthMethod::Token)?;
+        Ok(Download {
+            repository,
+            digest,
+            requester: Some((identity, ClientInfo { address, tls, ..client })),
+        })
     }
 }
 

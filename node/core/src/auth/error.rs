@@ -3,6 +3,7 @@
 use cluster::{ReadError, StorageError};
 use cluster_core::state::StateError;
 
+use super::authority::NoAuthority;
 use super::provider_keys::SignatureError;
 use super::web_identity::WebIdentityError;
 
@@ -31,6 +32,13 @@ pub enum AuthError {
     /// The password is right.
     #[error("this user is disabled: an administrator enables it with `shoal user enable`")]
     Disabled,
+    /// The password is right.
+    #[error(
+        "this password has expired, because its user has not signed in through the provider for 90 days: sign in there, for example with `shoal login`"
+    )]
+    PasswordExpired,
+    #[error(transparent)]
+    NoAuthority(#[from] NoAuthority),
     #[error("the token belongs to {0}: log in with that user name")]
     OtherUser(String),
     #[error("the code is wrong, or older than a minute: run `shoal login` again")]

@@ -37,8 +37,7 @@ pub struct Identity {
     pub auth_method: AuthMethod,
     /// Scopes of the bearer token. `None`: the request has no bearer token and so no limit beyond the policies.
     pub grants: Option<Vec<Grant>>,
-    /// The authorization token that the caller used, if any. Tokens issued for it are revoked with it.
-    pub authorization: Option<AuthorizationToken>,
+    pub basis: Basis,
     /// The provider through which the session began, if any. Tokens issued for it end with its sessions.
     pub provider: Option<ProviderSession>,
     /// Expiry of the credential in seconds since 1970. Tokens issued for it expire no later.
@@ -47,13 +46,21 @@ pub struct Identity {
     pub robot_arn: Option<String>,
 }
 
-/// An authorization token.
+/// The credentials from which a login comes. It ends with each of them, and so do the tokens that are issued for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct AuthorizationToken {
-    /// Id by which the token can be revoked.
-    pub(super) id: TokenId,
-    /// The lasting access key with which the token was requested. Roles have none.
-    pub(super) key: Option<AccessKeyId>,
+pub struct Basis {
+    /// Log index that the node had applied before it checked the first credential. A later change of the principal's
+    /// login ends this one. `None`: the check is under way.
+    pub index: Option<u64>,
+    /// Id of an authorization token or of a session of the console, by which it can be revoked.
+    pub token: Option<TokenId>,
+    /// A lasting access key. Roles have none.
+    pub key: Option<AccessKeyId>,
+    pub is_password: bool,
+}
+
+impl Basis {
+    pub const NONE: Self = Self { index: None, token: None, key: None, is_password: false };
 }
 
 impl Identity {
@@ -61,7 +68,7 @@ impl Identity {
         caller: Caller::Anonymous,
         auth_method: AuthMethod::Anonymous,
         grants: None,
-        authorization: None,
+        basis: Basis::NONE,
         provider: None,
         expires_s: None,
         robot_arn: None,
@@ -70,6 +77,11 @@ impl Identity {
     /// Creates an identity without scopes.
     pub fn of(caller: Caller, auth_method: AuthMethod) -> Self {
         Self { caller, auth_method, ..Self::ANONYMOUS }
+    }
+
+    /// Creates the identity of a caller whose password is right.
+    pub(super) fn of_password(caller: Caller) -> Self {
+        Self { basis: Basis { is_password: true, ..Basis::NONE }, ..Self::of(caller, AuthMethod::Password) }
     }
 
     /// Returns the name under which events and the log show the caller: its ARN, or that of its robot token.

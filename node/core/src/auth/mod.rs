@@ -4,6 +4,7 @@
 //! the request wants, with the policies in the replicated state.
 
 pub mod actor;
+pub mod authority;
 pub mod authorizer;
 mod claims;
 pub mod client_info;
@@ -31,6 +32,7 @@ mod sign_in_token;
 mod test_state;
 pub mod throttle;
 pub mod token;
+mod validity;
 mod visible;
 pub mod web_identity;
 
@@ -46,7 +48,7 @@ use cluster_core::command::{Command, PrincipalCommand};
 use cluster_core::record::{NodeKind, Redacted};
 use cluster_core::state;
 use cluster_core::state::edge_passwords::WITHHELD;
-use cluster_core::state::principal::principal_info::principal_info;
+
 use cluster_core::state::principal::robot_token::TokenId;
 use macros::boxed;
 use proto::cluster_key::OPERATOR_PREFIX;
@@ -56,14 +58,16 @@ use proto::oidc::token::{MAX_TOKEN_SIZE, TokenError};
 use proto::text_file::without_mark;
 use tracing::Span;
 
+use authority::Authority;
 use claims::Claims;
 use client_info::ClientInfo;
 pub use credential::AWS_USER;
 use credential::PasswordKind;
 pub(crate) use credential::parse_basic;
 pub use denial::{Denial, DenialCause};
+pub use download::Download;
 pub use error::AuthError;
-pub use identity::{AuthMethod, AuthorizationToken, Identity, ROOT_USER};
+pub use identity::{AuthMethod, Basis, Identity, ROOT_USER};
 use login::{Login, LoginName};
 use password::Passwords;
 pub use secret::Secret;
@@ -83,6 +87,7 @@ const REHASH_TIMEOUT: Duration = Duration::from_secs(2);
 /// Checks credentials against the replicated state.
 pub struct Authenticator {
     metadata: Metadata,
+    pub authority: Authority,
     passwords: Passwords,
     throttle: Throttle,
     /// Issues and verifies bearer tokens.
@@ -96,12 +101,13 @@ pub struct Authenticator {
 impl Authenticator {
     pub fn new(
         metadata: Metadata,
+        authority: Authority,
         tokens: Tokens,
         web_identities: WebIdentities,
         cluster_key_file: Option<PathBuf>,
     ) -> Arc<Self> {
         let (passwords, throttle) = (Passwords::new(), Throttle::default());
-        Arc::new(Self { metadata, passwords, throttle, tokens, web_identities, cluster_key_file })
+        Arc::new(Self { metadata, authority, passwords, throttle, tokens, web_identities, cluster_key_file })
     }
 
     /// Returns the identity of a request with these headers from `client` to `registry`. Without `Authorization` it is
@@ -115,6 +121,7 @@ impl Authenticator {
     ) -> Result<Identity, AuthError> {
         let mut values = headers.get_all(header::AUTHORIZATION).iter();
         let Some(value) = values.next() else {
+            self.authority.check_member()?;
             return Ok(Identity::ANONYMOUS);
         };
         let value = value.to_str().map_err(|_| AuthError::Invalid)?;
@@ -124,8 +131,10 @@ impl Authenticator {
         let (scheme, credentials) = value.split_once(' ').ok_or(AuthError::Invalid)?;
         if scheme.eq_ignore_ascii_case("basic") {
             let (user, password) = parse_basic(credentials).ok_or(AuthError::Invalid)?;
-            self.log_in(&user, &password, client, registry).await
-        } else if !scheme.eq_ignore_ascii_case("bearer") {
+            return self.log_in(&user, &password, client, registry).await;
+        }
+        self.authority.check().await?;
+        if !scheme.eq_ignore_ascii_case("bearer") {
             Err(AuthError::Invalid)
         } else if credentials.trim().starts_with(OPERATOR_PREFIX) {
             self.log_in_operator(credentials.trim(), &registry.account).await
@@ -144,11 +153,28 @@ impl Authenticator {
         client: ClientInfo,
         registry: &RegistryId,
     ) -> Result<Identity, AuthError> {
-        let identity = self.check_login(user, password, client, registry).await;
-        if identity.is_err() {
-            Span::current().record("user", throttle::shorten(user));
+        self.authority.check().await?;
+        let index = self.metadata.applied_index();
+        let mut identity = self.check_login(user, password, client, registry).await;
+        match &mut identity {
+            Ok(identity) => identity.basis.index = identity.basis.index.or(Some(index)),
+            Err(_) => drop(Span::current().record("user", throttle::shorten(user))),
         }
         identity
+    }
+
+    /// Checks a refresh token.
+    #[boxed]
+    pub async fn refresh(&self, token: &str) -> Result<Identity, AuthError> {
+        self.authority.check().await?;
+        self.tokens.verify_refresh(&self.metadata.read_local()?, token)
+    }
+
+    /// Fails if a login that was accepted earlier would be refused now. For requests that last.
+    #[boxed]
+    pub async fn check_again(&self, identity: &Identity) -> Result<(), AuthError> {
+        self.authority.check().await?;
+        self.tokens.check_login(&self.metadata.read_local()?, identity)
     }
 
     async fn check_login(
@@ -205,15 +231,17 @@ impl Authenticator {
         let is_correct =
             self.is_correct_password(&name.to_string(), password, login.as_ref(), address).await?;
         match login.filter(|_| is_correct) {
-            Some(login) if principal_info(&self.metadata.read_local()?, &login.caller)?.is_none() => {
-                Err(AuthError::Disabled)
-            }
             Some(login) => {
+                let identity = Identity::of_password(login.caller.clone());
+                match self.tokens.check_login(&self.metadata.read_local()?, &identity) {
+                    Err(AuthError::NoLongerValid) => return Err(AuthError::Disabled),
+                    result => result?,
+                }
                 if password::is_bcrypt(&login.password_hash) {
                     // Boxed, because every request awaits this function's caller.
                     Box::pin(self.rehash(&login, password)).await;
                 }
-                Ok(Identity::of(login.caller, AuthMethod::Password))
+                Ok(identity)
             }
             None if user.parse::<AccessKeyId>().is_ok() => Err(AuthError::AccessKey),
             None if self.is_limited_edge()? => Err(AuthError::InvalidAtEdge),
@@ -252,7 +280,7 @@ impl Authenticator {
         account: &AccountId,
     ) -> Result<Identity, AuthError> {
         let claims = self.tokens.sign_in_claims(&self.metadata.read_local()?, token.expose())?;
-        let identity = self.tokens.signed_in(&self.state_of(&claims).await?, &claims)?;
+        let identity = self.tokens.login(&self.state_of(&claims).await?, &claims, AuthMethod::SignIn)?;
         let name = identity.login_name(account);
         let is_own = LoginName::parse(user, account) == LoginName::parse(&name, account);
         if is_own { Ok(identity) } else { Err(AuthError::OtherUser(name)) }
@@ -261,8 +289,9 @@ impl Authenticator {
     /// Checks a code of `shoal login` with its PKCE verifier. Also returns the log index for the sign-in token.
     #[boxed]
     pub async fn redeem_code(&self, code: &str, verifier: &str) -> Result<(Identity, u64), AuthError> {
+        self.authority.check().await?;
         let claims = self.tokens.code_claims(&self.metadata.read_local()?, code, verifier)?;
-        Ok((self.tokens.signed_in(&self.state_of(&claims).await?, &claims)?, claims.index))
+        Ok((self.tokens.login(&self.state_of(&claims).await?, &claims, AuthMethod::SignIn)?, claims.index))
     }
 
     /// Returns a state that is as new as the one from which a verified token was issued, if this node gets it in time.
@@ -286,14 +315,27 @@ impl Authenticator {
             assumed => assumed?,
         };
         match assumed.token.lifetime_s(self.tokens.now_s()) {
-            seconds @ ..MIN_PASSWORD_SECONDS => Err(AuthError::ShortLived(seconds)),
+            seconds @ ..MIN_PASSWORD_SECONDS if !assumed.token.lasts_for_its_job() => {
+                Err(AuthError::ShortLived(seconds))
+            }
             _ => Ok(assumed.identity(assumed.token.expires_s)),
         }
     }
 
-    /// Checks a provider token for the role `[ACCOUNT/]role/NAME` or `NAME`.
+    /// Checks a provider token that is to be exchanged, for the role `[ACCOUNT/]role/NAME` or `NAME`.
     #[boxed]
-    pub async fn assume_role(
+    pub async fn accept_exchange(
+        &self,
+        role: &str,
+        token: &Secret,
+        client: ClientInfo,
+        default: &AccountId,
+    ) -> Result<AssumedRole, AuthError> {
+        self.authority.check().await?;
+        Ok(self.assume_role(role, token, client, default).await?)
+    }
+
+    async fn assume_role(
         &self,
         role: &str,
         token: &Secret,
@@ -325,10 +367,8 @@ impl Authenticator {
     fn log_in_robot(&self, id: TokenId, secret: &Secret) -> Result<Identity, AuthError> {
         let view = self.metadata.read_local()?;
         let token = robot::token_with_secret(&view, &id, secret)?.ok_or(AuthError::Invalid)?;
-        if robot::has_expired(&view, &token)? {
-            return Err(AuthError::NoLongerValid);
-        }
-        Ok(robot::identity(id, &token))
+        let identity = robot::identity(id, &token);
+        self.tokens.check_login(&view, &identity).map(|()| identity)
     }
 
     /// Returns the hash of a new password. `None`: too many passwords are being checked at the moment.

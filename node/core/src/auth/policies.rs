@@ -14,7 +14,8 @@ use cluster_core::state::{StateResult, document, repository};
 use cluster_core::view::View;
 use lru::LruCache;
 use parking_lot::Mutex;
-use proto::identity::RegistryId;
+use proto::grant::{Grant, GrantPattern, Right};
+use proto::identity::{AccountId, RegistryId};
 use proto::policy::{Policy, PolicyKind};
 use proto::settings::DocumentId;
 
@@ -30,13 +31,15 @@ pub(super) enum PolicyOwner {
     Entity(Entity),
     /// The policy of a robot token.
     Robot(TokenId),
+    /// The policy that all robot tokens of a team have.
+    Team(AccountId, GrantPattern),
     Repository(RepositoryId),
     Registry(RegistryId),
     /// The trust policy of a role: who may assume it.
     Trust(Entity),
 }
 
-/// Version of an owner's policies: log index of their last change. For a robot token: its creation time.
+/// Version of an owner's policies: log index of their last change. For a robot token: a hash of the text.
 pub(super) type Version = u64;
 
 /// The parsed policies of one owner in one version.
@@ -124,6 +127,16 @@ impl PolicyCache {
         };
         self.get(PolicyOwner::Repository(id.clone()), version, PolicyKind::of_repository(&id.registry), read)
             .map(Some)
+    }
+
+    /// Returns the policy with the right `admin` on a team's repositories.
+    pub(super) fn of_team(&self, account: &AccountId, team: GrantPattern) -> Arc<ParsedPolicies> {
+        let owner = PolicyOwner::Team(account.clone(), team.clone());
+        let read = || {
+            let grant = Grant { right: Right::Admin, repositories: team, owner: account.clone() };
+            grant.add_to(None, None).map(|text| vec![("team".to_owned(), text)])
+        };
+        self.get(owner, 0, PolicyKind::Identity, read).unwrap_or_default()
     }
 
     pub(super) fn of_registry<V: View>(

@@ -35,6 +35,9 @@ pub struct StoredProvider {
     pub links: Vec<GroupLink>,
     /// Random text that each token of a session with this provider carries. A new one ends all of them.
     pub generation: String,
+    /// Time of the last logout in seconds since 1970. The provider's own tokens from until then are refused.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub logout_s: Option<u64>,
 }
 
 /// This registry as a client of the provider.

@@ -6,6 +6,8 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::body::Body;
+use axum::http::Request;
 use cluster::{Metadata, ProposeError, ReadError};
 use cluster_core::command::repository::{DocumentCondition, PutRegistryDocument};
 use cluster_core::command::{Command, RepositoryCommand, Response};
@@ -23,6 +25,7 @@ use serde_json::{Map, Value, json};
 use tokio::time::Instant;
 
 use super::provider::{Provider, ProviderCache};
+use crate::adapters::request_forwarder::RequestForwarder;
 use crate::telemetry::log::error_chain;
 use crate::telemetry::metrics::Results;
 
@@ -31,6 +34,10 @@ const MIN_READ_INTERVAL: Duration = Duration::from_secs(60);
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Longest wait for the cluster while a client waits. A node that is cut off goes on without it.
 const CLUSTER_TIMEOUT: Duration = Duration::from_secs(2);
+/// Longest wait of an edge for the leader to read the keys.
+const LEADER_READ_TIMEOUT: Duration = Duration::from_secs(10);
+/// Path at which an edge asks the leader to read the keys. The account, a slash and the provider's name follow.
+pub const READ_KEYS_PATH: &str = "/provider-keys/";
 /// Maximum attempts to store keys in a document that other requests change too.
 const MAX_ATTEMPTS: usize = 5;
 
@@ -75,11 +82,16 @@ struct LastRead {
 
 type ReadSlot = Arc<tokio::sync::Mutex<Option<LastRead>>>;
 
+fn is_read_due(last: Option<&LastRead>) -> bool {
+    last.is_none_or(|last| last.at.elapsed() >= MIN_READ_INTERVAL)
+}
+
 pub struct ProviderKeys {
     pub(super) metadata: Metadata,
     pub(super) providers: Arc<ProviderCache>,
     client: Option<Client>,
-    is_edge: bool,
+    /// Only edges have it, and ask the leader with it.
+    forwarder: Option<RequestForwarder>,
     /// Requests with the same new key wait for one read.
     reads: Mutex<HashMap<(AccountId, ProviderName), ReadSlot>>,
     metrics: Results,
@@ -90,10 +102,10 @@ impl ProviderKeys {
         metadata: Metadata,
         providers: Arc<ProviderCache>,
         client: Option<Client>,
-        is_edge: bool,
+        forwarder: Option<RequestForwarder>,
         metrics: Results,
     ) -> Self {
-        Self { metadata, providers, client, is_edge, reads: Mutex::default(), metrics }
+        Self { metadata, providers, client, forwarder, reads: Mutex::default(), metrics }
     }
 
     /// Returns a client for an issuer whose certificate a public authority or one of `ca_certificates` signed.
@@ -141,10 +153,9 @@ impl ProviderKeys {
         if provider.stored.endpoints.is_none() {
             return result;
         }
-        let slot =
-            self.reads.lock().entry((provider.account.clone(), provider.name.clone())).or_default().clone();
+        let slot = self.read_slot(provider);
         let mut last = slot.lock().await;
-        let is_due = last.as_ref().is_none_or(|last| last.at.elapsed() >= MIN_READ_INTERVAL);
+        let is_due = is_read_due(last.as_ref());
         if is_due {
             // Another node may have stored the key a moment ago.
             let _ = tokio::time::timeout(CLUSTER_TIMEOUT, self.metadata.wait_until_current()).await;
@@ -155,17 +166,11 @@ impl ProviderKeys {
             result => return result,
         }
         if is_due {
-            // Set first, so that a client that disconnects cannot cause further reads.
-            let read = last.insert(LastRead {
-                at: Instant::now(),
-                changed_index: provider.changed_index,
-                keys: None,
-            });
-            if let Ok((endpoints, keys)) = self.read(&provider).await {
-                read.keys = Some(keys.clone());
-                // The next read stores what this one could not.
-                let _ = tokio::time::timeout(CLUSTER_TIMEOUT, self.store(&provider, &endpoints, &keys)).await;
-            }
+            self.read_for_client(&provider, &mut last).await;
+        }
+        let Some(provider) = self.current(&provider)? else { return result };
+        if verify_with(&provider.stored.keys, text, token).is_ok() {
+            return Ok(());
         }
         match &*last {
             Some(LastRead { keys: None, .. }) => Err(SignatureError::Unreachable(id.clone())),
@@ -176,6 +181,57 @@ impl ProviderKeys {
             }
             _ => result,
         }
+    }
+
+    /// Reads the keys because a token names an unknown one. An edge first asks the leader: its site may not reach the
+    /// issuer, and only the leader can store the keys.
+    async fn read_for_client(&self, provider: &Provider, last: &mut Option<LastRead>) {
+        // Set first, so that a client that disconnects cannot cause further reads.
+        let read =
+            last.insert(LastRead { at: Instant::now(), changed_index: provider.changed_index, keys: None });
+        if tokio::time::timeout(LEADER_READ_TIMEOUT, self.ask_leader(provider)).await == Ok(Some(())) {
+            read.keys = Some(provider.stored.keys.clone());
+        } else if let Ok((endpoints, keys)) = self.read(provider).await {
+            read.keys = Some(keys.clone());
+            // The next read stores what this one could not.
+            let _ = tokio::time::timeout(CLUSTER_TIMEOUT, self.store(provider, &endpoints, &keys)).await;
+        }
+    }
+
+    /// `None`: this node is no edge, or the leader has not read the keys.
+    async fn ask_leader(&self, provider: &Provider) -> Option<()> {
+        let (forwarder, path) =
+            (self.forwarder.as_ref()?, format!("{READ_KEYS_PATH}{}/{}", provider.account, provider.name));
+        let response = forwarder
+            .send(self.metadata.leader()?, Request::post(path).body(Body::empty()).ok()?)
+            .await
+            .ok()?;
+        response.status().is_success().then_some(())?;
+        self.metadata.wait_until_current().await.ok()
+    }
+
+    /// Reads the keys for an edge that has met an unknown one. Returns whether the state has keys that were read just
+    /// now. Edges together cause no more reads than the clients of this node.
+    #[boxed]
+    pub async fn read_for_edge(&self, account: &AccountId, name: &ProviderName) -> Result<bool, ReadError> {
+        let provider = self.providers.find(&self.metadata.read_local()?, account, name)?;
+        let Some(provider) = provider.filter(|provider| provider.stored.endpoints.is_some()) else {
+            return Ok(false);
+        };
+        let (asked, slot) = (Instant::now(), self.read_slot(&provider));
+        let mut last = slot.lock().await;
+        if is_read_due(last.as_ref()) {
+            self.read_for_client(&provider, &mut last).await;
+        }
+        let read = last
+            .as_ref()
+            .filter(|read| read.at + CLUSTER_TIMEOUT >= asked)
+            .and_then(|read| read.keys.as_ref());
+        Ok(self.current(&provider)?.is_some_and(|current| Some(&current.stored.keys) == read))
+    }
+
+    fn read_slot(&self, provider: &Provider) -> ReadSlot {
+        self.reads.lock().entry((provider.account.clone(), provider.name.clone())).or_default().clone()
     }
 
     /// Returns the newest version of a provider, unless it was deleted or has another issuer.
@@ -209,7 +265,9 @@ impl ProviderKeys {
     ) -> Result<(), KeyReadError> {
         let Provider { account, name, .. } = provider;
         for _ in 0..MAX_ATTEMPTS {
-            let Some(current) = self.current(provider)?.filter(|_| !self.is_edge) else { return Ok(()) };
+            let Some(current) = self.current(provider)?.filter(|_| self.forwarder.is_none()) else {
+                return Ok(());
+            };
             if current.stored.keys == keys && current.stored.endpoints.as_ref() == Some(endpoints) {
                 return Ok(());
             }

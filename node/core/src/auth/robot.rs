@@ -6,10 +6,11 @@
 use argon2::password_hash::Output;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use cluster_core::access::Caller;
 use cluster_core::record::{Owner, RobotTokenRecord};
 use cluster_core::state::principal::robot_token::{self, TokenId};
-use cluster_core::state::principal::user;
-use cluster_core::state::{self, StateResult};
+
+use cluster_core::state::StateResult;
 use cluster_core::view::View;
 use proto::digest::{Algorithm, Digest};
 use proto::identity::AccountId;
@@ -67,9 +68,12 @@ pub(super) fn arn(owner: &Owner, name: &str) -> String {
         Owner::Root(_) => ROOT_USER,
         Owner::User(_, user) => user.name(),
     };
+    format!("arn:aws:iam::{}:robot/{user}/{}", owner.account(), name_in_arn(name))
+}
+
+fn name_in_arn(name: &str) -> String {
     let plain = |c: char| if c.is_alphanumeric() || "+=,.@_-".contains(c) { c } else { '_' };
-    let name: String = name.chars().take(MAX_NAME_IN_ARN).map(plain).collect();
-    format!("arn:aws:iam::{}:robot/{user}/{name}", owner.account())
+    name.chars().take(MAX_NAME_IN_ARN).map(plain).collect()
 }
 
 /// Returns the password for Basic credentials, and the hash that is stored.
@@ -77,21 +81,6 @@ pub fn credentials(secret: &[u8; SECRET_SIZE]) -> (String, [u8; 32]) {
     let mut hash = [0; 32];
     hash.copy_from_slice(Digest::of(Algorithm::Sha256, secret).hash());
     (URL_SAFE_NO_PAD.encode(secret), hash)
-}
-
-/// Returns the token, unless it was revoked or has expired by log time.
-pub(super) fn valid_token<V: View>(view: &V, id: &TokenId) -> StateResult<Option<RobotTokenRecord>, V> {
-    let Some(record) = robot_token::robot_token(view, id)? else { return Ok(None) };
-    let has_expired = has_expired(view, &record)?;
-    Ok(Some(record).filter(|_| !has_expired))
-}
-
-/// Whether the token has expired by log time, or its user is disabled or has not signed in for too long.
-pub(super) fn has_expired<V: View>(view: &V, record: &RobotTokenRecord) -> StateResult<bool, V> {
-    match record.expires_ms.into_iter().chain(user::credentials_end_ms(view, &record.owner)?).min() {
-        Some(until_ms) => Ok(until_ms < state::log_time(view)?),
-        None => Ok(false),
-    }
 }
 
 /// Returns the token, expired or not, if `password` is its secret.
@@ -114,9 +103,16 @@ fn is_secret(password: &Secret, wanted: &[u8; 32]) -> bool {
 }
 
 /// Returns the identity of a caller that has logged in with this token.
-pub(super) fn identity(id: TokenId, token: &RobotTokenRecord) -> Identity {
-    let robot_arn = Some(arn(&token.owner, &token.name));
-    Identity { robot_arn, ..Identity::of(token.owner.clone().into(), AuthMethod::RobotToken(id)) }
+pub fn identity(id: TokenId, token: &RobotTokenRecord) -> Identity {
+    let (caller, arn) = match &token.team {
+        Some(team) => {
+            let name = format!("{team}/{}", name_in_arn(&token.name));
+            let caller = Caller::TeamRobot { account: token.owner.account().clone(), name };
+            (caller.clone(), caller.to_string())
+        }
+        None => (token.owner.clone().into(), arn(&token.owner, &token.name)),
+    };
+    Identity { robot_arn: Some(arn), ..Identity::of(caller, AuthMethod::RobotToken(id)) }
 }
 
 #[cfg(test)]
@@ -164,28 +160,23 @@ mod tests {
     }
 
     #[test]
-    fn a_robot_acts_for_its_owner_until_it_ends_or_is_revoked() {
+    fn a_token_is_found_only_with_its_secret_and_is_deleted_with_its_user() {
         let mut state = TestState::new();
         state.create_user(DEFAULT_ACCOUNT, "alice", None);
-        let alice = Owner::User(account(DEFAULT_ACCOUNT), "alice".parse().expect("a name"));
-        let ends = state.create_robot(1, alice.clone(), None, Some(5000));
-        let stays = state.create_robot(2, alice, None, None);
-        let owner = |state: &TestState, id: TokenId, secret: u8| {
+        let id = state.create_robot(
+            1,
+            Owner::User(account(DEFAULT_ACCOUNT), "alice".parse().expect("a name")),
+            None,
+            None,
+        );
+        let caller = |state: &TestState, id: TokenId, secret: u8| {
             let password = Secret::new(URL_SAFE_NO_PAD.encode([secret; SECRET_SIZE]));
             let token = token_with_secret(&state.view, &id, &password).expect("a readable state");
-            token.map(|token| {
-                (token.owner.clone().into(), has_expired(&state.view, &token).expect("a readable state"))
-            })
+            token.map(|token| identity(id, &token).caller)
         };
-        let alice = |has_expired: bool| Some((user(DEFAULT_ACCOUNT, "alice"), has_expired));
-        assert_eq!((owner(&state, ends, 1), owner(&state, stays, 2)), (alice(false), alice(false)));
-        assert_eq!((owner(&state, ends, 2), owner(&state, [9; 16], 9)), (None, None));
-        state.advance_time(4000);
-        assert_eq!(owner(&state, ends, 1), alice(false), "the token's last millisecond");
-        state.advance_time(1);
-        assert_eq!((owner(&state, ends, 1), owner(&state, stays, 2)), (alice(true), alice(false)));
-        assert!(valid_token(&state.view, &ends).expect("a readable state").is_none());
+        assert_eq!(caller(&state, id, 1), Some(user(DEFAULT_ACCOUNT, "alice")));
+        assert_eq!((caller(&state, id, 2), caller(&state, [9; 16], 9)), (None, None));
         state.delete(DEFAULT_ACCOUNT, EntityKind::User, "alice");
-        assert_eq!(owner(&state, stays, 2), None, "the token is deleted with its owner");
+        assert_eq!(caller(&state, id, 1), None);
     }
 }

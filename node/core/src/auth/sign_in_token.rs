@@ -10,7 +10,7 @@ use proto::oidc::person::code_challenge;
 use super::claims::{Claims, CommandLogin};
 use super::console_session::ConsoleSession;
 use super::error::AuthError;
-use super::identity::{AuthMethod, Identity};
+use super::identity::Identity;
 use super::token::{TokenError, Tokens, signer};
 
 const AUDIENCE: &str = "shoal-sign-in";
@@ -22,29 +22,27 @@ const CODE_SECONDS: u64 = 60;
 impl Tokens {
     /// Issues a sign-in token that ends with `identity`. `index`: see [`Tokens::issue`].
     pub fn issue_sign_in(&self, identity: &Identity, index: u64) -> Result<String, TokenError> {
-        let claims = self.new_claims(&identity.caller, AUDIENCE, self.seconds_left(identity).unwrap_or(0))?;
-        let token = self.sign(&Claims { provider: identity.provider.clone(), index, ..claims })?;
+        let token = self.sign(&self.claims_for(
+            identity,
+            AUDIENCE,
+            self.seconds_left(identity).unwrap_or(0),
+            index,
+        )?)?;
         Ok(format!("{SIGN_IN_TOKEN_PREFIX}{token}"))
     }
 
-    /// Verifies the signature and the times of a sign-in token.
+    /// Verifies the signature of a sign-in token.
     pub(super) fn sign_in_claims(&self, reader: &StateReader, token: &str) -> Result<Arc<Claims>, AuthError> {
         self.verify_claims(reader, token.strip_prefix(SIGN_IN_TOKEN_PREFIX).unwrap_or_default(), AUDIENCE)
     }
 
-    /// Returns the holder of a verified sign-in token or code, unless its user, role or provider has ended it.
-    pub(super) fn signed_in(&self, reader: &StateReader, claims: &Claims) -> Result<Identity, AuthError> {
-        let expires_s = claims.command.as_ref().map_or(claims.exp, |command| command.expires_s);
-        let identity = Identity::of(self.caller_of(reader, claims)?, AuthMethod::SignIn);
-        Ok(Identity { provider: claims.provider.clone(), expires_s: Some(expires_s), ..identity })
-    }
-
     /// Issues a code with which the holder of the PKCE verifier gets a sign-in token until the end of `session`.
     pub fn issue_code(&self, session: &ConsoleSession, challenge: String) -> Result<String, TokenError> {
-        let Identity { caller, provider, expires_s, .. } = &session.identity;
-        let command = Some(CommandLogin { challenge, expires_s: expires_s.unwrap_or(0) });
-        let claims = self.new_claims(caller, CODE_AUDIENCE, CODE_SECONDS)?;
-        self.sign(&Claims { command, provider: provider.clone(), index: session.index, ..claims })
+        let command = Some(CommandLogin { challenge, expires_s: session.identity.expires_s.unwrap_or(0) });
+        self.sign(&Claims {
+            command,
+            ..self.claims_for(&session.identity, CODE_AUDIENCE, CODE_SECONDS, session.index)?
+        })
     }
 
     pub(super) fn code_claims(

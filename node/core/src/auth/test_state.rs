@@ -152,6 +152,7 @@ impl TestState {
         let mut secret_hash = [0; 32];
         secret_hash.copy_from_slice(Digest::of(Algorithm::Sha256, &[number; 32]).hash());
         self.run(PrincipalCommand::CreateRobotToken(CreateRobotToken {
+            team: None,
             id: [number; 16],
             owner,
             name: "ci".to_owned(),

@@ -15,17 +15,18 @@ use cluster_core::state;
 use jsonwebtoken::{Algorithm, DecodingKey, EncodingKey, Header, Validation};
 use lru::LruCache;
 use parking_lot::Mutex;
-use proto::credential::AccessKeyId;
+
 use proto::digest::{self, Digest};
 use proto::identity::{NodeId, Region, RegistryId};
 
 use super::claims::Claims;
 use super::cluster_clock::ClusterClock;
 use super::error::AuthError;
-use super::identity::{AuthMethod, AuthorizationToken, Identity};
+use super::identity::{AuthMethod, Basis, Identity};
 use super::node_key::NodeKey;
 use super::provider::ProviderCache;
 use super::scope::Grant;
+use super::validity::{LEEWAY_SECONDS, Validity, validity};
 use super::{login, robot};
 use crate::telemetry::log::now_ms;
 
@@ -41,8 +42,6 @@ const AUTHORIZATION_SECONDS: u64 = 12 * 3600;
 pub const ACCESS_SECONDS: u64 = 300;
 /// Lifetime of a refresh token, in seconds.
 const REFRESH_SECONDS: u64 = 90 * 24 * 3600;
-/// Tolerated difference between the cluster times of two nodes, in seconds.
-pub(super) const LEEWAY_SECONDS: u64 = 60;
 /// Longest token that is read, in bytes.
 const MAX_TOKEN_SIZE: usize = 12 << 10;
 /// Number of verified tokens that are remembered.
@@ -71,14 +70,14 @@ pub struct Tokens {
 
 impl Tokens {
     /// Creates the issuer of tokens for the cluster `cluster_id`. It signs them with this node's `key`.
-    pub fn new(key: &NodeKey, cluster_id: [u8; 16], default: RegistryId) -> Self {
+    pub fn new(key: &NodeKey, cluster_id: [u8; 16], default: RegistryId, clock: Arc<ClusterClock>) -> Self {
         Self {
             node: key.node(),
             key: EncodingKey::from_ed_der(key.pkcs8()),
             issuer: format!("shoal:{:032x}", u128::from_be_bytes(cluster_id)),
             providers: Arc::new(ProviderCache::new(default.region.clone())),
             default_registry: default,
-            clock: Arc::default(),
+            clock,
             verified: Mutex::new(LruCache::sparse(VERIFIED_CAPACITY)),
         }
     }
@@ -98,13 +97,25 @@ impl Tokens {
             AuthMethod::RobotToken(id) => Some(robot::format_id(id)),
             _ => None,
         };
-        let credential = identity.authorization.as_ref();
-        let left = self.seconds_left(identity).unwrap_or(u64::MAX);
-        let claims = self.new_claims(&identity.caller, SERVICE, ACCESS_SECONDS.min(left))?;
-        let authorization = credential.map(|token| robot::format_id(token.id));
-        let key = credential.and_then(|token| token.key.as_ref()).map(ToString::to_string);
-        let (registry, provider) = (Some(registry.to_string()), identity.provider.clone());
-        self.sign(&Claims { access, registry, robot, authorization, key, provider, index, ..claims })
+        let claims = self.claims_for(identity, SERVICE, ACCESS_SECONDS, index)?;
+        let (authorization, registry) =
+            (identity.basis.token.map(robot::format_id), Some(registry.to_string()));
+        self.sign(&Claims { access, registry, robot, authorization, ..claims })
+    }
+
+    /// Returns the claims of a token that ends with `identity`, and after `seconds` at the latest.
+    pub(super) fn claims_for(
+        &self,
+        identity: &Identity,
+        audience: &str,
+        seconds: u64,
+        index: u64,
+    ) -> Result<Claims, TokenError> {
+        let seconds = seconds.min(self.seconds_left(identity).unwrap_or(u64::MAX));
+        let (key, by_password) =
+            (identity.basis.key.as_ref().map(ToString::to_string), identity.basis.is_password);
+        let claims = self.new_claims(&identity.caller, audience, seconds)?;
+        Ok(Claims { key, by_password, provider: identity.provider.clone(), index, ..claims })
     }
 
     /// Returns the time until the credential of `identity` expires, if it does.
@@ -126,26 +137,20 @@ impl Tokens {
 
     /// Issues an authorization token and returns it with its expiry in milliseconds since 1970, which is no later than
     /// that of the caller's session. The token only identifies the caller; each request is authorized by itself. It is
-    /// revoked with the lasting access key `key`.
+    /// revoked with the caller's lasting access key.
     pub fn issue_authorization(
         &self,
         identity: &Identity,
-        (key, session_ends_ms): (Option<&AccessKeyId>, Option<u64>),
         region: &Region,
-        index: u64,
     ) -> Result<(String, u64), TokenError> {
-        let left = session_ends_ms.map_or(u64::MAX, |ends_ms| (ends_ms / 1000).saturating_sub(self.now_s()));
-        let seconds = AUTHORIZATION_SECONDS.min(left);
-        let ends_ms = (self.now_s() + seconds) * 1000;
-        let (region, key) = (Some(region.to_string()), key.map(ToString::to_string));
-        let claims = self.new_claims(&identity.caller, AUTHORIZATION_AUDIENCE, seconds)?;
-        let provider = identity.provider.clone();
-        Ok((self.sign(&Claims { region, key, provider, index, ..claims })?, ends_ms))
+        let index = identity.basis.index.unwrap_or(0);
+        let claims = self.claims_for(identity, AUTHORIZATION_AUDIENCE, AUTHORIZATION_SECONDS, index)?;
+        let ends_ms = claims.exp * 1000;
+        Ok((self.sign(&Claims { region: Some(region.to_string()), ..claims })?, ends_ms))
     }
 
-    /// Verifies an authorization token and returns its owner. Fails if the token, its access key or all tokens of the
-    /// owner were revoked.
-    pub fn verify_authorization(
+    /// Verifies an authorization token and returns its owner.
+    pub(super) fn verify_authorization(
         &self,
         reader: &StateReader,
         token: &str,
@@ -155,19 +160,10 @@ impl Tokens {
         if claims.region.as_deref() != Some(region.as_str()) {
             return Err(AuthError::ForeignToken);
         }
-        let caller = self.caller_of(reader, &claims)?;
-        let id = robot::parse_id(&claims.jti).ok_or(AuthError::ForeignToken)?;
-        if !claims.is_valid_authorization(reader, &caller, &id)? {
-            return Err(AuthError::NoLongerValid);
-        }
-        let key = claims.key.as_deref().and_then(|key| key.parse().ok());
-        let (authorization, provider) = (Some(AuthorizationToken { id, key }), claims.provider.clone());
-        Ok(Identity {
-            authorization,
-            provider,
-            expires_s: Some(claims.exp),
-            ..Identity::of(caller, AuthMethod::Token)
-        })
+        let identity = self.revocable_login(reader, &claims, AuthMethod::Token)?;
+        // Only a role has no lasting access key.
+        let has_key = identity.basis.key.is_some() || matches!(identity.caller, Caller::Session { .. });
+        if has_key { Ok(identity) } else { Err(AuthError::NoLongerValid) }
     }
 
     pub(super) fn sign(&self, claims: &Claims) -> Result<String, TokenError> {
@@ -198,7 +194,7 @@ impl Tokens {
 
     /// Verifies an access token and returns its owner and scopes. The token is valid only for the registry for which it
     /// was issued.
-    pub fn verify(
+    pub(super) fn verify(
         &self,
         reader: &StateReader,
         token: &str,
@@ -209,20 +205,20 @@ impl Tokens {
         if issued_for != registry.to_string() {
             return Err(AuthError::ForeignToken);
         }
-        let caller = self.caller_of(reader, &claims)?;
-        let identity = claims.identity(reader, caller)?.ok_or(AuthError::NoLongerValid)?;
-        Ok(Identity { grants: Some(claims.access.clone()), ..identity })
+        Ok(Identity {
+            grants: Some(claims.access.clone()),
+            ..self.login(reader, &claims, AuthMethod::Token)?
+        })
     }
 
     /// Verifies a refresh token and returns its owner, if the owner's password has not changed since.
-    pub fn verify_refresh(&self, reader: &StateReader, token: &str) -> Result<Identity, AuthError> {
+    pub(super) fn verify_refresh(&self, reader: &StateReader, token: &str) -> Result<Identity, AuthError> {
         let claims = self.verify_claims(reader, token, REFRESH_AUDIENCE)?;
-        let caller = self.caller_of(reader, &claims)?;
-        let login = login::login(reader, caller)?;
-        let login = login.filter(|login| claims.password == Some(fingerprint(&login.password_hash)));
-        Ok(Identity::of(login.ok_or(AuthError::NoLongerValid)?.caller, AuthMethod::Password))
+        let identity = self.login(reader, &claims, AuthMethod::Password)?;
+        check_same_password(reader, &claims, &identity).map(|()| identity)
     }
 
+    /// Verifies who signed a token, and for what. [`Self::login`] tells whether it is still valid.
     pub(super) fn verify_claims(
         &self,
         reader: &StateReader,
@@ -240,11 +236,11 @@ impl Tokens {
             if claims.aud != audience {
                 return Err(AuthError::ForeignToken);
             }
-            return check_times(&claims, self.now_s()).map(|()| claims);
+            return check_not_from_future(&claims, self.now_s()).map(|()| claims);
         }
         let (signer, claims) = self.decode(reader, token, audience)?;
         let claims = Arc::new(claims);
-        check_times(&claims, self.now_s())?;
+        check_not_from_future(&claims, self.now_s())?;
         self.verified.lock().put(name, (signer, claims.clone()));
         Ok(claims)
     }
@@ -264,7 +260,7 @@ impl Tokens {
             return Err(AuthError::ForeignToken);
         }
         let mut rules = Validation::new(Algorithm::EdDSA);
-        // `check_times` does this by the cluster's time.
+        // Tokens expire by the cluster's time.
         rules.validate_exp = false;
         rules.set_audience(&[audience]);
         rules.set_issuer(&[&self.issuer]);
@@ -274,14 +270,42 @@ impl Tokens {
         decoded.map(|decoded| (signer, decoded.claims)).map_err(|_| AuthError::ForeignToken)
     }
 
-    /// Returns the principal of a verified token, unless the principal or the provider has ended its sessions.
-    pub(super) fn caller_of(&self, reader: &StateReader, claims: &Claims) -> Result<Caller, AuthError> {
-        if let Some(session) = &claims.provider
+    /// Returns the login of a verified token, if it is still valid.
+    pub(super) fn login(
+        &self,
+        reader: &StateReader,
+        claims: &Claims,
+        method: AuthMethod,
+    ) -> Result<Identity, AuthError> {
+        let identity = claims.identity(reader, method)?.ok_or(AuthError::NoLongerValid)?;
+        self.check_login(reader, &identity).map(|()| identity)
+    }
+
+    /// Like [`Self::login`], for a token that can be revoked by its own id.
+    pub(super) fn revocable_login(
+        &self,
+        reader: &StateReader,
+        claims: &Claims,
+        method: AuthMethod,
+    ) -> Result<Identity, AuthError> {
+        let identity = claims.identity(reader, method)?.ok_or(AuthError::NoLongerValid)?;
+        let token = Some(robot::parse_id(&claims.jti).ok_or(AuthError::ForeignToken)?);
+        let identity = Identity { basis: Basis { token, ..identity.basis }, ..identity };
+        self.check_login(reader, &identity).map(|()| identity)
+    }
+
+    /// Fails if a login has ended, for whatever reason.
+    pub fn check_login(&self, reader: &StateReader, identity: &Identity) -> Result<(), AuthError> {
+        if let Some(session) = &identity.provider
             && !self.providers.is_current(reader, session)?
         {
             return Err(AuthError::NoLongerValid);
         }
-        claims.caller(reader)?.ok_or(AuthError::NoLongerValid)
+        match validity(reader, identity, self.clock.now_ms().max(state::log_time(reader)?))? {
+            Validity::Valid => Ok(()),
+            Validity::Ended => Err(AuthError::NoLongerValid),
+            Validity::PasswordExpired => Err(AuthError::PasswordExpired),
+        }
     }
 
     /// The cluster's time in seconds since 1970.
@@ -301,12 +325,19 @@ pub(super) fn signer(token: &str) -> Option<NodeId> {
     header.get("kid")?.as_str()?.parse().ok()
 }
 
-/// Checks whether a token is valid now. Its signature must have been verified: these errors reveal more than a forged
-/// token should.
-fn check_times(claims: &Claims, now_s: u64) -> Result<(), AuthError> {
-    if claims.exp.saturating_add(LEEWAY_SECONDS) <= now_s {
-        return Err(AuthError::NoLongerValid);
-    }
+/// Fails unless the principal of a token still has the password for which it was issued.
+pub(super) fn check_same_password(
+    reader: &StateReader,
+    claims: &Claims,
+    identity: &Identity,
+) -> Result<(), AuthError> {
+    let login = login::login(reader, identity.caller.clone())?;
+    let is_same = login.is_some_and(|login| claims.password == Some(fingerprint(&login.password_hash)));
+    if is_same { Ok(()) } else { Err(AuthError::NoLongerValid) }
+}
+
+/// The token's signature must have been verified: this error reveals more than a forged token should.
+fn check_not_from_future(claims: &Claims, now_s: u64) -> Result<(), AuthError> {
     let valid_from_s = claims.nbf.max(claims.iat);
     if valid_from_s <= now_s + LEEWAY_SECONDS { Ok(()) } else { Err(AuthError::FromFuture) }
 }

@@ -248,6 +248,7 @@ impl WebIdentities {
     ) -> Result<Decision, ReadError> {
         let audience = token
             .check_times(request.now_s)
+            .and_then(|()| token.check_signed_after(provider.stored.logout_s))
             .and_then(|()| token.accepted_audience(&provider.stored.audiences));
         let audience = match audience {
             Ok(audience) => audience,

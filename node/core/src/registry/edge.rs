@@ -28,6 +28,10 @@ const SLOW_LINK_TIMEOUT: Duration = Duration::from_secs(2);
 const CUT_OFF_DELAY: Duration = Duration::from_secs(7);
 /// Time between two requests to the leader when there are no reads.
 const CONFIRM_INTERVAL: Duration = Duration::from_secs(1);
+/// Time by which a clock that NTP sets may be behind the leader's, in milliseconds.
+const CLOCK_TOLERANCE_MS: u64 = 2000;
+/// Age that stands for any: the largest one of HTTP (RFC 9111 §1.2.2).
+const UNKNOWN_AGE: Duration = Duration::from_secs(1 << 31);
 
 /// Limits for answers without contact to the cluster, as the operator of the site sets them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,15 +57,6 @@ pub enum RequestKind {
     Push,
     /// Another change, which only the leader can apply.
     Change,
-}
-
-/// Callers that may read the content.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Audience {
-    /// Everyone.
-    Public,
-    /// Only callers that policies allow.
-    Private,
 }
 
 /// How current a response is.
@@ -111,8 +106,7 @@ impl Edge {
         metadata.sync_before_apply();
         // The previous process had its last contact no earlier than the time of its last log entry. From here on, only
         // the monotonic clock is used.
-        let age_ms = now_ms().saturating_sub(state::log_time(&reader)?);
-        let contact = Contact { at: Instant::now(), age: Duration::from_millis(age_ms) };
+        let contact = Contact { at: Instant::now(), age: age_at_start(now_ms(), state::log_time(&reader)?) };
         Ok(Some(Self { metadata: metadata.clone(), limits, contact: Arc::new(Mutex::new(contact)) }))
     }
 
@@ -128,12 +122,8 @@ impl Edge {
     /// # Errors
     /// [`CutOff`]: 503, since another node may answer.
     #[boxed]
-    pub async fn check_consistency(
-        &self,
-        kind: RequestKind,
-        audience: Audience,
-    ) -> Result<ReadConsistency, CutOff> {
-        let timeout = match decide_without_contact(kind, audience, self.age(), self.limits) {
+    pub async fn check_consistency(&self, kind: RequestKind) -> Result<ReadConsistency, CutOff> {
+        let timeout = match decide_without_contact(kind, self.age(), self.limits) {
             Ok(ReadConsistency::Current) => return Ok(ReadConsistency::Current),
             Ok(ReadConsistency::Stale(_) | ReadConsistency::LocalOnly) => CONFIRM_TIMEOUT,
             Err(CutOff) => SLOW_LINK_TIMEOUT,
@@ -141,12 +131,23 @@ impl Edge {
         if self.confirm(timeout).await {
             return Ok(ReadConsistency::Current);
         }
-        decide_without_contact(kind, audience, self.age(), self.limits)
+        decide_without_contact(kind, self.age(), self.limits)
+    }
+
+    /// Whether the policies are new enough to be used without asking the leader.
+    pub(crate) fn trusts_policies(&self) -> bool {
+        self.limits.trusts_policies(self.age())
+    }
+
+    /// Whether the leader confirms within two seconds that the policies are current. Cancel safe.
+    #[boxed]
+    pub(crate) async fn refresh_policies(&self) -> bool {
+        self.confirm(SLOW_LINK_TIMEOUT).await
     }
 
     /// Whether this edge would accept a push if it were cut off now.
     pub fn accepts_pushes(&self) -> bool {
-        decide_without_contact(RequestKind::Push, Audience::Private, self.age(), self.limits).is_ok()
+        decide_without_contact(RequestKind::Push, self.age(), self.limits).is_ok()
     }
 
     /// Whether the leader confirms that this node's state is current. The state then includes the index that the leader
@@ -192,19 +193,33 @@ impl Edge {
     }
 }
 
-/// Decides how to answer without contact to the cluster, from a state of this age.
+impl EdgeLimits {
+    fn trusts_policies(self, age: Duration) -> bool {
+        !self.max_policy_age.is_zero() && age <= self.max_policy_age
+    }
+}
+
+/// Returns the age of a state with the log time `log_ms`. A clock that is behind that time cannot tell it.
+fn age_at_start(now_ms: u64, log_ms: u64) -> Duration {
+    if now_ms.saturating_add(CLOCK_TOLERANCE_MS) < log_ms {
+        tracing::warn!(
+            "the clock is behind the last log entry, so the state counts as too old until the cluster answers"
+        );
+        return UNKNOWN_AGE;
+    }
+    Duration::from_millis(now_ms.saturating_sub(log_ms))
+}
+
+/// Decides how to answer without contact to the cluster, from a state of this age. The caller's login was accepted.
 fn decide_without_contact(
     kind: RequestKind,
-    audience: Audience,
     age: Duration,
     limits: EdgeLimits,
 ) -> Result<ReadConsistency, CutOff> {
-    let is_policy_old = limits.max_policy_age.is_zero() || age > limits.max_policy_age;
     match kind {
         RequestKind::Change => Err(CutOff),
-        RequestKind::Push if is_policy_old || !limits.accepts_pushes => Err(CutOff),
+        RequestKind::Push if !limits.trusts_policies(age) || !limits.accepts_pushes => Err(CutOff),
         RequestKind::Push => Ok(ReadConsistency::LocalOnly),
-        _ if audience == Audience::Private && is_policy_old => Err(CutOff),
         RequestKind::Content => Ok(ReadConsistency::Current),
         RequestKind::Name if limits.stale_tags && age <= limits.max_stale => Ok(ReadConsistency::Stale(age)),
         RequestKind::Name => Err(CutOff),
@@ -223,7 +238,7 @@ mod tests {
 
     #[test]
     fn names_are_stale_up_to_their_limit_and_only_where_allowed() {
-        let name = |age, limits| decide_without_contact(RequestKind::Name, Audience::Public, age, limits);
+        let name = |age, limits| decide_without_contact(RequestKind::Name, age, limits);
         assert_eq!(name(HOUR, limits()), Ok(ReadConsistency::Stale(HOUR)));
         assert_eq!(name(2 * HOUR, limits()), Ok(ReadConsistency::Stale(2 * HOUR)));
         assert_eq!(name(2 * HOUR + Duration::from_millis(1), limits()), Err(CutOff));
@@ -231,31 +246,25 @@ mod tests {
     }
 
     #[test]
-    fn content_is_served_as_long_as_policies_hold() {
-        let content =
-            |audience, age, limits| decide_without_contact(RequestKind::Content, audience, age, limits);
-        assert_eq!(content(Audience::Private, HOUR, limits()), Ok(ReadConsistency::Current));
-        assert_eq!(content(Audience::Private, 2 * HOUR, limits()), Err(CutOff));
-        assert_eq!(content(Audience::Public, 9 * HOUR, limits()), Ok(ReadConsistency::Current));
-        let never = EdgeLimits { max_policy_age: Duration::ZERO, ..limits() };
-        assert_eq!(content(Audience::Private, Duration::ZERO, never), Err(CutOff));
+    fn policies_are_trusted_up_to_their_limit() {
+        assert!(limits().trusts_policies(HOUR) && !limits().trusts_policies(2 * HOUR));
+        assert!(!EdgeLimits { max_policy_age: Duration::ZERO, ..limits() }.trusts_policies(Duration::ZERO));
+        assert_eq!(
+            decide_without_contact(RequestKind::Content, 9 * HOUR, limits()),
+            Ok(ReadConsistency::Current)
+        );
     }
 
     #[test]
-    fn a_name_that_not_everybody_may_read_ends_with_the_policies() {
-        assert_eq!(
-            decide_without_contact(RequestKind::Name, Audience::Private, HOUR * 3 / 2, limits()),
-            Err(CutOff)
-        );
-        assert_eq!(
-            decide_without_contact(RequestKind::Name, Audience::Private, HOUR, limits()),
-            Ok(ReadConsistency::Stale(HOUR))
-        );
+    fn a_clock_behind_the_last_entry_makes_nothing_younger() {
+        assert_eq!(age_at_start(90_000, 60_000), Duration::from_secs(30));
+        assert_eq!(age_at_start(59_000, 60_000), Duration::ZERO);
+        assert_eq!(age_at_start(50_000, 60_000), UNKNOWN_AGE);
     }
 
     #[test]
     fn pushes_are_taken_as_long_as_it_is_known_who_may_push() {
-        let push = |age, limits| decide_without_contact(RequestKind::Push, Audience::Public, age, limits);
+        let push = |age, limits| decide_without_contact(RequestKind::Push, age, limits);
         assert_eq!(push(HOUR, limits()), Ok(ReadConsistency::LocalOnly));
         assert_eq!(push(2 * HOUR, limits()), Err(CutOff));
         assert_eq!(push(HOUR, EdgeLimits { accepts_pushes: false, ..limits() }), Err(CutOff));
@@ -263,9 +272,6 @@ mod tests {
 
     #[test]
     fn nothing_is_changed_without_the_leader() {
-        assert_eq!(
-            decide_without_contact(RequestKind::Change, Audience::Public, Duration::ZERO, limits()),
-            Err(CutOff)
-        );
+        assert_eq!(decide_without_contact(RequestKind::Change, Duration::ZERO, limits()), Err(CutOff));
     }
 }

@@ -37,6 +37,7 @@ mod upload_nodes;
 mod upload_owner;
 pub mod upstream;
 
+use std::sync::Arc;
 use std::time::Duration;
 use std::time::Instant;
 
@@ -51,6 +52,7 @@ use proto::identity::RegistryId;
 use proto::settings::{DocumentId, Quota};
 
 use crate::adapters::copies::CopyService;
+use crate::auth::cluster_clock::ClusterClock;
 
 pub use delete::BlobDeletion;
 use error::Result;
@@ -73,6 +75,8 @@ use upstream::PullThroughCache;
 /// State that all operations of the registry share.
 #[derive(Clone)]
 pub struct Registry {
+    /// The cluster's time, for whatever jobs store.
+    pub clock: Arc<ClusterClock>,
     pub metadata: Metadata,
     pub blobs: BlobStore,
     /// Uploads whose commit has begun.

@@ -22,7 +22,7 @@ impl Registry {
             Caller::Session { account, role, .. } => {
                 state::principal::role::role(&reader, account, role)?.map(|role| role.head.created_ms)
             }
-            Caller::Root(_) | Caller::Anonymous | Caller::Service(_) => None,
+            Caller::Root(_) | Caller::Anonymous | Caller::Service(_) | Caller::TeamRobot { .. } => None,
         };
         let found = state::repository::repository(&reader, repository)?;
         let newest_event = match found {

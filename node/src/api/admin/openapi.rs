@@ -76,6 +76,7 @@ pub(super) const IAM_RESULT: Content = Content::Json(|generator| {
         generator.subschema_for::<iam::AccessKeys>(),
         generator.subschema_for::<iam::RobotToken>(),
         generator.subschema_for::<iam::RobotTokens>(),
+        generator.subschema_for::<iam::RobotTokenInfo>(),
         generator.subschema_for::<iam::Grants>(),
         generator.subschema_for::<iam::WorkloadRole>(),
         generator.subschema_for::<iam::AllowedPrincipals>(),

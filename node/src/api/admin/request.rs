@@ -19,7 +19,7 @@ use control::{Control, Error, Result};
 use node_core::adapters::request_forwarder::RequestForwarder;
 use node_core::api::observe::record_user;
 use node_core::auth::actor::Actor;
-use node_core::auth::{AuthError, AuthMethod, Identity};
+use node_core::auth::{AuthMethod, Identity};
 use node_core::http::server::RequestContext;
 use serde::de::DeserializeOwned;
 
@@ -133,20 +133,8 @@ impl AdminRequest {
                     "{token} can only pull, push, and run `shoal scan show` and `shoal gate check`: log in as a user"
                 )))
             }
-            Err(AuthError::Unavailable(_) | AuthError::ProviderDown(_)) => {
-                Err(Error::Unavailable("logins cannot be checked now"))
-            }
-            Err(
-                error @ (AuthError::InvalidAtEdge
-                | AuthError::Disabled
-                | AuthError::NoLongerValid
-                | AuthError::OtherUser(_)
-                | AuthError::NoToken
-                | AuthError::ShortLived(_)
-                | AuthError::ProviderToken(_)),
-            ) => Err(Error::LoginRefused(error.to_string())),
-            Err(AuthError::Throttled) => Err(Error::Throttled),
-            Ok(_) | Err(_) => Err(Error::LoginNeeded),
+            Ok(_) => Err(Error::LoginNeeded),
+            Err(error) => Err(error.into()),
         }
     }
 }

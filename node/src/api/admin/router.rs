@@ -3,19 +3,22 @@
 use std::sync::{Arc, OnceLock};
 
 use axum::body::Body;
-use axum::extract::{DefaultBodyLimit, Request, State};
-use axum::http::header;
+use axum::extract::{DefaultBodyLimit, Path, Request, State};
+use axum::http::{StatusCode, header};
 use axum::middleware::{self, Next};
 use axum::response::Response;
 use axum::routing::{MethodFilter, delete, get, post};
 use axum::{BoxError, Json, Router};
 use bytes::Bytes;
-use control::access::providers::sign_in;
+use control::access::providers::{self, sign_in};
 use futures::{Stream, StreamExt as _};
 use node_core::api::body::{BodyError, with_min_speed};
 use node_core::api::observe::log_request;
+use node_core::auth::provider_keys::READ_KEYS_PATH;
 use proto::admin::certificate::PROOF_PATH;
 use proto::admin::providers::{SIGN_IN_OPTIONS_PATH, SignInOptions};
+use proto::identity::AccountId;
+use proto::oidc::ProviderName;
 
 use super::openapi::{self, Content, DescribedRoute};
 use super::problem::AdminResult;
@@ -75,9 +78,19 @@ pub(crate) fn forwarded_routes(admin: Arc<AdminState>) -> Router {
         .route("/readyz", get(health::ready_for_uploads))
         .route("/api/v1/leader", post(leadership::transfer_if_leader))
         .route("/api/v1/support", get(support::show))
+        .route(&format!("{READ_KEYS_PATH}{{account}}/{{*provider}}"), post(read_provider_keys))
         .route("/api/v1/uploads", get(uploads::list))
         .route("/api/v1/uploads/{id}", delete(uploads::cancel))
         .with_state(admin)
+}
+
+/// Needs no login: only nodes reach it, and it reads no more often than any client can cause.
+async fn read_provider_keys(
+    State(admin): State<Arc<AdminState>>,
+    Path((account, name)): Path<(AccountId, ProviderName)>,
+) -> AdminResult<StatusCode> {
+    let is_read = providers::read_keys_for_edge(&admin.control, &account, &name).await?;
+    Ok(if is_read { StatusCode::NO_CONTENT } else { StatusCode::SERVICE_UNAVAILABLE })
 }
 
 async fn sign_in_options(State(admin): State<Arc<AdminState>>) -> AdminResult<Json<SignInOptions>> {

@@ -16,7 +16,7 @@ use control::scans::advisories::ImportQuery;
 use control::scans::{self, on_push, sbom, search, vulndb};
 use control::storage::uploads::UploadQuery;
 use control::storage::{damaged, holders, link, scrub_status};
-use control::{caches, certificates, credentials, gates, images, jobs};
+use control::{caches, certificates, credentials, gates, images, jobs, teams};
 use proto::admin::event::Events;
 use proto::admin::scan::Advisories;
 use proto::admin::support::SupportReport;
@@ -215,6 +215,8 @@ fn access_routes() -> Vec<Route> {
             "Manage users, groups, roles, policies, keys and robots",
             call(iam::call, (Query, Body)).returning(IAM_RESULT),
         ),
+        get("/teams", "List the teams that the caller leads, or all", call(teams::list, Query)),
+        get("/teams/show", "Show a team's usage, quota, findings and robots", call(teams::show, Query)),
         get("/accounts", "List accounts", call(accounts::list, Query)),
         post("/accounts", "Create an account", call(accounts::create, Body)),
         post(
@@ -253,6 +255,8 @@ fn node_routes() -> Vec<Route> {
     let certificate = TopicState(|state: &AdminState| state.certificate.clone());
     vec![
         get("/status", "Show what works, and the problems", call(nodes::status::show, monitors)),
+        get("/time", "Show the cluster's time", call(nodes::time::show, monitors)),
+        post("/time/repair", "Set a time that is in the future back", call(nodes::time::repair, monitors)),
         get("/nodes", "List nodes", call(nodes::list, ())),
         get("/nodes/{id}", "Show a node", call(nodes::show, Path)),
         delete("/nodes/{id}", "Remove a node", call(nodes::remove, (Path, Query))),

@@ -5,7 +5,7 @@ use ::console::pages::{ImageSearchPage, PAGE_SIZE};
 use ::console::render;
 use axum::http::StatusCode;
 use axum::response::Response;
-use cluster_core::access::Action;
+
 use control::Result;
 use control::scans::search;
 use proto::admin::scan::PackageSearch;
@@ -23,7 +23,7 @@ pub(super) async fn show(request: &PageRequest) -> Result<Response> {
         limit: Some(PAGE_SIZE),
     };
     let hits = if search.package.is_none() && search.vulnerability.is_none() {
-        request.actor.require_on_cluster(Action::ReadAudit)?;
+        search::check_access(request.control(), &request.actor)?;
         None
     } else {
         Some(search::find(request.control(), &request.actor, search.clone()).await?)

@@ -31,6 +31,7 @@ mod session;
 mod settings;
 mod sign_in;
 mod submission;
+mod teams;
 mod topic_access;
 mod usage;
 
@@ -60,6 +61,8 @@ pub(crate) fn router(state: Arc<ConsoleState>) -> Router {
         .route("/", get(show))
         .route("/repositories", get(show))
         .route("/repositories/{*name}", get(show).post(submission::submit))
+        .route("/teams", get(show))
+        .route("/teams/{*name}", get(show))
         .route("/search", get(show))
         .route("/cluster", get(show))
         .route("/nodes/{id}", get(show).post(submission::submit))
@@ -121,6 +124,8 @@ async fn page(request: &PageRequest, route: &Route) -> Result<Response> {
         Route::Overview => overview::show(request).await,
         Route::Repositories => repositories::list(request).await,
         Route::Repository(name) => repositories::show(request, name).await,
+        Route::Teams => teams::list(request).await,
+        Route::Team(team) => teams::show(request, team).await,
         Route::Cluster => cluster::show(request).await,
         Route::Node(node) => nodes::show(request, *node).await,
         Route::NodeChange(node, operation) => nodes::confirm(request, *node, *operation),

@@ -1,7 +1,7 @@
 //! `/`: the state of the cluster, problems with their remedies, totals, how to push, and the last changes.
 
 use ::console::frame::Section;
-use ::console::pages::{FindingTotals, OverviewFacts, OverviewPage};
+use ::console::pages::{OverviewFacts, OverviewPage};
 use ::console::render;
 use axum::http::StatusCode;
 use axum::response::Response;
@@ -10,6 +10,7 @@ use control::Result;
 use control::nodes::status::obstacles;
 use control::{events, repositories, scans};
 use node_core::telemetry::log::now_ms;
+use proto::admin::finding_totals::FindingTotals;
 use proto::admin::repositories::{RepositoryList, RepositoryListQuery};
 
 use super::reply;
@@ -54,7 +55,7 @@ pub(super) async fn show(request: &PageRequest) -> Result<Response> {
         now_ms: now_ms(),
     };
     let frame = request.frame_with_status(Section::Overview, facts.status)?;
-    let page = OverviewPage::new(frame, &facts);
+    let page = OverviewPage::new(request.with_example(frame)?, &facts);
     Ok(reply::html(StatusCode::OK, render(&page)))
 }
 

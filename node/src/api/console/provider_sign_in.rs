@@ -10,7 +10,9 @@ use axum::http::StatusCode;
 use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
 use control::Error;
-use control::access::providers::sign_in::{self, Callback, FLOW_SECONDS, SignInError};
+use control::access::providers::sign_in::{
+    self, Callback, FLOW_SECONDS, Finished, ProviderRedirect, SignInError,
+};
 use proto::oidc::ProviderName;
 
 use super::form::safe_destination;
@@ -44,11 +46,15 @@ async fn handle(visitor: &Visitor, parts: &Parts) -> Result<Response, SignInErro
     let (control, query, cookie) = (visitor.control(), &visitor.query, visitor.cookie.of_sign_in());
     let parse =
         |name: &str| name.parse::<ProviderName>().map_err(|_| Error::NotFound("there is no such provider"));
+    let to_provider = |begun: ProviderRedirect| {
+        with_cookie(reply::redirect(&begun.redirect), &cookie.store(&begun.flow, FLOW_SECONDS))
+    };
     let path = parts.uri.path().strip_prefix("/sign-in/").unwrap_or_default();
     let Some(name) = path.strip_suffix("/callback") else {
         let destination = safe_destination(query.get("to"));
-        let begun = sign_in::begin(control, &visitor.registry.account, &parse(path)?, destination).await?;
-        return Ok(with_cookie(reply::redirect(&begun.redirect), &cookie.store(&begun.flow, FLOW_SECONDS)));
+        return Ok(to_provider(
+            sign_in::begin(control, &visitor.registry.account, &parse(path)?, destination).await?,
+        ));
     };
     let callback = Callback {
         state: query.get("state"),
@@ -59,7 +65,10 @@ async fn handle(visitor: &Visitor, parts: &Parts) -> Result<Response, SignInErro
     };
     let flow = cookie.read(&parts.headers).unwrap_or_default();
     let signed_in =
-        sign_in::finish(control, (&visitor.connection).into(), &parse(name)?, flow, callback).await?;
+        match sign_in::finish(control, (&visitor.connection).into(), &parse(name)?, flow, callback).await? {
+            Finished::SignedIn(signed_in) => signed_in,
+            Finished::Again(begun) => return Ok(to_provider(begun)),
+        };
     let response =
         with_cookie(reply::redirect(safe_destination(&signed_in.destination)), &cookie.store("", 0));
     Ok(with_cookie(response, &visitor.cookie.store(&signed_in.token, signed_in.seconds)))

@@ -1,6 +1,6 @@
 //! `/repositories` and `/repositories/NAME`.
 
-use ::console::frame::Section;
+use ::console::frame::{Frame, Section};
 use ::console::pages::settings::Topic;
 use ::console::pages::{
     ImageFilter, PAGE_SIZE, RepositoriesPage, RepositoryFilter, RepositoryListRights, RepositoryPage,
@@ -18,8 +18,8 @@ use proto::admin::repositories::RepositoryListQuery;
 use proto::ecr::OperationName as Ecr;
 use proto::name::RepositoryName;
 
-use super::reply;
 use super::request::PageRequest;
+use super::{reply, teams};
 
 pub(super) async fn list(request: &PageRequest) -> Result<Response> {
     let query = &request.query;
@@ -36,11 +36,17 @@ pub(super) async fn list(request: &PageRequest) -> Result<Response> {
     let (registry, after, limit) = (request.registry_name(), query.text("after"), Some(PAGE_SIZE));
     let query = RepositoryListQuery { registry, prefix, contains, after, limit };
     let list = repositories::list(request.control(), &request.actor, query).await?;
+    let teams = if request.may_open(Topic::Members)? {
+        teams::visible(request).await.unwrap_or_default()
+    } else {
+        Vec::new()
+    };
     let rights = RepositoryListRights {
+        teams: teams.into_iter().map(|team| team.name).collect(),
         can_create: request.may_change(Ecr::CreateRepository, &request.registry)?,
         can_see_usage: request.actor.may_on_cluster(Action::ReadMetrics)?,
     };
-    let frame = request.frame(Section::Repositories);
+    let frame = request.with_example(request.frame(Section::Repositories))?;
     let page = RepositoriesPage::new(frame, &list, filter, rights, &request.address, now_ms());
     Ok(reply::html(StatusCode::OK, render(&page)))
 }
@@ -72,7 +78,8 @@ pub(super) async fn show(request: &PageRequest, name: &RepositoryName) -> Result
     };
     let images = images::list::list(request.control(), &request.actor, query).await?;
     let repository = repositories::describe(request.control(), &request.actor, &request.repository(name))?;
-    let frame = request.frame(Section::Repositories);
+    let frame =
+        Frame { example_repository: request.if_pushable(name)?, ..request.frame(Section::Repositories) };
     let permissions = RepositoryPermissions {
         may_delete: request.may_change(Ecr::BatchDeleteImage, &request.repository(name))?,
         may_configure: request.may_change(Ecr::PutLifecyclePolicy, &request.repository(name))?

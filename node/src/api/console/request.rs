@@ -6,16 +6,19 @@ use cluster_core::key::RepositoryId;
 use control::access::sessions;
 use control::nodes::status::{self, Monitors};
 use control::recent::RecentResult;
+use control::teams;
 use control::{Control, Freshness};
 use control::{Error, Result};
 use node_core::auth::actor::{Actor, PolicyAction};
+use proto::admin::finding_totals::FindingTotals;
+use proto::ecr::OperationName as Ecr;
 use proto::name::RepositoryName;
 use std::ops::Deref;
 use std::sync::Arc;
 
 use ::console::commands::RegistryAddress;
 use ::console::frame::{Frame, Section};
-use ::console::pages::FindingTotals;
+
 use ::console::pages::settings::Topic;
 use ::console::text::DisplayTime;
 use axum::body::Body;
@@ -195,14 +198,17 @@ impl PageRequest {
         let is_closed = |action| matches!(self.actor.may_on_cluster(action), Ok(false));
         let closed =
             sections.into_iter().filter(|(_, action)| is_closed(*action)).map(|(section, _)| section);
-        closed.chain(self.open_topics().next().is_none().then_some(Section::Settings)).collect()
+        let teams = matches!(self.may_open(Topic::Members), Ok(false)).then_some(Section::Teams);
+        closed.chain(teams).chain(self.open_topics().next().is_none().then_some(Section::Settings)).collect()
     }
 
     /// Returns the usage of the page's registry. The default is the last 30 days.
     pub(super) async fn usage(&self, from: Option<String>, to: Option<String>) -> Result<Arc<Usage>> {
-        // The cache has reports of other users, too.
-        self.actor.require_on_cluster(Action::ReadMetrics)?;
         let query = UsageQuery { from, to, registry: self.registry_name() };
+        // The cache has reports of the whole registry.
+        if !self.actor.may_on_cluster(Action::ReadMetrics)? {
+            return usage::show(self.control(), &self.actor, query).await.map(Arc::new);
+        }
         self.state.usage.get(query.clone(), usage::show(self.control(), &self.actor, query)).await
     }
 
@@ -235,7 +241,19 @@ impl PageRequest {
             registry: if is_default { String::new() } else { self.registry.to_string() },
             notice: self.notice.clone(),
             is_edge: self.control().is_edge(),
+            example_repository: None,
         }
+    }
+
+    /// Returns the name if the user may push to this repository.
+    pub(super) fn if_pushable(&self, name: &RepositoryName) -> Result<Option<String>> {
+        Ok(self.actor.may(Ecr::PutImage, &self.repository(name))?.then(|| name.to_string()))
+    }
+
+    /// Adds a repository to which the user may push, for a page that shows how.
+    pub(super) fn with_example(&self, frame: Frame) -> Result<Frame> {
+        let name = teams::example_repository(self.control(), &self.actor, &self.registry)?;
+        Ok(Frame { example_repository: name.map(|name| name.to_string()), ..frame })
     }
 
     /// Returns the frame of a page that shows `status`. This status can be the first sign of a lost quorum.

@@ -6,6 +6,7 @@ use ::console::pages::settings::{Form, Topic};
 use ::console::pages::{ChangeKind, DELETE_IMAGES, Operation};
 use cluster_core::record::Job;
 use percent_encoding::percent_decode_str;
+use proto::grant::GrantPattern;
 use proto::identity::NodeId;
 use proto::name::RepositoryName;
 
@@ -27,6 +28,8 @@ pub(super) enum Route {
     Findings(ImageName),
     Packages(ImageName),
     ImageChange(ImageName, ChangeKind),
+    Teams,
+    Team(GrantPattern),
     Search,
     Cluster,
     Node(NodeId),
@@ -52,6 +55,7 @@ impl Route {
         match path {
             "/" => Some(Self::Overview),
             "/repositories" | "/repositories/" => Some(Self::Repositories),
+            "/teams" => Some(Self::Teams),
             "/search" => Some(Self::Search),
             "/cluster" => Some(Self::Cluster),
             "/jobs" | "/jobs/" => Some(Self::Jobs),
@@ -65,6 +69,10 @@ impl Route {
             "/sign-out" => Some(Self::SignOut),
             _ if path.starts_with("/settings/") => {
                 Topic::parse(path.strip_prefix("/settings/")?).map(Self::Topic)
+            }
+            _ if path.starts_with("/teams/") => {
+                let name = percent_decode_str(path.strip_prefix("/teams/")?).decode_utf8().ok()?;
+                Some(Self::Team(name.parse().ok()?))
             }
             _ if path.starts_with("/nodes/") => Some(Self::Node(path.strip_prefix("/nodes/")?.parse().ok()?)),
             _ if path.starts_with("/jobs/") => {

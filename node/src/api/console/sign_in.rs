@@ -78,7 +78,7 @@ pub(super) async fn submit(State(state): State<Arc<ConsoleState>>, request: Requ
             visitor.control().node().metrics.requests.refused_logins.inc();
             let status = match &error {
                 AuthError::Throttled => StatusCode::TOO_MANY_REQUESTS,
-                AuthError::Unavailable(_) => StatusCode::SERVICE_UNAVAILABLE,
+                AuthError::Unavailable(_) | AuthError::NoAuthority(_) => StatusCode::SERVICE_UNAVAILABLE,
                 // Not 401: browsers would expect a challenge.
                 _ => StatusCode::FORBIDDEN,
             };

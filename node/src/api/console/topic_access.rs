@@ -35,7 +35,7 @@ pub(super) fn may_list(
         Topic::Groups => in_account("iam:ListGroups")?,
         Topic::Gates => actor.may(Ecr::GetRegistryScanningConfiguration, registry)?,
         Topic::Caches => actor.may(Ecr::DescribePullThroughCacheRules, registry)?,
-        Topic::Webhooks => actor.may(Ecr::PutReplicationConfiguration, registry)?,
+        Topic::Webhooks => actor.may(Ecr::PutReplicationConfiguration, registry)? || is_lead()?,
         Topic::Quotas => actor.may_on_cluster(Action::ManageCluster)?,
         Topic::Audit => actor.may_on_cluster(Action::ReadAudit)?,
     })

@@ -34,10 +34,9 @@ pub(super) fn token(call: &EcrRequest<'_>) -> EcrResult<Output> {
         require(PolicyAction::Named("sts:GetServiceBearerToken".parse().map_err(server_failure)?))?;
     }
     let tokens = &call.state.api.authenticator.tokens;
-    let credentials = (call.key.as_ref(), call.ends_ms);
-    let (password, expires_ms) = tokens
-        .issue_authorization(call.actor.identity(), credentials, &call.registry.region, call.index)
-        .map_err(server_failure)?;
+
+    let (password, expires_ms) =
+        tokens.issue_authorization(call.actor.identity(), &call.registry.region).map_err(server_failure)?;
     let token = STANDARD.encode(format!("{AWS_USER}:{password}"));
     let entry =
         || Output::new().with("authorizationToken", token.as_str()).with_time("expiresAt", expires_ms);

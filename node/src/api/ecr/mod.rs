@@ -149,7 +149,7 @@ async fn handle(ecr: &EcrState, parts: &Parts, body: Body, operation: Operation)
         BodyError::Broken(_) | BodyError::Slow => Failure::serialization("the body is incomplete"),
     })?;
     let signer = verify_signature(ecr, &signed, body.clone()).await?;
-    let (identity, Signer { caller, key, ends_ms, index, scope, .. }) = (signer.identity(), signer);
+    let (caller, Signer { identity, scope }) = (signer.identity.caller.clone(), signer);
     record_user(&caller);
     // Public registries belong to no region that a signature could name.
     if scope.service.as_str() != operation.service().as_str() || scope.region.is_public() {
@@ -180,19 +180,7 @@ async fn handle(ecr: &EcrState, parts: &Parts, body: Body, operation: Operation)
     let actor = control
         .actor(identity, connection.into())
         .with_ecr_request(operation.service(), request::condition_values(operation, &input));
-    let mut call = EcrRequest {
-        state: ecr,
-        parts,
-        connection,
-        control,
-        actor,
-        key,
-        ends_ms,
-        index,
-        registry,
-        operation,
-        input,
-    };
+    let mut call = EcrRequest { state: ecr, parts, connection, control, actor, registry, operation, input };
     if matches!(operation.name(), OperationName::UploadLayerPart | OperationName::CompleteLayerUpload)
         && let Some(response) = upload::forward_if_remote(&call, &body).await
     {
@@ -256,6 +244,7 @@ fn signature_failure(ecr: &EcrState, error: SignatureError) -> Failure {
             sigv4_failure(error)
         }
         SignatureError::Expired => Failure::new(Exception::ExpiredToken, error.to_string()),
+        SignatureError::NoAuthority(reason) => Failure::new(Exception::Server, reason.message()),
         // Clients would repeat the request after a 500.
         SignatureError::NoSecret(error @ SecretsError::KeyLost) => {
             Failure::new(Exception::UnrecognizedClient, error.to_string())

@@ -12,7 +12,7 @@ use node_core::auth::actor::Actor;
 use node_core::http::forwarded::is_https;
 use node_core::http::registry_host::{RequestOrigin, request_host};
 use node_core::http::server::RequestContext;
-use proto::credential::AccessKeyId;
+
 use proto::ecr::{Failure, Input, Operation, OperationName, Output, PageTokenCodec};
 use proto::identity::{AccountId, RegistryId};
 use proto::name::{RepositoryName, Tag};
@@ -28,13 +28,6 @@ pub(super) struct EcrRequest<'a> {
     pub(super) connection: &'a RequestContext,
     pub(super) control: &'a Control,
     pub(super) actor: Actor,
-    /// Long-term access key that signed the request, or with which its session was created.
-    pub(super) key: Option<AccessKeyId>,
-    /// Expiry of the temporary credentials that signed the request. `None`: a long-term key signed it.
-    pub(super) ends_ms: Option<u64>,
-    /// Applied log index, read before the caller was identified. Credentials that this request issues get this index,
-    /// so a later revocation makes them invalid.
-    pub(super) index: u64,
     /// Registry of the request: that of `registryId`, or else the caller's own. Its region is that of the signature, or
     /// the public one.
     pub(super) registry: RegistryId,

@@ -64,17 +64,17 @@ async fn handle(ecr: &EcrState, parts: &Parts, body: Body) -> Result<(&'static s
             ecr.api.metrics.refused_logins.inc();
         }
     })?;
-    record_user(&signer.caller);
+    record_user(&signer.identity.caller);
     if signer.scope.service.as_str() != "sts" {
         return Err(SigV4Error::Invalid(sigv4::Invalid::Scope).into());
     }
-    let actor = control.actor(signer.identity(), connection.into());
+    let actor = control.actor(signer.identity, connection.into());
     match action {
         Some("GetCallerIdentity") => Ok(("GetCallerIdentity", caller_identity(control, &actor)?)),
         Some("AssumeRole") => Ok(("AssumeRole", assume_role(control, &actor, &form).await?)),
         Some("GetSessionToken") => {
             form.refuse_session_restrictions()?;
-            let credentials = sts::session_token(control, &actor, &signer, form.seconds()).await?;
+            let credentials = sts::session_token(control, &actor, form.seconds()).await?;
             Ok(("GetSessionToken", credentials_xml(&credentials)))
         }
         _ => {

@@ -104,7 +104,7 @@ pub struct Grants {
 #[serde(remote = "Self", deny_unknown_fields)]
 #[schemars(!remote)]
 pub struct RobotGrant {
-    /// The token has this right only while its user has it too.
+    /// The token of a user has this right only while the user has it too.
     pub right: Right,
     pub repositories: GrantPattern,
 }

@@ -4,7 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::entity::IamEntityKind;
-use crate::grant::Grant;
+use crate::grant::{Grant, GrantPattern};
 
 /// Response without content: the call succeeded.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -30,6 +30,9 @@ pub struct Entity {
     /// Users only: whether the user can log in with a password.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub has_password: Option<bool>,
+    /// Linked users with a password only: when it stops working, unless they sign in through their provider before.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub password_ends_ms: Option<u64>,
     /// Roles only: policy document that says who may assume the role.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub trust_policy: Option<String>,
@@ -125,6 +128,9 @@ pub struct RobotToken {
     pub password: String,
     /// Absent: the token does not expire.
     pub expires_ms: Option<u64>,
+    /// Team that owns the token, such as `payments/*`. Absent: a user owns it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub team: Option<GrantPattern>,
 }
 
 /// Robot token without its secret.
@@ -138,17 +144,35 @@ pub struct RobotTokenInfo {
     /// last sign-in.
     pub expires_ms: Option<u64>,
     pub is_expired: bool,
-    /// User with whose permissions the token acts; absent: root.
+    /// Team that owns the token, such as `payments/*`. Absent: a user owns it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub team: Option<GrantPattern>,
+    /// User with whose permissions the token acts, or who made it for its team; absent: root.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub user: Option<String>,
     /// Policy document that restricts the token.
     pub policy: Option<String>,
 }
 
-/// Robot tokens, sorted by user and id. A user has at most 100.
+/// Robot tokens, sorted by user or team, and by id. A user or team has at most 100.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RobotTokens {
     pub tokens: Vec<RobotTokenInfo>,
+}
+
+impl RobotTokens {
+    /// Says what happens to these tokens, which `user` has made, if it is disabled.
+    pub fn notes_on_disabling(&self, user: &str) -> Vec<String> {
+        let note = |RobotTokenInfo { id, name, team, .. }: &RobotTokenInfo| match team {
+            Some(team) => format!(
+                "the robot {name} of the team {team} goes on working; if {user} may have kept its password: shoal robot revoke {id}"
+            ),
+            None => {
+                format!("the robot {name} stops; to give it to a team: shoal robot transfer {id} --of={user}")
+            }
+        };
+        self.tokens.iter().filter(|token| !token.is_expired).map(note).collect()
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

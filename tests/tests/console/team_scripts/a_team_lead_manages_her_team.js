@@ -17,7 +17,7 @@ module.exports = async (page, facts) => {
   await check("overview");
   await click("link", "Settings");
   const topics = await page.getByRole("navigation", { name: "Settings" }).getByRole("link").allTextContents();
-  assert.deepStrictEqual(topics, ["Members", "Robots", "Retention"]);
+  assert.deepStrictEqual(topics, ["Members", "Robots", "Retention", "Webhooks"]);
 
   await click("link", "Add member");
   await fill("Who", "colleague");

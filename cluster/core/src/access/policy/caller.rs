@@ -28,6 +28,9 @@ pub enum Caller {
     /// Caller that assumed a role of this account.
     #[display("arn:aws:sts::{account}:assumed-role/{name}")]
     Session { account: AccountId, role: EntityName, name: SessionName },
+    /// Robot token of a team. `name` is the team's pattern, a slash and the token's name. Only conditions can name it.
+    #[display("arn:aws:iam::{account}:team-robot/{name}")]
+    TeamRobot { account: AccountId, name: String },
 }
 
 /// How a principal in a policy matches a caller.
@@ -46,7 +49,10 @@ impl Caller {
     pub fn account(&self) -> Option<&AccountId> {
         match self {
             Self::Anonymous | Self::Service(_) => None,
-            Self::Root(account) | Self::User(account, _) | Self::Session { account, .. } => Some(account),
+            Self::Root(account)
+            | Self::User(account, _)
+            | Self::Session { account, .. }
+            | Self::TeamRobot { account, .. } => Some(account),
         }
     }
 
@@ -55,10 +61,10 @@ impl Caller {
     }
 
     /// Returns the ARN by which policies name the caller. All sessions of a role have the ARN of the role (IAM user
-    /// guide, `aws:PrincipalArn`). `None` for anonymous callers and services.
+    /// guide, `aws:PrincipalArn`). `None` for anonymous callers, services and the robots of teams.
     pub fn principal(&self) -> Option<PrincipalArn> {
         match self {
-            Self::Anonymous | Self::Service(_) => None,
+            Self::Anonymous | Self::Service(_) | Self::TeamRobot { .. } => None,
             Self::Root(account) => Some(PrincipalArn::Root(account.clone())),
             Self::User(account, name) => Some(PrincipalArn::User(account.clone(), name.clone())),
             Self::Session { account, role, .. } => Some(PrincipalArn::Role(account.clone(), role.clone())),
@@ -74,7 +80,7 @@ impl Caller {
             format!("{prefix}{}", hash.hex()[..16].to_ascii_uppercase())
         };
         match self {
-            Self::Anonymous | Self::Service(_) => self.to_string(),
+            Self::Anonymous | Self::Service(_) | Self::TeamRobot { .. } => self.to_string(),
             Self::Root(account) => account.to_string(),
             Self::User(..) => unique_id("AIDA"),
             Self::Session { name, .. } => {
@@ -91,7 +97,7 @@ impl Caller {
             Self::Anonymous => "Anonymous",
             Self::Service(_) => "Service",
             Self::Root(_) => "Account",
-            Self::User(..) => "User",
+            Self::User(..) | Self::TeamRobot { .. } => "User",
             Self::Session { .. } => "AssumedRole",
         };
         let user = match self {
@@ -102,7 +108,11 @@ impl Caller {
         context.set(ConditionKey::PrincipalIsAwsService, Some(is_service.to_string()));
         context.set(ConditionKey::ViaAwsService, Some(false.to_string()));
         context.set(ConditionKey::PrincipalType, Some(kind.to_owned()));
-        context.set(ConditionKey::PrincipalArn, self.principal().map(|arn| arn.to_string()));
+        let arn = match self {
+            Self::TeamRobot { .. } => Some(self.to_string()),
+            _ => self.principal().map(|arn| arn.to_string()),
+        };
+        context.set(ConditionKey::PrincipalArn, arn);
         context.set(ConditionKey::PrincipalAccount, self.account().map(ToString::to_string));
         context.set(ConditionKey::UserName, user);
     }

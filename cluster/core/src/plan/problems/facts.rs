@@ -7,6 +7,7 @@ use super::scanning::ScanningFacts;
 use crate::node_report::NodeReport;
 use crate::record::{NodeKind, NodeState};
 use crate::state::incomplete_blobs::IncompleteBlobs;
+use crate::state::principal::password_expiry::LinkedPassword;
 
 /// Shorter silences of a node are ignored: it may only be slow.
 const MIN_SILENCE_MS: u64 = 5_000;
@@ -29,6 +30,7 @@ pub struct ClusterFacts {
     /// Replications that have set images aside. Their names are those of their destinations.
     pub incomplete_replications: Vec<IncompleteExport>,
     pub expiring_robots: Vec<ExpiringRobot>,
+    pub linked_passwords: Vec<LinkedPassword>,
     pub scanning: ScanningFacts,
     /// `None`: no backups are scheduled.
     pub backups: Option<ScheduledBackups>,
@@ -102,7 +104,7 @@ impl ObservedNode {
     }
 
     /// Whether the node has been silent for longer than a slow node would be.
-    pub(super) fn is_away(&self, now_ms: u64) -> bool {
+    pub fn is_away(&self, now_ms: u64) -> bool {
         self.silent_since_ms.is_some_and(|since_ms| now_ms.saturating_sub(since_ms) >= MIN_SILENCE_MS)
     }
 }

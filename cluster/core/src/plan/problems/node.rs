@@ -13,7 +13,7 @@ const MAX_DISK_PERCENT: u64 = 85;
 /// Maximum time ahead for which a full disk is forecast. The growth of one day says little about later times.
 const MAX_FORECAST_MS: u64 = 90 * DAY_MS;
 /// Largest tolerated difference between the clocks of two nodes.
-const MAX_CLOCK_DIFFERENCE_SECONDS: u64 = 30;
+const MAX_CLOCK_DIFFERENCE_SECONDS: u64 = crate::majority_time::MAX_DIFFERENCE_MS / 1000;
 /// A certificate that expires within this time is a problem. Tools renew certificates weeks before they expire.
 const CERTIFICATE_WARNING_MS: u64 = 5 * DAY_MS;
 
@@ -140,9 +140,8 @@ fn clock_apart(node: &ObservedNode, facts: &ClusterFacts) -> Option<Problem> {
             node.node,
             if difference > 0 { "ahead of" } else { "behind" }
         ),
-        effect:
-            "While this node leads, tokens and leases end at wrong times. It may refuse signed AWS requests."
-                .to_owned(),
+        effect: "It may refuse signed AWS requests. If it is cut off, logins end there at wrong times."
+            .to_owned(),
         remedy: "Let NTP set the clock, on the machine of this node:".to_owned(),
         command: "timedatectl set-ntp true".to_owned(),
     })

@@ -10,6 +10,7 @@ pub enum ProblemKind {
     NoQuorum,
     DifferentMetadata,
     DamagedBlobs,
+    TimeAhead,
     NodeAway,
     NetworkBlocked,
     TooManyOpenFiles,
@@ -25,6 +26,7 @@ pub enum ProblemKind {
     IncompleteExport,
     IncompleteReplication,
     RobotExpires,
+    PasswordExpires,
     GateWithoutData,
     GatePassesUnrated,
     GatePassesUnsignedJson,
@@ -34,10 +36,11 @@ pub enum ProblemKind {
 }
 
 impl ProblemKind {
-    pub const ALL: [Self; 24] = [
+    pub const ALL: [Self; 26] = [
         Self::NoQuorum,
         Self::DifferentMetadata,
         Self::DamagedBlobs,
+        Self::TimeAhead,
         Self::NodeAway,
         Self::NetworkBlocked,
         Self::TooManyOpenFiles,
@@ -53,6 +56,7 @@ impl ProblemKind {
         Self::IncompleteExport,
         Self::IncompleteReplication,
         Self::RobotExpires,
+        Self::PasswordExpires,
         Self::GateWithoutData,
         Self::GatePassesUnrated,
         Self::GatePassesUnsignedJson,
@@ -67,6 +71,7 @@ impl ProblemKind {
             Self::NoQuorum => "no-quorum",
             Self::DifferentMetadata => "different-metadata",
             Self::DamagedBlobs => "damaged-blobs",
+            Self::TimeAhead => "time-ahead",
             Self::NodeAway => "node-away",
             Self::NetworkBlocked => "network-blocked",
             Self::TooManyOpenFiles => "too-many-open-files",
@@ -82,6 +87,7 @@ impl ProblemKind {
             Self::IncompleteExport => "incomplete-export",
             Self::IncompleteReplication => "incomplete-replication",
             Self::RobotExpires => "robot-expires",
+            Self::PasswordExpires => "password-expires",
             Self::GateWithoutData => "gate-without-data",
             Self::GatePassesUnrated => "gate-passes-unrated",
             Self::GatePassesUnsignedJson => "gate-passes-unsigned-json",

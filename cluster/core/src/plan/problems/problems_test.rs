@@ -322,6 +322,7 @@ fn the_history_knows_since_when_a_problem_exists_and_when_it_ended() {
 fn a_lasting_robot_token_is_a_problem_for_a_week_before_and_after_its_end() {
     let robot = |created_ms, expires_ms| {
         let token = RobotTokenRecord {
+            team: None,
             owner: Owner::User("000000000001".parse().unwrap(), "alice".parse().unwrap()),
             name: "ci".to_owned(),
             secret_hash: Redacted([0; 32]),
@@ -329,7 +330,8 @@ fn a_lasting_robot_token_is_a_problem_for_a_week_before_and_after_its_end() {
             expires_ms,
             created_ms,
         };
-        find(|facts| facts.expiring_robots.extend(ExpiringRobot::of([0xab; 16], token, NOW_MS)))
+        let end_ms = token.expires_ms;
+        find(|facts| facts.expiring_robots.extend(ExpiringRobot::of([0xab; 16], token, end_ms, NOW_MS)))
     };
     for expires_ms in [None, Some(NOW_MS + 8 * DAY_MS), Some(NOW_MS - 8 * DAY_MS)] {
         assert_eq!(robot(0, expires_ms), [], "{expires_ms:?}");

@@ -1,5 +1,7 @@
 //! Robot tokens that expire soon, or have just expired.
 
+use proto::grant::GrantPattern;
+
 use super::problem::{Problem, ProblemKind, format_hour};
 use crate::record::{Owner, RobotTokenRecord};
 use crate::state::principal::robot_token::TokenId;
@@ -17,17 +19,25 @@ pub struct ExpiringRobot {
     id: TokenId,
     name: String,
     owner: Owner,
+    team: Option<GrantPattern>,
     expires_ms: u64,
+    /// Whether it ends because its user has not signed in.
+    ends_with_user: bool,
 }
 
 impl ExpiringRobot {
-    /// `None`: the token needs no warning now.
-    pub fn of(id: TokenId, token: RobotTokenRecord, now_ms: u64) -> Option<Self> {
-        let expires_ms = token.expires_ms?;
-        let is_lasting = expires_ms.saturating_sub(token.created_ms) > SHORT_LIFETIME_MS;
-        let robot = Self { id, name: token.name, owner: token.owner, expires_ms };
-        (is_lasting && expires_ms.abs_diff(now_ms) <= WARNING_MS).then_some(robot)
+    /// `end_ms` is the end of the token or of its user's credentials. `None`: the token needs no warning now.
+    pub fn of(id: TokenId, token: RobotTokenRecord, end_ms: Option<u64>, now_ms: u64) -> Option<Self> {
+        let (expires_ms, ends_with_user) = (end_ms?, end_ms != token.expires_ms);
+        let is_due = needs_warning(token.created_ms, expires_ms, now_ms);
+        let RobotTokenRecord { name, owner, team, .. } = token;
+        is_due.then_some(Self { id, name, owner, team, expires_ms, ends_with_user })
     }
+}
+
+/// Whether a token with this lifetime ends soon, or has just ended, although it is meant to last.
+pub fn needs_warning(created_ms: u64, end_ms: u64, now_ms: u64) -> bool {
+    end_ms.saturating_sub(created_ms) > SHORT_LIFETIME_MS && end_ms.abs_diff(now_ms) <= WARNING_MS
 }
 
 pub(super) fn robot_problems(robots: &[ExpiringRobot], now_ms: u64) -> Vec<Problem> {
@@ -37,11 +47,26 @@ pub(super) fn robot_problems(robots: &[ExpiringRobot], now_ms: u64) -> Vec<Probl
 }
 
 fn robot_expires(robot: &ExpiringRobot, now_ms: u64) -> Problem {
-    let ExpiringRobot { id, name, owner, expires_ms } = robot;
+    let ExpiringRobot { id, name, owner, team, expires_ms, ends_with_user } = robot;
     let id = format!("{:032x}", u128::from_be_bytes(*id));
-    let (user, option) = match owner {
-        Owner::Root(account) => (format!("{account}/root"), String::new()),
-        Owner::User(account, user) => (format!("{account}/{user}"), format!(" --of {user}")),
+    let (user, option) = match (team, owner) {
+        (Some(team), _) => (format!("the team {team} in {}", owner.account()), String::new()),
+        (None, Owner::Root(account)) => (format!("{account}/root"), String::new()),
+        (None, Owner::User(account, user)) if user.as_str().starts_with('-') => {
+            (format!("{account}/{user}"), format!(" --of={user}"))
+        }
+        (None, Owner::User(account, user)) => (format!("{account}/{user}"), format!(" --of {user}")),
+    };
+    let (remedy, command) = if *ends_with_user {
+        (
+            "Let its user sign in through the provider, or give it to a team:",
+            format!("shoal robot transfer {id}{option}"),
+        )
+    } else {
+        (
+            "Give them a new token from `shoal robot create`. Then revoke this one:",
+            format!("shoal robot revoke {id}{option}"),
+        )
     };
     let verb = if *expires_ms < now_ms { "expired" } else { "expires" };
     Problem {
@@ -49,8 +74,8 @@ fn robot_expires(robot: &ExpiringRobot, now_ms: u64) -> Problem {
         since_ms: None,
         summary: format!("the robot token {name} of {user} {verb} on {}", format_hour(*expires_ms)),
         effect: "From that time on, its clients can neither pull nor push.".to_owned(),
-        remedy: "Give them a new token from `shoal robot create`. Then revoke this one:".to_owned(),
-        command: format!("shoal robot revoke {id}{option}"),
+        remedy: remedy.to_owned(),
+        command,
         subject: Some(id),
     }
 }

@@ -49,7 +49,7 @@ pub use relations::{
 };
 pub use replica::replicas;
 pub use rows::manifests_containing;
-pub use scan::{frequency, scan, scan_rules, scans};
+pub use scan::{frequency, scan, scan_rules, scans, scans_where};
 pub use trash::{trash, trashed, trashed_content};
 pub use trash_relations::{
     deletable_trash, is_trashed_detail, needed_by_other_trash, trashed_manifest, trashed_owner, trashed_whole,

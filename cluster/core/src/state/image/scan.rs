@@ -7,7 +7,7 @@ use proto::identity::RegistryId;
 use proto::scanning::{Frequency, ScanRules};
 use proto::settings::DocumentId;
 
-use super::super::page::{Page, page};
+use super::super::page::{Page, filtered_page};
 use super::super::records::{ApplyContext, StateResult, read, write};
 use super::super::{document, event, job, repository};
 use super::lookup::image;
@@ -113,10 +113,20 @@ pub fn scans<V: View>(
     after: Option<&(RepositoryId, Digest)>,
     limit: usize,
 ) -> StateResult<Page<(RepositoryId, Digest, ScanRecord)>, V> {
+    scans_where(view, after, limit, |_| true)
+}
+
+/// Like [`scans`], for the repositories that `keep` accepts. Reads the keys of the others too.
+pub fn scans_where<V: View>(
+    view: &V,
+    after: Option<&(RepositoryId, Digest)>,
+    limit: usize,
+    mut keep: impl FnMut(&RepositoryId) -> bool,
+) -> StateResult<Page<(RepositoryId, Digest, ScanRecord)>, V> {
     let after = after.map(|(id, digest)| key::scan(id, digest)[key::SCANS.len()..].to_vec());
-    page(view, key::SCANS, after, limit, |row| {
+    filtered_page(view, key::SCANS, after, limit, |row| {
         let (id, digest) = row.check(key::parse_scan(row.key))?;
-        Ok((id, digest, row.record()?))
+        keep(&id).then(|| Ok((id, digest, row.record()?))).transpose()
     })
 }
 

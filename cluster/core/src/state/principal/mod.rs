@@ -10,6 +10,7 @@ pub mod account;
 mod check;
 mod entity;
 pub mod group;
+pub mod password_expiry;
 pub mod person;
 pub mod policy;
 pub mod principal_info;
@@ -48,6 +49,8 @@ fn run<V: ViewMut>(view: &mut V, context: ApplyContext, command: PrincipalComman
         C::CreateUser(create) => user::create(view, context, create),
         C::SignIn(sign_in) => person::sign_in(view, context, sign_in),
         C::LinkUser { account, user, person } => person::link(view, context, &account, &user, person),
+        C::UnlinkUser { account, user } => person::unlink(view, context, &account, &user),
+        C::BeginPasswordExpiry => Ok(password_expiry::begin(view, context)?),
         C::SetUserDisabled { account, user, is_disabled } => {
             user::set_disabled(view, context, &account, &user, is_disabled)
         }
@@ -75,6 +78,7 @@ fn run<V: ViewMut>(view: &mut V, context: ApplyContext, command: PrincipalComman
         }
         C::DeleteAccessKey { id } => access_key::delete(view, &id),
         C::CreateRobotToken(create) => robot_token::create(view, context, create),
+        C::TransferRobotToken { id, team, policy } => robot_token::transfer(view, context, &id, team, policy),
         C::RevokeRobotToken { id } => robot_token::revoke(view, &id),
         C::RevokeAuthorization { id, until_ms } => revoked::revoke(view, context, &id, until_ms),
     }

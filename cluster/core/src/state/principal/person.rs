@@ -5,12 +5,12 @@ use proto::identity::AccountId;
 
 use super::super::records::{ApplyContext, StateResult, read, write};
 use super::check::{CommandResult, check_limit};
-use super::{entity, group, user};
+use super::{entity, group, password_expiry, user};
 use crate::command::principal::{PersonId, SignIn};
 use crate::command::{Limit, PrincipalRefusal, ResourceKind};
-use crate::key;
 use crate::record::{Person, UserOfPersonRecord, UserRecord};
 use crate::view::{View, ViewMut};
+use crate::{format_level, key};
 
 /// Names that logins use for something else, in lower case.
 const RESERVED_NAMES: [&str; 2] = ["root", "aws"];
@@ -54,8 +54,7 @@ pub(super) fn sign_in<V: ViewMut>(
         groups.iter().for_each(|group| view.put(key::member(&account, group, &record.head.name), Vec::new()));
         (record.groups, record.head.changed_index) = (groups, context.index);
     }
-    put_with_person(view, context, &account, record, person);
-    Ok(())
+    Ok(put_with_person(view, context, &account, record, person)?)
 }
 
 /// Returns `wanted`, or with `-2`, `-3` and so on at its end the first such name that no user has.
@@ -94,21 +93,42 @@ pub(super) fn link<V: ViewMut>(
         user::unlink_person(view, account, &record);
         record.tokens_valid_from_index = context.index;
     }
-    put_with_person(view, context, account, record, person);
+    Ok(put_with_person(view, context, account, record, person)?)
+}
+
+pub(super) fn unlink<V: ViewMut>(
+    view: &mut V,
+    context: ApplyContext,
+    account: &AccountId,
+    name: &EntityName,
+) -> CommandResult<(), V> {
+    let record: UserRecord = entity::existing(view, account, name)?;
+    if record.person.is_some() {
+        user::unlink_person(view, account, &record);
+        entity::put(
+            view,
+            account,
+            &UserRecord { person: None, tokens_valid_from_index: context.index, ..record },
+        );
+    }
     Ok(())
 }
 
-fn put_with_person(
-    view: &mut impl ViewMut,
+fn put_with_person<V: ViewMut>(
+    view: &mut V,
     context: ApplyContext,
     account: &AccountId,
     mut record: UserRecord,
     PersonId { provider, issuer, subject }: PersonId,
-) {
+) -> StateResult<(), V> {
+    if context.entry_level >= format_level::PASSWORD_EXPIRY {
+        password_expiry::begin(view, context)?;
+    }
     let name = record.head.name.clone();
     write(view, key::user_of_person(account, &issuer, &subject), &UserOfPersonRecord { name });
     record.person = Some(Person { provider, issuer, subject, signed_in_ms: context.now_ms });
     entity::put(view, account, &record);
+    Ok(())
 }
 
 /// Returns the user as whom a person signs in. Edges that are limited to some repositories find none.

@@ -23,6 +23,8 @@ pub struct PrincipalInfo {
     pub tokens_valid_from_index: u64,
     /// Creation time of the user or role; 0 for other callers.
     pub created_ms: u64,
+    /// Last sign-in of a user who is linked to a provider.
+    pub signed_in_ms: Option<u64>,
 }
 
 /// User, group or role that has policies.
@@ -47,9 +49,9 @@ impl PrincipalInfo {
 /// Returns the policies and token validity of a caller; `None` if the principal does not exist any more, or is
 /// disabled.
 pub fn principal_info<V: View>(view: &V, caller: &Caller) -> StateResult<Option<PrincipalInfo>, V> {
-    let mut created_ms = 0;
+    let (mut created_ms, mut signed_in_ms) = (0, None);
     let (sources, tokens_valid_from_index) = match caller {
-        Caller::Anonymous | Caller::Service(_) => (Vec::new(), 0),
+        Caller::Anonymous | Caller::Service(_) | Caller::TeamRobot { .. } => (Vec::new(), 0),
         Caller::Root(id) => {
             let Some(record) = account::account(view, id)? else { return Ok(None) };
             (Vec::new(), record.tokens_valid_from_index)
@@ -58,6 +60,7 @@ pub fn principal_info<V: View>(view: &V, caller: &Caller) -> StateResult<Option<
             let record = entity::find::<UserRecord, V>(view, id, name)?;
             let Some(record) = record.filter(|record| !record.is_disabled) else { return Ok(None) };
             created_ms = record.head.created_ms;
+            signed_in_ms = record.person.map(|person| person.signed_in_ms);
             let mut sources = vec![PolicySource::new(id, EntityKind::User, record.head)];
             for group in &record.groups {
                 let missing = || inconsistent(key::member(id, group, name), "the group has no record");
@@ -72,7 +75,7 @@ pub fn principal_info<V: View>(view: &V, caller: &Caller) -> StateResult<Option<
             (vec![PolicySource::new(id, EntityKind::Role, record.head)], record.tokens_valid_from_index)
         }
     };
-    Ok(Some(PrincipalInfo { sources, tokens_valid_from_index, created_ms }))
+    Ok(Some(PrincipalInfo { sources, tokens_valid_from_index, created_ms, signed_in_ms }))
 }
 
 impl PolicySource {

@@ -87,6 +87,7 @@ pub(super) fn create_key(number: u8, owner: Owner, secret: u8) -> PrincipalComma
 
 pub(super) fn create_token(number: u8, owner: Owner, expires_ms: Option<u64>) -> PrincipalCommand {
     PrincipalCommand::CreateRobotToken(CreateRobotToken {
+        team: None,
         id: [number; 16],
         owner,
         name: "ci".to_owned(),

@@ -1,5 +1,6 @@
-//! Robot tokens, which can be found by id and by owner. They never change.
+//! Robot tokens, which can be found by id, and by the user or team that owns them.
 
+use proto::grant::GrantPattern;
 use proto::identity::AccountId;
 
 use super::super::page::{Page, Row, all_rows, page};
@@ -21,29 +22,74 @@ pub(super) fn create<V: ViewMut>(
     context: ApplyContext,
     create: CreateRobotToken,
 ) -> CommandResult<(), V> {
-    let CreateRobotToken { id, owner, name, secret_hash, policy, expires_ms } = create;
+    let CreateRobotToken { id, owner, name, secret_hash, policy, expires_ms, team } = create;
     check_limit(name.len(), Limit::Text)?;
     check_limit(policy.as_ref().map_or(0, String::len), Limit::TokenPolicyBytes)?;
     check_owner(view, &owner)?;
     let record =
-        RobotTokenRecord { owner, name, secret_hash, policy, expires_ms, created_ms: context.now_ms };
-    let owner = &record.owner;
+        RobotTokenRecord { owner, name, secret_hash, policy, expires_ms, created_ms: context.now_ms, team };
     if let Some(existing) = robot_token(view, &id)? {
         let is_same = existing == RobotTokenRecord { created_ms: existing.created_ms, ..record };
         return if is_same { Ok(()) } else { Err(PrincipalRefusal::Exists(ResourceKind::RobotToken).into()) };
     }
-    let present = ids_of_owner(view, owner)?;
+    let (id_of_account, expired) = (record.owner.account(), check_room(view, context, &record)?);
+    let count = account::existing(view, id_of_account)?.robot_tokens as usize;
+    check_capacity(count.saturating_sub(expired.len()), Limit::RobotTokens)?;
+
+    remove(view, &expired)?;
+    let mut account = account::existing(view, id_of_account)?;
+    account.robot_tokens += 1;
+    write(view, key::account(id_of_account), &account);
+    put(view, &id, &record);
+    Ok(())
+}
+
+pub(super) fn transfer<V: ViewMut>(
+    view: &mut V,
+    context: ApplyContext,
+    id: &TokenId,
+    team: GrantPattern,
+    policy: String,
+) -> CommandResult<(), V> {
+    check_limit(policy.len(), Limit::TokenPolicyBytes)?;
+    let before = robot_token(view, id)?.ok_or(PrincipalRefusal::NotFound(ResourceKind::RobotToken))?;
+    let after = RobotTokenRecord { team: Some(team), policy: Some(policy), ..before.clone() };
+    if before.team != after.team {
+        let expired = check_room(view, context, &after)?;
+        remove(view, &expired)?;
+    }
+    view.delete(row(id, &before));
+    put(view, id, &after);
+    Ok(())
+}
+
+/// Returns the prefix of the rows that list the tokens of this token's user or team.
+fn rows_beside(token: &RobotTokenRecord) -> Vec<u8> {
+    match &token.team {
+        Some(team) => key::robot_tokens_of_team(token.owner.account(), team),
+        None => key::robot_tokens_of_owner(&token.owner),
+    }
+}
+
+fn row(id: &TokenId, token: &RobotTokenRecord) -> Vec<u8> {
+    [rows_beside(token).as_slice(), id].concat()
+}
+
+fn put(view: &mut impl ViewMut, id: &TokenId, token: &RobotTokenRecord) {
+    view.put(row(id, token), Vec::new());
+    write(view, key::robot_token(id), token);
+}
+
+/// Fails unless the user or team of `token` can have one more. Returns their expired tokens, which do not count.
+fn check_room<V: View>(
+    view: &V,
+    context: ApplyContext,
+    token: &RobotTokenRecord,
+) -> CommandResult<Vec<TokenId>, V> {
+    let present = all_rows(view, &rows_beside(token), token_id)?;
     let expired = expired(view, context, &present)?;
     check_capacity(present.len() - expired.len(), Limit::RobotTokensOfOwner)?;
-    let count = account::existing(view, owner.account())?.robot_tokens as usize;
-    check_capacity(count.saturating_sub(expired.len()), Limit::RobotTokens)?;
-    remove(view, owner, &expired)?;
-    let mut account = account::existing(view, owner.account())?;
-    account.robot_tokens += 1;
-    write(view, key::account(owner.account()), &account);
-    view.put(key::robot_token_of_owner(owner, &id), Vec::new());
-    write(view, key::robot_token(&id), &record);
-    Ok(())
+    Ok(expired)
 }
 
 fn expired<V: View>(view: &V, context: ApplyContext, ids: &[TokenId]) -> StateResult<Vec<TokenId>, V> {
@@ -58,27 +104,24 @@ fn expired<V: View>(view: &V, context: ApplyContext, ids: &[TokenId]) -> StateRe
 }
 
 pub(super) fn revoke<V: ViewMut>(view: &mut V, id: &TokenId) -> CommandResult<(), V> {
-    let record = robot_token(view, id)?.ok_or(PrincipalRefusal::NotFound(ResourceKind::RobotToken))?;
-    remove(view, &record.owner, &[*id])
+    robot_token(view, id)?.ok_or(PrincipalRefusal::NotFound(ResourceKind::RobotToken))?;
+    remove(view, &[*id])
 }
 
 /// Deletes robot tokens. The caller has made all checks.
-pub(super) fn remove<V: ViewMut>(view: &mut V, owner: &Owner, ids: &[TokenId]) -> CommandResult<(), V> {
-    if ids.is_empty() {
-        return Ok(());
-    }
-    let mut account = account::existing(view, owner.account())?;
-    let removed = u32::try_from(ids.len()).unwrap_or(u32::MAX);
-    account.robot_tokens = account.robot_tokens.saturating_sub(removed);
-    write(view, key::account(owner.account()), &account);
+pub(super) fn remove<V: ViewMut>(view: &mut V, ids: &[TokenId]) -> CommandResult<(), V> {
     for id in ids {
+        let Some(token) = robot_token(view, id)? else { continue };
+        let mut account = account::existing(view, token.owner.account())?;
+        account.robot_tokens = account.robot_tokens.saturating_sub(1);
+        write(view, key::account(token.owner.account()), &account);
         view.delete(key::robot_token(id));
-        view.delete(key::robot_token_of_owner(owner, id));
+        view.delete(row(id, &token));
     }
     Ok(())
 }
 
-/// Returns the ids of the owner's tokens, at most [`Limit::RobotTokensOfOwner`].
+/// Returns the ids of the owner's personal tokens, at most [`Limit::RobotTokensOfOwner`].
 pub(super) fn ids_of_owner<V: View>(view: &V, owner: &Owner) -> StateResult<Vec<TokenId>, V> {
     all_rows(view, &key::robot_tokens_of_owner(owner), token_id)
 }
@@ -94,7 +137,7 @@ pub fn robot_token<V: View>(view: &V, id: &TokenId) -> StateResult<Option<RobotT
 }
 
 /// Returns the next tokens of an account after the one with this owner and id: those of the root user first, then those
-/// of the users by name, and those of one owner by id. Expired tokens are included until their owner creates another
+/// of the teams and users by name, and those of one owner by id. Expired tokens are included until their owner creates another
 /// one.
 pub fn robot_tokens<V: View>(
     view: &V,
@@ -116,6 +159,15 @@ pub fn robot_tokens_of_owner<V: View>(
     limit: usize,
 ) -> StateResult<Page<(TokenId, RobotTokenRecord)>, V> {
     with_records(view, page(view, &key::robot_tokens_of_owner(owner), after, limit, token_id)?)
+}
+
+/// Returns the tokens of all teams of an account, by team and id.
+pub fn robot_tokens_of_teams<V: View>(
+    view: &V,
+    account: &AccountId,
+) -> StateResult<Vec<(TokenId, RobotTokenRecord)>, V> {
+    let ids = page(view, &key::robot_tokens_of_teams(account), None::<&[u8]>, usize::MAX, token_id)?;
+    Ok(with_records(view, ids)?.items)
 }
 
 /// Reads the tokens of all accounts, and returns the values that `keep` gives for them.

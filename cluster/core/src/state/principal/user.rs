@@ -10,7 +10,7 @@ use super::{access_key, entity, robot_token};
 use crate::command::principal::{CreateUser, Deletion, PasswordChange, SetLogin};
 use crate::command::{Limit, PrincipalRefusal, ResourceKind};
 use crate::key;
-use crate::record::{Entity, EntityHead, Owner, Redacted, UserRecord};
+use crate::record::{Entity, EntityHead, Owner, Redacted, RobotTokenRecord, UserRecord};
 use crate::view::{View, ViewMut};
 
 /// Time after a person's last sign-in for which their robot tokens and access keys work: 90 days. The provider does not
@@ -121,7 +121,7 @@ pub(super) fn delete<V: ViewMut>(view: &mut V, entity: &Entity, deletion: Deleti
     for id in &keys {
         access_key::remove(view, &owner, id);
     }
-    robot_token::remove(view, &owner, &tokens)?;
+    robot_token::remove(view, &tokens)?;
     for group in &record.groups {
         view.delete(key::member(account, group, name));
     }
@@ -146,6 +146,12 @@ pub fn credentials_end_ms<V: View>(view: &V, owner: &Owner) -> StateResult<Optio
         }
         _ => Some(0),
     })
+}
+
+/// Returns the time after which a robot token stops: its own, or that of its user's credentials. 0: its user is disabled.
+pub fn robot_end_ms<V: View>(view: &V, token: &RobotTokenRecord) -> StateResult<Option<u64>, V> {
+    let of_user = token.personal_owner().map(|owner| credentials_end_ms(view, owner));
+    Ok(token.expires_ms.into_iter().chain(of_user.transpose()?.flatten()).min())
 }
 
 /// Returns the user with exactly this path and name.

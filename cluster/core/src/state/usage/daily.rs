@@ -36,6 +36,22 @@ pub(in crate::state) fn add_traffic<V: ViewMut>(
     Ok(Response::ImageChanged)
 }
 
+/// Adds the usage of all later days to that of `today`.
+pub(in crate::state) fn merge_later_days<V: ViewMut>(view: &mut V, today: u32) -> StateResult<(), V> {
+    let (from, to) = (key::usage_of_day(today.saturating_add(1)), key::prefix_end(key::USAGE));
+    for old in first_keys(view, &from, &to, usize::MAX)? {
+        let new = [&key::usage_of_day(today), &old[from.len()..]].concat();
+        let later: UsageRecord = read(view, &old)?.unwrap_or_default();
+        let mut usage: UsageRecord = read(view, &new)?.unwrap_or_default();
+        usage.added_bytes = usage.added_bytes.saturating_add(later.added_bytes);
+        usage.removed_bytes = usage.removed_bytes.saturating_add(later.removed_bytes);
+        usage.traffic += later.traffic;
+        view.delete(old);
+        write(view, new, &usage);
+    }
+    Ok(())
+}
+
 pub(super) fn update_usage<V: ViewMut>(
     view: &mut V,
     day: u32,

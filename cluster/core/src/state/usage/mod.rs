@@ -14,8 +14,8 @@ use super::records::StateResult;
 use crate::key::RepositoryId;
 use crate::view::View;
 
-pub(super) use daily::add_traffic;
 pub use daily::{RETENTION_DAYS, day, traffic_between_nodes};
+pub(super) use daily::{add_traffic, merge_later_days};
 pub use report::{UsageReport, UsageSum, report};
 pub use stored::{are_all_counted, prefix_bytes, registry_bytes, repository_bytes};
 pub(super) use stored::{count_all, count_links, update_sizes};

@@ -36,16 +36,18 @@ pub struct UsageReport {
     pub between_nodes: Traffic,
 }
 
-/// Adds up the usage on `days`, of one registry or all. `today` is the last day in the state. Reads every day from the
-/// start of `days` until `today`, so it must run on a blocking thread.
+/// Adds up the usage on `days` of the repositories that `keep` accepts, in one registry or all. `today` is the last day in
+/// the state. Reads every day from the start of `days` until `today`, so it must run on a blocking thread.
 pub fn report<V: View>(
     view: &V,
     days: RangeInclusive<u32>,
     today: u32,
     registry: Option<&RegistryId>,
+    keep: impl Fn(&RepositoryId) -> bool,
 ) -> StateResult<UsageReport, V> {
     let mut report = UsageReport::default();
-    let stored = all_repository_bytes(view, registry)?;
+    let mut stored = all_repository_bytes(view, registry)?;
+    stored.retain(|(id, _)| keep(id));
     let mut total_bytes: u64 = stored.iter().map(|(_, bytes)| bytes).sum();
     let day_count = u64::from(days.end() - days.start()) + 1;
     let to_sum = |(id, bytes): (RepositoryId, u64)| {
@@ -57,7 +59,7 @@ pub fn report<V: View>(
         let mut sum_of_day = UsageSum { byte_days: total_bytes, ..UsageSum::default() };
         // Bytes added on this day were not stored on the days before it.
         let earlier_days = u64::from(day.min(days.end() + 1) - days.start());
-        for (id, usage) in usage_of_day(view, day, registry)? {
+        for (id, usage) in usage_of_day(view, day, registry)?.into_iter().filter(|(id, _)| keep(id)) {
             total_bytes = (total_bytes + usage.removed_bytes).saturating_sub(usage.added_bytes);
             let sum = report.repositories.entry(id).or_default();
             sum.byte_days = (sum.byte_days + earlier_days * usage.removed_bytes)

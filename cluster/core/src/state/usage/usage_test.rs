@@ -87,7 +87,7 @@ proptest! {
         // The last sizes of a day are those at its end.
         let today = *by_day.keys().max().unwrap();
         for days in [0..=today, today / 2..=today, 0..=today / 2] {
-            let found = report(&view, days.clone(), today, None).unwrap();
+            let found = report(&view, days.clone(), today, None, |_| true).unwrap();
             for (repository_index, name) in REPOSITORIES.into_iter().enumerate() {
                 let expected: u64 = days.clone().map(|day| by_day[&day][repository_index]).sum();
                 prop_assert_eq!(found.repositories.get(&id(name)).map_or(0, |sum| sum.byte_days), expected);
@@ -181,7 +181,7 @@ fn the_report_of_a_registry_reads_no_other_registries() {
     let mut view = CountingView::default();
     (0..10).for_each(|number| add(&mut view.view, &of("home", format!("a{number}"))));
     let registry = id("a").registry;
-    let before = report(&view, 2..=3, 3, Some(&registry)).unwrap();
+    let before = report(&view, 2..=3, 3, Some(&registry), |_| true).unwrap();
     let rows = view.take_rows();
     assert_eq!(
         (before.repositories.len(), before.days[&3].byte_days, before.days[&2].byte_days),
@@ -190,9 +190,9 @@ fn the_report_of_a_registry_reads_no_other_registries() {
     for region in ["hom", "home-2", "zone"] {
         (0..100).for_each(|number| add(&mut view.view, &of(region, format!("a{number}"))));
     }
-    let after = report(&view, 2..=3, 3, Some(&registry)).unwrap();
+    let after = report(&view, 2..=3, 3, Some(&registry), |_| true).unwrap();
     assert_eq!((after.repositories, after.days), (before.repositories, before.days));
     assert_eq!((after.registries, view.take_rows()), (BTreeSet::from([registry]), rows));
-    let all = report(&view, 2..=3, 3, None).unwrap();
+    let all = report(&view, 2..=3, 3, None, |_| true).unwrap();
     assert_eq!((all.repositories.len(), all.registries.len(), all.days[&3].traffic.requests), (310, 4, 310));
 }

@@ -111,6 +111,8 @@ impl Field {
 pub(super) struct FilledField {
     pub(super) field: &'static Field,
     value: String,
+    /// Whether its value is neither an option nor the value of one.
+    pub(super) is_positional: bool,
 }
 
 impl FilledField {
@@ -125,14 +127,18 @@ impl FilledField {
     }
 
     /// Returns the field's part of the command, with a space before it. `console.js` does the same while the user types.
-    pub(super) fn argument(&self) -> String {
+    fn argument(&self) -> String {
         let values = match (self.field.input, self.value.as_str()) {
             (_, "") => vec![self.placeholder()],
             (Input::Words, text) => words(text),
             (_, text) => vec![text.to_owned()],
         };
         let values = values.iter().filter(|value| !value.is_empty() && !self.field.argument.is_empty());
-        values.map(|value| format!(" {}", self.field.argument.replace("{}", &quote(value)))).collect()
+        let write = |value: &String| {
+            let separator = if value.starts_with('-') { "={}" } else { " {}" };
+            format!(" {}", self.field.argument.replace(" {}", separator).replace("{}", &quote(value)))
+        };
+        values.map(write).collect()
     }
 }
 
@@ -150,14 +156,16 @@ pub struct FilledForm {
 impl Form {
     /// `find` returns the value of a parameter, if the request has it. Missing ones get their defaults.
     pub fn fill<'a>(&'static self, find: impl Fn(&str) -> Option<&'a str>) -> FilledForm {
-        let fill = |field: &'static Field| {
+        let fill = |(at, field): (usize, &'static Field)| {
+            let follows_option = at > 0 && self.fields[at - 1].argument == "--{}";
             let value = find(field.name).unwrap_or(field.default);
             FilledField {
                 field,
+                is_positional: field.argument == "{}" && !follows_option,
                 value: if field.is_secret() { value } else { value.trim() }.replace("\r\n", "\n"),
             }
         };
-        FilledForm { form: self, fields: self.fields.iter().map(fill).collect() }
+        FilledForm { form: self, fields: self.fields.iter().enumerate().map(fill).collect() }
     }
 }
 
@@ -184,8 +192,24 @@ impl FilledForm {
         field.map_or("", |field| if field.label.is_empty() { field.name } else { field.label })
     }
 
+    /// Whether the positional arguments must come last, after `--`, since one of them looks like an option.
+    fn needs_separator(&self) -> bool {
+        self.fields.iter().any(|filled| filled.is_positional && filled.value.starts_with('-'))
+    }
+
+    /// Returns a field's part of the command, unless it is in [`Self::last_arguments`].
+    pub(super) fn argument(&self, filled: &FilledField) -> String {
+        if filled.is_positional && self.needs_separator() { String::new() } else { filled.argument() }
+    }
+
+    pub(super) fn last_arguments(&self) -> String {
+        let positional = self.fields.iter().filter(|filled| filled.is_positional).map(FilledField::argument);
+        if self.needs_separator() { format!(" --{}", positional.collect::<String>()) } else { String::new() }
+    }
+
     pub fn command(&self) -> String {
-        self.fields.iter().fold(self.form.command.to_owned(), |command, filled| command + &filled.argument())
+        let arguments: String = self.fields.iter().map(|filled| self.argument(filled)).collect();
+        format!("{}{arguments}{}", self.form.command, self.last_arguments())
     }
 
     pub(super) fn title(&self) -> String {

@@ -260,6 +260,8 @@ pub struct Outcome {
     pub title: String,
     pub text: String,
     pub is_good: bool,
+    /// Lines below the text.
+    pub notes: Vec<String>,
     /// Headings with texts to copy.
     pub values: Vec<(&'static str, String)>,
 }
@@ -271,6 +273,7 @@ impl Outcome {
             title: format!("Test of {}", crate::text::shorten(name)),
             text: failure.map_or_else(|| "It works.".to_owned(), crate::text::visible),
             is_good: failure.is_none(),
+            notes: Vec::new(),
             values: Vec::new(),
         }
     }

@@ -3,17 +3,22 @@
 use proto::admin::iam::{RobotToken, RobotTokenInfo};
 use proto::grant::Grant;
 
-use super::form::{DELETION, Form, Input, OFFERED, field, hidden};
+use super::form::{DELETION, Field, Form, Input, OF_ROW, OFFERED, field, hidden};
 use super::members::REPOSITORIES;
 use super::table::{Cell, Row, Table, action};
 use super::{Listing, Outcome, TopicTexts};
 use crate::commands::RegistryAddress;
 use crate::text::{DisplayTime, shorten};
 
+const ID: Field = hidden("id");
+const NAME: Field = hidden("name").argument("");
+const USER: Field = hidden("user").argument("--of {}");
+pub(super) const TEAM: Field = field("team", "Team").example("team/*").argument("--team {}");
+
 pub(super) static TEXTS: TopicTexts = TopicTexts {
     name: "robots",
     title: "Robots",
-    introduction: "Logins for machines. A robot can never do more than the user who made it.",
+    introduction: "Logins for machines. A team's robot outlasts the lead who made it. Other robots end with their user.",
     is_of_registry: false,
     forms: &[
         Form {
@@ -35,16 +40,27 @@ pub(super) static TEXTS: TopicTexts = TopicTexts {
                     ("365", "In a year"),
                     ("", "Never"),
                 ])),
+                TEAM.hint("Empty: your team with these repositories, or else you."),
             ],
             button: "Create robot",
             ..OFFERED
+        },
+        Form {
+            name: "transfer",
+            title: "Give the robot {name} to a team",
+            text: "It keeps its login and its permissions, and no longer ends with its user.",
+            command: "shoal robot transfer",
+            fields: &[ID, NAME, USER, TEAM.hint("Empty: the smallest team with all its repositories.")],
+            button: "Give to team",
+            done: "The robot belongs to the team.",
+            ..OF_ROW
         },
         Form {
             name: "revoke",
             title: "Revoke the robot {name}?",
             text: "Machines that log in with it can no longer pull or push. This cannot be undone.",
             command: "shoal robot revoke",
-            fields: &[hidden("id"), hidden("name").argument(""), hidden("user").argument("--of {}")],
+            fields: &[ID, NAME, USER],
             button: "Revoke",
             done: "The robot is revoked.",
             ..DELETION
@@ -60,30 +76,30 @@ fn permissions(token: &RobotTokenInfo) -> Vec<String> {
 
 pub fn listing(tokens: &[RobotTokenInfo], now_ms: u64) -> Listing {
     let row = |token: &RobotTokenInfo| {
-        let user = token.user.as_deref().unwrap_or("root");
+        let user = token.user.as_deref().filter(|_| token.team.is_none());
+        let owner = token
+            .team
+            .as_ref()
+            .map_or_else(|| user.unwrap_or("root").to_owned(), |team| format!("team {team}"));
+        let values = [("id", token.id.as_str()), ("name", &token.name), ("user", user.unwrap_or_default())];
+        let has_only_grants = token.policy.as_deref().and_then(Grant::only_ones_in).is_some();
+        let transfer =
+            (token.team.is_none() && has_only_grants).then(|| action("Give to team", "transfer", &values));
         Row {
             cells: vec![
                 Cell::marked(&token.name, &[(token.is_expired, "bad", "expired")]),
                 Cell::lines(permissions(token)),
-                Cell::text(user),
+                Cell::text(owner),
                 Cell::time(token.created_ms, now_ms),
                 token
                     .expires_ms
                     .map_or_else(|| Cell::text("never"), |expires_ms| Cell::time(expires_ms, now_ms)),
             ],
-            actions: vec![action(
-                "Revoke",
-                "revoke",
-                &[
-                    ("id", &token.id),
-                    ("name", &token.name),
-                    ("user", token.user.as_deref().unwrap_or_default()),
-                ],
-            )],
+            actions: transfer.into_iter().chain([action("Revoke", "revoke", &values)]).collect(),
         }
     };
     let (columns, rows) =
-        (&["Robot", "Permissions", "User", "Created", "Expires"], tokens.iter().map(row).collect());
+        (&["Robot", "Permissions", "Owner", "Created", "Expires"], tokens.iter().map(row).collect());
     Listing::new(
         "shoal robot list --all",
         vec![Table { title: "", columns, rows, empty: "There are no robots yet." }],
@@ -95,10 +111,13 @@ pub fn created(name: &str, token: &RobotToken, address: &RegistryAddress, now_ms
     let expires = token
         .expires_ms
         .map(|expires_ms| format!(" It expires {}.", DisplayTime::new(expires_ms, now_ms).age));
+    let team =
+        token.team.as_ref().map(|team| format!(" The robot belongs to the team {team}.")).unwrap_or_default();
     Outcome {
         title: format!("Robot {}", shorten(name)),
-        text: format!("Copy the password now. It is not shown again.{}", expires.unwrap_or_default()),
+        text: format!("Copy the password now. It is not shown again.{team}{}", expires.unwrap_or_default()),
         is_good: true,
+        notes: Vec::new(),
         values: vec![("Password", token.password.clone()), ("Log in", address.login(&token.user))],
     }
 }

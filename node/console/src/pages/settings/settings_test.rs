@@ -22,6 +22,15 @@ fn a_form_shows_the_command_with_its_values() {
             r"shoal robot create 'a'\''b' --pull x",
         ),
         (
+            filled(Topic::Users, "password", &[("name", "-x")]),
+            "shoal user password --new-password FILE -- -x",
+        ),
+        (filled(Topic::Robots, "revoke", &[("id", "1"), ("user", "-x")]), "shoal robot revoke 1 --of=-x"),
+        (
+            filled(Topic::Robots, "create", &[("name", "-x"), ("repositories", "a")]),
+            "shoal robot create --pull a --ttl 90d -- -x",
+        ),
+        (
             filled(Topic::Retention, "set", &retention),
             "shoal lifecycle set 'team/*' --keep-last 10 --tags 'pr-*' --tags rc --allow-delete-all",
         ),

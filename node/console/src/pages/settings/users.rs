@@ -4,7 +4,8 @@ use proto::admin::iam::EntityInfo;
 
 use super::form::{DELETION, Field, Form, Input, OF_ROW, OFFERED, field, hidden};
 use super::table::{Cell, Row, Table, action};
-use super::{Listing, TopicTexts};
+use super::{Listing, Outcome, TopicTexts};
+use crate::text::{shorten, visible};
 
 const NAME: Field = hidden("name");
 const PASSWORD: Field =
@@ -60,7 +61,7 @@ pub(super) static TEXTS: TopicTexts = TopicTexts {
         Form {
             name: "disable",
             title: "Disable {name}?",
-            text: "The user keeps everything, but none of its passwords, keys and robots work until it is enabled again.",
+            text: "The user keeps everything, but none of its passwords, keys and own robots work until it is enabled again.",
             command: "shoal user disable",
             fields: &[NAME],
             button: "Disable",
@@ -88,7 +89,7 @@ pub(super) static TEXTS: TopicTexts = TopicTexts {
         },
         Form {
             title: "Delete the user {name}?",
-            text: "This also deletes its permissions, access keys and robots. It cannot be undone.",
+            text: "This also deletes its permissions, access keys and own robots. It cannot be undone.",
             command: "shoal user delete --force",
             fields: &[NAME],
             done: "The user is deleted.",
@@ -131,4 +132,15 @@ pub fn listing(users: &[EntityInfo], now_ms: u64) -> Listing {
         "shoal user list",
         vec![Table { title: "", columns, rows, empty: "There are no users besides root yet." }],
     )
+}
+
+/// `notes` say what happens to the robots that the user made.
+pub fn disabled(user: &str, notes: &[String]) -> Outcome {
+    Outcome {
+        title: format!("{} is disabled", shorten(user)),
+        text: "The user made these robots.".to_owned(),
+        is_good: true,
+        notes: notes.iter().map(|note| visible(note)).collect(),
+        values: Vec::new(),
+    }
 }

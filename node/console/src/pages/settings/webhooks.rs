@@ -4,6 +4,7 @@ use proto::admin::integration::Integration;
 use proto::integration::{EventFormat, Webhook};
 
 use super::form::{DELETION, Form, Input, OF_ROW, OFFERED, field, hidden};
+use super::robots::TEAM;
 use super::table::{Cell, Row, Table, action};
 use super::{Listing, Outcome, TopicTexts};
 use crate::text::shorten;
@@ -39,7 +40,8 @@ pub(super) static TEXTS: TopicTexts = TopicTexts {
                     .input(Input::Words)
                     .argument("--repository {}")
                     .example("team/*")
-                    .hint("Empty: all."),
+                    .hint("Empty: all, or those of the team."),
+                TEAM.hint("Its leads manage the webhook. Empty: your team, if you are a lead."),
                 field("authorization", "Authorization header")
                     .input(Input::Line("password"))
                     .argument("--authorization FILE")
@@ -72,7 +74,9 @@ pub(super) static TEXTS: TopicTexts = TopicTexts {
 pub fn listing(webhooks: &[Integration<Webhook>]) -> Listing {
     let row = |webhook: &Integration<Webhook>| {
         let (name, settings) = ([("name", webhook.name.as_str())], &webhook.settings);
+        let team = webhook.team.as_ref().map(|team| format!("team {team}")).unwrap_or_default();
         let marks = [
+            (!team.is_empty(), "accent", team.as_str()),
             (settings.format == EventFormat::Slack, "", "Slack"),
             (settings.format == EventFormat::EventBridge, "", "EventBridge"),
             (settings.whole_images, "", "whole images"),
@@ -111,6 +115,7 @@ pub fn created(name: &str, secret: String) -> Outcome {
         title: format!("Webhook {}", shorten(name)),
         text: "The receiver can check signatures with this secret. It is not shown again.".to_owned(),
         is_good: true,
+        notes: Vec::new(),
         values: vec![("Secret", secret)],
     }
 }

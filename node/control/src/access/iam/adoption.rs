@@ -7,8 +7,10 @@ use cluster_core::record::{Entity, EntityKind, Redacted};
 use node_core::auth::actor::Actor;
 use node_core::auth::robot::{adopted, credentials};
 use proto::admin::iam::RobotGrant;
+use proto::grant::GrantPattern;
 use proto::identity::AccountId;
 
+use super::robot_owner::{self, RobotOwner};
 use super::{IamRequest, robot};
 use crate::{Control, Error, Result};
 
@@ -31,7 +33,21 @@ pub(crate) async fn create_user(
     control.change_principal(PrincipalCommand::CreateUser(command)).await
 }
 
-/// Creates a robot token of the caller that accepts this name and password. `grants` must not be empty: a token without
+/// Returns the team that [`create_robot`] gives a robot. `None`: it would be the caller's own.
+pub(crate) async fn team_of_robot(
+    control: &Control,
+    actor: &Actor,
+    account: &AccountId,
+    grants: &[RobotGrant],
+) -> Result<Option<GrantPattern>> {
+    robot_owner::team_of_imported(
+        &IamRequest { control, actor: actor.clone(), account: account.clone() },
+        grants,
+    )
+    .await
+}
+
+/// Creates a robot token that accepts this name and password. `grants` must not be empty: a token without
 /// a policy may do all that its owner may.
 pub(crate) async fn create_robot(
     control: &Control,
@@ -42,12 +58,20 @@ pub(crate) async fn create_robot(
     expires_ms: Option<u64>,
 ) -> Result<()> {
     let iam = IamRequest { control, actor: actor.clone(), account: account.clone() };
-    let owner = robot::authorize_creation(&iam, None, &grants)?;
+    let team = robot_owner::team_of_imported(&iam, &grants).await?;
+    let RobotOwner { owner, team } = robot_owner::of_new(&iam, None, team, &grants).await?;
     let policy =
         robot::policy(&iam, None, grants)?.ok_or_else(|| Error::invalid("the robot has no permissions"))?;
     let (id, secret) = adopted(account, name, password);
     let secret_hash = Redacted(credentials(&secret).1);
-    let command =
-        CreateRobotToken { id, owner, name: name.to_owned(), secret_hash, policy: Some(policy), expires_ms };
+    let command = CreateRobotToken {
+        id,
+        owner,
+        name: name.to_owned(),
+        secret_hash,
+        policy: Some(policy),
+        expires_ms,
+        team,
+    };
     control.change_principal(PrincipalCommand::CreateRobotToken(command)).await
 }

@@ -5,7 +5,7 @@ use cluster_core::command::PrincipalCommand;
 use cluster_core::command::principal::{CreateRole, Deletion, TokenChange, UpdateRole};
 use cluster_core::record::{Entity, EntityHead, EntityKind, Person, UserRecord};
 use cluster_core::state::Page;
-use cluster_core::state::principal::{group, policy, role, user};
+use cluster_core::state::principal::{group, password_expiry, policy, role, user};
 use proto::admin::iam::{self, Entities, EntityInfo, IamEntityKind, IamEntityRef, PersonInfo};
 use proto::grant::Grant;
 
@@ -82,6 +82,7 @@ pub(super) async fn get(iam: &IamRequest<'_>, entity_ref: &IamEntityRef) -> IamR
         members: Vec::new(),
         more: false,
         has_password: None,
+        password_ends_ms: None,
         trust_policy: None,
         max_session_seconds: None,
         is_administrator: is_administrator(&reader, &entity)?,
@@ -94,6 +95,9 @@ pub(super) async fn get(iam: &IamRequest<'_>, entity_ref: &IamEntityRef) -> IamR
             entity_document.created_ms = record.head.created_ms;
             entity_document.members = record.groups.iter().map(ToString::to_string).collect();
             entity_document.has_password = Some(record.password_hash.is_some());
+            if let Some(person) = record.person.as_ref().filter(|_| record.password_hash.is_some()) {
+                entity_document.password_ends_ms = password_expiry::end_ms(&reader, person.signed_in_ms)?;
+            }
             entity_document.is_disabled = record.is_disabled;
             entity_document.person = record.person.map(person_info);
         }

@@ -7,10 +7,11 @@ use cluster_core::command::{Command, PrincipalCommand, PrincipalRefusal, Respons
 use cluster_core::format_level::{CONDITIONAL_POLICIES, CONDITIONAL_POLICY_DELETION};
 use cluster_core::record::{Entity, EntityKind, RegistryDocument};
 use cluster_core::state;
-use cluster_core::state::principal::{account, policy};
+use cluster_core::state::principal::{account, policy, user};
 use proto::admin::iam::{GrantInfo, GrantRequest, GrantTarget, Grants, IamEntityKind, IamEntityRef};
+use proto::arn::EntityName;
 use proto::credential::PolicyName;
-use proto::grant::{GRANTS_POLICY, Grant};
+use proto::grant::{GRANTS_POLICY, Grant, Right};
 use proto::identity::{AccountId, RegistryId};
 use proto::settings::DocumentId;
 
@@ -101,17 +102,42 @@ pub(super) fn authorize(
     let verb = if change == Change::Grant { "Put" } else { "Delete" };
     let action = named(&format!("iam:{verb}{}Policy", action_name(principal.kind)))?;
     let entity = iam.entity(kind_of(principal.kind), &principal.name)?;
-    // A grant to herself would outlast the membership in the group from which a team lead has her permission.
-    let is_own = matches!(iam.actor.caller(), Caller::User(_, name) if entity.kind == EntityKind::User && name.name().eq_ignore_ascii_case(entity.name.name()));
-    if is_own
-        && change == Change::Grant
+    if change == Change::Grant
         && is_delegated(iam, grant)?
         && !iam.actor.may(action.clone(), Resource::Entity(entity.clone()))?
+        && let Some(reason) = reason_it_is_her_own(iam, &entity, grant)?
     {
-        return Err(Error::conflict("you have this permission already, and cannot grant it to yourself"));
+        return Err(Error::conflict(reason));
     }
     iam.delegation()?.require(action, Resource::Entity(entity.clone()), is_delegated(iam, grant)?)?;
     Ok(entity)
+}
+
+/// Returns why a lead may not make this grant, if it would outlast the membership from which she has her permission.
+/// She may give `pull` and `push` to her own groups, which are usually her team.
+fn reason_it_is_her_own(iam: &IamRequest<'_>, to: &Entity, grant: &Grant) -> Result<Option<&'static str>> {
+    let Caller::User(account, lead) = iam.actor.caller() else { return Ok(None) };
+    let (reader, is_same) =
+        (iam.control.metadata.read_local()?, |name: &EntityName| name.unique_name() == to.name.unique_name());
+    Ok(match to.kind {
+        EntityKind::User => {
+            is_same(lead).then_some("you have this permission already, and cannot grant it to yourself")
+        }
+        _ if grant.right != Right::Admin => None,
+        EntityKind::Group => {
+            let is_member =
+                user::user(&reader, account, lead)?.is_some_and(|user| user.groups.iter().any(is_same));
+            let present =
+                policy::policies(&reader, to)?.into_iter().flat_map(|(_, text)| Grant::all_in(&text, None));
+            let mut administered =
+                present.filter(|other| other.right == Right::Admin && other.owner == grant.owner);
+            (is_member && !administered.any(|other| other.repositories.includes(grant.repositories.as_str())))
+.then_some("you are in this group, so you cannot grant admin to it: ask an administrator or another lead")
+        }
+        EntityKind::Role => iam.actor.may(named("sts:AssumeRole")?, Resource::Entity(to.clone()))?.then_some(
+            "you may assume this role, so you cannot grant admin to it: ask an administrator or another lead",
+        ),
+    })
 }
 
 /// Lists all grants to a caller that may read all policies, and else those on the repositories that it administers.

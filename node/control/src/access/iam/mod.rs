@@ -8,11 +8,13 @@ mod grant;
 mod key;
 mod policy;
 mod robot;
+mod robot_owner;
 mod simulate;
 mod user;
 mod who_can;
 mod workload;
 
+pub(crate) use self::robot::robot_info;
 pub use super::account_query::AccountQuery;
 use super::delegation::Delegation;
 use crate::{Control, Error, Result};
@@ -64,6 +66,7 @@ async fn dispatch(iam: &IamRequest<'_>, call: IamCall) -> IamResponse {
         C::RevokeSessions { user } => user::revoke_sessions(iam, user.as_deref()).await,
         C::SetUserDisabled { user, is_disabled } => user::set_disabled(iam, &user, is_disabled).await,
         C::LinkUser { user, provider, subject } => user::link(iam, &user, &provider, subject).await,
+        C::UnlinkUser { user } => user::unlink(iam, &user).await,
         C::SetAdministrator { entity, is_administrator } => {
             administrator::set(iam, &entity, is_administrator).await
         }
@@ -79,9 +82,12 @@ async fn dispatch(iam: &IamRequest<'_>, call: IamCall) -> IamResponse {
         C::ListAccessKeys { user } => key::list(iam, user.as_deref()).await,
         C::UpdateAccessKey { user, id, is_active } => key::set(iam, user.as_deref(), &id, is_active).await,
         C::DeleteAccessKey { user, id } => key::delete(iam, user.as_deref(), &id).await,
-        C::CreateRobotToken { user, name, policy, grants, ttl_seconds } => {
-            let owner = robot::authorize_creation(iam, user.as_deref(), &grants)?;
+        C::CreateRobotToken { user, team, name, policy, grants, ttl_seconds } => {
+            let owner = robot_owner::of_new(iam, user.as_deref(), team, &grants).await?;
             robot::create(iam, owner, name, robot::policy(iam, policy, grants)?, ttl_seconds).await
+        }
+        C::TransferRobotToken { user, id, team, grants } => {
+            robot::transfer(iam, (user.as_deref(), &id), team, grants).await
         }
         C::ListManagedRobotTokens {} => robot::list_managed(iam).await,
         C::ListRobotTokens { user } => robot::list(iam, user.as_deref()).await,
@@ -152,13 +158,26 @@ impl IamRequest<'_> {
     /// stored under keys without path and case.
     fn exists(&self, view: &StateReader, entity: &Entity) -> Result<()> {
         let (account, name) = (&entity.account, &entity.name);
-        let exists = match entity.kind {
-            EntityKind::User => user_state::user(view, account, name)?.is_some(),
-            EntityKind::Group => group::group(view, account, name)?.is_some(),
-            EntityKind::Role => role::role(view, account, name)?.is_some(),
+        let exists = |kind| {
+            Ok::<_, Error>(match kind {
+                EntityKind::User => user_state::user(view, account, name)?.is_some(),
+                EntityKind::Group => group::group(view, account, name)?.is_some(),
+                EntityKind::Role => role::role(view, account, name)?.is_some(),
+            })
         };
-        let not_found = Error::NotFound("there is no such user, group or role: create it first");
-        if exists { Ok(()) } else { Err(not_found) }
+        if exists(entity.kind)? {
+            return Ok(());
+        }
+        for (kind, word) in
+            [(EntityKind::Group, "group"), (EntityKind::Role, "role"), (EntityKind::User, "user")]
+        {
+            if exists(kind)? {
+                return Err(Error::NotFoundWithHint(format!(
+                    "{name} is a {word}: where a command takes any kind, write {word}/{name}"
+                )));
+            }
+        }
+        Err(Error::NotFound("there is no such user, group or role: create it first"))
     }
 
     /// Like [`Self::exists`], for the owner of credentials. Root always exists.

@@ -8,10 +8,12 @@ use cluster_core::state;
 use cluster_core::state::principal::robot_token::{self, TokenId};
 use cluster_core::state::principal::user;
 use proto::admin::iam::{RobotGrant, RobotToken, RobotTokenInfo, RobotTokens};
-use proto::grant::Grant;
+use proto::grant::{Grant, GrantPattern};
+use proto::policy::action::ActionName;
 
+use super::robot_owner::{self, RobotOwner, is_delegated, is_own};
 use super::{Error, IamRequest, IamResponse, PAGE_SIZE, Result, named, respond};
-use crate::access::delegation::Delegation;
+
 use crate::random::random;
 use node_core::auth::robot;
 
@@ -34,36 +36,10 @@ pub(super) fn policy(
     })
 }
 
-fn is_own(iam: &IamRequest<'_>, owner: &Owner) -> bool {
-    *iam.actor.caller() == owner.clone().into()
-}
-
-/// Returns the owner of a new token. Users need no Allow for a token of their own that is limited to repositories which
-/// they administer: it can never do more than they can.
-pub(super) fn authorize_creation(
-    iam: &IamRequest<'_>,
-    user: Option<&str>,
-    grants: &[RobotGrant],
-) -> Result<Owner> {
-    let (owner, delegation) = (iam.owner(user)?, iam.delegation()?);
-    let is_covered =
-        !grants.is_empty() && grants.iter().all(|grant| delegation.covers(grant.repositories.as_str()));
-    delegation.require(named("shoal:CreateRobotToken")?, owner.clone(), is_own(iam, &owner) && is_covered)?;
-    Ok(owner)
-}
-
-/// Whether a caller that administers repositories manages this token: its own, or a user's that is limited to them.
-fn is_delegated(iam: &IamRequest<'_>, delegation: &Delegation<'_>, token: &RobotTokenRecord) -> bool {
-    let grants =
-        token.policy.as_deref().filter(|_| token.owner.user().is_some()).and_then(Grant::only_ones_in);
-    let is_covered = grants.is_some_and(|grants| grants.iter().all(|grant| delegation.covers_grant(grant)));
-    delegation.is_any() && (is_own(iam, &token.owner) || is_covered)
-}
-
 /// Creates a robot token. Only this response contains the password.
 pub(super) async fn create(
     iam: &IamRequest<'_>,
-    owner: Owner,
+    RobotOwner { owner, team }: RobotOwner,
     name: String,
     policy: Option<String>,
     ttl_seconds: Option<u64>,
@@ -83,26 +59,62 @@ pub(super) async fn create(
             return Err(Error::Invalid(format!("the lifetime of a robot token is 1 to {MAX_TTL} seconds")));
         }
     };
-    let end_ms =
-        user::credentials_end_ms(&iam.control.metadata.read_local()?, &owner)?.filter(|end_ms| *end_ms > 0);
+    let end_ms = user::credentials_end_ms(&iam.control.metadata.read_local()?, &owner)?
+        .filter(|end_ms| *end_ms > 0 && team.is_none());
     let (id, secret) = (random()?, random()?);
     let (password, hash) = robot::credentials(&secret);
-    let command = CreateRobotToken { id, owner, name, secret_hash: Redacted(hash), policy, expires_ms };
+    let command = CreateRobotToken {
+        id,
+        owner,
+        name,
+        secret_hash: Redacted(hash),
+        policy,
+        expires_ms,
+        team: team.clone(),
+    };
     iam.control.change_principal(PrincipalCommand::CreateRobotToken(command)).await?;
     let expires_ms = expires_ms.into_iter().chain(end_ms).min();
-    respond(&RobotToken { id: robot::format_id(id), user: robot::user_name(id), password, expires_ms })
+    respond(&RobotToken { id: robot::format_id(id), user: robot::user_name(id), password, expires_ms, team })
+}
+
+type Tokens = Vec<(TokenId, RobotTokenRecord)>;
+
+/// Returns the tokens that a request about `owner` can mean, as far as the caller may run `action` on them: first its own
+/// and those that it made for teams, then those of all other teams.
+fn tokens_of(
+    iam: &IamRequest<'_>,
+    reader: &StateReader,
+    owner: &Owner,
+    action: &ActionName,
+) -> Result<[Tokens; 2]> {
+    let (delegation, mut found) = (iam.delegation()?, [Vec::new(), Vec::new()]);
+    let personal = robot_token::robot_tokens_of_owner(reader, owner, None, PAGE_SIZE)?.items;
+    tokio::task::block_in_place(|| {
+        for (id, token) in
+            personal.into_iter().chain(robot_token::robot_tokens_of_teams(reader, &iam.account)?)
+        {
+            if robot_owner::manages(iam, &delegation, action, &token)? {
+                found[usize::from(token.owner != *owner)].push((id, token));
+            }
+        }
+        Ok(found)
+    })
 }
 
 /// Lists the robot tokens without their passwords.
 pub(super) async fn list(iam: &IamRequest<'_>, user: Option<&str>) -> IamResponse {
-    let (owner, delegation) = (iam.owner(user)?, iam.delegation()?);
-    delegation.require(named(LIST_ACTION)?, owner.clone(), is_own(iam, &owner) && delegation.is_any())?;
+    let (owner, delegation, action) = (iam.owner(user)?, iam.delegation()?, named(LIST_ACTION)?);
+    delegation.require(action.clone(), owner.clone(), is_own(iam, &owner) && delegation.is_any())?;
     let reader = iam.control.read().await?;
     iam.owner_exists(&reader, &owner)?;
-    respond_tokens(&reader, robot_token::robot_tokens_of_owner(&reader, &owner, None, PAGE_SIZE)?.items)
+    let [mut tokens, others] = tokens_of(iam, &reader, &owner, &action)?;
+    tokens.extend(
+        others.into_iter().filter(|(_, token)| user.is_none() && is_delegated(iam, &delegation, token)),
+    );
+    respond_tokens(&reader, tokens)
 }
 
-/// Lists the tokens of the account that the caller may list, or manages as an administrator of repositories.
+/// Lists the tokens of the account that the caller may list, or manages as a lead.
 pub(super) async fn list_managed(iam: &IamRequest<'_>) -> IamResponse {
     let (own, delegation, action) = (iam.owner(None)?, iam.delegation()?, named(LIST_ACTION)?);
     delegation.require(action.clone(), own, delegation.is_any())?;
@@ -110,7 +122,7 @@ pub(super) async fn list_managed(iam: &IamRequest<'_>) -> IamResponse {
     tokio::task::block_in_place(|| {
         let mut tokens = Vec::new();
         for (id, token) in robot_token::robot_tokens(&reader, &iam.account, None, usize::MAX)?.items {
-            if iam.actor.may(action.clone(), token.owner.clone())? || is_delegated(iam, &delegation, &token) {
+            if robot_owner::manages(iam, &delegation, &action, &token)? {
                 tokens.push((id, token));
             }
         }
@@ -118,53 +130,94 @@ pub(super) async fn list_managed(iam: &IamRequest<'_>) -> IamResponse {
     })
 }
 
-fn respond_tokens(reader: &StateReader, tokens: Vec<(TokenId, RobotTokenRecord)>) -> IamResponse {
-    let now = state::log_time(reader)?;
-    let to_info = |(id, record): (TokenId, RobotTokenRecord)| {
-        let end_ms = user::credentials_end_ms(reader, &record.owner)?;
-        Ok(RobotTokenInfo {
-            id: robot::format_id(id),
-            name: record.name,
-            created_ms: record.created_ms,
-            // The end of a disabled user's credentials is no time.
-            expires_ms: record.expires_ms.into_iter().chain(end_ms.filter(|end_ms| *end_ms > 0)).min(),
-            is_expired: record.expires_ms.into_iter().chain(end_ms).any(|until| until < now),
-            user: record.owner.user().map(ToString::to_string),
-            policy: record.policy,
-        })
-    };
-    respond(&RobotTokens { tokens: tokens.into_iter().map(to_info).collect::<Result<_>>()? })
+fn respond_tokens(reader: &StateReader, tokens: Tokens) -> IamResponse {
+    let tokens = tokens.into_iter().map(|(id, token)| robot_info(reader, id, token));
+    respond(&RobotTokens { tokens: tokens.collect::<Result<_>>()? })
 }
 
-/// Revokes the token with this id, or else the only one with this name.
-pub(super) async fn revoke(iam: &IamRequest<'_>, user: Option<&str>, id_or_name: &str) -> IamResponse {
+pub(crate) fn robot_info(
+    reader: &StateReader,
+    id: TokenId,
+    token: RobotTokenRecord,
+) -> Result<RobotTokenInfo> {
+    let (end_ms, now_ms) = (user::robot_end_ms(reader, &token)?, state::log_time(reader)?);
+    Ok(RobotTokenInfo {
+        id: robot::format_id(id),
+        name: token.name,
+        created_ms: token.created_ms,
+        // The end of a disabled user's credentials is no time.
+        expires_ms: end_ms.filter(|end_ms| *end_ms > 0).or(token.expires_ms),
+        is_expired: end_ms.is_some_and(|end_ms| end_ms < now_ms),
+        team: token.team,
+        user: token.owner.user().map(ToString::to_string),
+        policy: token.policy,
+    })
+}
+
+/// Returns the token with this id, or else the only one with this name. Fails unless the caller may revoke it.
+async fn find(
+    iam: &IamRequest<'_>,
+    user: Option<&str>,
+    id_or_name: &str,
+) -> Result<(TokenId, RobotTokenRecord)> {
     let (owner, delegation, action) = (iam.owner(user)?, iam.delegation()?, named("shoal:RevokeRobotToken")?);
     let reader = iam.control.metadata.read().await?;
-    let mut tokens = robot_token::robot_tokens_of_owner(&reader, &owner, None, PAGE_SIZE)?.items;
-    if !iam.actor.may(action.clone(), owner.clone())? {
-        tokens.retain(|(_, token)| is_delegated(iam, &delegation, token));
-    }
-    let by_id = robot::parse_id(id_or_name).filter(|wanted| tokens.iter().any(|(id, _)| id == wanted));
-    let named = || tokens.iter().filter(|(_, token)| token.name == id_or_name).map(|(id, _)| *id).collect();
-    let ids: Vec<TokenId> = by_id.map_or_else(named, |id| vec![id]);
-    delegation.require(
-        action,
-        owner.clone(),
-        delegation.is_any() && (is_own(iam, &owner) || !ids.is_empty()),
-    )?;
-    iam.owner_exists(&reader, &owner)?;
-    drop(reader);
-    match ids[..] {
-        [id] => iam.change(PrincipalCommand::RevokeRobotToken { id }).await,
-        [] => Err(Error::NotFound(
+    let [own, mut others] = tokens_of(iam, &reader, &owner, &action)?;
+    others.retain(|_| user.is_none());
+    let wanted = robot::parse_id(id_or_name);
+    let by_id = own.iter().chain(&others).filter(|(id, _)| Some(*id) == wanted).cloned().collect();
+    let by_name = |tokens: Tokens| tokens.into_iter().filter(|(_, token)| token.name == id_or_name).collect();
+    let found: [Tokens; 3] = [by_id, by_name(own), by_name(others)];
+    let mut found = found.into_iter().find(|tokens| !tokens.is_empty()).unwrap_or_default();
+    let Some((id, token)) = found.pop() else {
+        delegation.require(action, owner.clone(), delegation.is_any() && is_own(iam, &owner))?;
+        iam.owner_exists(&reader, &owner)?;
+        return Err(Error::NotFound(
             "this user has no such robot token: see `shoal robot list`, or name the token's user with --of",
-        )),
-        _ => {
-            let ids: Vec<String> = ids.into_iter().map(robot::format_id).collect();
-            Err(Error::Conflict(format!(
-                "several robot tokens have this name, so none was revoked: give one of the ids {}",
-                ids.join(", ")
-            )))
-        }
+        ));
+    };
+    // A Deny on a lead's own user also applies to the tokens of her teams.
+    let is_delegated = is_delegated(iam, &delegation, &token);
+    let resource = if is_delegated && token.team.is_some() {
+        iam.owner(None)?.into()
+    } else {
+        robot_owner::resource(iam, &token)
+    };
+    delegation.require(action, resource, is_delegated)?;
+    if found.is_empty() {
+        return Ok((id, token));
     }
+    let ids: Vec<String> = found.into_iter().map(|(id, _)| id).chain([id]).map(robot::format_id).collect();
+    Err(Error::Conflict(format!(
+        "several robot tokens have this name, so none was changed: give one of the ids {}",
+        ids.join(", ")
+    )))
+}
+
+pub(super) async fn revoke(iam: &IamRequest<'_>, user: Option<&str>, id_or_name: &str) -> IamResponse {
+    let (id, _) = find(iam, user, id_or_name).await?;
+    iam.change(PrincipalCommand::RevokeRobotToken { id }).await
+}
+
+/// Gives a token to a team, with `grants` or else with those that it has.
+pub(super) async fn transfer(
+    iam: &IamRequest<'_>,
+    (user, id_or_name): (Option<&str>, &str),
+    team: Option<GrantPattern>,
+    mut grants: Vec<RobotGrant>,
+) -> IamResponse {
+    const NO_GRANTS: &str = "this token is not limited by grants, but a team's robot must be: give it rights with --pull, --push or --admin";
+    let (id, token) = find(iam, user, id_or_name).await?;
+    if grants.is_empty() {
+        let present = token.policy.as_deref().and_then(Grant::only_ones_in);
+        let present = present.filter(|grants| grants.iter().all(|grant| grant.owner == iam.account));
+        let present = present.ok_or_else(|| Error::invalid(NO_GRANTS))?.into_iter();
+        grants.extend(present.map(|Grant { right, repositories, .. }| RobotGrant { right, repositories }));
+    }
+    let team = team.map_or_else(|| robot_owner::likely_team(iam, &grants), Ok)?;
+    robot_owner::authorize_for_team(iam, &team, &grants).await?;
+    let policy = policy(iam, None, grants)?.ok_or_else(|| Error::invalid(NO_GRANTS))?;
+    let changed = RobotTokenRecord { team: Some(team.clone()), policy: Some(policy.clone()), ..token };
+    iam.control.change_principal(PrincipalCommand::TransferRobotToken { id, team, policy }).await?;
+    respond(&robot_info(&iam.control.metadata.read_local()?, id, changed)?)
 }

@@ -94,6 +94,16 @@ pub(super) async fn link(
     iam.change(PrincipalCommand::LinkUser { account, user: name, person }).await
 }
 
+/// Needs the permission to set the user's password, since that no longer expires afterwards.
+pub(super) async fn unlink(iam: &IamRequest<'_>, user: &str) -> IamResponse {
+    let Entity { account, name, .. } =
+        iam.authorize_entity("iam:UpdateLoginProfile", EntityKind::User, user)?;
+    // Otherwise a person who may set her own password could escape her provider.
+    iam.authorize_entity("iam:UpdateUser", EntityKind::User, user)?;
+    iam.control.require_level(format_level::PASSWORD_EXPIRY).await?;
+    iam.change(PrincipalCommand::UnlinkUser { account, user: name }).await
+}
+
 pub(super) async fn add_to_group(iam: &IamRequest<'_>, user: &str, group: &str) -> IamResponse {
     set_membership(iam, "iam:AddUserToGroup", (user, group), Membership::Member).await
 }

@@ -1,10 +1,12 @@
-//! Lists the users, roles and accounts that have a right on a repository. Uses the same decision as their requests
+//! Lists the users, roles, teams' robots and accounts that have a right on a repository. Uses the same decision as their requests
 //! would get.
 
 use cluster::StateReader;
 use cluster_core::access::{Action, Caller, Permission, Resource};
 use cluster_core::key::RepositoryId;
-use cluster_core::state::principal::{account, role, user};
+use cluster_core::state;
+use cluster_core::state::principal::{account, robot_token, role, user};
+use node_core::auth::{AuthMethod, Identity, robot};
 use proto::admin::iam::{AllowedPrincipal, AllowedPrincipals, WhoCanRequest};
 use proto::arn::SessionName;
 use proto::grant::Right;
@@ -67,11 +69,15 @@ struct RightsCheck<'a> {
 impl RightsCheck<'_> {
     /// Adds the caller to `allowed` if it has all `permissions`.
     fn check_caller(&self, caller: Caller, name: String, allowed: &mut Vec<AllowedPrincipal>) -> Result<()> {
+        self.check(&Identity::of(caller, AuthMethod::Anonymous), name, allowed)
+    }
+
+    fn check(&self, identity: &Identity, name: String, allowed: &mut Vec<AllowedPrincipal>) -> Result<()> {
         let mut reason = String::new();
         for permission in &self.permissions {
-            let explanation = self.iam.control.node.authorizer.explain(
+            let explanation = self.iam.control.node.authorizer.explain_for(
                 self.reader,
-                caller.clone(),
+                identity,
                 permission,
                 time_conditions(),
             )?;
@@ -85,7 +91,7 @@ impl RightsCheck<'_> {
         Ok(())
     }
 
-    /// Checks anonymous callers, root, roles and other accounts.
+    /// Checks anonymous callers, root, roles, the robots of teams and other accounts.
     fn check_other_principals(&self, allowed: &mut Vec<AllowedPrincipal>) -> Result<()> {
         let account = &self.iam.account;
         self.check_caller(Caller::Anonymous, "everybody".to_owned(), allowed)?;
@@ -95,6 +101,13 @@ impl RightsCheck<'_> {
             let (role_name, session) = (format!("role/{role}"), SessionName::new(&role, "who-can"));
             let name = session.map_err(Error::invalid)?;
             self.check_caller(Caller::Session { account: account.clone(), role, name }, role_name, allowed)?;
+        }
+        let now_ms = state::log_time(self.reader)?;
+        for (id, token) in robot_token::robot_tokens_of_teams(self.reader, account)? {
+            if token.expires_ms.is_none_or(|end_ms| now_ms <= end_ms) {
+                let identity = robot::identity(id, &token);
+                self.check(&identity, identity.short_name(), allowed)?;
+            }
         }
         for (other, _) in account::accounts(self.reader, None, MAX_ROLES_AND_ACCOUNTS)?.items {
             if other != *account {

@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
-use cluster_core::state;
 use macros::boxed;
 use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
 use tokio::time::Instant;
 
-use super::{keys, registry_of};
+use super::{keys, of_all_accounts};
 use crate::Control;
 
 const READ_INTERVAL: Duration = Duration::from_secs(3600);
@@ -39,15 +38,8 @@ impl PeriodicTask for ProviderKeyRefresh {
         if self.last_run.is_some_and(|last| last.elapsed() < READ_INTERVAL) {
             return Ok(());
         }
-        let (control, mut providers) = (&self.control, Vec::new());
-        let reader = control.metadata.read().await?;
-        for registry in state::document::registries(&reader)? {
-            if registry == registry_of(control, &registry.account) {
-                providers
-                    .extend(control.node.authenticator.tokens.providers.all(&reader, &registry.account)?);
-            }
-        }
-        drop(reader);
+        let control = &self.control;
+        let providers = of_all_accounts(control, &control.metadata.read().await?)?;
         let mut result = Ok(());
         for provider in providers.iter().filter(|provider| provider.stored.endpoints.is_some()) {
             result = result.and(keys(control).refresh(provider).await);

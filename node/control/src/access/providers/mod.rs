@@ -2,18 +2,24 @@
 
 pub mod key_refresh;
 pub mod links;
+pub mod password_expiry;
 mod settings;
 pub mod sign_in;
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use cluster::StateReader;
 use cluster_core::access::Resource;
 use cluster_core::format_level;
+use cluster_core::majority_time::MAX_DIFFERENCE_MS;
 use cluster_core::record::RegistryDocument;
+use cluster_core::state;
 use macros::boxed;
 use node_core::auth::actor::Actor;
 use node_core::auth::provider::{Provider, ProviderClient, StoredProvider};
 use node_core::auth::provider_keys::{KeyReadError, ProviderKeys};
+use node_core::telemetry::log::now_ms;
 use proto::admin::providers::{ProviderInfo, ProviderRef, ProviderSettings, Providers};
 use proto::identity::{AccountId, RegistryId};
 use proto::oidc::ProviderName;
@@ -188,7 +194,7 @@ pub async fn update(
     change(control, actor, &account, &name, |current| {
         // Links and a logout of the meantime stay.
         let generation = if current.issuer == new.issuer { current.generation } else { new_generation()? };
-        Ok(StoredProvider { links: current.links, generation, ..new.clone() })
+        Ok(StoredProvider { links: current.links, generation, logout_s: current.logout_s, ..new.clone() })
     })
     .await
 }
@@ -226,7 +232,7 @@ pub async fn refresh(
     info(&account, control.documents(actor, &registry_of(control, &account)).get(&document_id(&name)?).await?)
 }
 
-/// Ends all sessions and tokens that began at the provider.
+/// Ends all sessions and tokens that began at the provider, and those that it has signed so far.
 #[boxed]
 pub async fn logout(
     control: &Control,
@@ -235,10 +241,44 @@ pub async fn logout(
     ProviderRef { name }: ProviderRef,
 ) -> Result<ProviderInfo> {
     let account = authorize(actor, query, UPDATE_ACTION, Some(&name))?;
-    change(control, actor, &account, &name, |current| {
-        Ok(StoredProvider { generation: new_generation()?, ..current })
+    // The cluster's time can be a second late. The provider's clock is more like this node's.
+    let cluster_ms = control.registry.clock.now_ms();
+    let logout_ms = now_ms().clamp(cluster_ms, cluster_ms + MAX_DIFFERENCE_MS);
+    let info = change(control, actor, &account, &name, |current| {
+        Ok(StoredProvider { generation: new_generation()?, logout_s: Some(logout_ms / 1000), ..current })
     })
-    .await
+    .await?;
+    // Tokens have whole seconds. One that is signed after this call must be of a later second.
+    tokio::time::sleep(Duration::from_millis(1000 - logout_ms % 1000)).await;
+    Ok(info)
+}
+
+/// Returns the providers of all accounts.
+fn of_all_accounts(control: &Control, reader: &StateReader) -> Result<Vec<Arc<Provider>>> {
+    let mut providers = Vec::new();
+    for registry in state::document::registries(reader)? {
+        if registry == registry_of(control, &registry.account) {
+            providers.extend(control.node.authenticator.tokens.providers.all(reader, &registry.account)?);
+        }
+    }
+    Ok(providers)
+}
+
+/// Dates the logouts that lie in the future now. Otherwise they would end all tokens until then.
+pub(crate) async fn redate_logouts(control: &Control, actor: &Actor, now_s: u64) -> Result<()> {
+    let providers = of_all_accounts(control, &control.metadata.read().await?)?;
+    for provider in providers.iter().filter(|provider| provider.stored.logout_s > Some(now_s)) {
+        let redate = |current| Ok(StoredProvider { logout_s: Some(now_s), ..current });
+        change(control, actor, &provider.account, &provider.name, redate).await?;
+    }
+    Ok(())
+}
+
+/// Reads a provider's keys because an edge has met an unknown one. Returns whether the state has them now.
+#[boxed]
+pub async fn read_keys_for_edge(control: &Control, account: &AccountId, name: &ProviderName) -> Result<bool> {
+    control.refuse_on_edge()?;
+    Ok(keys(control).read_for_edge(account, name).await?)
 }
 
 #[derive(Debug, Deserialize, JsonSchema)]

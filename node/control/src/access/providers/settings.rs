@@ -88,6 +88,7 @@ pub(super) async fn resolve(
         client,
         links: Vec::new(),
         generation: new_generation()?,
+        logout_s: None,
     })
 }
 

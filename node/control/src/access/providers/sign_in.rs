@@ -88,6 +88,9 @@ struct Flow {
     destination: String,
     /// The cluster's time in seconds since 1970.
     began_s: u64,
+    /// Whether the request has the scope `groups` only because the provider lists it.
+    #[serde(default)]
+    guesses_groups_scope: bool,
 }
 
 pub struct ProviderRedirect {
@@ -104,6 +107,12 @@ pub struct Callback<'a> {
     pub issuer: &'a str,
     pub error: &'a str,
     pub error_description: &'a str,
+}
+
+pub enum Finished {
+    SignedIn(SignedIn),
+    /// The browser has to go to the provider once more.
+    Again(ProviderRedirect),
 }
 
 pub struct SignedIn {
@@ -151,14 +160,21 @@ pub async fn begin(
     name: &ProviderName,
     destination: &str,
 ) -> Result<ProviderRedirect, SignInError> {
-    counted(control, name, redirect(control, account, name, destination).await)
+    counted(control, name, redirect(control, (account, name), destination, Scopes::Guessed).await)
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Scopes {
+    /// Also `groups`, if the provider lists it.
+    Guessed,
+    Configured,
 }
 
 async fn redirect(
     control: &Control,
-    account: &AccountId,
-    name: &ProviderName,
+    (account, name): (&AccountId, &ProviderName),
     destination: &str,
+    wanted: Scopes,
 ) -> Result<ProviderRedirect, SignInError> {
     let provider = for_people(control, account, name).await?;
     let (client, endpoints) = client_and_endpoints(&provider)?;
@@ -173,16 +189,13 @@ async fn redirect(
         verifier: secret()?,
         destination: if destination.len() <= MAX_DESTINATION_SIZE { destination } else { "/" }.to_owned(),
         began_s: control.node.authenticator.tokens.now_s(),
+        guesses_groups_scope: wanted == Scopes::Guessed
+            && endpoints.has_groups_scope
+            && !client.scopes.iter().any(|scope| scope == "groups"),
     };
     let mut scopes = vec!["openid", "profile", "email"];
-    scopes.extend(endpoints.has_groups_scope.then_some("groups"));
-    scopes.extend(
-        client
-            .scopes
-            .iter()
-            .map(String::as_str)
-            .filter(|scope| !endpoints.has_groups_scope || *scope != "groups"),
-    );
+    scopes.extend(flow.guesses_groups_scope.then_some("groups"));
+    scopes.extend(client.scopes.iter().map(String::as_str));
     let mut url: Url =
         endpoints.authorization.as_deref().unwrap_or_default().parse().map_err(Error::invalid)?;
     url.query_pairs_mut().extend_pairs([
@@ -209,12 +222,18 @@ pub async fn finish(
     name: &ProviderName,
     flow: &str,
     callback: Callback<'_>,
-) -> Result<SignedIn, SignInError> {
+) -> Result<Finished, SignInError> {
     let signed_in = async {
         let flow = read_flow(control, name, flow, &callback).await?;
         let provider = for_people(control, &flow.account, name).await?;
         if !callback.issuer.is_empty() && callback.issuer != provider.stored.issuer {
             return Err(SignInError::StartAgain("another provider has answered than the one that was asked"));
+        }
+        // Keycloak lists all scopes of its realm, and refuses those that are not assigned to the client.
+        if callback.error == "invalid_scope" && flow.guesses_groups_scope {
+            return redirect(control, (&flow.account, name), &flow.destination, Scopes::Configured)
+                .await
+                .map(Finished::Again);
         }
         if !callback.error.is_empty() {
             let reason = if callback.error_description.is_empty() {
@@ -235,7 +254,7 @@ pub async fn finish(
         );
         let token = token.map_err(|_| Error::Unavailable("a session cannot be started now"))?;
         control.node.metrics.requests.sign_on.sign_ins.count("signed_in");
-        Ok(SignedIn { token, seconds, destination: flow.destination })
+        Ok(Finished::SignedIn(SignedIn { token, seconds, destination: flow.destination }))
     };
     counted(control, name, signed_in.await)
 }

@@ -26,9 +26,10 @@ use serde_json::Value;
 
 use super::error::ImportResult;
 use super::source::Source;
+use crate::access::iam::adoption;
 use crate::{Control, Error, Result};
 use retention::ZotStorage;
-use setting::Translation;
+use setting::{Setting, Translation};
 
 pub(super) async fn import(
     control: &Control,
@@ -52,8 +53,14 @@ pub(super) async fn import(
     settings.sort_by_key(|(_, setting)| setting.kind());
     let (mut translated, mut unprotected) = (Vec::new(), Vec::new());
     for (item, setting) in settings {
-        let ((summary, document), (_, kind)) = (store::describe(&setting), setting.kind());
+        let ((mut summary, document), (_, kind)) = (store::describe(&setting), setting.kind());
         let exists = store::exists(control, &source.registry_id, &item, &setting).await?;
+        if let (Setting::Robot { grants, .. }, false) = (&setting, exists) {
+            summary += &match adoption::team_of_robot(control, actor, &source.registry_id.account, grants).await? {
+Some(team) => format!("; for the team {team}"),
+None => "; your own token, which ends with your user, or 90 days after your last sign-in: see `shoal robot transfer`".to_owned(),
+};
+        }
         let failure = match request.apply && !exists {
             false => None,
             true if setting.is_permission_on(&unprotected) => {

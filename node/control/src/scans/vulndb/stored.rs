@@ -17,6 +17,7 @@ use proto::settings::DocumentId;
 use serde::{Deserialize, Serialize};
 
 use crate::documents::{Document, stored_as_json};
+use crate::job_run::clock::due_ms;
 
 /// Name under which the server of OSV is checked as long as no ecosystem is needed.
 pub(super) const OSV: &str = "OSV";
@@ -178,7 +179,11 @@ impl StoredUpdates {
 
     fn is_due(&self, now_ms: u64) -> bool {
         let retries = self.sources.values().filter_map(|source| Some(source.failure.as_ref()?.retry_ms));
-        self.has_open_requests() || retries.chain(self.next_regular_ms()).any(|due_ms| due_ms <= now_ms)
+        let regular_ms = self
+            .next_regular_ms()
+            .zip(self.updated_ms)
+            .map(|(next_ms, last_ms)| due_ms(last_ms, next_ms, now_ms));
+        self.has_open_requests() || retries.chain(regular_ms).any(|due_ms| due_ms <= now_ms)
     }
 
     /// Returns the names of all sources in use. `present` are the ecosystems of the data set.

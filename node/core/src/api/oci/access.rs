@@ -11,6 +11,7 @@ use super::mirror;
 use super::operation::{MAX_SOURCES, MAX_TAGS_PER_PUSH, Operation, UploadVerb};
 use super::request::{OciRequest, host};
 use crate::api::observe::{Refusal, record_user};
+use crate::auth::authority::NoAuthority;
 use crate::auth::authorizer::AccessResult;
 use crate::auth::token::SERVICE;
 use crate::auth::{AuthError, Identity};
@@ -23,7 +24,15 @@ pub(super) async fn authorize(request: &OciRequest<'_>, operation: &Operation) -
     let identity =
         match api.authenticator.authenticate(&parts.headers, (*connection).into(), registry_id).await {
             Ok(identity) => identity,
-            Err(error @ (AuthError::Throttled | AuthError::Unavailable(_) | AuthError::ProviderDown(_))) => {
+            Err(AuthError::NoAuthority(NoAuthority::OldPolicies)) if is_public(request, operation)? => {
+                Identity::ANONYMOUS
+            }
+            Err(
+                error @ (AuthError::Throttled
+                | AuthError::Unavailable(_)
+                | AuthError::ProviderDown(_)
+                | AuthError::NoAuthority(_)),
+            ) => {
                 return Err(error.into());
             }
             Err(error) => {
@@ -37,6 +46,11 @@ pub(super) async fn authorize(request: &OciRequest<'_>, operation: &Operation) -
         };
     check_access(request, operation, &identity).inspect_err(|_| record_user(&identity.name()))?;
     Ok(identity)
+}
+
+fn is_public(request: &OciRequest<'_>, operation: &Operation) -> OciResult<bool> {
+    let result = request.check_identity(&Identity::ANONYMOUS, action(operation), operation.repository())?;
+    Ok(result == AccessResult::Allowed)
 }
 
 fn has_bearer_token(headers: &HeaderMap) -> bool {
@@ -247,6 +261,7 @@ impl From<AuthError> for OciError {
                 .remedy(Refusal::TRUST_PROXY),
             AuthError::Unavailable(error) => error.into(),
             AuthError::ProviderDown(message) => OciError::unavailable(message),
+            AuthError::NoAuthority(reason) => OciError::unavailable(reason.message()),
             _ => Self::new(Code::Unauthorized, error.to_string()),
         }
     }

@@ -4,9 +4,14 @@ use std::sync::Arc;
 
 use axum::extract::{Path, Request, State};
 use axum::response::Response;
+use cluster::ReadError;
+use cluster_core::access::{Action, Permission, Resource};
 
+use super::error::{Code, OciError};
 use super::request::{OciRequest, OciState};
 use super::{blob, metering, reply};
+use crate::auth::Download;
+use crate::auth::authorizer::AccessResult;
 
 /// Serves a layer to any client that has its URL.
 pub(super) async fn serve_layer(
@@ -17,10 +22,24 @@ pub(super) async fn serve_layer(
     let (parts, _) = request.into_parts();
     let work = async {
         let oci_request = OciRequest::begin(&api, &parts)?;
-        let (repository, digest) = {
-            let reader = api.registry.metadata.read_local()?;
-            api.authenticator.tokens.verify_download(&reader, &token)?
-        };
+        let verified = api.authenticator.verify_download(&token, oci_request.connection.into()).await;
+        let Download { repository, digest, requester } = verified?;
+        if let Some((identity, client)) = requester {
+            let permission =
+                Permission::for_action(Action::ReadBlob, Resource::Repository(repository.clone()));
+            let result = api.authorizer.authorize(
+                &api.registry.metadata.read_local()?,
+                &identity,
+                client,
+                &permission,
+            );
+            if result.map_err(ReadError::from)? != AccessResult::Allowed {
+                return Err(OciError::new(
+                    Code::Denied,
+                    "the caller that asked for this address may no longer read the layer",
+                ));
+            }
+        }
         let result = blob::download(&oci_request, &repository, digest).await;
         metering::count_response(&oci_request, &repository, false, &result);
         result

@@ -12,14 +12,13 @@ use cluster_core::access::Action;
 use proto::identity::NodeId;
 use proto::name::Reference;
 
-use super::access::action;
 use super::error::{OciError, OciResult};
 use super::operation::Operation;
 use super::request::OciRequest;
 use super::{outbox, reply};
-use crate::auth::Identity;
+
 use crate::auth::authorizer::AccessResult;
-use crate::registry::edge::{Audience, CutOff, Edge, ReadConsistency, RequestKind};
+use crate::registry::edge::{CutOff, Edge, ReadConsistency, RequestKind};
 
 /// Response header: the response reflects all log entries up to this index.
 const INDEX_HEADER: HeaderName = HeaderName::from_static("shoal-index");
@@ -79,9 +78,8 @@ async fn check_consistency(
     operation: &Operation,
 ) -> OciResult<ReadConsistency> {
     let Some(kind) = request_kind(operation) else { return Ok(ReadConsistency::Current) };
-    let audience = audience(request, operation)?;
+
     if is_local_only(request, operation)? {
-        edge.check_consistency(RequestKind::Content, audience).await?;
         return Ok(ReadConsistency::LocalOnly);
     }
     // Clients that push first read the tag with `HEAD`. An outdated response does no harm there.
@@ -90,9 +88,9 @@ async fn check_consistency(
         && edge.accepts_pushes()
         && request.check(Action::PutManifest, operation.repository())? == AccessResult::Allowed;
     if !precedes_push {
-        return Ok(edge.check_consistency(kind, audience).await?);
+        return Ok(edge.check_consistency(kind).await?);
     }
-    Ok(match edge.check_consistency(RequestKind::Push, audience).await? {
+    Ok(match edge.check_consistency(RequestKind::Push).await? {
         ReadConsistency::Current => ReadConsistency::Current,
         ReadConsistency::Stale(_) | ReadConsistency::LocalOnly => ReadConsistency::Stale(edge.age()),
     })
@@ -128,11 +126,6 @@ fn request_kind(operation: &Operation) -> Option<RequestKind> {
         }
         Operation::DeleteBlob(..) | Operation::DeleteManifest(..) => Some(RequestKind::Change),
     }
-}
-
-fn audience(request: &OciRequest<'_>, operation: &Operation) -> OciResult<Audience> {
-    let result = request.check_identity(&Identity::ANONYMOUS, action(operation), operation.repository())?;
-    Ok(if result == AccessResult::Allowed { Audience::Public } else { Audience::Private })
 }
 
 /// Returns the node that answers instead of this edge: the leader, for changes. Requests about an existing upload are

@@ -24,8 +24,8 @@ pub(super) async fn exchange(request: &OciRequest<'_>, form: &Query<'_>) -> OciR
     };
     let token = Secret::new(token.to_owned());
     let assumed =
-        api.authenticator.assume_role(role, &token, (*connection).into(), &registry_id.account).await;
-    let assumed = assumed.map_err(|error| refuse(api, error.into()))?;
+        api.authenticator.accept_exchange(role, &token, (*connection).into(), &registry_id.account).await;
+    let assumed = assumed.map_err(|error| refuse(api, error))?;
     // A text that is no number counts as 0, which is too short.
     let seconds = assumed.session_seconds(form.get("expires_in").map(|text| text.parse().unwrap_or(0)));
     let seconds = seconds.map_err(|range| OciError::bad_request(format!("expires_in must be {range}")))?;

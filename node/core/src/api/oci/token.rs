@@ -19,6 +19,7 @@ use super::request::{OciRequest, OciState};
 use super::token_reply::{not_issued, refuse, token_response};
 use super::{mirror, sign_in};
 use crate::api::body::read_all;
+use crate::auth::authority::NoAuthority;
 use crate::auth::authorizer::AccessResult;
 use crate::auth::login::{self, Login};
 use crate::auth::scope::Grant;
@@ -39,11 +40,29 @@ pub(super) async fn handle(api: &OciState, parts: &Parts, body: Body) -> OciResu
     if let Some(issued) = issued_by_leader(request, &body).await {
         return Ok(issued);
     }
+    match api.authenticator.authority.check().await {
+        Ok(()) => {}
+        Err(NoAuthority::OldPolicies) => return for_public_pulls(request, &body),
+        Err(removed) => return Err(AuthError::from(removed).into()),
+    }
     match parts.method {
         Method::GET => get(request).await,
         Method::POST => post(request, &body).await,
         _ => Err(OciError::new(Code::Unsupported, "use GET or POST").header(header::ALLOW, "GET, POST")),
     }
+}
+
+/// Answers at an edge that accepts no login. Clients need a token even for what everybody may pull, so they get that of
+/// an anonymous caller, if it allows anything.
+fn for_public_pulls(request: &OciRequest<'_>, form: &[u8]) -> OciResult {
+    let is_post = request.parts.method == Method::POST;
+    let parameters =
+        Query::parse(if is_post { std::str::from_utf8(form).ok() } else { request.parts.uri.query() });
+    let reader = request.state.registry.metadata.read_local()?;
+    if allowed_grants(request, &reader, &Identity::ANONYMOUS, &parameters)?.is_empty() {
+        return Err(AuthError::from(NoAuthority::OldPolicies).into());
+    }
+    issue(request, &Identity::ANONYMOUS, &parameters, IssuedTokens::AccessOnly)
 }
 
 /// On an edge, returns the leader's response if the leader can be reached. Tokens that an edge signs are valid on that
@@ -108,8 +127,7 @@ async fn post(request: &OciRequest<'_>, form: &[u8]) -> OciResult {
             api.authenticator.log_in(user, &password, (*connection).into(), registry_id).await
         }
         Some("refresh_token") => {
-            let reader = api.registry.metadata.read_local()?;
-            api.authenticator.tokens.verify_refresh(&reader, form.get("refresh_token").unwrap_or_default())
+            api.authenticator.refresh(form.get("refresh_token").unwrap_or_default()).await
         }
         Some(TOKEN_EXCHANGE) => return sign_in::exchange(request, &form).await,
         Some("authorization_code") => return sign_in::redeem(request, &form).await,

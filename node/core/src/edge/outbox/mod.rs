@@ -27,7 +27,7 @@ use proto::name::Reference;
 use proto::text_file;
 
 use crate::adapters::request_forwarder::RequestForwarder;
-use crate::registry::edge::{Audience, Edge, ReadConsistency, RequestKind};
+use crate::registry::edge::{Edge, ReadConsistency, RequestKind};
 use crate::registry::outbox::{Outbox, OutboxError, PushRefusal, QueuedPush};
 use crate::tasks::{PeriodicTask, RunsOn, TaskResult};
 use crate::telemetry::log::error_chain;
@@ -100,9 +100,7 @@ impl OutboxDelivery {
         if self.outbox.stats().bytes == 0 {
             return Ok(());
         }
-        if self.edge.check_consistency(RequestKind::Change, Audience::Private).await
-            != Ok(ReadConsistency::Current)
-        {
+        if self.edge.check_consistency(RequestKind::Change).await != Ok(ReadConsistency::Current) {
             return Err(DeliveryError::Unreachable);
         }
         self.outbox.expire().await?;

@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use cluster_core::key::RepositoryId;
 use cluster_core::record::ManifestRecord;
+use cluster_core::record::RewindRecord;
 use cluster_core::state::image::ImageCursor;
 use cluster_core::state::{self, Page, StateResult};
 use cluster_core::view::{ReverseView, View};
@@ -35,6 +36,8 @@ struct BlobIndex {
     pairs: BTreeSet<(u64, Arc<ImageCursor>)>,
     /// Log time of the last update. More images may have been pushed within that millisecond.
     updated_ms: u64,
+    /// See [`state::last_rewind`], after which pushes have other times.
+    rewind: Option<RewindRecord>,
     /// Whether images were left out for lack of room.
     is_partial: bool,
 }
@@ -56,7 +59,9 @@ impl BlobIndexes {
         blob: &Digest,
     ) -> StateResult<Page<Digest>, V> {
         // After an error, the index is dropped.
-        let mut index = self.repositories.pop(repository).unwrap_or_default();
+        let rewind = state::last_rewind(view)?;
+        let known = self.repositories.pop(repository).filter(|index| index.rewind == rewind);
+        let mut index = known.unwrap_or_else(|| BlobIndex { rewind, ..BlobIndex::default() });
         // Half of the room, so that the index of a large repository can grow before it is dropped and built again.
         index.add_new_images(view, repository, self.max_pairs / 2)?;
         let (mut items, more) = (index.images(blob), index.is_partial);

@@ -30,7 +30,7 @@ pub(super) async fn change(request: &PageRequest, form: &FilledForm) -> Result<C
     }?;
     let title = "The gate is saved, but does not work yet".to_owned();
     Ok(gates.warning.map_or(Change::Done, |text| {
-        Change::Show(Outcome { title, text, is_good: false, values: Vec::new() })
+        Change::Show(Outcome { title, text, is_good: false, notes: Vec::new(), values: Vec::new() })
     }))
 }
 

@@ -1,6 +1,7 @@
 //! `/settings/quotas`.
 
 use ::console::pages::settings::{FilledForm, Listing, quotas as page};
+use cluster_core::access::Action;
 use control::repositories::quotas::{self, QuotaQuery};
 use control::{Error, Result};
 use proto::admin::quota::NewQuota;
@@ -9,6 +10,8 @@ use proto::settings::Quota;
 use super::{Change, PageRequest};
 
 pub(super) async fn list(request: &PageRequest) -> Result<Listing> {
+    // Each row has links that change it. A lead finds her quota on her team's page.
+    request.actor.require_on_cluster(Action::ManageCluster)?;
     let query = QuotaQuery { registry: request.registry_name(), repository: None };
     Ok(page::listing(&quotas::list(request.control(), &request.actor, query).await?))
 }

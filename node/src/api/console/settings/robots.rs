@@ -3,7 +3,7 @@
 use ::console::pages::settings::{FilledForm, Listing, robots};
 use control::Result;
 use node_core::telemetry::log::now_ms;
-use proto::admin::iam::{IamCall, RobotGrant, RobotTokens};
+use proto::admin::iam::{IamCall, RobotGrant, RobotTokenInfo, RobotTokens};
 
 use super::{Change, PageRequest, call, change_account, parse, parse_optional};
 
@@ -15,12 +15,17 @@ pub(super) async fn list(request: &PageRequest) -> Result<Listing> {
 }
 
 pub(super) async fn change(request: &PageRequest, form: &FilledForm) -> Result<Change> {
+    let (user, id, team) = (form.optional("user"), form.get("id").to_owned(), parse_optional(form, "team")?);
     if form.form.name == "revoke" {
-        let (user, id) = (form.optional("user"), form.get("id").to_owned());
         return change_account(request, IamCall::RevokeRobotToken { user, id }).await;
+    }
+    if form.form.name == "transfer" {
+        let transfer = IamCall::TransferRobotToken { user, id, team, grants: Vec::new() };
+        return call(request, transfer).await.map(|_: RobotTokenInfo| Change::Done);
     }
     let create = IamCall::CreateRobotToken {
         user: None,
+        team,
         name: form.get("name").to_owned(),
         policy: None,
         grants: vec![RobotGrant {

@@ -3,7 +3,7 @@
 use ::console::pages::settings::{FilledForm, ListQuery, Listing, users};
 use control::{Error, Result};
 use node_core::telemetry::log::now_ms;
-use proto::admin::iam::{Entities, EntityInfo, IamCall, IamEntityKind, IamEntityRef};
+use proto::admin::iam::{Entities, EntityInfo, IamCall, IamEntityKind, IamEntityRef, RobotTokens};
 
 use super::{Change, NO_SUCH_CHANGE, PageRequest, call, change_account};
 
@@ -46,12 +46,20 @@ pub(super) async fn change(request: &PageRequest, form: &FilledForm) -> Result<C
             entity: IamEntityRef { kind: KIND, name },
             is_administrator: change == "promote",
         },
-        change @ ("disable" | "enable") => {
-            IamCall::SetUserDisabled { user: name, is_disabled: change == "disable" }
-        }
+        "disable" => return disable(request, name).await,
+        "enable" => IamCall::SetUserDisabled { user: name, is_disabled: false },
         "logout" => IamCall::RevokeSessions { user: Some(name) },
         "delete" => IamCall::Delete { kind: KIND, name, force: true },
         _ => return Err(NO_SUCH_CHANGE),
     };
     change_account(request, call).await
+}
+
+/// Disables a user, and names the robots that it made.
+async fn disable(request: &PageRequest, user: String) -> Result<Change> {
+    let robots = call::<RobotTokens>(request, IamCall::ListRobotTokens { user: Some(user.clone()) }).await;
+    let notes = robots.map(|robots| robots.notes_on_disabling(&user)).unwrap_or_default();
+    let done =
+        change_account(request, IamCall::SetUserDisabled { user: user.clone(), is_disabled: true }).await?;
+    Ok(if notes.is_empty() { done } else { Change::Show(users::disabled(&user, &notes)) })
 }

@@ -6,7 +6,7 @@ use control::integrations::{self, RegistryQuery};
 use proto::admin::integration::{CreateIntegration, IntegrationRef};
 use proto::integration::{EventFormat, ImageFilter, Webhook};
 
-use super::{Change, PageRequest};
+use super::{Change, PageRequest, parse_optional};
 
 pub(super) async fn list(request: &PageRequest) -> Result<Listing> {
     let query = RegistryQuery { registry: request.registry_name() };
@@ -29,7 +29,12 @@ pub(super) async fn change(request: &PageRequest, form: &FilledForm) -> Result<C
             let created = integrations::set(
                 control,
                 actor,
-                CreateIntegration { registry, name, settings: webhook(form) },
+                CreateIntegration {
+                    registry,
+                    name,
+                    settings: webhook(form),
+                    team: parse_optional(form, "team")?,
+                },
             )
             .await?;
             Ok(created

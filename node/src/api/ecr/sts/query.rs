@@ -72,6 +72,9 @@ impl From<SignatureError> for StsError {
         match error {
             SignatureError::Refused(error) => error.into(),
             SignatureError::Expired => Self(StatusCode::BAD_REQUEST, "ExpiredToken", error.to_string()),
+            SignatureError::NoAuthority(reason) => {
+                Self(StatusCode::SERVICE_UNAVAILABLE, "ServiceUnavailable", reason.to_string())
+            }
             SignatureError::NoSecret(error @ SecretsError::KeyLost) => {
                 Self(StatusCode::FORBIDDEN, "InvalidClientTokenId", error.to_string())
             }

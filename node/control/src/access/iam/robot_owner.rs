@@ -1,0 +1,156 @@
+//! Decides whether a robot token belongs to a user or a team, and who may manage it.
+
+use cluster_core::access::Resource;
+use cluster_core::format_level;
+use cluster_core::record::{Owner, RobotTokenRecord};
+use cluster_core::state::{self, delegation};
+use proto::admin::iam::RobotGrant;
+use proto::grant::{Grant, GrantPattern};
+use proto::policy::action::ActionName;
+
+use super::{Error, IamRequest, Result, named};
+use crate::access::delegation::Delegation;
+
+const CREATE_ACTION: &str = "shoal:CreateRobotToken";
+/// A team's robot has permissions of its own, as a role has. So others than its leads need this action too.
+const GRANT_ACTION: &str = "iam:PutRolePolicy";
+
+/// See [`RobotTokenRecord`].
+pub(super) struct RobotOwner {
+    pub(super) owner: Owner,
+    pub(super) team: Option<GrantPattern>,
+}
+
+pub(super) fn is_own(iam: &IamRequest<'_>, owner: &Owner) -> bool {
+    *iam.actor.caller() == owner.clone().into()
+}
+
+fn patterns(grants: &[RobotGrant]) -> Vec<GrantPattern> {
+    grants.iter().map(|grant| grant.repositories.clone()).collect()
+}
+
+fn account(iam: &IamRequest<'_>) -> Resource {
+    Resource::Account(iam.account.clone())
+}
+
+/// Whether the caller leads the team, and no Deny limits her own use of these rights.
+fn is_lead(iam: &IamRequest<'_>, team: &GrantPattern, grants: &[RobotGrant]) -> Result<bool> {
+    let delegation = iam.delegation()?;
+    grants.iter().try_fold(delegation.covers(team.as_str()), |is_lead, grant| {
+        Ok(is_lead && delegation.may_give(grant.right, &grant.repositories)?)
+    })
+}
+
+async fn has_teams(iam: &IamRequest<'_>) -> Result<bool> {
+    Ok(state::node::level(&iam.control.metadata.read().await?)? >= format_level::TEAMS)
+}
+
+/// Returns the owner of a new token. Fails unless the caller may create it.
+pub(super) async fn of_new(
+    iam: &IamRequest<'_>,
+    user: Option<&str>,
+    team: Option<GrantPattern>,
+    grants: &[RobotGrant],
+) -> Result<RobotOwner> {
+    let (owner, delegation) = (iam.owner(user)?, iam.delegation()?);
+    let team = match (user, team) {
+        (Some(_), Some(_)) => {
+            return Err(Error::invalid("a robot token belongs to a user or to a team, not to both"));
+        }
+        (None, None) => match delegation.team_of(&patterns(grants)) {
+            Some(team) if is_lead(iam, &team, grants)? && has_teams(iam).await? => Some(team),
+            _ => None,
+        },
+        (_, team) => team,
+    };
+    if let Some(team) = &team {
+        authorize_for_team(iam, team, grants).await?;
+    } else {
+        // A lead needs no Allow for a token of her own on her repositories: it can never do more than she can.
+        let is_covered =
+            !grants.is_empty() && grants.iter().all(|grant| delegation.covers(grant.repositories.as_str()));
+        delegation.require(named(CREATE_ACTION)?, owner.clone(), is_own(iam, &owner) && is_covered)?;
+    }
+    Ok(RobotOwner { owner, team })
+}
+
+/// Returns the team of a robot that is imported. `None`: the caller or the cluster can create only personal ones.
+pub(super) async fn team_of_imported(
+    iam: &IamRequest<'_>,
+    grants: &[RobotGrant],
+) -> Result<Option<GrantPattern>> {
+    let team = likely_team(iam, grants)?;
+    let is_allowed = is_lead(iam, &team, grants)?
+        || iam.actor.may(named(CREATE_ACTION)?, account(iam))?
+            && iam.actor.may(named(GRANT_ACTION)?, account(iam))?;
+    Ok((is_allowed && has_teams(iam).await?).then_some(team))
+}
+
+/// Returns the smallest team that has all repositories of the grants: one of the caller's, if there is such a one.
+pub(super) fn likely_team(iam: &IamRequest<'_>, grants: &[RobotGrant]) -> Result<GrantPattern> {
+    let patterns = patterns(grants);
+    if let Some(own) = iam.delegation()?.team_of(&patterns) {
+        return Ok(own);
+    }
+    let reader = iam.control.metadata.read_local()?;
+    let leads = tokio::task::block_in_place(|| delegation::leads(&reader, &iam.account))?;
+    let teams = leads.into_iter().map(|(team, _)| team).chain(patterns.first().map(GrantPattern::top_prefix));
+    let team = delegation::smallest_team(teams, patterns.iter().map(GrantPattern::as_str));
+    team.map_or_else(|| "*".parse().map_err(Error::invalid), Ok)
+}
+
+/// Fails unless the caller may give the team a robot with these rights.
+pub(super) async fn authorize_for_team(
+    iam: &IamRequest<'_>,
+    team: &GrantPattern,
+    grants: &[RobotGrant],
+) -> Result<()> {
+    let delegation = iam.delegation()?;
+    if let Some(grant) = grants.iter().find(|grant| !team.includes(grant.repositories.as_str())) {
+        let outside = &grant.repositories;
+        return Err(Error::Invalid(format!(
+            "{outside} does not belong to the team {team}: give the robot rights within the team, such as --push '{team}'"
+        )));
+    }
+    if is_lead(iam, team, grants)? {
+        delegation.require(named(CREATE_ACTION)?, iam.owner(None)?, true)?;
+    } else {
+        delegation.require(named(CREATE_ACTION)?, account(iam), false)?;
+        delegation.require(named(GRANT_ACTION)?, account(iam), false)?;
+    }
+    if grants.is_empty() {
+        return Err(Error::invalid(
+            "a team's robot needs rights in place of a policy: give --pull, --push or --admin",
+        ));
+    }
+    iam.control.require_level(format_level::TEAMS).await
+}
+
+/// Returns the resource on which actions on a token are decided.
+pub(super) fn resource(iam: &IamRequest<'_>, token: &RobotTokenRecord) -> Resource {
+    token.personal_owner().map_or_else(|| account(iam), |owner| owner.clone().into())
+}
+
+/// Whether a lead manages this token: her team's, her own, or a user's that is limited to her repositories.
+pub(super) fn is_delegated(
+    iam: &IamRequest<'_>,
+    delegation: &Delegation<'_>,
+    token: &RobotTokenRecord,
+) -> bool {
+    if let Some(team) = &token.team {
+        return delegation.covers(team.as_str());
+    }
+    let grants =
+        token.policy.as_deref().filter(|_| token.owner.user().is_some()).and_then(Grant::only_ones_in);
+    let is_covered = grants.is_some_and(|grants| grants.iter().all(|grant| delegation.covers_grant(grant)));
+    delegation.is_any() && (is_own(iam, &token.owner) || is_covered)
+}
+
+pub(super) fn manages(
+    iam: &IamRequest<'_>,
+    delegation: &Delegation<'_>,
+    action: &ActionName,
+    token: &RobotTokenRecord,
+) -> Result<bool> {
+    Ok(is_delegated(iam, delegation, token) || iam.actor.may(action.clone(), resource(iam, token))?)
+}

@@ -1,0 +1,18 @@
+//! JSON documents of the cluster's time. All times are milliseconds since 1970.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ClusterTime {
+    /// Time by which changes are dated and logins expire.
+    pub cluster_ms: u64,
+    /// Clock of the node that responds.
+    pub node_ms: u64,
+    /// Present: the cluster's time is this far ahead of the clocks of most voters, and needs a repair.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ahead_ms: Option<u64>,
+    /// Present: this request has set the cluster's time back by this much.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub set_back_ms: Option<u64>,
+}

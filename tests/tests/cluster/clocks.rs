@@ -1,0 +1,66 @@
+//! The cluster's time follows most clocks, and can be set back if all of them were ahead.
+
+use serde_json::Value;
+use tempfile::TempDir;
+use tests::cluster::{CLUSTER_TIMEOUT, Cluster};
+use tests::http::Client;
+use tests::issuer::now_s;
+use tests::principal::{DEFAULT_ACCOUNT, command_output};
+use tests::{Server, clock, wait_until};
+
+fn shoal(node: &Server, line: &str) -> Value {
+    let arguments: Vec<&str> = line.split(' ').chain(["-o", "json"]).collect();
+    serde_json::from_str(&command_output(node, DEFAULT_ACCOUNT, &arguments)).expect("JSON")
+}
+
+/// Pushes an image, and returns by how many days its date is ahead.
+fn days_ahead(node: &Server, tag: &str) -> u64 {
+    node.root().push_image("team/app", tag);
+    let response = node.root().head(format!("/v2/team/app/manifests/{tag}")).send_until_available();
+    let date = httpdate::parse_http_date(response.header("last-modified").expect("a date")).expect("a date");
+    (date.duration_since(std::time::UNIX_EPOCH).expect("a time").as_secs() + 3600).saturating_sub(now_s())
+        / 86_400
+}
+
+fn is_ahead(node: &Server) -> bool {
+    node.status()["problems"].to_string().contains("shoal time repair")
+}
+
+#[test]
+#[ignore = "needs faketime: tests/run"]
+fn one_wrong_clock_changes_nothing_and_three_are_repaired() {
+    let folder = TempDir::new().expect("a folder");
+    let files = [0, 1, 2].map(|node| folder.path().join(node.to_string()));
+    let set_all = |clock| files.iter().for_each(|file| clock::set(file, clock));
+    set_all("+0");
+    let mut cluster = Cluster::start_with(3, |node, options| clock::use_clock_file(options, &files[node]));
+    let (edge, leader) = (cluster.join_edge(&[]), cluster.leader());
+    let robot = shoal(&cluster.nodes[0], "robot create ci --pull team/* --ttl 90d");
+    let status = |node: &Server| {
+        let text = |name| robot[name].as_str().expect("a text");
+        Client::basic(node.host(), text("user"), text("password")).get("/v2/").send().status
+    };
+
+    clock::set(&files[leader], "+365d");
+    assert_eq!(days_ahead(&cluster.nodes[leader], "first"), 0);
+    wait_until("another leader", CLUSTER_TIMEOUT, || cluster.leader() != leader);
+    let nodes: Vec<&Server> = cluster.nodes.iter().chain([&edge]).collect();
+    let wait_for_status = |wanted| {
+        wait_until("the robot's status", CLUSTER_TIMEOUT, || nodes.iter().all(|node| status(node) == wanted))
+    };
+    wait_for_status(200);
+
+    set_all("+365d");
+    wait_for_status(401);
+    assert_eq!(days_ahead(nodes[0], "second"), 365);
+    set_all("+0");
+    wait_until("the problem", CLUSTER_TIMEOUT, || is_ahead(nodes[0]));
+    assert!(shoal(nodes[1], "time repair")["set_back_ms"].is_u64());
+    wait_for_status(200);
+    wait_until("the end of the problem", CLUSTER_TIMEOUT, || !is_ahead(nodes[0]));
+    assert_eq!(days_ahead(nodes[2], "third"), 0);
+    assert!(shoal(nodes[1], "time repair")["set_back_ms"].is_null());
+    shoal(nodes[0], "lifecycle set team/app --keep-last 2 --yes");
+    shoal(nodes[0], "lifecycle run team/app --yes");
+    assert_eq!(nodes[0].root().tags("team/app"), ["second", "third"]);
+}

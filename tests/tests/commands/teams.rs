@@ -1,0 +1,184 @@
+//! What the leads of teams can do with `shoal`, and what they cannot.
+
+use std::process::{Command, Output};
+
+use serde_json::Value;
+use tests::cluster::CLUSTER_TIMEOUT;
+use tests::http::Client;
+use tests::issuer::allow_loopback;
+use tests::mock_server::{MockServer, respond};
+use tests::principal::{DEFAULT_ACCOUNT, command_output, create_user, put_policy};
+use tests::server::shoal_binary;
+use tests::{Server, ServerOptions, wait_until};
+
+/// A node at which ann and bob lead `pay/*` through the group `leads`, and sue leads `secret/*`.
+struct Teams(Server);
+
+impl Teams {
+    fn start() -> Self {
+        let mut options = ServerOptions::default();
+        allow_loopback(&mut options);
+        let teams = Self(Server::start(options));
+        for name in ["ann", "bob", "sue"] {
+            create_user(&teams.0, DEFAULT_ACCOUNT, name);
+        }
+        for line in [
+            "group create leads",
+            "user join ann --group leads",
+            "user join bob --group leads",
+            "grant group/leads admin pay/*",
+            "grant sue admin secret/*",
+        ] {
+            teams.root(line);
+        }
+        for repository in ["pay/api", "secret/api"] {
+            teams.0.root().push_image(repository, "v1");
+        }
+        teams
+    }
+
+    fn root(&self, line: &str) -> String {
+        command_output(&self.0, DEFAULT_ACCOUNT, &line.split(' ').collect::<Vec<_>>())
+    }
+
+    fn output(&self, user: &str, line: &str) -> Output {
+        let mut command = Command::new(shoal_binary());
+        command.args(line.split(' ')).args(["--user", user, "--url", &self.0.url()]);
+        command.env("SHOAL_PASSWORD", format!("the password of {user}")).output().expect("a result")
+    }
+
+    #[track_caller]
+    fn run(&self, user: &str, line: &str) -> String {
+        let output = self.output(user, line);
+        assert!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
+        String::from_utf8_lossy(&output.stdout).into_owned()
+    }
+
+    #[track_caller]
+    fn assert_refused(&self, user: &str, line: &str, reason: &str) {
+        let output = self.output(user, line);
+        let said = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.code() == Some(1) && said.contains(reason), "{line}: {said}");
+    }
+
+    fn robot(&self, created: &str) -> Client {
+        let robot: Value = serde_json::from_str(created).expect("JSON");
+        let text = |name| robot[name].as_str().expect("a text");
+        Client::basic(self.0.host(), text("user"), text("password"))
+    }
+}
+
+#[test]
+fn a_teams_robot_outlasts_its_maker_and_stays_within_the_team() {
+    let teams = Teams::start();
+    let robot = teams.robot(&teams.run("ann", "robot create ci --admin pay/* -o json"));
+    teams.assert_refused("ann", "robot create x --team pay/* --pull secret/*", "does not belong to the team");
+    teams.assert_refused("ann", "robot create x --team * --pull pay/*", "pay/*");
+    teams.assert_refused("ann", "robot create x --team pay/*", "--pull");
+    teams.assert_refused("sue", "robot revoke ci", "no such robot");
+    teams.assert_refused("sue", "robot transfer ci --team secret/* --pull secret/*", "no such robot");
+    assert!(!teams.run("sue", "robot list --all").contains("pay"));
+    assert!(teams.root("robot list --of ann").contains("pay/*"));
+
+    teams.root("user delete ann --force");
+    robot.push_image("pay/new", "v1");
+    robot.get("/v2/secret/api/tags/list").send().assert_status(403);
+    assert_eq!(robot.get("/v2/_catalog").send().strings("repositories"), ["pay/api", "pay/new"]);
+    assert!(teams.run("bob", "events --repository pay/new -o json").contains(":team-robot/pay/*/ci"));
+    assert!(
+        teams.root("who-can push pay/api").contains("team-robot/pay/*/ci")
+            && !teams.root("who-can pull secret/api").contains("robot")
+    );
+    teams.run("bob", "robot revoke ci");
+    robot.get("/v2/").send().assert_status(401);
+}
+
+#[test]
+fn a_transfer_never_widens_a_robot_beyond_its_team() {
+    let teams = Teams::start();
+    teams.root("grant ann pull secret/*");
+    let robot = teams.robot(&teams.root("robot create all --of ann -o json"));
+    let token = Client::bearer(teams.0.host(), &robot.token(&["repository:secret/api:pull"]));
+    token.get("/v2/secret/api/tags/list").send().assert_status(200);
+    teams.assert_refused("ann", "robot transfer all", "--pull");
+    teams.assert_refused("bob", "robot transfer all --of ann --pull pay/*", "lacks");
+    teams.run("ann", "robot transfer all --pull pay/api");
+    token.get("/v2/secret/api/tags/list").send().assert_refused(&[401, 403]);
+    robot.get("/v2/pay/api/tags/list").send().assert_status(200);
+    robot.post("/v2/pay/api/blobs/uploads/").send().assert_status(403);
+}
+
+#[test]
+fn a_lead_cannot_make_her_permission_outlast_her_membership() {
+    let teams = Teams::start();
+    teams.root("group create staff");
+    teams.root("user join ann --group staff");
+    teams.assert_refused("ann", "grant ann pull pay/*", "yourself");
+    teams.assert_refused("ann", "grant group/staff admin pay/api", "you are in this group");
+    teams.assert_refused("ann", "grant staff push pay/*", "group/staff");
+    teams.run("ann", "grant group/staff push pay/*");
+    teams.run("bob", "grant group/staff admin pay/api");
+
+    let deny =
+        r#"{"Statement":{"Effect":"Deny","Action":"ecr:*","Resource":"arn:aws:ecr:*:*:repository/pay/hr"}}"#;
+    put_policy(&teams.0, DEFAULT_ACCOUNT, "user/ann", "hr", deny);
+    teams.assert_refused("ann", "robot create x --team pay/* --pull pay/*", "lacks");
+    teams.assert_refused("ann", "webhook set x http://127.0.0.1:1", "hides");
+}
+
+#[test]
+fn a_lead_sees_the_figures_of_her_team_only() {
+    let teams = Teams::start();
+    for team in ["pay", "secret"] {
+        teams.root(&format!("quota set bytes 1GiB --repository {team}/*"));
+        teams.root(&format!("scan on-push {team}/*"));
+        teams.0.root().push_image(&format!("{team}/api"), "v2");
+        teams.root(&format!("robot create {team}-ci --team {team}/* --pull {team}/*"));
+    }
+    for line in
+        ["team list", "team show pay", "usage", "quota list", "scan list", "robot list", "robot list --all"]
+    {
+        for format in ["table", "json"] {
+            let shown = teams.run("ann", &format!("{line} -o {format}"));
+            assert!(shown.contains("pay/") && !shown.contains("secret"), "{line}: {shown}");
+        }
+    }
+    assert!(teams.run("ann", "team show pay/*").contains("of 1.0 GiB"));
+    assert!(teams.root("team list").contains("user/sue"));
+    teams.assert_refused("ann", "team show secret", "no such team");
+    teams.assert_refused("ann", "quota list --repository secret/*", "lacks");
+    teams.assert_refused("ann", "quota set bytes 2GiB --repository pay/*", "lacks");
+    teams.root("user leave ann --group leads");
+    for line in ["team list", "usage", "quota list", "scan list", "webhook list"] {
+        teams.assert_refused("ann", line, "lacks");
+    }
+}
+
+#[test]
+fn a_teams_webhook_gets_only_its_events() {
+    let teams = Teams::start();
+    let receiver = MockServer::start(|_, stream| respond(stream, "200 OK", &[], b""));
+    let url = format!("http://{}", receiver.host());
+    teams.root("webhook set audit http://127.0.0.1:1 --repository pay/none");
+    teams.run("ann", &format!("webhook set deploy {url} --kind tag.moved"));
+    teams.assert_refused("ann", &format!("webhook set all {url} --repository *"), "you lead pay/*");
+    teams.assert_refused("ann", &format!("webhook set audit {url}"), "another one");
+    teams.assert_refused("sue", &format!("webhook set deploy {url}"), "another one");
+    teams.assert_refused("ann", &format!("export set out {url} --repository pay/*"), "lacks");
+    for command in ["remove", "test", "dead"] {
+        teams.assert_refused("ann", &format!("webhook {command} audit"), "no integration");
+        teams.assert_refused("sue", &format!("webhook {command} deploy"), "no integration");
+    }
+    let list = teams.run("bob", "webhook list");
+    assert!(list.contains("deploy") && !list.contains("audit"), "{list}");
+
+    for repository in ["secret/api", "pay/api"] {
+        teams.0.root().push_image(repository, "v2");
+    }
+    let bodies = || {
+        String::from_iter(receiver.requests().iter().map(|request| String::from_utf8_lossy(&request.body)))
+    };
+    wait_until("the event", CLUSTER_TIMEOUT, || bodies().contains("pay/api:v2"));
+    assert!(!bodies().contains("secret") && !bodies().contains("127.0.0.1"), "{}", bodies());
+    teams.run("bob", "webhook remove deploy");
+}
