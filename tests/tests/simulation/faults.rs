@@ -35,6 +35,8 @@ enum Fault {
     LostBlobs,
     Join,
     Drain,
+    /// One clock of a fixed minority is set, to any time.
+    MinorityClock,
 }
 
 /// Relative frequency of each fault in a run with all of them.
@@ -76,7 +78,12 @@ impl Driver {
             weather.delay = random.pick(&[1, 5, 20, 80]);
         }
         *world.slowness.lock() = random.pick(&[1, 2, 10, 40]);
-        let kinds = kinds(&random);
+        let mut kinds = kinds(&random);
+        if !self.wrong_clocks.is_empty() {
+            // These would change which clocks are the majority.
+            kinds.retain(|kind| !matches!(kind, Fault::Clock | Fault::Hours | Fault::Join | Fault::Drain));
+            kinds.extend(vec![Fault::MinorityClock; kinds.len() / 2]);
+        }
         let between_us = random.pick(&[300_000, 1_500_000, 1_500_000, 3_000_000]);
         let until = world.elapsed_us() + millis * 1000;
         let mut next = world.elapsed_us();
@@ -133,6 +140,7 @@ impl Driver {
                 world.count("clock jumps", 1);
                 world.jump_clock(one, seconds * 1000);
             }
+            Fault::MinorityClock => self.set_wrong_clock(random.pick(&self.wrong_clocks)),
             Fault::Hours => {
                 let hours = random.pick(&[2, 25, 25]);
                 all.iter().for_each(|node| world.jump_clock(*node, hours * 3_600_000));

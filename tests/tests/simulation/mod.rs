@@ -26,6 +26,7 @@ mod random;
 mod rollback;
 mod run;
 mod world;
+mod wrong_clocks;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -87,7 +88,11 @@ impl RunTotals {
         }
         if !ended.violations.is_empty() {
             eprintln!("seed {seed}: {:#?}", ended.violations);
-            let word = if matches!(scenario, Scenario::Rollback) { "rollback " } else { "" };
+            let word = match scenario {
+                Scenario::Faults => "",
+                Scenario::Rollback => "rollback ",
+                Scenario::WrongClocks => "clocks ",
+            };
             eprintln!("repeat with: tests/simulate {word}seed {seed}");
             self.broken.push(seed);
         }
@@ -153,6 +158,12 @@ fn no_rollback_leaves_ready_nodes_with_different_states() {
     for event in events.iter().filter(|_| count >= 100) {
         assert!(counts.get(event) > Some(&0), "no {event} in {count} seeds, so the runs test too little");
     }
+}
+
+#[test]
+fn no_minority_of_clocks_moves_the_time() {
+    let (count, counts) = check_seeds(Scenario::WrongClocks, &[]);
+    assert!(count == 1 || counts.get("leaders with a clock ahead") > Some(&0), "the runs test too little");
 }
 
 #[test]

@@ -16,7 +16,9 @@ use tokio::task::JoinSet;
 use super::Mutant;
 use super::client::{Client, SharedHistory, repository};
 use super::homes::place_of;
-use super::invariants::{Invariants, acked_writes_stay, bytes_are_reclaimed, copies_are_there, liveness};
+use super::invariants::{
+    Invariants, acked_writes_stay, bytes_are_reclaimed, copies_are_there, liveness, time_follows_majority,
+};
 use super::world::{SimulatedCluster, node_id};
 
 /// Time between two checks of the nodes.
@@ -31,6 +33,8 @@ pub(crate) enum Scenario {
     Faults,
     /// A node goes back to an old copy of its disk.
     Rollback,
+    /// Like `Faults`, but a majority of the clocks is always right.
+    WrongClocks,
 }
 
 /// Result of a run.
@@ -61,6 +65,7 @@ pub(crate) fn run(seed: u64, scenario: Scenario, mutant: Option<Mutant>) -> RunR
             next_node: 0,
             is_joining: false,
             removing: None,
+            wrong_clocks: Vec::new(),
             world: Arc::clone(&world),
         };
         driver.drive(scenario).await;
@@ -83,6 +88,8 @@ pub(crate) struct Driver {
     is_joining: bool,
     /// The node that is being drained.
     pub(crate) removing: Option<u64>,
+    /// The nodes whose clocks may be wrong, while all others are right.
+    pub(crate) wrong_clocks: Vec<u64>,
 }
 
 impl Driver {
@@ -96,6 +103,12 @@ impl Driver {
             match scenario {
                 Scenario::Faults => {
                     self.faults(FAULTS_MS).await;
+                    if self.has_no_violation() {
+                        self.heal().await;
+                    }
+                }
+                Scenario::WrongClocks => {
+                    self.faults_with_wrong_clocks(FAULTS_MS).await;
                     if self.has_no_violation() {
                         self.heal().await;
                     }
@@ -227,6 +240,9 @@ impl Driver {
             if !world.start(id, Start::Resume).await {
                 self.waiting.insert(id, now + 500_000);
             }
+        }
+        if !self.wrong_clocks.is_empty() {
+            time_follows_majority::check(&world);
         }
         self.invariants.check(&world, &self.known);
     }

@@ -27,6 +27,8 @@ use super::random::Random;
 
 /// Time at the start of a run: 2026-01-01.
 const EPOCH_MS: u64 = 1_767_225_600_000;
+/// Most by which a right clock is ahead of the true time.
+pub(crate) const MAX_CLOCK_OFFSET_MS: u64 = 3000;
 
 /// Blob files on one node's disk, each with whether it is synced.
 #[derive(Debug, Default)]
@@ -46,6 +48,8 @@ pub(crate) struct Node {
     pub(crate) is_emptied: bool,
     /// Difference to the true time, in milliseconds.
     clock_ms: u64,
+    /// Further difference, in runs with a minority of wrong clocks.
+    pub(crate) clock_error_ms: i64,
     jobs: JoinSet<()>,
 }
 
@@ -211,9 +215,14 @@ impl SimulatedCluster {
         self.violations.lock().clone()
     }
 
+    pub(crate) fn true_time_ms(&self) -> u64 {
+        EPOCH_MS + self.elapsed_us() / 1000
+    }
+
     pub(crate) fn clock_ms(&self, node: u64) -> u64 {
-        let offset = self.nodes().get(&node).map_or(0, |node| node.clock_ms);
-        EPOCH_MS + self.elapsed_us() / 1000 + offset
+        let (offset, error) =
+            self.nodes().get(&node).map_or((0, 0), |node| (node.clock_ms, node.clock_error_ms));
+        (self.true_time_ms() + offset).saturating_add_signed(error)
     }
 
     /// Moves a clock. If `by` is more than the clock was ahead, it returns to the true time.
@@ -287,7 +296,8 @@ impl SimulatedCluster {
                 blobs: BlobFiles::default(),
                 incarnation: 0,
                 is_emptied: false,
-                clock_ms: self.random.below(3000),
+                clock_ms: self.random.below(MAX_CLOCK_OFFSET_MS),
+                clock_error_ms: 0,
                 jobs: JoinSet::new(),
             });
             node.life += 1;

@@ -20,6 +20,7 @@ pub(crate) mod one_leader_per_term;
 pub(crate) mod records_agree;
 pub(crate) mod refused_has_no_effect;
 pub(crate) mod registers;
+pub(crate) mod time_follows_majority;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
