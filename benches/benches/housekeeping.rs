@@ -81,7 +81,7 @@ fn jobs(criterion: &mut Criterion) {
     for accounts in [1, 1000] {
         let waiting: Vec<Vec<Job>> = (0..accounts).map(waiting).collect();
         criterion.bench_function(&format!("jobs of {accounts} accounts for 10 nodes"), |bencher| {
-            bencher.iter_with_large_drop(|| assign(black_box(waiting.clone()), &[], &nodes))
+            bencher.iter_with_large_drop(|| assign(black_box(waiting.clone()), &[], &nodes, |_| None))
         });
     }
 }

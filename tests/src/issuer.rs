@@ -118,6 +118,7 @@ pub struct BegunSignIn {
     pub cookie: String,
     pub state: String,
     pub nonce: String,
+    pub scope: String,
 }
 
 impl Issuer {
@@ -195,6 +196,7 @@ impl IssuerState {
             "openid-configuration" => json!({
                 "issuer": url, "jwks_uri": format!("{url}/keys"), "authorization_endpoint": format!("{url}/authorize"),
                 "token_endpoint": format!("{url}/token"), "userinfo_endpoint": format!("{url}/userinfo"),
+                "scopes_supported": ["openid", "profile", "email", "groups"],
             }),
             "keys" => {
                 self.key_reads += 1;
@@ -226,9 +228,13 @@ pub fn last_cookie(response: &HttpResponse) -> String {
 
 impl BegunSignIn {
     pub fn at(browser: &Client, name: &str) -> Self {
-        let response = browser.get(format!("/sign-in/{name}")).send_until_available();
-        let (cookie, url) = (last_cookie(&response), response.header("location").unwrap_or_default());
-        Self { cookie, state: parameter(url, "state").to_owned(), nonce: parameter(url, "nonce").to_owned() }
+        Self::of_redirect(&browser.get(format!("/sign-in/{name}")).send_until_available())
+    }
+
+    pub fn of_redirect(response: &HttpResponse) -> Self {
+        let (cookie, url) = (last_cookie(response), response.header("location").unwrap_or_default());
+        let [state, nonce, scope] = ["state", "nonce", "scope"].map(|name| parameter(url, name).to_owned());
+        Self { cookie, state, nonce, scope }
     }
 
     /// Returns from the issuer with these parameters besides `state`.

@@ -7,7 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use proto::digest::{Algorithm, Digest};
 use proto::ecr::{Exception, Model, Operation, Service};
 use proto::sigv4::{Request, Signer};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::cluster::CLUSTER_TIMEOUT;
 use crate::http::Client;
@@ -101,6 +101,14 @@ impl SigningClient {
         let signer = Signer { service: "sts".parse().expect("a service"), ..self.signer.clone() };
         let (client, body) = (Self { signer, ..self.clone() }, format!("Version=2011-06-15&{form}"));
         client.post(host, ("application/x-www-form-urlencoded", None), body.as_bytes(), |_| {})
+    }
+
+    /// Returns a client with temporary credentials of the same principal.
+    pub fn session(&self, host: &str) -> Self {
+        let xml = self.call_sts(host, "Action=GetSessionToken").assert_status(200).text();
+        let [id, secret, token] = ["AccessKeyId", "SecretAccessKey", "SessionToken"]
+            .map(|name| xml.split(&format!("<{name}>")).nth(1).and_then(|rest| rest.split('<').next()));
+        Self::new(&json!({"id": id, "secret": secret, "token": token}))
     }
 
     fn post(

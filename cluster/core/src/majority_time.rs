@@ -4,7 +4,7 @@
 /// Largest difference between two clocks that agree, in milliseconds.
 pub const MAX_DIFFERENCE_MS: u64 = 30_000;
 
-/// What a leader knows about the clocks of the voters. All times are milliseconds since 1970.
+/// The clocks of the voters, as a leader knows them. All times are milliseconds since 1970.
 #[derive(Clone, Copy, Debug)]
 pub struct Clocks<'a> {
     pub own_ms: u64,

@@ -26,7 +26,6 @@ pub(super) struct RaftContext {
     pub(super) transport: TransportHandle,
     pub(super) state: StateStore,
     pub(super) log_clock: Arc<LogClock>,
-
     pub(super) accepted_requests: Arc<AcceptedRequests>,
     /// Whether the leader, if it is another node, reported a nearly full disk with its last read index.
     pub(super) is_leader_disk_low: Arc<AtomicBool>,

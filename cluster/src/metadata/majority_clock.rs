@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use cluster_core::majority_time::{Clocks, EntryTime, MAX_DIFFERENCE_MS, entry_time};
-
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 

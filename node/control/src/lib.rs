@@ -238,6 +238,15 @@ impl Control {
         ))
     }
 
+    /// Fails if this node was removed from the cluster.
+    pub fn check_member(&self) -> Result<()> {
+        self.node
+            .authenticator
+            .authority
+            .check_member()
+            .map_err(|reason| Error::Unavailable(reason.message()))
+    }
+
     fn refuse_on_edge(&self) -> Result<()> {
         if self.is_edge() { Err(Error::at_edge()) } else { Ok(()) }
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use cluster::StateReader;
-use cluster_core::access::{Action, Resource};
+use cluster_core::access::Resource;
 use cluster_core::key::RepositoryId;
 use cluster_core::plan::problems::needs_warning;
 use cluster_core::record::{EntityKind, RobotTokenRecord};
@@ -37,14 +37,14 @@ const MAX_REPOSITORIES: usize = 1000;
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TeamsQuery {
-    /// Registry as `account/region`. By default, the default registry.
+    /// Registry as `account/region`. By default, the caller's account in the default region.
     pub registry: Option<String>,
 }
 
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TeamQuery {
-    /// Registry as `account/region`. By default, the default registry.
+    /// Registry as `account/region`. By default, the caller's account in the default region.
     pub registry: Option<String>,
     /// Such as `payments/*`. `payments` means the same, unless there is a team of this name.
     pub team: GrantPattern,
@@ -70,12 +70,11 @@ async fn visible_teams(
     let mut teams: BTreeMap<_, _> =
         own.patterns().iter().map(|name| (name.clone(), new_team(name))).collect();
     for (name, lead) in leads {
-        let kind = if lead.kind == EntityKind::Group { IamEntityKind::Group } else { IamEntityKind::User };
-        teams
-            .entry(name)
-            .or_insert_with_key(new_team)
-            .leads
-            .push(IamEntityRef { kind, name: lead.name.to_string() });
+        let (team, is_user) = (teams.entry(name).or_insert_with_key(new_team), lead.kind == EntityKind::User);
+        if !is_user || user::user(&reader, account, &lead.name)?.is_some_and(|user| !user.is_disabled) {
+            let kind = if is_user { IamEntityKind::User } else { IamEntityKind::Group };
+            team.leads.push(IamEntityRef { kind, name: lead.name.to_string() });
+        }
     }
     for name in robots.into_iter().filter_map(|(_, token)| token.team) {
         teams.entry(name).or_insert_with_key(new_team).robots += 1;
@@ -84,38 +83,44 @@ async fn visible_teams(
     Ok(teams)
 }
 
+fn registry_of(control: &Control, actor: &Actor, named: Option<&str>) -> Result<RegistryId> {
+    let registry = control.registry_id(named)?;
+    let own = actor.caller().account().filter(|_| named.is_none());
+    Ok(RegistryId { account: own.cloned().unwrap_or(registry.account), region: registry.region })
+}
+
 fn new_team(name: &GrantPattern) -> Team {
     Team { name: name.clone(), leads: Vec::new(), robots: 0 }
 }
 
 #[boxed]
 pub async fn list(control: &Control, actor: &Actor, query: TeamsQuery) -> Result<Teams> {
-    let registry = control.registry_id(query.registry.as_deref())?;
+    let registry = registry_of(control, actor, query.registry.as_deref())?;
     Ok(Teams { teams: visible_teams(control, actor, &registry.account).await?.into_values().collect() })
 }
 
 #[boxed]
 pub async fn show(control: &Control, actor: &Actor, query: TeamQuery) -> Result<TeamDetails> {
-    let registry = control.registry_id(query.registry.as_deref())?;
+    let registry = registry_of(control, actor, query.registry.as_deref())?;
     let mut teams = visible_teams(control, actor, &registry.account).await?;
     let with_star = format!("{}/*", query.team).parse().ok();
     let team = teams.remove(&query.team).or_else(|| teams.remove(&with_star?));
     let team =
         team.ok_or(Error::NotFound("there is no such team that you may see: `shoal team list` shows them"))?;
-    let is_lead = Delegation::of(control, actor, &registry.account)?.covers(team.name.as_str());
-    if !is_lead && !actor.may(Ecr::DescribeRepositories, &registry)? {
-        actor.require_on_cluster(Action::ReadMetrics)?;
-    }
 
     let scope = ReportScope::Teams(registry.account.clone(), vec![team.name.clone()]);
     let query = UsageQuery { from: None, to: None, registry: Some(registry.to_string()) };
-    let usage = usage::report(control, query, scope.clone()).await?;
+    let usage = usage::report(control, actor, query, scope.clone()).await?;
     let quotas = quotas::of_teams(control, actor, &registry, &scope).await?;
     let reader = control.read().await?;
     let findings = findings(&reader, actor, &registry, &scope)?;
     tokio::task::block_in_place(|| {
-        let mut repositories =
-            repositories(&reader, &registry, &team.name, (&usage.repositories, &findings))?;
+        let mut repositories = repositories(
+            &reader,
+            (&registry, &team.name),
+            scope.filter(actor, Ecr::DescribeRepositories),
+            (&usage.repositories, &findings),
+        )?;
         let (mut totals, repository_count) = (TeamFigures::default(), repositories.len() as u64);
         repositories.iter().for_each(|repository| totals.add(&repository.figures));
         repositories.sort_by_key(|repository| std::cmp::Reverse(repository.figures.size_bytes));
@@ -155,16 +160,16 @@ fn findings(
 
 fn repositories(
     reader: &StateReader,
-    registry: &RegistryId,
-    team: &GrantPattern,
+    (registry, team): (&RegistryId, &GrantPattern),
+    is_visible: impl FnMut(&RepositoryId) -> bool,
     (usage, findings): (&[UsageRow], &BTreeMap<String, FindingTotals>),
 ) -> Result<Vec<TeamRepository>> {
     let pulls: BTreeMap<&str, u64> = usage.iter().map(|row| (row.name.as_str(), row.pulls)).collect();
     let prefix = team.as_str().split('*').next().unwrap_or_default();
     let search = NameSearch { prefix, substring: "", after: None, limit: usize::MAX };
     let (names, _) = state::repository::search(reader, registry, search, || false)?;
-    let describe = |name: RepositoryName| {
-        let (findings, id) = (findings.get(name.as_str()), RepositoryId { registry: registry.clone(), name });
+    let describe = |id: RepositoryId| {
+        let findings = findings.get(id.name.as_str());
         let figures = TeamFigures {
             size_bytes: state::usage::repository_bytes(reader, &id)?,
             pulls: pulls.get(id.to_string().as_str()).copied().unwrap_or_default(),
@@ -173,7 +178,12 @@ fn repositories(
         };
         Ok(TeamRepository { name: id.name.to_string(), figures })
     };
-    names.into_iter().filter(|name| team.includes(name.as_str())).map(describe).collect()
+    names
+        .into_iter()
+        .map(|name| RepositoryId { registry: registry.clone(), name })
+        .filter(is_visible)
+        .map(describe)
+        .collect()
 }
 
 /// Returns the tokens that `shoal status` warns about: the team's, and those of users that are limited to it.

@@ -6,6 +6,8 @@ pub mod adapters;
 pub mod allocator;
 pub mod api;
 pub mod auth;
+pub mod authority;
+pub mod cluster_clock;
 pub mod data_dir;
 pub mod edge;
 pub mod http;

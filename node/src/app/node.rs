@@ -1,8 +1,6 @@
 //! Builds all services of a node, runs them while it handles requests, and stops them.
 
-use control::access::providers::password_expiry::PasswordExpiryStart;
 use control::{Control, NodeServices};
-use node_core::auth::authority::Authority;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
@@ -18,8 +16,9 @@ use node_core::auth::node_key::NodeKey;
 use node_core::auth::provider_keys::ProviderKeys;
 use node_core::auth::token::Tokens;
 use node_core::auth::web_identity::WebIdentities;
+use node_core::authority::Authority;
+use node_core::authority::edge::Edge;
 use node_core::http::server;
-use node_core::registry::edge::Edge;
 use node_core::registry::prefetch::PinnedBlobsCache;
 use node_core::telemetry::metrics::Metrics;
 use tokio::net::TcpListener;
@@ -36,6 +35,7 @@ use crate::api::console::{self, ConsoleState};
 use crate::api::ecr::{self, EcrServices};
 use crate::config::Config;
 use control::access::providers::key_refresh::ProviderKeyRefresh;
+use control::access::providers::password_expiry::PasswordExpiryStart;
 use control::caches::pending_tags::PendingTags;
 use control::caches::prefetch::UpstreamPrefetch;
 use control::caches::upstream_images::UpstreamImageEviction;
@@ -137,7 +137,7 @@ impl Node {
             metadata.clone(),
             tokens.providers.clone(),
             registry.outbound.client.clone(),
-            edge.as_ref().map(|_| forwarder.clone()),
+            edge.as_ref().map(|_| forwarder.clone().into_post()),
             sign_on.key_reads.clone(),
         );
         let web_identities =

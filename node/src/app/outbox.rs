@@ -10,9 +10,9 @@ use proto::identity::NodeId;
 use super::parts::NodeParts;
 use crate::config::Config;
 use node_core::adapters::request_forwarder::RequestForwarder;
+use node_core::authority::edge::Edge;
 use node_core::data_dir::DataDir;
 use node_core::edge::outbox::OutboxDelivery;
-use node_core::registry::edge::Edge;
 use node_core::registry::outbox::Outbox;
 
 /// Opens the outbox of an edge. Returns `None` on a full node, and without `--outbox`, unless an outbox exists that may

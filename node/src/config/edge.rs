@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use super::password_file::unreadable;
 use super::source::Values;
 use super::value::{Size, parse};
-use node_core::registry::edge::EdgeLimits;
+use node_core::authority::edge::EdgeLimits;
 
 #[derive(Clone, Debug)]
 pub(crate) struct EdgeConfig {

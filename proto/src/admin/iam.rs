@@ -130,7 +130,8 @@ pub enum IamCall {
         /// Absent: the token does not expire.
         ttl_seconds: Option<u64>,
     },
-    /// Lists the robot tokens of a user, and those that it made for teams. A lead also gets her teams'. Response: [`RobotTokens`].
+    /// Lists the robot tokens of a user, and those that it made for teams. A lead also gets her teams'.
+    /// Response: [`RobotTokens`].
     ListRobotTokens { user: Option<String> },
     /// Lists the robot tokens that the caller may manage: all of the account, or else the caller's own and those that
     /// are limited to repositories which the caller administers. Response: [`RobotTokens`].

@@ -16,7 +16,8 @@ pub struct CreateIntegration<T> {
     /// [`Webhook`](crate::integration::Webhook), [`Export`](crate::integration::Export) or
     /// [`Scanner`](crate::integration::Scanner).
     pub settings: T,
-    /// Webhooks only: team whose leads manage it, such as `payments/*`. Absent: a lead's own team, or else none.
+    /// Webhooks only: team whose leads manage it, such as `payments/*`. Absent: the one that it has, else a
+    /// lead's own team, else none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub team: Option<GrantPattern>,
 }

@@ -20,7 +20,7 @@ pub struct Teams {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Team {
     pub name: GrantPattern,
-    /// Users and groups with `admin` on exactly this pattern. Those with a wider one manage the team too.
+    /// Enabled users and groups with `admin` on exactly this pattern. Those with a wider one manage the team too.
     pub leads: Vec<IamEntityRef>,
     /// Number of robot tokens that the team owns.
     pub robots: u64,

@@ -16,3 +16,12 @@ pub struct ClusterTime {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub set_back_ms: Option<u64>,
 }
+
+/// Returns a duration of some minutes or more in one unit, such as `365 days`.
+pub fn rounded_duration(ms: u64) -> String {
+    match (ms + 30_000) / 60_000 {
+        minutes @ ..120 => format!("{minutes} minutes"),
+        minutes @ ..2880 => format!("{} hours", (minutes + 30) / 60),
+        minutes => format!("{} days", (minutes + 720) / 1440),
+    }
+}

@@ -42,10 +42,10 @@ pub enum TokenError {
     #[error("the token has no valid claim `{0}`")]
     Claim(&'static str),
     #[error(
-        "the token's `{claim}` is {seconds} s ahead of this node's clock: set the clocks, for example by NTP"
+        "the token's `{claim}` is {seconds} s ahead of the registry's time: set the clocks, for example by NTP"
     )]
     FromFuture { claim: &'static str, seconds: u64 },
-    #[error("the token expired {seconds} s ago by this node's clock: get a new one")]
+    #[error("the token expired {seconds} s ago by the registry's time: get a new one")]
     Expired { seconds: u64 },
     #[error("the token's `aud` is {found}, but the provider accepts only: {accepted}")]
     Audience { found: String, accepted: String },

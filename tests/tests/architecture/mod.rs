@@ -7,20 +7,22 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// Module of `node` or `node/core`, and the other modules of these crates that it may use.
-const ALLOWED_USES: [(&str, &[&str]); 14] = [
+const ALLOWED_USES: [(&str, &[&str]); 16] = [
     ("telemetry", &[]),
     ("allocator", &["telemetry"]),
     ("tasks", &["telemetry"]),
-    ("config", &["auth", "http", "registry", "telemetry"]),
+    ("cluster_clock", &["telemetry"]),
+    ("authority", &["telemetry"]),
+    ("config", &["auth", "authority", "http", "registry", "telemetry"]),
     ("data_dir", &[]),
     ("http", &["telemetry"]),
-    ("auth", &["data_dir", "telemetry"]),
+    ("auth", &["authority", "cluster_clock", "data_dir", "telemetry"]),
     ("adapters", &["auth", "http"]),
-    ("registry", &["adapters", "telemetry"]),
-    ("edge", &["adapters", "auth", "http", "registry", "tasks", "telemetry"]),
-    ("images", &["auth", "registry"]),
+    ("registry", &["adapters", "authority", "cluster_clock", "telemetry"]),
+    ("edge", &["adapters", "auth", "authority", "http", "registry", "tasks", "telemetry"]),
+    ("images", &["auth", "authority", "registry"]),
     ("layers", &["auth", "images", "registry"]),
-    ("api", &["adapters", "auth", "http", "images", "layers", "registry", "telemetry"]),
+    ("api", &["adapters", "auth", "authority", "http", "images", "layers", "registry", "telemetry"]),
     (
         "app",
         &[
@@ -29,6 +31,8 @@ const ALLOWED_USES: [(&str, &[&str]); 14] = [
             "api",
             "app",
             "auth",
+            "authority",
+            "cluster_clock",
             "config",
             "data_dir",
             "edge",

@@ -43,7 +43,7 @@ enum Login {
 const OF_PASSWORD: &[Login] = &[Password, RefreshToken, BearerToken, ConsoleSession];
 const OF_KEY: &[Login] = &[AccessKey, TemporaryCredentials, AuthorizationToken, DownloadAddress];
 const OF_SIGN_IN: &[Login] = &[ProviderSession, SignInToken];
-/// Whatever was issued for the password or the key.
+/// Logins that were issued for the password or the key.
 const ISSUED: &[Login] =
     &[RefreshToken, BearerToken, ConsoleSession, TemporaryCredentials, AuthorizationToken, DownloadAddress];
 const ALL: [&[Login]; 4] = [OF_PASSWORD, OF_KEY, OF_SIGN_IN, &[OwnRobot, TeamRobot, ProviderToken]];
@@ -61,7 +61,7 @@ const ENDS: [(&str, &[&[Login]]); 10] = [
     ("role delete NAME --force", &[&[ProviderToken]]),
     ("provider logout other", &[OF_SIGN_IN, &[ProviderToken]]),
 ];
-/// What has ended after 91 days without a sign-in.
+/// Logins that have ended after 91 days without a sign-in.
 const BY_TIME: &[&[Login]] = &[OF_PASSWORD, OF_KEY, OF_SIGN_IN, &[OwnRobot, ProviderToken]];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,7 +72,7 @@ enum Answer {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Place {
+enum Contact {
     Linked,
     /// An edge that still trusts its policies.
     CutOff,
@@ -114,10 +114,6 @@ impl Person {
         );
         let stored_key = json(format!("access-key create --of {name}"));
         let key = SigningClient::new(&stored_key);
-        let xml = key.call_sts(host, "Action=GetSessionToken").assert_status(200).text();
-        let member =
-            |name: &str| xml.split(&format!("<{name}>")).nth(1).and_then(|rest| rest.split('<').next());
-        let temporary = json!({"id": member("AccessKeyId"), "secret": member("SecretAccessKey"), "token": member("SessionToken")});
         let layer = json!({"repositoryName": REPOSITORY, "layerDigest": layer_of(node, image)});
         let url =
             text(&key.call(host, "GetDownloadUrlForLayer", &layer).assert_status(200).json()["downloadUrl"]);
@@ -145,7 +141,7 @@ impl Person {
                 (ProviderSession, signed_in),
                 (DownloadAddress, url.split_once(host).expect("an address of the node").1.to_owned()),
             ],
-            keys: [(AccessKey, key), (TemporaryCredentials, SigningClient::new(&temporary))],
+            keys: [(TemporaryCredentials, key.session(host)), (AccessKey, key)],
             name,
             password,
         }
@@ -206,19 +202,19 @@ fn layer_of(node: &Server, image: &Image) -> String {
 /// Waits until each login of each person gets the right answer at `node`. Beside each person stand her ended logins.
 fn assert_answers(
     node: &Server,
-    place: Place,
+    contact: Contact,
     people: &[(&Person, &[&[Login]])],
     image: &Image,
     ahead: Duration,
 ) {
     let check = |login: Login| {
         for (person, ended) in people {
-            let wanted = match place {
-                Place::WithoutAuthority => Answer::Unavailable,
+            let wanted = match contact {
+                Contact::WithoutAuthority => Answer::Unavailable,
                 _ if ended.concat().contains(&login) => Answer::Refused,
                 _ => Answer::Accepted,
             };
-            let what = format!("{wanted:?} for {login:?} of {} at {place:?}", person.name);
+            let what = format!("{wanted:?} for {login:?} of {} at {contact:?}", person.name);
             wait_for(&what, CLUSTER_TIMEOUT, || {
                 for (api, needs_cluster, response) in person.requests(login, node.host(), image, ahead) {
                     let answer = match response.status {
@@ -228,7 +224,7 @@ fn assert_answers(
                         _ => None,
                     };
                     let is_excused =
-                        place == Place::CutOff && needs_cluster && answer == Some(Answer::Unavailable);
+                        contact == Contact::CutOff && needs_cluster && answer == Some(Answer::Unavailable);
                     if answer != Some(wanted) && !is_excused {
                         return Err(format!("{api}: {} {}", response.status, response.text()));
                     }
@@ -272,8 +268,8 @@ fn each_login_ends_in_each_way_at_each_kind_of_node() {
         allow_loopback(options);
         clock::use_cached_clock_file(options, &clock_file);
     });
-    let [edge, mut cut_off, mut too_old] =
-        ["365d", "365d", "1s"].map(|age| cluster.join_edge(&["--max-policy-age", age, "--stale-tags"]));
+    let [edge, removed_edge, mut cut_off, mut too_old] = ["365d", "365d", "365d", "1s"]
+        .map(|age| cluster.join_edge(&["--max-policy-age", age, "--stale-tags"]));
     let (removed, mut full) = (cluster.nodes.remove(1), cluster.nodes.remove(0));
     let (image, issuers) = (full.root().push_image(REPOSITORY, "v1"), [Issuer::start(), Issuer::start()]);
     shoal(&full, "group create staff");
@@ -290,8 +286,8 @@ fn each_login_ends_in_each_way_at_each_kind_of_node() {
     let after_commands: Vec<_> = people.iter().zip(ENDS.map(|(_, ended)| ended)).collect();
     let untouched: Vec<(_, &[&[Login]])> = people.iter().map(|person| (person, &[][..])).collect();
     let now = Duration::ZERO;
-    for node in [&cut_off, &too_old, &removed] {
-        assert_answers(node, Place::Linked, &untouched[ENDS.len() - 1..], &image, now);
+    for node in [&cut_off, &too_old, &removed, &removed_edge] {
+        assert_answers(node, Contact::Linked, &untouched[ENDS.len() - 1..], &image, now);
     }
     cut_off.stop();
     too_old.stop();
@@ -300,15 +296,18 @@ fn each_login_ends_in_each_way_at_each_kind_of_node() {
         Vec::from_iter(people.iter().map(|person| open_stream(&person.password.with_host(node.host()))))
     };
     let (linked_streams, mut at_removed) = ([streams(&full), streams(&edge)], open_stream(&removed.root()));
-    shoal(&full, &format!("node remove {} --force --yes", removed.id()));
+    for node in [&removed, &removed_edge] {
+        shoal(&full, &format!("node remove {} --force --yes", node.id()));
+    }
     for (person, (command, _)) in people.iter().zip(ENDS) {
         shoal(&full, &command.replace("NAME", &person.name).replace("KEY", &person.key_id));
     }
     full.root().push_image(REPOSITORY, "afterwards");
     for node in [&full, &edge] {
-        assert_answers(node, Place::Linked, &after_commands, &image, now);
+        assert_answers(node, Contact::Linked, &after_commands, &image, now);
     }
-    assert_answers(&removed, Place::WithoutAuthority, &after_commands, &image, now);
+    assert_answers(&removed, Contact::WithoutAuthority, &after_commands, &image, now);
+    assert_answers(&removed_edge, Contact::WithoutAuthority, &untouched[..2], &image, now);
     for (mut stream, (command, ended)) in
         linked_streams.into_iter().flat_map(|streams| streams.into_iter().zip(ENDS))
     {
@@ -326,14 +325,14 @@ fn each_login_ends_in_each_way_at_each_kind_of_node() {
         node.restart_unready();
     }
     // These edges have seen none of the commands, so two people stand for all.
-    assert_answers(&cut_off, Place::CutOff, &untouched[..2], &image, now);
-    assert_answers(&too_old, Place::WithoutAuthority, &untouched[..2], &image, now);
+    assert_answers(&cut_off, Contact::CutOff, &untouched[..2], &image, now);
+    assert_answers(&too_old, Contact::WithoutAuthority, &untouched[..2], &image, now);
 
     clock::set(&clock_file, &format!("+{}", LATER.as_secs()));
-    assert_answers(&cut_off, Place::CutOff, &[(&people[0], BY_TIME)], &image, LATER);
+    assert_answers(&cut_off, Contact::CutOff, &[(&people[0], BY_TIME)], &image, LATER);
     full.restart();
     for node in [&full, &edge] {
-        assert_answers(node, Place::Linked, &[(&people[0], BY_TIME)], &image, LATER);
+        assert_answers(node, Contact::Linked, &[(&people[0], BY_TIME)], &image, LATER);
         node.root().get("/v2/").send().assert_status(200);
     }
 }

@@ -2,13 +2,16 @@
 
 use std::process::{Command, Output};
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use tests::cluster::CLUSTER_TIMEOUT;
 use tests::http::Client;
 use tests::issuer::allow_loopback;
 use tests::mock_server::{MockServer, respond};
-use tests::principal::{DEFAULT_ACCOUNT, command_output, create_user, put_policy};
+use tests::principal::{
+    DEFAULT_ACCOUNT, command_output, create_account, create_user, put_policy, write_file,
+};
 use tests::server::shoal_binary;
+use tests::signing_client::SigningClient;
 use tests::{Server, ServerOptions, wait_until};
 
 /// A node at which ann and bob lead `pay/*` through the group `leads`, and sue leads `secret/*`.
@@ -106,6 +109,27 @@ fn a_transfer_never_widens_a_robot_beyond_its_team() {
     token.get("/v2/secret/api/tags/list").send().assert_refused(&[401, 403]);
     robot.get("/v2/pay/api/tags/list").send().assert_status(200);
     robot.post("/v2/pay/api/blobs/uploads/").send().assert_status(403);
+    teams.root("robot create wish --of sue --admin pay/*");
+    teams.assert_refused("ann", "robot transfer wish --of sue", "would gain");
+}
+
+#[test]
+fn a_robot_belongs_to_the_smallest_team_unless_one_is_named() {
+    let teams = Teams::start();
+    teams.root("grant sue admin pay/web/*");
+    for (options, owner) in [("", "team pay/web/*"), (" --team pay", "team pay/*"), (" --of ann", "user ann")]
+    {
+        let shown = teams.run("ann", &format!("robot create ci --push pay/web/app{options}"));
+        assert!(shown.contains(owner), "{shown}");
+    }
+    create_account(&teams.0, "111122223333");
+    create_user(&teams.0, "111122223333", "eve");
+    command_output(&teams.0, "111122223333", &["grant", "eve", "admin", "shop/*"]);
+    let eve = Client::basic(teams.0.host(), "111122223333/eve", "the password of eve");
+    assert_eq!(
+        eve.get("/api/v1/teams/show?team=shop").send().assert_status(200).json()["registry"],
+        "111122223333/local"
+    );
 }
 
 #[test]
@@ -119,11 +143,31 @@ fn a_lead_cannot_make_her_permission_outlast_her_membership() {
     teams.run("ann", "grant group/staff push pay/*");
     teams.run("bob", "grant group/staff admin pay/api");
 
+    let trust = r#"{"Statement":{"Effect":"Allow","Action":"sts:AssumeRole","Principal":{"AWS":"arn:aws:iam::000000000000:user/ann"}}}"#;
+    teams.root(&format!("role create own --trust {}", write_file(&teams.0, "trust", trust)));
+    teams.assert_refused("ann", "grant role/own admin pay/*", "assume");
+    let key = SigningClient::new(
+        &serde_json::from_str(&teams.root("access-key create --of ann -o json")).expect("JSON"),
+    );
+    for (principal, status) in [("user/ann", 400), ("role/own", 400), ("user/bob", 200)] {
+        let principal = json!({"AWS": format!("arn:aws:iam::{DEFAULT_ACCOUNT}:{principal}")});
+        let policy = json!({"Statement": {"Effect": "Allow", "Action": "ecr:*", "Principal": principal}});
+        let input = json!({"repositoryName": "pay/api", "policyText": policy.to_string()});
+        key.call(teams.0.host(), "SetRepositoryPolicy", &input).assert_status(status);
+    }
+
     let deny =
         r#"{"Statement":{"Effect":"Deny","Action":"ecr:*","Resource":"arn:aws:ecr:*:*:repository/pay/hr"}}"#;
     put_policy(&teams.0, DEFAULT_ACCOUNT, "user/ann", "hr", deny);
     teams.assert_refused("ann", "robot create x --team pay/* --pull pay/*", "lacks");
     teams.assert_refused("ann", "webhook set x http://127.0.0.1:1", "hides");
+    teams.0.root().push_image("pay/hr", "v1");
+    for line in ["usage", "team show pay"] {
+        assert!(
+            !teams.run("ann", line).contains("pay/hr") && teams.run("bob", line).contains("pay/hr"),
+            "{line}"
+        );
+    }
 }
 
 #[test]
@@ -180,5 +224,9 @@ fn a_teams_webhook_gets_only_its_events() {
     };
     wait_until("the event", CLUSTER_TIMEOUT, || bodies().contains("pay/api:v2"));
     assert!(!bodies().contains("secret") && !bodies().contains("127.0.0.1"), "{}", bodies());
+    for setter in [teams.root(&format!("webhook set deploy {url}")), teams.run("bob", "webhook list -o json")]
+    {
+        assert!(setter.contains("pay/*"), "the webhook stays with its team: {setter}");
+    }
     teams.run("bob", "webhook remove deploy");
 }

@@ -148,6 +148,7 @@ fn the_settings_and_logins_of_harbor_keep_working_and_allow_no_more() {
         &shown,
         &[
             "push for",
+            "for the team team/*",
             "has expired",
             "does not list this robot",
             "only bcrypt",
@@ -200,6 +201,7 @@ fn the_settings_and_logins_of_harbor_keep_working_and_allow_no_more() {
     assert_eq!(node.root().tags("team/infra/app"), ["release-1", "v10", "v11"]);
     run(&node, "user create stranger");
     assert_has(&run(&node, &format!("{command} --apply")), &["exists here, and stays"]);
+    assert_has(&run(&node, "robot list -o json"), &[r#""team": "team/*""#, r#""expires_ms": null"#]);
     run(&node, "robot revoke robot$team+ci");
     assert_eq!(status(&robot, "GET", ""), 401);
 }

@@ -74,6 +74,17 @@ fn a_new_key_works_at_every_node_and_a_deletion_ends_all_tokens() {
 }
 
 #[test]
+fn an_edge_that_cannot_reach_the_issuer_gets_a_new_key_from_the_leader() {
+    let mut cluster = Cluster::start_with(1, |_, options| allow_loopback(options));
+    // Without `--outgoing-networks`, the edge connects to nothing on loopback.
+    let (edge, issuer) = (cluster.join_edge(&[]), configure(&cluster.nodes[0]));
+    cluster.nodes[0].root().push_image("ci/app", "v1");
+    catch_up(&cluster, &edge);
+    issuer.state.lock().key = SigningKey::generate();
+    Client::basic(edge.host(), "role/ci", &issuer.sign(&json!({}))).get("/v2/").send().assert_status(200);
+}
+
+#[test]
 fn an_edge_without_a_link_accepts_tokens_and_its_own_work_only_there() {
     let (mut cluster, edge, issuer) = setup();
     assert!(edge.root().has_manifest("ci/app", "v1"));

@@ -3,7 +3,7 @@
 use serde_json::json;
 use tests::console::submit;
 use tests::http::Client;
-use tests::issuer::{AUDIENCE, SigningKey, exchange, now_s};
+use tests::issuer::{AUDIENCE, SigningKey, changed, exchange, now_s};
 use tests::principal::{DEFAULT_ACCOUNT, command_error};
 use tests::raw::HttpResponse;
 use tests::signing_client::SigningClient;
@@ -86,8 +86,8 @@ fn each_bad_token_has_its_status_and_its_text() {
         (with_header(json!({"crit": ["x"]})), "crit", invalid, ""),
         (issuer.sign(&json!({"exp": null})), "`exp`", invalid, ""),
         (issuer.sign(&json!({"sub": null})), "`sub`", invalid, ""),
-        (issuer.sign(&json!({"nbf": now_s() + 600})), "ahead of this node's clock", invalid, ""),
-        (issuer.sign(&json!({"iat": now_s() + 600})), "ahead of this node's clock", invalid, ""),
+        (issuer.sign(&json!({"nbf": now_s() + 600})), "ahead of the registry's time", invalid, ""),
+        (issuer.sign(&json!({"iat": now_s() + 600})), "ahead of the registry's time", invalid, ""),
         (
             issuer.sign(&json!({"iss": "https://other.invalid"})),
             "https://other.invalid",
@@ -213,7 +213,8 @@ fn a_grant_to_a_gitlab_project_checks_its_claims() {
     let role = lines.split("'role/").nth(1).and_then(|rest| rest.split('\'').next()).expect("a role");
     let token = |project, is_protected| {
         let claims = json!({"sub": "project_path:x", "project_path": project, "ref_protected": is_protected});
-        key.sign("https://gitlab.com", &claims)
+        // The token ends with the job's timeout.
+        key.sign("https://gitlab.com", &changed(claims, &json!({"exp": now_s() + 300})))
     };
     Client::basic(node.host(), &format!("role/{role}"), &token("group/project", "true"))
         .push_image("team/app", "v1");

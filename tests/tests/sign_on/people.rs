@@ -65,6 +65,20 @@ fn claims_that_the_id_token_lacks_come_from_userinfo() {
     assert!(shoal(&node, "user list").contains("corp/carol"));
 }
 
+/// Keycloak lists all scopes of its realm, and refuses those that the client lacks.
+#[test]
+fn a_refused_scope_for_groups_is_left_out_once() {
+    let (node, issuer) = setup();
+    let browser = node.anonymous();
+    let first = BegunSignIn::at(&browser, "corp");
+    let second = BegunSignIn::of_redirect(&first.finish(&browser, "corp", "error=invalid_scope"));
+    assert_eq!([&first.scope, &second.scope], ["openid+profile+email+groups", "openid+profile+email"]);
+    assert_says(&second.finish(&browser, "corp", "error=invalid_scope"), 403, "invalid_scope");
+    let code = issuer.code(&second, &person("1", "carol", "dev"));
+    second.finish(&browser, "corp", &format!("code={code}")).assert_status(303);
+    assert!(shoal(&node, "user list").contains("corp/carol"));
+}
+
 #[test]
 fn each_problem_of_a_sign_in_has_its_page() {
     let (node, issuer) = setup();

@@ -27,7 +27,7 @@ use super::random::Random;
 
 /// Time at the start of a run: 2026-01-01.
 const EPOCH_MS: u64 = 1_767_225_600_000;
-/// Most by which a right clock is ahead of the true time.
+/// A right clock is ahead of the true time by less than this.
 pub(crate) const MAX_CLOCK_OFFSET_MS: u64 = 3000;
 
 /// Blob files on one node's disk, each with whether it is synced.

@@ -119,21 +119,7 @@ impl Command {
                 }
                 _ => format_level::OLDEST,
             },
-            Self::Principal(command) => match **command {
-                PrincipalCommand::ReplacePolicy { .. } => format_level::CONDITIONAL_POLICIES,
-                PrincipalCommand::SignIn(_)
-                | PrincipalCommand::LinkUser { .. }
-                | PrincipalCommand::SetUserDisabled { .. } => format_level::SIGN_ON,
-                PrincipalCommand::RehashPassword { .. } => format_level::IMPORTS,
-                PrincipalCommand::UnlinkUser { .. } | PrincipalCommand::BeginPasswordExpiry => {
-                    format_level::PASSWORD_EXPIRY
-                }
-                PrincipalCommand::CreateRobotToken(ref create) if create.team.is_some() => {
-                    format_level::TEAMS
-                }
-                PrincipalCommand::TransferRobotToken { .. } => format_level::TEAMS,
-                _ => format_level::OLDEST,
-            },
+            Self::Principal(command) => command.required_level(),
             Self::Repository(command) => match **command {
                 RepositoryCommand::SetSurvivesRegionLoss { .. } => format_level::REGION_LOSS,
                 RepositoryCommand::PutRegistryDocument(ref put) if put.deletes_policy() => {

@@ -12,6 +12,7 @@ use proto::grant::GrantPattern;
 use proto::identity::AccountId;
 use proto::oidc::ProviderName;
 
+use crate::format_level;
 use crate::record::{EncryptedSecret, Entity, KeyState, Owner, Redacted};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -204,6 +205,18 @@ pub enum PrincipalCommand {
 }
 
 impl PrincipalCommand {
+    pub(super) fn required_level(&self) -> u32 {
+        match *self {
+            Self::ReplacePolicy { .. } => format_level::CONDITIONAL_POLICIES,
+            Self::SignIn(_) | Self::LinkUser { .. } | Self::SetUserDisabled { .. } => format_level::SIGN_ON,
+            Self::RehashPassword { .. } => format_level::IMPORTS,
+            Self::UnlinkUser { .. } | Self::BeginPasswordExpiry => format_level::PASSWORD_EXPIRY,
+            Self::CreateRobotToken(ref create) if create.team.is_some() => format_level::TEAMS,
+            Self::TransferRobotToken { .. } => format_level::TEAMS,
+            _ => format_level::OLDEST,
+        }
+    }
+
     /// Whether the command can make the state larger. Such commands are refused while the disk is nearly full. Commands
     /// that take rights away must always work, so they return false. That includes all changes of roles and policies:
     /// any new text may deny more than the old one, and its size is limited for each user, group and role.

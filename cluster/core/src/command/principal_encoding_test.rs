@@ -154,8 +154,7 @@ fn commands_of_every_kind() -> Vec<PrincipalCommand> {
     let name: EntityName = "team/Alice".parse().unwrap();
     let group: EntityName = "pushers".parse().unwrap();
     let entity = |kind, name: &EntityName| Entity { account: account.clone(), kind, name: name.clone() };
-    let user = Owner::User(account.clone(), name.clone());
-    let root = Owner::Root(account.clone());
+    let (user, root) = (Owner::User(account.clone(), name.clone()), Owner::Root(account.clone()));
     let id: AccessKeyId = "AKIAIOSFODNN7EXAMPLE".parse().unwrap();
     let sealed = |by| EncryptedSecret { bytes: Redacted(b"sealed".to_vec()), key_number: by };
     let hash = || Redacted("$hash".to_owned());

@@ -24,11 +24,11 @@ pub const MAX_RUNS_PER_ACCOUNT: usize = 32;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Availability {
     Ready,
-    /// It has missed a request for its status, or has lately stopped reporting on a job.
+    /// The node has missed a request for its status, or has lately stopped reporting on a job.
     Doubtful,
     /// Its disk is full or has failed.
     CannotStore,
-    /// It does not respond, or was removed.
+    /// The node does not respond, or was removed.
     Away,
 }
 

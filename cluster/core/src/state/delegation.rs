@@ -72,7 +72,8 @@ pub fn smallest_team<'a>(
 }
 
 /// Returns whether a repository's policy would give the caller, after it has lost its grants, something that the policy
-/// `before` does not: any action that is not for all users, or one of [`OF_LEADS`].
+/// `before` does not: any action that is not for all users, or one of [`OF_LEADS`]. For a role, only the
+/// latter count.
 pub fn outlasts_grants(
     caller: &Caller,
     repository: &RepositoryId,
@@ -90,7 +91,8 @@ pub fn outlasts_grants(
     // Stands for a user whom the policy does not name.
     let anybody = "-/-".parse().map_or(Caller::Anonymous, |name| Caller::User(account.clone(), name));
     Right::Admin.allowed_actions().any(|action| {
-        let is_for_all = !OF_LEADS.contains(&action.as_str()) && allows(&anybody, &after, &action);
+        let is_shared = || matches!(caller, Caller::Session { .. }) || allows(&anybody, &after, &action);
+        let is_for_all = !OF_LEADS.contains(&action.as_str()) && is_shared();
         allows(caller, &after, &action) && !allows(caller, &before, &action) && !is_for_all
     })
 }

@@ -1,7 +1,7 @@
 //! Sets a log time that is in the future back, together with the stored times that lie after the new one.
 //!
 //! No record is deleted, and none gets a time before the new one, so nothing looks older than it is. Within a
-//! repository the order of all times stays, because lifecycle rules go by it. What has a lifetime keeps its length.
+//! repository the order of all times stays, because lifecycle rules go by it. Lifetimes keep their length.
 //! Protections keep their end, since their start is not stored. Reads the whole state in one log entry.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -59,7 +59,7 @@ fn later_records<R: Record, V: View>(
 }
 
 /// Records of repositories with a time in the future.
-struct Later<R> {
+struct FutureRecords<R> {
     rows: Vec<(RepositoryId, Vec<u8>, R)>,
     times: Times<R>,
 }
@@ -67,7 +67,7 @@ struct Later<R> {
 /// For each repository, its times in the future.
 type TimesByRepository = BTreeMap<RepositoryId, BTreeSet<u64>>;
 
-impl<R: Record> Later<R> {
+impl<R: Record> FutureRecords<R> {
     /// Reads the records, and adds their times to `all`.
     fn read<V: View>(
         view: &V,
@@ -119,11 +119,11 @@ fn redate_images<V: ViewMut>(view: &mut V, to_ms: u64) -> StateResult<u64, V> {
     let of_event: Times<EventRecord> = |event, visit| visit(&mut event.time_ms);
 
     let mut all = TimesByRepository::new();
-    let manifests = Later::read(view, (key::MANIFESTS, of_manifest), in_key, (to_ms, &mut all))?;
-    let images = Later::read(view, (key::IMAGES, times_of_image), in_key, (to_ms, &mut all))?;
-    let tags = Later::read(view, (b"t", of_tag), in_key, (to_ms, &mut all))?;
-    let events = Later::read(view, (key::EVENTS, of_event), in_event, (to_ms, &mut all))?;
-    let moves = Later::read(view, (key::TAG_MOVES, of_event), in_event, (to_ms, &mut all))?;
+    let manifests = FutureRecords::read(view, (key::MANIFESTS, of_manifest), in_key, (to_ms, &mut all))?;
+    let images = FutureRecords::read(view, (key::IMAGES, times_of_image), in_key, (to_ms, &mut all))?;
+    let tags = FutureRecords::read(view, (b"t", of_tag), in_key, (to_ms, &mut all))?;
+    let events = FutureRecords::read(view, (key::EVENTS, of_event), in_event, (to_ms, &mut all))?;
+    let moves = FutureRecords::read(view, (key::TAG_MOVES, of_event), in_event, (to_ms, &mut all))?;
 
     let all: BTreeMap<RepositoryId, Vec<u64>> =
         all.into_iter().map(|(id, times)| (id, times.into_iter().collect())).collect();

@@ -6,7 +6,7 @@ use crate::command::{Command, CommitBlob, ImageCommand, InitCluster, PrincipalCo
 use crate::record::{Owner, Redacted};
 use crate::state::blob::STAGING_MS;
 use crate::state::image::newest_cursors;
-use crate::state::image::tests::{at, digest, id, manifest, push, view};
+use crate::state::image::tests::{at, digest, id, manifest, push, restart};
 use crate::state::log_time;
 use crate::state::principal::robot_token::robot_token;
 use crate::view::MemoryView;
@@ -14,6 +14,12 @@ use crate::view::MemoryView;
 const DAY: u64 = 86_400_000;
 const NOW: u64 = 1000 * DAY;
 const AHEAD: u64 = NOW + 365 * DAY;
+
+fn view() -> MemoryView {
+    let mut view = crate::state::image::tests::view();
+    restart(&mut view, 16, 2);
+    view
+}
 
 fn rewind(view: &mut MemoryView) -> Response {
     at(view, AHEAD + DAY, Command::RewindTime { to_ms: NOW })
@@ -55,7 +61,8 @@ fn robots_keep_their_lifetime() {
             secret_hash: Redacted([0; 32]),
             policy: None,
             expires_ms: Some(time_ms + 90 * DAY),
-            team: Some("a/*".parse().unwrap()),
+            // A new token deletes the expired ones of its team.
+            team: Some(format!("team{number}/*").parse().unwrap()),
         };
         at(&mut view, time_ms, Command::Principal(Box::new(PrincipalCommand::CreateRobotToken(create))));
     }

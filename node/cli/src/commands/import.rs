@@ -18,6 +18,8 @@ use crate::output::{bytes, columns, count, format_time, or_dash, print, render, 
 use crate::progress::{StatusLine, time_left};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// Time by which the node that runs a pass may be ahead of the one that answers.
+const MAX_CLOCK_DIFFERENCE_MS: u64 = 5 * 60 * 1000;
 const NOTHING_SELECTED: &str =
     "the source shows no image that the import selects: check the login, --repository and --tag";
 
@@ -103,7 +105,9 @@ impl ImportArgs {
             let Imports { imports } = client.get(&self.args.path("imports", &[]))?;
             let import = imports.into_iter().find(|import| import.name == self.name);
             let import = import.ok_or_else(|| ClientError::refused("the import was removed meanwhile"))?;
-            if import.last_pass.as_ref().is_some_and(|pass| pass.started_ms >= since_ms) {
+            // A pass from before `shoal time repair` may have a date in the future.
+            let since = since_ms..=import.now_ms.saturating_add(MAX_CLOCK_DIFFERENCE_MS);
+            if import.last_pass.as_ref().is_some_and(|pass| since.contains(&pass.started_ms)) {
                 return Ok(import);
             }
             let last_run = import.job.ended.last().filter(|ended| ended.run.started_ms >= since_ms);

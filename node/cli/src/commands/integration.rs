@@ -112,7 +112,7 @@ pub struct WebhookSettings {
     /// File with the value of the header Authorization, such as: Bearer TOKEN; - is standard input
     #[arg(long, value_name = "FILE")]
     authorization: Option<PathBuf>,
-    /// Team whose leads manage it, such as 'payments/*' [default: your team, if you are a lead]
+    /// Team whose leads manage it, such as 'payments/*' [default: the one that it has, or yours if you are a lead]
     #[arg(long, value_name = "TEAM", add = crate::complete::team())]
     team: Option<GrantPattern>,
 }

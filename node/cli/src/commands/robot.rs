@@ -84,7 +84,7 @@ pub struct CreateArgs {
     name: String,
     #[command(flatten)]
     rights: RightsArgs,
-    /// Team that owns the token, such as 'payments/*' [default: your team with these repositories, or else you]
+    /// Team that owns the token, such as 'payments/*' [default: for a lead, her smallest team with these repositories]
     #[arg(long, value_name = "TEAM", conflicts_with_all = ["of", "policy"], add = crate::complete::team())]
     team: Option<GrantPattern>,
     /// File with an IAM policy, instead of these rights
@@ -142,18 +142,19 @@ fn create(args: CreateArgs) -> Result<String, ClientError> {
     };
     let grants = rights.into_grants();
     let connection = account.connection()?;
+    let owner = user.clone().unwrap_or_else(|| connection.user.clone());
     if policy.is_none() && grants.is_empty() && team.is_none() {
-        let owner = user.clone().unwrap_or_else(|| connection.user.clone());
         warn(&format!(
             "warning: this token has all permissions of {owner} on images; limit it with --pull or --push"
         ));
     }
+
     let call = IamCall::CreateRobotToken { user, team, name: name.clone(), policy, grants, ttl_seconds };
     if !hosts.is_empty() {
         let secret = pull_secret::secret(&name, &hosts, &account.call(&call)?);
         return Ok(render(account.options.output, &secret, to_yaml));
     }
-    account.show(&call, |token: &RobotToken| show(token, connection.urls[0].host()))
+    account.show(&call, |token: &RobotToken| show(token, &owner, connection.urls[0].host()))
 }
 
 fn seconds_until_end_of(day: Day) -> Result<u64, ClientError> {
@@ -165,7 +166,7 @@ fn seconds_until_end_of(day: Day) -> Result<u64, ClientError> {
 }
 
 /// `host` is the registry. The user name contains `$`, so a shell needs it in quotes.
-fn show(token: &RobotToken, host: &str) -> String {
+fn show(token: &RobotToken, owner: &str, host: &str) -> String {
     let rows = [
         ("id", token.id.clone()),
         ("user", token.user.clone()),
@@ -173,7 +174,8 @@ fn show(token: &RobotToken, host: &str) -> String {
         ("expires", token.expires_ms.map_or("never".to_owned(), format_time)),
         ("log in", format!("docker login {host} --username '{}'", token.user)),
     ];
-    pairs(rows.into_iter().chain(token.team.as_ref().map(|team| ("team", team.to_string()))))
+    let owner = token.team.as_ref().map_or_else(|| format!("user {owner}"), |team| format!("team {team}"));
+    pairs(rows.into_iter().chain([("owner", owner)]))
 }
 
 pub(super) fn list(tokens: &[RobotTokenInfo], shows_users: bool) -> String {

@@ -36,7 +36,8 @@ pub(super) fn show(found: &SearchHits) -> String {
         vec![image, hit.package.clone(), hit.version.clone(), hit.fixed_version.clone().unwrap_or_default()]
     };
     let table = if found.hits.is_empty() {
-        "no scanned image has it; to scan more images: shoal scan run 'team/*'\n".to_owned()
+        let team = found.teams.first().map_or("team/*", |team| team.as_str());
+        format!("no scanned image has it; to scan more images: shoal scan run '{team}'\n")
     } else {
         columns(&["IMAGE", "PACKAGE", "VERSION", "FIXED IN"], found.hits.iter().map(row))
     };

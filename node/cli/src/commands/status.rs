@@ -133,7 +133,7 @@ fn region_losses(losses: &[RegionLoss]) -> String {
 fn clock_difference(seconds_ahead: i64) -> Option<String> {
     let direction = if seconds_ahead > 0 { "ahead of" } else { "behind" };
     let seconds = seconds_ahead.unsigned_abs();
-    let text = format!("{seconds} s {direction} the cluster's time: set the clocks of all nodes by NTP");
+    let text = format!("{seconds} s {direction} the cluster's time: see `shoal time show`");
     (seconds >= 20).then_some(text)
 }
 

@@ -194,7 +194,9 @@ pub(crate) fn run(command: Command) -> Result<String, ClientError> {
             account.change(&IamCall::LinkUser { user, provider, subject }, &message)
         }
         Command::Unlink(PrincipalArgs { name: user, account }) => {
-            let message = format!("user {user} is a local user, which keeps its groups and permissions");
+            let message = format!(
+                "user {user} is a local user, which keeps its name, groups and permissions\nif it has no password, set one with `shoal user password`; the person's next sign-in creates another user"
+            );
             account.change(&IamCall::UnlinkUser { user }, &message)
         }
         Command::Join { name: PrincipalArgs { name: user, account }, group } => {

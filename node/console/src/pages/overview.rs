@@ -203,7 +203,11 @@ mod tests {
             address: &address,
             now_ms: 60_000,
         };
-        let frame = Frame { user: Some("build".to_owned()), ..Frame::default() };
+        let frame = Frame {
+            user: Some("build".to_owned()),
+            example_repository: Some("team/app".to_owned()),
+            ..Frame::default()
+        };
         OverviewPage::new(frame, &facts).render().expect("a page")
     }
 

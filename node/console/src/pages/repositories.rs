@@ -1,11 +1,11 @@
 //! The list of repositories.
 
-use proto::grant::GrantPattern;
-use proto::settings::matches_wildcards;
 use std::collections::BTreeMap;
 
 use askama::Template;
 use proto::admin::repositories::{RepositoryInfo, RepositoryList};
+use proto::grant::GrantPattern;
+use proto::settings::matches_wildcards;
 
 use super::paging::{PAGE_SIZE, Paging};
 use super::team;
@@ -225,7 +225,8 @@ mod tests {
     #[test]
     fn repositories_are_grouped_by_team_with_links_to_the_own_ones() {
         let html = page(&["shop/web", "solo", "team/app"], "", None);
-        let places = [">solo<", ">shop/*</th>", ">shop/web<", r#"href="/teams/team">team/*<"#, ">team/app<"];
+        let places =
+            [">solo<", ">shop/*</th>", ">shop/web<", r#"href="/teams/team/*">team/*<"#, ">team/app<"];
         assert!(places.map(|text| html.find(text).expect(text)).is_sorted(), "{html}");
     }
 

@@ -15,10 +15,8 @@ use crate::commands::{FirstPush, RegistryAddress, quote};
 use crate::frame::Frame;
 use crate::text::{DisplayTime, count, number, shorten, size};
 
-/// Returns the address of a team's page, such as `/teams/payments` for `payments/*`.
 pub(super) fn address(frame: &Frame, team: &GrantPattern) -> String {
-    let name = team.as_str();
-    frame.link(&format!("/teams/{}", name.strip_suffix("/*").unwrap_or(name)), &[])
+    frame.link(&format!("/teams/{team}"), &[])
 }
 
 fn leads(team: &Team) -> String {

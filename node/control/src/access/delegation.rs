@@ -1,14 +1,17 @@
 //! Lets a user with the grant `admin` on some repositories manage their members, robots, webhooks and retention.
 
+use std::collections::HashMap;
+
 use cluster_core::access::{Action, Resource};
 use cluster_core::key::RepositoryId;
 use cluster_core::state::delegation;
 use node_core::auth::DenialCause;
 use node_core::auth::actor::{AccessError, Actor, PolicyAction};
+use proto::ecr::OperationName;
 use proto::grant::{Grant, GrantPattern, Right};
 use proto::identity::{AccountId, RegistryId};
 
-use crate::{Control, Result};
+use crate::{Control, Error, Result};
 
 /// The repositories that a caller administers in one account.
 pub struct Delegation<'a> {
@@ -54,14 +57,48 @@ impl<'a> Delegation<'a> {
             && !delegation::is_limited(&reader, self.actor.caller(), &registry, right, repositories)?)
     }
 
-    /// Returns the smallest of the caller's teams that has all repositories of `patterns`. For a lead of `*`, the first
-    /// part of a name is a team too.
-    pub(crate) fn team_of(&self, patterns: &[GrantPattern]) -> Option<GrantPattern> {
-        let prefix = Some(patterns.first()?.top_prefix()).filter(|prefix| self.covers(prefix.as_str()));
-        delegation::smallest_team(
-            self.patterns.iter().cloned().chain(prefix),
-            patterns.iter().map(GrantPattern::as_str),
-        )
+    /// Returns the account's teams that have leads. Blocks.
+    fn teams(&self) -> Result<Vec<GrantPattern>> {
+        let reader = self.control.metadata.read_local()?;
+        let leads = tokio::task::block_in_place(|| delegation::leads(&reader, &self.account))?;
+        Ok(leads.into_iter().map(|(team, _)| team).chain(self.patterns.iter().cloned()).collect())
+    }
+
+    /// Returns the smallest team that has all repositories of `patterns`, and that `accepts` lets the caller choose. The
+    /// first part of a name is a team too.
+    fn smallest_team(
+        &self,
+        patterns: &[GrantPattern],
+        accepts: impl Fn(&GrantPattern) -> bool,
+    ) -> Result<Option<GrantPattern>> {
+        let Some(first) = patterns.first() else { return Ok(None) };
+        let teams = self.teams()?.into_iter().chain([first.top_prefix()]).filter(accepts);
+        Ok(delegation::smallest_team(teams, patterns.iter().map(GrantPattern::as_str)))
+    }
+
+    /// Returns the smallest team that the caller leads, and that has all repositories of `patterns`.
+    pub(crate) fn own_team_of(&self, patterns: &[GrantPattern]) -> Result<Option<GrantPattern>> {
+        if self.is_any() { self.smallest_team(patterns, |team| self.covers(team.as_str())) } else { Ok(None) }
+    }
+
+    /// Like [`Self::own_team_of`], or else the smallest of all teams, or `*`.
+    pub(crate) fn likely_team_of(&self, patterns: &[GrantPattern]) -> Result<GrantPattern> {
+        let team = self
+            .own_team_of(patterns)?
+            .map_or_else(|| self.smallest_team(patterns, |_| true), |own| Ok(Some(own)))?;
+        team.map_or_else(|| "*".parse().map_err(Error::invalid), Ok)
+    }
+
+    /// Returns the team that a caller means for these repositories: `payments` is `payments/*`, unless it is a team
+    /// or the repository itself.
+    pub(crate) fn named_team(&self, name: GrantPattern, patterns: &[GrantPattern]) -> Result<GrantPattern> {
+        if name.as_str().contains('*')
+            || patterns.contains(&name)
+            || (patterns.is_empty() && self.teams()?.contains(&name))
+        {
+            return Ok(name);
+        }
+        format!("{name}/*").parse().map_err(Error::invalid)
     }
 
     /// Fails unless the caller has the permission, or `is_delegated`. A denial names what the caller can manage.
@@ -115,8 +152,19 @@ impl ReportScope {
         }
     }
 
-    pub(crate) fn has(&self, repository: &RepositoryId) -> bool {
-        self.covers(&repository.registry, repository.name.as_str())
+    /// Returns the test whether it has a repository, and no policy denies a lead `action` there.
+    pub(crate) fn filter<'s>(
+        &'s self,
+        actor: &'s Actor,
+        action: OperationName,
+    ) -> impl FnMut(&RepositoryId) -> bool + 's {
+        let mut decided = HashMap::new();
+        move |id| {
+            let is_allowed = || actor.may(action, id).unwrap_or(false);
+            matches!(self, Self::All)
+                || (self.covers(&id.registry, id.name.as_str())
+                    && *decided.entry(id.clone()).or_insert_with(is_allowed))
+        }
     }
 
     /// Returns the teams; none for [`Self::All`].

@@ -1,16 +1,17 @@
 //! Access policies of repositories and of registries. They are stored exactly as they were sent.
 
-use cluster_core::access::Resource;
+use cluster_core::access::{Caller, Resource};
 use cluster_core::command::{RepositoryCommand, RepositoryRefusal};
 use cluster_core::key::RepositoryId;
 use cluster_core::record::{Entity, EntityKind, RegistryDocument, RepositoryDocument};
 use cluster_core::state;
 use cluster_core::state::delegation::outlasts_grants;
+use cluster_core::state::principal::role;
 use macros::boxed;
 use node_core::auth::actor::Actor;
 use node_core::registry::account_setting::AccountSettings;
 use node_core::telemetry::log::error_chain;
-use proto::arn::PrincipalArn;
+use proto::arn::{PrincipalArn, SessionName};
 use proto::ecr::OperationName as Ecr;
 use proto::identity::RegistryId;
 use proto::policy::action::ActionName;
@@ -99,7 +100,7 @@ pub async fn set(
     control.change_repository(actor, repository, command).await.map(drop)
 }
 
-/// Fails if a lead gives herself a permission that would outlast her grant.
+/// Fails if a lead gives herself, or a role that she may assume, a permission that would outlast her grant.
 async fn refuse_own_permission(
     control: &Control,
     actor: &Actor,
@@ -111,8 +112,19 @@ async fn refuse_own_permission(
     if !is_lead || actor.may(Ecr::PutRegistryPolicy, &repository.registry)? {
         return Ok(());
     }
-    if outlasts_grants(actor.caller(), repository, read(control, repository).await?.as_deref(), text) {
-        let reason = "the policy would give you a permission that outlasts your grant: name others only, or ask an administrator";
+    let (account, before, mut callers) =
+        (&repository.registry.account, read(control, repository).await?, vec![actor.caller().clone()]);
+    let assume: ActionName = "sts:AssumeRole".parse().map_err(Error::invalid)?;
+    for role in role::roles(&control.metadata.read_local()?, account, None, usize::MAX)?.items {
+        let (account, role) = (account.clone(), role.head.name);
+        let entity = Entity { account: account.clone(), kind: EntityKind::Role, name: role.clone() };
+        if actor.may(assume.clone(), Resource::Entity(entity))? {
+            let name = SessionName::new(&role, "lead").map_err(Error::invalid)?;
+            callers.push(Caller::Session { account, role, name });
+        }
+    }
+    if callers.iter().any(|caller| outlasts_grants(caller, repository, before.as_deref(), text)) {
+        let reason = "the policy would give you, or a role that you may assume, a permission that outlasts your grant: name others only, or ask an administrator";
         return Err(Error::invalid_member(MEMBER, reason));
     }
     Ok(())

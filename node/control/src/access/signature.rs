@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use cluster::{Metadata, ReadError};
-
 use cluster_core::state;
 use lru::LruCache;
 use macros::boxed;
@@ -20,8 +19,8 @@ use proto::sigv4::{self, Scope, SecretKey, SigV4Error, SignedRequest, SigningKey
 
 use super::temporary_credentials;
 use node_core::adapters::secrets::{SecretStore, SecretsError};
-use node_core::auth::authority::NoAuthority;
 use node_core::auth::{AuthError, AuthMethod, Authenticator, Basis, Identity};
+use node_core::authority::NoAuthority;
 
 /// Maximum difference between a client's clock and this node's.
 const MAX_CLOCK_SKEW: Duration = Duration::from_secs(15 * 60);

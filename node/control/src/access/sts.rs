@@ -46,12 +46,7 @@ pub struct RoleSession {
 /// at every node, so a node without contact to the cluster must not issue them.
 #[boxed]
 pub async fn catch_up(control: &Control) -> Result<()> {
-    control
-        .node
-        .authenticator
-        .authority
-        .check_member()
-        .map_err(|reason| Error::Unavailable(reason.message()))?;
+    control.check_member()?;
     Ok(control.metadata.wait_until_current().await?)
 }
 

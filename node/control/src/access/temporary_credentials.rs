@@ -7,7 +7,6 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-
 use cluster_core::access::Caller;
 use proto::arn::{EntityName, PrincipalArn};
 use proto::credential::AccessKeyId;

@@ -90,10 +90,12 @@ impl BackupDirectory {
     /// the deletion fails.
     pub(super) async fn finish(self, name: &str, keep: u32) -> Result<Option<String>, JobError> {
         let Self { path, state } = self;
-        let file = backup_file(&path, name);
+        let (file, name) = (backup_file(&path, name), name.to_owned());
         let finish = move || {
             publish(&path, state, &file).map_err(failed(&path))?;
-            Ok::<_, JobError>(delete_expired(&path, keep as usize).err().map(|error| error.to_string()))
+            Ok::<_, JobError>(
+                delete_expired(&path, &name, keep as usize).err().map(|error| error.to_string()),
+            )
         };
         spawn_blocking(finish).await.map_err(|_| RegistryError::Unexpected)?
     }

@@ -35,22 +35,24 @@ pub(super) fn is_scheduled_name(name: &str) -> bool {
     name.replace(|character: char| character.is_ascii_digit(), "0") == NAME_FORM
 }
 
-/// Returns the names of scheduled backups beyond the newest `keep`.
-fn expired(mut names: Vec<String>, keep: usize) -> Vec<String> {
-    names.retain(|name| name.strip_suffix(".backup").is_some_and(is_scheduled_name));
-    names.sort_unstable();
-    names.truncate(names.len().saturating_sub(keep));
+/// Returns the scheduled backups that are not among the newest `keep`, the oldest first. `new` was just made and always
+/// stays. Backups with later names got them from a wrong time, and count as the oldest.
+pub(super) fn expired<'a>(names: impl Iterator<Item = &'a str>, new: &str, keep: usize) -> Vec<&'a str> {
+    let mut names: Vec<&str> = names.filter(|name| *name != new && is_scheduled_name(name)).collect();
+    names.sort_unstable_by_key(|name| (*name < new, *name));
+    names.truncate(names.len().saturating_sub(keep.saturating_sub(1)));
     names
 }
 
-/// Deletes the oldest backups beyond `keep`, and the blobs that no other backup needs. Blocks.
-pub(super) fn delete_expired(dir: &Path, keep: usize) -> io::Result<()> {
+/// Deletes the backups that have [`expired`], and the blobs that no other backup needs. Blocks.
+pub(super) fn delete_expired(dir: &Path, new: &str, keep: usize) -> io::Result<()> {
     let names = fs::read_dir(dir)?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()));
-    let expired = expired(names.collect::<io::Result<_>>()?, keep);
+    let names: Vec<String> = names.collect::<io::Result<_>>()?;
+    let expired = expired(names.iter().filter_map(|name| name.strip_suffix(".backup")), new, keep);
     if expired.is_empty() {
         return Ok(());
     }
-    expired.iter().try_for_each(|name| fs::remove_file(dir.join(name)))?;
+    expired.iter().try_for_each(|name| fs::remove_file(dir.join(format!("{name}.backup"))))?;
     let needed = needed_blobs(dir)?;
     for file in [files(&dir.join("blobs"), 3)?, files(dir, 1)?].concat() {
         let is_unneeded = digest_of(&file).is_some_and(|digest| !needed.contains(&digest));
@@ -144,11 +146,16 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_backups_expire_and_other_files_never_do() {
-        let names = ["2026-01-02T00-00-00Z.backup", "2026-01-01T00-00-00Z.backup", "mine.backup", "blobs"];
-        let names = || names.map(str::to_owned).to_vec();
-        assert_eq!(expired(names(), 1), ["2026-01-01T00-00-00Z.backup"]);
-        assert!(expired(names(), 2).is_empty());
+    fn the_oldest_scheduled_backups_expire_but_never_the_new_one() {
+        let day = |day: u8| format!("2026-01-0{day}T00-00-00Z");
+        let names = [day(2), "mine".to_owned(), day(1), day(3)];
+        let expired = |new: u8, keep| expired(names.iter().map(String::as_str), &day(new), keep);
+        assert_eq!(expired(3, 1), [day(1), day(2)]);
+        assert_eq!(expired(3, 2), [day(1)]);
+        assert!(expired(3, 3).is_empty() && expired(3, 9).is_empty());
+        // The cluster's time was set back.
+        assert_eq!(expired(2, 2), [day(3)]);
+        assert_eq!(expired(1, 1), [day(2), day(3)]);
         assert_eq!(format!("{}.backup", backup_name(0)), "1970-01-01T00-00-00Z.backup");
     }
 
@@ -169,7 +176,7 @@ mod tests {
         write_backup(&path("2026-01-02T00-00-00Z.backup"), &["new"]);
         write_backup(&path("mine"), &["mine"]);
         fs::write(path("notes.txt"), "no backup").expect("written");
-        delete_expired(dir.path(), 1).expect("deleted");
+        delete_expired(dir.path(), "2026-01-02T00-00-00Z", 1).expect("deleted");
         let is_left = ["old", "mine", "new", "recent"].map(|name| blob(name).exists());
         assert_eq!(is_left, [false, true, true, true]);
         assert!(!left_behind.exists());
@@ -177,7 +184,7 @@ mod tests {
         // A damaged backup may need any blob.
         fs::write(path("mine"), b"shoal-backup 1\n").expect("written");
         write_backup(&path("2026-01-03T00-00-00Z.backup"), &[]);
-        delete_expired(dir.path(), 1).expect_err("a damaged backup");
+        delete_expired(dir.path(), "2026-01-03T00-00-00Z", 1).expect_err("a damaged backup");
         assert!(blob("new").exists());
     }
 }

@@ -57,9 +57,15 @@ impl<'a> Manager<'a> {
             selection.repositories.iter().map(|text| text.parse()).collect();
         let mut patterns = patterns.map_err(Error::invalid)?;
         let own = self.lead.as_ref().map_or(&[][..], Delegation::patterns);
-        // Without repositories, it is the one of her teams that has all the others.
-        let team =
-            wanted.or_else(|| self.lead.as_ref()?.team_of(if patterns.is_empty() { own } else { &patterns }));
+        // Without repositories, a lead means the one of her teams that has all the others.
+        let team = match (wanted, &self.lead) {
+            (Some(name), _) => Some(
+                Delegation::of(self.control, self.actor, &self.registry.account)?
+                    .named_team(name, &patterns)?,
+            ),
+            (None, Some(lead)) => lead.own_team_of(if patterns.is_empty() { own } else { &patterns })?,
+            (None, None) => None,
+        };
         let Some(team) = team.filter(|team| self.manages(Some(team))) else {
             let own: Vec<&str> = own.iter().map(GrantPattern::as_str).collect();
             let own = own.join(", ");
@@ -72,7 +78,9 @@ impl<'a> Manager<'a> {
         }
         for pattern in &patterns {
             if !team.includes(pattern.as_str()) {
-                return Err(Error::Invalid(format!("{pattern} does not belong to the team {team}")));
+                return Err(Error::Invalid(format!(
+                    "{pattern} does not belong to the webhook's team {team}: give another --team, or remove the webhook first"
+                )));
             }
             if let Some(lead) = &self.lead
                 && !lead.may_give(Right::Pull, pattern)?

@@ -107,7 +107,11 @@ pub async fn set<T: IntegrationSettings>(
     if team.is_some() && !T::IS_FOR_TEAMS {
         return Err(Error::invalid("only webhooks can belong to a team"));
     }
-    let team = manager.team_for(team, settings.selection()).await?;
+    // A webhook stays with its team. Otherwise the team's receiver could get the events of others.
+    let present = control.documents(actor, &manager.registry).find::<T::Stored>(&id).await.ok().flatten();
+    let present =
+        present.and_then(|stored| T::team(&stored.value).cloned()).filter(|team| manager.manages(Some(team)));
+    let team = manager.team_for(team.or(present), settings.selection()).await?;
     let secret = settings.store(&manager, &id, team.clone()).await?;
     Ok(IntegrationCreated { job: T::JOB(manager.registry, id).to_string(), secret, team })
 }
@@ -135,7 +139,7 @@ async fn authorize<T: IntegrationSettings>(
     Ok((manager.registry, id))
 }
 
-const NOT_FOUND: Error = Error::NotFound("there is no integration with this name");
+const NOT_FOUND: Error = Error::NotFound("there is no integration with this name: `list` shows all");
 
 pub async fn remove<T: IntegrationSettings>(
     control: &Control,

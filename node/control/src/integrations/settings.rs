@@ -7,10 +7,9 @@ use base64::engine::general_purpose::STANDARD;
 use cluster::StateReader;
 use cluster_core::record::{Job, RegistryDocument};
 use cluster_core::{format_level, state};
-use proto::grant::GrantPattern;
-
 use outgoing::{Login, Url};
 use proto::admin::event::EVENT_KINDS;
+use proto::grant::GrantPattern;
 use proto::identity::RegistryId;
 use proto::integration::{EventFormat, Export, ImageFilter, Scanner, Webhook};
 use proto::name::RepositoryName;

@@ -76,8 +76,8 @@ impl JobScheduler {
         }
     }
 
-    /// Returns the necessary steps, by this node's state and the time that it gives entries. They are checked again when they are applied, with
-    /// the same clock.
+    /// Returns the necessary steps, by this node's state and the time that it gives entries. They are checked again
+    /// when they are applied, with the same clock.
     fn steps(&mut self) -> Result<Vec<JobCommand>, RegistryError> {
         let reader = self.metadata.read_local()?;
         let nodes = state::node::nodes(&reader)?;

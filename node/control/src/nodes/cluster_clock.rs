@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use cluster::{Metadata, ReadError};
 use macros::boxed;
-use node_core::auth::cluster_clock::ClusterClock;
+use node_core::cluster_clock::ClusterClock;
 use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use cluster_core::node_report::{DiskHistory, DiskReport, MAX_FETCHES, NodeReport, RunningFetch};
 use cluster_core::readiness::VolumeState;
 use macros::boxed;
-use node_core::auth::cluster_clock::ClusterClock;
+use node_core::cluster_clock::ClusterClock;
 use node_core::registry::Registry;
 use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
 use node_core::telemetry::open_files;

@@ -18,7 +18,7 @@ use cluster_core::record::NodeRecord;
 use cluster_core::state;
 use cluster_core::state::principal::password_expiry::{LinkedPassword, linked_passwords};
 use macros::boxed;
-use node_core::auth::cluster_clock::ClusterClock;
+use node_core::cluster_clock::ClusterClock;
 use node_core::registry::{Registry, RegistryError};
 use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
 use node_core::telemetry::metrics::ProblemMetrics;
@@ -195,7 +195,8 @@ impl ProblemMonitor {
         let mut last_responses = self.last_responses.lock();
         let last_response = |node: &NodeId| {
             let earlier = last_responses.get(node).filter(|_| !statuses.contains_key(node));
-            (*node, earlier.copied().unwrap_or(now_ms))
+            // The cluster's time may have been set back since.
+            (*node, earlier.map_or(now_ms, |earlier_ms| now_ms.min(*earlier_ms)))
         };
         let updated: BTreeMap<NodeId, u64> = nodes.iter().map(|(node, _)| last_response(node)).collect();
         *last_responses = updated.clone();

@@ -10,13 +10,12 @@ use cluster_core::readiness::{self, EdgeFacts, MetadataState, NodeFacts, Obstacl
 use cluster_core::state;
 use futures::future::join_all;
 use macros::boxed;
-use node_core::auth::authority::Authority;
+use node_core::authority::Authority;
 use parking_lot::Mutex;
 
 use crate::nodes::network;
 use node_core::adapters::request_forwarder::RequestForwarder;
 use node_core::data_dir::DataDirPresence;
-
 use node_core::registry::{COPIES_AT_PUSH, Registry};
 use node_core::tasks::{PeriodicTask, RunsOn, TaskResult, TaskRunner};
 
@@ -34,7 +33,6 @@ pub struct ReadinessMonitor {
     data_dir: DataDirPresence,
     /// Whether the node is shutting down.
     stopping: Arc<AtomicBool>,
-
     tasks: TaskRunner,
     latest: Mutex<NodeFacts>,
     lacks_quorum: Arc<AtomicBool>,

@@ -9,6 +9,7 @@ use macros::boxed;
 use node_core::auth::actor::Actor;
 use proto::admin::usage::{MAX_REPOSITORIES, RegistryBytes, Usage, UsageRow};
 use proto::day::Day;
+use proto::ecr::OperationName as Ecr;
 use proto::identity::RegistryId;
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -28,11 +29,16 @@ pub struct UsageQuery {
 
 #[boxed]
 pub async fn show(control: &Control, actor: &Actor, query: UsageQuery) -> Result<Usage> {
-    report(control, query, ReportScope::of(control, actor, Action::ReadMetrics)?).await
+    report(control, actor, query, ReportScope::of(control, actor, Action::ReadMetrics)?).await
 }
 
 /// Returns the usage of the repositories in `scope`. Only the report of all has the totals of registries and nodes.
-pub(crate) async fn report(control: &Control, query: UsageQuery, scope: ReportScope) -> Result<Usage> {
+pub(crate) async fn report(
+    control: &Control,
+    actor: &Actor,
+    query: UsageQuery,
+    scope: ReportScope,
+) -> Result<Usage> {
     let registry: Option<RegistryId> =
         query.registry.map(|text| text.parse().map_err(Error::invalid)).transpose()?;
     let reader = control.read().await?;
@@ -46,8 +52,15 @@ pub(crate) async fn report(control: &Control, query: UsageQuery, scope: ReportSc
         );
         return Err(Error::Invalid(message));
     }
+    let actor = actor.clone();
     let compute = move || {
-        let mut report = usage::report(&reader, from..=to, today, registry.as_ref(), |id| scope.has(id))?;
+        let mut report = usage::report(
+            &reader,
+            from..=to,
+            today,
+            registry.as_ref(),
+            scope.filter(&actor, Ecr::DescribeRepositories),
+        )?;
         if !matches!(scope, ReportScope::All) {
             (report.registries, report.between_nodes) = Default::default();
         }

@@ -14,8 +14,6 @@ pub mod single_image;
 mod updates;
 pub mod vulndb;
 
-use std::collections::HashMap;
-
 use crate::access::delegation::ReportScope;
 use crate::integrations::scanner;
 use cluster::StateReader;
@@ -70,14 +68,7 @@ fn visible_scans(
     after: Option<&(RepositoryId, Digest)>,
     limit: usize,
 ) -> Result<Page<(RepositoryId, Digest, ScanRecord)>> {
-    if matches!(scope, ReportScope::All) {
-        return Ok(state::image::scans(reader, after, limit)?);
-    }
-    let mut decided = HashMap::new();
-    let is_visible = |id: &RepositoryId| {
-        let may_read = || actor.may(Ecr::DescribeImageScanFindings, id).unwrap_or(false);
-        scope.has(id) && *decided.entry(id.clone()).or_insert_with(may_read)
-    };
+    let is_visible = scope.filter(actor, Ecr::DescribeImageScanFindings);
     Ok(tokio::task::block_in_place(|| state::image::scans_where(reader, after, limit, is_visible))?)
 }
 

@@ -23,6 +23,7 @@ use tokio_util::task::TaskTracker;
 use tower_service::Service;
 
 use super::address_book::AddressBook;
+use crate::auth::provider_keys::PostToNode;
 use crate::http::server::{RequestContext, RequestId};
 
 /// Maximum time to connect to the other node.
@@ -118,6 +119,16 @@ impl RequestForwarder {
             request_id: RequestId::next(),
         };
         self.forward(node, &parts, &connection, body).await
+    }
+
+    pub fn into_post(self) -> PostToNode {
+        Box::new(move |node, path| {
+            let this = self.clone();
+            Box::pin(async move {
+                let Ok(request) = Request::post(path).body(Body::empty()) else { return false };
+                this.send(node, request).await.is_ok_and(|response| response.status().is_success())
+            })
+        })
     }
 
     /// Sends an empty `POST` to `node` in the background. It may get lost.

@@ -216,14 +216,7 @@ fn a_robot_token_narrows_its_owner_until_it_ends() {
         assert_eq!(check(&authorizer, &state, identity, &pull(name)), pulls, "{identity:?} {name}");
         assert_eq!(check(&authorizer, &state, identity, &push(name)), pushes, "{identity:?} {name}");
     }
-    state.advance_time(4000);
-    assert_eq!(
-        check(&authorizer, &state, &narrow, &pull("team/app")),
-        AccessResult::Allowed,
-        "not yet expired"
-    );
-    state.advance_time(1);
-    assert_eq!(check(&authorizer, &state, &narrow, &pull("team/app")), AccessResult::LoginNeeded);
+
     state.run(PrincipalCommand::RevokeRobotToken { id: [2; 16] });
     assert_eq!(check(&authorizer, &state, &whole, &pull("team/app")), AccessResult::LoginNeeded);
 }

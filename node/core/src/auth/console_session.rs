@@ -2,7 +2,6 @@
 
 use cluster::StateReader;
 use cluster_core::access::Caller;
-
 use cluster_core::state::principal::robot_token::TokenId;
 use macros::boxed;
 
@@ -12,7 +11,6 @@ use super::error::AuthError;
 use super::identity::{AuthMethod, Identity};
 use super::login::Login;
 use super::provider::ProviderSession;
-
 use super::token::{TokenError, Tokens, check_same_password, fingerprint};
 use super::validity::LEEWAY_SECONDS;
 

@@ -3,9 +3,9 @@
 use cluster::{ReadError, StorageError};
 use cluster_core::state::StateError;
 
-use super::authority::NoAuthority;
 use super::provider_keys::SignatureError;
 use super::web_identity::WebIdentityError;
+use crate::authority::NoAuthority;
 
 /// Reasons why credentials were rejected. Clients show these texts to their users.
 #[derive(Debug, thiserror::Error)]
@@ -26,8 +26,8 @@ pub enum AuthError {
     /// The token expired or was revoked, or its owner was deleted or got another password.
     #[error("the login has expired or was revoked: log in again")]
     NoLongerValid,
-    /// The clock of the node that issued the token is ahead of this node's.
-    #[error("the token is dated in the future: set the clocks of all nodes, for example by NTP")]
+    /// The cluster's time was set back since the token was issued, or the issuing node's clock is ahead.
+    #[error("the token is dated in the future: log in again, and check the clocks with `shoal time show`")]
     FromFuture,
     /// The password is right.
     #[error("this user is disabled: an administrator enables it with `shoal user enable`")]

@@ -4,11 +4,9 @@
 //! the request wants, with the policies in the replicated state.
 
 pub mod actor;
-pub mod authority;
 pub mod authorizer;
 mod claims;
 pub mod client_info;
-pub mod cluster_clock;
 pub mod cluster_key;
 pub mod console_session;
 mod credential;
@@ -48,7 +46,6 @@ use cluster_core::command::{Command, PrincipalCommand};
 use cluster_core::record::{NodeKind, Redacted};
 use cluster_core::state;
 use cluster_core::state::edge_passwords::WITHHELD;
-
 use cluster_core::state::principal::robot_token::TokenId;
 use macros::boxed;
 use proto::cluster_key::OPERATOR_PREFIX;
@@ -58,7 +55,7 @@ use proto::oidc::token::{MAX_TOKEN_SIZE, TokenError};
 use proto::text_file::without_mark;
 use tracing::Span;
 
-use authority::Authority;
+use crate::authority::Authority;
 use claims::Claims;
 use client_info::ClientInfo;
 pub use credential::AWS_USER;

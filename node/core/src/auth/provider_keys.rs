@@ -6,17 +6,16 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::body::Body;
-use axum::http::Request;
 use cluster::{Metadata, ProposeError, ReadError};
 use cluster_core::command::repository::{DocumentCondition, PutRegistryDocument};
 use cluster_core::command::{Command, RepositoryCommand, Response};
 use cluster_core::record::RegistryDocument;
+use futures::future::BoxFuture;
 use jsonwebtoken::{Algorithm, DecodingKey};
 use macros::boxed;
 use outgoing::{Client, IssuerClient, IssuerError};
 use parking_lot::Mutex;
-use proto::identity::AccountId;
+use proto::identity::{AccountId, NodeId};
 use proto::oidc::ProviderName;
 use proto::oidc::discovery::Endpoints;
 use proto::oidc::keys::{KeyMaterial, PublicKey, SignatureAlgorithm};
@@ -25,7 +24,6 @@ use serde_json::{Map, Value, json};
 use tokio::time::Instant;
 
 use super::provider::{Provider, ProviderCache};
-use crate::adapters::request_forwarder::RequestForwarder;
 use crate::telemetry::log::error_chain;
 use crate::telemetry::metrics::Results;
 
@@ -80,6 +78,9 @@ struct LastRead {
     keys: Option<Vec<PublicKey>>,
 }
 
+/// Sends an empty `POST` with a path to a node, and returns whether it has succeeded.
+pub type PostToNode = Box<dyn Fn(NodeId, String) -> BoxFuture<'static, bool> + Send + Sync>;
+
 type ReadSlot = Arc<tokio::sync::Mutex<Option<LastRead>>>;
 
 fn is_read_due(last: Option<&LastRead>) -> bool {
@@ -91,7 +92,7 @@ pub struct ProviderKeys {
     pub(super) providers: Arc<ProviderCache>,
     client: Option<Client>,
     /// Only edges have it, and ask the leader with it.
-    forwarder: Option<RequestForwarder>,
+    post: Option<PostToNode>,
     /// Requests with the same new key wait for one read.
     reads: Mutex<HashMap<(AccountId, ProviderName), ReadSlot>>,
     metrics: Results,
@@ -102,10 +103,10 @@ impl ProviderKeys {
         metadata: Metadata,
         providers: Arc<ProviderCache>,
         client: Option<Client>,
-        forwarder: Option<RequestForwarder>,
+        post: Option<PostToNode>,
         metrics: Results,
     ) -> Self {
-        Self { metadata, providers, client, forwarder, reads: Mutex::default(), metrics }
+        Self { metadata, providers, client, post, reads: Mutex::default(), metrics }
     }
 
     /// Returns a client for an issuer whose certificate a public authority or one of `ca_certificates` signed.
@@ -200,13 +201,8 @@ impl ProviderKeys {
 
     /// `None`: this node is no edge, or the leader has not read the keys.
     async fn ask_leader(&self, provider: &Provider) -> Option<()> {
-        let (forwarder, path) =
-            (self.forwarder.as_ref()?, format!("{READ_KEYS_PATH}{}/{}", provider.account, provider.name));
-        let response = forwarder
-            .send(self.metadata.leader()?, Request::post(path).body(Body::empty()).ok()?)
-            .await
-            .ok()?;
-        response.status().is_success().then_some(())?;
+        let path = format!("{READ_KEYS_PATH}{}/{}", provider.account, provider.name);
+        self.post.as_ref()?(self.metadata.leader()?, path).await.then_some(())?;
         self.metadata.wait_until_current().await.ok()
     }
 
@@ -265,7 +261,7 @@ impl ProviderKeys {
     ) -> Result<(), KeyReadError> {
         let Provider { account, name, .. } = provider;
         for _ in 0..MAX_ATTEMPTS {
-            let Some(current) = self.current(provider)?.filter(|_| self.forwarder.is_none()) else {
+            let Some(current) = self.current(provider)?.filter(|_| self.post.is_none()) else {
                 return Ok(());
             };
             if current.stored.keys == keys && current.stored.endpoints.as_ref() == Some(endpoints) {

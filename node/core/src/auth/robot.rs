@@ -8,9 +8,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use cluster_core::access::Caller;
 use cluster_core::record::{Owner, RobotTokenRecord};
-use cluster_core::state::principal::robot_token::{self, TokenId};
-
 use cluster_core::state::StateResult;
+use cluster_core::state::principal::robot_token::{self, TokenId};
 use cluster_core::view::View;
 use proto::digest::{Algorithm, Digest};
 use proto::identity::AccountId;

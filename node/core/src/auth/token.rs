@@ -15,12 +15,10 @@ use cluster_core::state;
 use jsonwebtoken::{Algorithm, DecodingKey, EncodingKey, Header, Validation};
 use lru::LruCache;
 use parking_lot::Mutex;
-
 use proto::digest::{self, Digest};
 use proto::identity::{NodeId, Region, RegistryId};
 
 use super::claims::Claims;
-use super::cluster_clock::ClusterClock;
 use super::error::AuthError;
 use super::identity::{AuthMethod, Basis, Identity};
 use super::node_key::NodeKey;
@@ -28,6 +26,7 @@ use super::provider::ProviderCache;
 use super::scope::Grant;
 use super::validity::{LEEWAY_SECONDS, Validity, validity};
 use super::{login, robot};
+use crate::cluster_clock::ClusterClock;
 use crate::telemetry::log::now_ms;
 
 /// Service name in challenges, and audience of access tokens.

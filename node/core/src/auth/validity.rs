@@ -17,9 +17,9 @@ pub(super) const LEEWAY_SECONDS: u64 = 60;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Validity {
     Valid,
-    /// It has expired or was revoked, or its principal was deleted or disabled.
+    /// The login has expired or was revoked, or its principal was deleted or disabled.
     Ended,
-    /// It began with the password of a linked user who has not signed in for too long.
+    /// The login began with the password of a linked user who has not signed in for too long.
     PasswordExpired,
 }
 

@@ -23,7 +23,7 @@ pub use self::complete::{CompleteImage, Completion, complete, complete_for_job};
 pub use self::read::{Purpose, Read, ReadImage, read, read_here};
 pub use self::referrers::{ReferrerList, ReferrerQuery, referrers};
 use crate::auth::actor::{AccessError, Actor};
-use crate::registry::edge::CutOff;
+use crate::authority::edge::CutOff;
 use crate::registry::gate::GateDecision;
 use crate::registry::upstream::UpstreamError;
 use crate::registry::{Registry, RegistryError};

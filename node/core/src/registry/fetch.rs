@@ -10,9 +10,9 @@ use macros::boxed;
 use proto::digest::Digest;
 
 use super::Registry;
-use super::edge::CutOff;
 use super::error::{RegistryError, Result};
 use crate::adapters::exchange::{Fetch, StoreSink};
+use crate::authority::edge::CutOff;
 
 /// Returns the copy that a record describes.
 pub fn to_blob_copy(digest: Digest, record: &BlobRecord) -> BlobCopy {

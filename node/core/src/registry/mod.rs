@@ -9,7 +9,6 @@ pub mod copy;
 pub mod creation;
 pub mod credential;
 mod delete;
-pub mod edge;
 mod error;
 mod fetch;
 pub mod gate;
@@ -52,7 +51,8 @@ use proto::identity::RegistryId;
 use proto::settings::{DocumentId, Quota};
 
 use crate::adapters::copies::CopyService;
-use crate::auth::cluster_clock::ClusterClock;
+use crate::authority::edge::Edge;
+use crate::cluster_clock::ClusterClock;
 
 pub use delete::BlobDeletion;
 use error::Result;
@@ -84,7 +84,7 @@ pub struct Registry {
     /// Copies blobs to other nodes and from them.
     pub copies: CopyService,
     /// Decides what an edge may answer without contact to the cluster. `None` on other nodes.
-    pub edge: Option<edge::Edge>,
+    pub edge: Option<Edge>,
     /// Pushes that an edge has accepted without contact and not delivered yet. `None` on other nodes.
     pub outbox: Option<outbox::Outbox>,
     /// Pull times of images, until they are reported to the cluster.
@@ -143,7 +143,7 @@ impl Registry {
     }
 
     /// Returns the state for reads of tags and listings. These reads are linearizable, except on an edge. An edge reads
-    /// its local state, which [`edge::Edge::check_consistency`] has already brought up to date or accepted as stale.
+    /// its local state, which [`Edge::check_consistency`] has already brought up to date or accepted as stale.
     pub(crate) async fn state_for_names(&self) -> Result<StateReader, ReadError> {
         match self.edge {
             Some(_) => self.metadata.read_local(),
@@ -159,7 +159,7 @@ impl Registry {
     ) -> Result<Option<T>> {
         /// Maximum time for the cluster to tell whether it has content that this edge lacks.
         const TIMEOUT: Duration = Duration::from_millis(500);
-        if !self.edge.as_ref().is_some_and(edge::Edge::accepts_pushes) {
+        if !self.edge.as_ref().is_some_and(Edge::accepts_pushes) {
             return lookup.await;
         }
         match tokio::time::timeout(TIMEOUT, lookup).await {

@@ -5,7 +5,6 @@ use ::console::pages::{ImageSearchPage, PAGE_SIZE};
 use ::console::render;
 use axum::http::StatusCode;
 use axum::response::Response;
-
 use control::Result;
 use control::scans::search;
 use proto::admin::scan::PackageSearch;

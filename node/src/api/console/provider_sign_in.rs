@@ -37,6 +37,7 @@ pub(super) async fn step(State(state): State<Arc<ConsoleState>>, request: Reques
 
 /// An edge has neither the client's secret nor the key of the cookie.
 async fn forward_to_leader(visitor: &Visitor, parts: &Parts) -> Result<Response, SignInError> {
+    visitor.control().check_member()?;
     let response = visitor.ask_leader(parts, Body::empty()).await;
     Ok(response
         .ok_or(Error::Unavailable("this edge cannot reach the cluster now, so only passwords work"))?)

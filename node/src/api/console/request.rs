@@ -18,7 +18,6 @@ use std::sync::Arc;
 
 use ::console::commands::RegistryAddress;
 use ::console::frame::{Frame, Section};
-
 use ::console::pages::settings::Topic;
 use ::console::text::DisplayTime;
 use axum::body::Body;

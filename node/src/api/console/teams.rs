@@ -1,6 +1,7 @@
 //! `/teams` and `/teams/NAME`.
 
 use ::console::frame::{Frame, Section};
+use ::console::link::link;
 use ::console::pages::{TeamPage, TeamsPage};
 use ::console::render;
 use axum::http::StatusCode;
@@ -20,6 +21,15 @@ pub(super) async fn visible(request: &PageRequest) -> Result<Vec<Team>> {
 }
 
 pub(super) async fn list(request: &PageRequest) -> Result<Response> {
+    // Teams are those of the user's account, whose repositories are in another registry.
+    if let Some(account) =
+        request.actor.caller().account().filter(|account| **account != request.registry.account)
+    {
+        return Ok(reply::redirect(&link(
+            "/teams",
+            &[("registry", &format!("{account}/{}", request.registry.region))],
+        )));
+    }
     let page = TeamsPage::new(request.frame(Section::Teams), &visible(request).await?);
     Ok(reply::html(StatusCode::OK, render(&page)))
 }

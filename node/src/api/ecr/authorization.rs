@@ -34,7 +34,6 @@ pub(super) fn token(call: &EcrRequest<'_>) -> EcrResult<Output> {
         require(PolicyAction::Named("sts:GetServiceBearerToken".parse().map_err(server_failure)?))?;
     }
     let tokens = &call.state.api.authenticator.tokens;
-
     let (password, expires_ms) =
         tokens.issue_authorization(call.actor.identity(), &call.registry.region).map_err(server_failure)?;
     let token = STANDARD.encode(format!("{AWS_USER}:{password}"));

@@ -102,13 +102,13 @@ async fn handle_request(State(ecr): State<Arc<EcrState>>, request: Request) -> R
     let name = if is_sts { "Sts" } else { operation.map_or("None", |operation| operation.name().as_str()) };
     // Boxed, because otherwise each future that awaits it would contain it again.
     let work = Box::pin(async {
+        // A removed edge answers by itself, and so refuses.
+        let forwards = ecr.api.registry.edge.is_some() && !ecr.api.authenticator.authority.is_removed();
         let mut response = match operation {
-            None if is_sts && ecr.api.registry.edge.is_none() => {
-                sts::handle_request(&ecr, &parts, body).await
-            }
+            None if is_sts && !forwards => sts::handle_request(&ecr, &parts, body).await,
             None if is_sts => forward_to_leader(&ecr, &parts, body).await,
             None => render(Err(Failure::unknown_operation(target))),
-            Some(_) if ecr.api.registry.edge.is_some() => forward_to_leader(&ecr, &parts, body).await,
+            Some(_) if forwards => forward_to_leader(&ecr, &parts, body).await,
             Some(operation) => {
                 handle(&ecr, &parts, body, operation).await.unwrap_or_else(|failure| render(Err(failure)))
             }

@@ -12,7 +12,6 @@ use node_core::auth::actor::Actor;
 use node_core::http::forwarded::is_https;
 use node_core::http::registry_host::{RequestOrigin, request_host};
 use node_core::http::server::RequestContext;
-
 use proto::ecr::{Failure, Input, Operation, OperationName, Output, PageTokenCodec};
 use proto::identity::{AccountId, RegistryId};
 use proto::name::{RepositoryName, Tag};

@@ -163,9 +163,12 @@ pub struct RobotTokens {
 impl RobotTokens {
     /// Says what happens to these tokens, which `user` has made, if it is disabled.
     pub fn notes_on_disabling(&self, user: &str) -> Vec<String> {
-        let note = |RobotTokenInfo { id, name, team, .. }: &RobotTokenInfo| match team {
+        let note = |RobotTokenInfo { id, name, team, policy, .. }: &RobotTokenInfo| match team {
             Some(team) => format!(
                 "the robot {name} of the team {team} goes on working; if {user} may have kept its password: shoal robot revoke {id}"
+            ),
+            None if policy.as_deref().and_then(Grant::only_ones_in).is_none() => format!(
+                "the robot {name} stops; to give it to a team: shoal robot transfer {id} --of={user} --push REPOSITORIES"
             ),
             None => {
                 format!("the robot {name} stops; to give it to a team: shoal robot transfer {id} --of={user}")

@@ -6,6 +6,7 @@ use super::*;
 use crate::node_report::{CertificateReport, DiskReport};
 use crate::record::{NodeKind, NodeState, Owner, Redacted, RobotTokenRecord};
 use crate::state::incomplete_blobs::IncompleteBlobs;
+use crate::state::principal::password_expiry::LinkedPassword;
 
 const HOUR_MS: u64 = 60 * 60 * 1000;
 const DAY_MS: u64 = 24 * HOUR_MS;
@@ -224,10 +225,14 @@ fn of_several_clocks_the_different_one_is_the_problem() {
     assert_eq!(behind.len(), 1);
     assert_eq!(behind[0].subject, Some(node(2).node.to_string()));
     assert!(behind[0].summary.contains("90 s behind"), "{behind:?}");
-    // The cluster's time is that of the leader, whose clock is wrong.
-    let leader = find(clocks([0, -3600, -3600]));
-    assert_eq!(leader.len(), 1);
-    assert!(leader[0].summary.contains("3600 s ahead of"), "{leader:?}");
+    // The cluster's time is that of a leader of an older release, whose clock is wrong.
+    let leader = format!("{:?}", find(clocks([0, -3600, -3600])));
+    assert!(
+        leader.contains("3600 s ahead of") && leader.contains("60 minutes ahead of the clocks"),
+        "{leader}"
+    );
+    assert_eq!(kinds(clocks([-300; 3])), []);
+    assert_eq!(kinds(clocks([-301; 3])), [ProblemKind::TimeAhead]);
 }
 
 #[test]
@@ -344,4 +349,19 @@ fn a_lasting_robot_token_is_a_problem_for_a_week_before_and_after_its_end() {
     );
     assert_eq!(ends[0].command, format!("shoal robot revoke {} --of alice", "ab".repeat(16)));
     assert!(robot(0, Some(NOW_MS - 1))[0].summary.contains("expired on 2025-12-31"));
+}
+
+#[test]
+fn a_linked_password_is_a_problem_around_its_end_and_from_the_update_on() {
+    let is_problem = |days_since_sign_in: u64, days_left: i64| {
+        let password = LinkedPassword {
+            account: "000000000001".parse().unwrap(),
+            user: "alice".parse().unwrap(),
+            signed_in_ms: NOW_MS - days_since_sign_in * DAY_MS,
+            end_ms: NOW_MS.saturating_add_signed(days_left * DAY_MS.cast_signed()),
+        };
+        kinds(|facts| facts.linked_passwords.push(password)) == [ProblemKind::PasswordExpires]
+    };
+    assert!(!is_problem(75, 15) && is_problem(76, 14) && is_problem(104, -14) && !is_problem(105, -15));
+    assert!(is_problem(200, 90), "it works only because its time counts from the update");
 }

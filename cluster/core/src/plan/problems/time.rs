@@ -1,5 +1,7 @@
 //! A cluster whose time is in the future.
 
+use proto::admin::time::rounded_duration;
+
 use super::facts::ClusterFacts;
 use super::problem::{Problem, ProblemKind, format_hour};
 use crate::state::rewind::MIN_REWIND_MS;
@@ -18,21 +20,18 @@ impl ClusterFacts {
 
 pub(super) fn time_ahead(facts: &ClusterFacts) -> Option<Problem> {
     let ahead_ms = facts.time_ahead_ms()?;
-    let (count, unit) = match ahead_ms / 60_000 {
-        minutes @ ..120 => (minutes, "minutes"),
-        minutes @ ..2880 => (minutes / 60, "hours"),
-        minutes => ((minutes + 720) / 1440, "days"),
-    };
     Some(Problem {
         kind: ProblemKind::TimeAhead,
         subject: None,
         since_ms: None,
         summary: format!(
-            "the cluster's time, {}, is {count} {unit} ahead of the clocks of its voters",
-            format_hour(facts.now_ms)
+            "the cluster's time, {}, is {} ahead of the clocks of its voters",
+            format_hour(facts.now_ms),
+            rounded_duration(ahead_ms)
         ),
         effect: "Logins expire too early, and pushes get dates in the future.".to_owned(),
-        remedy: "If the clocks are wrong, set them. If they are right, set the cluster's time back, which deletes nothing:"
+        remedy: "If the clocks are wrong, set them. If they are right, set the cluster's time back, which \
+                 deletes nothing:"
             .to_owned(),
         command: "shoal time repair".to_owned(),
     })

@@ -71,7 +71,7 @@ pub(super) fn create(view: &mut MemoryView, name: &str) {
 }
 
 /// Restarts the node with a release that supports levels up to `newest`.
-pub(super) fn restart(view: &mut MemoryView, newest: u32, incarnation: u64) {
+pub(in crate::state) fn restart(view: &mut MemoryView, newest: u32, incarnation: u64) {
     let update = UpdateNode { node: node(), info: node_info(newest), incarnation, disk: DiskState::Kept };
     let updated = at(view, 0, Command::Node(Box::new(NodeCommand::Update(update))));
     assert_eq!(updated, Response::NodeUpdated);

@@ -80,7 +80,7 @@ fn put(view: &mut impl ViewMut, id: &TokenId, token: &RobotTokenRecord) {
     write(view, key::robot_token(id), token);
 }
 
-/// Fails unless the user or team of `token` can have one more. Returns their expired tokens, which do not count.
+/// Fails unless the user or team of `token` can have one more. Returns their expired tokens, which make room.
 fn check_room<V: View>(
     view: &V,
     context: ApplyContext,
@@ -137,8 +137,8 @@ pub fn robot_token<V: View>(view: &V, id: &TokenId) -> StateResult<Option<RobotT
 }
 
 /// Returns the next tokens of an account after the one with this owner and id: those of the root user first, then those
-/// of the teams and users by name, and those of one owner by id. Expired tokens are included until their owner creates another
-/// one.
+/// of the teams and users by name, and those of one owner by id. Expired tokens are included until their owner
+/// creates another one.
 pub fn robot_tokens<V: View>(
     view: &V,
     account: &AccountId,

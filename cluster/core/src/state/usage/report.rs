@@ -36,14 +36,14 @@ pub struct UsageReport {
     pub between_nodes: Traffic,
 }
 
-/// Adds up the usage on `days` of the repositories that `keep` accepts, in one registry or all. `today` is the last day in
-/// the state. Reads every day from the start of `days` until `today`, so it must run on a blocking thread.
+/// Adds up the usage on `days` of the repositories that `keep` accepts, in one registry or all. `today` is the last
+/// day in the state. Reads every day from the start of `days` until `today`, so it must run on a blocking thread.
 pub fn report<V: View>(
     view: &V,
     days: RangeInclusive<u32>,
     today: u32,
     registry: Option<&RegistryId>,
-    keep: impl Fn(&RepositoryId) -> bool,
+    mut keep: impl FnMut(&RepositoryId) -> bool,
 ) -> StateResult<UsageReport, V> {
     let mut report = UsageReport::default();
     let mut stored = all_repository_bytes(view, registry)?;

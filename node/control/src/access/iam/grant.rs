@@ -131,8 +131,8 @@ fn reason_it_is_her_own(iam: &IamRequest<'_>, to: &Entity, grant: &Grant) -> Res
                 policy::policies(&reader, to)?.into_iter().flat_map(|(_, text)| Grant::all_in(&text, None));
             let mut administered =
                 present.filter(|other| other.right == Right::Admin && other.owner == grant.owner);
-            (is_member && !administered.any(|other| other.repositories.includes(grant.repositories.as_str())))
-.then_some("you are in this group, so you cannot grant admin to it: ask an administrator or another lead")
+            let is_new = !administered.any(|other| other.repositories.includes(grant.repositories.as_str()));
+            (is_member && is_new).then_some("you are in this group, so you cannot grant admin to it: ask an administrator or another lead")
         }
         EntityKind::Role => iam.actor.may(named("sts:AssumeRole")?, Resource::Entity(to.clone()))?.then_some(
             "you may assume this role, so you cannot grant admin to it: ask an administrator or another lead",

@@ -13,7 +13,6 @@ use proto::policy::action::ActionName;
 
 use super::robot_owner::{self, RobotOwner, is_delegated, is_own};
 use super::{Error, IamRequest, IamResponse, PAGE_SIZE, Result, named, respond};
-
 use crate::random::random;
 use node_core::auth::robot;
 
@@ -211,10 +210,18 @@ pub(super) async fn transfer(
     if grants.is_empty() {
         let present = token.policy.as_deref().and_then(Grant::only_ones_in);
         let present = present.filter(|grants| grants.iter().all(|grant| grant.owner == iam.account));
-        let present = present.ok_or_else(|| Error::invalid(NO_GRANTS))?.into_iter();
+        let present = present.ok_or_else(|| Error::invalid(NO_GRANTS))?;
+        if let Some(Grant { right, repositories, .. }) =
+            robot_owner::grant_beyond_user(iam, &token, &present)?
+        {
+            return Err(Error::Conflict(format!(
+                "no grant gives its user {right} on {repositories}, so the robot would gain that: name the rights that it should have, such as --{right} '{repositories}'"
+            )));
+        }
+        let present = present.into_iter();
         grants.extend(present.map(|Grant { right, repositories, .. }| RobotGrant { right, repositories }));
     }
-    let team = team.map_or_else(|| robot_owner::likely_team(iam, &grants), Ok)?;
+    let team = robot_owner::team_for(iam, team, &grants)?;
     robot_owner::authorize_for_team(iam, &team, &grants).await?;
     let policy = policy(iam, None, grants)?.ok_or_else(|| Error::invalid(NO_GRANTS))?;
     let changed = RobotTokenRecord { team: Some(team.clone()), policy: Some(policy.clone()), ..token };

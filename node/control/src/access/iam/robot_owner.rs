@@ -2,12 +2,14 @@
 
 use cluster_core::access::Resource;
 use cluster_core::format_level;
-use cluster_core::record::{Owner, RobotTokenRecord};
-use cluster_core::state::{self, delegation};
+use cluster_core::record::{Entity, EntityKind, Owner, RobotTokenRecord};
+use cluster_core::state;
+use cluster_core::state::principal::{policy, user};
 use proto::admin::iam::RobotGrant;
 use proto::grant::{Grant, GrantPattern};
 use proto::policy::action::ActionName;
 
+use super::administrator::is_administrator;
 use super::{Error, IamRequest, Result, named};
 use crate::access::delegation::Delegation;
 
@@ -57,11 +59,11 @@ pub(super) async fn of_new(
         (Some(_), Some(_)) => {
             return Err(Error::invalid("a robot token belongs to a user or to a team, not to both"));
         }
-        (None, None) => match delegation.team_of(&patterns(grants)) {
+        (None, None) => match delegation.own_team_of(&patterns(grants))? {
             Some(team) if is_lead(iam, &team, grants)? && has_teams(iam).await? => Some(team),
             _ => None,
         },
-        (_, team) => team,
+        (_, team) => team.map(|name| delegation.named_team(name, &patterns(grants))).transpose()?,
     };
     if let Some(team) = &team {
         authorize_for_team(iam, team, grants).await?;
@@ -79,24 +81,50 @@ pub(super) async fn team_of_imported(
     iam: &IamRequest<'_>,
     grants: &[RobotGrant],
 ) -> Result<Option<GrantPattern>> {
-    let team = likely_team(iam, grants)?;
+    let team = team_for(iam, None, grants)?;
     let is_allowed = is_lead(iam, &team, grants)?
         || iam.actor.may(named(CREATE_ACTION)?, account(iam))?
             && iam.actor.may(named(GRANT_ACTION)?, account(iam))?;
     Ok((is_allowed && has_teams(iam).await?).then_some(team))
 }
 
-/// Returns the smallest team that has all repositories of the grants: one of the caller's, if there is such a one.
-pub(super) fn likely_team(iam: &IamRequest<'_>, grants: &[RobotGrant]) -> Result<GrantPattern> {
-    let patterns = patterns(grants);
-    if let Some(own) = iam.delegation()?.team_of(&patterns) {
-        return Ok(own);
-    }
+/// Returns the team that is `named`, or else the smallest one that has all repositories of the grants.
+pub(super) fn team_for(
+    iam: &IamRequest<'_>,
+    named: Option<GrantPattern>,
+    grants: &[RobotGrant],
+) -> Result<GrantPattern> {
+    let (delegation, patterns) = (iam.delegation()?, patterns(grants));
+    named.map_or_else(|| delegation.likely_team_of(&patterns), |name| delegation.named_team(name, &patterns))
+}
+
+/// Returns a grant of a user's token that the user does not have, so that the token would gain it in a team.
+pub(super) fn grant_beyond_user<'g>(
+    iam: &IamRequest<'_>,
+    token: &RobotTokenRecord,
+    grants: &'g [Grant],
+) -> Result<Option<&'g Grant>> {
+    let Some(Owner::User(account, name)) = token.personal_owner() else { return Ok(None) };
     let reader = iam.control.metadata.read_local()?;
-    let leads = tokio::task::block_in_place(|| delegation::leads(&reader, &iam.account))?;
-    let teams = leads.into_iter().map(|(team, _)| team).chain(patterns.first().map(GrantPattern::top_prefix));
-    let team = delegation::smallest_team(teams, patterns.iter().map(GrantPattern::as_str));
-    team.map_or_else(|| "*".parse().map_err(Error::invalid), Ok)
+    let groups = user::user(&reader, account, name)?.map(|user| user.groups).unwrap_or_default();
+    let mut held = Vec::new();
+    for (kind, name) in
+        groups.into_iter().map(|group| (EntityKind::Group, group)).chain([(EntityKind::User, name.clone())])
+    {
+        let entity = Entity { account: account.clone(), kind, name };
+        if is_administrator(&reader, &entity)? {
+            return Ok(None);
+        }
+        held.extend(
+            policy::policies(&reader, &entity)?.iter().flat_map(|(_, text)| Grant::all_in(text, None)),
+        );
+    }
+    let covers = |own: &Grant, grant: &Grant| {
+        own.owner == grant.owner
+            && own.right >= grant.right
+            && own.repositories.includes(grant.repositories.as_str())
+    };
+    Ok(grants.iter().find(|grant| !held.iter().any(|own| covers(own, grant))))
 }
 
 /// Fails unless the caller may give the team a robot with these rights.

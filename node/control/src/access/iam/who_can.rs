@@ -1,5 +1,5 @@
-//! Lists the users, roles, teams' robots and accounts that have a right on a repository. Uses the same decision as their requests
-//! would get.
+//! Lists the users, roles, teams' robots and accounts that have a right on a repository. Uses the same decision as
+//! their requests would get.
 
 use cluster::StateReader;
 use cluster_core::access::{Action, Caller, Permission, Resource};

@@ -15,7 +15,7 @@ use proto::encrypted_backup::RecoveryKey;
 use super::error::BucketBackupError;
 use super::layout::{backup_object, blob_object};
 use super::stored::{StoredBackup, StoredBlobs, read_owner};
-use crate::backup::retention::is_scheduled_name;
+use crate::backup::retention;
 use crate::backup::schedule::CurrentSchedule;
 use crate::job_run::error::JobError;
 
@@ -56,19 +56,6 @@ impl WriteGuard {
     }
 }
 
-/// Splits backups, the newest last, into those that expire and those that stay. `new` always stays, also if a wrong
-/// clock gave later names to others.
-fn split_expired(
-    backups: Vec<StoredBackup>,
-    new: &str,
-    keep: usize,
-) -> (Vec<StoredBackup>, Vec<StoredBackup>) {
-    let (mut expired, mut kept): (Vec<_>, Vec<_>) =
-        backups.into_iter().partition(|backup| backup.name != new && is_scheduled_name(&backup.name));
-    kept.extend(expired.split_off(expired.len().saturating_sub(keep.saturating_sub(1))));
-    (expired, kept)
-}
-
 pub(super) struct Pruning<'a> {
     pub(super) registry: &'a Registry,
     pub(super) bucket: &'a Bucket,
@@ -85,9 +72,10 @@ impl Pruning<'_> {
         keep: usize,
         mut candidates: StoredBlobs,
     ) -> Result<(), JobError> {
-        let (expired, kept) = split_expired(backups, new, keep);
-        self.delete(expired.iter().map(|backup| backup_object(&backup.name)).collect()).await?;
-        for backup in kept.iter().filter(|backup| backup.name != new) {
+        let expired = retention::expired(backups.iter().map(|backup| backup.name.as_str()), new, keep);
+        self.delete(expired.iter().map(|name| backup_object(name)).collect()).await?;
+        for backup in backups.iter().filter(|backup| backup.name != new && !expired.contains(&&*backup.name))
+        {
             if candidates.0.is_empty() {
                 break;
             }
@@ -113,26 +101,5 @@ impl Pruning<'_> {
             stream::iter(deletions).buffer_unordered(MAX_CONCURRENT_DELETIONS).try_collect::<()>().await?;
         }
         Ok(())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_oldest_scheduled_backups_expire_but_never_the_new_one() {
-        let day = |day: u8| format!("2026-01-0{day}T00-00-00Z");
-        let expired = |new: u8, keep| {
-            let names = ["mine".to_owned(), day(1), day(2), day(3)];
-            let (expired, kept) =
-                split_expired(names.map(|name| StoredBackup { name, size: 1 }).into(), &day(new), keep);
-            assert_eq!(expired.len() + kept.len(), 4);
-            expired.into_iter().map(|backup| backup.name).collect::<Vec<_>>()
-        };
-        assert_eq!(expired(3, 1), [day(1), day(2)]);
-        assert_eq!(expired(3, 2), [day(1)]);
-        assert!(expired(3, 3).is_empty() && expired(3, 9).is_empty());
-        assert_eq!(expired(1, 2), [day(2)]);
     }
 }

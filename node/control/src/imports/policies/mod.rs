@@ -31,6 +31,8 @@ use crate::{Control, Error, Result};
 use retention::ZotStorage;
 use setting::{Setting, Translation};
 
+const OWN_ROBOT_NOTE: &str = "; your own token, which ends with your user, or 90 days after your last sign-in: see `shoal robot transfer`";
+
 pub(super) async fn import(
     control: &Control,
     actor: &Actor,
@@ -56,10 +58,9 @@ pub(super) async fn import(
         let ((mut summary, document), (_, kind)) = (store::describe(&setting), setting.kind());
         let exists = store::exists(control, &source.registry_id, &item, &setting).await?;
         if let (Setting::Robot { grants, .. }, false) = (&setting, exists) {
-            summary += &match adoption::team_of_robot(control, actor, &source.registry_id.account, grants).await? {
-Some(team) => format!("; for the team {team}"),
-None => "; your own token, which ends with your user, or 90 days after your last sign-in: see `shoal robot transfer`".to_owned(),
-};
+            let team = adoption::team_of_robot(control, actor, &source.registry_id.account, grants).await?;
+            summary +=
+                &team.map_or_else(|| OWN_ROBOT_NOTE.to_owned(), |team| format!("; for the team {team}"));
         }
         let failure = match request.apply && !exists {
             false => None,

@@ -11,10 +11,10 @@ use super::mirror;
 use super::operation::{MAX_SOURCES, MAX_TAGS_PER_PUSH, Operation, UploadVerb};
 use super::request::{OciRequest, host};
 use crate::api::observe::{Refusal, record_user};
-use crate::auth::authority::NoAuthority;
 use crate::auth::authorizer::AccessResult;
 use crate::auth::token::SERVICE;
 use crate::auth::{AuthError, Identity};
+use crate::authority::NoAuthority;
 use crate::http::forwarded::{is_https, recommend_public_url};
 use crate::http::registry_host::RequestOrigin;
 

@@ -16,9 +16,8 @@ use super::error::{OciError, OciResult};
 use super::operation::Operation;
 use super::request::OciRequest;
 use super::{outbox, reply};
-
 use crate::auth::authorizer::AccessResult;
-use crate::registry::edge::{CutOff, Edge, ReadConsistency, RequestKind};
+use crate::authority::edge::{CutOff, Edge, ReadConsistency, RequestKind};
 
 /// Response header: the response reflects all log entries up to this index.
 const INDEX_HEADER: HeaderName = HeaderName::from_static("shoal-index");
@@ -78,7 +77,6 @@ async fn check_consistency(
     operation: &Operation,
 ) -> OciResult<ReadConsistency> {
     let Some(kind) = request_kind(operation) else { return Ok(ReadConsistency::Current) };
-
     if is_local_only(request, operation)? {
         return Ok(ReadConsistency::LocalOnly);
     }

@@ -14,7 +14,7 @@ use super::error::{OciError, OciResult};
 use super::manifest_body::read_manifest_body;
 use super::operation::Operation;
 use super::request::OciRequest;
-use crate::registry::edge::ReadConsistency;
+use crate::authority::edge::ReadConsistency;
 use crate::registry::outbox::OutboxError;
 
 /// Lets a push that began while this edge was cut off continue here after the edge has reconnected. This concerns

@@ -19,12 +19,12 @@ use super::request::{OciRequest, OciState};
 use super::token_reply::{not_issued, refuse, token_response};
 use super::{mirror, sign_in};
 use crate::api::body::read_all;
-use crate::auth::authority::NoAuthority;
 use crate::auth::authorizer::AccessResult;
 use crate::auth::login::{self, Login};
 use crate::auth::scope::Grant;
 use crate::auth::token::ACCESS_SECONDS;
 use crate::auth::{AuthError, AuthMethod, Identity, Secret, parse_basic};
+use crate::authority::NoAuthority;
 
 /// Largest form, in bytes.
 const MAX_FORM: usize = 64 << 10;
@@ -37,10 +37,12 @@ pub(super) async fn handle(api: &OciState, parts: &Parts, body: Body) -> OciResu
     let request = &OciRequest::begin(api, parts)?;
     let body = read_all(body, MAX_FORM).await;
     let body = body.map_err(|_| OciError::bad_request("the form is too large or broken"))?;
+    let authority = &api.authenticator.authority;
+    authority.check_member().map_err(AuthError::from)?;
     if let Some(issued) = issued_by_leader(request, &body).await {
         return Ok(issued);
     }
-    match api.authenticator.authority.check().await {
+    match authority.check().await {
         Ok(()) => {}
         Err(NoAuthority::OldPolicies) => return for_public_pulls(request, &body),
         Err(removed) => return Err(AuthError::from(removed).into()),

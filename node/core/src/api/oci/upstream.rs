@@ -13,8 +13,8 @@ use proto::name::Reference;
 
 use super::reply::CONTENT_DIGEST;
 use super::request::OciRequest;
+use crate::authority::edge::CutOff;
 use crate::images::{Checked, Forward, ImageError, Route};
-use crate::registry::edge::CutOff;
 use crate::registry::upstream::REFRESH_TIMEOUT;
 
 /// Time for another node to answer, beyond that for which it waits for upstream.

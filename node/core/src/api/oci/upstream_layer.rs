@@ -17,8 +17,8 @@ use super::error::OciResult;
 use super::reply;
 use super::request::OciRequest;
 use super::upstream::{Forwarded, forward_to};
+use crate::authority::edge::CutOff;
 use crate::images::Route;
-use crate::registry::edge::CutOff;
 use crate::registry::upstream::LayerImport;
 
 /// Time for which an edge waits for a layer to be stored, before it gets the layer whole. containerd gives up a

@@ -27,7 +27,7 @@ use proto::name::Reference;
 use proto::text_file;
 
 use crate::adapters::request_forwarder::RequestForwarder;
-use crate::registry::edge::{Edge, ReadConsistency, RequestKind};
+use crate::authority::edge::{Edge, ReadConsistency, RequestKind};
 use crate::registry::outbox::{Outbox, OutboxError, PushRefusal, QueuedPush};
 use crate::tasks::{PeriodicTask, RunsOn, TaskResult};
 use crate::telemetry::log::error_chain;

@@ -9,8 +9,7 @@ use std::num::NonZeroUsize;
 use std::sync::Arc;
 
 use cluster_core::key::RepositoryId;
-use cluster_core::record::ManifestRecord;
-use cluster_core::record::RewindRecord;
+use cluster_core::record::{ManifestRecord, RewindRecord};
 use cluster_core::state::image::ImageCursor;
 use cluster_core::state::{self, Page, StateResult};
 use cluster_core::view::{ReverseView, View};

@@ -50,6 +50,9 @@ impl From<Error> for StsError {
         match error {
             Error::Invalid(message) => Self::invalid(message),
             Error::LoginRefused(message) => Self(StatusCode::FORBIDDEN, "AccessDenied", message),
+            Error::Unavailable(reason) => {
+                Self(StatusCode::SERVICE_UNAVAILABLE, "ServiceUnavailable", reason.to_owned())
+            }
             error => Self::unavailable(error),
         }
     }

@@ -135,13 +135,13 @@ impl Edge {
     }
 
     /// Whether the policies are new enough to be used without asking the leader.
-    pub(crate) fn trusts_policies(&self) -> bool {
+    pub(super) fn trusts_policies(&self) -> bool {
         self.limits.trusts_policies(self.age())
     }
 
     /// Whether the leader confirms within two seconds that the policies are current. Cancel safe.
     #[boxed]
-    pub(crate) async fn refresh_policies(&self) -> bool {
+    pub(super) async fn refresh_policies(&self) -> bool {
         self.confirm(SLOW_LINK_TIMEOUT).await
     }
 

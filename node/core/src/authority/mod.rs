@@ -3,14 +3,17 @@
 //! A node that was removed, or an edge that has been cut off for too long, no longer learns who has lost access. A full
 //! node without a quorum goes on with what it knows: its cluster is expected back.
 
+pub mod edge;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use cluster::Metadata;
 use cluster_core::state;
+use macros::boxed;
 use proto::identity::NodeId;
 
-use crate::registry::edge::Edge;
+use edge::Edge;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{}", self.message())]
@@ -26,7 +29,7 @@ impl NoAuthority {
         match self {
             Self::Removed => "this node was removed from the cluster: use another node",
             Self::OldPolicies => {
-                "this edge cannot reach the cluster, and its permissions are older than --max-policy-age: check its network"
+                "this edge cannot reach the cluster, and its permissions are older than --max-policy-age: check its network and its clock"
             }
         }
     }
@@ -84,7 +87,7 @@ impl Authority {
     }
 
     /// Whether this node may accept a login. Waits like [`Self::check`].
-    #[macros::boxed]
+    #[boxed]
     pub async fn accepts_logins(&self) -> bool {
         self.check().await.is_ok()
     }
