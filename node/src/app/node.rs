@@ -120,7 +120,8 @@ impl Node {
         let region_loss_bytes = Arc::new(AtomicU64::new(0));
         let tokens = Tokens::new(key, cluster.cluster_id, cluster.registry.clone(), registry.clock.clone());
         let access_settings = access_settings(config, cluster);
-        let authorizer = Arc::new(Authorizer::new(access_settings.clone(), audit.clone()));
+        let authorizer =
+            Arc::new(Authorizer::new(access_settings.clone(), audit.clone(), registry.clock.clone()));
         let observed = ObservedJobs {
             clock: tokens.clock.clone(),
             certificate: certificate.clone(),

@@ -1,11 +1,14 @@
 //! The cluster's time follows most clocks, and can be set back if all of them were ahead.
 
-use serde_json::Value;
+use std::time::Duration;
+
+use serde_json::{Value, json};
 use tempfile::TempDir;
 use tests::cluster::{CLUSTER_TIMEOUT, Cluster};
 use tests::http::Client;
 use tests::issuer::now_s;
-use tests::principal::{DEFAULT_ACCOUNT, command_output};
+use tests::principal::{DEFAULT_ACCOUNT, command_output, create_user, put_policy};
+use tests::signing_client::SigningClient;
 use tests::{Server, clock, wait_until};
 
 fn shoal(node: &Server, line: &str) -> Value {
@@ -53,14 +56,42 @@ fn one_wrong_clock_changes_nothing_and_three_are_repaired() {
     set_all("+365d");
     wait_for_status(401);
     assert_eq!(days_ahead(nodes[0], "second"), 365);
+    let key = SigningClient::new(&shoal(nodes[0], "access-key create"));
+    let session = key.with_clock_ahead(Duration::from_secs(365 * 86_400)).session(nodes[0].host());
     set_all("+0");
     wait_until("the problem", CLUSTER_TIMEOUT, || is_ahead(nodes[0]));
     assert!(shoal(nodes[1], "time repair")["set_back_ms"].is_u64());
+    assert!(!is_ahead(nodes[0]));
     wait_for_status(200);
-    wait_until("the end of the problem", CLUSTER_TIMEOUT, || !is_ahead(nodes[0]));
     assert_eq!(days_ahead(nodes[2], "third"), 0);
+    // It would otherwise last for a year.
+    session.call_sts(nodes[1].host(), "Action=GetCallerIdentity").assert_status(400);
     assert!(shoal(nodes[1], "time repair")["set_back_ms"].is_null());
     shoal(nodes[0], "lifecycle set team/app --keep-last 2 --yes");
     shoal(nodes[0], "lifecycle run team/app --yes");
     assert_eq!(nodes[0].root().tags("team/app"), ["second", "third"]);
+}
+
+#[test]
+#[ignore = "needs faketime: tests/run"]
+fn a_clock_that_is_behind_prolongs_no_permission_and_hides_no_pull() {
+    let folder = TempDir::new().expect("a folder");
+    let (file, started_s) = (folder.path().join("clock"), now_s());
+    clock::set(&file, "+0");
+    let cluster = Cluster::start_with(1, |_, options| clock::use_clock_file(options, &file));
+    let node = &cluster.nodes[0];
+    let (image, alice) =
+        (node.root().push_image("team/app", "v1"), create_user(node, DEFAULT_ACCOUNT, "alice"));
+    let until_yesterday = json!({"NumericLessThan": {"aws:EpochTime": (started_s - 86_400).to_string()}});
+    let policy = json!({"Statement": {"Effect": "Allow", "Action": "ecr:*", "Resource": "*", "Condition": until_yesterday}});
+    put_policy(node, DEFAULT_ACCOUNT, "user/alice", "visit", &policy.to_string());
+    shoal(node, "lifecycle set team/app --keep-last 2 --yes");
+
+    clock::set(&file, "-30d");
+    node.root().assert_pulls(&image);
+    // A run first reports the pulls of its node.
+    shoal(node, "lifecycle run team/app --yes");
+    let pulled_s = shoal(node, "image list team/app")[0]["last_pulled_ms"].as_u64().expect("a pull") / 1000;
+    let status = alice.get("/v2/team/app/tags/list").send().status;
+    assert_eq!((status, started_s.saturating_sub(pulled_s) / 86_400), (403, 0));
 }

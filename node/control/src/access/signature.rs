@@ -94,7 +94,8 @@ impl SignatureVerifier {
         let verified = signed.verify(&signing_key, body, now.into(), MAX_CLOCK_SKEW);
         let signer = signer.ok_or(SigV4Error::Unrecognized)?;
         verified?;
-        if signer.identity.expires_s.is_some_and(|end_s| self.authenticator.tokens.now_s() >= end_s) {
+        let now_s = self.authenticator.tokens.now_s();
+        if signer.identity.expires_s.is_some_and(|end_s| temporary_credentials::has_expired(end_s, now_s)) {
             return Err(SignatureError::Expired);
         }
         // Caches the key only after a successful check. Otherwise a client without the secret could fill the cache with

@@ -22,7 +22,7 @@ use crate::{Control, Error, Result};
 const MIN_SECONDS: u64 = 900;
 const DEFAULT_ROLE_SECONDS: u64 = 3600;
 const MAX_CHAINED_ROLE_SECONDS: u64 = 3600;
-const MAX_USER_SECONDS: u64 = 129_600;
+const MAX_USER_SECONDS: u64 = temporary_credentials::MAX_SECONDS;
 const DEFAULT_USER_SECONDS: u64 = 43_200;
 const MAX_ROOT_SECONDS: u64 = 3600;
 

@@ -8,6 +8,7 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use cluster_core::access::Caller;
+use cluster_core::state::rewind::MIN_REWIND_MS;
 use proto::arn::{EntityName, PrincipalArn};
 use proto::credential::AccessKeyId;
 use proto::sigv4::SecretKey;
@@ -19,6 +20,8 @@ use node_core::auth::{AuthMethod, Basis, Identity};
 
 use crate::Control;
 
+/// Longest lifetime of a session (STS API, `GetSessionToken`).
+pub(super) const MAX_SECONDS: u64 = 129_600;
 /// Prefix of the ids of temporary access keys. Ids of long-term keys begin with `AKIA`.
 const KEY_ID_PREFIX: &str = "ASIA";
 /// Random bytes of a secret access key, which are 40 characters.
@@ -54,6 +57,12 @@ struct TokenContent {
 pub(super) struct Session {
     pub(super) identity: Identity,
     pub(super) secret: SecretKey,
+}
+
+/// Whether a session that ends at `end_s` is over. So is one that would last too long: the cluster's time was in the
+/// future when it began.
+pub(super) fn has_expired(end_s: u64, now_s: u64) -> bool {
+    !(1..=MAX_SECONDS + MIN_REWIND_MS / 1000).contains(&end_s.saturating_sub(now_s))
 }
 
 /// Creates temporary credentials for `caller`. They end after `seconds`, or with `key` or `provider`. `index` is an

@@ -8,7 +8,6 @@ use node_core::registry::Registry;
 use node_core::registry::prefetch::rules;
 use node_core::registry::upstream::{UpstreamSelection, advice};
 use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
-use node_core::telemetry::log::now_ms;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Time between two passes over a rule. A pass asks upstream only for tags whose time to live has ended.
@@ -42,8 +41,8 @@ impl PeriodicTask for UpstreamPrefetch {
     #[boxed]
     async fn run_once(&mut self) -> TaskResult {
         let rules = rules(&self.registry.metadata.read_local()?)?;
-        let mut earlier = std::mem::take(&mut self.passes);
-        for rule in rules.iter().filter(|rule| rule.prefetch.is_active(now_ms())) {
+        let (mut earlier, now_ms) = (std::mem::take(&mut self.passes), self.registry.now_ms());
+        for rule in rules.iter().filter(|rule| rule.prefetch.is_active(now_ms)) {
             let selection = UpstreamSelection::of(&self.registry, &rule.images)?;
             let fetcher =
                 selection.as_ref().map(|selection| self.registry.fetching_node(&selection.repository));

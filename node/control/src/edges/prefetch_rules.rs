@@ -22,7 +22,6 @@ use crate::{Control, Error, Result};
 use node_core::auth::actor::Actor;
 use node_core::registry::prefetch::{PrefetchRule, blobs_of, rules};
 use node_core::registry::upstream::UpstreamSelection;
-use node_core::telemetry::log::now_ms;
 
 const NOT_FOUND: Error = Error::NotFound("there is no rule for exactly these images");
 
@@ -55,7 +54,7 @@ pub async fn set(control: &Control, actor: &Actor, request: NewPrefetch) -> Resu
         *node = find_node(&control.metadata.read_local()?, node)?.to_string();
     }
     let images = parse_images(control, request.registry.as_deref(), &request.images)?;
-    let after = |seconds: u64| now_ms().saturating_add(seconds.saturating_mul(1000));
+    let after = |seconds: u64| control.registry.now_ms().saturating_add(seconds.saturating_mul(1000));
     let prefetch = Prefetch {
         nodes: request.nodes,
         hours: request.hours,

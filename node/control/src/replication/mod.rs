@@ -13,10 +13,10 @@ pub(crate) mod steps;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use cluster::Metadata;
-use cluster_core::access::{Caller, Context, Permission, Resource};
+use cluster_core::access::{Caller, Permission, Resource};
 use cluster_core::command::{Command, JobChange, JobCommand};
 use cluster_core::key::RepositoryId;
 use cluster_core::plan::replication::steps;
@@ -26,7 +26,6 @@ use cluster_core::state;
 use futures::StreamExt as _;
 use futures::TryStreamExt;
 use proto::identity::RegistryId;
-use proto::policy::key::ConditionKey;
 use tokio::time::Instant;
 
 use crate::job_run::error::JobError;
@@ -75,22 +74,14 @@ impl Admission for JobContext {
             let action = action.parse().map_err(|_| RegistryError::Unexpected)?;
             let permission = Permission::for_operation(action, Resource::Repository(to.clone()));
             let caller = Caller::Root(from.account.clone());
-            let decision = self.authorizer.explain(&reader, caller, &permission, time_conditions())?;
+            let decision =
+                self.authorizer.explain(&reader, caller, &permission, self.authorizer.time_conditions())?;
             if !decision.is_some_and(|(is_allowed, _)| is_allowed) {
                 return Ok(false);
             }
         }
         Ok(true)
     }
-}
-
-/// Returns the current time as the condition keys `aws:CurrentTime` and `aws:EpochTime`, which policies may test.
-pub fn time_conditions() -> Context {
-    let (mut context, now) = (Context::default(), SystemTime::now());
-    let seconds = now.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
-    context.insert(ConditionKey::CurrentTime, humantime::format_rfc3339_seconds(now).to_string());
-    context.insert(ConditionKey::EpochTime, seconds.to_string());
-    context
 }
 
 /// Processes the events of the registry `from` until there are no more for a while. First tries the images again that
@@ -106,7 +97,7 @@ pub(crate) async fn run(
     execute(
         context,
         (from, to),
-        retries::due(metadata, &job, is_requested)?.into_iter().map(retry).collect(),
+        retries::due(&context.registry, &job, is_requested)?.into_iter().map(retry).collect(),
     )
     .await?;
     let mut events = PendingEvents::new(metadata, job)?;

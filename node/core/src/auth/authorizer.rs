@@ -22,11 +22,12 @@ use proto::policy::PolicyKind;
 use proto::policy::key::ConditionKey;
 use proto::settings::{ResourceTagKey, ResourceTagValue};
 
-use super::client_info::ClientInfo;
+use super::client_info::{ClientInfo, with_time};
 use super::denial::Denial;
 use super::identity::{AuthMethod, Identity};
 use super::policies::{ParsedPolicies, PolicyCache, PolicyOwner};
 use super::robot;
+use crate::cluster_clock::ClusterClock;
 use crate::telemetry::audit::AuditLog;
 use crate::telemetry::log;
 
@@ -61,6 +62,7 @@ pub struct Authorizer {
     settings: AccessSettings,
     policies: PolicyCache,
     audit: Arc<AuditLog>,
+    clock: Arc<ClusterClock>,
 }
 
 /// All policies that apply to a request, and the values from the state that their conditions can test.
@@ -76,8 +78,13 @@ struct CollectedPolicies {
 
 impl Authorizer {
     /// Creates an authorizer with the operator's settings. Decisions are written to `audit`.
-    pub fn new(settings: AccessSettings, audit: Arc<AuditLog>) -> Self {
-        Self { settings, policies: PolicyCache::default(), audit }
+    pub fn new(settings: AccessSettings, audit: Arc<AuditLog>, clock: Arc<ClusterClock>) -> Self {
+        Self { settings, policies: PolicyCache::default(), audit, clock }
+    }
+
+    /// Returns the condition keys of the cluster's time, for decisions without a connection.
+    pub fn time_conditions(&self) -> Context {
+        with_time(Context::default(), self.clock.now_ms())
     }
 
     /// Returns the registry that stands for the whole cluster in policies.
@@ -148,7 +155,11 @@ impl Authorizer {
     ) -> StateResult<(bool, String), V> {
         let parsed = self.policies.of_role(view, role)?;
         let decision = match parsed.as_ref().and_then(|parsed| parsed.single()) {
-            Some(trust) => evaluate_web_identity(identity, client.context(Context::default()), trust),
+            Some(trust) => evaluate_web_identity(
+                identity,
+                client.context(Context::default(), self.clock.now_ms()),
+                trust,
+            ),
             None => Decision::Deny(DenyReason::NotTrusted),
         };
         Ok((decision.is_allowed(), decision.to_string()))
@@ -257,7 +268,7 @@ impl Authorizer {
         let kind = permission.resource().registry().map_or(PolicyKind::Repository, PolicyKind::of_repository);
         policies.repository =
             Some(Arc::new(ParsedPolicies::parse(vec![(String::new(), policy.to_owned())], kind)));
-        let context = || client.context(permission.context().clone());
+        let context = || client.context(permission.context().clone(), self.clock.now_ms());
         Ok(self.decide_with(identity, &policies, context, permission, |decision| decision.is_allowed()))
     }
 
@@ -273,7 +284,7 @@ impl Authorizer {
         let Some(policies) = self.collect_policies(view, identity, permission.resource())? else {
             return Ok(AccessResult::LoginNeeded);
         };
-        let context = || client.context(permission.context().clone());
+        let context = || client.context(permission.context().clone(), self.clock.now_ms());
         let is_allowed = self.decide_with(identity, &policies, context, permission, |decision| {
             on_decision(decision);
             decision.is_allowed()
@@ -299,7 +310,7 @@ impl Authorizer {
         permission: &Permission,
         tags: Tags<'_>,
     ) -> StateResult<bool, V> {
-        let context = || client.context(permission.context().clone());
+        let context = || client.context(permission.context().clone(), self.clock.now_ms());
         let is_denied =
             self.collect_policies(view, identity, permission.resource())?.is_none_or(|policies| {
                 policies.with_request(identity, context, permission, |request, policies| {

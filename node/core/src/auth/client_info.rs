@@ -1,7 +1,7 @@
 //! The client's connection, and the values that it provides for the conditions of policies.
 
 use std::net::IpAddr;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, UNIX_EPOCH};
 
 use cluster_core::access::Context;
 use proto::policy::key::ConditionKey;
@@ -19,14 +19,19 @@ pub struct ClientInfo {
 
 impl ClientInfo {
     /// Adds the values of the time and the connection to the condition keys of a request.
-    pub(super) fn context(self, mut context: Context) -> Context {
-        let now = SystemTime::now();
-        let seconds = now.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
-        context.insert(ConditionKey::CurrentTime, humantime::format_rfc3339_seconds(now).to_string());
-        context.insert(ConditionKey::EpochTime, seconds.to_string());
+    pub(super) fn context(self, context: Context, now_ms: u64) -> Context {
+        let mut context = with_time(context, now_ms);
         context.insert(ConditionKey::SecureTransport, self.tls.to_string());
         // Policies contain IPv4 addresses in their own form, so an IPv4 address mapped to IPv6 is converted back.
         context.insert(ConditionKey::SourceIp, self.address.to_canonical().to_string());
         context
     }
+}
+
+/// Adds the values of `aws:CurrentTime` and `aws:EpochTime`.
+pub(super) fn with_time(mut context: Context, now_ms: u64) -> Context {
+    let now = UNIX_EPOCH + Duration::from_millis(now_ms);
+    context.insert(ConditionKey::CurrentTime, humantime::format_rfc3339_seconds(now).to_string());
+    context.insert(ConditionKey::EpochTime, (now_ms / 1000).to_string());
+    context
 }

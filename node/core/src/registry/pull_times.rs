@@ -31,9 +31,10 @@ const MIN_RECORD_INTERVAL_MS: u64 = 60 * 60 * 1000;
 pub struct PullTimes(Arc<Mutex<HashMap<(RepositoryId, Digest), u64>>>);
 
 impl PullTimes {
-    /// Records a pull of the image at the current time.
-    pub fn record(&self, repository: &RepositoryId, digest: &Digest) {
-        self.add(Pull { repository: repository.clone(), digest: *digest, at_ms: now_ms() });
+    /// Records a pull of the image at the later of this node's time and the cluster's. A time that is too early
+    /// would let lifecycle rules delete an image in use, while the state corrects one that is too late.
+    pub fn record(&self, repository: &RepositoryId, digest: &Digest, cluster_ms: u64) {
+        self.add(Pull { repository: repository.clone(), digest: *digest, at_ms: now_ms().max(cluster_ms) });
     }
 
     pub fn add(&self, Pull { repository, digest, at_ms }: Pull) {

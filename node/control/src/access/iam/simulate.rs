@@ -10,7 +10,6 @@ use proto::policy::action::ActionName;
 use proto::policy::key::ConditionKey;
 
 use super::{Error, IamRequest, IamResponse, Result, respond};
-use crate::replication::time_conditions;
 
 /// Maximum number of context values, and maximum length of one in bytes.
 const MAX_CONTEXT_VALUES: usize = 100;
@@ -33,7 +32,7 @@ pub(super) async fn simulate(
         // The response shows policies of several accounts.
         iam.actor.require_on_cluster(Action::ManageCluster)?;
     }
-    let context = parse_context(context)?;
+    let context = parse_context(iam.control.node.authorizer.time_conditions(), context)?;
     let reader = iam.control.metadata.read().await?;
     let permission = Permission::for_operation(action, resource);
     let explanation = iam.control.node.authorizer.explain(&reader, caller, &permission, context)?;
@@ -87,13 +86,12 @@ fn parse_resource(text: &str, account: &AccountId, iam: &IamRequest<'_>) -> Resu
     }
 }
 
-fn parse_context(values: Vec<(String, String)>) -> Result<Context> {
+fn parse_context(mut context: Context, values: Vec<(String, String)>) -> Result<Context> {
     if values.len() > MAX_CONTEXT_VALUES || values.iter().any(|(_, value)| value.len() > MAX_VALUE_LENGTH) {
         return Err(Error::Invalid(format!(
             "the context may have {MAX_CONTEXT_VALUES} values of {MAX_VALUE_LENGTH} bytes each"
         )));
     }
-    let mut context = time_conditions();
     for (key, value) in values {
         context.insert(key.parse::<ConditionKey>().map_err(Error::invalid)?, value);
     }

@@ -13,7 +13,6 @@ use proto::grant::Right;
 use proto::identity::RegistryId;
 
 use super::{Error, IamRequest, IamResponse, Result, respond};
-use crate::replication::time_conditions;
 
 /// Users in one page. Each user costs up to four access decisions.
 const PAGE_SIZE: usize = 200;
@@ -79,7 +78,7 @@ impl RightsCheck<'_> {
                 self.reader,
                 identity,
                 permission,
-                time_conditions(),
+                self.iam.control.node.authorizer.time_conditions(),
             )?;
             match explanation {
                 Some((true, explanation)) => reason = explanation,

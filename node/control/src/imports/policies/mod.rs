@@ -15,7 +15,6 @@ use cluster::StateReader;
 use cluster_core::state;
 use cluster_core::state::principal::{role, user};
 use node_core::auth::actor::Actor;
-use node_core::telemetry::log::now_ms;
 use outgoing::source::harbor::{Project, Robot};
 use proto::admin::imports::{PolicyImport, PolicyReport, Translated};
 use proto::arn::PrincipalArn;
@@ -48,7 +47,7 @@ pub(super) async fn import(
         request.logins.as_deref().unwrap_or_default(),
         &robots,
         &source.settings,
-        now_ms(),
+        control.registry.now_ms(),
         &mut translation,
     );
     let Translation { mut settings, skipped } = translation;

@@ -13,7 +13,6 @@ use advisories::{DataSet, Import, ImportError, ShrinkPolicy};
 use cluster_core::command::{Command, JobChange, JobCommand};
 use cluster_core::record::Job;
 use node_core::registry::{Registry, RegistryError};
-use node_core::telemetry::log::now_ms;
 use proto::advisory_source::Feed;
 use tokio_util::sync::CancellationToken;
 
@@ -33,7 +32,7 @@ pub(crate) async fn run(
         needs::request_for_earlier_scans(registry).await?;
     }
     let Some(began) = read(registry).await? else { return Ok(JobResult::complete("there are no updates")) };
-    let (data, started_ms) = (registry.advisories().await?, now_ms());
+    let (data, started_ms) = (registry.advisories().await?, registry.now_ms());
     let (digest, present) = (data.as_ref().map(|data| data.digest()), ecosystems(data.as_deref()));
     let plan = began.plan(&present, is_requested, started_ms);
     let mut result = began.clone();
@@ -103,11 +102,12 @@ async fn update(
         },
         urls: stored.settings.urls.clone(),
         policy: if plan.is_forced { ShrinkPolicy::Allow } else { ShrinkPolicy::Refuse },
-        now_ms: now_ms(),
+        now_ms: registry.now_ms(),
     };
     progress.total.store(plan.sources.len() as u64, Relaxed);
     for name in &plan.sources {
         let (source, mut state) = (name.clone(), stored.sources.remove(name).unwrap_or_default());
+        updater.now_ms = registry.now_ms();
         let step = move || {
             update_source(&mut updater, &source, &mut state);
             (updater, state)
@@ -138,7 +138,7 @@ fn update_source(updater: &mut Updater, name: &str, state: &mut SourceState) {
     match result {
         Ok(()) => {
             tracing::info!(source = name, size_bytes, duration_ms, "source of advisories checked");
-            (state.checked_ms, state.failure) = (Some(now_ms()), None);
+            (state.checked_ms, state.failure) = (Some(updater.now_ms + duration_ms), None);
         }
         Err(error) => {
             let reason = error.reason();
@@ -148,7 +148,7 @@ fn update_source(updater: &mut Updater, name: &str, state: &mut SourceState) {
                 "source of advisories not updated: its earlier data stays in use"
             );
             let delay = if let FileError::TooManyRequests(delay) = error.error { delay } else { None };
-            state.fail(reason, now_ms(), delay.map_or(0, to_ms));
+            state.fail(reason, updater.now_ms + duration_ms, delay.map_or(0, to_ms));
         }
     }
 }

@@ -177,13 +177,13 @@ impl StoredUpdates {
         Some(self.updated_ms?.saturating_add(self.settings.interval_seconds.saturating_mul(1000)))
     }
 
+    fn regular_due_ms(&self, now_ms: u64) -> Option<u64> {
+        Some(due_ms(self.updated_ms?, self.next_regular_ms()?, now_ms))
+    }
+
     fn is_due(&self, now_ms: u64) -> bool {
         let retries = self.sources.values().filter_map(|source| Some(source.failure.as_ref()?.retry_ms));
-        let regular_ms = self
-            .next_regular_ms()
-            .zip(self.updated_ms)
-            .map(|(next_ms, last_ms)| due_ms(last_ms, next_ms, now_ms));
-        self.has_open_requests() || retries.chain(regular_ms).any(|due_ms| due_ms <= now_ms)
+        self.has_open_requests() || retries.chain(self.regular_due_ms(now_ms)).any(|due_ms| due_ms <= now_ms)
     }
 
     /// Returns the names of all sources in use. `present` are the ecosystems of the data set.
@@ -199,7 +199,8 @@ impl StoredUpdates {
     /// Chooses the sources of a run: all of them at each interval and on request, else those that are new or have
     /// failed.
     pub(super) fn plan(&self, present: &BTreeSet<String>, is_requested: bool, now_ms: u64) -> UpdatePlan {
-        let is_whole = is_requested || self.served < self.requested || self.next_regular_ms() <= Some(now_ms);
+        let is_whole =
+            is_requested || self.served < self.requested || self.regular_due_ms(now_ms) <= Some(now_ms);
         let is_due = |name: &String| match self.sources.get(name) {
             Some(source) => source.failure.as_ref().is_some_and(|failure| failure.retry_ms <= now_ms),
             None => true,
@@ -294,6 +295,13 @@ mod tests {
         stored.request(UpdateRequest { force: true });
         let plan = stored.plan(&present, false, 1);
         assert!(stored.is_due(1) && plan.is_whole && plan.is_forced);
+    }
+
+    #[test]
+    fn all_sources_are_due_after_the_time_was_set_back() {
+        let (stored, present) = updated();
+        let stored = StoredUpdates { updated_ms: Some(365 * DAY_MS), ..stored };
+        assert!(stored.is_due(0) && stored.plan(&present, false, 0).is_whole);
     }
 
     #[test]

@@ -38,7 +38,7 @@ use self::subject::{Contents, RelatedHash};
 use super::Registry;
 use super::error::{RegistryError, Result};
 use super::upstream::is_complete;
-use crate::telemetry::log::{error_chain, now_ms};
+use crate::telemetry::log::error_chain;
 use decision::decide;
 pub use decision::{GateDecision, Reason};
 use gate_input::CollectedInput;
@@ -189,7 +189,7 @@ impl Registry {
             changed_index: document.changed_index,
             subject: self.gates.fingerprint(&reader, repository, &contents)?,
             advisories: self.advisories_digest()?,
-            today: Day::of_ms(now_ms()),
+            today: Day::of_ms(self.clock.now_ms().max(state::log_time(&reader)?)),
         };
         if let Some(cached) = self.gates.cached(&key) {
             return Ok(Some(cached));

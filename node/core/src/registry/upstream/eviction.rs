@@ -24,7 +24,6 @@ use crate::registry::error::{RegistryError, Result};
 use crate::registry::image_deletion::ImageDeletion;
 use crate::registry::prefetch::{self, PrefetchRule};
 use crate::registry::push::OWN_AUTHOR;
-use crate::telemetry::log::now_ms;
 
 /// Images that are read from the state at once.
 const PAGE_SIZE: usize = 1000;
@@ -161,9 +160,9 @@ pub fn plan_eviction(
     let Ok(plan) = ImageDeletion::plan(reader, repository, &Reference::Digest(*digest))? else {
         return Ok(None);
     };
-    let tags = plan.all_tags();
+    let (tags, now_ms) = (plan.all_tags(), state::log_time(reader)?);
     let keeps = |rule: &PrefetchRule| {
-        rule.prefetch.is_active(now_ms())
+        rule.prefetch.is_active(now_ms)
             && rule.images.repository().as_ref() == Some(&repository.name)
             && *rule.images.registry() == repository.registry
             && plan.manifests().any(|manifest| rule.images.matches(&manifest, tags.iter()))
