@@ -23,8 +23,11 @@ module.exports = async (page, facts) => {
   const click = (role, name) => page.getByRole(role, { name, exact: true }).first().click();
   const fill = (label, text) => page.getByRole("main").getByLabel(label, { exact: true }).fill(text);
   const row = (text) => page.getByRole("row").filter({ hasText: text });
+  // Other scripts check that the other pages are accessible.
+  const unchecked = new Set(["team", "teams"]);
   const check = async (name) => {
-    await checkOpenPage(page, facts, `handover-${name}`);
+    await page.waitForLoadState();
+    if (unchecked.delete(name)) await checkOpenPage(page, facts, `handover-${name}`);
     assert(!(await page.content()).includes("payroll"), `${name} shows another team`);
   };
   const become = async (user, password = `the password of ${user}`) => {
