@@ -13,8 +13,11 @@ use crate::telemetry::log;
 /// The wall clock has jumped if it has gained or lost more than this, in milliseconds.
 const MAX_DRIFT_MS: u64 = 20_000;
 
-#[derive(Debug)]
-pub struct ClusterClock(Mutex<Reference>);
+pub struct ClusterClock {
+    reference: Mutex<Reference>,
+    /// Returns the time of the last applied entry. After a jump of all clocks, the reference follows it a second later.
+    log_time: Box<dyn Fn() -> u64 + Send + Sync>,
+}
 
 /// A log time, with the readings of both clocks when it was current. Times are milliseconds since 1970.
 #[derive(Clone, Copy, Debug)]
@@ -37,32 +40,34 @@ impl Reference {
 }
 
 impl ClusterClock {
-    /// Starts with the later of this node's clock and the log time `log_ms`, which may be old.
-    pub fn new(log_ms: u64) -> Self {
-        Self(Mutex::new(Reference { log_ms, wall_ms: log_ms, at: Instant::now(), follows_wall_clock: true }))
+    /// Starts with the later of this node's clock and the log time, which may be old.
+    pub fn new(log_time: impl Fn() -> u64 + Send + Sync + 'static) -> Self {
+        let log_ms = log_time();
+        let reference = Reference { log_ms, wall_ms: log_ms, at: Instant::now(), follows_wall_clock: true };
+        Self { reference: Mutex::new(reference), log_time: Box::new(log_time) }
     }
 
     /// Records that the log time is `log_ms` now.
     pub fn set(&self, log_ms: u64) {
-        *self.0.lock() =
+        *self.reference.lock() =
             Reference { log_ms, wall_ms: log::now_ms(), at: Instant::now(), follows_wall_clock: false };
     }
 
     /// Lets jumps of the wall clock count until the next [`Self::set`].
     pub fn follow_wall_clock(&self) {
-        self.0.lock().follows_wall_clock = true;
+        self.reference.lock().follows_wall_clock = true;
     }
 
     /// Whether the wall clock was set, or the machine has slept, since the last [`Self::set`].
     pub fn has_jumped(&self) -> bool {
-        let reference = *self.0.lock();
+        let reference = *self.reference.lock();
         reference.wall_ms.saturating_add(reference.elapsed_ms()).abs_diff(log::now_ms()) > MAX_DRIFT_MS
     }
 
-    /// Returns milliseconds since 1970.
+    /// Returns milliseconds since 1970, and never less than the log time.
     pub fn now_ms(&self) -> u64 {
-        let reference = *self.0.lock();
-        reference.time_ms(reference.elapsed_ms(), log::now_ms())
+        let reference = *self.reference.lock();
+        reference.time_ms(reference.elapsed_ms(), log::now_ms()).max((self.log_time)())
     }
 
     /// Returns by how many seconds the clock of this node is ahead of the cluster's time. Negative if it is behind.
@@ -80,11 +85,18 @@ mod tests {
 
     #[test]
     fn the_cluster_decides_what_time_it_is() {
-        let clock = ClusterClock::new(log::now_ms() - HOUR_MS);
+        let clock = ClusterClock::new(|| log::now_ms() - HOUR_MS);
         assert!(clock.seconds_ahead().abs() <= 1 && clock.has_jumped());
         clock.set(log::now_ms() + HOUR_MS);
         assert!(clock.now_ms() >= log::now_ms() + HOUR_MS / 2);
         assert!((-3601..=-3500).contains(&clock.seconds_ahead()), "{}", clock.seconds_ahead());
+    }
+
+    #[test]
+    fn the_time_is_never_before_the_last_entry() {
+        let clock = ClusterClock::new(|| 9 * HOUR_MS);
+        clock.set(HOUR_MS);
+        assert_eq!(clock.now_ms(), 9 * HOUR_MS);
     }
 
     #[test]

@@ -109,8 +109,9 @@ impl NodeParts {
             tracing::warn!(reason = %error_chain(error), "requests to other registries are disabled");
         }
         let outbound = OutboundClient { client: client.ok(), secrets: self.secrets.clone() };
+        let metadata = self.metadata.clone();
         Registry {
-            clock: Arc::new(ClusterClock::new(self.metadata.applied_log_time().unwrap_or_default())),
+            clock: Arc::new(ClusterClock::new(move || metadata.applied_log_time().unwrap_or_default())),
             metadata: self.metadata.clone(),
             blobs: self.blobs.clone(),
             staging: node_core::registry::StagingDeadlines::default(),

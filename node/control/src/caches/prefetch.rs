@@ -41,7 +41,7 @@ impl PeriodicTask for UpstreamPrefetch {
     #[boxed]
     async fn run_once(&mut self) -> TaskResult {
         let rules = rules(&self.registry.metadata.read_local()?)?;
-        let (mut earlier, now_ms) = (std::mem::take(&mut self.passes), self.registry.now_ms());
+        let (mut earlier, now_ms) = (std::mem::take(&mut self.passes), self.registry.clock.now_ms());
         for rule in rules.iter().filter(|rule| rule.prefetch.is_active(now_ms)) {
             let selection = UpstreamSelection::of(&self.registry, &rule.images)?;
             let fetcher =

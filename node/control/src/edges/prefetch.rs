@@ -135,7 +135,7 @@ impl Prefetch {
         let Some(record) = state::node::node(&reader, self.node)? else {
             return Ok(PrefetchInput::default());
         };
-        let now_ms = self.registry.now_ms();
+        let now_ms = self.registry.clock.now_ms();
         let is_own = |rule: &PrefetchRule| {
             rule.prefetch.is_active(now_ms) && applies_to(&rule.images, &rule.prefetch, self.node, &record)
         };
@@ -155,7 +155,8 @@ impl Prefetch {
         let list = move || {
             let mut blobs = registry.signatures_of_served_images()?;
             let mut allowed_now = blobs.clone();
-            let (since_ms, mut is_waiting) = (registry.now_ms().saturating_sub(MAX_LAYER_WAIT_MS), false);
+            let (since_ms, mut is_waiting) =
+                (registry.clock.now_ms().saturating_sub(MAX_LAYER_WAIT_MS), false);
             for (rule, may_fetch) in &rules {
                 is_waiting = is_waiting || awaits_layers(&reader, &rule.images, since_ms)?;
                 if registry.edge.is_some() {

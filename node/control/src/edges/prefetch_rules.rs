@@ -54,7 +54,7 @@ pub async fn set(control: &Control, actor: &Actor, request: NewPrefetch) -> Resu
         *node = find_node(&control.metadata.read_local()?, node)?.to_string();
     }
     let images = parse_images(control, request.registry.as_deref(), &request.images)?;
-    let after = |seconds: u64| control.registry.now_ms().saturating_add(seconds.saturating_mul(1000));
+    let after = |seconds: u64| control.registry.clock.now_ms().saturating_add(seconds.saturating_mul(1000));
     let prefetch = Prefetch {
         nodes: request.nodes,
         hours: request.hours,

@@ -158,7 +158,7 @@ impl PassRun<'_> {
             }
         }
         self.status.mark(complete_id(self.status.name)).await?;
-        pass.ended_ms = Some(self.source.registry.now_ms());
+        pass.ended_ms = Some(self.source.registry.clock.now_ms());
         let counts = pass.counts;
         self.status.store_progress(&Progress { pass: None, last_pass: Some(pass), ..progress }).await?;
         Ok(counts)

@@ -130,7 +130,7 @@ impl ExportRun<'_> {
                 continue;
             }
             let (time_ms, change, actor) =
-                (self.registry.now_ms(), Change::ImagePushed(digest), String::new());
+                (self.registry.clock.now_ms(), Change::ImagePushed(digest), String::new());
             let event =
                 EventRecord { time_ms, repository, change, actor, address: None, replicated_from: None };
             tasks.push(Task { step, event: to_event_info(id, event, EventDetail::Actor), letter: None });
@@ -154,7 +154,7 @@ impl ExportRun<'_> {
     /// Tries those dead letters again whose failure may have passed, if it is time.
     async fn retry_failed(&self) -> Result<(), JobError> {
         let mut letters = self.letters()?;
-        let now_ms = self.registry.now_ms();
+        let now_ms = self.registry.clock.now_ms();
         if !is_retry_due(letters.iter().map(|(_, letter)| letter), now_ms) {
             return Ok(());
         }
@@ -213,7 +213,7 @@ impl ExportRun<'_> {
         {
             return Err(error.into());
         }
-        let (reason, at_ms) = (error_chain(&error), self.registry.now_ms());
+        let (reason, at_ms) = (error_chain(&error), self.registry.clock.now_ms());
         tracing::warn!(%job, ?step, reason, "image not exported completely");
         let age_ms = at_ms.saturating_sub(event.time_ms);
         let may_wait_for_index =

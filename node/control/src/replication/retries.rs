@@ -24,7 +24,7 @@ pub(super) async fn record(
     let earlier = dead_letter::list(&registry.metadata.read_local()?, job)?
         .into_iter()
         .find(|(_, letter)| letter.event.id == number);
-    let at_ms = registry.now_ms();
+    let at_ms = registry.clock.now_ms();
     let (event, reason) = match (earlier, reason) {
         (None, None) => return Ok(()),
         (Some((id, _)), None) => return dead_letter::remove(&registry.metadata, job, &id).await,
@@ -52,7 +52,7 @@ pub(super) fn due(registry: &Registry, job: &Job, is_requested: bool) -> Result<
         .into_iter()
         .map(|(_, letter)| letter)
         .collect();
-    if !is_requested && !dead_letter::is_retry_due(letters.iter(), registry.now_ms()) {
+    if !is_requested && !dead_letter::is_retry_due(letters.iter(), registry.clock.now_ms()) {
         return Ok(Vec::new());
     }
     letters.sort_by_key(|letter| letter.event.time_ms);

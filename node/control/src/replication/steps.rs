@@ -148,7 +148,7 @@ impl<A: Admission> Replication<'_, A> {
         reason: Option<String>,
     ) -> Result<()> {
         let job = Job::Replication(self.source.clone(), self.target.clone());
-        retries::record(&self.registry, &job, repository, digest, reason).await
+        retries::record(self.registry, &job, repository, digest, reason).await
     }
 
     async fn copy_admitted(

@@ -25,7 +25,7 @@ fn authorizer(anonymous_pull: bool) -> Authorizer {
     Authorizer::new(
         AccessSettings { anonymous_pull, default_registry: registry(DEFAULT_ACCOUNT), organization_id: None },
         Arc::new(AuditLog::disabled()),
-        Arc::new(ClusterClock::new(0)),
+        Arc::new(ClusterClock::new(|| 0)),
     )
 }
 
@@ -353,7 +353,7 @@ fn denials_and_changes_are_noted_once_with_their_reason_and_questions_and_reads_
         default_registry: registry(DEFAULT_ACCOUNT),
         organization_id: None,
     };
-    let authorizer = Authorizer::new(access_settings, audit.clone(), Arc::new(ClusterClock::new(0)));
+    let authorizer = Authorizer::new(access_settings, audit.clone(), Arc::new(ClusterClock::new(|| 0)));
     state.create_user(DEFAULT_ACCOUNT, "alice", None);
     state.put_policy(
         DEFAULT_ACCOUNT,

@@ -300,7 +300,7 @@ impl Tokens {
         {
             return Err(AuthError::NoLongerValid);
         }
-        match validity(reader, identity, self.clock.now_ms().max(state::log_time(reader)?))? {
+        match validity(reader, identity, self.clock.now_ms())? {
             Validity::Valid => Ok(()),
             Validity::Ended => Err(AuthError::NoLongerValid),
             Validity::PasswordExpired => Err(AuthError::PasswordExpired),

@@ -107,11 +107,6 @@ pub struct Registry {
 }
 
 impl Registry {
-    /// Returns the cluster's time in milliseconds since 1970. It is never before that of an applied log entry.
-    pub fn now_ms(&self) -> u64 {
-        self.clock.now_ms().max(self.metadata.applied_log_time().unwrap_or_default())
-    }
-
     /// Records that `caller` pulled an image, unless the registry excludes this caller.
     pub fn record_pull(&self, caller: &Caller, repository: &RepositoryId, digest: &Digest) -> Result<()> {
         if !pull_times::is_excluded(&self.metadata.read_local()?, &repository.registry, caller)? {

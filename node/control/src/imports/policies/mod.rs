@@ -47,7 +47,7 @@ pub(super) async fn import(
         request.logins.as_deref().unwrap_or_default(),
         &robots,
         &source.settings,
-        control.registry.now_ms(),
+        control.registry.clock.now_ms(),
         &mut translation,
     );
     let Translation { mut settings, skipped } = translation;

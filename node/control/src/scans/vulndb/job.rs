@@ -32,7 +32,7 @@ pub(crate) async fn run(
         needs::request_for_earlier_scans(registry).await?;
     }
     let Some(began) = read(registry).await? else { return Ok(JobResult::complete("there are no updates")) };
-    let (data, started_ms) = (registry.advisories().await?, registry.now_ms());
+    let (data, started_ms) = (registry.advisories().await?, registry.clock.now_ms());
     let (digest, present) = (data.as_ref().map(|data| data.digest()), ecosystems(data.as_deref()));
     let plan = began.plan(&present, is_requested, started_ms);
     let mut result = began.clone();
@@ -102,12 +102,12 @@ async fn update(
         },
         urls: stored.settings.urls.clone(),
         policy: if plan.is_forced { ShrinkPolicy::Allow } else { ShrinkPolicy::Refuse },
-        now_ms: registry.now_ms(),
+        now_ms: registry.clock.now_ms(),
     };
     progress.total.store(plan.sources.len() as u64, Relaxed);
     for name in &plan.sources {
         let (source, mut state) = (name.clone(), stored.sources.remove(name).unwrap_or_default());
-        updater.now_ms = registry.now_ms();
+        updater.now_ms = registry.clock.now_ms();
         let step = move || {
             update_source(&mut updater, &source, &mut state);
             (updater, state)

@@ -189,7 +189,7 @@ impl Registry {
             changed_index: document.changed_index,
             subject: self.gates.fingerprint(&reader, repository, &contents)?,
             advisories: self.advisories_digest()?,
-            today: Day::of_ms(self.clock.now_ms().max(state::log_time(&reader)?)),
+            today: Day::of_ms(self.clock.now_ms()),
         };
         if let Some(cached) = self.gates.cached(&key) {
             return Ok(Some(cached));
