@@ -53,6 +53,8 @@ fn one_wrong_clock_changes_nothing_and_three_are_repaired() {
     };
     wait_for_status(200);
 
+    let deleted = nodes[0].root().push_image("team/old", "v1");
+    shoal(nodes[0], "image delete team/old:v1 --yes");
     set_all("+365d");
     wait_for_status(401);
     assert_eq!(days_ahead(nodes[0], "second"), 365);
@@ -60,7 +62,9 @@ fn one_wrong_clock_changes_nothing_and_three_are_repaired() {
     let session = key.with_clock_ahead(Duration::from_secs(365 * 86_400)).session(nodes[0].host());
     set_all("+0");
     wait_until("the problem", CLUSTER_TIMEOUT, || is_ahead(nodes[0]));
+    shoal(nodes[0], "gc run");
     assert!(shoal(nodes[1], "time repair")["set_back_ms"].is_u64());
+    assert!(shoal(nodes[0], "image trash team/old").to_string().contains(&deleted.digest));
     assert!(!is_ahead(nodes[0]));
     wait_for_status(200);
     assert_eq!(days_ahead(nodes[2], "third"), 0);

@@ -199,6 +199,7 @@ impl Command {
                 | PrincipalCommand::PutPolicy { .. }
                 | PrincipalCommand::DeletePolicy { .. }
                 | PrincipalCommand::ReplacePolicy { .. } => &[format_level::SIGN_ON],
+                PrincipalCommand::CreateRobotToken(_) => &[format_level::TIME_REWIND],
                 PrincipalCommand::SignIn(_) | PrincipalCommand::LinkUser { .. } => {
                     &[format_level::PASSWORD_EXPIRY]
                 }

@@ -194,7 +194,8 @@ pub enum PrincipalCommand {
     ReencryptAccessKey { id: AccessKeyId, previous_key_number: u32, secret: EncryptedSecret },
     /// Deletes an access key.
     DeleteAccessKey { id: AccessKeyId },
-    /// Creates a token with which a program can log in. Also deletes expired tokens of the owner.
+    /// Creates a token with which a program can log in. Also deletes expired tokens of the owner: from level
+    /// [`TIME_REWIND`](crate::format_level::TIME_REWIND) only those of the same name, unless it needs their room.
     CreateRobotToken(CreateRobotToken),
     /// Gives a robot token to a team, with this policy. Needs level [`TEAMS`](crate::format_level::TEAMS).
     TransferRobotToken { id: [u8; 16], team: GrantPattern, policy: String },

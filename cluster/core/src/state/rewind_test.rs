@@ -57,12 +57,11 @@ fn robots_keep_their_lifetime() {
         let create = CreateRobotToken {
             id: [number; 16],
             owner: owner.clone(),
-            name: "ci".to_owned(),
+            name: format!("ci{number}"),
             secret_hash: Redacted([0; 32]),
             policy: None,
             expires_ms: Some(time_ms + 90 * DAY),
-            // A new token deletes the expired ones of its team.
-            team: Some(format!("team{number}/*").parse().unwrap()),
+            team: None,
         };
         at(&mut view, time_ms, Command::Principal(Box::new(PrincipalCommand::CreateRobotToken(create))));
     }

@@ -44,7 +44,9 @@ fn show_repair(time: &ClusterTime) -> String {
             rounded_duration(ms),
             format_time(time.cluster_ms)
         ),
-        None => "the cluster's time is not ahead of its clocks: nothing was changed\n".to_owned(),
+        None => {
+            "the cluster's time is at most 5 minutes ahead of its clocks: nothing was changed\n".to_owned()
+        }
     }
 }
 

@@ -44,7 +44,7 @@ pub(crate) enum JobError {
     Token(#[from] TokenError),
     /// Wrong clock of this node or of the leader. Expiry depends on both.
     #[error(
-        "this node's clock and the cluster's time differ by more than an hour: set the clocks, or start the job by hand"
+        "this node's clock and the cluster's time differ by more than an hour: see `shoal time show`, or start the job by hand"
     )]
     ClockMismatch,
     #[error("an internal error ended the run: see the log of its node")]

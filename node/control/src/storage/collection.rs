@@ -25,6 +25,7 @@ use cluster_core::command::{Command, Response};
 use cluster_core::format_level;
 use cluster_core::key::RepositoryId;
 use cluster_core::state::collection::{SweepStep, UnusedLink, expired_trash, unused_blobs, unused_links};
+use cluster_core::state::rewind::MIN_REWIND_MS;
 use cluster_core::state::{self, StateResult};
 use proto::digest::Digest;
 use proto::upload::UploadId;
@@ -34,6 +35,7 @@ use crate::job_run::error::JobError;
 use crate::job_run::progress::{JobProgress, JobResult};
 use node_core::adapters::holdings::HoldingsService;
 use node_core::registry::{Registry, propose_all};
+use node_core::telemetry::log::now_ms;
 
 /// Idle time after each batch, as a multiple of the time that the batch took. Pushes share the log and the disks.
 pub(crate) const IDLE_FACTOR: u32 = 3;
@@ -63,8 +65,10 @@ impl GarbageCollection<'_> {
     pub(crate) async fn run(&self, is_urgent: bool) -> Result<JobResult, JobError> {
         let level = state::node::level(&self.registry.metadata.read_local()?)?;
         let can_release = level >= format_level::EARLY_COLLECTION;
+        // Even the person who starts a run may not know of this.
+        let is_time_ahead = self.registry.clock.now_ms() > now_ms() + MIN_REWIND_MS;
         // The order matters: each step leaves more unused content for the next one.
-        let images = self.empty_trash().await?;
+        let images = if is_time_ahead { 0 } else { self.empty_trash().await? };
         let mut links = self.unlink(can_release).await?;
         let mut note = String::new();
         if is_urgent && can_release {
@@ -75,6 +79,9 @@ impl GarbageCollection<'_> {
         let dropped = self.drop_blobs().await?;
         if is_urgent {
             note += &self.wait_for_files(&dropped).await?;
+        }
+        if is_time_ahead {
+            note += "; the trash stays while the cluster's time is ahead: see `shoal time show`";
         }
         let [blobs, bytes] =
             [&self.progress.done, &self.progress.freed_bytes].map(|count| count.load(Relaxed));

@@ -32,7 +32,8 @@ impl ProblemHistory {
         let mut changes = ProblemChanges::default();
         let mut before = std::mem::take(&mut self.known);
         for mut problem in problems {
-            problem.since_ms = problem.since_ms.or(Some(now_ms));
+            // The cluster's time may have been set back since.
+            problem.since_ms = Some(problem.since_ms.map_or(now_ms, |since_ms| since_ms.min(now_ms)));
             let id = (problem.kind, problem.subject.clone());
             if before.remove(&id).is_none() {
                 changes.begun.push(problem.clone());

@@ -10,9 +10,9 @@ use super::check::{CommandResult, check_capacity, check_limit};
 use super::entity::check_owner;
 use crate::command::principal::CreateRobotToken;
 use crate::command::{Limit, PrincipalRefusal, ResourceKind};
-use crate::key;
 use crate::record::{Owner, RobotTokenRecord};
 use crate::view::{View, ViewMut};
+use crate::{format_level, key};
 
 /// Id of a token. It is not secret.
 pub type TokenId = [u8; 16];
@@ -80,26 +80,27 @@ fn put(view: &mut impl ViewMut, id: &TokenId, token: &RobotTokenRecord) {
     write(view, key::robot_token(id), token);
 }
 
-/// Fails unless the user or team of `token` can have one more. Returns their expired tokens, which make room.
+/// Fails unless the user or team of `token` can have one more. Returns their expired tokens that go in its place.
 fn check_room<V: View>(
     view: &V,
     context: ApplyContext,
     token: &RobotTokenRecord,
 ) -> CommandResult<Vec<TokenId>, V> {
     let present = all_rows(view, &rows_beside(token), token_id)?;
-    let expired = expired(view, context, &present)?;
-    check_capacity(present.len() - expired.len(), Limit::RobotTokensOfOwner)?;
-    Ok(expired)
-}
-
-fn expired<V: View>(view: &V, context: ApplyContext, ids: &[TokenId]) -> StateResult<Vec<TokenId>, V> {
+    let in_account = account::existing(view, token.owner.account())?.robot_tokens as usize;
+    // Expired tokens stay while there is room: the time may be wrong, and its repair lets them work again.
+    let keeps_others = context.entry_level >= format_level::TIME_REWIND
+        && check_capacity(present.len(), Limit::RobotTokensOfOwner).is_ok()
+        && check_capacity(in_account, Limit::RobotTokens).is_ok();
+    let is_replaced = |old: RobotTokenRecord| {
+        old.expires_ms.is_some_and(|until| until < context.now_ms)
+            && (!keeps_others || old.name == token.name)
+    };
     let mut expired = Vec::new();
-    for id in ids {
-        let record = robot_token(view, id)?;
-        if record.and_then(|record| record.expires_ms).is_some_and(|until| until < context.now_ms) {
-            expired.push(*id);
-        }
+    for id in &present {
+        expired.extend(robot_token(view, id)?.is_some_and(is_replaced).then_some(*id));
     }
+    check_capacity(present.len() - expired.len(), Limit::RobotTokensOfOwner)?;
     Ok(expired)
 }
 
@@ -137,8 +138,7 @@ pub fn robot_token<V: View>(view: &V, id: &TokenId) -> StateResult<Option<RobotT
 }
 
 /// Returns the next tokens of an account after the one with this owner and id: those of the root user first, then those
-/// of the teams and users by name, and those of one owner by id. Expired tokens are included until their owner
-/// creates another one.
+/// of the teams and users by name, and those of one owner by id. Expired tokens are included.
 pub fn robot_tokens<V: View>(
     view: &V,
     account: &AccountId,
