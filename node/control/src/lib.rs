@@ -247,6 +247,16 @@ impl Control {
             .map_err(|reason| Error::Unavailable(reason.message()))
     }
 
+    /// For reports about a team, of which such an edge would show a part as the whole.
+    fn refuse_on_limited_edge(&self) -> Result<()> {
+        if self.node.authenticator.is_limited_edge()? {
+            return Err(Error::conflict(
+                "this edge knows only some repositories: send the request to a full node",
+            ));
+        }
+        Ok(())
+    }
+
     fn refuse_on_edge(&self) -> Result<()> {
         if self.is_edge() { Err(Error::at_edge()) } else { Ok(()) }
     }

@@ -103,6 +103,7 @@ pub async fn list(control: &Control, actor: &Actor, query: TeamsQuery) -> Result
 pub async fn show(control: &Control, actor: &Actor, query: TeamQuery) -> Result<TeamDetails> {
     let registry = registry_of(control, actor, query.registry.as_deref())?;
     let mut teams = visible_teams(control, actor, &registry.account).await?;
+    control.refuse_on_limited_edge()?;
     let with_star = format!("{}/*", query.team).parse().ok();
     let team = teams.remove(&query.team).or_else(|| teams.remove(&with_star?));
     let team =

@@ -4,6 +4,7 @@
 use tests::cluster::{CLUSTER_TIMEOUT, Cluster, node_id, run_shoal};
 use tests::content::{media_type, sha256, unique_bytes};
 use tests::http::Client;
+use tests::principal::{DEFAULT_ACCOUNT, command_output, create_user};
 use tests::raw::HttpResponse;
 use tests::registry::Image;
 use tests::{Server, wait_until};
@@ -294,4 +295,16 @@ fn the_leader_counts_that_an_edge_denied_a_pull_as_a_mirror() {
         cluster.nodes[0].metric("shoal_mirror_refusals_total") == 1
     });
     assert_ne!(cluster.nodes[0].anonymous().post("/mirror-refusals").send().status, 200, "only nodes report");
+}
+
+#[test]
+fn a_limited_edge_shows_no_part_of_a_team_as_the_whole() {
+    let mut cluster = Cluster::start(1);
+    let lead = create_user(&cluster.nodes[0], DEFAULT_ACCOUNT, "ann");
+    command_output(&cluster.nodes[0], DEFAULT_ACCOUNT, &["grant", "ann", "admin", "pay/*"]);
+    let token = cluster.token(&["--edge", "--repositories", "pay/api"]);
+    let edge = cluster.join_edge_with_token(&token);
+    for path in ["teams/show?team=pay", "usage", "scans/search?package=x", "webhooks"] {
+        lead.with_host(edge.host()).get(format!("/api/v1/{path}")).send_until_available().assert_status(409);
+    }
 }

@@ -3,7 +3,7 @@
 use std::process::{Command, Output};
 
 use serde_json::{Value, json};
-use tests::cluster::CLUSTER_TIMEOUT;
+use tests::cluster::{CLUSTER_TIMEOUT, run_shoal};
 use tests::http::Client;
 use tests::issuer::allow_loopback;
 use tests::mock_server::{MockServer, respond};
@@ -64,6 +64,12 @@ impl Teams {
         assert!(output.status.code() == Some(1) && said.contains(reason), "{line}: {said}");
     }
 
+    /// Waits for a line of the audit log with all these texts.
+    fn assert_audited(&self, texts: &[&str]) {
+        let has_all = |line: &str| texts.iter().all(|text| line.to_lowercase().contains(text));
+        wait_until(&texts.join(" "), CLUSTER_TIMEOUT, || self.root("audit").lines().any(has_all));
+    }
+
     fn robot(&self, created: &str) -> Client {
         let robot: Value = serde_json::from_str(created).expect("JSON");
         let text = |name| robot[name].as_str().expect("a text");
@@ -83,7 +89,9 @@ fn a_teams_robot_outlasts_its_maker_and_stays_within_the_team() {
     assert!(!teams.run("sue", "robot list --all").contains("pay"));
     assert!(teams.root("robot list --of ann").contains("pay/*"));
 
-    teams.root("user delete ann --force");
+    let notes = run_shoal(&teams.0, &["user", "delete", "ann", "--force"]).stderr;
+    assert!(String::from_utf8_lossy(&notes).contains("the robot ci of the team pay/* goes on working"));
+    teams.assert_audited(&["allowed", "user/ann", "ci for the team pay/*"]);
     robot.push_image("pay/new", "v1");
     robot.get("/v2/secret/api/tags/list").send().assert_status(403);
     assert_eq!(robot.get("/v2/_catalog").send().strings("repositories"), ["pay/api", "pay/new"]);
@@ -139,6 +147,8 @@ fn a_lead_cannot_make_her_permission_outlast_her_membership() {
     teams.root("user join ann --group staff");
     teams.assert_refused("ann", "grant ann pull pay/*", "yourself");
     teams.assert_refused("ann", "grant group/staff admin pay/api", "you are in this group");
+    teams.assert_refused("ann", "grant group/leads admin pay/api", "you are in this group");
+    teams.assert_audited(&["denied", "group/staff", "you are in this group"]);
     teams.assert_refused("ann", "grant staff push pay/*", "group/staff");
     teams.run("ann", "grant group/staff push pay/*");
     teams.run("bob", "grant group/staff admin pay/api");
@@ -213,6 +223,7 @@ fn a_teams_webhook_gets_only_its_events() {
         teams.assert_refused("ann", &format!("webhook {command} audit"), "no integration");
         teams.assert_refused("sue", &format!("webhook {command} deploy"), "no integration");
     }
+    teams.assert_audited(&["denied", "user/sue", "delete /api/v1/webhooks deploy"]);
     let list = teams.run("bob", "webhook list");
     assert!(list.contains("deploy") && !list.contains("audit"), "{list}");
 

@@ -32,7 +32,7 @@ pub struct DeleteArgs {
     #[command(flatten)]
     confirmation: Confirmation,
     #[command(flatten)]
-    name: PrincipalArgs,
+    pub(super) name: PrincipalArgs,
 }
 
 #[derive(Debug, clap::Args)]

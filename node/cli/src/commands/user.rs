@@ -207,8 +207,21 @@ pub(crate) fn run(command: Command) -> Result<String, ClientError> {
             let message = format!("user {user} is not in group {group}");
             account.change(&IamCall::RemoveUserFromGroup { user, group }, &message)
         }
-        Command::Delete(args) => principal::delete(IamEntityKind::User, args),
+        Command::Delete(args) => delete(args),
     }
+}
+
+/// Deletes a user, and names the robots that it made for teams, if the caller may list them.
+fn delete(args: DeleteArgs) -> Result<String, ClientError> {
+    let user = args.name.name.clone();
+    let robots =
+        args.name.account.call::<RobotTokens>(&IamCall::ListRobotTokens { user: Some(user.clone()) });
+    let shown = principal::delete(IamEntityKind::User, args)?;
+    if let Ok(mut robots) = robots {
+        robots.tokens.retain(|token| token.team.is_some());
+        robots.notes_on_disabling(&user).iter().for_each(|note| warn(note));
+    }
+    Ok(shown)
 }
 
 fn set_disabled(

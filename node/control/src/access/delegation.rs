@@ -139,6 +139,7 @@ impl ReportScope {
         }
         // A Deny still applies.
         delegation.require(action, &delegation.registry(), true)?;
+        control.refuse_on_limited_edge()?;
         Ok(Self::Teams(delegation.account, delegation.patterns))
     }
 

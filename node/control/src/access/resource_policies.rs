@@ -125,6 +125,7 @@ async fn refuse_own_permission(
     }
     if callers.iter().any(|caller| outlasts_grants(caller, repository, before.as_deref(), text)) {
         let reason = "the policy would give you, or a role that you may assume, a permission that outlasts your grant: name others only, or ask an administrator";
+        actor.record_refusal(Ecr::SetRepositoryPolicy, repository, reason);
         return Err(Error::invalid_member(MEMBER, reason));
     }
     Ok(())

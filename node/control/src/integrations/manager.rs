@@ -32,6 +32,9 @@ impl<'a> Manager<'a> {
         let delegation = Delegation::of(control, actor, &registry.account)?;
         delegation.require(CONFIGURE_ACTION, &registry, is_for_teams && delegation.is_any())?;
         let lead = (!actor.may(CONFIGURE_ACTION, &registry)?).then_some(delegation);
+        if lead.is_some() {
+            control.refuse_on_limited_edge()?;
+        }
         Ok(Self { control, actor, registry, lead })
     }
 
@@ -42,6 +45,16 @@ impl<'a> Manager<'a> {
     /// Whether the caller manages an integration of this team, or of none.
     pub(super) fn manages(&self, team: Option<&GrantPattern>) -> bool {
         self.lead.as_ref().is_none_or(|lead| team.is_some_and(|team| lead.covers(team.as_str())))
+    }
+
+    /// Writes to the audit log that a lead went beyond her teams. Returns `error`.
+    pub(super) fn refuse(&self, error: Error) -> Error {
+        self.actor.record_refusal(
+            CONFIGURE_ACTION,
+            &self.registry,
+            "the webhook is not one of the caller's teams",
+        );
+        error
     }
 
     /// Returns the team of a webhook that is being set, and limits an empty `selection` to it.
@@ -69,9 +82,9 @@ impl<'a> Manager<'a> {
         let Some(team) = team.filter(|team| self.manages(Some(team))) else {
             let own: Vec<&str> = own.iter().map(GrantPattern::as_str).collect();
             let own = own.join(", ");
-            return Err(Error::Invalid(format!(
+            return Err(self.refuse(Error::Invalid(format!(
                 "name repositories of one of your teams, with --repository: you lead {own}"
-            )));
+            ))));
         };
         if patterns.is_empty() {
             (selection.repositories, patterns) = (vec![team.to_string()], vec![team.clone()]);

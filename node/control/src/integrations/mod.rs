@@ -100,6 +100,7 @@ pub async fn set<T: IntegrationSettings>(
     request: CreateIntegration<T>,
 ) -> Result<IntegrationCreated> {
     let CreateIntegration { registry, name, mut settings, team } = request;
+    let actor = &actor.with_detail(&name);
     let manager = Manager::authorize(control, actor, registry.as_deref(), T::IS_FOR_TEAMS)?;
     let id = parse_name(&name)?;
     settings.check(&control.metadata.read().await?, &manager.registry)?;
@@ -130,11 +131,14 @@ async fn authorize<T: IntegrationSettings>(
     actor: &Actor,
     integration: IntegrationRef,
 ) -> Result<(RegistryId, DocumentId)> {
+    let actor = &actor.with_detail(&integration.name);
     let manager = Manager::authorize(control, actor, integration.registry.as_deref(), T::IS_FOR_TEAMS)?;
     let id = parse_name(&integration.name)?;
     if manager.is_lead() {
         let stored = control.documents(actor, &manager.registry).find::<T::Stored>(&id).await?;
-        stored.filter(|stored| manager.manages(T::team(&stored.value))).ok_or(NOT_FOUND)?;
+        if !manager.manages(T::team(&stored.ok_or(NOT_FOUND)?.value)) {
+            return Err(manager.refuse(NOT_FOUND));
+        }
     }
     Ok((manager.registry, id))
 }

@@ -182,7 +182,9 @@ impl IntegrationSettings for Webhook {
         // A webhook that exists keeps its secret, because its receiver knows that.
         let replace = |previous: Option<StoredWebhook>| {
             if previous.as_ref().is_some_and(|previous| !manager.manages(previous.team.as_ref())) {
-                return Err(Error::conflict("a webhook of others has this name: choose another one"));
+                return Err(
+                    manager.refuse(Error::conflict("a webhook of others has this name: choose another one"))
+                );
             }
             Ok(StoredWebhook {
                 secret: previous.map_or_else(|| new.secret.clone(), |previous| previous.secret),

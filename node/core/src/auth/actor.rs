@@ -113,6 +113,13 @@ impl Actor {
         Self { target, ..self }
     }
 
+    /// Returns this actor with one more text in the detail of its entries.
+    pub fn with_detail(&self, text: &str) -> Self {
+        let target =
+            self.target.as_ref().map_or_else(|| text.to_owned(), |target| format!("{target} {text}"));
+        self.clone().with_target(Some(target))
+    }
+
     /// Adds the service and the condition keys of a request to ECR's API.
     pub fn with_ecr_request(self, service: Service, context: Context) -> Self {
         Self { service, context, ..self }
@@ -175,6 +182,24 @@ impl Actor {
     ) -> Result<(), AccessError> {
         let permission = self.permission(action.into(), resource.into())?;
         self.authorize(&if is_delegated { permission.with_delegation() } else { permission })
+    }
+
+    /// Writes a refusal to the audit log that follows from the limits of a lead, and not from a policy.
+    pub fn record_refusal(
+        &self,
+        action: impl Into<PolicyAction>,
+        resource: impl Into<Resource>,
+        reason: &str,
+    ) {
+        if let Ok(permission) = self.permission(action.into(), resource.into()) {
+            self.authorizer.record(
+                self.caller(),
+                self.client,
+                &permission,
+                false,
+                format!("denied: {reason}"),
+            );
+        }
     }
 
     /// Like [`Self::require`], for the cluster as a whole.

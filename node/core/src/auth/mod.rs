@@ -348,7 +348,7 @@ impl Authenticator {
         Box::pin(self.web_identities.assume(request)).await
     }
 
-    fn is_limited_edge(&self) -> Result<bool, AuthError> {
+    pub fn is_limited_edge(&self) -> Result<bool, AuthError> {
         let record = state::node::node(&self.metadata.read_local()?, self.tokens.node)?;
         Ok(record.is_some_and(|record| !record.repositories.is_empty()))
     }

@@ -20,21 +20,24 @@ pub(super) async fn visible(request: &PageRequest) -> Result<Vec<Team>> {
     Ok(teams::list(request.control(), &request.actor, query).await?.teams)
 }
 
+/// Teams are those of the user's account. Leads to `path` in a registry of that account, unless the page is of one.
+fn to_own_registry(request: &PageRequest, path: &str) -> Option<Response> {
+    let account = request.actor.caller().account().filter(|account| **account != request.registry.account)?;
+    Some(reply::redirect(&link(path, &[("registry", &format!("{account}/{}", request.registry.region))])))
+}
+
 pub(super) async fn list(request: &PageRequest) -> Result<Response> {
-    // Teams are those of the user's account, whose repositories are in another registry.
-    if let Some(account) =
-        request.actor.caller().account().filter(|account| **account != request.registry.account)
-    {
-        return Ok(reply::redirect(&link(
-            "/teams",
-            &[("registry", &format!("{account}/{}", request.registry.region))],
-        )));
+    if let Some(redirect) = to_own_registry(request, "/teams") {
+        return Ok(redirect);
     }
     let page = TeamsPage::new(request.frame(Section::Teams), &visible(request).await?);
     Ok(reply::html(StatusCode::OK, render(&page)))
 }
 
 pub(super) async fn show(request: &PageRequest, team: &GrantPattern) -> Result<Response> {
+    if let Some(redirect) = to_own_registry(request, &format!("/teams/{team}")) {
+        return Ok(redirect);
+    }
     let query = TeamQuery { registry: request.registry_name(), team: team.clone() };
     let details = teams::show(request.control(), &request.actor, query).await?;
     let example = details.team.name.as_str().replace('*', "app").parse().ok();

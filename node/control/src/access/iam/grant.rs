@@ -107,6 +107,7 @@ pub(super) fn authorize(
         && !iam.actor.may(action.clone(), Resource::Entity(entity.clone()))?
         && let Some(reason) = reason_it_is_her_own(iam, &entity, grant)?
     {
+        iam.actor.record_refusal(action, Resource::Entity(entity), reason);
         return Err(Error::conflict(reason));
     }
     iam.delegation()?.require(action, Resource::Entity(entity.clone()), is_delegated(iam, grant)?)?;
@@ -127,12 +128,12 @@ fn reason_it_is_her_own(iam: &IamRequest<'_>, to: &Entity, grant: &Grant) -> Res
         EntityKind::Group => {
             let is_member =
                 user::user(&reader, account, lead)?.is_some_and(|user| user.groups.iter().any(is_same));
-            let present =
-                policy::policies(&reader, to)?.into_iter().flat_map(|(_, text)| Grant::all_in(&text, None));
-            let mut administered =
-                present.filter(|other| other.right == Right::Admin && other.owner == grant.owner);
-            let is_new = !administered.any(|other| other.repositories.includes(grant.repositories.as_str()));
-            (is_member && is_new).then_some("you are in this group, so you cannot grant admin to it: ask an administrator or another lead")
+            let is_new = !policy::policies(&reader, to)?
+                .iter()
+                .any(|(_, text)| Grant::all_in(text, None).contains(grant));
+            (is_member && is_new).then_some(
+                "you are in this group, so you cannot grant admin to it: ask an administrator or another lead",
+            )
         }
         EntityKind::Role => iam.actor.may(named("sts:AssumeRole")?, Resource::Entity(to.clone()))?.then_some(
             "you may assume this role, so you cannot grant admin to it: ask an administrator or another lead",

@@ -133,7 +133,8 @@ pub(super) async fn authorize_for_team(
     team: &GrantPattern,
     grants: &[RobotGrant],
 ) -> Result<()> {
-    let delegation = iam.delegation()?;
+    let actor = iam.actor.with_detail(&format!("for the team {team}"));
+    let delegation = Delegation::of(iam.control, &actor, &iam.account)?;
     if let Some(grant) = grants.iter().find(|grant| !team.includes(grant.repositories.as_str())) {
         let outside = &grant.repositories;
         return Err(Error::Invalid(format!(
