@@ -30,7 +30,6 @@ fn is_ahead(node: &Server) -> bool {
 }
 
 #[test]
-#[ignore = "needs faketime: tests/run"]
 fn one_wrong_clock_changes_nothing_and_three_are_repaired() {
     let folder = TempDir::new().expect("a folder");
     let files = [0, 1, 2].map(|node| folder.path().join(node.to_string()));
@@ -77,7 +76,6 @@ fn one_wrong_clock_changes_nothing_and_three_are_repaired() {
 }
 
 #[test]
-#[ignore = "needs faketime: tests/run"]
 fn a_clock_that_is_behind_prolongs_no_permission_and_hides_no_pull() {
     let folder = TempDir::new().expect("a folder");
     let (file, started_s) = (folder.path().join("clock"), now_s());

@@ -259,7 +259,6 @@ fn receives(connection: &mut Connection<TcpStream>, wanted: &str) -> bool {
 }
 
 #[test]
-#[ignore = "needs faketime: tests/run"]
 fn each_login_ends_in_each_way_at_each_kind_of_node() {
     let folder = TempDir::new().expect("a folder");
     let clock_file = folder.path().join("clock");

@@ -1,4 +1,4 @@
-//! What the leads of teams can do with `shoal`, and what they cannot.
+//! Tests the commands of team leads, and their limits.
 
 use std::process::{Command, Output};
 
