@@ -34,9 +34,10 @@ use std::time::{Duration, Instant};
 
 use proptest::strategy::{Strategy as _, ValueTree as _};
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
+use tests::cluster::CLUSTER_TIMEOUT;
 
 use crate::model::case::Case;
-use crate::model::step::{Step, Theme};
+use crate::model::step::{Api, Call, Extent, Image, Node, Operation, Repo, Step, Tag, Theme, User};
 use crate::model::world::{Clock, World};
 
 /// Number of cases after which the world starts anew, so that its jobs and lists stay short.
@@ -54,6 +55,21 @@ fn the_registry_behaves_as_its_model() {
 #[ignore = "needs faketime: tests/run"]
 fn the_registry_behaves_as_its_model_while_days_pass() {
     run_seeds(Clock::Movable, 21..22);
+}
+
+/// The edge has never served the attestation in this index.
+#[test]
+fn a_later_gate_for_signatures_passes_a_platform_at_an_edge_that_is_cut_off() {
+    let call = |operation, node| Step::Call(Call { operation, user: User::Root, api: Api::Oci, node });
+    let steps = [
+        call(Operation::Push(Repo::Team, Tag::Dev, Image::Multi), Node::Full(0)),
+        call(Operation::Sign(Repo::Team, Image::Multi), Node::Full(0)),
+        call(Operation::Pull(Repo::Team, Tag::Dev, Extent::Platform), Node::Edge),
+        Step::Gate(Repo::Team, true),
+        Step::CutOffEdge,
+    ];
+    let result = run_case(&mut World::start(Clock::Real, CLUSTER_TIMEOUT), &steps);
+    assert_eq!(result.map_err(|failure| failure.report), Ok(steps.len()));
 }
 
 fn run_seeds(clock: Clock, usual: std::ops::Range<u64>) {

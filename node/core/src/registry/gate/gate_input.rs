@@ -73,6 +73,10 @@ pub(super) async fn collect(
     let (mut unscanned, mut is_exempt) = (Vec::new(), related.role != Role::Image || !gate.uses_roles);
     let widest = if related.role == Role::Image { LayerContent::Json } else { LayerContent::Text };
     for image in &contents.images {
+        // The kinds of the rest decide nothing, and an edge that is cut off may lack the layers that tell them.
+        if gate.scan.is_none() && !is_exempt {
+            break;
+        }
         let kind = reader.manifest_kind(&image.digest, widest).await?;
         let mut needs_scan = image.scan_progress == ScanProgress::Never;
         is_exempt &= matches!(kind, ManifestKind::Documents);
