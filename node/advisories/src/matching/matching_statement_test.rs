@@ -13,6 +13,10 @@ fn statements_suppress_what_they_are_about() {
             "justification":"component_not_present"}}{later}]}}"#
         );
         let statements = VexStatement::read_all(document.as_bytes()).unwrap();
+        let marked = format!("\u{feff}{document}");
+        for saved in [marked.encode_utf16().flat_map(u16::to_le_bytes).collect(), marked.into_bytes()] {
+            assert_eq!(VexStatement::read_all(&saved).as_ref(), Ok(&statements));
+        }
         let report = match_image(&image(), &inventory, &data, &statements, TODAY).unwrap();
         (report.findings[0].state, report.findings[0].statement.clone())
     };

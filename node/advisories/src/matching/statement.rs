@@ -32,6 +32,9 @@ impl VexStatement {
         }
         let syntax =
             |error: serde_json::Error| VexError::Syntax { line: error.line(), column: error.column() };
+        // People write these documents, also with editors that save a byte order mark or UTF-16.
+        let text = proto::text_file::read(document, MAX_SIZE as u64);
+        let document = text.as_ref().map_or(document, String::as_bytes);
         let document: Value = serde_json::from_slice(document).map_err(syntax)?;
         if document["bomFormat"] == "CycloneDX" {
             return Ok(cyclonedx::read(&document));
