@@ -98,7 +98,7 @@ pub fn run(commit: &str) -> ExitCode {
         Err(mistakes) => return fail(2, &mistakes.to_string()),
     };
     node_core::telemetry::log::start(config.log_format);
-    exit_code(app::run(config))
+    exit_code(app::run(config, *flags))
 }
 
 fn write_manual_pages(folder: &Path) -> anyhow::Result<()> {

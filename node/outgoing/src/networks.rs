@@ -5,8 +5,10 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::str::FromStr;
+use std::sync::Arc;
 
 use ipnet::IpNet;
+use parking_lot::RwLock;
 
 /// Networks that are not globally reachable, or are for multicast.
 const SPECIAL_PURPOSE_NETWORKS: [&str; 26] = [
@@ -38,9 +40,9 @@ const SPECIAL_PURPOSE_NETWORKS: [&str; 26] = [
     "ff00::/8",
 ];
 
-/// Private networks that the operator allows (`--outgoing-networks`).
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct AllowedNetworks(Vec<IpNet>);
+/// Private networks that the operator allows (`--outgoing-networks`). Clones share the list.
+#[derive(Clone, Debug, Default)]
+pub struct AllowedNetworks(Arc<RwLock<Vec<IpNet>>>);
 
 /// Error of a text that is not a list of networks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -56,11 +58,18 @@ impl FromStr for AllowedNetworks {
             let text = text.trim();
             text.parse().or_else(|_| text.parse::<IpAddr>().map(IpNet::from)).map_err(|_| ParseNetworksError)
         };
-        text.split(',').filter(|one| !one.trim().is_empty()).map(one).collect::<Result<_, _>>().map(Self)
+        let networks = text.split(',').filter(|one| !one.trim().is_empty()).map(one);
+        Ok(Self(Arc::new(RwLock::new(networks.collect::<Result<_, _>>()?))))
     }
 }
 
 impl AllowedNetworks {
+    /// Replaces the list of all clones. Open connections stay.
+    pub fn replace(&self, new: &Self) {
+        let new = new.0.read().clone();
+        *self.0.write() = new;
+    }
+
     pub fn allows(&self, address: IpAddr) -> bool {
         let address = embedded_ipv4(address);
         let is_in = |network: &IpNet| network.contains(&address);
@@ -68,7 +77,7 @@ impl AllowedNetworks {
             .iter()
             .filter_map(|text| text.parse().ok())
             .any(|network| is_in(&network));
-        !is_special || self.0.iter().any(is_in)
+        !is_special || self.0.read().iter().any(is_in)
     }
 }
 
@@ -130,6 +139,6 @@ mod tests {
         }
         assert!(admits("10.0.0.0/8, ::1", "10.1.2.3") && admits("10.0.0.0/8, ::1", "::1"));
         assert!(admits("127.0.0.1", "::ffff:127.0.0.1") && !admits("127.0.0.1", "127.0.0.2"));
-        assert_eq!("10.0.0.0/33".parse::<AllowedNetworks>(), Err(ParseNetworksError));
+        assert_eq!("10.0.0.0/33".parse::<AllowedNetworks>().err(), Some(ParseNetworksError));
     }
 }

@@ -55,7 +55,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::config::Config;
+use crate::config::{Config, Flags};
 use control::certificates::NodeCertificate;
 use control::edges::edge_sync::EdgeSync;
 use control::nodes::registration::StopReason;
@@ -66,7 +66,7 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 const MIN_CLOCK_TIME: Duration = Duration::from_secs(1_577_836_800);
 
 /// Runs a node until it is stopped.
-pub(crate) fn run(config: Config) -> Result<()> {
+pub(crate) fn run(config: Config, flags: Flags) -> Result<()> {
     let clock = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     if clock < MIN_CLOCK_TIME {
         bail!(
@@ -75,8 +75,14 @@ pub(crate) fn run(config: Config) -> Result<()> {
     }
     raise_open_files();
     let (joins_by_key, data_dir) = (config.joins_by_key(), config.data_dir.clone());
-    let served =
-        tokio::runtime::Builder::new_multi_thread().enable_all().build()?.block_on(serve(config, |_, _| {}));
+    let reloading = process::reload_on_hangup(config.outgoing.clone(), flags);
+    let serving = Box::pin(serve(config, |_, _| {}));
+    let served = tokio::runtime::Builder::new_multi_thread().enable_all().build()?.block_on(async {
+        tokio::select! {
+            failed = reloading => failed,
+            served = serving => served,
+        }
+    });
     let reason = served.as_ref().err().and_then(|error| error.downcast_ref::<StopReason>());
     // The next start joins as a new node. Supervisors such as Helm would take an exit in between for a failure.
     if joins_by_key && reason == Some(&StopReason::Removed) && is_marked_removed(&data_dir) {

@@ -1,6 +1,6 @@
 //! Process settings of a node: standard output, the limit of open files, and signals.
 
-use std::io::Write;
+use std::io::{IsTerminal as _, Write};
 use std::os::unix::process::CommandExt as _;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -9,6 +9,8 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
+
+use crate::config::{Flags, OutgoingConfig};
 
 /// Prints a message that the operator needs.
 pub(super) fn print(text: &str) -> Result<()> {
@@ -61,4 +63,28 @@ pub(super) fn watch_signals(
         }
         stop.cancel();
     })
+}
+
+/// Reads `outgoing_networks` again at each SIGHUP, or stops the node if its terminal was closed. Returns only if
+/// signals cannot be received.
+pub(super) async fn reload_on_hangup(outgoing: OutgoingConfig, flags: Flags) -> Result<()> {
+    let (mut hangup, settings) = (signal(SignalKind::hangup())?, Arc::new((outgoing, flags)));
+    let had_terminal = std::io::stdin().is_terminal();
+    loop {
+        hangup.recv().await.context("signals can no longer be received")?;
+        if had_terminal && !std::io::stdin().is_terminal() {
+            rustix::process::kill_process(rustix::process::getpid(), rustix::process::Signal::INT)?;
+            continue;
+        }
+        let settings = settings.clone();
+        match tokio::task::spawn_blocking(move || settings.0.reload_networks(&settings.1)).await? {
+            Ok(networks) => {
+                tracing::info!(networks, "outgoing_networks read again; other settings need a restart")
+            }
+            Err(mistakes) => {
+                let reason = mistakes.0.join("; ");
+                tracing::error!(reason, "the configuration cannot be used: outgoing_networks is unchanged");
+            }
+        }
+    }
 }

@@ -159,7 +159,7 @@ pub(crate) struct Flags {
     #[arg(long, value_name = "SIZE")]
     audit_size: Option<String>,
     /// Private networks in which this node may reach other registries, webhooks and scanners, such as 10.0.0.0/8,
-    /// separated by commas [env: SHOAL_OUTGOING_NETWORKS] [default: none]
+    /// separated by commas; SIGHUP reads them again from --config [env: SHOAL_OUTGOING_NETWORKS] [default: none]
     #[arg(long, value_name = "NETWORKS")]
     outgoing_networks: Option<String>,
     /// Time for which an image of an upstream registry is served without checking whether its tag was moved there

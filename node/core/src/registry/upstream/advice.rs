@@ -53,7 +53,8 @@ pub fn connection_advice(host: &str, error: &OutgoingError) -> String {
             format!("the name {host} cannot be resolved: check its spelling, and the DNS of this node")
         }
         ConnectionFailure::PrivateNetwork => format!(
-            "{host} is in a private network: start every node with --outgoing-networks NETWORK, such as 10.0.0.0/8"
+            "{host} is in a private network: start every node with --outgoing-networks NETWORK, such as 10.0.0.0/8; \
+             or set outgoing_networks in their configuration files, and send them SIGHUP"
         ),
         ConnectionFailure::Refused => format!("no server listens at {host}: check host and port"),
         ConnectionFailure::TimedOut => format!("{host} did not answer in time: check firewalls and proxies"),
