@@ -442,3 +442,30 @@ fn usage_options_are_extensions_and_need_a_rule_that_fits() {
         assert_eq!(LifecyclePolicy::parse(&invalid, Extensions::Allowed), Err(error));
     }
 }
+
+#[test]
+fn an_error_is_explained_with_its_rule_and_member() {
+    let rule = |priority: u32| {
+        let selection = serde_json::json!({
+            "tagStatus": "tagged", "tagPatternList": [format!("v{priority}")],
+            "countType": "imageCountMoreThan", "countNumber": 5,
+        });
+        serde_json::json!({"rulePriority": priority, "action": {"type": "expire"}, "selection": selection})
+    };
+    for (path, value, place) in [
+        ("/selection/countNumber", r#""14""#, "rule 2, countNumber: "),
+        ("/selection/countNumber", "0", "rule 2, countNumber: "),
+        ("/selection/countNumber", "null", "rule 2, countNumber: "),
+        ("/rulePriority", "2.5", "rule 2, rulePriority: "),
+        ("/selection/tagPatternList", r#""v*""#, "rule 2, tagPatternList: "),
+        ("/selection/tagStatus", r#""Tagged""#, "rule 2, tagStatus: "),
+        ("/action", r#""expire""#, "rule 2, action: "),
+        ("/selection/countType", r#""sinceImagePushed""#, "rule 2: "),
+    ] {
+        let mut second = rule(2);
+        *second.pointer_mut(path).unwrap() = value.parse().unwrap();
+        let text = serde_json::json!({"rules": [rule(1), second]}).to_string();
+        let message = LifecyclePolicy::parse(&text, Extensions::Allowed).unwrap_err().explain(&text);
+        assert!(message.starts_with(place), "{message}");
+    }
+}

@@ -54,6 +54,41 @@ impl LifecyclePolicy {
     }
 }
 
+impl LifecyclePolicyError {
+    /// Returns the message with the rule and the member of `document` that it is about. ECR's words name neither.
+    pub fn explain(&self, document: &str) -> String {
+        let document: Value = serde_json::from_str(document).unwrap_or_default();
+        let has_error = |value: &Value| {
+            let fails = |extensions| rule(value, extensions).as_ref().err() == Some(self);
+            fails(Extensions::Allowed) || fails(Extensions::Refused)
+        };
+        let mut rules = document["rules"].as_array().into_iter().flatten().zip(1..);
+        let Some((rule, place)) = rules.find(|(rule, _)| has_error(rule)) else { return self.to_string() };
+        let parts = [rule, &rule["action"], &rule["selection"]];
+        let mut members = parts.into_iter().filter_map(Value::as_object).flatten();
+        match members.find(|(name, value)| self.is_about(name, value)) {
+            Some((name, _)) => format!("rule {place}, {}: {self}", shorten(name)),
+            None if *self == Self::Shape => format!(
+                "rule {place}: {self}: check that countType fits countUnit and storageClass, and that the \
+                 action's type fits targetStorageClass"
+            ),
+            None => format!("rule {place}: {self}"),
+        }
+    }
+
+    fn is_about(&self, name: &str, value: &Value) -> bool {
+        let error = match (self, name) {
+            (Self::Shape, _) => return value.is_null(),
+            (Self::Enum { found, .. }, _) => return name != "description" && value == found,
+            (_, "rulePriority" | "countNumber") => number(value).err(),
+            (_, "action" | "selection") => object(value).err(),
+            _ if name.ends_with("List") => texts(value).map(TagStatus::Patterns).err(),
+            _ => text(value).err(),
+        };
+        error.as_ref() == Some(self)
+    }
+}
+
 fn rule(value: &Value, extensions: Extensions) -> Result<Rule, LifecyclePolicyError> {
     let members = object(value)?;
     check_members(members, &["action", "rulePriority", "selection"], &["description"])?;
