@@ -46,6 +46,25 @@ pub fn without_mark(text: &str) -> &str {
     text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(text)
 }
 
+/// Returns the secret in the text of its file: the first line. Only blank lines may follow.
+pub fn secret_line(text: &str) -> io::Result<&str> {
+    let mut lines = text.split(['\n', '\r']);
+    let first = lines.next().unwrap_or_default();
+    match lines.position(|line| !line.trim().is_empty()) {
+        Some(at) => {
+            Err(invalid(format!("line {} has text: write the secret alone, in the first line", at + 2)))
+        }
+        None => Ok(first),
+    }
+}
+
+/// Returns a warning if a secret begins or ends with a space. Editors do not show these.
+pub fn space_warning(secret: &str) -> Option<&'static str> {
+    let secret = without_mark(secret);
+    (secret.trim() != secret)
+        .then_some("the secret in the file begins or ends with a space, which counts as part of it")
+}
+
 fn decode(bytes: Vec<u8>) -> io::Result<String> {
     if let Some((_, kind)) = BINARY_KINDS.iter().find(|(start, _)| bytes.starts_with(start)) {
         return Err(invalid(format!("it is {kind}: save it as plain text")));
@@ -202,5 +221,17 @@ mod tests {
             let error = check_json(text).unwrap_err().to_string();
             assert!(error.starts_with(message), "{text}: {error}");
         }
+    }
+
+    #[test]
+    fn a_secret_is_the_first_line_and_only_blank_lines_follow() {
+        for text in ["a b", "a b\n", "a b\r", "a b\n  \n\t\n\u{a0}"] {
+            assert_eq!(secret_line(text).unwrap(), "a b", "{text:?}");
+        }
+        for (text, line) in [("a\nb", "line 2"), ("\na", "line 2"), ("a\n \n# b\n", "line 3")] {
+            assert!(secret_line(text).unwrap_err().to_string().starts_with(line), "{text:?}");
+        }
+        let warned = ["a b", "a ", "a\t", "\u{feff} a"].map(|secret| space_warning(secret).is_some());
+        assert_eq!(warned, [false, true, true, true]);
     }
 }

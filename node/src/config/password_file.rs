@@ -7,19 +7,24 @@ use std::io;
 use std::path::Path;
 
 use node_core::auth::Secret;
+use proto::text_file::{secret_line, space_warning};
 
 /// Minimum length of root's password in bytes.
 const MIN_LENGTH: usize = 8;
 /// Maximum length of root's password in bytes.
 pub(crate) const MAX_LENGTH: usize = 1024;
 
-/// Reads a new password of root from `file`. Removes the line break at its end. Blocks.
+/// Reads a new password of root from the first line of `file`. Blocks.
 ///
 /// # Errors
 /// Message that explains the problem with the file or the password.
 pub(crate) fn read(file: &Path) -> Result<Secret, String> {
     let text = super::file::read_text(file).map_err(|error| unreadable(file, &error))?;
-    check(text.trim_end_matches(['\r', '\n'])).map_err(|reason| format!("{}: {reason}", file.display()))
+    let line = secret_line(&text).map_err(|error| unreadable(file, &error))?;
+    if let Some(warning) = space_warning(line) {
+        cli::warn(&format!("warning: {}: {warning}", file.display()));
+    }
+    check(line).map_err(|reason| format!("{}: {reason}", file.display()))
 }
 
 /// Checks a new password of root.

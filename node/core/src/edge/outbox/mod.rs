@@ -220,7 +220,8 @@ impl OutboxDelivery {
         let bytes = tokio::fs::read(self.login.as_ref().ok_or(DeliveryError::MissingCredentials)?).await;
         let text = bytes.and_then(|bytes| text_file::read(&bytes[..], text_file::MAX_SIZE));
         let text = text.map_err(DeliveryError::UnreadableCredentials)?;
-        let credentials = text.trim();
+        let credentials =
+            text_file::secret_line(text.trim()).map_err(DeliveryError::UnreadableCredentials)?;
         if credentials.len() > MAX_CREDENTIALS_SIZE || !credentials.contains(':') {
             return Err(DeliveryError::InvalidCredentials);
         }
