@@ -1,5 +1,6 @@
 //! `shoal login` and `shoal logout`: save and delete the login for a server.
 
+mod address;
 mod browser;
 mod container_clients;
 
@@ -19,10 +20,10 @@ use crate::text_file::read_login_password;
 
 #[derive(Debug, clap::Args)]
 pub struct Login {
-    /// Address of a node. If it does not respond, further addresses of the same cluster are tried [default: the last
+    /// URL or HOST:PORT of a node. If it does not respond, further ones of the same cluster are tried [default: the last
     /// login, or http://127.0.0.1:5000]
     #[arg(value_name = "URL")]
-    urls: Vec<ServerUrl>,
+    urls: Vec<address::Address>,
     /// User name [env: SHOAL_USER] [default: the user of the last login, or root]
     #[arg(short, long, value_name = "NAME")]
     user: Option<String>,
@@ -89,7 +90,7 @@ pub(crate) fn login(login: Login) -> Result<String, ClientError> {
     let given = ConnectionArgs { user: login.user, ca_file: login.ca_file, ..ConnectionArgs::default() }
         .with_environment()?;
     let contexts = Contexts::load()?;
-    let mut urls = login.urls;
+    let mut urls: Vec<ServerUrl> = login.urls.into_iter().map(address::Address::resolve).collect();
     if urls.is_empty() {
         urls.extend(given.urls);
     }
