@@ -59,10 +59,12 @@ spec:
             - /bin/sh
             - -ec
             - |
-              shoal backup restore "$1" --blobs "$2"
+              shoal backup restore "$1" --blobs "$2" || code=$?
               {{- if .Values.restore.keysSecret }}
-              install -m 600 /etc/shoal/keys/secrets.keys "$SHOAL_DATA_DIR"
+              # A restore with missing blobs fails, but its node can start.
+              [ -e "$SHOAL_DATA_DIR/secrets.keys" ] || install -m 600 /etc/shoal/keys/secrets.keys "$SHOAL_DATA_DIR/"
               {{- end }}
+              exit "${code:-0}"
             - restore
           args:
             - {{ .Values.restore.file | quote }}

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use blobs::BlobStore;
-use cli::{Format, pairs, render};
+use cli::{Format, pairs, render, warn};
 use cluster::{BootstrapConfig, OfflineState};
 use cluster_core::record::{ClusterRecord, NodeKind, format_cluster_id};
 use cluster_core::state;
@@ -17,7 +17,7 @@ use rustix::fs::{CWD, RenameFlags};
 use serde::Serialize;
 
 use super::process::print;
-use super::restore::{NewCluster, UNFINISHED_METADATA, indented_lines, new_cluster_id};
+use super::restore::{NewCluster, PAUSED_JOBS, UNFINISHED_METADATA, indented_lines, new_cluster_id};
 use node_core::auth::node_key::NodeKey;
 use node_core::data_dir::DataDir;
 
@@ -121,6 +121,7 @@ impl Recover {
         fs::rename(&unfinished, kept).context("the old metadata cannot be renamed")?;
         fs::File::open(data.path())?.sync_all()?;
         report.cluster_id = Some(format_cluster_id(cluster_id));
+        warn(PAUSED_JOBS);
         print(&self.show(&report))
     }
 

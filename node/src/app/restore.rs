@@ -32,6 +32,8 @@ use node_core::data_dir::DataDir;
 
 /// Name of the metadata directory until it is complete.
 pub(super) const UNFINISHED_METADATA: &str = "metadata.new";
+pub(super) const PAUSED_JOBS: &str = "exports, imports, webhooks, scanners and backups wait. If this cluster replaces \
+    the old one, start it and run: shoal backup resume";
 /// Time limit for closing the storage.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -114,11 +116,18 @@ impl Restore {
         cluster::bootstrap(&unfinished, config, target.convert(saved_backup::pairs(&source.file)?)).await?;
         fs::rename(&unfinished, data.metadata())?;
         fs::File::open(data.path())?.sync_all()?;
-        warn(
-            "exports, imports and webhooks continue when the node starts. If the old cluster still runs, start it \
-             without access to their servers",
-        );
-        self.report(&head, counts, cluster_id, missing.iter().map(ToString::to_string).collect())
+        self.report(&head, counts, cluster_id, missing.iter().map(ToString::to_string).collect())?;
+        warn(PAUSED_JOBS);
+        // Without a source of blobs, the operator has asked for the metadata alone.
+        if source.blobs.is_some() && !missing.is_empty() {
+            bail!(
+                "the restore is incomplete: {} of {} blobs are missing or damaged. The node can be started, and \
+                 `shoal blob damaged` then names the repositories to push again",
+                missing.len(),
+                counts.blobs
+            );
+        }
+        Ok(())
     }
 
     /// Imports the blobs that the backup needs. Returns those that are missing or damaged.
@@ -202,7 +211,7 @@ impl Restore {
         }
         let file = self.data_dir.join("secrets.keys");
         format!(
-            "{locked_access_keys} access keys do not work without the file secrets.keys, which backups do not contain. \
+            "{locked_access_keys} access keys do not work without the file secrets.keys, which backup files lack. \
              Copy it from a node of the saved cluster to {} before the start, or create new access keys\n",
             file.display()
         )

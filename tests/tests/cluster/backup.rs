@@ -203,7 +203,7 @@ fn a_damaged_backup_restores_nothing_and_missing_bytes_are_named() {
         "-o",
         "json",
     ])
-    .assert_success();
+    .assert_failure();
     let restored: serde_json::Value = serde_json::from_slice(&restored.stdout).expect("a document");
     assert_eq!(restored["missing"], serde_json::json!([damaged]));
     server.restart();

@@ -93,3 +93,15 @@ pub(crate) const JOBS_OF_NODES: &[u8] = b"W";
 pub(crate) fn job_of_node(node: NodeId, job: &Job) -> Vec<u8> {
     [JOBS_OF_NODES, &node.get().to_be_bytes(), job.to_string().as_bytes()].concat()
 }
+
+/// Returns the job of a [`job`], [`due_job`] or [`job_of_node`] key.
+pub(crate) fn job_in(key: &[u8]) -> Option<Job> {
+    const NUMBER_SIZE: usize = size_of::<u64>();
+    let name = match key.split_at_checked(1)? {
+        (JOBS, name) => name,
+        (DUE_JOBS, rest) => rest.get(rest.iter().position(|byte| *byte == 0)? + 1 + NUMBER_SIZE..)?,
+        (JOBS_OF_NODES, rest) => rest.get(NUMBER_SIZE..)?,
+        _ => return None,
+    };
+    str::from_utf8(name).ok()?.parse().ok()
+}

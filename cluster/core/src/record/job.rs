@@ -112,6 +112,9 @@ impl Job {
         "vulndb",
     ];
 
+    /// Kinds that a restored cluster does not run until it is told to, because the old one may still use their servers.
+    pub const KINDS_PAUSED_BY_RESTORE: [&str; 5] = ["backup", "export", "import", "scanner", "webhook"];
+
     /// Returns the first part of the job's name.
     pub fn kind(&self) -> &'static str {
         match self {

@@ -13,6 +13,8 @@ pub struct JobRecord {
     pub due_ms: Option<u64>,
     /// No run starts until a person resumes the job.
     pub is_paused: bool,
+    /// A restore has paused the job, and no person has paused or resumed it since.
+    pub is_paused_by_restore: bool,
     /// A person requested the next run, see [`JobRun::is_requested`].
     pub is_next_run_requested: bool,
     /// Number of consecutive failed runs.
@@ -96,6 +98,7 @@ record!(
     JobRecord = Job {
         due_ms,
         is_paused,
+        is_paused_by_restore,
         is_next_run_requested,
         failures,
         run,
@@ -144,6 +147,7 @@ mod tests {
         let job = JobRecord {
             due_ms: Some(0),
             is_paused: true,
+            is_paused_by_restore: true,
             is_next_run_requested: false,
             failures: 8,
             run: Some(run),

@@ -81,7 +81,7 @@ impl JobRecord {
             }
             JobChange::Wake if self.run.is_some() => return Err(JobRefusal::Running),
             JobChange::Wake => self.due_ms = self.due_ms.or(Some(context.now_ms)),
-            JobChange::Pause(is_paused) => self.is_paused = is_paused,
+            JobChange::Pause(is_paused) => (self.is_paused, self.is_paused_by_restore) = (is_paused, false),
             JobChange::Start(node) => {
                 self.check_start(context.now_ms)?;
                 self.due_ms = None;

@@ -2,13 +2,14 @@
 //! repositories, tags, manifests, links, documents and principals. Everything that belongs to the old nodes is dropped.
 //!
 //! The new cluster has an id of its own, so nodes, join tokens and bearer tokens of the old one are invalid in it. Of
-//! the copies of blobs, only those on the new cluster's node are kept ([`add_copy`]).
+//! the copies of blobs, only those on the new cluster's node are kept ([`add_copy`]). Jobs that work with other servers are
+//! paused.
 
 use proto::digest::Digest;
 use proto::identity::NodeId;
 
 use crate::key;
-use crate::record::{BlobRecord, ClusterRecord, Record, RecordError};
+use crate::record::{BlobRecord, ClusterRecord, Job, JobRecord, Record, RecordError};
 use crate::view::Pair;
 
 /// First bytes of the keys whose values stay the same, in the order of the table in [`key`]. They include the current
@@ -42,7 +43,13 @@ pub fn migrate_value(
     cluster_id: [u8; 16],
 ) -> Result<Option<Vec<u8>>, MigrationError> {
     let damaged = |source| MigrationError::Damaged { key: key.to_vec(), source };
+    let is_paused = key::job_in(key).is_some_and(|job| Job::KINDS_PAUSED_BY_RESTORE.contains(&job.kind()));
     match key {
+        _ if is_paused && key.starts_with(key::JOBS) => {
+            Ok(Some(paused(JobRecord::decode(&value).map_err(damaged)?).encode()))
+        }
+        // A paused job is listed neither as due nor as running.
+        _ if is_paused => Ok(None),
         key::CLUSTER => {
             let record = ClusterRecord::decode(&value).map_err(damaged)?;
             // The other nodes are gone, so there is nothing to wait for.
@@ -58,6 +65,18 @@ pub fn migrate_value(
         [kind, ..] if KEPT_KINDS.contains(kind) => Ok(Some(value)),
         [kind, ..] if DROPPED_KINDS.contains(kind) => Ok(None),
         _ => Err(MigrationError::Unknown(key.to_vec())),
+    }
+}
+
+/// Pauses a job. A run of the old cluster starts again when the job is resumed.
+fn paused(record: JobRecord) -> JobRecord {
+    JobRecord {
+        is_paused: true,
+        is_paused_by_restore: record.is_paused_by_restore || !record.is_paused,
+        due_ms: record.run.map(|run| run.started_ms).or(record.due_ms),
+        is_next_run_requested: record.is_next_run_requested || record.run.is_some_and(|run| run.is_requested),
+        run: None,
+        ..record
     }
 }
 
@@ -148,5 +167,25 @@ mod tests {
         for value in [vec![], vec![200], link] {
             assert!(matches!(migrate_value(b"b1", value, [9; 16]), Err(MigrationError::Damaged { .. })));
         }
+    }
+
+    #[test]
+    fn jobs_for_other_servers_are_paused_and_a_persons_pause_stays_hers() {
+        let migrate = |key: Vec<u8>, value| migrate_value(&key, value, [9; 16]).unwrap();
+        let pauses = |job: &Job, is_paused| {
+            let value = migrate(key::job(job), JobRecord { is_paused, ..JobRecord::default() }.encode());
+            // A backup of a restored cluster is restored again.
+            let record = JobRecord::decode(&migrate(key::job(job), value.unwrap()).unwrap()).unwrap();
+            (record.is_paused, record.is_paused_by_restore)
+        };
+        for kind in ["export", "import", "scanner", "webhook", "lifecycle"] {
+            let job: Job = format!("{kind}/000000000001/home/app").parse().unwrap();
+            let waits = kind != "lifecycle";
+            assert_eq!([pauses(&job, false), pauses(&job, true)], [(waits, waits), (true, false)], "{job}");
+            for key in [key::due_job(256, &job), key::job_of_node(NodeId::new(1).unwrap(), &job)] {
+                assert_eq!(migrate(key, Vec::new()).is_none(), waits, "{job}");
+            }
+        }
+        assert_eq!(migrate(key::due_job(0, &Job::Backup), Vec::new()), None);
     }
 }
