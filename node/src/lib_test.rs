@@ -7,7 +7,7 @@ const FIRST_RELEASE: &str = include_str!("first_release_commands.txt");
 
 #[test]
 fn no_two_arguments_of_a_command_have_one_name() {
-    Arguments::command().debug_assert();
+    cli::with_help(Arguments::command()).debug_assert();
 }
 
 #[test]

@@ -8,6 +8,7 @@ pub mod audit;
 pub mod backup;
 pub mod bandwidth;
 pub mod caches;
+pub mod caller;
 pub mod certificate;
 mod cluster_problem;
 pub mod credential;
@@ -33,6 +34,7 @@ pub mod providers;
 pub mod quota;
 pub mod repositories;
 pub mod scan;
+pub mod setting;
 pub mod support;
 pub mod teams;
 pub mod time;
@@ -48,7 +50,7 @@ use crate::identity::{NodeLabel, NodeName};
 use crate::repository_pattern::RepositoryPattern;
 use crate::tls_name::TlsNames;
 
-pub use cluster_problem::ClusterProblem;
+pub use cluster_problem::{ClusterProblem, Health};
 pub use layout::{ApplyLayoutRequest, Layout, LayoutChange, LayoutPlan, LayoutPlanRequest, LayoutTraffic};
 pub use node_health::{NodeHealth, NodeReport, RunningFetch};
 pub use node_role::{NodeKind, NodeState, RaftRole};
@@ -228,6 +230,9 @@ pub struct Status {
     /// runs a newer release.
     #[serde(default)]
     pub level: u32,
+    /// Verdict that follows from `problems`. Absent: the node runs an older release without this field.
+    #[serde(default)]
+    pub health: Option<Health>,
     /// Problems of the cluster, the most urgent first.
     #[serde(default)]
     pub problems: Vec<ClusterProblem>,

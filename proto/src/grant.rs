@@ -31,7 +31,7 @@ pub enum Right {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a right is pull, push or admin; for rules in a file see `shoal policy put`")]
+#[error("a permission is pull, push or admin; for rules in a file see `shoal policy put`")]
 pub struct RightError;
 
 const PULL: [&str; 8] = [

@@ -83,7 +83,7 @@ pub(crate) fn tag() -> ArgValueCompleter {
 }
 
 pub(crate) fn node() -> ArgValueCompleter {
-    completer(|_| entries("nodes", "nodes", "id"))
+    completer(|_| entries_of("nodes", "nodes", &["id", "name"]))
 }
 
 pub(crate) fn region() -> ArgValueCompleter {
@@ -271,9 +271,14 @@ fn text_before(typed: &str) -> String {
 /// Reads the field `name` of all entries in `list`, a field of the response from `path`. The request names the registry
 /// in `--registry`.
 fn entries(path: &str, list: &str, name: &str) -> Option<Vec<String>> {
+    entries_of(path, list, &[name])
+}
+
+fn entries_of(path: &str, list: &str, names: &[&str]) -> Option<Vec<String>> {
     let registry = typed_option("--registry").map(|registry| format!("?registry={registry}"));
     let document: Value = client()?.get(&format!("{path}{}", registry.unwrap_or_default())).ok()?;
-    let values = document[list].as_array()?.iter().flat_map(|entry| match &entry[name] {
+    let fields = document[list].as_array()?.iter().flat_map(|entry| names.iter().map(|name| &entry[*name]));
+    let values = fields.flat_map(|field| match field {
         Value::Array(values) => values.as_slice(),
         value => std::slice::from_ref(value),
     });

@@ -29,7 +29,11 @@ impl Confirmation {
     /// Like [`Self::ask`], but continues unasked if there is no terminal. For commands that did not ask in earlier
     /// releases: scripts that call them must keep working.
     pub(crate) fn ask_if_terminal(self, question: &str) -> Result<(), ClientError> {
-        if self.yes || !has_terminal() { Ok(()) } else { ask_on_terminal(question) }
+        if self.would_ask() { ask_on_terminal(question) } else { Ok(()) }
+    }
+
+    pub(crate) fn would_ask(self) -> bool {
+        !self.yes && has_terminal()
     }
 }
 

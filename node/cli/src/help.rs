@@ -5,17 +5,20 @@ use std::ffi::OsString;
 use std::io::Write as _;
 use std::num::ParseIntError;
 use std::process::ExitCode;
+use std::sync::OnceLock;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{CommandFactory, FromArgMatches};
 use clap_complete::env::{CompleteEnv, Shells};
+
+use crate::spellings::with_spellings;
 
 /// Environment variable of the scripts from `shoal completions`. It names the shell that requests completions.
 const COMPLETION_VARIABLE: &str = "SHOAL_COMPLETE";
 
 /// Groups of commands in `shoal --help`, each with its title.
 const GROUPS: [(&str, &str); 6] = [
-    ("Start", "serve trust login logout context status completions"),
+    ("Start", "serve trust login logout whoami context status version completions"),
     ("Images", "repo image lifecycle gc cache scan vulndb gate usage quota events"),
     (
         "Access",
@@ -34,27 +37,30 @@ const EXAMPLES: &str = include_str!("examples.txt");
 /// Text before the example of a command.
 const EXAMPLE: &str = "Example: ";
 
+/// Release and build of this program, once its arguments are parsed.
+pub(crate) static VERSION: OnceLock<String> = OnceLock::new();
+
 /// Parses the arguments of the process. Also handles help requests and the completion requests of shells. `--version`
 /// prints `build` after the release, in brackets.
 ///
 /// # Errors
 /// The exit code, if the process should end now.
 pub fn parse<A: CommandFactory + FromArgMatches>(build: &str) -> Result<A, ExitCode> {
-    let completion = CompleteEnv::with_factory(A::command).var(COMPLETION_VARIABLE);
+    let completion = CompleteEnv::with_factory(|| with_spellings(A::command())).var(COMPLETION_VARIABLE);
     match completion.try_complete(std::env::args_os(), None) {
         Ok(false) => {}
         Ok(true) => return Err(ExitCode::SUCCESS),
         Err(_) => return Err(ExitCode::FAILURE),
     }
-    // clap keeps only texts that live as long as the process.
-    let version: &str = format!("{} ({build})", env!("CARGO_PKG_VERSION")).leak();
+    let version: &str = VERSION.get_or_init(|| format!("{} ({build})", env!("CARGO_PKG_VERSION")));
     let mut program = with_help(A::command()).version(version);
     let matches = program.try_get_matches_from_mut(std::env::args_os());
     matches.and_then(|matches| A::from_arg_matches(&matches)).map_err(|error| explain(&program, &error))
 }
 
-/// Lists the commands of `shoal` in groups, and adds the examples.
-pub fn with_help(mut program: clap::Command) -> clap::Command {
+/// Lists the commands of `shoal` in groups, and adds the examples and the other spellings.
+pub fn with_help(program: clap::Command) -> clap::Command {
+    let mut program = with_spellings(program);
     add_examples(&mut program, "shoal");
     let mut text = String::new();
     for (title, names) in GROUPS {

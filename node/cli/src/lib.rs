@@ -26,6 +26,7 @@ mod query;
 mod registry;
 mod server_url;
 mod signing;
+mod spellings;
 mod text_file;
 mod tls;
 mod trust_store;

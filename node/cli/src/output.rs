@@ -32,6 +32,11 @@ pub fn render<T: Serialize>(format: Format, document: &T, table: impl FnOnce(&T)
     }
 }
 
+/// Prints the document of a command that fails, if a program reads it. People get the error alone.
+pub(crate) fn print_document(format: Format, document: &impl Serialize) {
+    print(&render(format, document, |_| String::new()));
+}
+
 /// Formats one document of a stream: as one line of JSON, as a YAML document, or with `text`.
 pub(crate) fn render_one_of_many<T: Serialize>(
     format: Format,

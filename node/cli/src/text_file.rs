@@ -7,6 +7,7 @@ use std::path::Path;
 use proto::text_file::{self, MAX_SIZE};
 
 use crate::error::ClientError;
+use crate::output::warn;
 
 /// Largest password file in bytes. Nodes accept less.
 const MAX_PASSWORD_FILE: u64 = 64 << 10;
@@ -38,17 +39,42 @@ pub(crate) fn read_password(path: &Path) -> Result<String, ClientError> {
     read_login_password(path).map(|password| text_file::without_mark(&password).to_owned())
 }
 
+/// Like [`read_password`], but also takes a JSON object of several lines, such as the key of Google's service account.
+pub(crate) fn read_password_or_json(path: &Path) -> Result<String, ClientError> {
+    let text = read_secret_file(path)?;
+    let text = text_file::without_mark(&text);
+    if text.starts_with('{') && text_file::check_json(text).is_ok() {
+        Ok(text.trim_end().to_owned())
+    } else {
+        only_line(text)
+    }
+}
+
 /// Like [`read_password`], for a login at a node: see [`text_file::read_with_mark`].
 pub(crate) fn read_login_password(path: &Path) -> Result<String, ClientError> {
-    let text = open(path).and_then(|file| text_file::read_with_mark(file, MAX_PASSWORD_FILE));
-    let text = text.map_err(|source| match source.kind() {
+    only_line(&read_secret_file(path)?)
+}
+
+fn read_secret_file(path: &Path) -> Result<String, ClientError> {
+    open(path).and_then(|file| text_file::read_with_mark(file, MAX_PASSWORD_FILE)).map_err(unreadable_secret)
+}
+
+fn only_line(text: &str) -> Result<String, ClientError> {
+    let line = text_file::secret_line(text).map_err(unreadable_secret)?;
+    if text_file::without_mark(line).trim().is_empty() {
+        return Err(ClientError::refused("the password is empty"));
+    }
+    if let Some(warning) = text_file::space_warning(line) {
+        warn(&format!("warning: {warning}"));
+    }
+    Ok(line.to_owned())
+}
+
+fn unreadable_secret(source: io::Error) -> ClientError {
+    match source.kind() {
         io::ErrorKind::InvalidData => {
             ClientError::refused(format!("the password file cannot be read: {source}"))
         }
         _ => ClientError::PasswordFile { source },
-    })?;
-    if text_file::without_mark(&text).trim().is_empty() {
-        return Err(ClientError::refused("the password is empty"));
     }
-    Ok(text.trim_end_matches(['\r', '\n']).to_owned())
 }

@@ -20,6 +20,19 @@ pub fn shorten(text: &str) -> String {
     }
 }
 
+/// Splits a message for terminals into pairs of a text and the command in backticks after it, for `message_text.html`.
+pub fn with_commands(mut message: &str) -> Vec<(&str, &str)> {
+    let mut parts = Vec::new();
+    while let Some((text, rest)) = message.split_once('`')
+        && let Some((command, rest)) = rest.split_once('`')
+    {
+        parts.push((text, command));
+        message = rest;
+    }
+    parts.push((message, ""));
+    parts
+}
+
 /// Returns a user's text with invisible characters as codes, such as `[U+202E]`.
 pub fn visible(text: &str) -> String {
     let mut shown = String::with_capacity(text.len());

@@ -1,16 +1,18 @@
 //! User names and passwords for other registries. Only for callers that may create pull-through
 //! cache rules. No request returns a password.
 
-use crate::documents::{Document, Stored, stored_as_json};
+use crate::documents::{Document, Fields, Format, Stored, field, stored_as_json};
 use cluster_core::record::RegistryDocument;
 use macros::boxed;
 use outgoing::{Login, Url};
 use proto::admin::credential::{CredentialInfo, Credentials, NewCredential};
+use proto::admin::setting::Changed;
 use proto::identity::RegistryId;
 use proto::settings::DocumentId;
 use proto::upstream::upstream_url;
 use schemars::JsonSchema;
 use serde::Deserialize;
+use serde_json::{Value, json};
 
 use crate::{Control, Error, Result};
 use node_core::auth::actor::Actor;
@@ -25,6 +27,16 @@ const MAX_LENGTH: usize = 8 << 10;
 impl Document for StoredCredential {
     const KIND: RegistryDocument = RegistryDocument::Credential;
     const NOUN: &'static str = "credential";
+    const FIELDS: Fields = &[&[
+        field("server", "/server"),
+        field("login", "/user"),
+        field("secret", "/sealed").shown_as(Format::Secret),
+        field("realm", "/realm"),
+    ]];
+
+    fn compared(&self, _: &DocumentId) -> Value {
+        json!({"server": self.server, "user": self.user, "sealed": json!(self)["sealed"], "realm": self.realm})
+    }
 
     stored_as_json!();
 }
@@ -44,11 +56,11 @@ pub async fn list(control: &Control, actor: &Actor, query: CredentialQuery) -> R
 
 /// Creates or replaces a credential.
 #[boxed]
-pub async fn set(control: &Control, actor: &Actor, request: NewCredential) -> Result<Credentials> {
+pub async fn set(control: &Control, actor: &Actor, request: NewCredential) -> Result<Changed<Credentials>> {
     let registry = control.authorize_registry(actor, request.registry.as_deref(), WRITE_ACTION)?;
     let (id, sealed) = seal(control, &registry, request).await?;
-    control.documents(actor, &registry).put(&id, sealed).await?;
-    list_credentials(control, actor, &registry).await
+    let difference = control.documents(actor, &registry).put(&id, sealed).await?.difference;
+    Ok(Changed { result: list_credentials(control, actor, &registry).await?, difference })
 }
 
 /// Checks a credential and encrypts its password. Also returns its name.

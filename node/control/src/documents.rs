@@ -1,7 +1,12 @@
 //! Typed documents of registries, in which gates, caches, credentials and other settings are stored.
 //!
 //! A type says how its kind is read, checked and written. This module stores it, and knows no kind itself. It does not
-//! authorize: the operation of the topic has done that.
+//! authorize: the operation of the topic has done that. Each change of a setting returns what it adds, changes and
+//! drops, and writes that to the audit log.
+
+mod edit;
+mod fields;
+mod patch;
 
 use cluster_core::command::repository::{
     DocumentCondition, PutRegistryDocument, RepositoryCommand, RepositoryRefusal,
@@ -10,18 +15,24 @@ use cluster_core::command::{Author, Command, Response};
 use cluster_core::record::{DocumentRecord, Job, RegistryDocument};
 use cluster_core::state::document;
 use node_core::auth::actor::Actor;
+use proto::admin::setting::Difference;
 use proto::identity::RegistryId;
 use proto::settings::DocumentId;
 use serde_json::{Map, Value};
 
 use crate::error::UNEXPECTED_RESPONSE;
 use crate::{Control, DocumentRefusal, Error, Result};
-
-/// Maximum attempts to change a document that other requests change too. In each round, one of them succeeds.
-const MAX_ATTEMPTS: usize = 20;
+pub use edit::Edit;
+pub(crate) use edit::retry;
+pub use fields::{Field, Fields};
+pub(crate) use fields::{Format, compare, field, fingerprint};
+pub(crate) use patch::take_input;
 
 /// The members of a JSON object.
 pub type Members = Map<String, Value>;
+
+/// [`Document::FIELDS`] of a setting whose members keep the names that they have in JSON.
+pub(crate) const JSON_FIELDS: Fields = &[&[]];
 
 /// One kind of document.
 pub trait Document: Sized + Send + Sync {
@@ -30,12 +41,19 @@ pub trait Document: Sized + Send + Sync {
     const NOUN: &'static str;
     /// Most documents of this kind in a registry. Kinds with a quota are limited by that instead.
     const MAX_COUNT: usize = usize::MAX;
+    /// Empty: changes are not compared, because the document is no setting, or may contain secrets.
+    const FIELDS: Fields = &[];
 
     /// `None`: only a newer release can read it. Lists leave such a document out; it can be replaced or deleted, but
     /// not changed.
     fn read(text: &str) -> Option<Self>;
 
     fn to_text(&self) -> Result<String>;
+
+    /// Returns the part of the document that people set. The paths of [`Self::FIELDS`] point into it.
+    fn compared(&self, _id: &DocumentId) -> Value {
+        self.to_text().ok().and_then(|text| text.parse().ok()).unwrap_or_default()
+    }
 
     /// Fails if the document could never work.
     fn check(&self) -> Result<()> {
@@ -83,6 +101,8 @@ pub struct Stored<T> {
     pub value: T,
     pub created_ms: u64,
     pub changed_ms: u64,
+    /// Empty unless the document was just changed.
+    pub difference: Difference,
 }
 
 /// A page of documents, sorted by name.
@@ -106,7 +126,13 @@ fn parse<T: Document>(id: DocumentId, record: &DocumentRecord) -> Result<Stored<
     let Some(value) = T::read(&record.text) else {
         return Err(refused::<T>(&id, DocumentRefusal::Unreadable));
     };
-    Ok(Stored { id, value, created_ms: record.created_ms, changed_ms: record.changed_ms })
+    Ok(Stored {
+        id,
+        value,
+        created_ms: record.created_ms,
+        changed_ms: record.changed_ms,
+        difference: Difference::default(),
+    })
 }
 
 pub(crate) fn refused<T: Document>(id: &DocumentId, refusal: DocumentRefusal) -> Error {
@@ -118,39 +144,59 @@ pub(crate) fn if_unchanged(previous: Option<&DocumentRecord>) -> DocumentConditi
     previous.map_or(DocumentCondition::Create, |previous| DocumentCondition::Replace(previous.changed_index))
 }
 
-/// Returns `text` with the members of `previous` that this release does not know. `known` is `previous` as this release
-/// writes it.
-fn with_unknown_members(text: String, previous: &str, known: &str) -> String {
-    let [new, previous, known] = [&*text, previous, known].map(serde_json::from_str::<Members>);
-    let (Ok(mut new), Ok(mut unknown), Ok(known)) = (new, previous, known) else { return text };
-    unknown.retain(|name, _| !known.contains_key(name) && !new.contains_key(name));
-    if unknown.is_empty() {
-        return text;
-    }
-    new.append(&mut unknown);
-    Value::Object(new).to_string()
+fn difference<T: Document>(before: &Value, after: &Value) -> Difference {
+    if T::FIELDS.is_empty() { Difference::default() } else { compare(T::FIELDS, before, after) }
+}
+
+/// Whether an operation stores its change, or only checks it and returns the difference.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mode {
+    Store,
+    DryRun,
+}
+
+/// Names one setting.
+#[derive(Debug, serde::Deserialize, schemars::JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SettingQuery {
+    pub registry: Option<String>,
+    /// Name, pattern or prefix.
+    pub name: String,
 }
 
 /// The documents of one registry.
 pub(crate) struct Documents<'a> {
     control: &'a Control,
     author: Author,
+    /// `None`: a background task.
+    actor: Option<&'a Actor>,
+    mode: Mode,
     registry: &'a RegistryId,
 }
 
 impl Control {
     /// Returns the documents of `registry`. `actor` is the author of their changes.
-    pub(crate) fn documents<'a>(&'a self, actor: &Actor, registry: &'a RegistryId) -> Documents<'a> {
-        Documents { control: self, author: actor.author(), registry }
+    pub(crate) fn documents<'a>(&'a self, actor: &'a Actor, registry: &'a RegistryId) -> Documents<'a> {
+        Documents { control: self, author: actor.author(), actor: Some(actor), mode: Mode::Store, registry }
     }
 
     /// Returns the documents of the default registry, for the background task `name`.
     pub(crate) fn documents_of_task(&self, name: &str) -> Documents<'_> {
-        Documents { control: self, author: name.into(), registry: self.default_registry() }
+        Documents {
+            control: self,
+            author: name.into(),
+            actor: None,
+            mode: Mode::Store,
+            registry: self.default_registry(),
+        }
     }
 }
 
 impl Documents<'_> {
+    pub(crate) fn in_mode(self, mode: Mode) -> Self {
+        Self { mode, ..self }
+    }
+
     async fn record<T: Document>(&self, id: &DocumentId) -> Result<Option<DocumentRecord>> {
         Ok(document::document(&self.control.metadata.read().await?, self.registry, T::KIND, id)?)
     }
@@ -203,50 +249,40 @@ impl Documents<'_> {
 
     /// Stores a document that does not exist yet.
     pub(crate) async fn create<T: Document>(&self, id: &DocumentId, value: T) -> Result<Stored<T>> {
-        let text = value.to_text()?;
-        self.store(id, value, text, DocumentCondition::Create).await
+        let (text, difference) = (value.to_text()?, difference::<T>(&Value::Null, &value.compared(id)));
+        self.store(id, (value, text), DocumentCondition::Create, difference).await
     }
 
     /// Stores a document in place of whatever has this name.
     pub(crate) async fn put<T: Document>(&self, id: &DocumentId, value: T) -> Result<Stored<T>> {
-        let text = value.to_text()?;
-        self.store(id, value, text, DocumentCondition::Any).await
+        let (text, difference) = (value.to_text()?, self.difference_to::<T>(id, &value.compared(id)).await?);
+        self.store(id, (value, text), DocumentCondition::Any, difference).await
     }
 
-    /// Stores what `change` makes of the present document, or of `None`. Calls it again if another request has changed
-    /// the document meanwhile. Members that only a newer release knows are kept.
-    pub(crate) async fn update<T: Document>(
+    /// A present document that this release cannot read counts as missing.
+    pub(crate) async fn difference_to<T: Document>(
         &self,
         id: &DocumentId,
-        change: impl Fn(Option<T>) -> Result<T>,
-    ) -> Result<Stored<T>> {
-        use DocumentRefusal::{Changed, Exists, NotFound};
-        for _ in 0..MAX_ATTEMPTS {
-            let record = self.record::<T>(id).await?;
-            let previous = record.as_ref().map(|record| parse::<T>(id.clone(), record)).transpose()?;
-            let known = previous.as_ref().map(|previous| previous.value.to_text()).transpose()?;
-            let value = change(previous.map(|previous| previous.value))?;
-            let text = match record.as_ref().zip(known) {
-                Some((record, known)) => with_unknown_members(value.to_text()?, &record.text, &known),
-                None => value.to_text()?,
-            };
-            match self.store(id, value, text, if_unchanged(record.as_ref())).await {
-                Err(Error::Document { refusal: Changed | Exists | NotFound, .. }) => {}
-                result => return result,
-            }
-        }
-        Err(refused::<T>(id, Changed))
+        after: &Value,
+    ) -> Result<Difference> {
+        self.control.refuse_on_edge()?;
+        let present = self.record::<T>(id).await?.and_then(|record| T::read(&record.text));
+        Ok(difference::<T>(&present.map(|present| present.compared(id)).unwrap_or_default(), after))
     }
 
     /// Deletes a document. Returns whether it existed.
     pub(crate) async fn delete<T: Document>(&self, id: &DocumentId) -> Result<bool> {
+        let difference = self.difference_to::<T>(id, &Value::Null).await?;
+        if self.mode == Mode::DryRun {
+            return Ok(self.record::<T>(id).await?.is_some());
+        }
         let (registry, kind) = (self.registry.clone(), T::KIND);
         match self
             .propose(RepositoryCommand::DeleteRegistryDocument { registry, kind, id: id.clone() })
             .await?
         {
             Response::Deleted => {
-                self.log::<T>(id, "setting deleted");
+                self.log::<T>(id, &difference, "setting deleted");
                 Ok(true)
             }
             Response::RepositoryRefused(RepositoryRefusal::DocumentNotFound) => Ok(false),
@@ -267,18 +303,22 @@ impl Documents<'_> {
     async fn store<T: Document>(
         &self,
         id: &DocumentId,
-        value: T,
-        text: String,
+        (value, text): (T, String),
         condition: DocumentCondition,
+        difference: Difference,
     ) -> Result<Stored<T>> {
         value.check()?;
         self.check_count::<T>(id).await?;
+        if self.mode == Mode::DryRun {
+            self.control.refuse_on_edge()?;
+            return Ok(Stored { id: id.clone(), value, created_ms: 0, changed_ms: 0, difference });
+        }
         let (registry, jobs) = (self.registry.clone(), value.jobs(self.registry, id));
         let put = PutRegistryDocument { registry, kind: T::KIND, id: id.clone(), text, condition, jobs };
         let refusal = match self.propose(RepositoryCommand::PutRegistryDocument(put)).await? {
             Response::DocumentStored { created_ms, changed_ms } => {
-                self.log::<T>(id, "setting stored");
-                return Ok(Stored { id: id.clone(), value, created_ms, changed_ms });
+                self.log::<T>(id, &difference, "setting stored");
+                return Ok(Stored { id: id.clone(), value, created_ms, changed_ms, difference });
             }
             Response::RepositoryRefused(RepositoryRefusal::DocumentExists) => DocumentRefusal::Exists,
             Response::RepositoryRefused(RepositoryRefusal::DocumentNotFound) => DocumentRefusal::NotFound,
@@ -308,22 +348,23 @@ impl Documents<'_> {
         self.control.propose(Command::Repository(Box::new(command)).with_author(&self.author)).await
     }
 
-    fn log<T: Document>(&self, id: &DocumentId, message: &str) {
+    /// Logs a new document that the data plane has stored.
+    pub(crate) fn log_created<T: Document>(&self, id: &DocumentId, value: &T) -> Difference {
+        let difference = difference::<T>(&Value::Null, &value.compared(id));
+        self.log::<T>(id, &difference, "setting stored");
+        difference
+    }
+
+    fn log<T: Document>(&self, id: &DocumentId, difference: &Difference, message: &str) {
         let (registry, by) = (self.registry, &self.author.name);
         tracing::info!(%registry, kind = T::NOUN, name = %id, by, "{message}");
+        if let Some(actor) = self.actor {
+            let setting = format!("{} {id}", T::NOUN);
+            actor.record_change(&format!("{} in {registry}", setting.trim_end()), difference);
+        }
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_change_keeps_unknown_members_but_not_those_that_it_removes() {
-        let merged = |new: &str, previous, known| with_unknown_members(new.to_owned(), previous, known);
-        let (previous, known) = (r#"{"a":1,"b":2,"later":[3]}"#, r#"{"a":1,"b":2}"#);
-        assert_eq!(merged(r#"{"a":9}"#, previous, known), r#"{"a":9,"later":[3]}"#);
-        assert_eq!(merged(r#"{ "b": 1, "a": 9 }"#, known, known), r#"{ "b": 1, "a": 9 }"#, "the exact text");
-        assert_eq!(merged("7", "5", "5"), "7");
-    }
-}
+#[path = "documents/kinds_test.rs"]
+mod tests;

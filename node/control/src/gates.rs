@@ -1,34 +1,35 @@
 //! Rules that allow or deny pulls of images by their findings and signatures. Changing gates needs the
 //! permission to configure scanning. Checking an image needs the permission to see its findings.
 
-use crate::documents::{Document, Stored};
+mod document;
+
+use crate::documents::{Edit, Mode, SettingQuery, Stored, retry};
 use crate::integrations::signer;
 use cluster_core::format_level;
-use cluster_core::record::RegistryDocument;
 use cluster_core::state;
 use macros::boxed;
 use proto::admin::gate::{
     ExceptionTerms, GateCheck, GateExceptionRequest, GateInfo, Gates, NewGate, SigningKeys, UnratedRequest,
 };
 use proto::admin::scan::ScanRequest;
+use proto::admin::setting::{Changed, SettingUpdate, ShownSetting};
 use proto::finding::Severity;
-use proto::gate::{Exception, Gate, GateMode, GatePattern, MAX_GATES};
+use proto::gate::{Exception, Gate, GateMode, GatePattern};
 use proto::identity::RegistryId;
 use proto::settings::DocumentId;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use crate::names::{AuthorizedImage, find_image};
-use crate::{Control, Error, Result};
+use crate::{Control, Error, Result, unmatched};
 use node_core::auth::actor::Actor;
-use node_core::registry::gate::{PublicKey, TrustRoot};
 use proto::ecr::OperationName as Ecr;
 
 const WRITE_ACTION: Ecr = Ecr::PutRegistryScanningConfiguration;
 const READ_ACTION: Ecr = Ecr::GetRegistryScanningConfiguration;
 /// Unknown is not clean.
 const DEFAULT_UNRATED: Severity = Severity::High;
-const NOT_FOUND: Error = Error::NotFound("there is no gate of this pattern");
+const NOT_FOUND: Error = Error::NotFound("there is no gate of this pattern: `shoal gate list` shows all");
 
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -43,12 +44,63 @@ pub async fn list(control: &Control, actor: &Actor, query: GateQuery) -> Result<
     list_gates(control, actor, &registry).await
 }
 
+#[boxed]
+pub async fn show(control: &Control, actor: &Actor, query: SettingQuery) -> Result<ShownSetting> {
+    let registry = control.authorize_registry(actor, query.registry.as_deref(), READ_ACTION)?;
+    Ok(control
+        .documents(actor, &registry)
+        .edit::<Gate>(&gate_id(&query.name)?)
+        .await?
+        .existing(NOT_FOUND)?
+        .show())
+}
+
 /// Creates or replaces a gate. Its exceptions stay.
 #[boxed]
-pub async fn set(control: &Control, actor: &Actor, request: NewGate) -> Result<Gates> {
-    let registry = control.authorize_registry(actor, request.registry.as_deref(), WRITE_ACTION)?;
-    let id = gate_id(&request.pattern)?;
-    let mut gate = Gate { exceptions: Vec::new(), ..request.gate };
+pub async fn set(control: &Control, actor: &Actor, mode: Mode, request: NewGate) -> Result<Changed<Gates>> {
+    change(control, actor, mode, (request.registry.as_deref(), &request.pattern), &|edit| {
+        let exceptions = edit.present.as_ref().map(|gate| gate.exceptions.clone()).unwrap_or_default();
+        Ok(Gate { exceptions, uses_roles: true, ..request.gate.clone() })
+    })
+    .await
+}
+
+#[boxed]
+pub async fn update(
+    control: &Control,
+    actor: &Actor,
+    mode: Mode,
+    update: SettingUpdate,
+) -> Result<Changed<Gates>> {
+    change(control, actor, mode, (update.registry.as_deref(), &update.name), &|edit| {
+        document::updated(edit.present.as_ref().ok_or(NOT_FOUND)?, edit.patched(&update)?)
+    })
+    .await
+}
+
+async fn change(
+    control: &Control,
+    actor: &Actor,
+    mode: Mode,
+    (registry, pattern): (Option<&str>, &str),
+    new_gate: &(dyn Fn(&Edit<'_, Gate>) -> Result<Gate> + Sync),
+) -> Result<Changed<Gates>> {
+    let registry = control.authorize_registry(actor, registry, WRITE_ACTION)?;
+    let (id, documents) = (gate_id(pattern)?, control.documents(actor, &registry).in_mode(mode));
+    control.refuse_on_edge()?;
+    let (mut difference, warning) = retry(|| async {
+        let edit = documents.edit(&id).await?;
+        let gate = with_defaults(control, new_gate(&edit)?).await?;
+        let warning = check_data(control, &gate).await?;
+        Ok((edit.store(gate).await?.difference, warning))
+    })
+    .await?;
+    difference.notes = unmatched::notes(control, actor, &registry, &[pattern]);
+    Ok(Changed { result: Gates { warning, ..list_gates(control, actor, &registry).await? }, difference })
+}
+
+/// Adds the defaults that all nodes can read.
+async fn with_defaults(control: &Control, mut gate: Gate) -> Result<Gate> {
     gate.check().map_err(Error::invalid)?;
     if gate.has_fields_of_level_11() {
         require_level(control).await?;
@@ -57,14 +109,8 @@ pub async fn set(control: &Control, actor: &Actor, request: NewGate) -> Result<G
     if let Some(scan) = gate.scan.as_mut().filter(|scan| has_level && scan.severity.is_some()) {
         scan.unrated.get_or_insert(DEFAULT_UNRATED);
     }
-    gate.uses_roles = gate.signatures.is_some() && has_roles(control)?;
-    let warning = check_data(control, &gate).await?;
-    let replace = |previous: Option<Gate>| {
-        let exceptions = previous.map(|gate| gate.exceptions).unwrap_or_default();
-        Ok(Gate { exceptions, ..gate.clone() })
-    };
-    control.documents(actor, &registry).update(&id, replace).await?;
-    Ok(Gates { warning, ..list_gates(control, actor, &registry).await? })
+    gate.uses_roles &= gate.signatures.is_some() && has_roles(control)?;
+    Ok(gate)
 }
 
 fn has_roles(control: &Control) -> Result<bool> {
@@ -204,33 +250,4 @@ async fn list_gates(control: &Control, actor: &Actor, registry: &RegistryId) -> 
     };
     let gates = control.documents(actor, registry).list().await?.into_iter().map(info).collect();
     Ok(Gates { gates, warning: None })
-}
-
-/// Pulls are refused while a gate that applies to them cannot be read.
-impl Document for Gate {
-    const KIND: RegistryDocument = RegistryDocument::Gate;
-    const NOUN: &'static str = "gate";
-    const MAX_COUNT: usize = MAX_GATES;
-
-    fn read(text: &str) -> Option<Self> {
-        Gate::read(text).ok()
-    }
-
-    fn to_text(&self) -> Result<String> {
-        serde_json::to_string(self).map_err(Error::invalid)
-    }
-
-    fn check(&self) -> Result<()> {
-        Gate::check(self).map_err(Error::invalid)?;
-        let keys = self.signatures.iter().flat_map(|condition| &condition.keys);
-        let keys: Vec<PublicKey> =
-            keys.map(|key| PublicKey::read(&key.pem)).collect::<Result<_, _>>().map_err(Error::invalid)?;
-        if (0..keys.len()).any(|index| keys[..index].contains(&keys[index])) {
-            return Err(Error::invalid("a key is listed twice: its signature would count twice"));
-        }
-        if let Some(root) = self.signatures.as_ref().and_then(|condition| condition.trusted_root.as_deref()) {
-            TrustRoot::read(Some(root)).map_err(Error::invalid)?;
-        }
-        Ok(())
-    }
 }

@@ -38,6 +38,7 @@ pub mod scans;
 pub mod settings;
 pub mod storage;
 pub mod teams;
+mod unmatched;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -9,7 +9,7 @@ use proto::identity::RegistryId;
 use proto::settings::DocumentId;
 use serde::{Deserialize, Serialize};
 
-use crate::documents::{Document, stored_as_json};
+use crate::documents::{Document, Fields, JSON_FIELDS, stored_as_json};
 use crate::{Control, Error, Result};
 
 #[derive(Serialize, Deserialize)]
@@ -20,6 +20,7 @@ struct AccountSetting {
 impl Document for AccountSetting {
     const KIND: RegistryDocument = RegistryDocument::AccountSetting;
     const NOUN: &'static str = "account setting";
+    const FIELDS: Fields = JSON_FIELDS;
 
     stored_as_json!();
 }

@@ -533,7 +533,7 @@ async fn every_shape_goes_through_every_operation() {
         tokio::time::timeout(Duration::from_secs(120), is_signed).await.expect("a signature");
         let keys = gates::keys(control, root, input(json!({}))).await.expect("keys").keys;
         let gate = json!({"pattern": "*", "gate": {"signatures": {"needed": 1, "keys": keys}}});
-        gates::set(control, root, input(gate)).await.expect("a gate");
+        gates::set(control, root, control::documents::Mode::Store, input(gate)).await.expect("a gate");
         for case in &cases {
             let signed = case.expected(|row| row.is_signed).into_iter().map(|name| (name, 1)).collect();
             assert_eq!(case.signatures(), signed, "{}", case.name);

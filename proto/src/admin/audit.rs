@@ -28,6 +28,9 @@ pub struct AuditEntry {
     /// concerned.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub detail: Option<String>,
+    /// Action `shoal:ChangeSetting` only: one line for each value that the change has added, changed or dropped.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub changes: Vec<String>,
     pub is_allowed: bool,
     /// Policy statement that decided, or the missing permission.
     pub reason: String,

@@ -71,6 +71,18 @@ pub struct BackupScheduleResponse {
     pub notes: Vec<String>,
 }
 
+/// Response to the request that lets a restored cluster contact other servers again.
+#[derive(Clone, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Resumed {
+    /// Jobs that have waited since the restore, and now run.
+    pub jobs: Vec<String>,
+    /// Why backups still wait.
+    pub backup_failure: Option<String>,
+    /// See [`BackupScheduleResponse::recovery_key`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recovery_key: Option<String>,
+}
+
 /// Place of scheduled backups.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BackupTarget {

@@ -20,3 +20,27 @@ pub struct ClusterProblem {
     pub remedy: String,
     pub command: String,
 }
+
+/// Verdict on a cluster, from the best to the worst.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum Health {
+    /// Everything works. There may be reminders, such as of a token that expires.
+    Healthy,
+    /// A part has failed, or is about to.
+    Degraded,
+    /// Pushes or pulls fail at every node.
+    Failing,
+}
+
+impl Health {
+    pub const ALL: [Self; 3] = [Self::Healthy, Self::Degraded, Self::Failing];
+
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Healthy => "healthy",
+            Self::Degraded => "degraded",
+            Self::Failing => "failing",
+        }
+    }
+}

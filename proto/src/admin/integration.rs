@@ -57,6 +57,9 @@ pub struct Integration<T> {
     pub failure: Option<String>,
     /// Number of events that were deleted before the integration could process them.
     pub missed: u64,
+    /// Number of events that the other server has refused for good.
+    #[serde(default)]
+    pub refused: u64,
     /// Team whose leads manage the webhook.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub team: Option<GrantPattern>,

@@ -5,6 +5,10 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::lifecycle::LifecyclePlan;
+use super::setting::Difference;
+use crate::lifecycle::simple_rules::SimpleRules;
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewLifecyclePolicy {
@@ -32,4 +36,44 @@ pub struct LifecyclePatterns {
     pub patterns: BTreeMap<String, String>,
     /// Whether the registry accepts `sinceImageUntagged`, `countBy` and `otherTags`.
     pub accepts_usage_options: bool,
+}
+
+/// Request to give one policy to a repository, or to all present and future ones of a pattern.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct NewRetention {
+    pub registry: Option<String>,
+    /// A name, or a pattern such as `team/*`.
+    pub repositories: String,
+    #[serde(default)]
+    pub rules: SimpleRules,
+    /// Policy document of Amazon ECR as JSON text, instead of `rules`.
+    pub policy: Option<String>,
+    /// Whether the policy may be one that would now delete all images of a repository.
+    #[serde(default)]
+    pub allow_delete_all: bool,
+    /// Whether to change the present repositories even if the caller may not set a policy for future ones.
+    #[serde(default)]
+    pub allow_present_only: bool,
+}
+
+/// Response to [`NewRetention`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Retention {
+    /// Policy document as JSON text.
+    pub policy: String,
+    /// Sorted by name.
+    pub repositories: Vec<RepositoryRetention>,
+    /// Whether future repositories get the policy.
+    pub covers_future: bool,
+    /// Whether `rules` have the meaning that they have in a registry that is not strict.
+    pub accepts_usage_options: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RepositoryRetention {
+    pub repository: String,
+    /// Effect of the policy now. All plans together have at most 100 decisions, and none that keeps an image.
+    pub plan: LifecyclePlan,
+    pub difference: Difference,
 }

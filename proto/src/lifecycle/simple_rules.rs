@@ -1,9 +1,15 @@
 //! Builds a lifecycle policy in Amazon ECR's format from the few rules that most people need.
 
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use crate::json_object::refuse_arrays;
+
 /// Rules for old images, as the flags of `shoal lifecycle set` and the console's form give them.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(remote = "Self", default, deny_unknown_fields)]
+#[schemars(!remote)]
 pub struct SimpleRules {
     /// Number of the newest images that stay.
     pub keep_last: Option<u32>,
@@ -14,6 +20,8 @@ pub struct SimpleRules {
     /// Patterns of the tags to which `keep_last` and `expire_unpulled_after` are limited.
     pub tags: Vec<String>,
 }
+
+refuse_arrays!(SimpleRules);
 
 /// Options that the rules may use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

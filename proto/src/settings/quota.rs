@@ -83,6 +83,11 @@ impl Quota {
         matches!(self, Self::LayerBytes | Self::RepositoryBytes | Self::Bytes)
     }
 
+    /// Formats a limit or a usage of this quota, a size with its unit.
+    pub fn format(self, amount: u64) -> String {
+        if self.is_size() { crate::size::format(amount) } else { amount.to_string() }
+    }
+
     /// Returns the default. The values are those of Amazon ECR, except that request rates are unlimited, and that an
     /// image may have more tags, because CI may tag an unchanged image at each commit. AWS documents no number for
     /// creation templates.

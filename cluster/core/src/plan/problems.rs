@@ -15,11 +15,20 @@ mod robot;
 mod scanning;
 mod time;
 
-pub use facts::{ClusterFacts, FailedJob, IncompleteExport, ObservedNode, ScheduledBackups};
+use proto::admin::Health;
+
+pub use facts::{
+    ClusterFacts, FailedJob, IncompleteExport, IncompleteImport, ObservedNode, ScheduledBackups,
+};
 pub use history::{ProblemChanges, ProblemHistory};
 pub use problem::{Problem, ProblemKind};
 pub use robot::{ExpiringRobot, needs_warning};
 pub use scanning::{FailedSource, ScanGate, ScanningFacts};
+
+/// Returns the verdict on a cluster with these problems: that of the worst one.
+pub fn health(problems: &[Problem]) -> Health {
+    problems.iter().map(|problem| problem.kind.health()).max().unwrap_or(Health::Healthy)
+}
 
 /// Returns all problems, the most urgent first.
 pub fn find_problems(facts: &ClusterFacts) -> Vec<Problem> {

@@ -13,7 +13,7 @@ use crate::text_file::read_password;
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Create an account with a root user. Needs the right to manage the cluster
+    /// Create an account with a root user. Needs the permission to manage the cluster
     Create {
         /// 12 digits
         #[arg(value_name = "ACCOUNT", value_parser = iam::account_id)]

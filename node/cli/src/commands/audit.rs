@@ -47,6 +47,7 @@ fn text(entry: &AuditEntry) -> String {
     let tag = entry.tag.as_ref().map(|tag| format!(":{tag}")).unwrap_or_default();
     let detail = entry.detail.as_ref().map(|detail| format!(" [{detail}]")).unwrap_or_default();
     let reason = entry.reason.split_once(": ").map_or(entry.reason.as_str(), |(_, reason)| reason);
+    let reason = if entry.changes.is_empty() { reason.to_owned() } else { entry.changes.join("; ") };
     let principal = match (&entry.robot, &entry.robot_id) {
         (Some(robot), Some(id)) => format!("{robot} (token {id})"),
         _ => entry.principal.clone(),

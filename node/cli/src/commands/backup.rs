@@ -6,6 +6,7 @@ pub(crate) mod bucket;
 mod copy;
 mod fetch;
 pub(crate) mod repository;
+mod resume;
 pub(crate) mod schedule;
 
 use std::fs::File;
@@ -19,9 +20,10 @@ use proto::bundle::SizedDigest;
 use proto::digest::Digest;
 use serde::Serialize;
 
+use super::setting::{self, ChangeArgs, UnsetArgs};
 use crate::atomic_file::write_atomically;
 use crate::client::{Client, ClientError};
-use crate::output::{Format, bytes, format_time, pairs, render, render_one_of_many};
+use crate::output::{Format, bytes, format_time, pairs, print, render, render_one_of_many};
 use crate::progress::TransferProgress;
 use crate::{CommonArgs, OutputArgs};
 use copy::{CopiedBlobs, copy_blobs};
@@ -50,8 +52,26 @@ pub enum Command {
         #[command(flatten)]
         output: OutputArgs,
     },
-    /// Back up the cluster regularly, to a directory, a bucket or another registry
+    /// Back up the cluster regularly, to a directory, a bucket or another registry. Replaces the whole schedule
     Schedule(Box<schedule::ScheduleArgs>),
+    /// Change the given settings of the schedule, keep the others, and make a backup
+    #[command(mut_args = setting::for_update)]
+    Update {
+        #[command(flatten)]
+        schedule: Box<schedule::ScheduleArgs>,
+        #[command(flatten)]
+        unset: UnsetArgs,
+    },
+    /// Show all settings of the schedule
+    Show(CommonArgs),
+    /// Let a restored cluster run the exports, imports, webhooks, scanners and backups of the one that it replaces
+    #[command(mut_arg("dry_run", |argument| argument.help("Only list the jobs that wait")))]
+    Resume {
+        #[command(flatten)]
+        change: ChangeArgs,
+        #[command(flatten)]
+        options: CommonArgs,
+    },
     /// Show the schedule, the last backup and the next one
     Status(CommonArgs),
     /// Stop scheduled backups. Existing backups stay
@@ -85,6 +105,9 @@ pub(crate) fn run(command: Command) -> Result<String, ClientError> {
             Ok(show(output, &head, counts, None))
         }
         Command::Schedule(args) => schedule::set(&args),
+        Command::Update { schedule, unset } => schedule::update(&schedule, unset),
+        Command::Show(options) => options.get("backup/schedule/show", setting::table),
+        Command::Resume { change, options } => resume::run(change, &options),
         Command::Status(options) => schedule::show(&options),
         Command::Unschedule(options) => schedule::remove(&options),
         Command::Fetch(args) => fetch::run(&args),
@@ -112,8 +135,10 @@ fn save(file: &Path, blobs: Option<&Path>, options: &CommonArgs) -> Result<Strin
             None => Ok(read?),
         }
     })?;
-    let copied = blobs.map(|dir| save_blobs(&client, file, dir)).transpose()?;
+    let copied = blobs.map(|dir| save_blobs(&client, file, dir)).transpose();
     let (head, counts) = BackupReader::open(file, File::open)?.verify()?;
+    // The metadata is saved even if blobs are missing.
+    let copied = copied.inspect_err(|_| _ = print(&show(options.output, &head, counts, None)))?;
     Ok(show(options.output, &head, counts, copied))
 }
 

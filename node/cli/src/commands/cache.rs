@@ -5,10 +5,12 @@ use std::time::Duration;
 
 use clap::Subcommand;
 use proto::admin::caches::{CacheInfo, CacheRefresh, CacheTarget, CacheTest, Caches, NewCache};
+use serde_json::json;
 
 use super::registry_args::RegistryArgs;
+use super::setting::{self, ChangeArgs, UnsetArgs};
 use crate::client::{Client, ClientError};
-use crate::output::{columns, format_time, or_dash, render, warn};
+use crate::output::{columns, format_time, or_dash, print_document, render, warn};
 use crate::text_file::read_password;
 
 #[derive(Debug, Subcommand)]
@@ -21,23 +23,19 @@ pub enum Command {
         /// First part of the repository names here; ROOT: none, the names are those of the other registry [default: the host of the other registry]
         #[arg(long, value_name = "NAME")]
         prefix: Option<String>,
-        /// User name in the other registry; for Amazon ECR, the id of an access key
-        #[arg(long, requires = "upstream_password_file", value_name = "NAME")]
-        upstream_user: Option<String>,
-        /// File with the password or access token of that user, or with the secret of the access key; - is standard
-        /// input
-        #[arg(long, requires = "upstream_user", value_name = "FILE")]
-        upstream_password_file: Option<PathBuf>,
-        /// How long a tag is used without checking whether it has moved, such as 10m; 0s checks at each pull [default:
-        /// --upstream-ttl of the nodes, or 24h]
-        #[arg(long, value_parser = humantime::parse_duration, value_name = "TIME")]
-        tag_ttl: Option<Duration>,
-        /// Fetch only these repositories of the other registry, such as 'library/*'; may be repeated
-        #[arg(long, value_name = "PATTERN")]
-        allow: Vec<String>,
-        /// Never fetch these repositories, even if --allow names them; may be repeated
-        #[arg(long, value_name = "PATTERN")]
-        deny: Vec<String>,
+        #[command(flatten)]
+        options: CacheOptions,
+        #[command(flatten)]
+        args: RegistryArgs,
+    },
+    /// Change the given settings of a cache, and keep the others
+    #[command(mut_args = setting::for_update)]
+    Update(UpdateArgs),
+    /// Show all settings of a cache
+    Show {
+        /// A cache as `list` shows it
+        #[arg(value_name = "CACHE", add = crate::complete::cache())]
+        prefix: String,
         #[command(flatten)]
         args: RegistryArgs,
     },
@@ -69,18 +67,51 @@ pub enum Command {
     },
 }
 
+#[derive(Debug, clap::Args)]
+pub struct CacheOptions {
+    /// User name in the other registry; for Amazon ECR, the id of an access key
+    #[arg(long, requires = "upstream_password_file", value_name = "NAME")]
+    upstream_user: Option<String>,
+    /// File with the password or access token of that user, or with the secret of the access key; - is standard
+    /// input
+    #[arg(long, requires = "upstream_user", value_name = "FILE")]
+    upstream_password_file: Option<PathBuf>,
+    /// How long a tag is used without checking whether it has moved, such as 10m; 0s checks at each pull [default:
+    /// --upstream-ttl of the nodes, or 24h]
+    #[arg(long, value_parser = humantime::parse_duration, value_name = "TIME")]
+    tag_ttl: Option<Duration>,
+    /// Fetch only these repositories of the other registry, such as 'library/*'; may be repeated
+    #[arg(long, value_name = "PATTERN")]
+    allow: Vec<String>,
+    /// Never fetch these repositories, even if --allow names them; may be repeated
+    #[arg(long, value_name = "PATTERN")]
+    deny: Vec<String>,
+}
+
+#[derive(Debug, clap::Args)]
+pub struct UpdateArgs {
+    /// A cache as `list` shows it
+    #[arg(value_name = "CACHE", add = crate::complete::cache())]
+    name: String,
+    #[command(flatten)]
+    options: CacheOptions,
+    /// Stored login for the other registry, instead of --upstream-user; see shoal credential
+    #[arg(long, conflicts_with = "upstream_user", value_name = "NAME", add = crate::complete::credential())]
+    credential: Option<String>,
+    #[command(flatten)]
+    unset: UnsetArgs,
+    #[command(flatten)]
+    change: ChangeArgs,
+    #[command(flatten)]
+    args: RegistryArgs,
+}
+
 pub(crate) fn run(command: Command) -> Result<String, ClientError> {
     match command {
-        Command::Add {
-            upstream,
-            prefix,
-            upstream_user: user,
-            upstream_password_file,
-            tag_ttl,
-            allow,
-            deny,
-            args,
-        } => {
+        Command::Update(args) => update(args),
+        Command::Show { prefix, args } => setting::show(&args, "caches", &prefix),
+        Command::Add { upstream, prefix, options, args } => {
+            let CacheOptions { upstream_user: user, upstream_password_file, tag_ttl, allow, deny } = options;
             let password = upstream_password_file.map(|path| read_password(&path)).transpose()?;
             let (registry, tag_ttl_seconds) = (args.registry(), tag_ttl.map(|ttl| ttl.as_secs()));
             add(&args, &NewCache { registry, upstream, prefix, user, password, tag_ttl_seconds, allow, deny })
@@ -88,8 +119,11 @@ pub(crate) fn run(command: Command) -> Result<String, ClientError> {
         Command::List(args) => args.options.get(&args.path("caches", &[]), table),
         Command::Test { target, args } => {
             let tested = test(&args.client()?, &args, target)?;
-            match tested.problem {
-                Some(problem) => Err(ClientError::refused(problem)),
+            match &tested.problem {
+                Some(problem) => {
+                    print_document(args.options.output, &tested);
+                    Err(ClientError::refused(problem))
+                }
                 None => Ok(render(args.options.output, &tested, |tested| {
                     let digest = tested.digest.as_ref().map(|digest| format!(", the image is {digest}"));
                     format!("{} works{}\n", tested.upstream, digest.unwrap_or_default())
@@ -133,6 +167,30 @@ fn add(args: &RegistryArgs, new: &NewCache) -> Result<String, ClientError> {
         let path = if prefix == "ROOT" { image.to_owned() } else { format!("{prefix}/{image}") };
         format!("{begin}\n  docker pull {host}/{path}\n")
     }))
+}
+
+fn update(
+    UpdateArgs { name, options, credential, unset, change, args }: UpdateArgs,
+) -> Result<String, ClientError> {
+    let CacheOptions { upstream_user, upstream_password_file, tag_ttl, allow, deny } = options;
+    let has_new_login = upstream_user.is_some() || credential.is_some();
+    let options = json!({
+        "user": upstream_user,
+        "password": upstream_password_file.as_deref().map(read_password).transpose()?,
+        "credential": credential,
+        "tag_ttl_seconds": tag_ttl.map(|ttl| ttl.as_secs()),
+        "allow": allow,
+        "deny": deny,
+    });
+    let (request, client) = (unset.request(args.registry(), &name, options)?, args.client()?);
+    let changed = change.send::<CacheInfo>(&client, "caches/update", &request)?;
+    if has_new_login
+        && !change.dry_run
+        && let Ok(CacheTest { problem: Some(problem), .. }) = test(&client, &args, name)
+    {
+        warn(&format!("the login was stored, but the cache does not work: {problem}"));
+    }
+    Ok(change.render(&args.options, &changed, |cache| table(&Caches { caches: vec![cache.clone()] })))
 }
 
 fn test(client: &Client, args: &RegistryArgs, target: String) -> Result<CacheTest, ClientError> {

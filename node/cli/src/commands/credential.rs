@@ -6,10 +6,11 @@ use clap::Subcommand;
 use proto::admin::credential::{CredentialInfo, Credentials, NewCredential};
 
 use super::registry_args::RegistryArgs;
+use super::setting;
 use crate::client::ClientError;
 use crate::confirm::Confirmation;
 use crate::output::{columns, format_time};
-use crate::text_file::read_password;
+use crate::text_file::read_password_or_json;
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
@@ -51,9 +52,9 @@ pub(crate) fn run(command: Command) -> Result<String, ClientError> {
     match command {
         Command::List(args) => args.options.get(&args.path("credentials", &[]), show),
         Command::Set { name, server, login, secret, realm, args } => {
-            let (registry, password) = (args.registry(), read_password(&secret)?);
+            let (registry, password) = (args.registry(), read_password_or_json(&secret)?);
             let request = NewCredential { registry, name, server, user: login, password, realm };
-            args.options.post("credentials", &request, show)
+            setting::post(&args.options, "credentials", &request, show)
         }
         Command::Remove { name, confirmation, args } => {
             confirmation.ask_if_terminal(&format!("Delete credential {name} and its password for good?"))?;

@@ -57,8 +57,9 @@ fn text(event: &EventInfo) -> String {
     let previous = previous.as_ref().map(|digest| format!(" (was {digest})")).unwrap_or_default();
     let source = event.source.as_ref().map(|address| format!(" from {address}")).unwrap_or_default();
     let from = event.replicated_from.as_ref().map(|from| format!(" from {from}")).unwrap_or_default();
+    let by = if actor.is_empty() { String::new() } else { format!(" by {actor}") };
     let line = format!(
-        "{id} {} {kind} {registry}/{repository}{tag}{digest}{previous} by {actor}{source}{from}",
+        "{id} {} {kind} {registry}/{repository}{tag}{digest}{previous}{by}{source}{from}",
         format_time(*time_ms)
     );
     line.replace(char::is_control, "?") + "\n"

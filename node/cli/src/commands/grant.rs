@@ -25,7 +25,7 @@ pub struct GrantArgs {
     #[arg(value_name = "NAME", value_parser = target, add = crate::complete::grant_target())]
     to: Target,
     /// pull, push (which includes pull) or admin (which includes both and deleting)
-    #[arg(value_name = "RIGHT", add = crate::complete::right())]
+    #[arg(value_name = "PERMISSION", add = crate::complete::right())]
     right: Right,
     /// A repository such as team/app, or several such as 'team/*'
     #[arg(value_name = "REPOSITORIES", add = crate::complete::repository())]
@@ -73,7 +73,7 @@ enum Request {
 #[derive(Debug, clap::Args)]
 pub struct WhoCanArgs {
     /// pull, push or admin
-    #[arg(value_name = "RIGHT", add = crate::complete::right())]
+    #[arg(value_name = "PERMISSION", add = crate::complete::right())]
     right: Right,
     /// The repository, such as team/app
     #[arg(value_name = "REPOSITORY", add = crate::complete::repository())]
@@ -104,7 +104,7 @@ pub(crate) fn grant(args: GrantArgs) -> Result<String, ClientError> {
 pub(crate) fn revoke(args: GrantArgs) -> Result<String, ClientError> {
     let (name, request) = request(&args)?;
     let message = format!(
-        "the right to {} {} is taken from {name}; `shoal who-can` shows who still has it",
+        "the permission to {} {} is taken from {name}; `shoal who-can` shows who still has it",
         verb(args.right),
         args.repositories,
     );
@@ -146,7 +146,7 @@ pub(crate) fn list(account: &AccountArgs) -> Result<String, ClientError> {
             vec![grant.repositories.to_string(), grant.right.to_string(), to.to_string()]
         };
         let more = if list.more { "and more: `shoal who-can` shows those of one repository\n" } else { "" };
-        columns(&["REPOSITORIES", "RIGHT", "NAME"], list.grants.iter().map(row)) + more
+        columns(&["REPOSITORIES", "PERMISSION", "NAME"], list.grants.iter().map(row)) + more
     })
 }
 

@@ -3,6 +3,7 @@
 use clap::Subcommand;
 use proto::admin::caches::HostNameList;
 
+use super::setting;
 use crate::CommonArgs;
 use crate::client::ClientError;
 
@@ -25,8 +26,12 @@ pub enum Command {
 pub(crate) fn run(command: Command) -> Result<String, ClientError> {
     match command {
         Command::List(options) => options.get("host-names", describe),
-        Command::Set { names, options } => options.post("host-names", &HostNameList { names }, describe),
-        Command::Clear(options) => options.post("host-names", &HostNameList { names: Vec::new() }, describe),
+        Command::Set { names, options } => {
+            setting::post(&options, "host-names", &HostNameList { names }, describe)
+        }
+        Command::Clear(options) => {
+            setting::post(&options, "host-names", &HostNameList { names: Vec::new() }, describe)
+        }
     }
 }
 

@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 use proto::admin::iam::{Done, IamCall, IamEntityKind, IamEntityRef};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde_json::Value;
 
 use crate::CommonArgs;
 use crate::client::ClientError;
 use crate::connection::Connection;
-use crate::output::render;
+use crate::output::{render, warn};
 use crate::query::with_query;
 
 /// Arguments for the account and the connection.
@@ -43,8 +44,14 @@ pub(crate) fn parse_principal(text: &str) -> Result<IamEntityRef, String> {
 }
 
 impl AccountArgs {
+    /// Also prints the notes of the response.
     pub(crate) fn call<T: DeserializeOwned>(&self, call: &IamCall) -> Result<T, ClientError> {
-        self.options.client()?.post(&self.path("iam", &[]), call)
+        let client = self.options.client()?;
+        let response: Value = client.post(&self.path("iam", &[]), call)?;
+        for note in response["notes"].as_array().into_iter().flatten().filter_map(Value::as_str) {
+            warn(&format!("note: {note}"));
+        }
+        serde_json::from_value(response).map_err(|error| client.unexpected_response(error.to_string()))
     }
 
     /// Returns a path of the admin API with these parameters and the account.

@@ -11,6 +11,7 @@ use proto::admin::imports::{ImportInfo, Imports, Pass, RefusedImages};
 use proto::admin::integration::IntegrationRef;
 
 use super::registry_args::RegistryArgs;
+use super::setting::{self, UnsetArgs};
 use super::verification::{self, remarks, repository_count};
 use crate::client::{Client, ClientError};
 use crate::confirm::Confirmation;
@@ -27,6 +28,16 @@ const NOTHING_SELECTED: &str =
 pub enum Command {
     /// Start to move a registry in, or mirror it with --every. Replaces all settings of an import with this name
     Set(Box<set::SetArgs>),
+    /// Change the given settings of an import, keep the others, and start a pass
+    #[command(mut_args = setting::for_update)]
+    Update {
+        #[command(flatten)]
+        set: Box<set::SetArgs>,
+        #[command(flatten)]
+        unset: UnsetArgs,
+    },
+    /// Show all settings of an import
+    Show(ImportArgs),
     /// List all imports with their progress
     List(RegistryArgs),
     /// Make a pass now, and wait for its end
@@ -59,7 +70,9 @@ pub struct ImportArgs {
 
 pub(crate) fn run(command: Command) -> Result<String, ClientError> {
     match command {
-        Command::Set(set) => set::run(*set),
+        Command::Set(set) => set::run(*set, None),
+        Command::Update { set, unset } => set::run(*set, Some(unset)),
+        Command::Show(ImportArgs { name, args }) => setting::show(&args, "imports", &name),
         Command::List(args) => args.options.get(&args.path("imports", &[]), table),
         Command::Run(import) => {
             let ended = import.run_pass(&import.args.client()?.without_progress())?;

@@ -12,12 +12,14 @@ use proto::grant::GrantPattern;
 use proto::integration::{EventFormat, Export, ImageFilter, Scanner, Webhook};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
 
 use super::registry_args::RegistryArgs;
+use super::setting::{self, ChangeArgs, UnsetArgs};
 use super::verification;
 use crate::client::ClientError;
 use crate::confirm::Confirmation;
-use crate::output::{columns, format_time, or_dash, pairs, render};
+use crate::output::{columns, format_time, or_dash, pairs, print_document, render};
 use crate::text_file::read_password;
 
 /// Subcommands that all kinds of integration have.
@@ -25,17 +27,17 @@ use crate::text_file::read_password;
 pub enum Command<T: clap::Args> {
     /// List all, with their URL, the oldest pending event and the last error
     List(RegistryArgs),
-    /// Create it, or replace its settings
-    Set {
-        /// Name of your choice
-        #[arg(value_name = "NAME", add = crate::complete::integration())]
-        name: String,
+    /// Show all its settings
+    Show(IntegrationArgs),
+    /// Create it, or replace all its settings
+    Set(SetArgs<T>),
+    /// Change the given settings, and keep the others
+    #[command(mut_args = setting::for_update)]
+    Update {
         #[command(flatten)]
-        settings: T,
+        set: SetArgs<T>,
         #[command(flatten)]
-        selected: ImageFilterArgs,
-        #[command(flatten)]
-        args: RegistryArgs,
+        unset: UnsetArgs,
     },
     /// Remove it
     Remove {
@@ -53,9 +55,24 @@ pub enum Command<T: clap::Args> {
 #[derive(Debug, Subcommand)]
 pub enum ExportCommand {
     #[command(flatten)]
-    Common(Command<ExportSettings>),
+    Common(Box<Command<ExportSettings>>),
     /// Compare tags, manifests, referrers and blobs with the other registry; fails if anything is missing there
-    Verify(IntegrationArgs),
+    Verify(Box<IntegrationArgs>),
+}
+
+#[derive(Debug, clap::Args)]
+pub struct SetArgs<T: clap::Args> {
+    /// Name of your choice
+    #[arg(value_name = "NAME", add = crate::complete::integration())]
+    name: String,
+    #[command(flatten)]
+    settings: T,
+    #[command(flatten)]
+    selected: ImageFilterArgs,
+    #[command(flatten)]
+    change: ChangeArgs,
+    #[command(flatten)]
+    args: RegistryArgs,
 }
 
 #[derive(Debug, clap::Args)]
@@ -95,8 +112,8 @@ impl From<ImageFilterArgs> for ImageFilter {
 #[derive(Debug, clap::Args)]
 pub struct WebhookSettings {
     /// URL that receives the events, by POST
-    #[arg(value_name = "URL")]
-    target: String,
+    #[arg(required = true, value_name = "URL")]
+    target: Option<String>,
     /// Only events of this kind, such as image.pushed. Can be given several times
     #[arg(long = "kind", value_name = "KIND")]
     kinds: Vec<String>,
@@ -120,11 +137,11 @@ pub struct WebhookSettings {
 #[derive(Debug, clap::Args)]
 pub struct ExportSettings {
     /// URL of the other registry, such as `https://registry.example`
-    #[arg(value_name = "URL")]
-    target: String,
+    #[arg(required = true, value_name = "URL")]
+    target: Option<String>,
     /// Prefix for the repository names in the other registry
-    #[arg(long, default_value = "", value_name = "PREFIX")]
-    prefix: String,
+    #[arg(long, value_name = "PREFIX")]
+    prefix: Option<String>,
     /// Credential for the other registry; see shoal credential
     #[arg(long, value_name = "NAME", add = crate::complete::credential())]
     credential: Option<String>,
@@ -139,11 +156,11 @@ pub struct ExportSettings {
 #[derive(Debug, clap::Args)]
 pub struct ScannerSettings {
     /// URL of the scanner's adapter for Harbor, such as `http://trivy-adapter.example:8080`
-    #[arg(value_name = "URL")]
-    target: String,
+    #[arg(required = true, value_name = "URL")]
+    target: Option<String>,
     /// URL at which the scanner reaches this registry, such as `https://registry.example`
-    #[arg(long, value_name = "URL")]
-    pulls_from: String,
+    #[arg(long, required = true, value_name = "URL")]
+    pulls_from: Option<String>,
     /// Credential for the adapter; see shoal credential
     #[arg(long, value_name = "NAME", add = crate::complete::credential())]
     credential: Option<String>,
@@ -153,7 +170,10 @@ pub struct ScannerSettings {
 pub(crate) trait IntegrationKind: clap::Args {
     type Settings: Serialize + DeserializeOwned;
     const PATH: &str;
-    fn settings(self, selection: ImageFilter) -> Result<Self::Settings, ClientError>;
+
+    /// Returns the options as members of [`Self::Settings`], for [`setting::given`].
+    fn options(self, selection: ImageFilter) -> Result<Value, ClientError>;
+
     fn team(&self) -> Option<GrantPattern> {
         None
     }
@@ -170,21 +190,15 @@ impl IntegrationKind for WebhookSettings {
         self.team.clone()
     }
 
-    fn settings(self, selection: ImageFilter) -> Result<Webhook, ClientError> {
-        let format = match self {
-            Self { eventbridge: true, .. } => EventFormat::EventBridge,
-            Self { slack: true, .. } => EventFormat::Slack,
-            _ => EventFormat::CloudEvents,
-        };
-        let authorization = self.authorization.as_deref().map(read_password).transpose()?;
-        Ok(Webhook {
-            url: self.target,
-            selection,
-            kinds: self.kinds.into_iter().collect(),
-            format,
-            authorization,
-            whole_images: self.whole_images,
-        })
+    fn options(self, selection: ImageFilter) -> Result<Value, ClientError> {
+        Ok(json!({
+            "url": self.target,
+            "selection": selection,
+            "kinds": self.kinds,
+            "format": self.slack.then_some(EventFormat::Slack).or(self.eventbridge.then_some(EventFormat::EventBridge)),
+            "authorization": self.authorization.as_deref().map(read_password).transpose()?,
+            "whole_images": self.whole_images,
+        }))
     }
 
     fn url(settings: &Webhook) -> &str {
@@ -196,9 +210,12 @@ impl IntegrationKind for ExportSettings {
     type Settings = Export;
     const PATH: &str = "exports";
 
-    fn settings(self, selection: ImageFilter) -> Result<Export, ClientError> {
-        let Self { target: url, prefix, credential, rate, deletes } = self;
-        Ok(Export { url, prefix, selection, credential, rate: rate.unwrap_or(0), deletes })
+    fn options(self, selection: ImageFilter) -> Result<Value, ClientError> {
+        let Self { target, prefix, credential, rate, deletes } = self;
+        Ok(json!({
+            "url": target, "prefix": prefix, "selection": selection, "credential": credential, "rate": rate,
+            "deletes": deletes,
+        }))
     }
 
     fn url(settings: &Export) -> &str {
@@ -210,9 +227,9 @@ impl IntegrationKind for ScannerSettings {
     type Settings = Scanner;
     const PATH: &str = "scanners";
 
-    fn settings(self, selection: ImageFilter) -> Result<Scanner, ClientError> {
-        let Self { target: url, pulls_from: registry, credential } = self;
-        Ok(Scanner { url, registry, selection, credential })
+    fn options(self, selection: ImageFilter) -> Result<Value, ClientError> {
+        let Self { target, pulls_from, credential } = self;
+        Ok(json!({"url": target, "registry": pulls_from, "selection": selection, "credential": credential}))
     }
 
     fn url(settings: &Scanner) -> &str {
@@ -222,8 +239,9 @@ impl IntegrationKind for ScannerSettings {
 
 pub(crate) fn run_export(command: ExportCommand) -> Result<String, ClientError> {
     match command {
-        ExportCommand::Common(command) => run(command),
-        ExportCommand::Verify(IntegrationArgs { name, args }) => {
+        ExportCommand::Common(command) => run(*command),
+        ExportCommand::Verify(export) => {
+            let IntegrationArgs { name, args } = *export;
             let verification = verification::compare(&args.client()?, &args, "exports/verify", &name)?;
             verification::report(
                 &args,
@@ -238,14 +256,17 @@ pub(crate) fn run<T: IntegrationKind>(command: Command<T>) -> Result<String, Cli
     let path = T::PATH;
     match command {
         Command::List(args) => args.options.get(&args.path(path, &[]), show::<T>),
-        Command::Set { name, settings, selected, args } => {
-            let (team, settings) = (settings.team(), settings.settings(selected.into())?);
+        Command::Show(IntegrationArgs { name, args }) => setting::show(&args, path, &name),
+        Command::Set(SetArgs { name, settings, selected, change, args }) => {
+            let (team, settings) = (settings.team(), setting::given(settings.options(selected.into())?));
             let request = CreateIntegration { registry: args.registry(), name, settings, team };
-            args.options.post(path, &request, |created: &IntegrationCreated| {
-                let secret = created.secret.clone().map(|secret| ("secret", secret));
-                let team = created.team.as_ref().map(|team| ("team", team.to_string()));
-                pairs([("job", created.job.clone())].into_iter().chain(team).chain(secret))
-            })
+            change.run(&args.options, path, &request, show_stored)
+        }
+        Command::Update { set: SetArgs { name, settings, selected, change, args }, unset } => {
+            let (team, mut options) = (settings.team(), settings.options(selected.into())?);
+            options["team"] = json!(team);
+            let request = unset.request(args.registry(), &name, options)?;
+            change.run(&args.options, &format!("{path}/update"), &request, show_stored)
         }
         Command::Remove { integration: IntegrationArgs { name, args }, confirmation } => {
             confirmation.ask_if_terminal(&format!("Remove {name}, with the events that it has not sent?"))?;
@@ -255,8 +276,11 @@ pub(crate) fn run<T: IntegrationKind>(command: Command<T>) -> Result<String, Cli
         Command::Test(IntegrationArgs { name, args }) => {
             let request = IntegrationRef { registry: args.registry(), name };
             let tested: IntegrationTest = args.client()?.post(&format!("{path}/test"), &request)?;
-            match tested.failure {
-                Some(message) => Err(ClientError::refused(message)),
+            match &tested.failure {
+                Some(message) => {
+                    print_document(args.options.output, &tested);
+                    Err(ClientError::refused(message))
+                }
                 None => Ok(render(args.options.output, &tested, |_| "it responds\n".to_owned())),
             }
         }
@@ -266,6 +290,12 @@ pub(crate) fn run<T: IntegrationKind>(command: Command<T>) -> Result<String, Cli
     }
 }
 
+fn show_stored(stored: &IntegrationCreated) -> String {
+    let secret = stored.secret.clone().map(|secret| ("secret", secret));
+    let team = stored.team.as_ref().map(|team| ("team", team.to_string()));
+    pairs([("job", stored.job.clone())].into_iter().chain(team).chain(secret))
+}
+
 fn show<T: IntegrationKind>(all: &IntegrationList<T::Settings>) -> String {
     let has_teams = all.integrations.iter().any(|integration| integration.team.is_some());
     let row = |integration: &Integration<T::Settings>| {
@@ -273,6 +303,9 @@ fn show<T: IntegrationKind>(all: &IntegrationList<T::Settings>) -> String {
         let mut failure = or_dash(integration.failure.as_ref());
         if integration.missed > 0 {
             failure += &format!(" ({} events were not kept long enough)", integration.missed);
+        }
+        if integration.refused > 0 {
+            failure += &format!(" ({} refused: `dead` lists them)", integration.refused);
         }
         let mut row =
             vec![integration.name.clone(), T::url(&integration.settings).to_owned(), waits, failure];

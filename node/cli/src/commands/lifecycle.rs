@@ -3,23 +3,25 @@
 mod patterns;
 mod plan;
 mod rules;
+mod set;
 
 use std::collections::BTreeMap;
 
 use clap::Subcommand;
 use proto::admin::lifecycle::LifecyclePlan;
 use proto::admin::lifecycle::PlannedImages;
-use proto::admin::lifecycle_policy::{LifecyclePolicyInfo, NewLifecyclePolicy};
+use proto::admin::lifecycle_policy::LifecyclePolicyInfo;
 use serde_json::Value;
 
 use self::plan::with_others;
 use super::registry_args::{RegistryArgs, RepositoryArgs};
+use super::setting::ChangeArgs;
 use crate::client::{Client, ClientError};
 use crate::confirm::Confirmation;
 use crate::output::{format_time, render, warn};
-use plan::{Effect, confirm, effects_table, plan, plan_rules, plan_table};
+use plan::{Effect, confirm, plan, plan_rules, plan_table};
 use proto::lifecycle::words::describe_document;
-use rules::{RuleArgs, show_replaced};
+use rules::RuleArgs;
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
@@ -35,7 +37,7 @@ pub enum Command {
         #[arg(long)]
         allow_delete_all: bool,
         #[command(flatten)]
-        confirmation: Confirmation,
+        change: ChangeArgs,
     },
     /// Show the policy of a repository in words; with -o json, the policy document
     Show(RepositoriesArgs),
@@ -113,8 +115,8 @@ impl RepositoriesArgs {
 
 pub(crate) fn run(command: Command) -> Result<String, ClientError> {
     match command {
-        Command::Set { repositories, rules, allow_delete_all, confirmation } => {
-            set(&repositories, &rules, allow_delete_all, confirmation)
+        Command::Set { repositories, rules, allow_delete_all, change } => {
+            set::run(&repositories, &rules, allow_delete_all, change)
         }
         Command::Show(repositories) => show(&repositories),
         Command::Preview { repository: RepositoryArgs { repository, args }, rules } => {
@@ -146,71 +148,6 @@ pub(crate) fn run(command: Command) -> Result<String, ClientError> {
             }))
         }
     }
-}
-
-fn set(
-    repositories: &RepositoriesArgs,
-    rules: &RuleArgs,
-    allow_delete_all: bool,
-    confirmation: Confirmation,
-) -> Result<String, ClientError> {
-    let basic = rules.policy()?;
-    let RepositoriesArgs { pattern, args } = repositories;
-    let client = args.client()?;
-    let (mut planned, mut policies) = (Vec::new(), Vec::new());
-    for repository in args.matching_or_none(&client, pattern)? {
-        let (plan, policy) = plan_rules(&client, args, &repository, rules, basic.as_deref())?;
-        if !plan.accepts_usage_options {
-            rules.warn_of_basic_dialect();
-        }
-        let counts = plan.counts();
-        if counts.expire == counts.images && counts.images > 0 && !allow_delete_all {
-            let message = format!(
-                "this would delete all {} images of {repository}: keep some, or add --allow-delete-all",
-                counts.images
-            );
-            return Err(ClientError::refused(message));
-        }
-        let policy = policy.unwrap_or_default();
-        match client.get::<LifecyclePolicyInfo>(&policy_path(args, &repository)) {
-            Ok(before) => show_replaced(&repository, before.policy.as_deref(), &policy),
-            // Setting a policy does not need the right to read it.
-            Err(error) => {
-                warn(&format!("this replaces any rules of {repository}, which cannot be shown: {error}"))
-            }
-        }
-        policies.push(NewLifecyclePolicy {
-            registry: args.registry(),
-            repository: repository.clone(),
-            policy,
-        });
-        planned.push(Effect::new(repository, plan));
-    }
-    let mut later = String::new();
-    if repositories.is_pattern() {
-        let request = patterns::prepare(&client, args, pattern, rules, basic.as_deref());
-        if planned.is_empty() {
-            confirmation
-                .ask(&format!("There is no repository like {pattern} yet. Set the policy for later ones?"))?;
-        } else {
-            confirm(&planned, "Set the policy, also for later repositories?", confirmation)?;
-        }
-        match request.and_then(|request| patterns::set(&client, &request)) {
-            Ok(()) => later = format!("New repositories like {pattern} get this policy.\n"),
-            Err(error) if planned.is_empty() => return Err(error),
-            Err(error) => warn(&format!("the policy covers only existing repositories: {error}")),
-        }
-    }
-    for policy in &policies {
-        let _: LifecyclePolicyInfo = client.post("lifecycle/policy", policy)?;
-    }
-    Ok(render(args.options.output, &planned, |planned| match &planned[..] {
-        [] => later,
-        planned => format!(
-            "The policy is set. Its first run begins in 10 minutes, and would now do this:\n{}{later}",
-            effects_table(planned)
-        ),
-    }))
 }
 
 fn policy_path(args: &RegistryArgs, repository: &str) -> String {

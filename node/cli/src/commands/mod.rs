@@ -1,5 +1,6 @@
 //! The commands. Each file is named after the thing that its command manages.
 
+mod about;
 pub(crate) mod account;
 pub(crate) mod audit;
 pub(crate) mod backup;
@@ -48,6 +49,7 @@ pub(crate) mod scan;
 pub(crate) mod scrub;
 mod search;
 pub(crate) mod secrets;
+mod setting;
 pub(crate) mod status;
 pub(crate) mod support_bundle;
 pub(crate) mod team;
@@ -62,9 +64,9 @@ mod vulndb;
 
 use clap::Subcommand;
 
-use crate::WatchArgs;
 use crate::client::ClientError;
 use crate::help::completion_script;
+use crate::{CommonArgs, OutputArgs, WatchArgs};
 
 /// Commands that send requests to a running node. `help::GROUPS` sorts them into the groups of `shoal --help`.
 #[derive(Debug, Subcommand)]
@@ -78,6 +80,10 @@ pub enum Command {
     Certificate(certificate::Command),
     /// Forget the password of the last login
     Logout(login::Logout),
+    /// Show as whom, and at which server, commands run
+    Whoami(CommonArgs),
+    /// Show the release of this program; `status` shows those of the nodes
+    Version(OutputArgs),
     /// List the servers where you logged in, and choose one
     #[command(subcommand)]
     Context(context::Command),
@@ -106,7 +112,7 @@ pub enum Command {
     Account(account::Command),
     /// Allow a user, group, role or CI job to pull from repositories, push to them or administer them
     Grant(grant::GrantArgs),
-    /// Remove rights that `shoal grant` gave
+    /// Remove permissions that `shoal grant` gave
     Revoke(grant::GrantArgs),
     /// List the grants on all repositories, or on those that you administer
     Grants(iam::AccountArgs),
@@ -126,7 +132,7 @@ pub enum Command {
     Provider(provider::Command),
     /// Answer the kubelet's request for a pod's login, as its credential provider
     KubeletCredentials(kubelet::KubeletArgs),
-    /// Show and edit the IAM policies that all rights are made of
+    /// Show and edit the IAM policies that all permissions are made of
     #[command(subcommand)]
     Policy(policy::Command),
     /// Show which requests a node allowed or denied
@@ -228,6 +234,8 @@ pub(crate) fn run(command: Command) -> Result<String, ClientError> {
         Command::Trust(command) => trust::run(command),
         Command::Certificate(command) => certificate::run(command),
         Command::Logout(command) => login::logout(command),
+        Command::Whoami(options) => about::whoami(&options),
+        Command::Version(args) => Ok(about::version(args)),
         Command::Context(command) => context::run(command),
         Command::Status(args) => args.run(),
         Command::Node(command) => node::run(command),

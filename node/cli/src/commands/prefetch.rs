@@ -9,6 +9,7 @@ use proto::identity::NodeLabel;
 use proto::prefetch::NodeSelector;
 
 use super::registry_args::RegistryArgs;
+use super::setting;
 use crate::CommonArgs;
 use crate::client::ClientError;
 use crate::output::{api_name, bytes, columns, format_time, or_dash};
@@ -96,7 +97,7 @@ pub(crate) fn run(command: Command) -> Result<String, ClientError> {
         Command::List(options) => options.get("prefetches", list),
         Command::Set(set) => {
             let (request, args) = set.into_request();
-            args.options.post("prefetches", &request, show)
+            setting::post(&args.options, "prefetches", &request, show)
         }
         Command::Show(ImagesArgs { images, args }) => {
             args.options.get(&args.path("prefetches/progress", &[("images", &images)]), show)

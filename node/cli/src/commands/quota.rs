@@ -6,6 +6,7 @@ use proto::name::RepositoryName;
 use proto::settings::Quota;
 
 use super::registry_args::RegistryArgs;
+use super::setting;
 use crate::client::ClientError;
 use crate::output::{columns, or_dash};
 use crate::size;
@@ -61,7 +62,7 @@ impl ScopeArgs {
 
     /// Changes a quota. `None` resets it to its default.
     fn change(&self, quota: Quota, limit: Option<u64>) -> Result<String, ClientError> {
-        self.args.options.post(&self.path(), &NewQuota { name: quota.to_string(), limit }, show)
+        setting::post(&self.args.options, &self.path(), &NewQuota { name: quota.to_string(), limit }, show)
     }
 }
 
@@ -74,14 +75,25 @@ pub(crate) fn run(command: Command) -> Result<String, ClientError> {
 }
 
 fn show(quotas: &Quotas) -> String {
-    let limit = |limit: u64| if limit < Quota::UNLIMITED { limit.to_string() } else { "none".to_owned() };
-    let row = |quota: &QuotaInfo| vec![quota.name.clone(), limit(quota.limit), limit(quota.default)];
+    let amount = |name: &str, amount: u64| match name.parse::<Quota>() {
+        _ if amount == Quota::UNLIMITED => "none".to_owned(),
+        Ok(quota) => quota.format(amount),
+        Err(_) => amount.to_string(),
+    };
+    let row = |QuotaInfo { name, limit, default }: &QuotaInfo| {
+        vec![name.clone(), amount(name, *limit), amount(name, *default)]
+    };
     let table = columns(&["QUOTA", "LIMIT", "DEFAULT"], quotas.quotas.iter().map(row));
     if quotas.of_repositories.is_empty() {
         return table;
     }
     let row = |quota: &RepositoryQuota| {
-        vec![quota.repositories.clone(), quota.name.clone(), limit(quota.limit), or_dash(quota.used)]
+        vec![
+            quota.repositories.clone(),
+            quota.name.clone(),
+            amount(&quota.name, quota.limit),
+            or_dash(quota.used.map(size::format)),
+        ]
     };
     format!(
         "{table}\n{}",

@@ -29,7 +29,8 @@ pub enum Command {
         #[command(flatten)]
         owner: OwnerArgs,
     },
-    /// Give a token to a team, so that it outlasts its user. Its login stays, and so do its rights unless you give others
+    /// Give a token to a team, so that it outlasts its user. Its login stays, and so do its permissions unless you give
+    /// others
     Transfer {
         /// Name or id of the token, as `shoal robot list` shows it
         #[arg(value_name = "TOKEN", add = crate::complete::robot_token())]
@@ -87,7 +88,7 @@ pub struct CreateArgs {
     /// Team that owns the token, such as 'payments/*' [default: for a lead, her smallest team with these repositories]
     #[arg(long, value_name = "TEAM", conflicts_with_all = ["of", "policy"], add = crate::complete::team())]
     team: Option<GrantPattern>,
-    /// File with an IAM policy, instead of these rights
+    /// File with an IAM policy, instead of these permissions
     #[arg(long, value_name = "FILE", conflicts_with_all = ["pull", "push", "admin"])]
     policy: Option<PathBuf>,
     /// Last day on which the token is valid (UTC), such as 2027-03-01

@@ -97,7 +97,9 @@ fn table(status: &Status, time_left: &str) -> String {
     let names = status.host_names.as_ref().map(|names| {
         ("host names", if names.is_empty() { super::host_name::NOT_SET.to_owned() } else { names.join(", ") })
     });
-    let rows = pairs(rows.into_iter().chain(names).chain(in_one_region(status)).chain(contact).chain(clock));
+    let health = status.health.map(|health| ("health", health.as_str().to_owned()));
+    let rows = health.into_iter().chain(rows);
+    let rows = pairs(rows.chain(names).chain(in_one_region(status)).chain(contact).chain(clock));
     let problems: String = status.problems.iter().map(describe).collect();
     format!("{rows}\n{problems}{nodes}{}", region_losses(&status.region_losses))
 }

@@ -20,7 +20,7 @@ use crate::text_file::read_password;
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Create a user. `shoal grant` gives it rights
+    /// Create a user. `shoal grant` gives it permissions
     Create {
         #[command(flatten)]
         password: PasswordArgs,

@@ -78,7 +78,7 @@ impl ClusterPage {
             status.nodes.iter().flat_map(|node| node.report.fetches.iter().map(move |fetch| (node, fetch)));
         Self {
             summary: summary(status),
-            state: ServiceState::new(status.not_ready.as_deref().unwrap_or_default(), Some(status)),
+            state: ServiceState::new(status.not_ready.as_deref().unwrap_or_default(), Some(status), None),
             problems: problem_rows(&frame, status, now_ms),
             zones: if is_large { zone_rows(&status.nodes) } else { Vec::new() },
             regions: regions

@@ -1,3 +1,4 @@
+use proto::admin::Health;
 use proto::admin::{ClusterProblem, NodeReport, RunningFetch};
 
 use super::*;
@@ -62,6 +63,7 @@ fn status(nodes: Vec<NodeHealth>) -> Status {
         level: 9,
         peer_bytes_today: 3 << 30,
         other_region_bytes_today: 0,
+        health: Some(Health::Healthy),
         problems: Vec::new(),
         nodes,
     }
@@ -111,11 +113,13 @@ fn without_a_quorum_the_page_says_so_and_gives_the_command() {
         since_ms: None,
         summary: "<script>".to_owned(),
         effect: String::new(),
-        remedy: String::new(),
+        remedy: "Run `a <script>` first".to_owned(),
         command: "shoal node list".to_owned(),
     };
-    let html = page(&Status { quorum: false, problems: vec![problem], ..status(vec![node(0)]) });
-    assert!(html.contains("Nobody can push") && html.contains("shoal node list"), "{html}");
+    let health = Some(Health::Failing);
+    let html = page(&Status { quorum: false, health, problems: vec![problem], ..status(vec![node(0)]) });
+    assert!(html.contains("Run <code>a ") && !html.contains('`'), "{html}");
+    assert!(html.contains("Failing. Nobody can push") && html.contains("shoal node list"), "{html}");
     assert!(!html.contains("<script>"), "{html}");
     assert_eq!(html.matches("/nodes/id0\"").count(), 2, "in the problem and in the table: {html}");
 }

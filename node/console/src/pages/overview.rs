@@ -5,7 +5,7 @@ use proto::admin::event::EventInfo;
 use proto::admin::finding_totals::FindingTotals;
 use proto::admin::repositories::RepositoryList;
 use proto::admin::usage::Usage;
-use proto::admin::{ClusterProblem, Status};
+use proto::admin::{ClusterProblem, Health, Status};
 
 use super::fetch::node_name;
 use super::image::TextLink;
@@ -13,7 +13,7 @@ use super::repository::worst_findings;
 use super::totals::{self, Tile};
 use crate::commands::{FirstPush, RegistryAddress};
 use crate::frame::Frame;
-use crate::text::{DisplayTime, author, short_digest, shorten};
+use crate::text::{DisplayTime, author, short_digest, shorten, visible};
 
 /// Maximum number of problems on a page. The most urgent ones come first.
 const MAX_PROBLEMS: usize = 10;
@@ -36,6 +36,8 @@ pub struct OverviewFacts<'a> {
     pub obstacles: &'a [String],
     /// `None`: the user may not see it.
     pub status: Option<&'a Status>,
+    /// Verdict of this node's last check, for users who may not see `status`.
+    pub last_health: Option<Health>,
     /// The newest first. `None`: the user may not see them.
     pub events: Option<&'a [EventInfo]>,
     /// The last 30 days. `None`: the user may not see them.
@@ -49,7 +51,8 @@ pub struct OverviewFacts<'a> {
 
 /// Whether clients can push and pull, for `health.html`.
 pub(super) struct ServiceState {
-    pub(super) is_good: bool,
+    /// Further CSS classes, each after a space.
+    pub(super) class: &'static str,
     pub(super) text: String,
     pub(super) reasons: Vec<String>,
     /// Number of all problems, also those that the page leaves out.
@@ -77,14 +80,23 @@ pub(super) struct ChangeRow {
 
 impl OverviewPage {
     pub fn new(frame: Frame, facts: &OverviewFacts<'_>) -> Self {
-        let OverviewFacts { obstacles, status, events, usage, repositories, findings, address, now_ms } =
-            facts;
+        let OverviewFacts {
+            obstacles,
+            status,
+            last_health,
+            events,
+            usage,
+            repositories,
+            findings,
+            address,
+            now_ms,
+        } = facts;
         let mut tiles: Vec<Tile> = usage.iter().flat_map(|usage| totals::of_usage(&frame, usage)).collect();
         let repositories = repositories.filter(|list| !list.repositories.is_empty());
         tiles.extend(repositories.map(|list| totals::of_repositories(&frame, list)));
         tiles.extend(findings.map(|findings| totals::of_findings(&frame, findings)));
         Self {
-            state: ServiceState::new(obstacles, *status),
+            state: ServiceState::new(obstacles, *status, *last_health),
             problems: status.map(|status| problem_rows(&frame, status, *now_ms)).unwrap_or_default(),
             tiles,
             first_push: address.first_push(&frame),
@@ -98,23 +110,31 @@ impl OverviewPage {
 
 impl ServiceState {
     /// `obstacles` are the reasons why this node is not ready. `status` is `None` if the user may not see it.
-    pub(super) fn new(obstacles: &[String], status: Option<&Status>) -> Self {
-        let (is_good, text, reasons) = match status {
-            Some(status) if !status.quorum => (
-                false,
-                "Nobody can push: too few voters respond. Pulls by digest still work.".to_owned(),
-                &[][..],
-            ),
-            _ if !obstacles.is_empty() => {
-                (false, "This node is not ready for all requests.".to_owned(), obstacles)
+    pub(super) fn new(obstacles: &[String], status: Option<&Status>, last_health: Option<Health>) -> Self {
+        let health = status.map_or(last_health, |status| status.health);
+        let (class, verdict) = match health {
+            Some(Health::Failing) => (" bad", "Failing."),
+            Some(Health::Degraded) => (" warning", "Degraded."),
+            // The cluster may be healthy while this node starts or stops.
+            _ if !obstacles.is_empty() => (" bad", ""),
+            Some(Health::Healthy) => ("", "Healthy."),
+            None => ("", "This node is ready."),
+        };
+        let lacks_quorum = status.is_some_and(|status| !status.quorum);
+        let detail = match status {
+            _ if lacks_quorum => {
+                "Nobody can push: too few voters respond. Pulls by digest still work.".to_owned()
             }
-            Some(status) => (true, format!("Healthy. {}", tolerated_failures(status)), obstacles),
-            None => (true, "Healthy.".to_owned(), obstacles),
+            _ if !obstacles.is_empty() => "This node is not ready for all requests.".to_owned(),
+            Some(status) if status.blobs_damaged > 0 => "Some images cannot be pulled.".to_owned(),
+            Some(status) => tolerated_failures(status),
+            None if health > Some(Health::Healthy) => "An administrator can see why.".to_owned(),
+            None => String::new(),
         };
         Self {
-            is_good,
-            text,
-            reasons: reasons.to_vec(),
+            class,
+            text: format!("{verdict} {detail}").trim().to_owned(),
+            reasons: if lacks_quorum { Vec::new() } else { obstacles.to_vec() },
             problems: status.map_or(0, |status| status.problems.len()),
         }
     }
@@ -139,7 +159,7 @@ pub(super) fn problem_rows(frame: &Frame, status: &Status, now_ms: u64) -> Vec<P
     let row = |problem: &ClusterProblem| ProblemRow {
         summary: shorten(&problem.summary),
         effect: shorten(&problem.effect),
-        remedy: shorten(&problem.remedy),
+        remedy: visible(&problem.remedy),
         command: problem.command.clone(),
         since: problem.since_ms.map(|since_ms| DisplayTime::new(since_ms, now_ms)),
         node: status.nodes.iter().find(|node| problem.subject.as_ref() == Some(&node.id)).map(|node| {
@@ -197,6 +217,7 @@ mod tests {
             obstacles,
             status: None,
             events,
+            last_health: Some(Health::Healthy),
             usage: None,
             repositories: None,
             findings: None,

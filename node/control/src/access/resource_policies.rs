@@ -20,7 +20,7 @@ use proto::settings::DocumentId;
 use serde_json::Value;
 
 use super::delegation::Delegation;
-use crate::documents::{Document, Members, stored_as_text};
+use crate::documents::{Document, Fields, JSON_FIELDS, Members, stored_as_text};
 use crate::names::read_repository;
 use crate::{Control, Error, Result};
 
@@ -32,6 +32,7 @@ struct RegistryPolicy(String);
 impl Document for RegistryPolicy {
     const KIND: RegistryDocument = RegistryDocument::Policy;
     const NOUN: &'static str = "registry policy";
+    const FIELDS: Fields = JSON_FIELDS;
 
     stored_as_text!();
 }

@@ -2,11 +2,13 @@
 
 use cluster_core::command::PrincipalCommand;
 use macros::boxed;
+use node_core::auth::actor::Actor;
 use node_core::auth::client_info::ClientInfo;
 use node_core::auth::console_session::ConsoleSession;
 use node_core::auth::login::login;
 use node_core::auth::{AuthError, AuthMethod, Identity, Secret};
 use node_core::telemetry::log::error_chain;
+use proto::admin::caller::CallerInfo;
 use proto::identity::RegistryId;
 
 use crate::{Control, Error, Result};
@@ -61,4 +63,16 @@ pub async fn end(control: &Control, session: &ConsoleSession) -> Result<()> {
     }
     let revoke = PrincipalCommand::RevokeAuthorization { id: session.id, until_ms: session.ends_ms };
     control.change_principal(revoke).await
+}
+
+/// Needs no permission.
+#[boxed]
+pub async fn whoami(_control: &Control, actor: &Actor) -> Result<CallerInfo> {
+    let identity = actor.identity();
+    Ok(CallerInfo {
+        name: identity.short_name(),
+        arn: identity.name(),
+        account: actor.caller().account().map(ToString::to_string),
+        expires_ms: identity.expires_s.map(|seconds| seconds.saturating_mul(1000)),
+    })
 }

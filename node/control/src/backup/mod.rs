@@ -5,7 +5,9 @@
 pub mod bucket;
 mod directory;
 pub mod download;
+mod expiry;
 mod remote;
+pub mod resume;
 mod retention;
 mod schedule;
 pub mod schedule_changes;

@@ -1,6 +1,7 @@
 //! When and where the cluster makes backups, and the result of the last one.
 
-use crate::documents::{Document, stored_as_json};
+use crate::backup::expiry;
+use crate::documents::{Document, Edit, Fields, Format, Mode, field, retry, stored_as_json, take_input};
 use cluster::StateReader;
 use cluster_core::access::Action;
 use cluster_core::command::{Command, JobChange, JobCommand};
@@ -15,6 +16,7 @@ use proto::admin::backup::{
     BackupSchedule, BackupScheduleRequest, BackupScheduleResponse, BackupStatus, BackupTarget,
     MIN_INTERVAL_SECONDS, StoredBackupSchedule,
 };
+use proto::admin::setting::{Changed, SettingUpdate, ShownSetting};
 use proto::bucket::BucketUrl;
 use proto::identity::RegistryId;
 use proto::settings::DocumentId;
@@ -26,8 +28,10 @@ use crate::names::find_node;
 use crate::{Control, Error, Result};
 use node_core::auth::actor::Actor;
 
+const NO_SCHEDULE: Error =
+    Error::NotFound("there are no scheduled backups: see `shoal backup schedule --help`");
 const NO_NODE: &str = "there is no full node with the id in the schedule, or it is drained: choose another one of \
-    `shoal node list`, and run `shoal backup schedule` again";
+    `shoal node list`, with `shoal backup update --node NODE`";
 
 #[boxed]
 pub async fn show(control: &Control, actor: &Actor) -> Result<BackupStatus> {
@@ -35,49 +39,100 @@ pub async fn show(control: &Control, actor: &Actor) -> Result<BackupStatus> {
     status(control).await
 }
 
+#[boxed]
+pub async fn show_settings(control: &Control, actor: &Actor) -> Result<ShownSetting> {
+    actor.require_on_cluster(Action::ManageCluster)?;
+    let (documents, id) = (control.documents(actor, control.default_registry()), DocumentId::singleton());
+    Ok(documents.edit::<StoredBackupSchedule>(&id).await?.existing(NO_SCHEDULE)?.show())
+}
+
 /// Sets the schedule, and starts a backup at once, so that mistakes show up. A bucket is tested before.
 #[boxed]
 pub async fn set(
     control: &Control,
     actor: &Actor,
-    mut request: BackupScheduleRequest,
-) -> Result<BackupScheduleResponse> {
+    mode: Mode,
+    request: BackupScheduleRequest,
+) -> Result<Changed<BackupScheduleResponse>> {
     actor.require_on_cluster(Action::ManageCluster)?;
-    let (target, before) = {
+    let documents = control.documents(actor, control.default_registry()).in_mode(mode);
+    retry(|| async {
+        store(control, mode, &documents.edit(&DocumentId::singleton()).await?, request.clone()).await
+    })
+    .await
+}
+
+/// Like [`set`]. The changes may also have `take_over` and `recovery_key`.
+#[boxed]
+pub async fn update(
+    control: &Control,
+    actor: &Actor,
+    mode: Mode,
+    mut update: SettingUpdate,
+) -> Result<Changed<BackupScheduleResponse>> {
+    actor.require_on_cluster(Action::ManageCluster)?;
+    control.refuse_on_edge()?;
+    let take_over = take_input(&mut update, "take_over")?.unwrap_or(false);
+    let recovery_key = take_input(&mut update, "recovery_key")?;
+    let (documents, id) =
+        (control.documents(actor, control.default_registry()).in_mode(mode), DocumentId::singleton());
+    retry(|| async {
+        let edit = documents.edit::<StoredBackupSchedule>(&id).await?;
+        let (present, schedule) = (edit.present.as_ref().ok_or(NO_SCHEDULE)?, edit.patched(&update)?);
+        let is_own = present.cluster_id == format_cluster_id(control.node.cluster_id);
+        if !is_own && !take_over && present.schedule.has_same_target(&schedule) {
+            return Err(Error::conflict(RESTORED_SCHEDULE));
+        }
+        // Only a bucket has an owner.
+        let take_over = take_over && matches!(schedule.target.parse(), Ok(BackupTarget::Bucket(_)));
+        store(
+            control,
+            mode,
+            &edit,
+            BackupScheduleRequest { schedule, take_over, recovery_key: recovery_key.clone() },
+        )
+        .await
+    })
+    .await
+}
+
+async fn store(
+    control: &Control,
+    mode: Mode,
+    edit: &Edit<'_, StoredBackupSchedule>,
+    mut request: BackupScheduleRequest,
+) -> Result<Changed<BackupScheduleResponse>> {
+    let (before, cluster_id) = (edit.present.as_ref(), format_cluster_id(control.node.cluster_id));
+    let target = {
         let reader = control.metadata.read().await?;
         if let Some(node) = &mut request.schedule.node {
             // The operator may give a name or a prefix of the id. The schedule stores the whole id.
             *node = find_node(&reader, node)?.to_string();
         }
-        (check(control, &reader, &request)?, CurrentSchedule::read(&reader)?.map(|current| current.stored))
+        check(control, &reader, &request)?
     };
-    let bucket = match target {
-        BackupTarget::Bucket(url) => {
-            request.schedule.target = url.to_string();
-            Some(setup::prepare(control, &request, url, before.as_ref()).await?)
+    let mut bucket = None;
+    if let BackupTarget::Bucket(url) = &target {
+        request.schedule.target = url.to_string();
+        // This writes to the bucket.
+        if mode == Mode::Store {
+            bucket = Some(setup::prepare(control, &request, url.clone(), before).await?);
         }
-        BackupTarget::Directory(_) | BackupTarget::Registry { .. } => None,
+    }
+    let schedule = request.schedule;
+    let same = before.filter(|before| before.schedule.has_same_target(&schedule));
+    let deletion = expiry::note(control, &target, &schedule, same.map(|same| same.schedule.keep)).await;
+    let stored = StoredBackupSchedule {
+        last: same.filter(|same| same.cluster_id == cluster_id).and_then(|same| same.last.clone()),
+        cluster_id,
+        schedule: schedule.clone(),
+        encrypted_recovery_key: bucket.as_ref().map(|bucket| bucket.encrypted_key.clone()),
     };
-    let (cluster_id, schedule) = (format_cluster_id(control.node.cluster_id), request.schedule);
-    let key_of = |stored: &Option<StoredBackupSchedule>| stored.as_ref()?.encrypted_recovery_key.clone();
-    let replace = |previous: Option<StoredBackupSchedule>| {
-        // Two requests must not print two keys for one bucket.
-        if key_of(&previous) != key_of(&before) {
-            return Err(Error::conflict("another request has changed the schedule meanwhile: try again"));
-        }
-        let same = previous.filter(|previous| {
-            previous.cluster_id == cluster_id && previous.schedule.has_same_target(&schedule)
-        });
-        Ok(StoredBackupSchedule {
-            cluster_id: cluster_id.clone(),
-            schedule: schedule.clone(),
-            last: same.and_then(|previous| previous.last),
-            encrypted_recovery_key: bucket.as_ref().map(|bucket| bucket.encrypted_key.clone()),
-        })
-    };
-    control.documents(actor, control.default_registry()).update(&DocumentId::singleton(), replace).await?;
+    let mut difference = edit.store(stored).await?.difference;
+    difference.needs_confirmation |= deletion.is_some();
+    difference.notes.extend(deletion);
     let (new_key, notes) = bucket.map(|bucket| (bucket.new_key, bucket.notes)).unwrap_or_default();
-    let status = match start_backup(control, before.as_ref()).await {
+    let status = match start_backup(control, before.filter(|_| mode == Mode::Store)).await {
         Ok(status) => status,
         // The key is stored, and no other response has it.
         Err(error) if new_key.is_some() => {
@@ -86,7 +141,8 @@ pub async fn set(
         }
         Err(error) => return Err(error),
     };
-    Ok(BackupScheduleResponse { status, recovery_key: new_key.map(|key| key.reveal()), notes })
+    let result = BackupScheduleResponse { status, recovery_key: new_key.map(|key| key.reveal()), notes };
+    Ok(Changed { result, difference })
 }
 
 /// Starts a backup after the schedule `before` was replaced.
@@ -94,10 +150,14 @@ async fn start_backup(control: &Control, before: Option<&StoredBackupSchedule>) 
     // A new job starts by itself. An existing job would wait for its next scheduled time or retry.
     let Some(before) = before else { return status(control).await };
     let propose = |change| control.propose(Command::Job(Box::new(JobCommand { job: Job::Backup, change })));
+    let job = state::job::job(&control.metadata.read().await?, &Job::Backup)?.unwrap_or_default();
+    if job.is_paused_by_restore {
+        propose(JobChange::Pause(false)).await?;
+    }
     if before.cluster_id != format_cluster_id(control.node.cluster_id) {
-        // A restored state has the run that saved it. No other run would start until its lease ends.
-        let job = state::job::job(&control.metadata.read().await?, &Job::Backup)?;
-        if let Some(run) = job.and_then(|job| job.run) {
+        // A state that an earlier release has restored has the run that saved it. No other run would start until its
+        // lease ends.
+        if let Some(run) = job.run {
             let summary = "this run belonged to the old cluster".to_owned();
             propose(JobChange::End { number: run.number, outcome: Outcome::Unfinished, done: 0, summary })
                 .await?;
@@ -113,7 +173,7 @@ pub async fn remove(control: &Control, actor: &Actor) -> Result<BackupStatus> {
     actor.require_on_cluster(Action::ManageCluster)?;
     let registry = control.default_registry();
     if !control.documents(actor, registry).delete::<StoredBackupSchedule>(&DocumentId::singleton()).await? {
-        return Err(Error::NotFound("there are no scheduled backups"));
+        return Err(NO_SCHEDULE);
     }
     status(control).await
 }
@@ -244,6 +304,20 @@ async fn status(control: &Control) -> Result<BackupStatus> {
 impl Document for StoredBackupSchedule {
     const KIND: RegistryDocument = RegistryDocument::Backup;
     const NOUN: &'static str = "backup schedule";
+    const FIELDS: Fields = &[&[
+        field("target", "/target"),
+        field("every", "/interval_seconds").shown_as(Format::Seconds),
+        field("keep", "/keep"),
+        field("node", "/node"),
+        field("credential", "/credential"),
+        field("endpoint", "/endpoint"),
+        field("bucket-region", "/bucket_region"),
+        field("machine-role", "/machine_role"),
+    ]];
+
+    fn compared(&self, _: &DocumentId) -> serde_json::Value {
+        serde_json::json!(self.schedule)
+    }
 
     stored_as_json!();
 

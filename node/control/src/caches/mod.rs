@@ -1,6 +1,7 @@
 //! Pull-through caches of upstream registries. A cache is a pull-through cache rule of the ECR API.
 //! This API can create the credential for the upstream registry in the same request.
 
+pub mod changes;
 pub mod host_names;
 pub mod pending_tags;
 pub mod prefetch;
@@ -10,6 +11,7 @@ pub mod upstream_images;
 use crate::DocumentRefusal;
 use crate::documents::{Documents, Stored};
 use macros::boxed;
+use outgoing::Login;
 use rules::{CacheRule, delete_unused_credential};
 use std::time::Duration;
 
@@ -20,8 +22,7 @@ use proto::identity::RegistryId;
 use proto::name::Reference;
 use proto::settings::DocumentId;
 use proto::upstream::{
-    ALLOW_MEMBER, DENY_MEMBER, MAX_TAG_TTL, TAG_TTL_MEMBER, Upstream, cache_prefix, check_patterns,
-    default_cache_prefix, upstream_url,
+    ALLOW_MEMBER, DENY_MEMBER, TAG_TTL_MEMBER, Upstream, cache_prefix, default_cache_prefix, upstream_url,
 };
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -66,40 +67,23 @@ pub async fn create(control: &Control, actor: &Actor, request: NewCache) -> Resu
     if find(&documents, &prefix).await?.is_some() {
         return Err(rule_error(&prefix, CacheRuleError::Exists));
     }
-    let mut members = Map::from_iter([("upstreamRegistryUrl".to_owned(), request.upstream.clone().into())]);
-    if let Some(seconds) = request.tag_ttl_seconds {
-        if seconds > MAX_TAG_TTL.as_secs() {
-            return Err(Error::invalid("a tag can be served without a check for 365 days at most"));
-        }
-        members.insert(TAG_TTL_MEMBER.to_owned(), seconds.into());
-    }
-    for (member, patterns) in [(ALLOW_MEMBER, request.allow), (DENY_MEMBER, request.deny)] {
-        check_patterns(&patterns).map_err(Error::invalid)?;
-        members.extend((!patterns.is_empty()).then(|| (member.to_owned(), patterns.into())));
-    }
+    let mut rule =
+        CacheRule(Map::from_iter([("upstreamRegistryUrl".to_owned(), request.upstream.clone().into())]));
+    rule.set_options(request.tag_ttl_seconds, request.allow, request.deny)?;
     let mut new_credential = None;
     match (request.user, request.password) {
         (Some(user), Some(password)) => {
             let id = cache_credential_id(&prefix)?;
             let previous = documents.find::<StoredCredential>(&id).await?;
-            let credential = NewCredential {
-                registry: request.registry,
-                name: id.to_string(),
-                server: request.upstream,
-                user,
-                password,
-                realm: None,
-            };
-            let mut sealed = credentials::seal(control, &registry, credential).await?.1;
-            sealed.is_of_cache = true;
-            documents.put(&id, sealed).await?;
-            members.insert("credentialArn".to_owned(), credential::arn(&registry, &id).into());
+            let login = Login { user, password, realm: None };
+            documents.put(&id, seal_login(control, &registry, &id, request.upstream, login).await?).await?;
+            rule.set("credentialArn", Some(credential::arn(&registry, &id)));
             new_credential = Some((id, previous));
         }
         (None, None) => {}
         _ => return Err(Error::invalid("a login needs both a user and a password")),
     }
-    if let Err(error) = control.registry.create_cache_rule(&registry, &prefix, &mut members).await {
+    if let Err(error) = control.registry.create_cache_rule(&registry, &prefix, &mut rule.0).await {
         // After an error of the cluster, the rule may still be stored and need its credential.
         if let Some((id, previous)) = new_credential
             && !matches!(error, CacheRuleError::Registry(_))
@@ -111,7 +95,23 @@ pub async fn create(control: &Control, actor: &Actor, request: NewCache) -> Resu
         }
         return Err(rule_error(&prefix, error));
     }
+    documents.log_created(&prefix, &rule);
     documents.find(&prefix).await?.as_ref().map(cache_info).ok_or(NOT_FOUND)
+}
+
+/// Returns a credential that is deleted with its cache.
+async fn seal_login(
+    control: &Control,
+    registry: &RegistryId,
+    id: &DocumentId,
+    server: String,
+    login: Login,
+) -> Result<StoredCredential> {
+    let Login { user, password, realm } = login;
+    let new = NewCredential { registry: None, name: id.to_string(), server, user, password, realm };
+    let mut sealed = credentials::seal(control, registry, new).await?.1;
+    sealed.is_of_cache = true;
+    Ok(sealed)
 }
 
 /// Removes a cache, and keeps the images that it has fetched.
@@ -235,7 +235,7 @@ fn cache_credential_id(prefix: &DocumentId) -> Result<DocumentId> {
 fn rule_error(prefix: &DocumentId, error: CacheRuleError) -> Error {
     match error {
         CacheRuleError::Exists => Error::Conflict(format!(
-            "the cache {prefix} exists already: remove it first, or choose another name with --prefix"
+            "the cache {prefix} exists already: change it with `shoal cache update`, or choose another name with --prefix"
         )),
         CacheRuleError::Limit => Error::conflict(error),
         CacheRuleError::Registry(error) => error.into(),

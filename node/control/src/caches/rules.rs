@@ -9,24 +9,52 @@ use node_core::telemetry::log::error_chain;
 use proto::ecr::OperationName as Ecr;
 use proto::identity::RegistryId;
 use proto::settings::DocumentId;
-use proto::upstream::upstream_url;
+use proto::upstream::{ALLOW_MEMBER, DENY_MEMBER, MAX_TAG_TTL, TAG_TTL_MEMBER, check_patterns, upstream_url};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::access::resource_policies::require_role;
 use crate::documents::{
-    Document, DocumentPage, Documents, Members, Selection, Stored, refused, stored_as_json,
+    Document, DocumentPage, Documents, Fields, Format, Members, Selection, Stored, field, refused,
+    stored_as_json,
 };
 use crate::{Control, DocumentRefusal, Error, Result};
 
 /// The input of ECR's `CreatePullThroughCacheRule` without the prefix, and Shoal's own members.
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 pub struct CacheRule(pub Members);
 
 /// Pulls below the prefix fail while its rule cannot be read.
 impl Document for CacheRule {
     const KIND: RegistryDocument = RegistryDocument::PullThroughCacheRule;
     const NOUN: &'static str = "cache";
+    const FIELDS: Fields = &[&[
+        field("upstream", "/upstream"),
+        field("upstream-prefix", "/upstream_prefix"),
+        field("credential", "/credential"),
+        field("tag-ttl", "/tag_ttl_seconds").shown_as(Format::Seconds),
+        field("allow", "/allow"),
+        field("deny", "/deny"),
+    ]];
+
+    /// Members that the admin API has get its names.
+    fn compared(&self, _: &DocumentId) -> Value {
+        let mut members = self.0.clone();
+        for (stored, name) in [
+            ("upstreamRegistryUrl", "upstream"),
+            ("upstreamRepositoryPrefix", "upstream_prefix"),
+            (TAG_TTL_MEMBER, "tag_ttl_seconds"),
+            (ALLOW_MEMBER, "allow"),
+            (DENY_MEMBER, "deny"),
+        ] {
+            let value = members.remove(stored);
+            members.extend(value.map(|value| (name.to_owned(), value)));
+        }
+        // ECR's name of the registry follows from its URL.
+        members.retain(|name, _| name != "credentialArn" && name != "upstreamRegistry");
+        members.insert("credential".to_owned(), self.credential().map(|id| id.to_string()).into());
+        members.into()
+    }
 
     stored_as_json!();
 }
@@ -40,7 +68,32 @@ impl CacheRule {
         self.text("credentialArn").and_then(credential::id_from_arn)
     }
 
-    fn url(&self) -> String {
+    pub(super) fn set(&mut self, member: &str, value: Option<impl Into<Value>>) {
+        match value {
+            Some(value) => self.0.insert(member.to_owned(), value.into()),
+            None => self.0.remove(member),
+        };
+    }
+
+    /// Checks and replaces the members that ECR's API does not have.
+    pub(super) fn set_options(
+        &mut self,
+        tag_ttl_seconds: Option<u64>,
+        allow: Vec<String>,
+        deny: Vec<String>,
+    ) -> Result<()> {
+        if tag_ttl_seconds > Some(MAX_TAG_TTL.as_secs()) {
+            return Err(Error::invalid("a tag can be served without a check for 365 days at most"));
+        }
+        self.set(TAG_TTL_MEMBER, tag_ttl_seconds);
+        for (member, patterns) in [(ALLOW_MEMBER, allow), (DENY_MEMBER, deny)] {
+            check_patterns(&patterns).map_err(Error::invalid)?;
+            self.set(member, (!patterns.is_empty()).then_some(patterns));
+        }
+        Ok(())
+    }
+
+    pub(super) fn url(&self) -> String {
         upstream_url(self.text("upstreamRegistryUrl").unwrap_or_default())
     }
 }
@@ -66,11 +119,10 @@ pub async fn create(
     authorize_change(actor, Ecr::CreatePullThroughCacheRule, registry, &members)?;
     let id = control.documents(actor, registry).stored_prefix::<CacheRule>(prefix).await?;
     let created = control.registry.create_cache_rule(registry, &id, &mut members).await;
-    Ok(created.map(|RuleTimes { created_ms, changed_ms }| Stored {
-        id,
-        value: CacheRule(members),
-        created_ms,
-        changed_ms,
+    Ok(created.map(|RuleTimes { created_ms, changed_ms }| {
+        let value = CacheRule(members);
+        let difference = control.documents(actor, registry).log_created(&id, &value);
+        Stored { id, value, created_ms, changed_ms, difference }
     }))
 }
 
@@ -111,12 +163,18 @@ pub async fn delete(
     actor.require(Ecr::DeletePullThroughCacheRule, registry)?;
     let documents = control.documents(actor, registry);
     let rule = documents.take::<CacheRule>(&documents.stored_prefix::<CacheRule>(prefix).await?).await?;
-    if let Some(id) = rule.value.credential()
+    delete_own_credential(&documents, &rule.value).await?;
+    Ok(rule)
+}
+
+/// Deletes the credential that was created together with `rule`, unless a cache still uses it.
+pub(super) async fn delete_own_credential(documents: &Documents<'_>, rule: &CacheRule) -> Result<()> {
+    if let Some(id) = rule.credential()
         && documents.find::<StoredCredential>(&id).await?.is_some_and(|stored| stored.value.is_of_cache)
     {
-        delete_unused_credential(&documents, &id).await?;
+        delete_unused_credential(documents, &id).await?;
     }
-    Ok(rule)
+    Ok(())
 }
 
 /// Deletes a credential unless a cache uses it.

@@ -1,7 +1,7 @@
 //! Rules that make nodes fetch images before they are pulled, and the progress of the nodes. Only
 //! callers that may manage the cluster can change rules, because rules use its disks and connections.
 
-use crate::documents::{Document, stored_as_json};
+use crate::documents::{Document, Fields, Format, field, stored_as_json};
 use std::collections::BTreeMap;
 
 use cluster_core::access::Action;
@@ -10,6 +10,8 @@ use cluster_core::record::{NodeRecord, RegistryDocument};
 use cluster_core::state;
 use macros::boxed;
 use proto::admin::prefetch::{NewPrefetch, NodeProgress, PrefetchInfo, PrefetchProgress, Prefetches};
+use proto::admin::setting::Changed;
+use proto::day::Day;
 use proto::identity::NodeId;
 use proto::prefetch::{ImageSelector, MAX_RULES, Prefetch};
 use proto::settings::DocumentId;
@@ -47,7 +49,11 @@ pub async fn list(control: &Control, actor: &Actor) -> Result<Prefetches> {
 
 /// Creates or replaces a rule. With `is_trial`, only returns what the rule would fetch.
 #[boxed]
-pub async fn set(control: &Control, actor: &Actor, request: NewPrefetch) -> Result<PrefetchProgress> {
+pub async fn set(
+    control: &Control,
+    actor: &Actor,
+    request: NewPrefetch,
+) -> Result<Changed<PrefetchProgress>> {
     let mut request = request;
     actor.require_on_cluster(Action::ManageCluster)?;
     for node in &mut request.nodes.nodes {
@@ -62,13 +68,13 @@ pub async fn set(control: &Control, actor: &Actor, request: NewPrefetch) -> Resu
         until_ms: request.keep_seconds.map(after),
     };
     prefetch.check().map_err(Error::invalid)?;
-    if !request.is_trial {
-        control
-            .documents(actor, control.default_registry())
-            .put(&rule_id(&images)?, prefetch.clone())
-            .await?;
-    }
-    rule_progress(control, &images, &prefetch).await
+    let (documents, id) = (control.documents(actor, control.default_registry()), rule_id(&images)?);
+    let difference = match request.is_trial {
+        true if control.is_edge() => Default::default(),
+        true => documents.difference_to::<Prefetch>(&id, &prefetch.compared(&id)).await?,
+        false => documents.put(&id, prefetch.clone()).await?.difference,
+    };
+    Ok(Changed { result: rule_progress(control, &images, &prefetch).await?, difference })
 }
 
 /// The fetched copies become normal entries of the blob cache.
@@ -105,8 +111,25 @@ impl Document for Prefetch {
     const KIND: RegistryDocument = RegistryDocument::Prefetch;
     const NOUN: &'static str = "prefetch rule";
     const MAX_COUNT: usize = MAX_RULES;
+    const FIELDS: Fields = &[&[
+        field("region", "/places/regions"),
+        field("zone", "/places/zones"),
+        field("label", "/places/labels"),
+        field("node", "/places/nodes"),
+        field("edges", "/places/edges"),
+        field("percent", "/places/percent")
+            .shown_as(Format::With(|share| (share != 100).then(|| share.to_string()))),
+        field("window", "/hours"),
+        field("deadline", "/deadline_ms").shown_as(Format::With(format_time)),
+        field("for", "/until_ms").shown_as(Format::With(format_time)),
+    ]];
 
     stored_as_json!();
+}
+
+fn format_time(ms: &serde_json::Value) -> Option<String> {
+    let minutes = ms.as_u64()? / 60_000;
+    Some(format!("{} {:02}:{:02} UTC", Day::of_ms(ms.as_u64()?), minutes / 60 % 24, minutes % 60))
 }
 
 async fn rule_progress(

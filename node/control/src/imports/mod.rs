@@ -3,6 +3,7 @@
 //! This file has the operations. `job` makes the passes. The data plane serves images that are not copied yet
 //! (`node_core::registry::upstream`).
 
+pub mod changes;
 mod copy;
 mod deletion;
 mod error;
@@ -18,7 +19,7 @@ use std::time::Duration;
 use cluster_core::command::{Command, JobChange, JobCommand, JobRefusal, Response};
 use cluster_core::key::RepositoryId;
 use cluster_core::record::{Job, RegistryDocument};
-use cluster_core::{format_level, state};
+use cluster_core::state;
 use macros::boxed;
 use node_core::auth::actor::Actor;
 use node_core::registry::credential::StoredCredential;
@@ -37,13 +38,14 @@ use proto::import::Import;
 use proto::settings::DocumentId;
 use proto::upstream::upstream_url;
 
-use crate::documents::{Document, stored_as_json};
-use crate::integrations::{RegistryQuery, check_credential, check_registry, parse_name};
+use crate::documents::{Document, Fields, Format, field, stored_as_json};
+use crate::integrations::{FILTER_FIELDS, RegistryQuery, check_credential, check_registry, parse_name};
 use crate::job_run::info::job_document;
 use crate::{Control, Error, Result, credentials, records};
 use error::ImportError;
 use source::Source;
 use status::Status;
+pub(crate) use status::incomplete;
 pub use status::{ImportHealth, health};
 
 /// An import configures what enters the registry, like replication, and uses credentials, like a cache.
@@ -56,6 +58,20 @@ impl Document for Import {
     const KIND: RegistryDocument = RegistryDocument::Import;
     const NOUN: &'static str = "import";
     const MAX_COUNT: usize = 50;
+    const FIELDS: Fields = &[
+        &[
+            field("source", "/url"),
+            field("address", "/address"),
+            field("ecr-region", "/ecr_region"),
+            field("credential", "/credential"),
+            field("prefix", "/prefix"),
+            field("every", "/every_seconds").shown_as(Format::Seconds),
+            field("rate", "/rate").shown_as(Format::Rate),
+            field("deletes", "/deletes"),
+        ],
+        FILTER_FIELDS,
+        &[field("semver", "/semver"), field("newest", "/newest")],
+    ];
 
     stored_as_json!();
 
@@ -166,33 +182,6 @@ async fn connect<'a>(
 /// Returns the name of the credential that is created together with an import.
 fn own_credential(import: &DocumentId) -> String {
     format!("import/{import}")
-}
-
-/// Creates an import or replaces its settings, and starts a pass. Stores nothing unless the source accepts the login.
-#[boxed]
-pub async fn set(control: &Control, actor: &Actor, request: NewImport) -> Result<ImportInfo> {
-    let registry = authorize(control, actor, request.registry.as_deref())?;
-    control.require_level(format_level::IMPORTS).await?;
-    let (source, sealed) = connect(control, &registry, request).await?;
-    let (documents, name, settings) = (control.documents(actor, &registry), &source.name, &*source.settings);
-    let is_new = documents.find::<Import>(name).await?.is_none();
-    if is_new {
-        // The removal of an earlier import with this name may have been interrupted.
-        records::remove_all(&control.metadata, &registry, RegistryDocument::Imported, name).await?;
-    }
-    if let Some((id, sealed)) = sealed {
-        documents.put(&id, sealed).await?;
-    }
-    let now_ms = time_before_pass(control).await?;
-    documents.update(name, |_| Ok(settings.clone())).await?;
-    if !is_new {
-        request_pass(control, &registry, name).await?;
-    }
-    Ok(ImportInfo {
-        now_ms,
-        notes: source.notes(),
-        ..describe(control, &registry, name, settings.clone()).await?
-    })
 }
 
 /// Shows what an import with these settings would copy.

@@ -1,6 +1,7 @@
 //! Progress and failures of an import, as its job stores them. Their ids are listed in [`cluster_core::state::import`].
 
 use cluster::{Metadata, StateReader};
+use cluster_core::plan::problems::IncompleteImport;
 use cluster_core::record::{Job, RegistryDocument};
 use cluster_core::state;
 use cluster_core::state::import::record_id;
@@ -141,6 +142,19 @@ fn progress(reader: &StateReader, registry: &RegistryId, name: &DocumentId) -> R
 
 fn to_text(record: &impl Serialize) -> Result<String> {
     serde_json::to_string(record).map_err(|_| RegistryError::Unexpected)
+}
+
+/// Returns the imports whose last pass could not copy everything.
+pub(crate) fn incomplete(reader: &StateReader) -> Result<Vec<IncompleteImport>> {
+    let mut found = Vec::new();
+    for job in state::job::jobs_with_prefix(reader, "import/", None, usize::MAX)?.items {
+        let Job::Import(registry, name) = &job else { continue };
+        let refused = progress(reader, registry, name)?.last_pass.map_or(0, |pass| pass.counts.refused);
+        if refused > 0 {
+            found.push(IncompleteImport { name: name.to_string(), registry: registry.to_string(), refused });
+        }
+    }
+    Ok(found)
 }
 
 /// State of all imports of the cluster together, for metrics.

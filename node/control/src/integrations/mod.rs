@@ -1,6 +1,7 @@
 //! Integrations that receive the events of a registry,
 //! copies of its images, or images to scan. `manager` decides who may configure them.
 
+pub mod changes;
 pub(crate) mod export;
 pub(crate) mod exporter;
 pub(crate) mod external_scan;
@@ -23,8 +24,8 @@ use cluster_core::state;
 use macros::boxed;
 use proto::admin::imports::{PageRequest, Verification};
 use proto::admin::integration::{
-    CreateIntegration, DeadLetter, DeadLetters, Integration, IntegrationCreated, IntegrationList,
-    IntegrationRef, IntegrationTest,
+    DeadLetter, DeadLetters, Integration, IntegrationCreated, IntegrationList, IntegrationRef,
+    IntegrationTest,
 };
 use proto::identity::RegistryId;
 use proto::integration::Export;
@@ -39,7 +40,7 @@ use node_core::auth::actor::Actor;
 use node_core::telemetry::log::error_chain;
 use proto::grant::GrantPattern;
 pub use settings::IntegrationSettings;
-pub(crate) use settings::{check_credential, check_registry};
+pub(crate) use settings::{FILTER_FIELDS, check_credential, check_registry};
 
 const MAX_NAME_LENGTH: usize = 64;
 
@@ -90,31 +91,9 @@ fn describe_integration<T: IntegrationSettings>(
         waits_since_ms: waits.items.first().map(|(_, event)| event.time_ms),
         failure: failed.map(|ended| ended.summary.clone()),
         missed: record.missed_events,
+        refused: dead_letter::list(reader, &job)?.len() as u64,
         team,
     }))
-}
-
-pub async fn set<T: IntegrationSettings>(
-    control: &Control,
-    actor: &Actor,
-    request: CreateIntegration<T>,
-) -> Result<IntegrationCreated> {
-    let CreateIntegration { registry, name, mut settings, team } = request;
-    let actor = &actor.with_detail(&name);
-    let manager = Manager::authorize(control, actor, registry.as_deref(), T::IS_FOR_TEAMS)?;
-    let id = parse_name(&name)?;
-    settings.check(&control.metadata.read().await?, &manager.registry)?;
-    control.refuse_on_edge()?;
-    if team.is_some() && !T::IS_FOR_TEAMS {
-        return Err(Error::invalid("only webhooks can belong to a team"));
-    }
-    // A webhook stays with its team. Otherwise the team's receiver could get the events of others.
-    let present = control.documents(actor, &manager.registry).find::<T::Stored>(&id).await.ok().flatten();
-    let present =
-        present.and_then(|stored| T::team(&stored.value).cloned()).filter(|team| manager.manages(Some(team)));
-    let team = manager.team_for(team.or(present), settings.selection()).await?;
-    let secret = settings.store(&manager, &id, team.clone()).await?;
-    Ok(IntegrationCreated { job: T::JOB(manager.registry, id).to_string(), secret, team })
 }
 
 pub(crate) fn parse_name(text: &str) -> Result<DocumentId> {

@@ -1,7 +1,7 @@
 //! Checks, stores and tests the settings of webhooks, exports and scanners.
 
 use super::manager::Manager;
-use crate::documents::{Document, stored_as_json};
+use crate::documents::{Document, Edit, Field, Fields, Format, Members, field, stored_as_json};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use cluster::StateReader;
@@ -9,6 +9,7 @@ use cluster_core::record::{Job, RegistryDocument};
 use cluster_core::{format_level, state};
 use outgoing::{Login, Url};
 use proto::admin::event::EVENT_KINDS;
+use proto::admin::setting::Difference;
 use proto::grant::GrantPattern;
 use proto::identity::RegistryId;
 use proto::integration::{EventFormat, Export, ImageFilter, Scanner, Webhook};
@@ -17,6 +18,7 @@ use proto::settings::DocumentId;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
 
 use super::exporter::Exporter;
 use super::receiver::{StoredWebhook, WebhookReceiver, authorization_id, secret_id};
@@ -41,11 +43,13 @@ const MAX_WEBHOOKS_OF_LEAD: usize = 10;
 
 /// Makes a type the document of an integration, which has a job of this kind.
 macro_rules! integration_document {
-    ($document:ty, $kind:ident, $noun:literal) => {
+    ($document:ty, $kind:ident, $noun:literal, $($items:tt)*) => {
         impl Document for $document {
             const KIND: RegistryDocument = RegistryDocument::$kind;
             const NOUN: &'static str = $noun;
             const MAX_COUNT: usize = MAX_INTEGRATIONS;
+
+            $($items)*
 
             stored_as_json!();
 
@@ -56,12 +60,55 @@ macro_rules! integration_document {
     };
 }
 
-integration_document!(StoredWebhook, Webhook, "webhook");
-integration_document!(Export, Export, "export");
-integration_document!(Scanner, Scanner, "scanner");
+/// Fields of an [`ImageFilter`] in the member `selection`.
+pub(crate) const FILTER_FIELDS: &[Field] = &[
+    field("repository", "/selection/repositories"),
+    field("except-repository", "/selection/except_repositories"),
+    field("tag", "/selection/tags"),
+    field("except-tag", "/selection/except_tags"),
+];
+const WEBHOOK_FIELDS: &[Field] = &[
+    field("target", "/url").shown_as(Format::SecretUrl),
+    field("format", "/format").shown_as(Format::With(|format| {
+        format.as_str().filter(|name| *name != "cloudevents").map(str::to_owned)
+    })),
+    field("whole-images", "/whole_images"),
+    field("authorization", "/authorization").shown_as(Format::Secret),
+    field("team", "/team"),
+    field("kind", "/kinds"),
+];
+const EXPORT_FIELDS: &[Field] = &[
+    field("target", "/url"),
+    field("prefix", "/prefix"),
+    field("credential", "/credential"),
+    field("rate", "/rate").shown_as(Format::Rate),
+    field("deletes", "/deletes"),
+];
+const SCANNER_FIELDS: &[Field] =
+    &[field("target", "/url"), field("pulls-from", "/registry"), field("credential", "/credential")];
+
+integration_document! {
+    StoredWebhook, Webhook, "webhook",
+    const FIELDS: Fields = &[WEBHOOK_FIELDS, FILTER_FIELDS];
+
+    fn compared(&self, _: &DocumentId) -> Value {
+        let authorization = self.authorization.as_ref().map(|_| "(encrypted)".to_owned());
+        compared_webhook(&Webhook { authorization, ..self.webhook.clone() }, self.team.as_ref())
+    }
+}
+integration_document! { Export, Export, "export", const FIELDS: Fields = &[EXPORT_FIELDS, FILTER_FIELDS]; }
+integration_document! { Scanner, Scanner, "scanner", const FIELDS: Fields = &[SCANNER_FIELDS, FILTER_FIELDS]; }
+
+fn compared_webhook(webhook: &Webhook, team: Option<&GrantPattern>) -> Value {
+    let mut compared = json!(webhook);
+    compared["team"] = json!(team);
+    compared
+}
 
 /// Settings of one kind of integration, as users send and see them.
-pub trait IntegrationSettings: Serialize + DeserializeOwned + JsonSchema + Send + Sync + 'static {
+pub trait IntegrationSettings:
+    Clone + Serialize + DeserializeOwned + JsonSchema + Send + Sync + 'static
+{
     type Stored: Document;
     /// Returns the job that runs an integration.
     const JOB: fn(RegistryId, DocumentId) -> Job;
@@ -78,19 +125,33 @@ pub trait IntegrationSettings: Serialize + DeserializeOwned + JsonSchema + Send 
     /// Fails if the settings could never work.
     fn check(&self, reader: &StateReader, registry: &RegistryId) -> Result<()>;
 
+    /// Fails if an update that has `named` these members may not make this of the `present` settings.
+    fn check_update(&self, _present: &Value, _named: &Members) -> Result<()> {
+        Ok(())
+    }
+
     fn from_stored(
         control: &Control,
         id: IntegrationId<'_>,
         stored: Self::Stored,
     ) -> impl Future<Output = Self> + Send;
 
-    /// Stores the settings. Returns a new secret, which is shown only once.
+    /// Returns [`Document::compared`] with the plain text of encrypted fields.
+    fn decrypted(
+        _: &Control,
+        (_, name): IntegrationId<'_>,
+        stored: &Self::Stored,
+    ) -> impl Future<Output = Result<Value>> + Send {
+        std::future::ready(Ok(stored.compared(name)))
+    }
+
+    /// Stores the settings. Also returns a new secret, which is shown only once.
     fn store(
         self,
         manager: &Manager<'_>,
-        name: &DocumentId,
+        edit: &Edit<'_, Self::Stored>,
         team: Option<GrantPattern>,
-    ) -> impl Future<Output = Result<Option<String>>> + Send;
+    ) -> impl Future<Output = Result<(Difference, Option<String>)>> + Send;
 
     /// Contacts the integration's server, and fails if that does not work. `None`: there is no such integration.
     fn test(
@@ -140,13 +201,43 @@ impl IntegrationSettings for Webhook {
         stored.webhook
     }
 
+    async fn decrypted(
+        control: &Control,
+        (registry, name): IntegrationId<'_>,
+        stored: &StoredWebhook,
+    ) -> Result<Value> {
+        let (secrets, mut stored) = (&control.registry.outbound.secrets, stored.clone());
+        let unreadable =
+            |_| Error::conflict("the webhook cannot be decrypted: replace it with `shoal webhook set`");
+        stored.decrypt_url(secrets, registry, name).await.map_err(unreadable)?;
+        if let Some(sealed) = stored.authorization {
+            let id = authorization_id(name).map_err(Error::invalid)?;
+            let login = credential::login(secrets, registry, &id, sealed).await.map_err(unreadable)?;
+            stored.webhook.authorization = Some(login.password);
+        }
+        Ok(compared_webhook(&stored.webhook, stored.team.as_ref()))
+    }
+
+    fn check_update(&self, present: &Value, named: &Members) -> Result<()> {
+        let origin = |url: &str| url.parse::<Url>().ok().map(|url| url.origin());
+        let keeps_header = self.authorization.is_some() && !named.contains_key("authorization");
+        // Otherwise everybody who manages the webhook could read its header at a server of their own.
+        if keeps_header && origin(&self.url) != present["url"].as_str().and_then(origin) {
+            return Err(Error::invalid(
+                "the stored header Authorization is for another server: give --authorization, or --unset authorization",
+            ));
+        }
+        Ok(())
+    }
+
     async fn store(
         mut self,
         manager: &Manager<'_>,
-        name: &DocumentId,
+        edit: &Edit<'_, StoredWebhook>,
         team: Option<GrantPattern>,
-    ) -> Result<Option<String>> {
-        let Manager { control, actor, registry, .. } = manager;
+    ) -> Result<(Difference, Option<String>)> {
+        let (Manager { control, actor, registry, .. }, name) = (manager, edit.id);
+        let compared = compared_webhook(&self, team.as_ref());
         let others = control.documents(actor, registry).list::<StoredWebhook>().await?.into_iter();
         let of_lead = others.filter(|other| other.id != *name && manager.manages(other.value.team.as_ref()));
         if manager.is_lead() && of_lead.count() >= MAX_WEBHOOKS_OF_LEAD {
@@ -180,19 +271,13 @@ impl IntegrationSettings for Webhook {
             new.encrypt_url(secrets, registry, name).await?;
         }
         // A webhook that exists keeps its secret, because its receiver knows that.
-        let replace = |previous: Option<StoredWebhook>| {
-            if previous.as_ref().is_some_and(|previous| !manager.manages(previous.team.as_ref())) {
-                return Err(
-                    manager.refuse(Error::conflict("a webhook of others has this name: choose another one"))
-                );
-            }
-            Ok(StoredWebhook {
-                secret: previous.map_or_else(|| new.secret.clone(), |previous| previous.secret),
-                ..new.clone()
-            })
-        };
-        let stored = control.documents(actor, registry).update(name, replace).await?;
-        Ok((stored.value.secret == new.secret).then_some(login.password))
+        if let Some(present) = &edit.present {
+            new.secret = present.secret.clone();
+        }
+        Ok((
+            edit.store_as(new, &compared).await?.difference,
+            edit.present.is_none().then_some(login.password),
+        ))
     }
 
     async fn test(control: &Control, (registry, name): IntegrationId<'_>) -> Result<Option<()>, BoxError> {
@@ -226,12 +311,11 @@ impl IntegrationSettings for Export {
 
     async fn store(
         self,
-        manager: &Manager<'_>,
-        name: &DocumentId,
+        _: &Manager<'_>,
+        edit: &Edit<'_, Self>,
         _: Option<GrantPattern>,
-    ) -> Result<Option<String>> {
-        let Manager { control, actor, registry, .. } = manager;
-        control.documents(actor, registry).update(name, |_| Ok(self.clone())).await.map(|_| None)
+    ) -> Result<(Difference, Option<String>)> {
+        Ok((edit.store(self).await?.difference, None))
     }
 
     async fn test(control: &Control, (registry, name): IntegrationId<'_>) -> Result<Option<()>, BoxError> {
@@ -263,12 +347,11 @@ impl IntegrationSettings for Scanner {
 
     async fn store(
         self,
-        manager: &Manager<'_>,
-        name: &DocumentId,
+        _: &Manager<'_>,
+        edit: &Edit<'_, Self>,
         _: Option<GrantPattern>,
-    ) -> Result<Option<String>> {
-        let Manager { control, actor, registry, .. } = manager;
-        control.documents(actor, registry).update(name, |_| Ok(self.clone())).await.map(|_| None)
+    ) -> Result<(Difference, Option<String>)> {
+        Ok((edit.store(self).await?.difference, None))
     }
 
     async fn test(control: &Control, (registry, name): IntegrationId<'_>) -> Result<Option<()>, BoxError> {

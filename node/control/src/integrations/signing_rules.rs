@@ -18,7 +18,7 @@ use proto::signing::SigningRules;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::documents::{Document, stored_as_json};
+use crate::documents::{Document, Fields, JSON_FIELDS, stored_as_json};
 use crate::names::read_image;
 use crate::{Control, Error, Result};
 
@@ -35,6 +35,7 @@ struct SigningConfiguration {
 impl Document for SigningConfiguration {
     const KIND: RegistryDocument = RegistryDocument::Signing;
     const NOUN: &'static str = "signing configuration";
+    const FIELDS: Fields = JSON_FIELDS;
 
     stored_as_json!();
 

@@ -14,8 +14,8 @@ use proto::lifecycle::LifecyclePolicyError;
 
 /// Reason why a restored cluster makes no backups.
 pub(crate) const RESTORED_SCHEDULE: &str = "this cluster was restored or recovered, and the schedule is that of the \
-    old cluster: run `shoal backup schedule` again; for the same bucket with --take-over, and with another target if \
-    the old cluster still exists";
+    old cluster: if this one replaces it, run `shoal backup resume`; otherwise `shoal backup schedule` with another \
+    target";
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum JobError {

@@ -8,6 +8,7 @@ pub(crate) mod plan;
 pub mod policies;
 pub mod preview;
 pub mod pulls;
+pub mod retention;
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
@@ -46,14 +47,17 @@ pub async fn plan(control: &Control, actor: &Actor, request: LifecyclePlanReques
     }
     // The stored policy was checked when it was set.
     let policy = match request.policy {
-        Some(text) => control.registry.parse_lifecycle_policy(&repository.registry, &text)?,
+        Some(text) => control
+            .registry
+            .parse_lifecycle_policy(&repository.registry, &text)?
+            .map_err(|error| error.explain(&text)),
         None => {
             let stored =
                 state::repository::document(&reader, &repository, RepositoryDocument::LifecyclePolicy)?;
             let stored = stored.ok_or(Error::NotFound(
                 "the repository has no lifecycle policy: give the rules to try, or store them with `shoal lifecycle set`",
             ))?;
-            plan::stored_policy(&stored)
+            plan::stored_policy(&stored).map_err(|error| error.to_string())
         }
     };
     let policy = policy.map_err(Error::invalid)?;

@@ -1,15 +1,16 @@
 //! Lifecycle policies that new repositories get, by patterns of their names. They need the
 //! rights for creation templates, which can do the same, or `admin` on the pattern. Existing repositories are never changed here.
 
-use super::policies::check_new;
+use super::policies::{check_new, compared};
 use crate::access::delegation::Delegation;
-use crate::documents::{Document, Stored, stored_as_text};
+use crate::documents::{Document, Fields, JSON_FIELDS, Mode, Stored, stored_as_text};
 use crate::{Control, Error, Result};
 use cluster_core::format_level;
 use cluster_core::record::RegistryDocument;
 use macros::boxed;
 use node_core::auth::actor::Actor;
 use proto::admin::lifecycle_policy::{LifecyclePatterns, NewLifecyclePolicy};
+use proto::admin::setting::Difference;
 use proto::ecr::OperationName as Ecr;
 use proto::grant::Right;
 use proto::identity::RegistryId;
@@ -28,6 +29,11 @@ impl Document for PatternPolicy {
     const NOUN: &'static str = "lifecycle pattern";
     /// All patterns of a registry are read whenever one of its repositories is created.
     const MAX_COUNT: usize = 100;
+    const FIELDS: Fields = JSON_FIELDS;
+
+    fn compared(&self, _: &DocumentId) -> serde_json::Value {
+        compared(&self.0)
+    }
 
     stored_as_text!();
 }
@@ -51,13 +57,28 @@ pub async fn list(control: &Control, actor: &Actor, query: PatternQuery) -> Resu
 #[boxed]
 pub async fn set(control: &Control, actor: &Actor, new: NewLifecyclePolicy) -> Result<LifecyclePatterns> {
     let registry = control.registry_id(new.registry.as_deref())?;
+    store(control, actor, Mode::Store, new).await?;
+    patterns(control, actor, &registry).await
+}
+
+pub(super) async fn store(
+    control: &Control,
+    actor: &Actor,
+    mode: Mode,
+    new: NewLifecyclePolicy,
+) -> Result<Difference> {
+    let registry = control.registry_id(new.registry.as_deref())?;
     authorize(control, actor, Ecr::CreateRepositoryCreationTemplate, &registry, &new.repository)?;
     RepositoryPattern::of(registry.clone(), &new.repository).map_err(Error::invalid)?;
     let id: DocumentId = new.repository.parse().map_err(Error::invalid)?;
     control.require_level(format_level::LIFECYCLE_PATTERNS).await?;
     check_new(control, actor, &registry, None, &new.policy)?;
-    control.documents(actor, &registry).put(&id, PatternPolicy(new.policy)).await?;
-    patterns(control, actor, &registry).await
+    Ok(control
+        .documents(actor, &registry)
+        .in_mode(mode)
+        .put(&id, PatternPolicy(new.policy))
+        .await?
+        .difference)
 }
 
 /// Succeeds if there is no such pattern.
@@ -90,7 +111,11 @@ fn authorize(
     delegation.require(action, registry, is_delegated)
 }
 
-async fn patterns(control: &Control, actor: &Actor, registry: &RegistryId) -> Result<LifecyclePatterns> {
+pub(super) async fn patterns(
+    control: &Control,
+    actor: &Actor,
+    registry: &RegistryId,
+) -> Result<LifecyclePatterns> {
     let mut stored = control.documents(actor, registry).list::<PatternPolicy>().await?;
     if !actor.may(READ_ACTION, registry)? {
         let delegation = Delegation::of(control, actor, &registry.account)?;

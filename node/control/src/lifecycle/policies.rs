@@ -9,12 +9,16 @@ use cluster_core::state;
 use macros::boxed;
 use node_core::auth::actor::Actor;
 use proto::admin::lifecycle_policy::{LifecyclePolicyInfo, NewLifecyclePolicy};
+use proto::admin::setting::Difference;
 use proto::ecr::OperationName as Ecr;
 use proto::identity::RegistryId;
-use proto::lifecycle::{Action, TagStatus};
+use proto::lifecycle::{Action, LifecyclePolicy, TagStatus, words};
+use proto::policy::Extensions;
 use schemars::JsonSchema;
 use serde::Deserialize;
+use serde_json::{Value, json};
 
+use crate::documents::{JSON_FIELDS, compare};
 use crate::names::read_repository;
 use crate::{Control, Error, Result};
 
@@ -44,10 +48,37 @@ pub async fn set(
     let repository = control.repository(new.registry.as_deref(), &new.repository)?;
     actor.require(Ecr::PutLifecyclePolicy, &repository)?;
     check_new(control, actor, &repository.registry, Some(&repository), &new.policy)?;
+    control.refuse_on_edge()?;
+    let difference = difference_to(control, &repository, Some(&new.policy)).await?;
     let command =
         RepositoryCommand::SetDocument { repository: repository.clone(), kind: KIND, text: new.policy };
     control.change_repository(actor, &repository, command).await?;
+    record_change(actor, &repository, &difference);
     policy_info(control, &repository).await
+}
+
+/// Returns the rules of a policy as sentences, for a comparison.
+pub(super) fn compared(text: &str) -> Value {
+    let Ok(policy) = LifecyclePolicy::parse(text, Extensions::Allowed) else {
+        return json!({"rule": [text]});
+    };
+    let rules = policy.rules().iter().map(|rule| format!("{}. {}", rule.priority, words::describe(rule)));
+    json!({"rule": rules.collect::<Vec<_>>()})
+}
+
+/// Compares the policy of a repository with `new`. Does not authorize.
+pub(super) async fn difference_to(
+    control: &Control,
+    repository: &RepositoryId,
+    new: Option<&str>,
+) -> Result<Difference> {
+    let stored = state::repository::document(&control.metadata.read().await?, repository, KIND)?;
+    let before = stored.map(|stored| compared(&stored.text));
+    Ok(compare(JSON_FIELDS, &before.unwrap_or_default(), &new.map(compared).unwrap_or_default()))
+}
+
+fn record_change(actor: &Actor, RepositoryId { registry, name }: &RepositoryId, difference: &Difference) {
+    actor.record_change(&format!("lifecycle policy {name} in {registry}"), difference);
 }
 
 /// Checks a policy that will apply to `repository`, or with `None` to future repositories of the registry.
@@ -89,12 +120,14 @@ pub async fn take(control: &Control, actor: &Actor, query: PolicyQuery) -> Resul
     let repository = control.repository(query.registry.as_deref(), &query.repository)?;
     actor.require(Ecr::DeleteLifecyclePolicy, &repository)?;
     let before = policy_info(control, &repository).await?;
+    control.refuse_on_edge()?;
+    let difference = difference_to(control, &repository, None).await?;
     let command = RepositoryCommand::DeleteDocument { repository: repository.clone(), kind: KIND };
     match control.change_repository(actor, &repository, command).await {
         Err(Error::Repository { refusal: RepositoryRefusal::DocumentNotFound, .. }) => {
             Ok(LifecyclePolicyInfo { policy: None, ..before })
         }
-        deleted => deleted.map(|_| before),
+        deleted => deleted.inspect(|_| record_change(actor, &repository, &difference)).map(|_| before),
     }
 }
 

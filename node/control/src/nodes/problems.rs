@@ -11,7 +11,7 @@ use cluster::{PeerStatus, Role, StateReader};
 use cluster_core::plan::jobs::Availability;
 use cluster_core::plan::problems::{
     ClusterFacts, ObservedNode, Problem, ProblemChanges, ProblemHistory, ProblemKind, ScheduledBackups,
-    find_problems,
+    find_problems, health,
 };
 use cluster_core::readiness::{MIN_FREE_BYTES, MetadataState};
 use cluster_core::record::NodeRecord;
@@ -23,6 +23,7 @@ use node_core::registry::{Registry, RegistryError};
 use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
 use node_core::telemetry::metrics::ProblemMetrics;
 use parking_lot::Mutex;
+use proto::admin::Health;
 use proto::identity::NodeId;
 
 use crate::backup::CurrentSchedule;
@@ -44,6 +45,7 @@ pub struct ProblemMonitor {
     /// process, the time of the first request.
     last_responses: Mutex<BTreeMap<NodeId, u64>>,
     history: Mutex<ProblemHistory>,
+    health: Mutex<Option<Health>>,
     /// Nodes that are not ready for jobs, as of the last check.
     unready: Mutex<BTreeMap<NodeId, Availability>>,
     /// Linked passwords, and until when they are used.
@@ -64,6 +66,7 @@ impl ProblemMonitor {
             metrics,
             last_responses: Mutex::default(),
             history: Mutex::default(),
+            health: Mutex::default(),
             unready: Mutex::default(),
             passwords: Mutex::default(),
         };
@@ -83,12 +86,21 @@ impl ProblemMonitor {
         }
         let has_quorum = matches!(node.metadata, MetadataState::Current | MetadataState::Differs);
         let facts = self.facts(&statuses, has_quorum, &self.counts().await?)?;
-        let changes = self.history.lock().update(find_problems(&facts), facts.now_ms);
+        let problems = find_problems(&facts);
+        let health = health(&problems);
+        *self.health.lock() = Some(health);
+        self.metrics.set_health(health);
+        let changes = self.history.lock().update(problems, facts.now_ms);
         self.update_metrics();
         if self.registry.metadata.status().role == Role::Leader {
             log_changes(changes);
         }
         Ok(())
+    }
+
+    /// Returns the verdict of the last check. `None`: there was none, as at an edge.
+    pub fn last_health(&self) -> Option<Health> {
+        *self.health.lock()
     }
 
     fn update_metrics(&self) {
@@ -157,6 +169,8 @@ impl ProblemMonitor {
             failed_jobs: counts.failed_jobs.clone(),
             incomplete_exports: counts.incomplete_exports.clone(),
             incomplete_replications: counts.incomplete_replications.clone(),
+            incomplete_imports: counts.incomplete_imports.clone(),
+            paused_by_restore: counts.paused_by_restore.clone(),
             expiring_robots: counts.expiring_robots.clone(),
             scanning: scanning_facts(&self.registry, &reader)?,
             backups: scheduled_backups(&reader)?,

@@ -1,9 +1,10 @@
 //! Reads the blob counts, failed jobs, incomplete exports and expiring robot tokens that the cluster's status shows. The
 //! first read after a start or a snapshot counts the totals, so only its duration grows with the number of images.
 
-use crate::dead_letter;
+use crate::backup::resume::waiting_jobs;
+use crate::{dead_letter, imports};
 use cluster::Metadata;
-use cluster_core::plan::problems::{ExpiringRobot, FailedJob, IncompleteExport};
+use cluster_core::plan::problems::{ExpiringRobot, FailedJob, IncompleteExport, IncompleteImport};
 use cluster_core::record::{Job, JobRecord, Outcome};
 use cluster_core::state;
 use cluster_core::state::incomplete_blobs::{self, IncompleteBlobs};
@@ -18,6 +19,8 @@ pub(crate) struct StateCounts {
     pub(crate) failed_jobs: Vec<FailedJob>,
     pub(crate) incomplete_exports: Vec<IncompleteExport>,
     pub(crate) incomplete_replications: Vec<IncompleteExport>,
+    pub(crate) incomplete_imports: Vec<IncompleteImport>,
+    pub(crate) paused_by_restore: Vec<String>,
     pub(crate) expiring_robots: Vec<ExpiringRobot>,
 }
 
@@ -52,6 +55,8 @@ impl StateCounts {
             failed_jobs,
             incomplete_exports,
             incomplete_replications,
+            incomplete_imports: imports::incomplete(&reader)?,
+            paused_by_restore: waiting_jobs(&reader)?.iter().map(Job::to_string).collect(),
         })
     }
 }

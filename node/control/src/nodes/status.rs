@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_core::access::Action;
-use cluster_core::plan::problems::Problem;
+use cluster_core::plan::problems::{Problem, health};
 use cluster_core::readiness::NodeFacts;
 use cluster_core::record::format_cluster_id;
 use cluster_core::{readiness, state};
@@ -96,6 +96,7 @@ pub async fn show(control: &Control, actor: &Actor, monitors: Monitors) -> Resul
         peer_bytes_today: traffic.near_bytes,
         other_region_bytes_today: traffic.far_bytes,
         blobs_damaged: counts.blobs.lost,
+        health: Some(health(&problems)),
         problems: problems.into_iter().map(problem_document).collect(),
     })
 }

@@ -15,7 +15,7 @@ use proto::settings::DocumentId;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::documents::{Document, stored_as_json};
+use crate::documents::{Document, Fields, JSON_FIELDS, stored_as_json};
 use crate::names::read_image;
 use crate::{Control, Error, Result};
 
@@ -43,6 +43,7 @@ impl Configuration {
 impl Document for Configuration {
     const KIND: RegistryDocument = RegistryDocument::Replication;
     const NOUN: &'static str = "replication configuration";
+    const FIELDS: Fields = JSON_FIELDS;
 
     stored_as_json!();
 

@@ -2,8 +2,8 @@
 //! cluster set them. Leads see those of their teams.
 
 use crate::access::delegation::ReportScope;
-use crate::documents::{Document, Stored, stored_as_json};
-use crate::{Control, Error, Result};
+use crate::documents::{Document, Fields, JSON_FIELDS, Stored, stored_as_json};
+use crate::{Control, Error, Result, unmatched};
 use cluster::StateReader;
 use cluster_core::access::Action;
 use cluster_core::format_level;
@@ -13,11 +13,13 @@ use cluster_core::state::{quota, usage};
 use macros::boxed;
 use node_core::auth::actor::Actor;
 use proto::admin::quota::{NewQuota, QuotaInfo, Quotas, RepositoryQuota};
+use proto::admin::setting::Changed;
 use proto::identity::RegistryId;
 use proto::name::RepositoryName;
-use proto::settings::{Quota, matches_wildcards};
+use proto::settings::{DocumentId, Quota, matches_wildcards};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -34,6 +36,17 @@ struct QuotaLimit(u64);
 impl Document for QuotaLimit {
     const KIND: RegistryDocument = RegistryDocument::Quota;
     const NOUN: &'static str = "quota";
+    const FIELDS: Fields = JSON_FIELDS;
+
+    fn compared(&self, id: &DocumentId) -> Value {
+        let quota = id.as_str().split('/').next().and_then(|name| name.parse::<Quota>().ok());
+        // The number tells two limits apart that are rounded to the same size.
+        match quota.filter(|quota| quota.is_size()).map(|quota| quota.format(self.0)) {
+            Some(size) if proto::size::parse(&size) == Ok(self.0) => json!({"limit": size}),
+            Some(size) => json!({"limit": format!("{size} ({} B)", self.0)}),
+            None => json!({"limit": self.0}),
+        }
+    }
 
     stored_as_json!();
 }
@@ -114,7 +127,12 @@ pub(crate) async fn of_teams(
 
 /// Sets a quota, or restores its default.
 #[boxed]
-pub async fn set(control: &Control, actor: &Actor, query: QuotaQuery, request: NewQuota) -> Result<Quotas> {
+pub async fn set(
+    control: &Control,
+    actor: &Actor,
+    query: QuotaQuery,
+    request: NewQuota,
+) -> Result<Changed<Quotas>> {
     actor.require_on_cluster(Action::ManageCluster)?;
     let (registry, scope) =
         (control.registry_id(query.registry.as_deref())?, Scope::parse(query.repository.as_deref())?);
@@ -132,11 +150,18 @@ pub async fn set(control: &Control, actor: &Actor, query: QuotaQuery, request: N
     }
     let (documents, id) =
         (control.documents(actor, &registry), scope.document_id(quota).parse().map_err(Error::invalid)?);
-    match request.limit {
-        Some(limit) => drop(documents.put(&id, QuotaLimit(limit)).await?),
-        None => drop(documents.delete::<QuotaLimit>(&id).await?),
+    let mut difference;
+    if let Some(limit) = request.limit {
+        difference = documents.put(&id, QuotaLimit(limit)).await?.difference;
+        difference.notes = unmatched::notes(control, actor, &registry, query.repository.as_slice());
+    } else {
+        difference = documents.difference_to::<QuotaLimit>(&id, &Value::Null).await?;
+        documents.delete::<QuotaLimit>(&id).await?;
     }
-    list_visible(control, actor, &registry, &scope, &ReportScope::All).await
+    Ok(Changed {
+        result: list_visible(control, actor, &registry, &scope, &ReportScope::All).await?,
+        difference,
+    })
 }
 
 async fn list_visible(

@@ -11,7 +11,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::access::resource_policies::{check_policy, require_role};
-use crate::documents::{Document, DocumentPage, Members, Selection, Stored, refused, stored_as_json};
+use crate::documents::{
+    Document, DocumentPage, Fields, JSON_FIELDS, Members, Selection, Stored, refused, stored_as_json,
+};
 use crate::lifecycle::policies::check_new;
 use crate::{Control, DocumentRefusal, Error, Result};
 
@@ -26,6 +28,7 @@ pub struct Template(pub Members);
 impl Document for Template {
     const KIND: RegistryDocument = RegistryDocument::CreationTemplate;
     const NOUN: &'static str = "template";
+    const FIELDS: Fields = JSON_FIELDS;
 
     stored_as_json!();
 

@@ -16,7 +16,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::documents::{Document, stored_as_json};
+use crate::documents::{Document, Fields, JSON_FIELDS, stored_as_json};
 use crate::{Control, Error, Result};
 
 /// ECR's `RegistryScanningConfiguration`, as it was sent.
@@ -26,6 +26,7 @@ struct ScanningConfiguration(Value);
 impl Document for ScanningConfiguration {
     const KIND: RegistryDocument = RegistryDocument::Scanning;
     const NOUN: &'static str = "scanning configuration";
+    const FIELDS: Fields = JSON_FIELDS;
 
     stored_as_json!();
 

@@ -86,7 +86,8 @@ impl GarbageCollection<'_> {
         let [blobs, bytes] =
             [&self.progress.done, &self.progress.freed_bytes].map(|count| count.load(Relaxed));
         Ok(JobResult::complete(format!(
-            "{blobs} blobs of {bytes} bytes dropped, {links} links removed, {images} images out of the trash{note}"
+            "{blobs} blobs of {} dropped, {links} links removed, {images} images out of the trash{note}",
+            proto::size::format(bytes)
         )))
     }
 

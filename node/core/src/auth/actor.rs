@@ -6,6 +6,7 @@
 use cluster_core::access::policy::Tags;
 use cluster_core::state::Page;
 use cluster_core::state::repository::NameSearch;
+use proto::admin::setting::Difference;
 use proto::identity::RegistryId;
 use std::sync::Arc;
 
@@ -199,6 +200,14 @@ impl Actor {
                 false,
                 format!("denied: {reason}"),
             );
+        }
+    }
+
+    /// Writes to the audit log what a stored change has done to a setting, if anything.
+    pub fn record_change(&self, setting: &str, difference: &Difference) {
+        if !difference.changes.is_empty() {
+            let changes = difference.changes.iter().map(ToString::to_string).collect();
+            self.authorizer.record_change(&self.identity, self.client, setting, changes);
         }
     }
 

@@ -76,6 +76,35 @@ struct CollectedPolicies {
     trust: Option<Arc<ParsedPolicies>>,
 }
 
+/// Returns an entry without an action, for any resource.
+fn audit_entry(
+    identity: &Identity,
+    client: ClientInfo,
+    detail: Option<&str>,
+    is_allowed: bool,
+    reason: String,
+) -> AuditEntry {
+    let robot_id = match identity.auth_method {
+        AuthMethod::RobotToken(id) => Some(robot::format_id(id)),
+        _ => None,
+    };
+    AuditEntry {
+        time_ms: log::now_ms(),
+        principal: identity.caller.to_string(),
+        robot: identity.robot_arn.clone(),
+        robot_id,
+        source: client.address.to_string(),
+        action: String::new(),
+        resource: "*".to_owned(),
+        tag: None,
+        detail: detail.map(|detail| detail.chars().take(MAX_DETAIL_LENGTH).collect()),
+        changes: Vec::new(),
+        is_allowed,
+        reason,
+        request_id: client.request_id.to_string(),
+    }
+}
+
 impl Authorizer {
     /// Creates an authorizer with the operator's settings. Decisions are written to `audit`.
     pub fn new(settings: AccessSettings, audit: Arc<AuditLog>, clock: Arc<ClusterClock>) -> Self {
@@ -139,6 +168,7 @@ impl Authorizer {
             resource,
             tag: None,
             detail: Some(detail),
+            changes: Vec::new(),
             is_allowed,
             reason,
             request_id: client.request_id.to_string(),
@@ -174,23 +204,25 @@ impl Authorizer {
         reason: String,
     ) {
         let Some(action) = permission.policy_action() else { return };
-        let robot_id = match identity.auth_method {
-            AuthMethod::RobotToken(id) => Some(robot::format_id(id)),
-            _ => None,
-        };
         self.audit.record(&AuditEntry {
-            time_ms: log::now_ms(),
-            principal: identity.caller.to_string(),
-            robot: identity.robot_arn.clone(),
-            robot_id,
-            source: client.address.to_string(),
             action: action.to_string(),
             resource: permission.resource().to_policy_resource(action).as_str().to_owned(),
             tag: permission.tag().map(ToString::to_string),
-            detail: permission.detail().map(|detail| detail.chars().take(MAX_DETAIL_LENGTH).collect()),
-            is_allowed,
-            reason,
-            request_id: client.request_id.to_string(),
+            ..audit_entry(identity, client, permission.detail(), is_allowed, reason)
+        });
+    }
+
+    pub(super) fn record_change(
+        &self,
+        identity: &Identity,
+        client: ClientInfo,
+        setting: &str,
+        changes: Vec<String>,
+    ) {
+        self.audit.record(&AuditEntry {
+            action: "shoal:ChangeSetting".to_owned(),
+            changes,
+            ..audit_entry(identity, client, Some(setting), true, "allowed: the change is stored".to_owned())
         });
     }
 

@@ -89,8 +89,10 @@ impl From<StateError<StorageError>> for RegistryError {
 pub enum OutboxError {
     /// The push exceeds the size of the outbox.
     #[error(
-        "the outbox of this site is full: it would need {needed} bytes, and {allowed} are allowed. \
-         Push again when the cluster can be reached, or start the edge with a larger --outbox"
+        "the outbox of this site is full: it would need {}, and {} are allowed. \
+         Push again when the cluster can be reached, or start the edge with a larger --outbox",
+        proto::size::format(*needed),
+        proto::size::format(*allowed)
     )]
     Full { needed: u64, allowed: u64 },
     /// The outbox would have too many records. Their number is limited because all are kept in memory.

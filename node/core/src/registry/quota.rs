@@ -12,7 +12,9 @@ use super::Registry;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the quota {quota} does not allow this (used: {used}, allowed: {allowed}){trash}; an administrator can raise it with: {command}"
+    "the quota {quota} does not allow this (used: {}, allowed: {}){trash}; an administrator can raise it with: {command}",
+    quota.format(*used),
+    quota.format(*allowed)
 )]
 pub struct ExceededQuota {
     quota: Quota,

@@ -34,6 +34,8 @@ const MIN_FILE_SIZE: u64 = 64 << 10;
 const MAX_LINE_SIZE: u64 = 64 << 10;
 /// Maximum length of a reason, in characters. Reasons quote the names of policy statements, which users choose.
 const MAX_REASON: usize = 512;
+/// Maximum size of the changes of an entry, in bytes. With JSON's escapes, they stay below [`MAX_LINE_SIZE`].
+const MAX_CHANGES_SIZE: usize = 8 << 10;
 /// Maximum number of entries of one page.
 const PAGE_SIZE: usize = 1000;
 /// A page ends once this many bytes were read from the files.
@@ -91,7 +93,8 @@ impl AuditLog {
     /// Queues an entry for the writer thread.
     pub fn record(&self, entry: &AuditEntry) {
         let reason = entry.reason.chars().take(MAX_REASON).collect();
-        let line = serde_json::to_string(&AuditEntry { reason, ..entry.clone() }).ok();
+        let changes = first_changes(&entry.changes);
+        let line = serde_json::to_string(&AuditEntry { reason, changes, ..entry.clone() }).ok();
         let sent = line.zip(self.sender.as_ref()).is_some_and(|(line, sender)| sender.try_send(line).is_ok());
         if !sent {
             self.counts.lost.fetch_add(1, Ordering::Relaxed);
@@ -153,6 +156,19 @@ impl AuditLog {
         }
         Ok(page)
     }
+}
+
+fn first_changes(all: &[String]) -> Vec<String> {
+    let mut size = 0;
+    let fits = |change: &&String| {
+        size += change.len();
+        size <= MAX_CHANGES_SIZE
+    };
+    let mut first: Vec<String> = all.iter().take_while(fits).cloned().collect();
+    if first.len() < all.len() {
+        first.push(format!("and {} more", all.len() - first.len()));
+    }
+    first
 }
 
 impl Drop for AuditLog {

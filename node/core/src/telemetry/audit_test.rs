@@ -13,6 +13,7 @@ fn entry(number: u64) -> AuditEntry {
         resource: "*".to_owned(),
         tag: None,
         detail: None,
+        changes: Vec::new(),
         is_allowed: number.is_multiple_of(2),
         reason: "x".repeat(200),
         request_id: String::new(),
@@ -100,7 +101,8 @@ fn the_log_is_bounded_and_a_place_in_it_stays_good() {
 fn lines_that_are_too_long_are_cut_or_passed_over() {
     let directory = tempfile::tempdir().expect("a directory");
     let audit = AuditLog::open(directory.path().to_owned(), 64 << 20).expect("opened");
-    audit.record(&AuditEntry { reason: "\u{7f}".repeat(100_000), ..entry(0) });
+    let changes = vec!["\u{1}".repeat(100); 1000];
+    audit.record(&AuditEntry { reason: "\u{7f}".repeat(100_000), changes, ..entry(0) });
     wait_until_written(&audit, 1);
     assert_eq!(read_all(&audit, 0)[0].reason.chars().count(), MAX_REASON);
     let newest = file_times(directory.path()).expect("files")[0];

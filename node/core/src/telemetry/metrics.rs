@@ -16,6 +16,7 @@ use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::metrics::info::Info;
 use prometheus_client::registry::{Registry, Unit};
+use proto::admin::Health;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 pub struct RequestLabels {
@@ -119,14 +120,35 @@ struct ProblemLabels {
     kind: &'static str,
 }
 
-/// Number of problems of each kind that the cluster has, as this node sees it.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct HealthLabels {
+    state: &'static str,
+}
+
+/// Number of problems of each kind that the cluster has, and the verdict, as this node sees them.
 #[derive(Clone, Debug, Default)]
-pub struct ProblemMetrics(Family<ProblemLabels, Gauge>);
+pub struct ProblemMetrics {
+    counts: Family<ProblemLabels, Gauge>,
+    health: Family<HealthLabels, Gauge>,
+}
 
 impl ProblemMetrics {
+    fn register(&self, registry: &mut Registry) {
+        let help = "Problems of the cluster, as this node sees them: `shoal status` shows how to mend them";
+        registry.register("problems", help, self.counts.clone());
+        let help = "1 for the state of the cluster as this node sees it: healthy, degraded or failing";
+        registry.register("health", help, self.health.clone());
+    }
+
+    pub fn set_health(&self, health: Health) {
+        for state in Health::ALL {
+            self.health.get_or_create(&HealthLabels { state: state.as_str() }).set((state == health).into());
+        }
+    }
+
     pub fn set(&self, kind: &'static str, count: usize) {
         let count = i64::try_from(count).unwrap_or(i64::MAX);
-        self.0.get_or_create(&ProblemLabels { kind }).set(count);
+        self.counts.get_or_create(&ProblemLabels { kind }).set(count);
     }
 }
 
@@ -274,8 +296,7 @@ impl Metrics {
         );
         tasks.register(&mut registry);
         let problems = ProblemMetrics::default();
-        let help = "Problems of the cluster, as this node sees them: `shoal status` shows how to mend them";
-        registry.register("problems", help, problems.0.clone());
+        problems.register(&mut registry);
         let sent = connections.sent.clone();
         registry.register_collector(Box::new(ObservableCollector(Box::new(move || {
             let mut all = observe();

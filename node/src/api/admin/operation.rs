@@ -10,6 +10,7 @@ use axum::Json;
 use axum::extract::{FromRequest as _, FromRequestParts as _, Request};
 use axum::handler::Handler;
 use axum::response::{IntoResponse as _, Response};
+use control::documents::Mode;
 use control::{Control, Error, Result};
 use futures::future::BoxFuture;
 use node_core::auth::actor::Actor;
@@ -70,6 +71,13 @@ impl<T: Send + 'static, F: Fn(&AdminState) -> T + Copy + Send + Sync + 'static> 
 {
     fn read<'a>(self, admin: &'a AdminRequest, _: &'a mut Request) -> BoxFuture<'a, Result<(T,)>> {
         Box::pin(async move { Ok((self.0(admin),)) })
+    }
+}
+
+/// The route itself decides whether it is a dry run.
+impl Source<(Mode,)> for Mode {
+    fn read<'a>(self, _: &'a AdminRequest, _: &'a mut Request) -> BoxFuture<'a, Result<(Mode,)>> {
+        Box::pin(async move { Ok((self,)) })
     }
 }
 

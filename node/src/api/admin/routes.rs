@@ -1,14 +1,15 @@
 //! The routes below `/api/v1`. The router and the OpenAPI document are both made from this table.
 
 use axum::http::Method;
-use control::access::{accounts, audit, iam, providers, secrets};
-use control::backup::schedule_changes;
+use control::access::{accounts, audit, iam, providers, secrets, sessions};
+use control::backup::{resume, schedule_changes};
 use control::caches::host_names;
+use control::documents::Mode;
 use control::edges::{prefetch_rules, queued_pushes};
 use control::events::EventsQuery;
 use control::imports;
 use control::integrations::{self, IntegrationSettings};
-use control::lifecycle::{self, patterns, policies};
+use control::lifecycle::{self, patterns, policies, retention};
 use control::nodes::support::SupportQuery;
 use control::nodes::{self, join_tokens, layout};
 use control::repositories::{self, quotas, regions, usage};
@@ -23,9 +24,12 @@ use proto::admin::support::SupportReport;
 use proto::admin::upload::{OpenUpload, Uploads};
 use proto::admin::{LeadershipTransferQuery, Node};
 use proto::integration::{Export, Scanner, Webhook};
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 
 use super::openapi::{Content, IAM_RESULT};
-use super::operation::{Body, Endpoint, Path, Query, TopicState, call, handler};
+use super::operation::{Body, Endpoint, Operation, Path, Query, TopicState, call, handler};
 use super::request::AdminState;
 use super::{advisories, backup, events, leadership, support, uploads};
 
@@ -68,6 +72,27 @@ fn put(path: &str, summary: &'static str, endpoint: Endpoint) -> Route {
 
 fn delete(path: &str, summary: &'static str, endpoint: Endpoint) -> Route {
     (Method::DELETE, path.to_owned(), summary, endpoint)
+}
+
+/// Returns the routes of a change of a setting: `path` itself, and its dry run.
+fn change<I, O>(
+    path: &str,
+    summary: &'static str,
+    operation: impl for<'a> Operation<'a, (Mode, I), O>,
+) -> [Route; 2]
+where
+    I: DeserializeOwned + JsonSchema + Send + 'static,
+    O: Serialize + JsonSchema + 'static,
+{
+    let dry_run = "Show what the same request without /dry-run would add, change and drop";
+    [
+        post(path, summary, call(operation, (Mode::Store, Body))),
+        post(&format!("{path}/dry-run"), dry_run, call(operation, (Mode::DryRun, Body))),
+    ]
+}
+
+fn with_changes<const N: usize>(routes: Vec<Route>, changes: [[Route; 2]; N]) -> Vec<Route> {
+    routes.into_iter().chain(changes.into_iter().flatten()).collect()
 }
 
 fn repository_routes() -> Vec<Route> {
@@ -127,7 +152,7 @@ fn image_routes() -> Vec<Route> {
 }
 
 fn lifecycle_routes() -> Vec<Route> {
-    vec![
+    let routes = vec![
         post(
             "/lifecycle",
             "Plan what a lifecycle policy deletes, or apply a plan",
@@ -139,11 +164,14 @@ fn lifecycle_routes() -> Vec<Route> {
         get("/lifecycle/patterns", "List the policies for new repositories", call(patterns::list, Query)),
         post("/lifecycle/patterns", "Set a policy for new repositories", call(patterns::set, Body)),
         delete("/lifecycle/patterns", "Delete a policy for new repositories", call(patterns::remove, Query)),
-    ]
+    ];
+    let changes =
+        [change("/lifecycle/retention", "Set the policy of all repositories of a pattern", retention::set)];
+    with_changes(routes, changes)
 }
 
 fn cache_routes() -> Vec<Route> {
-    vec![
+    let routes = vec![
         get("/caches", "List pull-through caches", call(caches::list, Query)),
         post("/caches", "Cache another registry", call(caches::create, Body)),
         delete("/caches", "End a cache", call(caches::remove, Query)),
@@ -154,7 +182,10 @@ fn cache_routes() -> Vec<Route> {
         get("/credentials", "List logins for other servers", call(credentials::list, Query)),
         post("/credentials", "Store a login for another server", call(credentials::set, Body)),
         delete("/credentials", "Delete a login for another server", call(credentials::remove, Query)),
-    ]
+        get("/caches/show", "Show the settings of a cache", call(caches::changes::show, Query)),
+    ];
+    let changes = [change("/caches/update", "Change some settings of a cache", caches::changes::update)];
+    with_changes(routes, changes)
 }
 
 fn scan_routes() -> Vec<Route> {
@@ -193,9 +224,8 @@ fn scan_routes() -> Vec<Route> {
 }
 
 fn gate_routes() -> Vec<Route> {
-    vec![
+    let routes = vec![
         get("/gates", "List gates", call(gates::list, Query)),
-        post("/gates", "Create or replace a gate", call(gates::set, Body)),
         delete("/gates", "Delete a gate", call(gates::remove, Query)),
         post("/gates/exceptions", "Add or remove an exception", call(gates::set_exception, Body)),
         post(
@@ -205,7 +235,13 @@ fn gate_routes() -> Vec<Route> {
         ),
         get("/gates/check", "Show whether an image may be pulled", call(gates::check, Query).for_robots()),
         get("/gates/keys", "List the public keys of managed signing", call(gates::keys, Query)),
-    ]
+        get("/gates/show", "Show the settings of a gate", call(gates::show, Query)),
+    ];
+    let changes = [
+        change("/gates", "Create or replace a gate", gates::set),
+        change("/gates/update", "Change some conditions of a gate", gates::update),
+    ];
+    with_changes(routes, changes)
 }
 
 fn access_routes() -> Vec<Route> {
@@ -215,6 +251,7 @@ fn access_routes() -> Vec<Route> {
             "Manage users, groups, roles, policies, keys and robots",
             call(iam::call, (Query, Body)).returning(IAM_RESULT),
         ),
+        get("/whoami", "Show who the caller is", call(sessions::whoami, ()).for_robots()),
         get("/teams", "List the teams that the caller leads, or all", call(teams::list, Query)),
         get("/teams/show", "Show a team's usage, quota, findings and robots", call(teams::show, Query)),
         get("/accounts", "List accounts", call(accounts::list, Query)),
@@ -344,26 +381,50 @@ fn edge_routes() -> Vec<Route> {
 }
 
 fn backup_routes() -> Vec<Route> {
-    vec![
+    let routes = vec![
         get("/backup", "Download the metadata", handler(backup::save, Content::File)),
         get("/backup/blobs/{digest}", "Download a blob", handler(backup::blob, Content::File)),
         get("/backup/schedule", "Show the schedule and the last backup", call(schedule_changes::show, ())),
-        post("/backup/schedule", "Set when and where backups are made", call(schedule_changes::set, Body)),
         delete("/backup/schedule", "End scheduled backups", call(schedule_changes::remove, ())),
-    ]
+        get(
+            "/backup/schedule/show",
+            "Show the settings of the schedule",
+            call(schedule_changes::show_settings, ()),
+        ),
+        post(
+            "/backup/resume",
+            "Resume the jobs that a restore has paused",
+            call(resume::resume, Mode::Store),
+        ),
+        post(
+            "/backup/resume/dry-run",
+            "List the jobs that a restore has paused",
+            call(resume::resume, Mode::DryRun),
+        ),
+    ];
+    let changes = [
+        change("/backup/schedule", "Set when and where backups are made", schedule_changes::set),
+        change("/backup/schedule/update", "Change some settings of the schedule", schedule_changes::update),
+    ];
+    with_changes(routes, changes)
 }
 
 fn import_routes() -> Vec<Route> {
-    vec![
+    let routes = vec![
         get("/imports", "List the imports with their progress", call(imports::list, Query)),
-        post("/imports", "Create or replace an import, and start a pass", call(imports::set, Body)),
         delete("/imports", "Remove an import, and keep its images", call(imports::remove, Query)),
         post("/imports/preview", "Show what an import would copy", call(imports::preview, Body)),
         post("/imports/run", "Start a pass", call(imports::run, Body)),
         get("/imports/dead", "List the images that could not be copied", call(imports::refused, Query)),
         post("/imports/verify", "Compare the source with this registry", call(imports::verify, Body)),
         post("/imports/policies", "Translate the policies of the source", call(imports::policies, Body)),
-    ]
+        get("/imports/show", "Show the settings of an import", call(imports::changes::show, Query)),
+    ];
+    let changes = [
+        change("/imports", "Create or replace an import, and start a pass", imports::changes::set),
+        change("/imports/update", "Change some settings of an import", imports::changes::update),
+    ];
+    with_changes(routes, changes)
 }
 
 fn export_routes() -> Vec<Route> {
@@ -377,9 +438,8 @@ fn export_routes() -> Vec<Route> {
 }
 
 fn integration_routes<T: IntegrationSettings>(path: &str) -> Vec<Route> {
-    vec![
+    let routes = vec![
         get(path, "List all with their progress", call(integrations::list::<T>, Query)),
-        post(path, "Create or replace one", call(integrations::set::<T>, Body)),
         delete(path, "Delete one", call(integrations::remove::<T>, Query)),
         post(&format!("{path}/test"), "Contact its server", call(integrations::test::<T>, Body)),
         get(
@@ -387,5 +447,15 @@ fn integration_routes<T: IntegrationSettings>(path: &str) -> Vec<Route> {
             "List the events that it gave up",
             call(integrations::dead_letters::<T>, Query),
         ),
-    ]
+        get(
+            &format!("{path}/show"),
+            "Show the settings of one",
+            call(integrations::changes::show::<T>, Query),
+        ),
+    ];
+    let changes = [
+        change(path, "Create or replace one", integrations::changes::set::<T>),
+        change(&format!("{path}/update"), "Change some settings of one", integrations::changes::update::<T>),
+    ];
+    with_changes(routes, changes)
 }

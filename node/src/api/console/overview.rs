@@ -49,6 +49,7 @@ pub(super) async fn show(request: &PageRequest) -> Result<Response> {
         repositories: repositories.as_ref(),
         findings: findings.as_deref(),
         obstacles: &obstacles,
+        last_health: request.state.monitors.problems.last_health(),
         status: status.as_deref(),
         events: events.as_deref(),
         address: &request.address,

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use super::facts::{ClusterFacts, FailedJob, IncompleteExport, ObservedNode, ScheduledBackups};
+use super::facts::{
+    ClusterFacts, FailedJob, IncompleteExport, IncompleteImport, ObservedNode, ScheduledBackups,
+};
 use super::problem::{Problem, ProblemKind, format_hour};
 use crate::record::NodeKind;
 
@@ -18,11 +20,12 @@ pub(super) fn cluster_problems(facts: &ClusterFacts) -> Vec<Problem> {
         damaged_blobs(facts),
         different_releases(facts),
         old_backup(facts),
+        paused_by_restore(&facts.paused_by_restore),
     ];
     let exports = facts.incomplete_exports.iter().map(incomplete_export);
     let replications =
         facts.incomplete_replications.iter().filter_map(|one| incomplete_replication(one, facts.now_ms));
-    let exports = exports.chain(replications);
+    let exports = exports.chain(replications).chain(facts.incomplete_imports.iter().map(incomplete_import));
     problems.into_iter().flatten().chain(facts.failed_jobs.iter().map(failed_job)).chain(exports).collect()
 }
 
@@ -162,6 +165,33 @@ fn incomplete_export(export: &IncompleteExport) -> Problem {
     }
 }
 
+fn incomplete_import(IncompleteImport { name, registry, refused }: &IncompleteImport) -> Problem {
+    Problem {
+        kind: ProblemKind::IncompleteImport,
+        subject: Some(format!("import/{registry}/{name}")),
+        since_ms: None,
+        summary: format!("images or repositories that the import {name} could not copy: {refused}"),
+        effect: "This registry lacks them, or has older ones.".to_owned(),
+        remedy: "Each pass tries them again. Fix the causes, which this lists:".to_owned(),
+        command: format!("shoal import dead {name} --registry {registry}"),
+    }
+}
+
+fn paused_by_restore(jobs: &[String]) -> Option<Problem> {
+    const MAX_NAMED: usize = 5;
+    let (named, others) = jobs.split_at(jobs.len().min(MAX_NAMED));
+    let others = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
+    (!jobs.is_empty()).then(|| Problem {
+        kind: ProblemKind::PausedByRestore,
+        subject: None,
+        since_ms: None,
+        summary: format!("this cluster was restored, and these jobs wait: {}{others}", named.join(", ")),
+        effect: "They send, copy and delete nothing.".to_owned(),
+        remedy: "In a rehearsal, leave it so. If this cluster replaces the old one:".to_owned(),
+        command: "shoal backup resume".to_owned(),
+    })
+}
+
 fn incomplete_replication(replication: &IncompleteExport, now_ms: u64) -> Option<Problem> {
     /// Age of the oldest waiting image from which the first retries have failed, too.
     const MIN_AGE_MS: u64 = 30_000;
@@ -185,7 +215,7 @@ fn old_backup(facts: &ClusterFacts) -> Option<Problem> {
         subject: None,
         since_ms: Some(deadline_ms),
         summary: format!("no backup was completed since {}", format_hour(last_ms)),
-        effect: "If a majority of the disks is lost, newer images and rights are lost, too.".to_owned(),
+        effect: "If a majority of the disks is lost, newer images and permissions are lost, too.".to_owned(),
         remedy: "`shoal backup status` shows why. Fix the cause, then make a backup:".to_owned(),
         command: "shoal job run backup".to_owned(),
     })

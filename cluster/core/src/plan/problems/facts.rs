@@ -29,6 +29,9 @@ pub struct ClusterFacts {
     pub incomplete_exports: Vec<IncompleteExport>,
     /// Replications that have set images aside. Their names are those of their destinations.
     pub incomplete_replications: Vec<IncompleteExport>,
+    pub incomplete_imports: Vec<IncompleteImport>,
+    /// Names of the jobs that have waited since the cluster was restored.
+    pub paused_by_restore: Vec<String>,
     pub expiring_robots: Vec<ExpiringRobot>,
     pub linked_passwords: Vec<LinkedPassword>,
     pub scanning: ScanningFacts,
@@ -67,6 +70,15 @@ pub struct IncompleteExport {
     pub since_ms: u64,
     /// Repository and error of the last attempt.
     pub reason: String,
+}
+
+/// Import whose last pass could not copy everything.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct IncompleteImport {
+    pub name: String,
+    pub registry: String,
+    /// Number of images and repositories.
+    pub refused: u64,
 }
 
 /// Job whose last run failed.

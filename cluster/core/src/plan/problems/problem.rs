@@ -1,5 +1,6 @@
 //! Description of a problem for people, with its kind for programs.
 
+use proto::admin::Health;
 use proto::day::Day;
 
 const HOUR_MS: u64 = 60 * 60 * 1000;
@@ -21,9 +22,11 @@ pub enum ProblemKind {
     CertificateNotRenewed,
     CertificateIncomplete,
     ClocksApart,
+    PausedByRestore,
     OldBackup,
     FailedJob,
     IncompleteExport,
+    IncompleteImport,
     IncompleteReplication,
     RobotExpires,
     PasswordExpires,
@@ -36,7 +39,7 @@ pub enum ProblemKind {
 }
 
 impl ProblemKind {
-    pub const ALL: [Self; 26] = [
+    pub const ALL: [Self; 28] = [
         Self::NoQuorum,
         Self::DifferentMetadata,
         Self::DamagedBlobs,
@@ -51,9 +54,11 @@ impl ProblemKind {
         Self::CertificateNotRenewed,
         Self::CertificateIncomplete,
         Self::ClocksApart,
+        Self::PausedByRestore,
         Self::OldBackup,
         Self::FailedJob,
         Self::IncompleteExport,
+        Self::IncompleteImport,
         Self::IncompleteReplication,
         Self::RobotExpires,
         Self::PasswordExpires,
@@ -64,6 +69,20 @@ impl ProblemKind {
         Self::OldAdvisories,
         Self::DifferentReleases,
     ];
+
+    /// Returns the best verdict on a cluster that has such a problem.
+    pub fn health(self) -> Health {
+        match self {
+            Self::NoQuorum | Self::DamagedBlobs => Health::Failing,
+            // Reminders: everything works as it was set up.
+            Self::RobotExpires
+            | Self::PasswordExpires
+            | Self::GatePassesUnrated
+            | Self::GatePassesUnsignedJson
+            | Self::DifferentReleases => Health::Healthy,
+            _ => Health::Degraded,
+        }
+    }
 
     /// Returns the name of the kind in metrics and in the API.
     pub fn as_str(self) -> &'static str {
@@ -82,9 +101,11 @@ impl ProblemKind {
             Self::CertificateNotRenewed => "certificate-not-renewed",
             Self::CertificateIncomplete => "certificate-incomplete",
             Self::ClocksApart => "clocks-apart",
+            Self::PausedByRestore => "paused-by-restore",
             Self::OldBackup => "old-backup",
             Self::FailedJob => "failed-job",
             Self::IncompleteExport => "incomplete-export",
+            Self::IncompleteImport => "incomplete-import",
             Self::IncompleteReplication => "incomplete-replication",
             Self::RobotExpires => "robot-expires",
             Self::PasswordExpires => "password-expires",

@@ -365,3 +365,14 @@ fn a_linked_password_is_a_problem_around_its_end_and_from_the_update_on() {
     assert!(!is_problem(75, 15) && is_problem(76, 14) && is_problem(104, -14) && !is_problem(105, -15));
     assert!(is_problem(200, 90), "it works only because its time counts from the update");
 }
+
+#[test]
+fn the_worst_problem_decides_the_health() {
+    let verdict = |change: fn(&mut ClusterFacts)| health(&find(change));
+    assert_eq!(verdict(|_| {}), Health::Healthy);
+    assert_eq!(verdict(|facts| facts.nodes[0].newest_level = 10), Health::Healthy);
+    assert_eq!(verdict(|facts| facts.nodes[0].silent_since_ms = Some(0)), Health::Degraded);
+    assert_eq!(verdict(|facts| facts.paused_by_restore = vec!["backup".to_owned()]), Health::Degraded);
+    assert_eq!(verdict(|facts| facts.has_quorum = false), Health::Failing);
+    assert_eq!(verdict(|facts| (facts.blobs.lost, facts.blobs.overdue) = (1, 1)), Health::Failing);
+}

@@ -1,15 +1,15 @@
-//! `shoal backup schedule`, `status` and `unschedule`: backups that the cluster makes by itself.
+//! `shoal backup schedule`, `update`, `status` and `unschedule`: backups that the cluster makes by itself.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
-use proto::admin::backup::{
-    BackupSchedule, BackupScheduleRequest, BackupScheduleResponse, BackupStatus, BackupTarget, LastBackup,
-};
+use proto::admin::backup::{BackupScheduleResponse, BackupStatus, BackupTarget, LastBackup};
+use serde_json::{Value, json};
 
 use super::bucket::{BucketServerArgs, read_recovery_key};
 use crate::CommonArgs;
 use crate::client::ClientError;
+use crate::commands::setting::{self, ChangeArgs, UnsetArgs};
 use crate::output::{format_time, or_dash, pairs, printable};
 
 const PATH: &str = "backup/schedule";
@@ -18,14 +18,14 @@ const PATH: &str = "backup/schedule";
 pub struct ScheduleArgs {
     /// Directory on the nodes, such as /mnt/backup; bucket, such as `s3://acme-backups/shoal`, also with gs:// and
     /// az://; or repository in another registry, such as `https://registry.example/backups/shoal`
-    #[arg(value_name = "TARGET", value_parser = check_target)]
-    target: String,
+    #[arg(value_name = "TARGET", required = true, value_parser = check_target)]
+    target: Option<String>,
     /// Time between two backups, such as 6h
     #[arg(long, value_name = "TIME", default_value = "24h", value_parser = humantime::parse_duration)]
-    every: Duration,
+    every: Option<Duration>,
     /// Number of backups to keep in the directory or bucket. In another registry, all are kept
-    #[arg(long, value_name = "COUNT", default_value_t = 7, value_parser = clap::value_parser!(u32).range(1..))]
-    keep: u32,
+    #[arg(long, value_name = "COUNT", default_value = "7", value_parser = clap::value_parser!(u32).range(1..))]
+    keep: Option<u32>,
     /// Node that makes the backups, if only one has the directory: its id, or the beginning of the id [default: any]
     #[arg(long, value_name = "NODE", add = crate::complete::node())]
     node: Option<String>,
@@ -42,6 +42,8 @@ pub struct ScheduleArgs {
     #[arg(long)]
     take_over: bool,
     #[command(flatten)]
+    change: ChangeArgs,
+    #[command(flatten)]
     options: CommonArgs,
 }
 
@@ -50,37 +52,44 @@ fn check_target(text: &str) -> Result<String, proto::admin::backup::BackupTarget
     text.parse().map(|_: BackupTarget| text.to_owned())
 }
 
-pub(super) fn set(args: &ScheduleArgs) -> Result<String, ClientError> {
-    let schedule = BackupSchedule {
-        target: args.target.clone(),
-        interval_seconds: args.every.as_secs(),
-        keep: args.keep,
-        node: args.node.clone(),
-        credential: args.credential.clone(),
-        endpoint: args.server.endpoint.clone(),
-        bucket_region: args.server.bucket_region.clone(),
-        machine_role: args.server.machine_role,
-    };
+/// Returns the options as members of [`proto::admin::backup::BackupScheduleRequest`].
+fn options(args: &ScheduleArgs) -> Result<Value, ClientError> {
     let key =
         args.recovery_key_file.as_deref().map(read_recovery_key).transpose().map_err(ClientError::refused)?;
-    let request = BackupScheduleRequest {
-        schedule,
-        take_over: args.take_over,
-        recovery_key: key.map(|key| key.reveal()),
-    };
-    args.options.post(PATH, &request, describe_change)
+    Ok(json!({
+        "target": args.target,
+        "interval_seconds": args.every.map(|every| every.as_secs()),
+        "keep": args.keep,
+        "node": args.node,
+        "credential": args.credential,
+        "endpoint": args.server.endpoint,
+        "bucket_region": args.server.bucket_region,
+        "machine_role": args.server.machine_role,
+        "take_over": args.take_over,
+        "recovery_key": key.map(|key| key.reveal()),
+    }))
+}
+
+pub(super) fn set(args: &ScheduleArgs) -> Result<String, ClientError> {
+    args.change.run(&args.options, PATH, &setting::given(options(args)?), describe_change)
+}
+
+pub(super) fn update(args: &ScheduleArgs, unset: UnsetArgs) -> Result<String, ClientError> {
+    let request = unset.request(None, "", options(args)?)?;
+    args.change.run(&args.options, &format!("{PATH}/update"), &request, describe_change)
 }
 
 fn describe_change(response: &BackupScheduleResponse) -> String {
     let notes = response.notes.iter().map(|note| format!("note: {}\n", printable(note)));
-    let key = response.recovery_key.iter().map(|key| {
-        format!(
-            "\nThis recovery key is shown only once. Keep it outside the cluster and the bucket: without it, no backup \
-             can be restored.\n\n{}\n",
-            printable(key)
-        )
-    });
+    let key = response.recovery_key.as_deref().map(describe_key);
     std::iter::once(table(&response.status)).chain(notes).chain(key).collect()
+}
+
+pub(super) fn describe_key(key: &str) -> String {
+    format!(
+        "\nThis recovery key is shown only once. Keep it outside the cluster and the bucket: without it, no backup can \
+         be restored.\n\n{key}\n"
+    )
 }
 
 pub(super) fn show(options: &CommonArgs) -> Result<String, ClientError> {

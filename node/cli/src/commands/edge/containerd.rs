@@ -15,7 +15,7 @@ use crate::OutputArgs;
 use crate::agent::{FIRST_RESPONSE_TIMEOUT, agent};
 use crate::client::ClientError;
 use crate::error::reason;
-use crate::output::{columns, render};
+use crate::output::{columns, print_document, render};
 use crate::server_url::ServerUrl;
 use crate::text_file::read_login_password;
 use crate::trust_store;
@@ -124,14 +124,14 @@ pub(super) fn run(command: Command) -> Result<String, ClientError> {
         }
         Command::Verify(paths) => {
             let status = read_status(&paths)?;
-            let shown = render(paths.output.output, &status, show);
             let works = |mirror: &RegistryMirror| {
                 !matches!(mirror.access, Access::WrongLogin | Access::NoCache | Access::NoResponse)
             };
             if status.is_read && !status.registries.is_empty() && status.registries.iter().all(works) {
-                return Ok(shown);
+                return Ok(render(paths.output.output, &status, show));
             }
-            Err(ClientError::refused(format!("images are not pulled through a node:\n{shown}")))
+            print_document(paths.output.output, &status);
+            Err(ClientError::refused(format!("images are not pulled through a node:\n{}", show(&status))))
         }
         Command::Uninstall(paths) => {
             let names: Vec<String> = our_files(&paths.dir)?.into_iter().map(|(name, _)| name).collect();

@@ -1,17 +1,21 @@
-//! `shoal import set`, and its dry run.
+//! `shoal import set` and `update`, and their dry runs.
 
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use proto::admin::imports::{ImportInfo, ImportPreview, NewImport, Remark, RepositoryPreview};
+use proto::admin::setting::Changed;
 use proto::import::Import;
+use serde_json::{Value, json};
 
 use super::ImportArgs;
 use crate::client::{Client, ClientError};
 use crate::commands::integration::ImageFilterArgs;
 use crate::commands::registry_args::RegistryArgs;
+use crate::commands::setting::{self, ChangeArgs, UnsetArgs};
 use crate::commands::verification::{remarks, repository_count};
+use crate::confirm::Confirmation;
 use crate::output::{bytes, columns, count, render, warn};
 use crate::progress::StatusLine;
 use crate::text_file::read_password;
@@ -22,8 +26,8 @@ pub struct SetArgs {
     #[arg(value_name = "NAME", add = crate::complete::import())]
     name: String,
     /// Host of the source, or its URL if it has no TLS, such as harbor.example or http://10.0.0.7:5000
-    #[arg(value_name = "REGISTRY")]
-    source: String,
+    #[arg(required = true, value_name = "REGISTRY")]
+    source: Option<String>,
     /// User name in the source; for Amazon ECR, the id of an access key
     #[arg(long, requires = "upstream_password_file", value_name = "NAME")]
     upstream_user: Option<String>,
@@ -62,22 +66,26 @@ pub struct SetArgs {
     /// Also delete tags here that the source deletes, if they were imported and are unchanged; their images go to the trash
     #[arg(long)]
     deletes: bool,
-    /// Only show the sizes, and what would be refused
+    /// Only show how the settings would change; with `set`, also the sizes and what would be refused
     #[arg(long)]
     dry_run: bool,
     /// Wait for the end of the first pass
     #[arg(long, conflicts_with = "dry_run")]
     wait: bool,
     #[command(flatten)]
+    confirmation: Confirmation,
+    #[command(flatten)]
     args: RegistryArgs,
 }
 
-pub(super) fn run(set: SetArgs) -> Result<String, ClientError> {
+/// Runs `update` if there is an `unset`, and otherwise `set`.
+pub(super) fn run(set: SetArgs, unset: Option<UnsetArgs>) -> Result<String, ClientError> {
+    let optional = json!({"url": set.source, "prefix": set.prefix, "rate": set.rate});
     let request = NewImport {
         registry: set.args.registry(),
         name: set.name.clone(),
         settings: Import {
-            url: set.source,
+            url: set.source.unwrap_or_default(),
             address: set.address,
             ecr_region: set.ecr_region,
             credential: set.credential,
@@ -95,17 +103,28 @@ pub(super) fn run(set: SetArgs) -> Result<String, ClientError> {
         realm: set.realm,
         after: None,
     };
-    let (client, format) = (set.args.client()?, set.args.options.output);
-    if set.dry_run {
-        return Ok(render(format, &preview(&client, request)?, describe_preview));
-    }
-    let import: ImportInfo = client.post("imports", &request)?;
+    let (client, change) =
+        (set.args.client()?, ChangeArgs { dry_run: set.dry_run, confirmation: set.confirmation });
+    let changed: Changed<ImportInfo> = match unset {
+        Some(unset) => {
+            let update = unset.request(set.args.registry(), &set.name, options(&request, optional))?;
+            change.send(&client, "imports/update", &update)?
+        }
+        None if set.dry_run => {
+            let difference = change.send::<ImportInfo>(&client, "imports", &request)?.difference;
+            setting::report(&difference);
+            let previewed = Changed { result: preview(&client, request)?, difference };
+            return Ok(render(set.args.options.output, &previewed, |all| describe_preview(&all.result)));
+        }
+        None => change.send(&client, "imports", &request)?,
+    };
+    let import = &changed.result;
     import.notes.iter().for_each(|note| warn(note));
     if set.wait {
         let (client, waiting) = (client.without_progress(), ImportArgs { name: set.name, args: set.args });
         return waiting.report_pass(&waiting.wait_for_pass(&client, import.now_ms)?);
     }
-    Ok(render(format, &import, |ImportInfo { name, settings, .. }| {
+    Ok(change.render(&set.args.options, &changed, |ImportInfo { name, settings, .. }| {
         let next = if settings.is_move() {
             format!(" Clients can use this registry now; end the move with `shoal import finish {name}`.")
         } else {
@@ -113,6 +132,15 @@ pub(super) fn run(set: SetArgs) -> Result<String, ClientError> {
         };
         format!("{name} copies the images of {}: see `shoal import list`.{next}\n", settings.url)
     }))
+}
+
+/// Returns the settings and the login of `request` in one object. `optional` has the members for which the settings do
+/// not show whether they were given.
+fn options(request: &NewImport, optional: Value) -> Value {
+    let mut login = setting::given(json!(request));
+    login.retain(|name, _| !matches!(name.as_str(), "registry" | "name" | "settings"));
+    let parts = [json!(request.settings), optional, login.into()];
+    Value::Object(parts.iter().filter_map(Value::as_object).flat_map(Clone::clone).collect())
 }
 
 /// Reads all pages of a preview, and adds what the quotas of the whole registry refuse.

@@ -5,7 +5,6 @@ use std::sync::Once;
 
 pub(super) use proto::lifecycle::simple_rules::Dialect;
 use proto::lifecycle::simple_rules::{SimpleRules, parse_days};
-use proto::lifecycle::words::describe_document;
 
 use crate::client::ClientError;
 use crate::output::warn;
@@ -66,20 +65,17 @@ impl RuleArgs {
         Ok(self.document(Dialect::Basic))
     }
 
-    fn simple(&self) -> SimpleRules {
+    /// Like [`Self::policy`], but only for a policy from a file.
+    pub(super) fn file(&self) -> Result<Option<String>, ClientError> {
+        Ok(self.policy()?.filter(|_| self.policy.is_some()))
+    }
+
+    pub(super) fn simple(&self) -> SimpleRules {
         let Self { keep_last, untagged_after, expire_unpulled_after, .. } = *self;
         SimpleRules { keep_last, untagged_after, expire_unpulled_after, tags: self.tags.clone() }
     }
 
     fn document(&self, dialect: Dialect) -> Option<String> {
         self.simple().document(dialect)
-    }
-}
-
-/// Shows on standard error the rules that a repository or pattern loses by getting the policy `new`.
-pub(super) fn show_replaced(name: &str, before: Option<&str>, new: &str) {
-    if let Some(before) = before.filter(|before| *before != new) {
-        warn(&format!("the new policy replaces these rules of {name}:"));
-        describe_document(before).lines().for_each(warn);
     }
 }

@@ -4,10 +4,12 @@ use std::io::{self, Write as _};
 use std::time::Duration;
 
 use proto::admin::scan::{ScanOnPush, ScanOnPushPatterns};
+use proto::admin::setting::Changed;
 use proto::admin::vulndb::{UpdateSettings, UpdateStatus};
 
 use crate::client::{Client, ClientError};
 use crate::commands::registry_args::RegistryArgs;
+use crate::commands::setting;
 use crate::commands::vulndb::sources::{self, SourceArgs};
 use crate::commands::vulndb::status::wait_for_update;
 use crate::output::render;
@@ -43,7 +45,9 @@ pub(super) fn enable(enable: EnableArgs) -> Result<String, ClientError> {
         sources::list(&settings.urls)
     );
     let before: UpdateStatus = client.get("advisories/updates")?;
-    let status: UpdateStatus = client.post("advisories/updates", &settings)?;
+    let Changed::<UpdateStatus> { result: status, difference } =
+        client.post("advisories/updates", &settings)?;
+    setting::report(&difference);
     let ScanOnPushPatterns { patterns } = client.get(&args.path("scans/on-push", &[]))?;
     // A change of the settings keeps the operator's choice of repositories.
     let intro = if before.settings.is_some() && !patterns.is_empty() {

@@ -20,6 +20,7 @@ pub fn texts(entry: &AuditEntry) -> [String; 4] {
     let tag = entry.tag.as_ref().map(|tag| format!(":{tag}")).unwrap_or_default();
     let detail = entry.detail.as_deref().unwrap_or_default();
     let on = if resource == "*" { detail.to_owned() } else { format!("{resource}{tag}\n{detail}") };
+    let on = entry.changes.iter().fold(on, |on, change| format!("{on}\n{change}"));
     [author(entry.robot.as_ref().unwrap_or(&entry.principal)), entry.action.clone(), on, entry.source.clone()]
 }
 

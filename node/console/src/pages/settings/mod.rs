@@ -16,6 +16,7 @@ pub mod users;
 pub mod webhooks;
 
 use askama::Template;
+use proto::admin::setting::Difference;
 
 use super::paging::{PAGE_SIZE, Paging};
 use crate::frame::{Frame, NavigationLink};
@@ -154,6 +155,8 @@ pub struct Listing {
     pub tables: Vec<Table>,
     /// Limits of the list.
     pub notes: Vec<String>,
+    /// Effects of the form that was just sent.
+    pub remarks: Vec<String>,
     /// Groups of links that narrow the list: their text, parameter and value.
     choices: &'static [&'static [(&'static str, &'static str, &'static str)]],
     /// Command that lists the same.
@@ -208,6 +211,7 @@ impl ListPage {
             address: topic.link(&frame, &[("do", form.name)]),
             is_current: at == 0,
         };
+        listing.remarks.iter_mut().for_each(|remark| *remark = crate::text::visible(remark));
         listing.command += &settings.command_end();
         Self {
             done: topic.form(&query.done).map(|form| form.done),
@@ -241,7 +245,24 @@ pub struct FormPage {
 /// Effect of a form. The page shows it before the change can be saved.
 pub struct Preview {
     pub summary: Vec<String>,
+    /// Lines of a [`Difference`].
+    pub changes: Vec<String>,
     pub tables: Vec<Table>,
+}
+
+impl Preview {
+    /// Returns the preview of a form that drops something. The command `update` would keep it.
+    pub fn of_loss(difference: &Difference, update: &str) -> Self {
+        let summary = vec![
+            "Nothing is saved yet: this drops some of the present settings.".to_owned(),
+            format!("`{update}` changes only what it names."),
+        ];
+        Self {
+            summary,
+            changes: difference.lines().iter().map(|line| crate::text::visible(line)).collect(),
+            tables: Vec::new(),
+        }
+    }
 }
 
 impl FormPage {

@@ -1,7 +1,8 @@
 //! Lifecycle policies with their preview, and whether tags can move.
 
 use proto::admin::lifecycle::LifecyclePlan;
-use proto::admin::lifecycle_policy::{LifecyclePatterns, LifecyclePolicyInfo};
+use proto::admin::lifecycle_policy::{LifecyclePatterns, LifecyclePolicyInfo, Retention};
+use proto::admin::setting::Changed;
 use proto::lifecycle::words::describe_document;
 use proto::settings::TagMutability;
 
@@ -10,6 +11,7 @@ use super::members::REPOSITORIES;
 use super::table::{Cell, Row, Table, action};
 use super::{Listing, Preview, TopicTexts};
 use crate::pages::PAGE_SIZE;
+use crate::text::visible;
 use crate::text::{count, number, short_digest, size};
 
 const NUMBER: Input = Input::Line("number");
@@ -118,10 +120,12 @@ pub fn listing(
     Listing::new("shoal lifecycle show '*'", tables)
 }
 
-/// Shows what `policy` would do now. `plans` has one entry for each repository.
-pub fn preview(policy: &str, plans: &[(String, LifecyclePlan)], now_ms: u64) -> Preview {
+/// Shows which rules a policy replaces, and what it would do now.
+pub fn preview(planned: &Changed<Retention>, now_ms: u64) -> Preview {
+    let Retention { policy, repositories, accepts_usage_options, .. } = &planned.result;
+    let plans: Vec<_> = repositories.iter().map(|one| (&one.repository, &one.plan)).collect();
     let sum = |value: fn(&LifecyclePlan) -> u64| plans.iter().map(|(_, plan)| value(plan)).sum::<u64>();
-    let mut summary = vec![match plans {
+    let mut summary = vec![match plans[..] {
         [] => "No repository has such a name yet.".to_owned(),
         _ => format!(
             "The first run would delete {} of {} and free {}.",
@@ -131,34 +135,37 @@ pub fn preview(policy: &str, plans: &[(String, LifecyclePlan)], now_ms: u64) -> 
         ),
     }];
     summary.extend(describe_document(policy).lines().map(|line| line.trim().to_owned()));
-    if plans.iter().any(|(_, plan)| !plan.accepts_usage_options) {
+    if !accepts_usage_options {
         summary.push(
             "This registry is strict: ages count from the first push, and images go with all their tags."
                 .to_owned(),
         );
     }
+    let present = repositories.iter().map(|one| (one.repository.as_str(), &one.difference));
+    let differences = [("New repositories", &planned.difference)].into_iter().chain(present);
+    let changes = differences.flat_map(|(name, difference)| {
+        difference.remarks().into_iter().map(move |line| visible(&format!("{name}: {line}")))
+    });
     let decisions =
         plans.iter().flat_map(|(name, plan)| plan.decisions.iter().map(move |decision| (name, decision)));
-    let rows = decisions.filter(|(_, decision)| decision.action != "keep").take(PAGE_SIZE).map(
-        |(name, decision)| {
-            let image = match &decision.tags[..] {
-                [] => format!("{name}@{}", short_digest(&decision.digest)),
-                tags => format!("{name}:{}", tags.join(", ")),
-            };
-            let change = match decision.action.as_str() {
-                "expire" => Cell::badge("bad", "deleted"),
-                "untag" => Cell::badge("warning", "loses tags"),
-                _ => Cell::badge("warning", "archived"),
-            };
-            let cells = vec![
-                Cell::text(image),
-                change,
-                Cell::time(decision.pushed_ms, now_ms),
-                Cell::text(&decision.reason),
-            ];
-            Row { cells, actions: Vec::new() }
-        },
-    );
+    let rows = decisions.take(PAGE_SIZE).map(|(name, decision)| {
+        let image = match &decision.tags[..] {
+            [] => format!("{name}@{}", short_digest(&decision.digest)),
+            tags => format!("{name}:{}", tags.join(", ")),
+        };
+        let change = match decision.action.as_str() {
+            "expire" => Cell::badge("bad", "deleted"),
+            "untag" => Cell::badge("warning", "loses tags"),
+            _ => Cell::badge("warning", "archived"),
+        };
+        let cells = vec![
+            Cell::text(image),
+            change,
+            Cell::time(decision.pushed_ms, now_ms),
+            Cell::text(&decision.reason),
+        ];
+        Row { cells, actions: Vec::new() }
+    });
     let rows: Vec<Row> = rows.collect();
     if sum(|plan| plan.expire + plan.archive + plan.untag) > rows.len() as u64 {
         summary.push(format!(
@@ -167,6 +174,7 @@ pub fn preview(policy: &str, plans: &[(String, LifecyclePlan)], now_ms: u64) -> 
     }
     Preview {
         summary,
+        changes: changes.collect(),
         tables: vec![Table { title: "", columns: &["Image", "Change", "Pushed", "Reason"], rows, empty: "" }],
     }
 }

@@ -85,6 +85,7 @@ pub fn listing(webhooks: &[Integration<Webhook>]) -> Listing {
         let kinds = if kinds.is_empty() { "all".to_owned() } else { kinds.join(", ") };
         let state = match (&webhook.failure, webhook.waits_since_ms) {
             (Some(failure), _) => Cell::marked(failure, &[(true, "bad", "failing")]),
+            _ if webhook.refused > 0 => Cell::badge("warning", format!("{} refused", webhook.refused)),
             (None, Some(_)) => Cell::badge("warning", "sending"),
             (None, None) => Cell::badge("good", "up to date"),
         };

@@ -83,7 +83,7 @@ fn not_granted(policy: Option<&str>, grantee: Option<&AccountId>) -> Error {
         .collect();
     let grants = if grants.is_empty() { "nothing".to_owned() } else { grants.join(", ") };
     Error::Conflict(format!(
-        "there is no such grant; the existing ones are: {grants}. `shoal who-can` shows why a user has a right"
+        "there is no such grant; the existing ones are: {grants}. `shoal who-can` shows why a user has a permission"
     ))
 }
 

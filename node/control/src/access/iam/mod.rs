@@ -17,6 +17,7 @@ mod workload;
 pub(crate) use self::robot::robot_info;
 pub use super::account_query::AccountQuery;
 use super::delegation::Delegation;
+use crate::unmatched;
 use crate::{Control, Error, Result};
 use cluster::StateReader;
 use cluster_core::access::{Caller, Resource};
@@ -28,6 +29,7 @@ use node_core::auth::actor::Actor;
 use proto::admin::iam::{Done, IamCall, IamEntityKind};
 use proto::arn::EntityName;
 use proto::identity::AccountId;
+use proto::identity::RegistryId;
 use proto::policy::action::ActionName;
 use serde::Serialize;
 
@@ -48,7 +50,28 @@ type IamResponse = Result<serde_json::Value>;
 pub async fn call(control: &Control, actor: &Actor, query: AccountQuery, call: IamCall) -> IamResponse {
     let account = query.account_or_own(actor)?;
     let actor = actor.clone().with_target(call.detail().map(str::to_owned));
-    dispatch(&IamRequest { control, actor, account }, call).await
+    let (iam, patterns) = (IamRequest { control, actor, account }, granted_patterns(&call));
+    let mut response = dispatch(&iam, call).await?;
+    if !patterns.is_empty() {
+        let registry = RegistryId { account: iam.account, region: control.default_registry().region.clone() };
+        let notes = unmatched::notes(control, &iam.actor, &registry, &patterns);
+        if let Some(members) = response.as_object_mut().filter(|_| !notes.is_empty()) {
+            members.insert("notes".to_owned(), notes.into());
+        }
+    }
+    Ok(response)
+}
+
+/// Returns the repositories of the own account on which a call gives permissions.
+fn granted_patterns(call: &IamCall) -> Vec<String> {
+    match call {
+        IamCall::Grant(grant) if grant.owner.is_none() => vec![grant.repositories.to_string()],
+        IamCall::GrantWorkload(grant) => vec![grant.repositories.to_string()],
+        IamCall::CreateRobotToken { grants, .. } | IamCall::TransferRobotToken { grants, .. } => {
+            grants.iter().map(|grant| grant.repositories.to_string()).collect()
+        }
+        _ => Vec::new(),
+    }
 }
 
 async fn dispatch(iam: &IamRequest<'_>, call: IamCall) -> IamResponse {

@@ -205,7 +205,7 @@ pub(super) async fn transfer(
     team: Option<GrantPattern>,
     mut grants: Vec<RobotGrant>,
 ) -> IamResponse {
-    const NO_GRANTS: &str = "this token is not limited by grants, but a team's robot must be: give it rights with --pull, --push or --admin";
+    const NO_GRANTS: &str = "this token is not limited by grants, but a team's robot must be: give it permissions with --pull, --push or --admin";
     let (id, token) = find(iam, user, id_or_name).await?;
     if grants.is_empty() {
         let present = token.policy.as_deref().and_then(Grant::only_ones_in);
@@ -215,7 +215,7 @@ pub(super) async fn transfer(
             robot_owner::grant_beyond_user(iam, &token, &present)?
         {
             return Err(Error::Conflict(format!(
-                "no grant gives its user {right} on {repositories}, so the robot would gain that: name the rights that it should have, such as --{right} '{repositories}'"
+                "no grant gives its user {right} on {repositories}, so the robot would gain that: name the permissions that it should have, such as --{right} '{repositories}'"
             )));
         }
         let present = present.into_iter();

@@ -138,7 +138,7 @@ pub(super) async fn authorize_for_team(
     if let Some(grant) = grants.iter().find(|grant| !team.includes(grant.repositories.as_str())) {
         let outside = &grant.repositories;
         return Err(Error::Invalid(format!(
-            "{outside} does not belong to the team {team}: give the robot rights within the team, such as --push '{team}'"
+            "{outside} does not belong to the team {team}: give the robot permissions within the team, such as --push '{team}'"
         )));
     }
     if is_lead(iam, team, grants)? {
@@ -149,7 +149,7 @@ pub(super) async fn authorize_for_team(
     }
     if grants.is_empty() {
         return Err(Error::invalid(
-            "a team's robot needs rights in place of a policy: give --pull, --push or --admin",
+            "a team's robot needs permissions in place of a policy: give --pull, --push or --admin",
         ));
     }
     iam.control.require_level(format_level::TEAMS).await

@@ -29,7 +29,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::account_query::AccountQuery;
-use crate::documents::{Document, Stored, stored_as_json};
+use crate::documents::{Document, Fields, Format, Stored, field, fingerprint, stored_as_json};
 use crate::random::random;
 use crate::{Control, Error, Result};
 
@@ -44,6 +44,12 @@ impl Document for StoredProvider {
     const NOUN: &'static str = "provider";
     /// All providers of an account are read for each new token.
     const MAX_COUNT: usize = 1000;
+    const FIELDS: Fields = &[&[
+        field("client-secret", "/client/secret").shown_as(Format::Secret),
+        field("sessions", "/generation").shown_as(Format::Secret),
+        field("keys", "/keys").shown_as(Format::With(|key| Some(fingerprint(&key.to_string())))),
+        field("issuer-ca", "/ca_certificates").shown_as(Format::With(|pem| pem.as_str().map(fingerprint))),
+    ]];
 
     stored_as_json!();
 }

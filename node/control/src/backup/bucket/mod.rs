@@ -24,7 +24,7 @@ pub use stored::{StoredBackup, StoredBlobs, list_backups};
 const ENCRYPTION_OWNER: &str = "recovery key";
 
 /// Returns the client for the bucket of a schedule. Its credential belongs to the registry `registry_id`.
-async fn open(
+pub(super) async fn open(
     registry: &Registry,
     registry_id: &RegistryId,
     schedule: &BackupSchedule,

@@ -18,6 +18,7 @@ use proto::settings::{Mutability, matches_wildcards};
 use super::setting::{Password, Setting};
 use crate::access::iam::{self, AccountQuery, adoption};
 use crate::access::resource_policies::{self, Lockout};
+use crate::documents::Mode;
 use crate::lifecycle::policies;
 use crate::repositories::settings::set_mutability;
 use crate::{Control, Error, Result, caches, gates};
@@ -112,9 +113,14 @@ pub(super) async fn store(
                 scan: Some(ScanCondition { severity: Some(severity), ..ScanCondition::default() }),
                 ..Gate::default()
             };
-            gates::set(control, actor, NewGate { registry: named_registry, pattern: item.to_owned(), gate })
-                .await
-                .map(drop)
+            gates::set(
+                control,
+                actor,
+                Mode::Store,
+                NewGate { registry: named_registry, pattern: item.to_owned(), gate },
+            )
+            .await
+            .map(drop)
         }
         Setting::Cache(upstream) => {
             let (allow, deny, prefix) = (Vec::new(), Vec::new(), Some(item.to_owned()));

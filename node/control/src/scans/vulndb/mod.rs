@@ -18,6 +18,7 @@ use cluster_core::state;
 use macros::boxed;
 use node_core::auth::actor::Actor;
 use outgoing::Url;
+use proto::admin::setting::Changed;
 use proto::admin::vulndb::{UpdateRequest, UpdateSettings, UpdateStatus};
 use proto::advisory_source::SourceUrls;
 use proto::settings::DocumentId;
@@ -44,7 +45,11 @@ pub async fn show(control: &Control, actor: &Actor) -> Result<UpdateStatus> {
 
 /// Switches the updates on or changes their settings, and starts one.
 #[boxed]
-pub async fn enable(control: &Control, actor: &Actor, settings: UpdateSettings) -> Result<UpdateStatus> {
+pub async fn enable(
+    control: &Control,
+    actor: &Actor,
+    settings: UpdateSettings,
+) -> Result<Changed<UpdateStatus>> {
     actor.require_on_cluster(Action::ManageCluster)?;
     check(&settings)?;
     if state::node::level(&control.metadata.read().await?)? < format_level::ADVISORY_UPDATES {
@@ -80,21 +85,23 @@ pub async fn update(control: &Control, actor: &Actor, request: UpdateRequest) ->
         Ok(stored)
     })
     .await
+    .map(|changed| changed.result)
 }
 
 async fn change(
     control: &Control,
     actor: &Actor,
     change: impl Fn(Option<StoredUpdates>) -> Result<StoredUpdates>,
-) -> Result<UpdateStatus> {
-    control.documents(actor, control.default_registry()).update(&DocumentId::singleton(), change).await?;
+) -> Result<Changed<UpdateStatus>> {
+    let documents = control.documents(actor, control.default_registry());
+    let difference = documents.update(&DocumentId::singleton(), change).await?.difference;
     // After a failed run, the job would wait for its next attempt.
     if state::job::job(&control.metadata.read().await?, &Job::Vulndb)?.is_some_and(|job| job.failures > 0) {
         control
             .propose(Command::Job(Box::new(JobCommand { job: Job::Vulndb, change: JobChange::Request })))
             .await?;
     }
-    status(&control.metadata.read().await?)
+    Ok(Changed { result: status(&control.metadata.read().await?)?, difference })
 }
 
 fn check(settings: &UpdateSettings) -> Result<()> {

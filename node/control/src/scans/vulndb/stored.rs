@@ -16,7 +16,7 @@ use proto::identity::RegistryId;
 use proto::settings::DocumentId;
 use serde::{Deserialize, Serialize};
 
-use crate::documents::{Document, stored_as_json};
+use crate::documents::{Document, Fields, Format, field, stored_as_json};
 use crate::job_run::clock::due_ms;
 
 /// Name under which the server of OSV is checked as long as no ecosystem is needed.
@@ -254,6 +254,14 @@ pub(crate) fn due_request(
 impl Document for StoredUpdates {
     const KIND: RegistryDocument = RegistryDocument::Vulndb;
     const NOUN: &'static str = "update schedule";
+    const FIELDS: Fields = &[&[
+        field("every", "/interval_seconds").shown_as(Format::Seconds),
+        field("ecosystem", "/ecosystems"),
+    ]];
+
+    fn compared(&self, _: &DocumentId) -> serde_json::Value {
+        serde_json::json!(self.settings)
+    }
 
     stored_as_json!();
 

@@ -1,6 +1,7 @@
 //! `/settings/gates`.
 
-use ::console::pages::settings::{FilledForm, Listing, Outcome, gates as page};
+use ::console::pages::settings::{FilledForm, Listing, Outcome, Preview, gates as page};
+use control::documents::Mode;
 use control::gates::{self, GateQuery};
 use control::{Error, Result};
 use node_core::telemetry::log::now_ms;
@@ -9,18 +10,18 @@ use proto::finding::Severity;
 use proto::gate::{ExceptionTarget, FailMode, Gate, ScanCondition, SignatureCondition, TrustedKey};
 use serde::de::DeserializeOwned;
 
-use super::{Change, PageRequest, parse};
+use super::{Change, PageRequest, parse, previewing};
 
 pub(super) async fn list(request: &PageRequest) -> Result<Listing> {
     let query = GateQuery { registry: request.registry_name(), pattern: None };
     Ok(page::listing(&gates::list(request.control(), &request.actor, query).await?.gates, now_ms()))
 }
 
-pub(super) async fn change(request: &PageRequest, form: &FilledForm) -> Result<Change> {
+pub(super) async fn change(request: &PageRequest, form: &FilledForm, is_previewed: bool) -> Result<Change> {
     let (control, actor) = (request.control(), &request.actor);
     let (registry, pattern) = (request.registry_name(), form.get("pattern").to_owned());
-    let gates = match form.form.name {
-        "set" => gates::set(control, actor, NewGate { registry, pattern, gate: gate(form)? }).await,
+    match form.form.name {
+        "set" => return set(request, NewGate { registry, pattern, gate: gate(form)? }, is_previewed).await,
         "delete" => gates::remove(control, actor, GateQuery { registry, pattern: Some(pattern) }).await,
         change => {
             let (target, terms) = (target(form)?, (change == "except").then(|| terms(form)).transpose()?);
@@ -28,10 +29,23 @@ pub(super) async fn change(request: &PageRequest, form: &FilledForm) -> Result<C
                 .await
         }
     }?;
-    let title = "The gate is saved, but does not work yet".to_owned();
-    Ok(gates.warning.map_or(Change::Done, |text| {
-        Change::Show(Outcome { title, text, is_good: false, notes: Vec::new(), values: Vec::new() })
-    }))
+    Ok(Change::Done)
+}
+
+async fn set(request: &PageRequest, new: NewGate, is_previewed: bool) -> Result<Change> {
+    if !is_previewed {
+        let planned = gates::set(request.control(), &previewing(request), Mode::DryRun, new.clone()).await?;
+        if planned.difference.needs_confirmation {
+            return Ok(Change::Preview(Preview::of_loss(&planned.difference, "shoal gate update")));
+        }
+    }
+    let changed = gates::set(request.control(), &request.actor, Mode::Store, new).await?;
+    let (title, notes) =
+        ("The gate is saved, but does not work yet".to_owned(), changed.difference.remarks());
+    Ok(match changed.result.warning {
+        Some(text) => Change::Show(Outcome { title, text, is_good: false, notes, values: Vec::new() }),
+        None => Change::Saved(notes),
+    })
 }
 
 /// Parses the option of a list, which has its name in the API.

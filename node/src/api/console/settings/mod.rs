@@ -25,6 +25,7 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use control::access::iam::{self, AccountQuery};
 use control::{Error, Result};
+use node_core::auth::actor::Actor;
 use proto::admin::iam::{Done, IamCall};
 use serde::de::DeserializeOwned;
 
@@ -40,6 +41,8 @@ const OWN_ACCOUNT: AccountQuery = AccountQuery { account: None };
 enum Change {
     /// The browser returns to the list.
     Done,
+    /// The list appears with these remarks about the change.
+    Saved(Vec<String>),
     Show(Outcome),
     /// Nothing has changed yet.
     Preview(Preview),
@@ -60,15 +63,25 @@ pub(super) fn open_first(request: &PageRequest) -> Response {
 }
 
 pub(super) async fn list(request: &PageRequest, topic: Topic) -> Result<Response> {
+    list_after(request, topic, request.query.get("done"), Vec::new()).await
+}
+
+/// `done` is the name of the form that was just sent.
+async fn list_after(
+    request: &PageRequest,
+    topic: Topic,
+    done: &str,
+    remarks: Vec<String>,
+) -> Result<Response> {
     let parameters = &request.query;
     let kept = if topic == Topic::Audit { &audit::PARAMETERS[..] } else { &[] };
     let query = ListQuery {
         text: parameters.get("q").trim().to_owned(),
         start: parameters.get("after").parse::<u16>().unwrap_or_default().into(),
-        done: parameters.get("done").to_owned(),
+        done: done.to_owned(),
         kept: kept.iter().map(|name| (*name, parameters.get(name).to_owned())).collect(),
     };
-    let listing: Listing = match topic {
+    let mut listing: Listing = match topic {
         Topic::Members => members::list(request).await,
         Topic::Robots => robots::list(request).await,
         Topic::Retention => retention::list(request, &query).await,
@@ -80,6 +93,7 @@ pub(super) async fn list(request: &PageRequest, topic: Topic) -> Result<Response
         Topic::Quotas => quotas::list(request).await,
         Topic::Audit => audit::list(request, &query).await,
     }?;
+    listing.remarks = remarks;
     Ok(reply::html(StatusCode::OK, render(&ListPage::new(frame(request, topic), listing, query))))
 }
 
@@ -100,21 +114,28 @@ pub(super) async fn submit(
     sent: &Parameters,
 ) -> Result<Response> {
     let form = form.fill(|name| sent.find(name));
+    // The user has seen the preview of exactly these values.
+    let is_previewed = sent.get("previewed") == form.command();
     let result = match topic {
         Topic::Members => members::change(request, &form).await,
         Topic::Robots => robots::change(request, &form).await,
-        Topic::Retention => retention::change(request, &form, sent.get("previewed") == form.command()).await,
+        Topic::Retention => retention::change(request, &form, is_previewed).await,
         Topic::Users => users::change(request, &form).await,
         Topic::Groups => groups::change(request, &form).await,
-        Topic::Gates => gates::change(request, &form).await,
+        Topic::Gates => gates::change(request, &form, is_previewed).await,
         Topic::Caches => caches::change(request, &form).await,
-        Topic::Webhooks => webhooks::change(request, &form).await,
+        Topic::Webhooks => webhooks::change(request, &form, is_previewed).await,
         Topic::Quotas => quotas::change(request, &form).await,
         Topic::Audit => Err(NO_SUCH_CHANGE),
     };
     let frame = frame(request, topic);
     Ok(match result {
-        Ok(Change::Done) => reply::redirect(&topic.link(&frame.frame, &[("done", form.form.name)])),
+        Ok(Change::Saved(remarks)) if !remarks.is_empty() => {
+            list_after(request, topic, form.form.name, remarks).await?
+        }
+        Ok(Change::Done | Change::Saved(_)) => {
+            reply::redirect(&topic.link(&frame.frame, &[("done", form.form.name)]))
+        }
         Ok(Change::Show(outcome)) => reply::html(StatusCode::OK, render(&OutcomePage::new(frame, outcome))),
         Ok(Change::Preview(preview)) => {
             reply::html(StatusCode::OK, render(&FormPage::new(frame, form, None, Some(preview))))
@@ -142,5 +163,19 @@ async fn call<T: DeserializeOwned>(request: &PageRequest, call: IamCall) -> Resu
 }
 
 async fn change_account(request: &PageRequest, change: IamCall) -> Result<Change> {
-    call(request, change).await.map(|Done {}| Change::Done)
+    call(request, change).await.map(|WithNotes { result: Done {}, notes }| Change::Saved(notes))
+}
+
+/// Response to a call that gives permissions.
+#[derive(serde::Deserialize)]
+struct WithNotes<T> {
+    #[serde(flatten)]
+    result: T,
+    #[serde(default)]
+    notes: Vec<String>,
+}
+
+/// Returns the caller for a preview, which the audit log must not show as a change.
+fn previewing(request: &PageRequest) -> Actor {
+    request.actor.with_detail("dry run")
 }

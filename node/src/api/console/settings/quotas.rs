@@ -21,5 +21,7 @@ pub(super) async fn change(request: &PageRequest, form: &FilledForm) -> Result<C
     let limit = (form.form.name != "reset").then(|| proto::size::parse(form.get("limit")));
     let quota = NewQuota { name: name.to_owned(), limit: limit.transpose().map_err(Error::invalid)? };
     let query = QuotaQuery { registry: request.registry_name(), repository: form.optional("repositories") };
-    quotas::set(request.control(), &request.actor, query, quota).await.map(|_| Change::Done)
+    quotas::set(request.control(), &request.actor, query, quota)
+        .await
+        .map(|changed| Change::Saved(changed.difference.remarks()))
 }

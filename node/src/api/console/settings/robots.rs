@@ -5,7 +5,7 @@ use control::Result;
 use node_core::telemetry::log::now_ms;
 use proto::admin::iam::{IamCall, RobotGrant, RobotTokenInfo, RobotTokens};
 
-use super::{Change, PageRequest, call, change_account, parse, parse_optional};
+use super::{Change, PageRequest, WithNotes, call, change_account, parse, parse_optional};
 
 const DAY_SECONDS: u64 = 24 * 60 * 60;
 
@@ -34,6 +34,8 @@ pub(super) async fn change(request: &PageRequest, form: &FilledForm) -> Result<C
         }],
         ttl_seconds: parse_optional(form, "days")?.map(|days: u64| days.saturating_mul(DAY_SECONDS)),
     };
-    let token = call(request, create).await?;
-    Ok(Change::Show(robots::created(form.get("name"), &token, &request.address, now_ms())))
+    let WithNotes { result: token, notes } = call(request, create).await?;
+    let mut outcome = robots::created(form.get("name"), &token, &request.address, now_ms());
+    outcome.notes.extend(notes);
+    Ok(Change::Show(outcome))
 }

@@ -1,19 +1,20 @@
 //! `/settings/webhooks`.
 
-use ::console::pages::settings::{FilledForm, Listing, Outcome, webhooks};
+use ::console::pages::settings::{FilledForm, Listing, Outcome, Preview, webhooks};
 use control::Result;
-use control::integrations::{self, RegistryQuery};
+use control::documents::Mode;
+use control::integrations::{self, RegistryQuery, changes};
 use proto::admin::integration::{CreateIntegration, IntegrationRef};
 use proto::integration::{EventFormat, ImageFilter, Webhook};
 
-use super::{Change, PageRequest, parse_optional};
+use super::{Change, PageRequest, parse_optional, previewing};
 
 pub(super) async fn list(request: &PageRequest) -> Result<Listing> {
     let query = RegistryQuery { registry: request.registry_name() };
     Ok(webhooks::listing(&integrations::list(request.control(), &request.actor, query).await?.integrations))
 }
 
-pub(super) async fn change(request: &PageRequest, form: &FilledForm) -> Result<Change> {
+pub(super) async fn change(request: &PageRequest, form: &FilledForm, is_previewed: bool) -> Result<Change> {
     let (control, actor) = (request.control(), &request.actor);
     let (registry, name) = (request.registry_name(), form.get("name").to_owned());
     match form.form.name {
@@ -26,22 +27,31 @@ pub(super) async fn change(request: &PageRequest, form: &FilledForm) -> Result<C
             .await
             .map(|_| Change::Done),
         _ => {
-            let created = integrations::set(
-                control,
-                actor,
-                CreateIntegration {
-                    registry,
-                    name,
-                    settings: webhook(form),
-                    team: parse_optional(form, "team")?,
-                },
-            )
-            .await?;
-            Ok(created
-                .secret
-                .map_or(Change::Done, |secret| Change::Show(webhooks::created(form.get("name"), secret))))
+            let team = parse_optional(form, "team")?;
+            set(request, CreateIntegration { registry, name, settings: webhook(form), team }, is_previewed)
+                .await
         }
     }
+}
+
+async fn set(request: &PageRequest, new: CreateIntegration<Webhook>, is_previewed: bool) -> Result<Change> {
+    if !is_previewed {
+        let planned =
+            changes::set(request.control(), &previewing(request), Mode::DryRun, new.clone()).await?;
+        if planned.difference.needs_confirmation {
+            let mut preview = Preview::of_loss(&planned.difference, "shoal webhook update");
+            let reminder = "Enter the Authorization header again before you save.";
+            preview.summary.extend(new.settings.authorization.map(|_| reminder.to_owned()));
+            return Ok(Change::Preview(preview));
+        }
+    }
+    let name = new.name.clone();
+    let changed = changes::set(request.control(), &request.actor, Mode::Store, new).await?;
+    let notes = changed.difference.remarks();
+    Ok(match changed.result.secret {
+        Some(secret) => Change::Show(Outcome { notes, ..webhooks::created(&name, secret) }),
+        None => Change::Saved(notes),
+    })
 }
 
 fn webhook(form: &FilledForm) -> Webhook {

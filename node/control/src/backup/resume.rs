@@ -1,0 +1,73 @@
+//! Resumes the jobs that a restore has paused (`cluster_core::state::migration`).
+
+use cluster::StateReader;
+use cluster_core::access::Action;
+use cluster_core::command::{Command, JobChange, JobCommand};
+use cluster_core::record::Job;
+use cluster_core::state;
+use macros::boxed;
+use node_core::auth::actor::Actor;
+use node_core::registry::RegistryResult;
+use proto::admin::backup::{BackupScheduleRequest, BackupTarget, Resumed};
+
+use super::schedule::CurrentSchedule;
+use super::schedule_changes;
+use crate::documents::Mode;
+use crate::{Control, Result};
+
+/// Returns the jobs that have waited since the restore. Those that a person has paused are not among them.
+pub(crate) fn waiting_jobs(reader: &StateReader) -> RegistryResult<Vec<Job>> {
+    let has_old_schedule = CurrentSchedule::read(reader)?.is_some_and(|schedule| !schedule.is_own);
+    let mut waiting = Vec::new();
+    for kind in Job::KINDS_PAUSED_BY_RESTORE {
+        for job in state::job::jobs_with_prefix(reader, kind, None, usize::MAX)?.items {
+            let record = state::job::job(reader, &job)?.unwrap_or_default();
+            if record.is_paused_by_restore || job == Job::Backup && has_old_schedule && !record.is_paused {
+                waiting.push(job);
+            }
+        }
+    }
+    Ok(waiting)
+}
+
+/// Lets this cluster take the place of the one from which it was restored. Can be repeated.
+#[boxed]
+pub async fn resume(control: &Control, actor: &Actor, mode: Mode) -> Result<Resumed> {
+    actor.require_on_cluster(Action::ManageCluster)?;
+    control.refuse_on_edge()?;
+    let (jobs, mut resumed) = (waiting_jobs(&control.metadata.read().await?)?, Resumed::default());
+    if mode == Mode::DryRun {
+        return Ok(Resumed { jobs: jobs.iter().map(Job::to_string).collect(), ..resumed });
+    }
+    // Backups are last, so that no later error loses a new recovery key.
+    for job in jobs.iter().filter(|job| **job != Job::Backup) {
+        let command = JobCommand { job: job.clone(), change: JobChange::Pause(false) };
+        control.propose(Command::Job(Box::new(command))).await?;
+        resumed.jobs.push(job.to_string());
+    }
+    let current = CurrentSchedule::read(&control.metadata.read().await?)?;
+    if let Some(current) = current.filter(|_| jobs.contains(&Job::Backup)) {
+        let mut schedule = current.stored.schedule;
+        // The node that made the backups is gone. While there is only one, there is no doubt which takes its place.
+        if state::node::nodes(&control.metadata.read_local()?)?.len() == 1 {
+            schedule.node = schedule.node.map(|_| control.this_node().to_string());
+        }
+        let take_over = matches!(schedule.target.parse(), Ok(BackupTarget::Bucket(_)));
+        match schedule_changes::set(
+            control,
+            actor,
+            mode,
+            BackupScheduleRequest { schedule, take_over, recovery_key: None },
+        )
+        .await
+        {
+            Ok(changed) => {
+                resumed.recovery_key = changed.result.recovery_key;
+                resumed.jobs.push(Job::Backup.to_string());
+            }
+            Err(error) => resumed.backup_failure = Some(error.to_string()),
+        }
+    }
+    tracing::info!(jobs = resumed.jobs.len(), by = actor.author().name, "jobs resumed after a restore");
+    Ok(resumed)
+}

@@ -1,0 +1,93 @@
+//! Shows and updates the settings of one cache.
+
+use macros::boxed;
+use node_core::auth::actor::Actor;
+use node_core::registry::credential::{self, StoredCredential};
+use outgoing::Login;
+use proto::admin::caches::CacheInfo;
+use proto::admin::setting::{Changed, SettingUpdate, ShownSetting};
+use proto::ecr::OperationName as Ecr;
+use proto::upstream::cache_prefix;
+use serde::Deserialize;
+
+use super::rules::{CacheRule, delete_own_credential};
+use super::{NOT_FOUND, cache_credential_id, cache_info, rule_error, seal_login};
+use crate::documents::{Mode, SettingQuery, retry, take_input};
+use crate::{Control, Error, Result};
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct CacheSettings {
+    upstream: String,
+    upstream_prefix: Option<String>,
+    credential: Option<String>,
+    tag_ttl_seconds: Option<u64>,
+    allow: Vec<String>,
+    deny: Vec<String>,
+}
+
+#[boxed]
+pub async fn show(control: &Control, actor: &Actor, query: SettingQuery) -> Result<ShownSetting> {
+    let registry =
+        control.authorize_registry(actor, query.registry.as_deref(), Ecr::DescribePullThroughCacheRules)?;
+    let documents = control.documents(actor, &registry);
+    let id =
+        documents.stored_prefix::<CacheRule>(&cache_prefix(&query.name).map_err(Error::invalid)?).await?;
+    Ok(documents.edit::<CacheRule>(&id).await?.existing(NOT_FOUND)?.show())
+}
+
+/// The changes may also have `user` and `password`, a new login for the upstream registry.
+#[boxed]
+pub async fn update(
+    control: &Control,
+    actor: &Actor,
+    mode: Mode,
+    mut update: SettingUpdate,
+) -> Result<Changed<CacheInfo>> {
+    let registry =
+        control.authorize_registry(actor, update.registry.as_deref(), Ecr::UpdatePullThroughCacheRule)?;
+    control.refuse_on_edge()?;
+    let prefix = cache_prefix(&update.name).map_err(Error::invalid)?;
+    let (documents, own) = (control.documents(actor, &registry).in_mode(mode), cache_credential_id(&prefix)?);
+    let id = documents.stored_prefix::<CacheRule>(&prefix).await?;
+    let login = match (take_input(&mut update, "user")?, take_input(&mut update, "password")?) {
+        (Some(user), Some(password)) if !update.changes.contains_key("credential") => {
+            // The permission for credentials.
+            actor.require(Ecr::CreatePullThroughCacheRule, &registry)?;
+            update.changes.insert("credential".to_owned(), own.to_string().into());
+            let realm = documents.find::<StoredCredential>(&own).await?.and_then(|stored| stored.value.realm);
+            Some(Login { user, password, realm })
+        }
+        (None, None) => None,
+        _ => return Err(Error::invalid("give either a user with a password, or the name of a credential")),
+    };
+    retry(|| async {
+        let edit = documents.edit::<CacheRule>(&id).await?;
+        let present = edit.present.as_ref().ok_or(NOT_FOUND)?;
+        let (old, new): (CacheSettings, CacheSettings) =
+            (edit.parse(edit.compared.clone())?, edit.patched(&update)?);
+        if (&new.upstream, &new.upstream_prefix) != (&old.upstream, &old.upstream_prefix) {
+            return Err(Error::invalid("a cache keeps its upstream registry: remove it, and add a new one"));
+        }
+        let (mut rule, mut of_login) = (present.clone(), Vec::new());
+        rule.set_options(new.tag_ttl_seconds, new.allow, new.deny)?;
+        if new.credential != old.credential {
+            let name = new.credential.map(|name| name.parse()).transpose().map_err(Error::invalid)?;
+            let arn = name.map(|name| credential::arn(&registry, &name));
+            if let Some(arn) = arn.as_ref().filter(|_| login.is_none()) {
+                let checked = control.registry.check_cache_credential(&registry, &rule.url(), arn).await;
+                checked.map_err(|error| rule_error(&prefix, error))?;
+            }
+            rule.set("credentialArn", arn);
+        }
+        if let Some(login) = login.clone() {
+            let sealed = seal_login(control, &registry, &own, new.upstream, login).await?;
+            of_login = documents.put(&own, sealed).await?.difference.changes;
+        }
+        let mut stored = edit.store(rule).await?;
+        delete_own_credential(&documents, present).await?;
+        stored.difference.changes.extend(of_login);
+        Ok(Changed { result: cache_info(&stored), difference: stored.difference })
+    })
+    .await
+}

@@ -1,0 +1,137 @@
+//! A gate as a stored setting: its checks, its fields, and what an update of some of them implies for the others.
+
+use cluster_core::record::RegistryDocument;
+use node_core::registry::gate::{PublicKey, TrustRoot};
+use proto::finding::Severity;
+use proto::gate::{Exception, Gate, MAX_GATES, ScanCondition, TrustedIdentity, TrustedKey};
+use proto::settings::DocumentId;
+use serde::Deserialize as _;
+use serde_json::{Value, json};
+
+use crate::documents::{Document, Fields, Format, field, fingerprint};
+use crate::{Error, Result};
+
+/// Member of a compared gate from before format level 15. It stands in place of `uses_roles`, which people do not set.
+const UNSIGNED_JSON: &str = "passes_unsigned_json";
+
+/// Pulls are refused while a gate that applies to them cannot be read.
+impl Document for Gate {
+    const KIND: RegistryDocument = RegistryDocument::Gate;
+    const NOUN: &'static str = "gate";
+    const MAX_COUNT: usize = MAX_GATES;
+    const FIELDS: Fields = &[&[
+        field("mode", "/mode"),
+        field("scan", "/scan").shown_as(Format::Condition),
+        field("severity", "/scan/severity").shown_as(Format::With(|value| severity(value, "any"))),
+        field("fixed", "/scan/only_fixed"),
+        field("exploited", "/scan/only_exploited"),
+        field("epss", "/scan/min_epss"),
+        field("unrated", "/scan/unrated").shown_as(Format::With(|value| severity(value, "ignore"))),
+        field("max-age", "/scan/max_age_days").shown_as(Format::With(|days| Some(format!("{days} days")))),
+        field("fail-open", "/fail").shown_as(Format::With(|mode| (mode == "open").then(|| "yes".to_owned()))),
+        field("key", "/signatures/keys").shown_as(Format::With(key)),
+        field("subject", "/signatures/identities").shown_as(Format::With(identity)),
+        field("trusted-root", "/signatures/trusted_root")
+            .shown_as(Format::With(|root| root.as_str().map(fingerprint))),
+        field("signatures", "/signatures/needed").shown_as(Format::Minimum),
+        field("exception", "/exceptions").shown_as(Format::With(exception)),
+    ]];
+
+    fn compared(&self, _: &DocumentId) -> Value {
+        let mut gate = Gate { uses_roles: false, ..self.clone() };
+        if let Some(scan) = gate.scan.as_mut().filter(|scan| scan.severity.is_some()) {
+            scan.unrated.get_or_insert(Severity::Undefined);
+        }
+        let mut compared = json!(gate);
+        if !self.uses_roles && self.signatures.is_some() {
+            compared[UNSIGNED_JSON] = true.into();
+        }
+        compared
+    }
+
+    fn read(text: &str) -> Option<Self> {
+        Gate::read(text).ok()
+    }
+
+    fn to_text(&self) -> Result<String> {
+        serde_json::to_string(self).map_err(Error::invalid)
+    }
+
+    fn check(&self) -> Result<()> {
+        Gate::check(self).map_err(Error::invalid)?;
+        let keys = self.signatures.iter().flat_map(|condition| &condition.keys);
+        let keys: Vec<PublicKey> =
+            keys.map(|key| PublicKey::read(&key.pem)).collect::<Result<_, _>>().map_err(Error::invalid)?;
+        if (0..keys.len()).any(|index| keys[..index].contains(&keys[index])) {
+            return Err(Error::invalid("a key is listed twice: its signature would count twice"));
+        }
+        if let Some(root) = self.signatures.as_ref().and_then(|condition| condition.trusted_root.as_deref()) {
+            TrustRoot::read(Some(root)).map_err(Error::invalid)?;
+        }
+        Ok(())
+    }
+}
+
+/// `undefined` is the word for the severity below all others.
+fn severity(value: &Value, undefined: &str) -> Option<String> {
+    let is_undefined = Severity::deserialize(value).ok()? == Severity::Undefined;
+    Some(if is_undefined { undefined } else { value.as_str()? }.to_lowercase())
+}
+
+fn key(value: &Value) -> Option<String> {
+    let TrustedKey { name, pem, from, until } = TrustedKey::deserialize(value).ok()?;
+    let day = |word, day: Option<_>| day.map(|day| format!(" {word} {day}")).unwrap_or_default();
+    Some(format!("signature of {name} ({}){}{}", fingerprint(&pem), day("from", from), day("until", until)))
+}
+
+fn identity(value: &Value) -> Option<String> {
+    Some(format!("signature of {}", TrustedIdentity::deserialize(value).ok()?))
+}
+
+fn exception(value: &Value) -> Option<String> {
+    let Exception { target, reason, owner, until } = Exception::deserialize(value).ok()?;
+    Some(format!("{target} until {until} ({owner}: {reason})"))
+}
+
+/// Returns the gate that an update has made of `present`. Fields that depend on a removed one go with it.
+pub(super) fn updated(present: &Gate, mut patched: Value) -> Result<Gate> {
+    let passes_unsigned_json = patched.as_object_mut().and_then(|members| members.remove(UNSIGNED_JSON));
+    if let Some(Value::Object(signatures)) = patched.get_mut("signatures") {
+        signatures.entry("needed").or_insert(1.into());
+    }
+    let mut gate: Gate = serde_json::from_value(patched).map_err(Error::invalid)?;
+    if gate.exceptions != present.exceptions {
+        return Err(Error::invalid("exceptions are changed with `shoal gate except`"));
+    }
+    if let Some(scan) = &mut gate.scan {
+        *scan = updated_scan(present.scan.unwrap_or_default(), *scan)?;
+    }
+    if let Some((signatures, before)) = gate.signatures.as_mut().zip(present.signatures.as_ref()) {
+        if signatures.identities.is_empty() && !before.identities.is_empty() {
+            signatures.trusted_root = None;
+        }
+        gate.signatures.take_if(|signatures| signatures.names().next().is_none());
+    }
+    gate.uses_roles = passes_unsigned_json.is_none();
+    Ok(gate)
+}
+
+fn updated_scan(before: ScanCondition, mut scan: ScanCondition) -> Result<ScanCondition> {
+    let is_by_risk = |scan: &ScanCondition| scan.only_exploited || scan.min_epss.is_some();
+    // A condition on the risk alone has the severity below all others.
+    if is_by_risk(&scan) {
+        scan.severity.get_or_insert(Severity::Undefined);
+    } else if is_by_risk(&before) {
+        scan.severity.take_if(|severity| *severity == Severity::Undefined);
+    }
+    if scan.severity.is_none() && before.severity.is_some() {
+        (scan.only_fixed, scan.unrated) = (false, None);
+    } else if scan.severity.is_none()
+        && (scan.only_fixed, scan.unrated) != (before.only_fixed, before.unrated)
+    {
+        return Err(Error::invalid(
+            "the gate has no condition on findings: add --severity, --exploited or --epss",
+        ));
+    }
+    Ok(scan)
+}

@@ -1,0 +1,106 @@
+//! Shows, sets and updates the settings of one import.
+
+use cluster_core::format_level;
+use cluster_core::record::RegistryDocument;
+use macros::boxed;
+use node_core::auth::actor::Actor;
+use node_core::registry::credential::StoredCredential;
+use proto::admin::imports::{ImportInfo, NewImport};
+use proto::admin::setting::{Changed, SettingUpdate, ShownSetting};
+use proto::identity::RegistryId;
+use proto::import::Import;
+
+use super::{NOT_FOUND, authorize, connect, describe, request_pass, time_before_pass};
+use crate::documents::{Edit, Mode, SettingQuery, retry, take_input};
+use crate::integrations::parse_name;
+use crate::{Control, Error, Result, records};
+
+#[boxed]
+pub async fn show(control: &Control, actor: &Actor, query: SettingQuery) -> Result<ShownSetting> {
+    let (registry, name) = (authorize(control, actor, query.registry.as_deref())?, parse_name(&query.name)?);
+    Ok(control.documents(actor, &registry).edit::<Import>(&name).await?.existing(NOT_FOUND)?.show())
+}
+
+/// Creates an import or replaces its settings, and starts a pass. Stores nothing unless the source accepts the login.
+#[boxed]
+pub async fn set(
+    control: &Control,
+    actor: &Actor,
+    mode: Mode,
+    request: NewImport,
+) -> Result<Changed<ImportInfo>> {
+    let registry = authorize(control, actor, request.registry.as_deref())?;
+    control.require_level(format_level::IMPORTS).await?;
+    let (documents, name) = (control.documents(actor, &registry).in_mode(mode), parse_name(&request.name)?);
+    retry(|| async {
+        store(control, actor, mode, &registry, &documents.edit(&name).await?, request.clone()).await
+    })
+    .await
+}
+
+/// Like [`set`]. The changes may also have the members of [`NewImport`] that give a new login.
+#[boxed]
+pub async fn update(
+    control: &Control,
+    actor: &Actor,
+    mode: Mode,
+    update: SettingUpdate,
+) -> Result<Changed<ImportInfo>> {
+    let registry = authorize(control, actor, update.registry.as_deref())?;
+    let (documents, name) = (control.documents(actor, &registry).in_mode(mode), parse_name(&update.name)?);
+    retry(|| async {
+        let (edit, mut update) =
+            (documents.edit::<Import>(&name).await?.existing(NOT_FOUND)?, update.clone());
+        let mut request = NewImport {
+            user: take_input(&mut update, "user")?,
+            password: take_input(&mut update, "password")?,
+            realm: take_input(&mut update, "realm")?,
+            settings: edit.patched(&update)?,
+            registry: None,
+            name: name.to_string(),
+            after: None,
+        };
+        let has_new_login = request.user.is_some() && !update.changes.contains_key("credential");
+        if let Some(replaced) = request.settings.credential.take_if(|_| has_new_login) {
+            let replaced =
+                documents.find::<StoredCredential>(&replaced.parse().map_err(Error::invalid)?).await?;
+            let of_same_source = replaced.filter(|_| !update.changes.contains_key("url"));
+            request.realm = request.realm.or(of_same_source.and_then(|stored| stored.value.realm));
+        }
+        store(control, actor, mode, &registry, &edit, request).await
+    })
+    .await
+}
+
+async fn store(
+    control: &Control,
+    actor: &Actor,
+    mode: Mode,
+    registry: &RegistryId,
+    edit: &Edit<'_, Import>,
+    request: NewImport,
+) -> Result<Changed<ImportInfo>> {
+    let (source, sealed) = connect(control, registry, request).await?;
+    let (name, settings, is_new) = (edit.id, &*source.settings, edit.present.is_none());
+    if is_new && mode == Mode::Store {
+        // The removal of an earlier import with this name may have been interrupted.
+        records::remove_all(&control.metadata, registry, RegistryDocument::Imported, name).await?;
+    }
+    let of_login = match sealed {
+        Some((id, sealed)) => {
+            control.documents(actor, registry).in_mode(mode).put(&id, sealed).await?.difference
+        }
+        None => Default::default(),
+    };
+    let now_ms = time_before_pass(control).await?;
+    let mut difference = edit.store(settings.clone()).await?.difference;
+    difference.changes.extend(of_login.changes);
+    difference.needs_confirmation |= of_login.needs_confirmation;
+    if !is_new && mode == Mode::Store && !request_pass(control, registry, name).await? {
+        difference
+            .notes
+            .push(format!("the import is paused: run `shoal job resume import/{registry}/{name}`"));
+    }
+    let described = describe(control, registry, name, settings.clone()).await?;
+    Ok(Changed { result: ImportInfo { now_ms, notes: source.notes(), ..described }, difference })
+}

@@ -1,0 +1,118 @@
+//! Shows, sets and updates the settings of one integration.
+
+use node_core::auth::actor::Actor;
+use proto::admin::integration::{CreateIntegration, IntegrationCreated, IntegrationRef};
+use proto::admin::setting::{Changed, SettingUpdate, ShownSetting};
+use proto::grant::GrantPattern;
+use serde::Deserialize;
+
+use super::manager::Manager;
+use super::settings::IntegrationSettings;
+use super::{NOT_FOUND, authorize, parse_name};
+use crate::documents::{Edit, Members, Mode, retry};
+use crate::{Control, Error, Result, unmatched};
+
+pub async fn show<T: IntegrationSettings>(
+    control: &Control,
+    actor: &Actor,
+    query: IntegrationRef,
+) -> Result<ShownSetting> {
+    let (registry, id) = authorize::<T>(control, actor, query).await?;
+    let documents = control.documents(actor, &registry);
+    let mut edit = documents.edit::<T::Stored>(&id).await?;
+    // As in the list, the URL is the only encrypted field that is shown.
+    let settings = T::from_stored(control, (&registry, &id), edit.present.take().ok_or(NOT_FOUND)?).await;
+    edit.compared["url"] = serde_json::json!(settings)["url"].take();
+    Ok(edit.show())
+}
+
+/// Creates an integration, or replaces its settings.
+pub async fn set<T: IntegrationSettings>(
+    control: &Control,
+    actor: &Actor,
+    mode: Mode,
+    request: CreateIntegration<T>,
+) -> Result<Changed<IntegrationCreated>> {
+    let CreateIntegration { registry, name, settings, team } = request;
+    let actor = &actor.with_detail(&name);
+    let manager = Manager::authorize(control, actor, registry.as_deref(), T::IS_FOR_TEAMS)?;
+    let (id, documents) = (parse_name(&name)?, control.documents(actor, &manager.registry).in_mode(mode));
+    control.refuse_on_edge()?;
+    if team.is_some() && !T::IS_FOR_TEAMS {
+        return Err(Error::invalid("only webhooks can belong to a team"));
+    }
+    retry(|| async {
+        let mut edit = documents.edit::<T::Stored>(&id).await?;
+        if let Some(present) = &edit.present {
+            if !manager.manages(T::team(present)) {
+                return Err(
+                    manager.refuse(Error::conflict("a webhook of others has this name: choose another one"))
+                );
+            }
+            // A cluster that was restored without its keys must be able to replace the settings.
+            if let Ok(plain) = T::decrypted(control, (&manager.registry, &id), present).await {
+                edit.compared = plain;
+            }
+        }
+        // A webhook stays with its team. Otherwise the team's receiver could get the events of others.
+        let team = team.as_ref().or(edit.present.as_ref().and_then(T::team)).cloned();
+        store(&manager, mode, &edit, settings.clone(), team).await
+    })
+    .await
+}
+
+pub async fn update<T: IntegrationSettings>(
+    control: &Control,
+    actor: &Actor,
+    mode: Mode,
+    update: SettingUpdate,
+) -> Result<Changed<IntegrationCreated>> {
+    #[derive(Deserialize)]
+    struct Patched {
+        team: Option<GrantPattern>,
+        #[serde(flatten)]
+        settings: Members,
+    }
+    let actor = &actor.with_detail(&update.name);
+    let manager = Manager::authorize(control, actor, update.registry.as_deref(), T::IS_FOR_TEAMS)?;
+    let (id, documents) =
+        (parse_name(&update.name)?, control.documents(actor, &manager.registry).in_mode(mode));
+    control.refuse_on_edge()?;
+    retry(|| async {
+        let mut edit = documents.edit::<T::Stored>(&id).await?;
+        let present = edit.present.as_ref().ok_or(NOT_FOUND)?;
+        if !manager.manages(T::team(present)) {
+            return Err(manager.refuse(NOT_FOUND));
+        }
+        edit.compared = T::decrypted(control, (&manager.registry, &id), present).await?;
+        let Patched { team, settings } = edit.patched(&update)?;
+        if team.is_none() && T::team(present).is_some() {
+            return Err(Error::invalid(
+                "a webhook stays with a team: give another --team, or remove the webhook",
+            ));
+        }
+        let settings: T = edit.parse(settings.into())?;
+        settings.check_update(&edit.compared, &update.changes)?;
+        store(&manager, mode, &edit, settings, team).await
+    })
+    .await
+}
+
+async fn store<T: IntegrationSettings>(
+    manager: &Manager<'_>,
+    mode: Mode,
+    edit: &Edit<'_, T::Stored>,
+    mut settings: T,
+    team: Option<GrantPattern>,
+) -> Result<Changed<IntegrationCreated>> {
+    let Manager { control, actor, registry, .. } = manager;
+    settings.check(&control.metadata.read().await?, registry)?;
+    let filter = settings.selection();
+    let patterns = [&filter.repositories[..], &filter.except_repositories].concat();
+    let team = manager.team_for(team, filter).await?;
+    let (mut difference, secret) = settings.store(manager, edit, team.clone()).await?;
+    difference.notes = unmatched::notes(control, actor, registry, &patterns);
+    let job = T::JOB(registry.clone(), edit.id.clone()).to_string();
+    let secret = secret.filter(|_| mode == Mode::Store);
+    Ok(Changed { result: IntegrationCreated { job, secret, team }, difference })
+}

@@ -1,0 +1,161 @@
+//! Gives one lifecycle policy to all present and future repositories of a pattern.
+//!
+//! Everything is checked and planned before anything is stored. Each policy is a log entry of its own, so an outage can
+//! leave some repositories unchanged. The error then says so.
+
+use macros::boxed;
+use node_core::auth::actor::Actor;
+use proto::admin::lifecycle::LifecyclePlanRequest;
+use proto::admin::lifecycle_policy::{NewLifecyclePolicy, NewRetention, RepositoryRetention, Retention};
+use proto::admin::repositories::RepositoryListQuery;
+use proto::admin::setting::{Changed, Difference};
+use proto::ecr::OperationName as Ecr;
+use proto::identity::RegistryId;
+use proto::lifecycle::simple_rules::Dialect;
+use proto::settings::matches_wildcards;
+
+use super::{patterns, policies};
+use crate::documents::Mode;
+use crate::error::UNEXPECTED_RESPONSE;
+use crate::{Control, Error, Result, repositories, unmatched};
+
+/// Maximum number of decisions in all plans of a response.
+const MAX_DECISIONS: usize = 100;
+const PAGE_SIZE: usize = 1000;
+
+/// The difference beside the result is that of the policy for future repositories.
+#[boxed]
+pub async fn set(
+    control: &Control,
+    actor: &Actor,
+    mode: Mode,
+    request: NewRetention,
+) -> Result<Changed<Retention>> {
+    let (registry, pattern) = (control.registry_id(request.registry.as_deref())?, &request.repositories);
+    control.refuse_on_edge()?;
+    let accepts_usage_options = control.registry.accepts_usage_options(&registry)?;
+    let policy = policy_of(&request, if accepts_usage_options { Dialect::Usage } else { Dialect::Basic })?;
+    let new = |name: &str| NewLifecyclePolicy {
+        registry: request.registry.clone(),
+        repository: name.to_owned(),
+        policy: policy.clone(),
+    };
+    let (mut repositories, mut room) = (Vec::new(), MAX_DECISIONS);
+    for name in matching(control, actor, &registry, pattern).await? {
+        let mut planned = plan(control, actor, new(&name)).await?;
+        let counts = planned.plan.counts();
+        if counts.expire == counts.images && counts.images > 0 && !request.allow_delete_all {
+            let all = counts.images;
+            return Err(Error::Invalid(format!(
+                "this would delete all {all} images of {name}: keep some, or allow it (--allow-delete-all)"
+            )));
+        }
+        planned.plan.decisions.retain(|decision| decision.action != "keep");
+        planned.plan.decisions.truncate(room);
+        planned.plan.decisions.shrink_to_fit();
+        room -= planned.plan.decisions.len();
+        repositories.push(planned);
+    }
+    let (mut difference, mut covers_future) = (Difference::default(), false);
+    if pattern.contains('*') {
+        match patterns::store(control, actor, mode, new(pattern)).await {
+            Ok(stored) => (difference, covers_future) = (stored, true),
+            Err(Error::LifecyclePolicy(error)) => return Err(Error::Invalid(error.explain(&policy))),
+            Err(error) if repositories.is_empty() || !request.allow_present_only => return Err(error),
+            Err(error) => {
+                difference.notes.push(format!("the policy covers only existing repositories: {error}"))
+            }
+        }
+        difference.notes.extend(unmatched::notes(control, actor, &registry, &[pattern]));
+        for other in patterns::patterns(control, actor, &registry).await?.patterns.keys() {
+            if other != pattern && matches_wildcards(pattern, other) {
+                difference
+                    .notes
+                    .push(format!("new repositories like {other} still get the policy of that pattern"));
+            }
+        }
+    }
+    if mode == Mode::Store {
+        let all = repositories.iter().map(|planned| new(&planned.repository)).collect();
+        // Continues if the client leaves.
+        let storing = control.node.tasks.spawn(store(control.clone(), actor.clone(), all));
+        storing.await.map_err(|_| UNEXPECTED_RESPONSE)??;
+    }
+    Ok(Changed {
+        result: Retention { policy, repositories, covers_future, accepts_usage_options },
+        difference,
+    })
+}
+
+fn policy_of(request: &NewRetention, dialect: Dialect) -> Result<String> {
+    if request.rules.has_unused_tags() {
+        return Err(Error::invalid("tags need a number of images to keep, or of days without a pull"));
+    }
+    match (request.rules.document(dialect), request.policy.clone()) {
+        (Some(policy), None) | (None, Some(policy)) => Ok(policy),
+        (None, None) => Err(Error::invalid("enter at least one number")),
+        (Some(_), Some(_)) => Err(Error::invalid("give either rules or a policy")),
+    }
+}
+
+/// Returns the repositories of a pattern that the caller may see. A plain name is returned even if it does not exist.
+#[boxed]
+pub async fn matching(
+    control: &Control,
+    actor: &Actor,
+    registry: &RegistryId,
+    pattern: &str,
+) -> Result<Vec<String>> {
+    let Some((prefix, _)) = pattern.split_once('*') else { return Ok(vec![pattern.to_owned()]) };
+    let (mut names, mut after) = (Vec::new(), None);
+    loop {
+        let (registry, prefix) = (Some(registry.to_string()), Some(prefix.to_owned()));
+        let query = RepositoryListQuery { registry, prefix, contains: None, after, limit: Some(PAGE_SIZE) };
+        let page = repositories::list(control, actor, query).await?;
+        names.extend(
+            page.repositories
+                .into_iter()
+                .map(|found| found.name)
+                .filter(|name| matches_wildcards(pattern, name)),
+        );
+        after = page.next;
+        if after.is_none() {
+            return Ok(names);
+        }
+    }
+}
+
+/// Fails if the policy could not be set.
+async fn plan(control: &Control, actor: &Actor, new: NewLifecyclePolicy) -> Result<RepositoryRetention> {
+    let NewLifecyclePolicy { registry, repository, policy } = new;
+    let id = control.repository(registry.as_deref(), &repository)?;
+    let request = LifecyclePlanRequest {
+        registry,
+        repository: repository.clone(),
+        policy: Some(policy.clone()),
+        apply: None,
+    };
+    let plan = super::plan(control, actor, request).await?;
+    actor.require_in_advance(Ecr::PutLifecyclePolicy, &id, None)?;
+    policies::check_new(control, actor, &id.registry, Some(&id), &policy)?;
+    let difference = if actor.may(Ecr::GetLifecyclePolicy, &id)? {
+        policies::difference_to(control, &id, Some(&policy)).await?
+    } else {
+        let note = "this replaces any rules, which cannot be shown without ecr:GetLifecyclePolicy";
+        Difference { notes: vec![note.to_owned()], ..Difference::default() }
+    };
+    Ok(RepositoryRetention { repository, plan, difference })
+}
+
+async fn store(control: Control, actor: Actor, all: Vec<NewLifecyclePolicy>) -> Result<()> {
+    let count = all.len();
+    for (done, new) in all.into_iter().enumerate() {
+        policies::set(&control, &actor, new).await.map_err(|error| match count {
+            1 => error,
+            _ => Error::Conflict(format!(
+                "only {done} of {count} repositories got the policy, so try again: {error}"
+            )),
+        })?;
+    }
+    Ok(())
+}
