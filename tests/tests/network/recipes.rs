@@ -116,7 +116,7 @@ fn a_node_and_an_edge_join_a_node_on_all_addresses_which_then_survives_alone() {
 
     second.kill_node();
     first.kill_node();
-    let recipe = commands("docs/backup.md", "A majority is lost for good");
+    let recipe = commands("docs/disasters.md", "A majority is lost for good");
     let [show, accept, serve] = recipe.map(|line| line.replace(" /data", " /var/lib/shoal"));
     let shown = first.try_run(&as_shoal(&show)).assert_failure().text();
     let (_, orphans) = shown.split_once("These edges are orphaned").expect("a list of edges");
