@@ -4,9 +4,10 @@ use crate::{Control, Error, Result};
 use cluster::StateReader;
 use cluster_core::command::image::{ImageIdentifier, ImageRefusal};
 use cluster_core::key::RepositoryId;
-use cluster_core::record::RepositoryRecord;
+use cluster_core::record::{NodeKind, RepositoryRecord};
 use cluster_core::state;
 use node_core::auth::actor::Actor;
+use proto::admin;
 use proto::digest::Digest;
 use proto::ecr::OperationName as Ecr;
 use proto::identity::{NodeId, NodeName};
@@ -18,6 +19,14 @@ const DEFAULT_PAGE_SIZE: usize = 100;
 const MAX_PAGE_SIZE: usize = 1000;
 
 pub(crate) const NO_NODE: Error = Error::NotFound("there is no such node");
+
+pub(crate) fn kind_document(kind: NodeKind) -> admin::NodeKind {
+    match kind {
+        NodeKind::Full => admin::NodeKind::Full,
+        NodeKind::Edge => admin::NodeKind::Edge,
+    }
+}
+
 /// Minimum length of an abbreviated node id, so that a typing error does not name another node.
 const MIN_PREFIX: usize = 4;
 

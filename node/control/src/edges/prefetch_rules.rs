@@ -18,8 +18,7 @@ use proto::settings::DocumentId;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use crate::names::find_node;
-use crate::nodes::cluster_view::kind_document;
+use crate::names::{find_node, kind_document};
 use crate::{Control, Error, Result};
 use node_core::auth::actor::Actor;
 use node_core::registry::prefetch::{PrefetchRule, blobs_of, rules};

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::time::Duration;
 
+use crate::names::kind_document;
 use crate::{Control, Freshness, Result};
 use cluster::{PeerStatus, StateReader, Status};
 use cluster_core::node_report::RunningFetch;
@@ -181,13 +182,6 @@ impl ClusterView {
             state::needed_copies::needed_copies(reader, node, now_ms, after, PAGE_SIZE)
         };
         count_all(needed).map(Some)
-    }
-}
-
-pub(crate) fn kind_document(kind: NodeKind) -> admin::NodeKind {
-    match kind {
-        NodeKind::Full => admin::NodeKind::Full,
-        NodeKind::Edge => admin::NodeKind::Edge,
     }
 }
 

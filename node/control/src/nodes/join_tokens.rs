@@ -13,7 +13,8 @@ use proto::join::JoinToken;
 use proto::repository_pattern::RepositoryPattern;
 
 use crate::error::UNEXPECTED_RESPONSE;
-use crate::nodes::{cluster_view, tls_names};
+use crate::names::kind_document;
+use crate::nodes::tls_names;
 use crate::random::random;
 use crate::{Control, Error, Result};
 use node_core::adapters::join::token_members;
@@ -104,7 +105,7 @@ pub async fn list(control: &Control, actor: &Actor) -> Result<JoinTokens> {
     let all = state::join_token::tokens(&reader, None, usize::MAX)?.items;
     let to_info = |(id, record): ([u8; 16], JoinTokenRecord)| JoinTokenInfo {
         id: token_text(id),
-        kind: cluster_view::kind_document(record.kind),
+        kind: kind_document(record.kind),
         created_ms: record.created_ms,
         expires_ms: record.expires_ms,
         is_expired: now > record.expires_ms,

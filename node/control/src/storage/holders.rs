@@ -18,8 +18,7 @@ use proto::identity::NodeId;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use crate::names::{AuthorizedImage, find_image};
-use crate::nodes::cluster_view::kind_document;
+use crate::names::{AuthorizedImage, find_image, kind_document};
 use crate::{Control, Error, Result};
 use node_core::auth::actor::Actor;
 use node_core::registry::prefetch::{add_copies, to_blob_copy};
