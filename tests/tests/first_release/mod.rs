@@ -1,12 +1,13 @@
 //! Tests that this release opens all data of the first release and of format level 9: a data directory, a backup and a
-//! bundle of each. Of level 14 it opens a data directory with every shape of an image, and of level 15 one
-//! with a linked user and a lead's robot.
+//! bundle of each. Of level 14 it opens a data directory with every shape of an image, of level 15 one
+//! with a linked user and a lead's robot, and of level 16 one with settings and their jobs.
 //!
 //! `tests/fixtures/make` stored the data with these releases, and recorded their responses. Later releases may add
 //! members to these responses, but must not change or drop any.
 
 mod level_14;
 mod level_15;
+mod level_16;
 mod level_9;
 
 use std::fs;
@@ -33,6 +34,7 @@ const FIRST_RELEASE: &str = "first-release";
 const LEVEL_9: &str = "level-9";
 const LEVEL_14: &str = "level-14";
 const LEVEL_15: &str = "level-15";
+const LEVEL_16: &str = "level-16";
 
 fn read(fixture: &str, file: &str) -> Vec<u8> {
     fs::read(workspace().join("tests/fixtures").join(fixture).join(file)).expect("a file of the fixture")
