@@ -18,7 +18,7 @@ fn words_in_the_wrong_place_are_explained() {
     let person = TestUser::new();
     for (arguments, words) in [
         (&["status", "--url", "127.0.0.1:5000"][..], "http://127.0.0.1:5000"),
-        (&["login", "registry.example"], "begins with https://"),
+        (&["login", "alice"], "begins with https://"),
         (&["edge", "containerd", "install", "docker.io", "--node", "10.0.0.1:5000"], "begins with https://"),
         (&["grant", "alice", "policy.json", "team/*"], "shoal policy put"),
         (&["grant", "alice", "pull", "team/"], "'team/*'"),
@@ -112,28 +112,13 @@ fn a_server_that_hangs_is_given_up() {
     assert!(code == Some(3) && said.contains(&url) && said.contains("no response"), "{said}");
 }
 
-/// Runs a command on a terminal. Returns what it shows.
-fn screen_of(person: &TestUser, command: &str) -> String {
-    let command = format!("{} {command}", shoal_binary().display());
-    let mut terminal = Command::new("/usr/bin/script");
-    terminal.args(["--quiet", "--flush", "--command", &command, "/dev/null"]);
-    terminal.env_clear().env("HOME", person.home()).stdin(Stdio::piped()).stdout(Stdio::piped());
-    let mut terminal = terminal.spawn().expect("script opens a terminal");
-    // The terminal is closed when its input ends.
-    let _input = terminal.stdin.take();
-    let mut screen = String::new();
-    terminal.stdout.take().expect("its output").read_to_string(&mut screen).expect("text");
-    terminal.wait().expect("the end");
-    screen
-}
-
 #[test]
 fn a_terminal_shows_for_how_long_a_server_has_not_responded() {
     let person = TestUser::new();
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let url = format!("http://{}", listener.local_addr().expect("an address"));
     let password = person.file("password", "x");
-    let screen = screen_of(&person, &format!("status --url {url} --password-file {password}"));
+    let screen = person.screen("", &format!("status --url {url} --password-file {password}"));
     assert!(screen.contains(&format!("waiting for {url}: 1 s")), "{screen}");
 }
 
@@ -145,7 +130,7 @@ fn a_login_that_gets_no_response_is_given_up_after_seconds() {
     });
     let person = TestUser::new();
     let (url, password) = (format!("http://{}", node.host()), person.file("password", "x"));
-    let screen = screen_of(&person, &format!("login {url} --password-file {password}"));
+    let screen = person.screen("", &format!("login {url} --password-file {password}"));
     assert!(screen.contains(&format!("waiting for {url}: 1 s")), "{screen}");
     assert!(screen.contains("no response in time"), "{screen}");
     assert!(!screen.contains(&format!("waiting for {url}: 40 s")), "{screen}");

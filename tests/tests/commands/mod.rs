@@ -5,14 +5,18 @@ mod access;
 mod compatibility;
 mod input;
 mod login;
+mod restore;
 mod scan;
+mod settings;
+mod spellings;
 mod teams;
 
+use std::io::{Read as _, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
-use tests::Server;
 use tests::server::shoal_binary;
+use tests::{Server, ServerOptions};
 
 /// A user with a separate home directory and no settings in the environment.
 pub(crate) struct TestUser {
@@ -73,4 +77,40 @@ impl TestUser {
         assert_eq!(said.lines().count(), 1, "shoal {arguments:?}: {said}");
         (output.status.code(), said)
     }
+
+    /// Runs a command that must succeed, and has no spaces in its arguments. Returns both outputs, the error's last.
+    pub(crate) fn say(&self, line: &str) -> String {
+        let output = self.run(&line.split_whitespace().collect::<Vec<_>>());
+        let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        assert!(output.status.success(), "shoal {line}: {said}");
+        said
+    }
+
+    /// Runs a command on a terminal, and types `answer`. Returns what the terminal shows.
+    pub(crate) fn screen(&self, answer: &str, command: &str) -> String {
+        let command = format!("{} {command}", shoal_binary().display());
+        let mut terminal = Command::new("/usr/bin/script");
+        terminal.args(["--quiet", "--flush", "--command", &command, "/dev/null"]);
+        terminal.env_clear().env("HOME", self.home()).stdin(Stdio::piped()).stdout(Stdio::piped());
+        let mut terminal = terminal.spawn().expect("script opens a terminal");
+        // The terminal is closed when its input ends.
+        let mut input = terminal.stdin.take().expect("its input");
+        input.write_all(answer.as_bytes()).expect("typed");
+        let mut screen = String::new();
+        terminal.stdout.take().expect("its output").read_to_string(&mut screen).expect("text");
+        terminal.wait().expect("the end");
+        screen
+    }
+}
+
+/// Returns the options of a node that may connect to servers on this machine.
+fn with_loopback() -> ServerOptions {
+    let mut options = ServerOptions::default();
+    tests::issuer::allow_loopback(&mut options);
+    options
+}
+
+#[track_caller]
+fn assert_has(text: &str, part: &str) {
+    assert!(text.contains(part), "no {part:?} in: {text}");
 }

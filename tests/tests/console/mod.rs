@@ -8,7 +8,7 @@ mod image_lists;
 mod pages;
 mod providers;
 mod sessions;
-mod settings;
+pub(crate) mod settings;
 
 use std::sync::LazyLock;
 

@@ -14,7 +14,7 @@ use tests::{Server, ServerOptions, wait_until};
 
 use crate::console::pages::{run_in_browser, run_scripts};
 
-const PUBLIC_KEY: &str = "-----BEGIN PUBLIC KEY-----\nMFkwEwYHKoZIzj0CAQYIKoZIzj0DAQcDQgAEEVs/o5+uQbTjL3chynL4wXgUg2R9\n\
+pub(crate) const PUBLIC_KEY: &str = "-----BEGIN PUBLIC KEY-----\nMFkwEwYHKoZIzj0CAQYIKoZIzj0DAQcDQgAEEVs/o5+uQbTjL3chynL4wXgUg2R9\n\
                           q9UU8I5mEovUf86QZ7kOBIjJwqnzD1omageEHWwHdBO6B+dFabmdT9POxg==\n-----END PUBLIC KEY-----\n";
 /// Content of the file that commands name FILE, and value of all fields for secrets.
 const SECRET: &str = "a-secret-of-some-length";
@@ -185,6 +185,32 @@ fn each_form_and_its_command_make_the_same_change() {
         assert_ne!(rows(&by_form), before, "{query}");
         assert_eq!(rows(&by_form), rows(&by_command), "{command}");
     }
+}
+
+#[test]
+fn a_form_shows_what_it_drops_before_it_saves() {
+    let node = start_node();
+    let root = Browser::new(&node, node.user(), node.password());
+    for (topic, least, more, dropped) in [
+        ("gates", "do=set&pattern=team/*", "key=KEY", "drops key: signature of cosign"),
+        (
+            "webhooks",
+            "do=set&name=chat&url=http://127.0.0.1:1",
+            "repositories=<b>",
+            "drops repository: &#60;b",
+        ),
+        ("retention", "do=set&repositories=team/*&keep=5", "untagged=9", "team/app: drops rule: 1. Delete"),
+    ] {
+        let most = format!("{least}&{more}");
+        root.send(topic, &most, &root.command(topic, &most));
+        let (before, page) = (root.rows(topic), root.send(topic, least, "").text());
+        assert!(page.contains(dropped) && page.contains("name=\"previewed\""), "{page}");
+        assert_eq!(root.rows(topic), before);
+        root.send(topic, least, &root.command(topic, least));
+        assert_ne!(root.rows(topic), before);
+    }
+    let page = root.send("quotas", "do=limit&limit=1GiB&repositories=teams/*", "").text();
+    assert!(page.contains("did you mean"), "{page}");
 }
 
 #[test]

@@ -62,7 +62,8 @@ fn a_pattern_sets_the_policy_of_all_repositories_that_match() {
         done.as_array().expect("a list").iter().filter_map(|one| one["repository"].as_str()).collect();
     assert_eq!(names, ["team/a", "team/b"]);
     refused(&node, &["lifecycle", "show", "other/c"]);
-    assert!(refused(&node, &["lifecycle", "set", "no/*", "--keep-last", "5"]).contains("no repository"));
+    let unmatched = run_shoal(&node, &["lifecycle", "set", "no/*", "--keep-last", "5"]);
+    assert!(unmatched.status.code() == Some(1) && errors(&unmatched).contains("no repository"));
 }
 
 #[test]

@@ -119,7 +119,7 @@ fn set_shows_the_rules_that_it_replaces() {
     let set = |rules: &[&str]| errors(&run_shoal(&node, &[&["lifecycle", "set", "app"], rules].concat()));
     assert_eq!(set(&["--tags", "pr-*", "--keep-last", "5"]), "");
     let said = set(&["--untagged-after", "7d"]);
-    assert!(said.contains("replaces") && said.contains("pr-*"), "{said}");
+    assert!(said.contains("drops rule") && said.contains("pr-*"), "{said}");
     assert_eq!(set(&["--untagged-after", "7d"]), "");
 }
 

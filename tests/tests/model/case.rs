@@ -23,7 +23,7 @@ use crate::model::step::{
     Api, Call, Extent, FULL_NODES, Image, Node, Operation, Reference, Repo, Right, Step, Tag, User,
 };
 use crate::model::update::Update;
-use crate::model::world::{Link, World};
+use crate::model::world::{EXPORT, Link, World};
 use crate::model::{advisory, team_robot};
 
 /// Longest time for which a cache sends no requests after an outage. After a short one it is ten seconds.
@@ -216,6 +216,7 @@ impl<'a> Case<'a> {
             Step::FinishMove(node) => {
                 self.moving.take().map_or(Ok(()), |moving| moving.finish(self.world, node))
             }
+            Step::UpdateSettings => self.update_settings(),
             Step::UseTeamRobot(node) => {
                 let robot = self.robot.as_ref().context("no robot")?;
                 team_robot::works_within_its_team(self.world, (&self.model, &self.content), robot, node)
@@ -256,6 +257,22 @@ impl<'a> Case<'a> {
             request["document"] = json!(json!({"Version": "2012-10-17", "Statement": statement}).to_string());
         }
         self.set("iam", &request)
+    }
+
+    fn update_settings(&self) -> anyhow::Result<()> {
+        let unused = [format!("unused-{}", unique_number())];
+        let filter = json!({"selection": {"except_repositories": unused}});
+        self.set("exports/update", &json!({"name": EXPORT, "changes": filter}))?;
+        self.set(
+            "caches/update",
+            &json!({"name": self.content.cache_prefix(), "changes": {"deny": unused}}),
+        )?;
+        for repo in [Repo::Team, Repo::Prod] {
+            let update = json!({"name": self.content.repository(repo), "changes": {"fail": "open"}});
+            let result = Admin(&self.world.root()).post("gates/update", &update);
+            ensure!(matches!(result, Ok(_) | Err(Refusal::NotFound)), "{update}: {result:?}");
+        }
+        Ok(())
     }
 
     fn set_gate(&self, repo: Repo, is_on: bool) -> anyhow::Result<()> {

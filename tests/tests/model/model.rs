@@ -422,6 +422,7 @@ impl Model {
             | Step::CollectGarbage
             | Step::Advise(..)
             | Step::NameEdge
+            | Step::UpdateSettings
             | Step::UseTeamRobot(_)
             | Step::BeginUpdate(_)
             | Step::FinishUpdate(_)

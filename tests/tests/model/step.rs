@@ -229,6 +229,8 @@ pub(crate) enum Step {
     FinishMove(Node),
     /// Uses the robot that Alice made for her team.
     UseTeamRobot(Node),
+    /// Updates a field without effect in the export, the cache and the gates. Later steps find all others as they were.
+    UpdateSettings,
 }
 
 /// What most steps of a case are about. Steps of all kinds in equal shares would rarely build on each other.
@@ -347,6 +349,7 @@ fn step(theme: Theme) -> impl Strategy<Value = Step> {
         theme.weight([5, 6, 1]) => Just(Step::CutOffEdge),
         theme.weight([2, 1, 1]) => Just(Step::CollectGarbage),
         theme.weight([12, 5, 3]) => Just(Step::AdvanceClock),
+        4 => Just(Step::UpdateSettings),
         1 => node().prop_map(Step::Restart),
     ]
 }

@@ -77,7 +77,8 @@ fn lose_all_nodes(server: &BucketServer, nodes: usize) {
 
     // The credential and the recovery key are restored too, but the new cluster writes only when it is told to.
     assert_contains(&target.refusal(&restored, &[]), "give --take-over");
-    assert!(target.schedule(&restored, &["--take-over"])["recovery_key"].is_null());
+    let resumed = tests::cluster::run_shoal(&restored, &["backup", "resume"]);
+    assert_eq!(String::from_utf8_lossy(&resumed.stdout), "backup is resumed\n");
     assert_eq!(wait_for_backup(&restored)["copied_bytes"], 0);
     target.offline(server, "verify", &key, &[]).assert_success();
 }

@@ -1,0 +1,98 @@
+//! What a restored cluster does outside, and what all places say about its health.
+
+use serde_json::Value;
+use tests::cluster::CLUSTER_TIMEOUT;
+use tests::console::sign_in_at;
+use tests::mock_server::{MockServer, respond};
+use tests::principal::{DEFAULT_ACCOUNT, create_user};
+use tests::{Server, ServerOptions, wait_until};
+
+use super::{TestUser, assert_has, with_loopback};
+
+/// Waits until the status, the metric and the console of root and of alice all have this verdict.
+fn wait_for_health(node: &Server, shown: &str) {
+    let (state, client) = (shown.to_lowercase(), node.anonymous());
+    let logins = [("root", node.password()), ("alice", "the password of alice")];
+    let cookies = logins.map(|(user, password)| sign_in_at(&client, user, password));
+    wait_until(shown, CLUSTER_TIMEOUT, || {
+        let page = |cookie: &String| client.get("/").header("cookie", cookie).send().text();
+        node.status()["health"] == state.as_str()
+            && node
+                .root()
+                .get("/metrics")
+                .send()
+                .text()
+                .contains(&format!("shoal_health{{state=\"{state}\"}} 1"))
+            && cookies.iter().all(|cookie| page(cookie).contains(&format!(">{shown}.")))
+    });
+}
+
+#[test]
+fn a_restored_cluster_waits_until_it_is_told_to_replace_the_old_one() {
+    let (mut old, other) = (Server::start(with_loopback()), Server::start(ServerOptions::default()));
+    let (root, receiver) =
+        (TestUser::root_of(&old), MockServer::start(|_, out| respond(out, "200 OK", &[], b"")));
+    let (url, home, hook) = (other.url(), root.home().display().to_string(), receiver.host());
+    create_user(&old, DEFAULT_ACCOUNT, "alice");
+    old.root().push_image("team/app", "v1");
+    for line in [
+        format!("credential set c {url} --login root --secret {home}/password"),
+        format!("export set out {url} --credential c --deletes --repository team/*"),
+        format!("import set in {url} --credential c --every 1h --repository vendor/*"),
+        format!("webhook set chat http://{hook} --kind image.deleted"),
+        format!("webhook set muted http://{hook}"),
+        "job pause webhook/000000000000/local/muted".to_owned(),
+        "job run export/000000000000/local/out --wait --fail".to_owned(),
+        format!("backup schedule {home} --keep 28 --node {}", old.id()),
+        format!("backup save {home}/saved --blobs {home}/blobs"),
+    ] {
+        root.say(&line);
+    }
+    old.kill();
+    let said = root.say(&format!("backup restore {home}/saved --blobs {home}/blobs --data-dir {home}/data"));
+    std::fs::copy(old.data_dir().join("secrets.keys"), root.home().join("data/secrets.keys"))
+        .expect("the keys");
+    let node = Server::start(ServerOptions { data: Some(root.home().join("data")), ..with_loopback() });
+    let new = TestUser::root_of(&node);
+    new.say("image delete team/app:v1 --yes");
+    new.say("export update out --rate 1MiB");
+    let paused = || {
+        let jobs: Vec<Value> = serde_json::from_str(&new.say("job list -o json")).expect("jobs");
+        jobs.iter().filter(|job| job["paused"] == true && job["run"].is_null()).count()
+    };
+    assert_eq!(paused(), 5);
+    for text in [said, new.say("status"), new.refused(&["backup", "update", "--keep", "1"]).1] {
+        assert_has(&text, "shoal backup resume");
+    }
+    wait_for_health(&node, "Degraded");
+    assert!(other.root().has_manifest("team/app", "v1") && receiver.requests().is_empty());
+
+    assert_eq!(new.say("backup resume").lines().count(), 4);
+    assert_eq!(paused(), 1, "a person has paused that one");
+    wait_until("the deletion is sent", CLUSTER_TIMEOUT, || {
+        !other.root().has_manifest("team/app", "v1") && !receiver.requests().is_empty()
+    });
+    new.say("job run backup --wait --fail");
+    assert_has(&new.say("backup show --json"), "\"keep\": 28");
+    wait_for_health(&node, "Healthy");
+
+    other.root().push_image("vendor/app", "v1");
+    new.say("quota set repositories 1");
+    assert!(!new.run(&["import", "run", "in"]).status.success());
+    assert_has(&new.say("status"), "shoal import dead in");
+}
+
+#[test]
+fn a_restore_without_a_blob_fails_and_so_does_the_health_of_its_cluster() {
+    let old = Server::start(ServerOptions::default());
+    let (root, image) = (TestUser::root_of(&old), old.root().push_image("team/app", "v1"));
+    let (home, hex) = (root.home().display(), tests::content::sha256(&image.layer).replace("sha256:", ""));
+    create_user(&old, DEFAULT_ACCOUNT, "alice");
+    root.say(&format!("backup save {home}/saved --blobs {home}/blobs"));
+    std::fs::remove_file(format!("{home}/blobs/sha256/{hex:.2}/{hex}")).expect("the layer");
+    let line = format!("backup restore {home}/saved --blobs {home}/blobs --data-dir {home}/data");
+    assert_eq!(root.run(&line.split(' ').collect::<Vec<_>>()).status.code(), Some(1));
+    let node =
+        Server::start(ServerOptions { data: Some(root.home().join("data")), ..ServerOptions::default() });
+    wait_for_health(&node, "Failing");
+}
