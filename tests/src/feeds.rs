@@ -154,6 +154,12 @@ impl FeedServer {
         published.files.insert("ecosystems.txt".to_owned(), names.into_bytes());
     }
 
+    /// Removes a record from all lists and archives. Its own files stay, as at OSV.
+    pub fn unlist(&self, id: &str) {
+        self.published.lock().records.values_mut().for_each(|records| drop(records.remove(id)));
+        self.publish(&[]);
+    }
+
     /// Publishes the feeds. `exploited` have an EPSS probability of 0.94, and `scored` one of 0.00005. NVD rates all of
     /// them as critical.
     pub fn publish_feeds(&self, exploited: &[&str], scored: &[&str]) {

@@ -3,7 +3,7 @@
 use serde_json::json;
 use tests::amazon::access_key;
 use tests::cluster::{CLUSTER_TIMEOUT, Cluster, run_shoal};
-use tests::feeds::advisory;
+use tests::feeds::{Fault, advisory};
 use tests::signing_client::SigningClient;
 use tests::wait::wait_for;
 
@@ -107,6 +107,26 @@ fn a_new_advisory_becomes_a_finding_and_an_event_for_under_a_hundredth_of_the_da
     assert!(shoal_error(&node, &["vulndb", "update"]).contains("`shoal scan enable`"));
     assert!(!shoal(&node, &["job", "list"]).contains("vulndb"));
     assert_eq!(shoal_json(&node, &["scan", "on-push"])["patterns"], json!(["py/*"]));
+}
+
+#[test]
+fn an_advisory_goes_when_the_archive_no_longer_has_it() {
+    let (feeds, node) = (start_feeds(200), start_node());
+    let mut shared = advisory("GHSA-SHARED", "PyPI", "cart");
+    shared["affected"] = json!([shared["affected"][0], advisory("", "npm", "cart")["affected"][0]]);
+    feeds.publish(&[advisory("PYSEC-OWN", "PyPI", "cart"), shared, advisory("PYSEC-LAST", "PyPI", "other")]);
+    shoal(&node, &["scan", "enable", "--mirror", &feeds.url(), "--ecosystems", "PyPI"]);
+    push(&node, "py/app", python_package());
+    let findings_after_update = || {
+        shoal(&node, &["vulndb", "update"]);
+        scan_of(&node, "py/app")["report"]["findings"].as_array().map_or(0, Vec::len)
+    };
+    // The list changes before the archive does.
+    feeds.set_fault("PyPI/all.zip", Some(Fault::Body(feeds.file("PyPI/all.zip"))));
+    ["PYSEC-OWN", "GHSA-SHARED"].into_iter().for_each(|id| feeds.unlist(id));
+    assert_eq!(findings_after_update(), 2);
+    feeds.set_fault("PyPI/all.zip", None);
+    assert_eq!(findings_after_update(), 0);
 }
 
 #[test]

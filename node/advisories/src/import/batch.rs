@@ -18,8 +18,6 @@ const MAX_BROKEN_NAMES: usize = 100;
 #[derive(Debug, Default)]
 pub struct Batch {
     pub(super) records: Vec<(Box<str>, RecordInfo)>,
-    /// Ids of records that their source no longer has.
-    pub(super) removed: BTreeSet<String>,
     broken: u64,
     broken_names: Vec<String>,
     /// Size of the archive. 0: the records are single files.
@@ -27,10 +25,6 @@ pub struct Batch {
 }
 
 impl Batch {
-    pub fn remove(&mut self, id: &str) {
-        self.removed.insert(id.to_owned());
-    }
-
     pub(super) fn add_broken(&mut self, name: &str) {
         self.broken += 1;
         if self.broken_names.len() < MAX_BROKEN_NAMES {
@@ -112,10 +106,14 @@ impl Import {
         }
         check_source(ecosystem, self.sources.get(ecosystem), &stats, policy)?;
         let own = EcosystemSet::of([ecosystem]);
-        // A record that names other ecosystems too may come from their archives.
         let ids: BTreeSet<&str> = batch.records.iter().map(|(id, _)| &**id).collect();
-        self.records
-            .retain(|id, info| info.named != own && !(policy == ShrinkPolicy::Allow && ids.contains(id)));
+        let newest = Timestamp::parse(&stats.changed).filter(|_| self.has_source(ecosystem));
+        self.records.retain(|id, info| match ids.contains(id) {
+            _ if info.named == own => false,
+            true => policy == ShrinkPolicy::Refuse,
+            // A record that names other ecosystems too may come from their archives, if these are newer.
+            false => !info.named.overlaps(own) || Some(info.changed) > newest,
+        });
         self.commit(EcosystemSet::default(), batch);
         self.sources.insert(ecosystem.to_owned(), stats);
         Ok(())

@@ -16,22 +16,24 @@ use crate::ecosystem::EcosystemSet;
 /// Up to this number of records, or a twentieth of all, single downloads are less work than the archive.
 const MAX_SINGLE_RECORDS: u64 = 100;
 /// Bytes by which a line can grow when its time changes: the fraction has up to nine digits.
-const MAX_TIME_GROWTH: u64 = 10;
+const MAX_TIME_GROWTH: i64 = 10;
+/// Bytes by which changed times may shorten the whole list. It is less than any line, so a removed one shows.
+const MAX_TIME_LOSS: i64 = 20;
 
 /// The first bytes of a list.
 #[derive(Clone, Copy, Debug)]
 pub struct ListPart<'a> {
     pub bytes: &'a [u8],
     pub is_whole: bool,
-    /// Bytes by which the whole list has grown since the last update. 0 if that is unknown.
-    pub growth: u64,
+    /// Bytes by which the whole list has grown since the last update. Negative if it has shrunk.
+    pub growth: Option<i64>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
 pub enum ListPlan {
     /// The changes go on after this part.
     ReadMore,
-    /// The list has grown by more than this part explains.
+    /// The list has grown or shrunk by more than this part explains.
     ReadWhole,
     /// So much has changed that the archive is the smaller download.
     Archive,
@@ -42,18 +44,15 @@ pub enum ListPlan {
 pub struct ListChanges {
     /// Records to download, with their listed times.
     changed: Vec<(String, Timestamp)>,
-    /// Records that the list no longer has. A cut list looks the same, so they stay if their files still exist.
-    unlisted: BTreeSet<String>,
+    /// Whether the list lacks records of the import. A cut list looks the same, and OSV leaves the files of removed
+    /// records in place, so only the archive can tell whether they are gone.
+    pub has_unlisted: bool,
 }
 
 impl ListChanges {
     /// Returns the ids of the records to download.
     pub fn ids(&self) -> impl Iterator<Item = &str> {
-        self.changed.iter().map(|(id, _)| id).chain(&self.unlisted).map(String::as_str)
-    }
-
-    pub fn is_unlisted(&self, id: &str) -> bool {
-        self.unlisted.contains(id)
+        self.changed.iter().map(|(id, _)| id.as_str())
     }
 }
 
@@ -61,7 +60,7 @@ struct Line<'a> {
     time: Timestamp,
     id: &'a str,
     /// Bytes, with the line break.
-    length: u64,
+    length: i64,
 }
 
 fn parse(part: ListPart<'_>) -> Result<Vec<Line<'_>>, ImportError> {
@@ -74,7 +73,11 @@ fn parse(part: ListPart<'_>) -> Result<Vec<Line<'_>>, ImportError> {
         let line = std::str::from_utf8(bytes).ok().and_then(|line| line.trim_end().split_once(','));
         let (time, id) = line.ok_or_else(invalid)?;
         let time = Timestamp::parse(time).ok_or_else(invalid)?;
-        parsed.extend(osv::is_id(id).then_some(Line { time, id, length: bytes.len() as u64 }));
+        parsed.extend(osv::is_id(id).then_some(Line {
+            time,
+            id,
+            length: bytes.len().try_into().unwrap_or_default(),
+        }));
     }
     if parsed.is_empty() { Err(ImportError::Empty) } else { Ok(parsed) }
 }
@@ -95,19 +98,13 @@ impl Import {
             |line: &&Line<'_>| self.records.get(line.id).is_none_or(|info| info.changed < line.time);
         let changed: Vec<&Line<'_>> = lines.iter().filter(is_changed).collect();
         let records = self.sources.get(ecosystem).map_or(0, |stats| stats.records);
-        let is_too_many = |count: usize| count as u64 > MAX_SINGLE_RECORDS.max(records / 20);
-        if is_too_many(changed.len()) {
+        if changed.len() as u64 > MAX_SINGLE_RECORDS.max(records / 20) {
             return Ok(ListPlan::Archive);
         }
-        let mut unlisted = BTreeSet::new();
         if part.is_whole {
             if (lines.len() as u64).saturating_mul(10) < records.saturating_mul(9) {
                 let (name, now) = (ecosystem.to_owned(), lines.len() as u64);
                 return Err(ImportError::TooFewAdvisories { name, before: records, now });
-            }
-            unlisted = self.unlisted(ecosystem, &lines);
-            if is_too_many(unlisted.len()) {
-                return Ok(ListPlan::Archive);
             }
         } else if lines
             .last()
@@ -115,23 +112,33 @@ impl Import {
         {
             return Ok(ListPlan::ReadMore);
         } else {
-            let growth =
-                |line: &&Line<'_>| self.records.get(line.id).map_or(line.length, |_| MAX_TIME_GROWTH);
-            if part.growth > changed.iter().map(growth).sum() {
+            let added: i64 = changed
+                .iter()
+                .filter(|line| self.records.get(line.id).is_none())
+                .map(|line| line.length)
+                .sum();
+            let of_times: i64 =
+                changed.iter().filter_map(|line| self.records.get(line.id)).map(|_| MAX_TIME_GROWTH).sum();
+            if part.growth.is_some_and(|growth| !(added - MAX_TIME_LOSS..=added + of_times).contains(&growth))
+            {
                 return Ok(ListPlan::ReadWhole);
             }
         }
         let changed = changed.iter().map(|line| (line.id.to_owned(), line.time)).collect();
-        Ok(ListPlan::Apply(ListChanges { changed, unlisted }))
+        Ok(ListPlan::Apply(ListChanges {
+            changed,
+            has_unlisted: part.is_whole && self.has_unlisted(ecosystem, &lines),
+        }))
     }
 
-    /// Returns the records of this ecosystem alone that the whole list lacks. Newer ones stay: the list may be older
+    /// Whether the whole list lacks a record that affects the ecosystem. Newer ones are ignored: the list may be older
     /// than the archive.
-    fn unlisted(&self, ecosystem: &str, lines: &[Line<'_>]) -> BTreeSet<String> {
+    fn has_unlisted(&self, ecosystem: &str, lines: &[Line<'_>]) -> bool {
         let listed: BTreeSet<&str> = lines.iter().map(|line| line.id).collect();
         let (own, newest) = (EcosystemSet::of([ecosystem]), lines.iter().map(|line| line.time).max());
-        let older = self.records.iter().filter(|(_, info)| info.named == own && Some(info.changed) < newest);
-        older.filter(|(id, _)| !listed.contains(id)).map(|(id, _)| id.to_owned()).collect()
+        self.records.iter().any(|(id, info)| {
+            info.affected.overlaps(own) && Some(info.changed) <= newest && !listed.contains(id)
+        })
     }
 
     /// Reads the downloaded record `id` of `changes` into `batch`.
@@ -169,7 +176,6 @@ impl Import {
     /// Fails if more than a tenth of the records is broken.
     pub fn apply_changes(&mut self, ecosystem: &str, batch: Batch) -> Result<(), ImportError> {
         batch.check_format()?;
-        self.records.retain(|id, _| !batch.removed.contains(id));
         self.commit(EcosystemSet::of([ecosystem]), batch);
         Ok(())
     }

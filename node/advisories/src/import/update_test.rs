@@ -32,10 +32,13 @@ fn listed() -> (Import, String) {
     (continued(written(of(&records)).0), (0..200).map(|number| format!("{OLD},PYSEC-{number}\n")).collect())
 }
 
-fn plan(import: &Import, list: &str, length: usize, growth: usize) -> ListPlan {
+fn plan(import: &Import, list: &str, length: usize, growth: impl TryInto<i64>) -> ListPlan {
     let bytes = &list.as_bytes()[..length.min(list.len())];
     import
-        .plan_update("PyPI", ListPart { bytes, is_whole: length >= list.len(), growth: growth as u64 })
+        .plan_update(
+            "PyPI",
+            ListPart { bytes, is_whole: length >= list.len(), growth: growth.try_into().ok() },
+        )
         .unwrap()
 }
 
@@ -64,19 +67,20 @@ fn a_list_is_read_as_far_as_its_changes_go() {
 }
 
 #[test]
-fn a_record_that_the_list_lacks_goes_only_if_its_file_is_gone() {
+fn a_record_that_the_list_lacks_is_noticed_but_stays() {
     let (mut import, old) = listed();
     let list = format!("{NEW},PYSEC-0\n{}", old.replace(&format!("{OLD},PYSEC-199\n"), ""));
     let ListPlan::Apply(changes) = plan(&import, &list, usize::MAX, 0) else { panic!("no changes") };
-    assert!(changes.is_unlisted("PYSEC-199") && !changes.is_unlisted("PYSEC-0"));
+    assert!(changes.has_unlisted);
+    assert_eq!(plan(&import, &list, 200, -31), ListPlan::ReadWhole);
+    assert_eq!(plan(&import, &format!("{NEW},PYSEC-200\n{list}"), 200, 0), ListPlan::ReadWhole);
     let mut batch = Batch::default();
     import
         .read_change(("PyPI", &changes), &mut batch, "PYSEC-0", record("PYSEC-0", "b", NEW).as_bytes())
         .unwrap();
-    batch.remove("PYSEC-199");
     import.apply_changes("PyPI", batch).unwrap();
     let data = DataSet::open(written(import).0).unwrap();
-    assert_eq!(["a", "b"].map(|name| data.lookup("PyPI", name).unwrap().affected.len()), [198, 1]);
+    assert_eq!(["a", "b"].map(|name| data.lookup("PyPI", name).unwrap().affected.len()), [199, 1]);
     assert_eq!(data.changed(), NEW);
 }
 

@@ -17,6 +17,13 @@ const MAX_LIST_SIZE: u64 = 512 << 20;
 /// Time after which the whole list is read, in milliseconds.
 const COMPARE_INTERVAL_MS: u64 = 7 * 24 * 60 * 60 * 1000;
 
+/// Whether this update has compared the records with the archive.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Archive {
+    Unchecked,
+    Current,
+}
+
 /// Returns `None` for a file that a mirror may lack. Buckets answer 403 for those.
 fn optional<T>(result: Result<T, SourceError>) -> Result<Option<T>, SourceError> {
     match result {
@@ -40,7 +47,7 @@ impl Updater {
         seen: &mut SeenFiles,
     ) -> Result<(), SourceError> {
         let is_present = self.import.has_source(ecosystem) && self.policy == ShrinkPolicy::Refuse;
-        if is_present && self.follow_list(ecosystem, seen)? {
+        if is_present && self.follow_list(ecosystem, seen, Archive::Unchecked)? {
             return Ok(());
         }
         let url = self.urls.osv_file(ecosystem, OSV_ARCHIVE);
@@ -49,15 +56,21 @@ impl Updater {
         })?;
         if is_new {
             seen.validators.remove(OSV_LIST);
-            (seen.list_size, seen.compared_ms) = (None, Some(self.now_ms));
-            // The list can be newer than the archive.
-            self.follow_list(ecosystem, seen)?;
+            // A comparison with the whole list stays due, because this archive may be older than that list.
+            let is_due = is_present && seen.compared_ms.is_none();
+            (seen.list_size, seen.compared_ms) = (None, (!is_due).then_some(self.now_ms));
         }
-        Ok(())
+        // The list can be newer than the archive.
+        self.follow_list(ecosystem, seen, Archive::Current).map(drop)
     }
 
     /// Applies the changes that the list names. Returns false if the archive is needed instead.
-    fn follow_list(&mut self, ecosystem: &str, seen: &mut SeenFiles) -> Result<bool, SourceError> {
+    fn follow_list(
+        &mut self,
+        ecosystem: &str,
+        seen: &mut SeenFiles,
+        archive: Archive,
+    ) -> Result<bool, SourceError> {
         let url = self.urls.osv_file(ecosystem, OSV_LIST);
         let is_recent = seen.compared_ms.is_some_and(|then_ms| self.now_ms < then_ms + COMPARE_INTERVAL_MS);
         let mut known = seen.validators.get(OSV_LIST).filter(|_| is_recent);
@@ -70,10 +83,19 @@ impl Updater {
                 Some(Some(list)) => list,
             };
             let bytes = list.bytes().map_err(SourceError::of(&url))?;
-            let growth = list.size.zip(seen.list_size).map_or(0, |(now, before)| now.saturating_sub(before));
+            let growth =
+                list.size.zip(seen.list_size).and_then(|(now, before)| now.checked_signed_diff(before));
             let part = ListPart { bytes: &bytes, is_whole: list.is_whole, growth };
             extent = match (self.import.plan_update(ecosystem, part).map_err(SourceError::of(&url))?, extent)
             {
+                (ListPlan::Apply(changes), _) if changes.has_unlisted && archive == Archive::Unchecked => {
+                    tracing::info!(
+                        ecosystem,
+                        "the list of OSV no longer has some advisories: checking its archive"
+                    );
+                    seen.compared_ms = None;
+                    return Ok(false);
+                }
                 (ListPlan::Apply(changes), _) => return self.apply((ecosystem, &changes), list, seen),
                 (ListPlan::ReadMore, Extent::Start(size)) if size < MAX_LIST_SIZE / 4 => {
                     Extent::Start(size * 4)
@@ -99,7 +121,6 @@ impl Updater {
                     let json = record.bytes().map_err(SourceError::of(&url))?;
                     self.import.read_change(update, &mut batch, id, &json).map_err(SourceError::of(&url))?;
                 }
-                None if changes.is_unlisted(id) => batch.remove(id),
                 None => return Ok(false),
             }
         }
@@ -109,7 +130,10 @@ impl Updater {
         seen.validators.remove(OSV_LIST);
         seen.validators.extend(list.validator.map(|validator| (OSV_LIST.to_owned(), validator)));
         seen.list_size = list.size;
-        seen.compared_ms = if list.is_whole { Some(self.now_ms) } else { seen.compared_ms };
+        if list.is_whole {
+            // While the archive has records that the list lacks, each update compares them again.
+            seen.compared_ms = (!changes.has_unlisted).then_some(self.now_ms);
+        }
         Ok(true)
     }
 }
