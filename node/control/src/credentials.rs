@@ -23,6 +23,8 @@ const WRITE_ACTION: Ecr = Ecr::CreatePullThroughCacheRule;
 const READ_ACTION: Ecr = Ecr::DescribePullThroughCacheRules;
 /// Maximum length of a name, password or realm in bytes.
 const MAX_LENGTH: usize = 8 << 10;
+const INVALID: &str =
+    "a credential needs a name, and a user without a colon; each value may have up to 8 KiB";
 
 impl Document for StoredCredential {
     const KIND: RegistryDocument = RegistryDocument::Credential;
@@ -69,25 +71,37 @@ pub(crate) async fn seal(
     registry: &RegistryId,
     new: NewCredential,
 ) -> Result<(DocumentId, StoredCredential)> {
-    let id: DocumentId = new.name.parse().map_err(Error::invalid)?;
-    let is_too_long = [&new.server, &new.user, &new.password]
-        .into_iter()
-        .chain(&new.realm)
-        .any(|text| text.len() > MAX_LENGTH);
-    if id.as_str().is_empty() || new.user.contains(':') || is_too_long {
-        return Err(Error::invalid(
-            "a credential needs a name, and a user without a colon; each value may have up to 8 KiB",
-        ));
+    // A name with a colon could stand for the machine's role.
+    if new.user.contains(':') {
+        return Err(Error::invalid(INVALID));
     }
-    let server = upstream_url(&new.server);
+    let login = Login { user: new.user, password: new.password, realm: new.realm };
+    seal_login(control, registry, (&new.name, &new.server), &login).await
+}
+
+/// Like [`seal`], for a login whose user name the caller has checked.
+pub(crate) async fn seal_login(
+    control: &Control,
+    registry: &RegistryId,
+    (name, server): (&str, &str),
+    login: &Login,
+) -> Result<(DocumentId, StoredCredential)> {
+    let id: DocumentId = name.parse().map_err(Error::invalid)?;
+    let is_too_long = [server, &login.user, &login.password]
+        .into_iter()
+        .chain(login.realm.as_deref())
+        .any(|text| text.len() > MAX_LENGTH);
+    if id.as_str().is_empty() || is_too_long {
+        return Err(Error::invalid(INVALID));
+    }
+    let server = upstream_url(server);
     if !server.parse::<Url>().is_ok_and(|url| matches!(url.path(), "" | "/") && url.has_host()) {
         return Err(Error::invalid(
             "a credential is for one server, such as docker.io or https://registry.example:5000",
         ));
     }
-    let login = Login { user: new.user, password: new.password, realm: new.realm };
     let stored =
-        credential::seal(&control.registry.outbound.secrets, (registry, &id), Some(server), &login).await?;
+        credential::seal(&control.registry.outbound.secrets, (registry, &id), Some(server), login).await?;
     Ok((id, stored))
 }
 

@@ -17,6 +17,7 @@ pub mod documents;
 pub mod edges;
 mod error;
 pub mod events;
+mod expired_tags;
 mod freed_space;
 pub mod gates;
 pub mod images;

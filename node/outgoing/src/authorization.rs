@@ -10,9 +10,8 @@ use reqwest::header::{self, HeaderMap};
 use reqwest::{Method, StatusCode, Url};
 use serde::Deserialize;
 
-use crate::challenge::Challenge;
+use crate::challenge::{Challenge, LoginMethod, token_scopes};
 use crate::client::{Client, HttpResponse};
-use crate::ecr_token::EcrAccessKey;
 use crate::login::Login;
 use crate::remote::{
     RESPONSE_TIMEOUT, RegistryAction, RegistryClient, RemoteError, check_status, scope, with_authorization,
@@ -32,6 +31,8 @@ pub(crate) const OTHER_TOKEN_SERVER: &str =
 /// Reason why no request is sent to a token server without TLS.
 const INSECURE_TOKEN_SERVER: &str =
     "the URL of its token server does not begin with https://: correct it in the settings of that registry";
+const TOKEN_REFUSED: &str = "its token server does not accept requests for a token";
+pub(crate) const CATALOG_SCOPE: &str = "registry:catalog:*";
 /// Registries whose token server has another host name.
 const TOKEN_SERVERS: [(&str, &str); 2] =
     [("registry-1.docker.io", "auth.docker.io"), ("registry.gitlab.com", "gitlab.com")];
@@ -59,6 +60,44 @@ impl RegistryClient {
         (*expires > Instant::now()).then(|| authorization.clone())
     }
 
+    /// Requests `/v2/` without a login, and notes the method that the response shows.
+    pub(crate) async fn discover_login_method(&self) -> Result<HttpResponse, RemoteError> {
+        let response = self.client.send(Method::GET, &self.url("")?, HeaderMap::new()).await?;
+        let status = response.status();
+        if status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS {
+            return check_status(response).await;
+        }
+        let challenge = Challenge::parse(&response.joined_header(header::WWW_AUTHENTICATE));
+        // A registry that serves anonymous clients may never ask for a login, and show less without one.
+        let challenge = challenge.or(status.is_success().then_some(Challenge::Basic));
+        let challenge = challenge.filter(|_| response.url().origin() == self.base.origin());
+        *self.login_method.lock() = challenge.map_or(LoginMethod::AfterChallenge, LoginMethod::Known);
+        Ok(response)
+    }
+
+    /// Returns the value of `Authorization` for the first attempt of a request. A token for a repository waits for the
+    /// challenge, which names its scope.
+    pub(crate) async fn first_authorization(
+        &self,
+        scope: Option<&str>,
+    ) -> Result<Option<String>, RemoteError> {
+        let cached = scope.and_then(|scope| self.cached_authorization(scope));
+        if cached.is_some() || self.login.is_none() {
+            return Ok(cached);
+        }
+        if matches!(*self.login_method.lock(), LoginMethod::Unknown) {
+            self.discover_login_method().await?;
+        }
+        let LoginMethod::Known(mut challenge) = self.login_method.lock().clone() else { return Ok(None) };
+        if let Challenge::Bearer { scope: earlier_scope, .. } = &mut challenge {
+            if scope.is_some_and(|scope| scope != CATALOG_SCOPE) {
+                return Ok(None);
+            }
+            *earlier_scope = None;
+        }
+        self.answer(challenge, scope).await.map(Some)
+    }
+
     /// Logs in with the method that the 401 response `refusal` requests. Returns the new value of `Authorization`.
     pub(crate) async fn log_in(
         &self,
@@ -70,15 +109,27 @@ impl RegistryClient {
             return Err(RemoteError::Denied("it redirects to another host that requests a login"));
         }
         let challenge = Challenge::parse(&refusal.joined_header(header::WWW_AUTHENTICATE));
+        let challenge = challenge.ok_or(RemoteError::Denied("it does not support a known login method"))?;
+        *self.login_method.lock() = LoginMethod::Known(challenge.clone());
+        self.answer(challenge, scope).await
+    }
+
+    /// Returns the value of `Authorization` for a challenge, and keeps it for further requests with this scope.
+    async fn answer(&self, challenge: Challenge, scope: Option<&str>) -> Result<String, RemoteError> {
         let basic = self.basic_authorization().await?;
         let (authorization, lifetime) = match challenge {
-            None => return Err(RemoteError::Denied("it does not support a known login method")),
-            Some(Challenge::Basic) => {
-                basic.ok_or(RemoteError::Denied("it requests a user name and password"))?
-            }
-            Some(Challenge::Bearer { realm, service }) => {
+            Challenge::Basic => basic.ok_or(RemoteError::Denied("it requests a user name and password"))?,
+            Challenge::Bearer { realm, service, scope: challenged } => {
                 let basic = basic.map(|(authorization, _)| authorization);
-                self.token(&realm, service.as_deref(), scope, basic).await?
+                // The challenge for `/v2/` can have a mere example as its scope.
+                let scopes = token_scopes(scope, scope.and(challenged.as_deref()));
+                match self.token(&realm, service.as_deref(), &scopes, basic.clone()).await {
+                    // Quay knows no such scope, and lists the user's repositories for a token without any.
+                    Err(RemoteError::Denied(TOKEN_REFUSED)) if scope == Some(CATALOG_SCOPE) => {
+                        self.token(&realm, service.as_deref(), &[], basic).await?
+                    }
+                    token => token?,
+                }
             }
         };
         if let Some(scope) = scope {
@@ -95,7 +146,7 @@ impl RegistryClient {
     /// login.
     async fn basic_authorization(&self) -> Result<Option<(String, Duration)>, RemoteError> {
         let Some(login) = &self.login else { return Ok(None) };
-        match EcrAccessKey::new(&self.base, login, self.ecr_region.as_ref())? {
+        match self.ecr_access_key().await? {
             None => Ok(Some((login.basic(), MAX_LIFETIME))),
             Some(key) => {
                 let (authorization, lifetime) = key.authorization(&self.client).await?;
@@ -119,7 +170,7 @@ impl RegistryClient {
         &self,
         realm: &str,
         service: Option<&str>,
-        scope: Option<&str>,
+        scopes: &[String],
         basic: Option<String>,
     ) -> Result<(String, Duration), RemoteError> {
         let mut url: Url = realm
@@ -134,14 +185,13 @@ impl RegistryClient {
                 return Err(RemoteError::Denied(OTHER_TOKEN_SERVER));
             }
         }
-        for (name, value) in [("service", service), ("scope", scope)] {
-            if let Some(value) = value {
-                url.query_pairs_mut().append_pair(name, value);
-            }
+        let scope_parameters = scopes.iter().map(|scope| ("scope", scope.as_str()));
+        for (name, value) in service.map(|service| ("service", service)).into_iter().chain(scope_parameters) {
+            url.query_pairs_mut().append_pair(name, value);
         }
-        let is_anonymous_pull = basic.is_none() && scope.is_some_and(|scope| scope.ends_with(":pull"));
+        let is_anonymous_pull = basic.is_none() && scopes.iter().any(|scope| scope.ends_with(":pull"));
         let headers = with_authorization(HeaderMap::new(), basic);
-        let response = check_status(self.client.send(Method::GET, &url, headers).await?);
+        let response = check_status(self.client.send(Method::GET, &url, headers).await?).await;
         let response = response.map_err(|error| token_error(error, is_anonymous_pull))?;
         let body = response.read(MAX_TOKEN_RESPONSE_SIZE, RESPONSE_TIMEOUT).await?;
         let no_token = || RemoteError::InvalidResponse("its token server sent no token");
@@ -181,10 +231,8 @@ fn token_lifetime(expires_in: Option<i64>) -> Duration {
 fn token_error(error: RemoteError, is_anonymous_pull: bool) -> RemoteError {
     match error {
         // GitHub's registry, for example, denies an anonymous token both for private and for missing repositories.
-        RemoteError::Denied(_) if is_anonymous_pull => RemoteError::NotFound,
-        RemoteError::NotFound | RemoteError::Refused(_) => {
-            RemoteError::Denied("its token server does not accept requests for a token")
-        }
+        RemoteError::Denied(_) | RemoteError::Forbidden(_) if is_anonymous_pull => RemoteError::NotFound,
+        RemoteError::NotFound | RemoteError::Refused(..) => RemoteError::Denied(TOKEN_REFUSED),
         error => error,
     }
 }
@@ -238,7 +286,7 @@ mod tests {
             ("http://login.example/token", Some("Basic x"), INSECURE_TOKEN_SERVER),
             ("https://login.example/token", Some("Basic x"), OTHER_TOKEN_SERVER),
         ] {
-            let refused = registry.token(realm, None, None, login.map(str::to_owned)).await;
+            let refused = registry.token(realm, None, &[], login.map(str::to_owned)).await;
             assert!(
                 matches!(refused, Err(RemoteError::Denied(said)) if said == reason),
                 "{realm}: {refused:?}"
@@ -262,7 +310,7 @@ mod tests {
 
     #[test]
     fn errors_of_a_token_server_are_about_the_login() {
-        let refused = || RemoteError::Refused(reqwest::StatusCode::BAD_REQUEST);
+        let refused = || RemoteError::Refused(reqwest::StatusCode::BAD_REQUEST, Default::default());
         for is_anonymous_pull in [true, false] {
             for error in [RemoteError::NotFound, refused()] {
                 let error = token_error(error, is_anonymous_pull);

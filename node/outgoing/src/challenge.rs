@@ -1,6 +1,9 @@
 //! Parses the login challenge of a registry, the header `WWW-Authenticate` (RFC 9110 §11.6.1; distribution:
 //! docs/spec/auth/token.md).
 
+/// A request names at most two repositories.
+const MAX_SCOPES: usize = 4;
+
 /// Login method that a registry requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Challenge {
@@ -12,6 +15,8 @@ pub(crate) enum Challenge {
         realm: String,
         /// Name of the registry, which the token server expects in its `service` parameter.
         service: Option<String>,
+        /// Scopes that the refused request needs, separated by spaces.
+        scope: Option<String>,
     },
 }
 
@@ -28,10 +33,40 @@ impl Challenge {
                 let found = parameters.iter().find(|(name, _)| name.eq_ignore_ascii_case(wanted));
                 found.map(|(_, value)| value.clone())
             };
-            Some(Self::Bearer { realm: find("realm")?, service: find("service") })
+            Some(Self::Bearer { realm: find("realm")?, service: find("service"), scope: find("scope") })
         });
         bearer.or_else(|| of("basic").next().map(|_| Self::Basic))
     }
+}
+
+/// Method by which a login is sent before the registry asks for one.
+#[derive(Clone, Debug, Default)]
+pub(crate) enum LoginMethod {
+    /// The registry was not asked yet.
+    #[default]
+    Unknown,
+    /// Its answer to `/v2/` shows no method.
+    AfterChallenge,
+    Known(Challenge),
+}
+
+/// Returns the scopes to request for a token: those of the challenge, or else `own`.
+///
+/// The token also serves later requests, such as the upload after a check for a blob. So it keeps the actions `pull` and
+/// `push` of `own`. The action for deleting differs between registries.
+pub(crate) fn token_scopes(own: Option<&str>, challenged: Option<&str>) -> Vec<String> {
+    let own_parts =
+        own.and_then(|own| own.rsplit_once(':')).filter(|(_, actions)| actions.starts_with("pull"));
+    let with_own_actions = |scope: &str| match scope.rsplit_once(':').zip(own_parts) {
+        Some(((resource, actions), (own_resource, own_actions))) if resource == own_resource => {
+            let further =
+                actions.split(',').filter(|action| own_actions.split(',').all(|own| own != *action));
+            further.fold(format!("{resource}:{own_actions}"), |scope, action| format!("{scope},{action}"))
+        }
+        _ => scope.to_owned(),
+    };
+    let scopes = challenged.filter(|scopes| !scopes.trim().is_empty()).or(own).unwrap_or_default();
+    scopes.split_whitespace().take(MAX_SCOPES).map(with_own_actions).collect()
 }
 
 /// Parameters of a challenge: names with their values.
@@ -81,15 +116,33 @@ fn parse_value(text: &str) -> Option<(String, &str)> {
 mod tests {
     use super::*;
 
-    fn bearer(realm: &str, service: Option<&str>) -> Option<Challenge> {
-        Some(Challenge::Bearer { realm: realm.to_owned(), service: service.map(str::to_owned) })
+    fn bearer(realm: &str, service: &str, scope: Option<&str>) -> Option<Challenge> {
+        let (service, scope) = (Some(service.to_owned()), scope.map(str::to_owned));
+        Some(Challenge::Bearer { realm: realm.to_owned(), service, scope })
+    }
+
+    #[test]
+    fn a_token_has_the_scope_of_the_challenge() {
+        for (own, challenged, requested) in [
+            ("repository:a:delete", "repository:a:pull,push", "repository:a:pull,push"),
+            ("repository:a:delete", "repository:a:*", "repository:a:*"),
+            ("repository:a:pull,push", "repository:a:pull", "repository:a:pull,push"),
+            ("repository:a:pull", "repository:a:metadata_read", "repository:a:pull,metadata_read"),
+            ("repository:a:pull", "repository:b/a:pull aws", "repository:b/a:pull aws"),
+            ("registry:catalog:*", "", "registry:catalog:*"),
+        ] {
+            assert_eq!(token_scopes(Some(own), Some(challenged)).join(" "), requested);
+        }
     }
 
     #[test]
     fn challenges_of_registries_are_read() {
         let hub = r#"Bearer realm="https://auth.docker.io/token",service="registry.docker.io",scope="repository:a/b:pull,push""#;
-        assert_eq!(Challenge::parse(hub), bearer("https://auth.docker.io/token", Some("registry.docker.io")));
-        assert_eq!(Challenge::parse(r#"bearer service=x, realm="a\"b""#), bearer("a\"b", Some("x")));
+        assert_eq!(
+            Challenge::parse(hub),
+            bearer("https://auth.docker.io/token", "registry.docker.io", Some("repository:a/b:pull,push"))
+        );
+        assert_eq!(Challenge::parse(r#"bearer service=x, realm="a\"b""#), bearer("a\"b", "x", None));
         assert_eq!(Challenge::parse(r#"Basic realm="x""#), Some(Challenge::Basic));
         assert_eq!(Challenge::parse("Basic"), Some(Challenge::Basic));
         for other in ["", "Negotiate", "Bearer", r#"Bearer realm="x"#, "Bearer =,=,=", "Bearer service=x"] {
@@ -106,7 +159,11 @@ mod tests {
             r#"Negotiate, Basic, bearer service="s" realm="https://a/token""#,
             r#"Negotiate YII==, Bearer realm="https://a/token",scope="a,b=c",service="s""#,
         ] {
-            assert_eq!(Challenge::parse(text), bearer("https://a/token", Some("s")), "{text}");
+            assert_eq!(
+                Challenge::parse(text),
+                bearer("https://a/token", "s", text.contains("scope").then_some("a,b=c")),
+                "{text}"
+            );
         }
         for text in [r#"Negotiate, BASIC realm="Bearer realm=x""#, r#"Bearer error="x", basic realm="y""#] {
             assert_eq!(Challenge::parse(text), Some(Challenge::Basic), "{text}");

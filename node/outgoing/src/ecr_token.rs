@@ -12,9 +12,13 @@ use reqwest::{Method, StatusCode, Url};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use crate::bucket::{aws_role, role_failure};
 use crate::client::Client;
-use crate::login::Login;
-use crate::remote::{RESPONSE_TIMEOUT, RemoteError, WRONG_ACCESS_KEY, check_status};
+use crate::login::{Login, MACHINE_ROLE_USER, SESSION_SEPARATOR, temporary_secret};
+use crate::reason::ServerReason;
+use crate::remote::{
+    EXPIRED_ACCESS_KEY, RESPONSE_TIMEOUT, RegistryClient, RemoteError, WRONG_ACCESS_KEY, check_status,
+};
 
 /// User name that belongs to a password of Amazon ECR.
 const PASSWORD_USER: &str = "AWS";
@@ -74,6 +78,32 @@ pub(crate) struct EcrAccessKey {
     endpoint: Url,
 }
 
+impl RegistryClient {
+    /// Returns the access key of the login, or the current one of the machine's role. `None`: see [`EcrAccessKey::new`].
+    pub(crate) async fn ecr_access_key(&self) -> Result<Option<EcrAccessKey>, RemoteError> {
+        let login = match &self.login {
+            None => return Ok(None),
+            Some(login) if login.user == MACHINE_ROLE_USER => &self.login_of_role().await?,
+            Some(login) => login,
+        };
+        EcrAccessKey::new(&self.base, login, self.ecr_region.as_ref())
+    }
+
+    async fn login_of_role(&self) -> Result<Login, RemoteError> {
+        let region = self.ecr_region.clone().or_else(|| Some(ecr_endpoint(self.base.host_str()?)?.0));
+        let region = region
+            .ok_or(RemoteError::Denied("only Amazon ECR takes the access key of the machine's role"))?;
+        let role = {
+            let mut known = self.machine_role.lock();
+            *known = known.take().or_else(|| aws_role(&self.client, region.as_str()));
+            known.clone().ok_or_else(|| RemoteError::NoRole("its variables are not valid".to_owned()))?
+        };
+        let key = role.get_credential().await.map_err(|error| RemoteError::NoRole(role_failure(&error)))?;
+        let password = temporary_secret(&key.secret_key, key.token.as_deref().unwrap_or_default());
+        Ok(Login { user: key.key_id.clone(), password, realm: None })
+    }
+}
+
 impl EcrAccessKey {
     /// Returns the access key in `login`. `None`: the registry at `base` is not Amazon ECR, or the login has a
     /// password. With `own_region`, the registry itself offers the API.
@@ -95,10 +125,11 @@ impl EcrAccessKey {
         };
         let invalid =
             |_| RemoteError::Denied("Amazon ECR needs the id of an access key as user name, and its secret");
+        let (secret, token) = login.password.split_once(SESSION_SEPARATOR).unwrap_or((&login.password, ""));
         let signer = Signer {
             key_id: login.user.parse().map_err(invalid)?,
-            secret: login.password.parse().map_err(invalid)?,
-            token: None,
+            secret: secret.parse().map_err(invalid)?,
+            token: (!token.is_empty()).then(|| token.to_owned()),
             region,
             service: service.as_str().parse().map_err(|_| invalid_response())?,
         };
@@ -109,7 +140,8 @@ impl EcrAccessKey {
     /// Requests a password. Returns the value of `Authorization` with it, and its remaining lifetime.
     pub(crate) async fn authorization(&self, client: &Client) -> Result<(String, Duration), RemoteError> {
         let response = match self.call(client, "GetAuthorizationToken", &json!({})).await {
-            Err(RemoteError::Denied(_) | RemoteError::NotFound) => {
+            Err(expired @ RemoteError::Denied(EXPIRED_ACCESS_KEY)) => return Err(expired),
+            Err(RemoteError::Denied(_) | RemoteError::Forbidden(_) | RemoteError::NotFound) => {
                 return Err(RemoteError::Denied(WRONG_ACCESS_KEY));
             }
             response => response?,
@@ -134,16 +166,22 @@ impl EcrAccessKey {
         let response =
             client.upload(Method::POST, &self.endpoint, self.headers(operation, &input)?, input).await?;
         let is_refused = matches!(response.status(), StatusCode::BAD_REQUEST | StatusCode::FORBIDDEN);
-        let response = if is_refused { response } else { check_status(response)? };
+        let response = if is_refused { response } else { check_status(response).await? };
         let body = response.read(MAX_RESPONSE_SIZE, RESPONSE_TIMEOUT).await?;
         let output: Result<Value, _> = serde_json::from_slice(&body);
         if !is_refused {
             return output.map_err(|_| RemoteError::InvalidResponse("Amazon ECR's API sent no JSON"));
         }
         let output = output.unwrap_or_default();
+        let reason = ServerReason::of_document(&output);
         Err(match output["__type"].as_str().unwrap_or_default() {
             kind if kind.ends_with("ThrottlingException") => RemoteError::RateLimited(None),
             kind if kind.ends_with("NotFoundException") => RemoteError::NotFound,
+            kind if kind.contains("ExpiredToken") => RemoteError::Denied(EXPIRED_ACCESS_KEY),
+            // The message names the action and the resource. That for a wrong signature would quote the session token.
+            kind if kind.ends_with("AccessDeniedException") && !reason.is_empty() => {
+                RemoteError::Forbidden(reason)
+            }
             _ => RemoteError::Denied(MISSING_PERMISSION),
         })
     }
@@ -316,6 +354,9 @@ mod tests {
     async fn a_refused_access_key_is_a_wrong_login() {
         let refusal = respond("400 Bad Request", r#"{"__type":"UnrecognizedClientException"}"#);
         assert!(request(PRIVATE, refusal).await.0.expect_err("a refusal").is_wrong_login());
+        let expired =
+            request(PRIVATE, respond("400 Bad Request", r#"{"__type":"ExpiredTokenException"}"#)).await.0;
+        assert!(matches!(expired, Err(RemoteError::Denied(EXPIRED_ACCESS_KEY))), "{expired:?}");
         for invalid in ["{}", r#"{"authorizationData":[]}"#] {
             let issued = request(PRIVATE, respond("200 OK", invalid)).await.0;
             assert!(matches!(issued, Err(RemoteError::InvalidResponse(_))), "{invalid}");

@@ -4,7 +4,7 @@ use std::error::Error;
 use std::io;
 
 use crate::client::OutgoingError;
-use crate::remote::{RemoteError, WRONG_ACCESS_KEY, WRONG_LOGIN};
+use crate::remote::{EXPIRED_ACCESS_KEY, RemoteError, WRONG_ACCESS_KEY, WRONG_LOGIN};
 use crate::resolver::{PRIVATE_NETWORK, PrivateHost, UnknownHost};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,7 +42,7 @@ impl OutgoingError {
 impl RemoteError {
     /// Whether the registry or its token server refuses the login itself. Repeated requests could lock the user out.
     pub fn is_wrong_login(&self) -> bool {
-        matches!(self, Self::Denied(reason) if [WRONG_LOGIN, WRONG_ACCESS_KEY].contains(reason))
+        matches!(self, Self::Denied(reason) if [WRONG_LOGIN, WRONG_ACCESS_KEY, EXPIRED_ACCESS_KEY].contains(reason))
     }
 }
 

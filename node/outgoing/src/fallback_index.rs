@@ -88,7 +88,7 @@ impl RegistryClient {
     ) -> Result<Bytes, RemoteError> {
         let tag = Reference::Tag(tag.clone());
         let refusal = match self.store_manifest(name, &tag, media_type, content.clone()).await {
-            Err(error @ (RemoteError::Refused(_) | RemoteError::NotFound)) => error,
+            Err(error @ (RemoteError::Refused(..) | RemoteError::NotFound)) => error,
             stored => return stored.map(|_| content),
         };
         let Some(content) = self.without_deleted_entries(name, &content).await? else { return Err(refusal) };

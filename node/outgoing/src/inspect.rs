@@ -18,6 +18,10 @@ use crate::remote::{
 };
 
 const MAX_TAGS: usize = 100_000;
+/// Bytes that are kept of a name in a list of tags. Tags and digests are shorter.
+const MAX_NAME_LENGTH: usize = 200;
+const INCOMPLETE: RemoteError =
+    RemoteError::InvalidResponse("its list of tags is invalid, incomplete or too long");
 
 #[derive(Clone, Copy, Debug)]
 pub struct PresentManifest {
@@ -42,7 +46,9 @@ impl RegistryClient {
     ) -> Result<Option<PresentManifest>, RemoteError> {
         let head = match self.inspect(Method::HEAD, name, reference).await {
             Ok(None) => return Ok(None),
-            Err(RemoteError::Refused(StatusCode::METHOD_NOT_ALLOWED | StatusCode::NOT_IMPLEMENTED)) => None,
+            Err(RemoteError::Refused(StatusCode::METHOD_NOT_ALLOWED | StatusCode::NOT_IMPLEMENTED, _)) => {
+                None
+            }
             head => head?,
         };
         if let Some(head) = head
@@ -80,7 +86,7 @@ impl RegistryClient {
     ) -> Result<Option<HttpResponse>, RemoteError> {
         let (url, mut headers) = (self.url(&format!("{name}/manifests/{reference}"))?, accept_header());
         headers.insert(header::USER_AGENT, HeaderValue::from_static(EXPORT_USER_AGENT));
-        match check_status(self.request(method, &url, headers, name, RegistryAction::Push).await?) {
+        match check_status(self.request(method, &url, headers, name, RegistryAction::Push).await?).await {
             Err(RemoteError::NotFound) => Ok(None),
             response => response.map(Some),
         }
@@ -89,13 +95,18 @@ impl RegistryClient {
     /// Returns all tags of a repository, or an error: never a part of them.
     #[boxed]
     pub async fn all_tags(&self, name: &RepositoryName) -> Result<Vec<Tag>, RemoteError> {
-        self.list_tags(name, RegistryAction::Push).await
+        let names = self.list_tags(name, RegistryAction::Push).await?;
+        // An invalid name may hold an image that the caller would delete. A digest holds none.
+        let names = names.iter().filter(|name| name.parse::<Digest>().is_err());
+        names.map(|name| name.parse().map_err(|_| INCOMPLETE)).collect()
     }
 
-    /// Like [`Self::all_tags`], with the right to pull. A repository without tags counts as missing.
+    /// Like [`Self::all_tags`], with the right to pull, and without invalid names. A repository without tags counts as
+    /// missing.
     #[boxed]
     pub async fn tags_to_pull(&self, name: &RepositoryName) -> Result<Vec<Tag>, RemoteError> {
-        let tags = self.list_tags(name, RegistryAction::Pull).await?;
+        let names = self.list_tags(name, RegistryAction::Pull).await?;
+        let tags: Vec<Tag> = names.iter().filter_map(|name| name.parse().ok()).collect();
         if tags.is_empty() { Err(RemoteError::NotFound) } else { Ok(tags) }
     }
 
@@ -103,9 +114,7 @@ impl RegistryClient {
         &self,
         name: &RepositoryName,
         action: RegistryAction,
-    ) -> Result<Vec<Tag>, RemoteError> {
-        let incomplete =
-            || RemoteError::InvalidResponse("its list of tags is invalid, incomplete or too long");
+    ) -> Result<Vec<String>, RemoteError> {
         let (mut tags, mut pages) = (Vec::new(), Pages::new(self.url(&format!("{name}/tags/list"))?));
         while let Some(url) = pages.next()? {
             let response = self.request(Method::GET, &url, HeaderMap::new(), name, action).await?;
@@ -114,14 +123,13 @@ impl RegistryClient {
                 let body = response.read(MAX_MANIFEST_BYTES, RESPONSE_TIMEOUT).await?;
                 let is_unknown = String::from_utf8_lossy(&body).contains("NAME_UNKNOWN");
                 let has_none = pages.is_first() && (is_unknown || action == RegistryAction::Pull);
-                return if has_none { Ok(tags) } else { Err(incomplete()) };
+                return if has_none { Ok(tags) } else { Err(INCOMPLETE) };
             }
             let list: TagList = pages.read(response).await?;
-            for tag in list.tags.unwrap_or_default() {
-                tags.push(tag.parse().map_err(|_| incomplete())?);
-            }
+            let names = list.tags.unwrap_or_default().into_iter();
+            tags.extend(names.map(|name| name[..name.floor_char_boundary(MAX_NAME_LENGTH)].to_owned()));
             if tags.len() > MAX_TAGS {
-                return Err(incomplete());
+                return Err(INCOMPLETE);
             }
         }
         Ok(tags)

@@ -11,6 +11,16 @@ use parking_lot::Mutex;
 /// Cached values of `Authorization` by token scope, with their expiry.
 pub(crate) type TokenCache = Arc<Mutex<HashMap<String, (String, Instant)>>>;
 
+/// User name that stands for the role of the machine at Amazon ECR. No name that a caller gives may have a colon.
+pub const MACHINE_ROLE_USER: &str = ":machine-role";
+/// Stands between the secret of a temporary access key and its session token. Secrets are in Base64.
+pub(crate) const SESSION_SEPARATOR: char = ':';
+
+/// Returns the password of a login that has a temporary access key for Amazon ECR.
+pub fn temporary_secret(secret: &str, session_token: &str) -> String {
+    format!("{secret}{SESSION_SEPARATOR}{session_token}")
+}
+
 /// Credentials for another registry.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Login {

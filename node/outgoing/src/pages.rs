@@ -44,7 +44,7 @@ impl Pages {
         &mut self,
         response: HttpResponse,
     ) -> Result<T, RemoteError> {
-        let response = check_status(response)?;
+        let response = check_status(response).await?;
         if next_target(&response.joined_header(header::LINK)).is_some() {
             let elsewhere = RemoteError::InvalidResponse("its list continues on another server");
             self.next = Some(next_page(&response).ok_or(elsewhere)?);
@@ -55,7 +55,7 @@ impl Pages {
 
 /// Parses the body of a successful response.
 pub(crate) async fn read_json<T: DeserializeOwned>(response: HttpResponse) -> Result<T, RemoteError> {
-    let body = check_status(response)?.read(MAX_PAGE_SIZE, RESPONSE_TIMEOUT).await?;
+    let body = check_status(response).await?.read(MAX_PAGE_SIZE, RESPONSE_TIMEOUT).await?;
     serde_json::from_slice(&body)
         .map_err(|_| RemoteError::InvalidResponse("it sent a list or document that is not valid"))
 }

@@ -8,6 +8,7 @@ use reqwest::header::{self, HeaderMap, HeaderValue};
 use reqwest::{Method, StatusCode};
 
 use crate::client::HttpResponse;
+use crate::reason::ServerReason;
 use crate::remote::{
     RegistryAction, RegistryClient, RemoteError, accept_header, check_status, content_digest,
 };
@@ -23,11 +24,15 @@ impl RegistryClient {
     ) -> Result<Option<Digest>, RemoteError> {
         let url = self.url(&format!("{name}/manifests/{reference}"))?;
         let response = self.request(Method::HEAD, &url, accept_header(), name, RegistryAction::Pull).await?;
-        match check_status(response) {
-            // For example a proxy in front of the registry that forwards only `GET`.
-            Err(RemoteError::Refused(StatusCode::METHOD_NOT_ALLOWED | StatusCode::NOT_IMPLEMENTED)) => {
-                Ok(Some(self.manifest(name, reference).await?.digest))
-            }
+        match check_status(response).await {
+            // For example a proxy in front of the registry that forwards only `GET`. Harbor gives the reason for a
+            // 412 in the body.
+            Err(RemoteError::Refused(
+                StatusCode::METHOD_NOT_ALLOWED
+                | StatusCode::NOT_IMPLEMENTED
+                | StatusCode::PRECONDITION_FAILED,
+                _,
+            )) => Ok(Some(self.manifest(name, reference).await?.digest)),
             response => Ok(content_digest(&response?)),
         }
     }
@@ -55,9 +60,9 @@ impl RegistryClient {
             (response, authorization) = request().await?;
         }
         if self.is_refused_redirect(&response) {
-            return Err(RemoteError::Refused(response.status()));
+            return Err(RemoteError::Refused(response.status(), ServerReason::read(response).await));
         }
-        let mut response = check_status(self.check_denial(response, authorization.as_deref()).await?)?;
+        let mut response = check_status(self.check_denial(response, authorization.as_deref()).await?).await?;
         let length = response.header(header::CONTENT_LENGTH).and_then(|text| text.parse::<u64>().ok());
         if response.status() == StatusCode::PARTIAL_CONTENT {
             return Ok((response, length.map(|length| length.saturating_add(offset))));

@@ -51,11 +51,11 @@ impl RegistryClient {
     pub async fn has_blob(&self, name: &RepositoryName, digest: &Digest) -> Result<bool, RemoteError> {
         let url = self.url(&format!("{name}/blobs/{digest}"))?;
         let response = self.request(Method::HEAD, &url, HeaderMap::new(), name, RegistryAction::Push).await?;
-        match check_status(response) {
+        match check_status(response).await {
             Ok(_) => Ok(true),
             Err(
                 RemoteError::NotFound
-                | RemoteError::Refused(StatusCode::METHOD_NOT_ALLOWED | StatusCode::NOT_IMPLEMENTED),
+                | RemoteError::Refused(StatusCode::METHOD_NOT_ALLOWED | StatusCode::NOT_IMPLEMENTED, _),
             ) => Ok(false),
             Err(error) => Err(error),
         }
@@ -93,7 +93,10 @@ impl RegistryClient {
                 UploadStep::Status => {}
                 UploadStep::Send
                     if failures < MAX_RETRIES
-                        && !matches!(error, RemoteError::Denied(_) | RemoteError::LocalLayer(_)) =>
+                        && !matches!(
+                            error,
+                            RemoteError::Denied(_) | RemoteError::Forbidden(_) | RemoteError::LocalLayer(_)
+                        ) =>
                 {
                     failures += 1;
                     tracing::debug!(%digest, offset = request.body.start, reason = %error, "chunk of a layer not sent, trying again");
@@ -102,7 +105,7 @@ impl RegistryClient {
                 _ => return Err(error),
             }
             upload.fail(match error {
-                RemoteError::Refused(status) => Some(status.as_u16()),
+                RemoteError::Refused(status, _) => Some(status.as_u16()),
                 RemoteError::NotFound => Some(StatusCode::NOT_FOUND.as_u16()),
                 _ => None,
             });
@@ -125,7 +128,8 @@ impl RegistryClient {
         };
         let headers: HeaderMap = request.headers.iter().filter_map(header).collect();
         if request.step == UploadStep::Start {
-            return check_status(self.request(method, &url, headers, name, RegistryAction::Push).await?);
+            return check_status(self.request(method, &url, headers, name, RegistryAction::Push).await?)
+                .await;
         }
         if range.is_empty() {
             return self.upload_with_retry(method, &url, headers, Bytes::new(), name).await;
@@ -189,7 +193,7 @@ impl RegistryClient {
         match put().await {
             // CNCF Distribution refuses a manifest that another request stores at the same time, such as an image that
             // two indexes contain.
-            Err(RemoteError::Refused(_)) => {
+            Err(RemoteError::Refused(..)) => {
                 tokio::time::sleep(RETRY_DELAY).await;
                 put().await
             }
@@ -210,7 +214,7 @@ impl RegistryClient {
         let url = self.url(&format!("{name}/manifests/{reference}"))?;
         let response =
             self.request(Method::DELETE, &url, HeaderMap::new(), name, RegistryAction::Delete).await?;
-        match check_status(response) {
+        match check_status(response).await {
             Ok(_) | Err(RemoteError::NotFound) => Ok(()),
             Err(error) => Err(error),
         }

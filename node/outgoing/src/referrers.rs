@@ -6,11 +6,12 @@ use proto::digest::Digest;
 use proto::manifest::{MAX_MANIFEST_BYTES, OCI_INDEX};
 use proto::name::{Reference, RepositoryName, Tag};
 use proto::referrer::{fallback_tag, subject_of_fallback_tag};
-use reqwest::Method;
 use reqwest::header::{self, HeaderMap, HeaderValue};
+use reqwest::{Method, StatusCode};
 use serde::Deserialize;
 
 use crate::pages::next_page;
+use crate::reason::ServerReason;
 use crate::remote::{
     RESPONSE_TIMEOUT, RegistryAction, RegistryClient, RemoteError, RemoteManifest, check_status,
 };
@@ -37,6 +38,8 @@ enum Listing {
     NoApi,
     /// The registry refuses the request, or answers with something else. It may have referrers.
     Hidden,
+    /// The login lacks a permission.
+    Forbidden(ServerReason),
 }
 
 impl RegistryClient {
@@ -81,6 +84,7 @@ impl RegistryClient {
                 Err(RemoteError::InvalidResponse("its list of referrers is too long, or endless"))
             }
             Listing::Listed(referrers, true) => Ok(referrers),
+            Listing::Forbidden(reason) => Err(RemoteError::Forbidden(reason)),
             Listing::NoApi | Listing::Hidden => Ok(Vec::new()),
         }
     }
@@ -98,11 +102,10 @@ impl RegistryClient {
             // Not `request`, which can turn a denial into `NotFound`.
             let response =
                 self.request_logged_in(Method::GET, &url, accept, name, RegistryAction::Pull).await;
-            let response = match response.and_then(|(response, _)| check_status(response)) {
+            let response = match async { check_status(response?.0).await }.await {
                 Err(RemoteError::NotFound) if page == 0 => return Ok(Listing::NoApi),
-                Err(RemoteError::Inaccessible | RemoteError::Refused(_) | RemoteError::Denied(_))
-                    if page == 0 =>
-                {
+                Err(RemoteError::Forbidden(reason)) if page == 0 => return Ok(Listing::Forbidden(reason)),
+                Err(RemoteError::Refused(..) | RemoteError::Denied(_)) if page == 0 => {
                     return Ok(Listing::Hidden);
                 }
                 response => response?,
@@ -131,8 +134,9 @@ impl RegistryClient {
         let Ok(url) = self.url(&format!("{name}/manifests/{tag}")) else { return true };
         let response =
             self.request_logged_in(Method::HEAD, &url, HeaderMap::new(), name, RegistryAction::Pull).await;
-        !response
-            .is_ok_and(|(response, _)| matches!(check_status(response), Ok(_) | Err(RemoteError::NotFound)))
+        !response.is_ok_and(|(response, _)| {
+            response.status().is_success() || response.status() == StatusCode::NOT_FOUND
+        })
     }
 
     async fn fallback_referrers(
@@ -157,6 +161,7 @@ impl RegistryClient {
         let subject = subject_of_fallback_tag(&tag);
         match self.manifest(name, &Reference::Tag(tag)).await {
             Err(RemoteError::NotFound) => Ok(None),
+            Err(RemoteError::Inaccessible(_)) if self.login.is_none() => Ok(None),
             found => Ok(Some(found?).filter(|found| Some(found.digest) != subject)),
         }
     }

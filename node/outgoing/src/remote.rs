@@ -2,10 +2,13 @@
 //!
 //! Manifests are checked against their digest here. The caller must check blobs.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use macros::boxed;
+use object_store::aws::AwsCredentialProvider;
+use parking_lot::Mutex;
 use proto::digest::{Algorithm, Digest};
 use proto::identity::Region;
 use proto::manifest::MAX_MANIFEST_BYTES;
@@ -13,8 +16,10 @@ use proto::name::{Reference, RepositoryName};
 use reqwest::header::{self, HeaderMap, HeaderValue};
 use reqwest::{Body, Method, StatusCode, Url};
 
+use crate::challenge::LoginMethod;
 use crate::client::{Client, HttpResponse, OutgoingError};
 use crate::login::{Login, TokenCache};
+use crate::reason::ServerReason;
 
 /// Time limit for reading a manifest or a token.
 pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -27,20 +32,29 @@ pub(crate) const WRONG_LOGIN: &str = "it does not accept the user name or passwo
 /// Reason of [`RemoteError::Denied`] for a wrong access key of Amazon ECR.
 pub(crate) const WRONG_ACCESS_KEY: &str =
     "Amazon ECR does not accept the access key, or it lacks ecr:GetAuthorizationToken";
+/// Reason of [`RemoteError::Denied`] for temporary credentials of Amazon ECR whose time is over.
+pub(crate) const EXPIRED_ACCESS_KEY: &str =
+    "the temporary access key for Amazon ECR has expired: give a new one";
 /// Reason of [`RemoteError::InvalidResponse`] for a manifest in Docker's first format.
 pub const SCHEMA_1: &str =
     "the manifest has Docker's obsolete schema 1: pull the image with an old docker, and push it again";
 
 #[derive(Debug, thiserror::Error)]
 pub enum RemoteError {
-    /// Without a login, registries answer 401 or 403 both for private repositories and for missing ones.
+    /// Some registries also answer this for private repositories.
     #[error("the registry has no such manifest or blob, or requires a login for it")]
     NotFound,
     #[error("the registry denies access: {0}")]
     Denied(&'static str),
-    /// With an accepted login, registries such as Docker Hub answer 401 or 403 for missing repositories, too.
-    #[error("the registry has no such manifest or blob, or this user may not pull it")]
-    Inaccessible,
+    /// Status 403, or its equivalent in ECR's API.
+    #[error("the registry denies access: these credentials are not sufficient{0}")]
+    Forbidden(ServerReason),
+    /// Denied pull with an accepted login, or without any. Registries such as Docker Hub answer 401 or 403 for missing
+    /// repositories, too.
+    #[error("the registry has no such manifest or blob, or this user may not pull it{0}")]
+    Inaccessible(ServerReason),
+    #[error("the machine's role gives no credentials: give the machine or pod a role, or use a key ({0})")]
+    NoRole(String),
     /// The token had expired. A new token is stored, and the caller has to send its request again. The message is shown
     /// only if the registry rejects the new token, too.
     #[error("the registry does not accept the login that it has just issued")]
@@ -49,8 +63,8 @@ pub enum RemoteError {
     #[error("the registry limits the requests of this node")]
     RateLimited(Option<Duration>),
     /// Request that the registry does not accept or support (status 4xx or 501).
-    #[error("the registry refuses the request with status {0}")]
-    Refused(StatusCode),
+    #[error("the registry refuses the request with status {0}{1}")]
+    Refused(StatusCode, ServerReason),
     /// Failure of the registry itself (status 5xx).
     #[error("the registry is not available: {0}")]
     Unavailable(String),
@@ -86,6 +100,9 @@ pub struct RegistryClient {
     pub(crate) base: Url,
     pub(crate) login: Option<Login>,
     pub(crate) tokens: TokenCache,
+    pub(crate) login_method: Arc<Mutex<LoginMethod>>,
+    /// Source of the machine's credentials, from their first use on. It renews them.
+    pub(crate) machine_role: Arc<Mutex<Option<AwsCredentialProvider>>>,
     /// Set if the registry offers ECR's API at its own address.
     pub(crate) ecr_region: Option<Region>,
 }
@@ -101,7 +118,8 @@ pub(crate) enum RegistryAction {
 impl RegistryClient {
     /// Creates a client. `base` has no path, such as `https://registry-1.docker.io`.
     pub fn new(client: Client, base: Url, login: Option<Login>) -> Self {
-        Self { client, base, login, tokens: TokenCache::default(), ecr_region: None }
+        let (tokens, login_method, machine_role) = Default::default();
+        Self { client, base, login, tokens, login_method, machine_role, ecr_region: None }
     }
 
     /// With a region, treats the login as an access key for ECR's API at the registry's own address.
@@ -128,14 +146,15 @@ impl RegistryClient {
     /// Checks that the registry responds and accepts the credentials.
     #[boxed]
     pub async fn ping(&self) -> Result<(), RemoteError> {
-        let url = self.url("")?;
-        let mut response = self.client.send(Method::GET, &url, HeaderMap::new()).await?;
+        let (url, mut response) = (self.url("")?, self.discover_login_method().await?);
         if response.status() == StatusCode::UNAUTHORIZED {
             let authorization = self.log_in(&response, None).await?;
             let headers = with_authorization(HeaderMap::new(), Some(authorization));
             response = self.client.send(Method::GET, &url, headers).await?;
+        } else if response.status().is_success() && self.login.is_some() {
+            (response, _) = self.request_with_scope(Method::GET, &url, HeaderMap::new(), None).await?;
         }
-        check_status(response).map(|_| ())
+        check_status(response).await.map(|_| ())
     }
 
     /// Downloads a manifest and compares it with `reference`, if that is a digest.
@@ -147,7 +166,7 @@ impl RegistryClient {
     ) -> Result<RemoteManifest, RemoteError> {
         let url = self.url(&format!("{name}/manifests/{reference}"))?;
         let response = self.request(Method::GET, &url, accept_header(), name, RegistryAction::Pull).await?;
-        let response = check_status(response)?;
+        let response = check_status(response).await?;
         let media_type = response.header(header::CONTENT_TYPE).map(str::to_owned);
         if media_type.as_deref().is_some_and(is_schema_1) {
             return Err(RemoteError::InvalidResponse(SCHEMA_1));
@@ -195,7 +214,7 @@ impl RegistryClient {
         name: &RepositoryName,
         action: RegistryAction,
     ) -> Result<(HttpResponse, Option<String>), RemoteError> {
-        self.request_with_scope(method, url, headers, &scope(name, action)).await
+        self.request_with_scope(method, url, headers, Some(&scope(name, action))).await
     }
 
     /// Like [`Self::request_logged_in`], for any scope of tokens.
@@ -204,13 +223,15 @@ impl RegistryClient {
         method: Method,
         url: &Url,
         headers: HeaderMap,
-        scope: &str,
+        scope: Option<&str>,
     ) -> Result<(HttpResponse, Option<String>), RemoteError> {
-        let mut authorization = self.cached_authorization(scope);
+        let mut authorization = self.first_authorization(scope).await?;
         let authorized = with_authorization(headers.clone(), authorization.clone());
         let mut response = self.client.send(method.clone(), url, authorized).await?;
-        if response.status() == StatusCode::UNAUTHORIZED {
-            let renewed = Some(self.log_in(&response, Some(scope)).await?);
+        // Some registries refuse a wrong login without a challenge.
+        let is_final = scope.is_none() && response.header(header::WWW_AUTHENTICATE).is_none();
+        if response.status() == StatusCode::UNAUTHORIZED && !is_final {
+            let renewed = Some(self.log_in(&response, scope).await?);
             // A password that was just refused is not sent again.
             if authorization != renewed {
                 authorization = renewed;
@@ -230,14 +251,17 @@ impl RegistryClient {
         if !matches!(response.status(), StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) {
             return Ok(response);
         }
-        match authorization {
-            _ if self.login.is_none() => Err(RemoteError::NotFound),
+        let may_be_missing = match authorization {
+            _ if self.login.is_none() => true,
             // The token server has accepted the login.
-            Some(token) if token.starts_with("Bearer ") => Err(RemoteError::Inaccessible),
-            Some(password) if response.status() == StatusCode::UNAUTHORIZED => {
-                if self.accepts(password).await { Err(RemoteError::Inaccessible) } else { Ok(response) }
-            }
-            _ => Ok(response),
+            Some(token) if token.starts_with("Bearer ") => true,
+            Some(password) if response.status() == StatusCode::UNAUTHORIZED => self.accepts(password).await,
+            _ => false,
+        };
+        if may_be_missing {
+            Err(RemoteError::Inaccessible(ServerReason::read(response).await))
+        } else {
+            Ok(response)
         }
     }
 
@@ -262,7 +286,7 @@ impl RegistryClient {
             self.log_in(&response, Some(&scope)).await?;
             return Err(RemoteError::LoginRenewed);
         }
-        check_status(response)
+        check_status(response).await
     }
 
     /// Calls [`Self::upload`], and once more if the token had expired.
@@ -312,18 +336,18 @@ pub(crate) fn with_authorization(mut headers: HeaderMap, authorization: Option<S
 }
 
 /// Turns a response with an error status into an error.
-pub(crate) fn check_status(response: HttpResponse) -> Result<HttpResponse, RemoteError> {
+pub(crate) async fn check_status(response: HttpResponse) -> Result<HttpResponse, RemoteError> {
     let status = response.status();
     match status {
         _ if status.is_success() => Ok(response),
         StatusCode::NOT_FOUND => Err(RemoteError::NotFound),
         StatusCode::UNAUTHORIZED => Err(RemoteError::Denied(WRONG_LOGIN)),
-        StatusCode::FORBIDDEN => Err(RemoteError::Denied("these credentials are not sufficient")),
+        StatusCode::FORBIDDEN => Err(RemoteError::Forbidden(ServerReason::read(response).await)),
         StatusCode::TOO_MANY_REQUESTS => Err(RemoteError::RateLimited(response.retry_after())),
         StatusCode::LOOP_DETECTED => Err(RemoteError::OwnCluster),
         _ if status.is_client_error() || status == StatusCode::NOT_IMPLEMENTED => {
-            Err(RemoteError::Refused(status))
+            Err(RemoteError::Refused(status, ServerReason::read(response).await))
         }
-        _ => Err(RemoteError::Unavailable(format!("status {status}"))),
+        _ => Err(RemoteError::Unavailable(format!("status {status}{}", ServerReason::read(response).await))),
     }
 }

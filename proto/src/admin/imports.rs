@@ -18,6 +18,12 @@ pub struct NewImport {
     pub password: Option<String>,
     /// Host of the source's token server, if it is not the source's own.
     pub realm: Option<String>,
+    /// Amazon ECR only: the session token of a temporary access key in `user` and `password`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub session_token: Option<String>,
+    /// Amazon ECR only: each node logs in with the role of its machine or pod. Needs `shoal:ManageCluster`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub machine_role: bool,
     /// Previews only: `next` of the previous page.
     pub after: Option<String>,
 }
@@ -154,6 +160,9 @@ pub struct RepositoryPreview {
     pub images: u64,
     /// Upper bound: a source that states sizes counts a layer in each image that has it.
     pub bytes: u64,
+    /// Images that `bytes` leaves out, because the source may count the download of a manifest as a pull.
+    #[serde(default)]
+    pub unmeasured: u64,
 }
 
 /// Request to translate the policies of an import's source.
@@ -165,6 +174,9 @@ pub struct PolicyImport {
     /// Whether the translations are also stored.
     #[serde(default)]
     pub apply: bool,
+    /// Whether settings that an earlier request has stored, and that were removed here since, are stored again.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub again: bool,
     /// Text of zot's configuration file.
     pub zot_config: Option<String>,
     /// Lines of the form `USER:BCRYPT_HASH`.
@@ -178,6 +190,9 @@ pub struct PolicyReport {
     pub translated: Vec<Translated>,
     /// Settings of the source without an equivalent, and what to check by hand.
     pub skipped: Vec<Remark>,
+    /// Effects that the translations have here, but not in the source.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

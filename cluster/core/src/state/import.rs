@@ -7,6 +7,9 @@
 //! | `/complete/HASH` | empty: a pass has copied the whole repository |
 //! | `/complete` | empty: a pass has reached the end of the source |
 //! | `/refused/HASH`, `/progress` | JSON that only the job and its operations read |
+//! | `/expired/HASH/TAG` | a lifecycle rule has deleted the tag; only the job and its operations read the text |
+//! | `/manifests/DIGEST` | a manifest that was downloaded before the source's limit on pulls stopped its image |
+//! | `/applied/ID` | empty: a translated policy or login was stored |
 //!
 //! `HASH` stands for the name of a repository, which can be longer than an id. Records outlast their images: that is how
 //! an import knows what was deleted here.
@@ -63,6 +66,10 @@ impl RepositoryRecords {
 
     pub fn complete_id(&self) -> DocumentId {
         record_id(&self.import, &format!("complete/{}", self.hash))
+    }
+
+    pub fn expired_id(&self, tag: &Tag) -> DocumentId {
+        record_id(&self.import, &format!("expired/{}/{tag}", self.hash))
     }
 
     fn read<V: View>(&self, view: &V, id: &DocumentId) -> StateResult<Option<DocumentRecord>, V> {

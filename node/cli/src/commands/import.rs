@@ -48,8 +48,14 @@ pub enum Command {
     Policies(policies::PolicyArgs),
     /// Compare tags, manifests, referrers and blobs with the source; fails if anything is missing here
     Verify(ImportArgs),
-    /// Make a last pass and verify it. If nothing is missing, remove the import
-    Finish(ImportArgs),
+    /// Make a last pass and verify it. If nothing is missing or unreadable, remove the import
+    Finish {
+        #[command(flatten)]
+        import: ImportArgs,
+        /// Finish without this missing or unreadable item, named exactly as `verify` lists it; repeat for several
+        #[arg(long, value_name = "ITEM")]
+        accept: Vec<String>,
+    },
     /// Remove an import without verifying it. Its images stay
     Remove {
         #[command(flatten)]
@@ -90,7 +96,7 @@ pub(crate) fn run(command: Command) -> Result<String, ClientError> {
                 &format!("`shoal import run {name}` copies them, or says why it cannot"),
             )
         }
-        Command::Finish(import) => import.finish(),
+        Command::Finish { import, accept } => import.finish(&accept),
         Command::Remove { import, confirmation } => {
             let name = &import.name;
             confirmation.ask_if_terminal(&format!(
@@ -161,23 +167,39 @@ impl ImportArgs {
         )))
     }
 
-    fn finish(&self) -> Result<String, ClientError> {
+    fn finish(&self, accepted: &[String]) -> Result<String, ClientError> {
         let (client, Self { name, args }) = (self.args.client()?.without_progress(), self);
         self.run_pass(&client)?;
         let verification = verification::compare(&client, args, "imports/verify", name)?;
+        let is_listed = |item: &String| verification.differences.iter().any(|listed| listed.item == *item);
+        for item in accepted.iter().filter(|item| !is_listed(item)) {
+            warn(&format!("--accept {item} has no effect: no difference has this name"));
+        }
+        let mut unaccepted = verification.clone();
+        unaccepted.differences.retain(|difference| !accepted.contains(&difference.item));
         let remedy = format!(
-            "the import goes on; see `shoal import dead {name}`, or accept them with `shoal import remove {name}`"
+            "the import goes on; see `shoal import dead {name}`, or do without each by --accept ITEM"
         );
-        verification::report(args, &verification, &remedy)?;
+        verification::report(args, &unaccepted, &remedy)?;
         if verification.images == 0 {
             return Err(ClientError::refused(format!(
                 "{NOTHING_SELECTED}, or run `shoal import remove {name}`"
             )));
         }
-        let source = self.remove(&client)?.settings.url;
+        let settings = self.remove(&client)?.settings;
+        if settings.credential.is_none() && settings.named_repositories().is_none() {
+            warn("the import had no login: if the source has private repositories, they are not here");
+        }
+        let (source, without) = (
+            settings.url,
+            match verification.differences.len() {
+                0 => String::new(),
+                number => format!(", with {}", count(number as u64, "accepted difference")),
+            },
+        );
         Ok(render(args.options.output, &verification, |verification| {
             format!(
-                "{}{name} is finished: this registry no longer contacts {source}.\n",
+                "{}{name} is finished{without}: this registry no longer contacts {source}.\n",
                 verification::describe(verification)
             )
         }))

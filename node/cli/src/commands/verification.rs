@@ -1,5 +1,7 @@
 //! Compares this registry with the source of an import or the target of an export, and prints the differences.
 
+use std::collections::BTreeSet;
+
 use proto::admin::imports::{PageRequest, Remark, Verification};
 
 use super::registry_args::RegistryArgs;
@@ -23,6 +25,9 @@ pub(super) fn compare(
         (all.repositories, all.images, all.next) =
             (all.repositories + page.repositories, all.images + page.images, page.next);
         if all.next.is_none() {
+            // Each page names the lists that the other registry denies.
+            let mut seen = BTreeSet::new();
+            all.differences.retain(|difference| seen.insert(difference.clone()));
             return Ok(all);
         }
         line.show(&format!("{} compared", count(all.images, "image")));

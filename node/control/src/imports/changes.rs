@@ -55,16 +55,20 @@ pub async fn update(
             user: take_input(&mut update, "user")?,
             password: take_input(&mut update, "password")?,
             realm: take_input(&mut update, "realm")?,
+            session_token: take_input(&mut update, "session_token")?,
+            machine_role: take_input(&mut update, "machine_role")?.unwrap_or(false),
             settings: edit.patched(&update)?,
             registry: None,
             name: name.to_string(),
             after: None,
         };
-        let has_new_login = request.user.is_some() && !update.changes.contains_key("credential");
+        let has_new_login =
+            (request.user.is_some() || request.machine_role) && !update.changes.contains_key("credential");
         if let Some(replaced) = request.settings.credential.take_if(|_| has_new_login) {
             let replaced =
                 documents.find::<StoredCredential>(&replaced.parse().map_err(Error::invalid)?).await?;
-            let of_same_source = replaced.filter(|_| !update.changes.contains_key("url"));
+            let of_same_source =
+                replaced.filter(|_| !request.machine_role && !update.changes.contains_key("url"));
             request.realm = request.realm.or(of_same_source.and_then(|stored| stored.value.realm));
         }
         store(control, actor, mode, &registry, &edit, request).await
@@ -80,7 +84,7 @@ async fn store(
     edit: &Edit<'_, Import>,
     request: NewImport,
 ) -> Result<Changed<ImportInfo>> {
-    let (source, sealed) = connect(control, registry, request).await?;
+    let (source, sealed) = connect(control, actor, registry, request).await?;
     let (name, settings, is_new) = (edit.id, &*source.settings, edit.present.is_none());
     if is_new && mode == Mode::Store {
         // The removal of an earlier import with this name may have been interrupted.

@@ -20,7 +20,7 @@ use node_core::registry::configuration::configuration_of;
 use node_core::registry::{ManifestPut, ManifestRefusal};
 use outgoing::source::SourceImage;
 use parking_lot::Mutex;
-use proto::admin::imports::PassCounts;
+use proto::admin::imports::{PassCounts, Remark};
 use proto::digest::Digest;
 use proto::image_manifests::entries;
 use proto::import::{LastPull, SourceTimes, author_name, parse_time};
@@ -28,9 +28,11 @@ use proto::manifest::{Descriptor, Manifest};
 use proto::name::Reference;
 use proto::name::{RepositoryName, Tag};
 use serde_json::Value;
+use tokio::sync::Semaphore;
 
 use super::error::{ImportError, ImportResult};
 use super::source::{Failure, MAX_MANIFESTS, SourceRepository, with_pauses};
+use crate::expired_tags::ExpiredTags;
 
 const MAX_CONCURRENT_BLOBS: usize = 3;
 /// Maximum size of all manifests of an image in bytes. They are in memory while its blobs are copied.
@@ -55,10 +57,11 @@ impl Default for SeenBlobs {
 pub(super) struct RepositoryCopy<'a> {
     repository: &'a SourceRepository<'a>,
     seen_blobs: &'a SeenBlobs,
+    manifest_permits: &'a Semaphore,
     /// Blobs that are being downloaded. Images that share one count it once.
     downloads: Mutex<BTreeSet<Digest>>,
     pub(super) counts: Mutex<PassCounts>,
-    /// Attached artifacts that could not be copied. Their images are copied without them.
+    /// Denied platforms, and attached artifacts that could not be copied. Their images are copied without them.
     pub(super) failures: Mutex<Vec<Failure>>,
 }
 
@@ -67,6 +70,14 @@ struct Part {
     digest: Digest,
     manifest: Manifest,
     content: Vec<u8>,
+}
+
+#[derive(Default)]
+struct Parts {
+    /// Each index comes after its entries.
+    read: Vec<Part>,
+    /// Entries that the source does not send, although it may have them.
+    withheld: BTreeMap<Digest, ImportError>,
 }
 
 /// Place of a manifest below the image that the source lists.
@@ -78,10 +89,15 @@ struct Nesting {
 }
 
 impl<'a> RepositoryCopy<'a> {
-    pub(super) fn new(repository: &'a SourceRepository<'a>, seen_blobs: &'a SeenBlobs) -> Self {
+    pub(super) fn new(
+        repository: &'a SourceRepository<'a>,
+        seen_blobs: &'a SeenBlobs,
+        manifest_permits: &'a Semaphore,
+    ) -> Self {
         Self {
             repository,
             seen_blobs,
+            manifest_permits,
             downloads: Mutex::default(),
             counts: Mutex::default(),
             failures: Mutex::default(),
@@ -90,6 +106,7 @@ impl<'a> RepositoryCopy<'a> {
 
     /// Copies an image, unless it was deleted here. Cancel safe.
     pub(super) async fn copy(&self, image: &SourceImage) -> ImportResult<()> {
+        self.forget_expired_tags(image).await?;
         self.copy_nested(image, Nesting::default(), &mut BTreeSet::new()).await?;
         self.follow_pull(image).await
     }
@@ -105,16 +122,31 @@ impl<'a> RepositoryCopy<'a> {
                 self.forget_deleted_tags(image).await?;
             }
             let Some((tags, is_new)) = self.plan(image, nesting)? else { return Ok(()) };
-            let mut parts = Vec::new();
-            self.read_parts(image.digest, nesting.depth, &mut parts).await?;
-            let mut attachments = Vec::new();
-            for part in &parts {
-                self.copy_blobs(&part.manifest).await?;
-                // A source can list two manifests as each other's referrers.
-                if visited.insert(part.digest) {
-                    attachments.append(&mut self.repository.attachments(part.digest).await?);
-                }
+            let Parts { read: mut parts, withheld } =
+                with_pauses(|| self.read_image(image.digest, nesting.depth)).await?;
+            for (digest, error) in withheld {
+                let failure = self
+                    .repository
+                    .source
+                    .failure(format!("{}@{digest}", self.repository.id.name), error)
+                    .await;
+                let Failure { remark: Remark { item, reason }, is_lasting } = failure?;
+                let reason =
+                    format!("{} is copied without this platform: {reason}", self.repository.item(image));
+                self.failures.lock().push(Failure { remark: Remark { item, reason }, is_lasting });
             }
+            let mut attachments = Vec::new();
+            let copied = async {
+                for part in &parts {
+                    self.copy_blobs(&part.manifest).await?;
+                    // A source can list two manifests as each other's referrers.
+                    if visited.insert(part.digest) {
+                        attachments.append(&mut self.repository.attachments(part.digest).await?);
+                    }
+                }
+                Ok(())
+            };
+            self.keep_if_limited(copied.await, &parts).await?;
             if visited.len() > MAX_MANIFESTS {
                 return Err(ImportError::TooLarge);
             }
@@ -139,6 +171,20 @@ impl<'a> RepositoryCopy<'a> {
             self.store(&root, tags, times).await
         }
         .boxed()
+    }
+
+    /// Lets the tags return that a lifecycle rule has deleted with another image.
+    async fn forget_expired_tags(&self, image: &SourceImage) -> ImportResult<()> {
+        let SourceRepository { source, id, records, .. } = self.repository;
+        let metadata = &source.registry.metadata;
+        for tag in &image.tags {
+            let updates =
+                ExpiredTags { reader: &metadata.read_local()?, id, records }.updates(tag, image.digest)?;
+            for command in updates {
+                metadata.propose(command).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Lets the tags of an attachment return that were deleted with its subject.
@@ -173,35 +219,63 @@ impl<'a> RepositoryCopy<'a> {
         Ok(Some((moved.map(|(tag, _)| tag.clone()).collect(), !exists)))
     }
 
-    /// Appends the manifests of an image, each index after its entries. Skips entries that the source lacks itself.
+    async fn read_image(&self, digest: Digest, depth: usize) -> ImportResult<Parts> {
+        let (_permit, mut parts) = (self.manifest_permits.acquire().await, Parts::default());
+        let read = self.read_parts(digest, depth, &mut parts).await;
+        self.keep_if_limited(read, &parts.read).await.map(|()| parts)
+    }
+
+    /// Passes on the result of a step. If that is a rate limit, first keeps the manifests that were downloaded.
+    async fn keep_if_limited(&self, result: ImportResult<()>, parts: &[Part]) -> ImportResult<()> {
+        if result.as_ref().is_err_and(ImportError::is_rate_limit) {
+            for Part { digest, manifest, content } in parts {
+                if self.repository.known_manifest(*digest)?.is_none() {
+                    self.repository.source.kept_manifests().keep(*digest, manifest, content).await?;
+                }
+            }
+        }
+        result
+    }
+
+    /// Adds a manifest with its entries. After a failure, `parts` has all that were read.
     fn read_parts<'b>(
         &'b self,
         digest: Digest,
         depth: usize,
-        parts: &'b mut Vec<Part>,
+        parts: &'b mut Parts,
     ) -> BoxFuture<'b, ImportResult<()>> {
         async move {
-            let size: usize = parts.iter().map(|part| part.content.len()).sum();
-            if depth > MAX_DEPTH || size > MAX_MANIFEST_BYTES || parts.len() > MAX_MANIFESTS {
+            let size: usize = parts.read.iter().map(|part| part.content.len()).sum();
+            if depth > MAX_DEPTH
+                || size > MAX_MANIFEST_BYTES
+                || parts.read.len() + parts.withheld.len() > MAX_MANIFESTS
+            {
                 return Err(ImportError::TooLarge);
             }
             let (manifest, content) = self.repository.manifest(digest).await?;
-            for child in entries(&manifest).manifests {
-                if parts.iter().all(|part| part.digest != child.digest) {
-                    match self.read_parts(child.digest, depth + 1, parts).await {
-                        // An entry without a type may be a layer.
-                        Err(error) if error.is_missing() && child.media_type.is_empty() => {
-                            self.copy_blob(&Descriptor { foreign: true, ..child.clone() }).await?
-                        }
-                        Err(error) if error.is_missing() => {}
-                        read => read?,
-                    }
-                }
-            }
-            parts.push(Part { digest, manifest, content });
-            Ok(())
+            let read = self.read_entries(&manifest, depth + 1, parts).await;
+            parts.read.push(Part { digest, manifest, content });
+            read
         }
         .boxed()
+    }
+
+    /// Skips entries that the source lacks itself.
+    async fn read_entries(&self, index: &Manifest, depth: usize, parts: &mut Parts) -> ImportResult<()> {
+        for child in entries(index).manifests {
+            if parts.read.iter().all(|part| part.digest != child.digest) {
+                match self.read_parts(child.digest, depth, parts).await {
+                    // An entry without a type may be a layer.
+                    Err(error) if error.is_missing() && child.media_type.is_empty() => {
+                        self.copy_blob(&Descriptor { foreign: error.is_absent(), ..child.clone() }).await?
+                    }
+                    Err(error) if error.is_absent() => {}
+                    Err(error) if error.is_withheld() => drop(parts.withheld.insert(child.digest, error)),
+                    read => read?,
+                }
+            }
+        }
+        Ok(())
     }
 
     async fn copy_blobs(&self, manifest: &Manifest) -> ImportResult<()> {
@@ -229,7 +303,7 @@ impl<'a> RepositoryCopy<'a> {
             match fetched {
                 // Clients get such a layer from its own URLs.
                 Err(error) if error.is_missing() && blob.foreign => return Ok(()),
-                Err(error) if error.is_missing() => return Err(ImportError::MissingBlob(digest)),
+                Err(error) if error.is_absent() => return Err(ImportError::MissingBlob(digest)),
                 fetched => fetched?,
             }
             if is_first {

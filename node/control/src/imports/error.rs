@@ -1,10 +1,11 @@
 //! Reasons why an image or a repository of a source cannot be copied.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use cluster::{ProposeError, ReadError, StorageError};
 use cluster_core::state::StateError;
-use node_core::registry::upstream::{UpstreamError, advice};
+use node_core::registry::upstream::{Pause, PauseReason, UpstreamError, advice};
 use node_core::registry::{ManifestRefusal, RegistryError};
 use node_core::telemetry::log::error_chain;
 use outgoing::RemoteError;
@@ -50,6 +51,28 @@ pub(super) enum Impact {
 impl ImportError {
     pub(super) fn is_missing(&self) -> bool {
         matches!(self, Self::Upstream(error) if error.is_missing())
+    }
+
+    /// Whether the source says that it lacks the content. Unlike for [`Self::is_missing`], a denial is not enough.
+    pub(super) fn is_absent(&self) -> bool {
+        self.is_missing() && !self.is_withheld()
+    }
+
+    pub(super) fn is_withheld(&self) -> bool {
+        matches!(self, Self::Upstream(error) if error.is_withheld())
+    }
+
+    pub(super) fn is_rate_limit(&self) -> bool {
+        matches!(self, Self::Upstream(error) if error.retry_after().is_some())
+    }
+
+    /// Returns the pause that the source or the circuit breaker demands.
+    pub(super) fn pause(&self) -> Option<Duration> {
+        let Self::Upstream(error) = self else { return None };
+        match **error {
+            UpstreamError::Paused { pause: Pause { left, reason: PauseReason::Failures }, .. } => Some(left),
+            _ => error.retry_after(),
+        }
     }
 
     /// Returns whether a new run can continue at once, as after an election in this cluster.

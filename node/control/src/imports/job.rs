@@ -16,18 +16,18 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use node_core::registry::upstream::import_settings;
 use node_core::registry::{Registry, RegistryError};
 use outgoing::source::SourceImage;
-use proto::admin::imports::{Pass, PassCounts};
+use proto::admin::imports::{Pass, PassCounts, Remark};
 use proto::identity::RegistryId;
 use proto::import::Import;
 use proto::name::{Reference, Tag};
 use proto::settings::DocumentId;
-use tokio::sync::Semaphore;
+use tokio::sync::{RwLock, Semaphore};
 
 use super::copy::{RepositoryCopy, SeenBlobs};
 use super::deletion::follow_deletions;
 use super::error::{ImportError, ImportResult};
 use super::source::{Failure, Listing, MAX_CONCURRENT_IMAGES, Source, SourceRepository};
-use super::status::{Progress, Status};
+use super::status::{CLOSED_LISTS, Progress, Status};
 use crate::job_run::error::JobError;
 use crate::job_run::progress::{JobProgress, JobResult};
 
@@ -50,10 +50,22 @@ pub(crate) async fn run(
     let pass = async {
         let source = &Source::open(registry, id, settings).await?;
         let status = Status { metadata: &registry.metadata, registry: id.0, name: id.1 };
-        let (seen_blobs, listed) = Default::default();
-        PassRun { source, status, settings_index, progress, permits, seen_blobs, listed }
-            .run(is_requested)
-            .await
+        let manifest_permits =
+            Semaphore::new(if source.may_limit_pulls().await { 1 } else { MAX_CONCURRENT_IMAGES });
+        let (copying, seen_blobs, listed) = Default::default();
+        PassRun {
+            source,
+            status,
+            settings_index,
+            progress,
+            permits,
+            manifest_permits,
+            copying,
+            seen_blobs,
+            listed,
+        }
+        .run(is_requested)
+        .await
     };
     match pass.await {
         Ok(PassCounts { images, stored, blobs, refused, deleted, .. }) => Ok(JobResult::complete(format!(
@@ -102,6 +114,11 @@ struct PassRun<'a> {
     progress: &'a JobProgress,
     /// One for each image that is being copied, in any repository.
     permits: Semaphore,
+    /// One for each image whose manifests are being read. Under a limit on pulls there is only one, so that the limit
+    /// pays for whole images, and not for a few platforms of many.
+    manifest_permits: Semaphore,
+    /// Shared by the images that are being copied.
+    copying: RwLock<()>,
     seen_blobs: SeenBlobs,
     listed: ListedSoFar,
 }
@@ -131,7 +148,8 @@ impl PassRun<'_> {
             after: None,
             counts: PassCounts::default(),
         });
-        let mut names = self.source.repositories().await?;
+        let (mut names, closed) = self.source.repositories().await?;
+        let closed = self.store_failures(CLOSED_LISTS, closed).await?;
         self.status.forget_other_failures(&names).await?;
         pass.repositories = names.len() as u64;
         names.retain(|name| Some(name) > pass.after.as_ref());
@@ -157,6 +175,8 @@ impl PassRun<'_> {
                 self.status.store_progress(&progress).await?;
             }
         }
+        pass.counts.refused += closed;
+        self.source.kept_manifests().remove_all().await?;
         self.status.mark(complete_id(self.status.name)).await?;
         pass.ended_ms = Some(self.source.registry.clock.now_ms());
         let counts = pass.counts;
@@ -171,18 +191,30 @@ impl PassRun<'_> {
             Ok((repository, listing)) => self.copy_listed(&repository, listing).await?,
             Err(error) => (
                 PassCounts::default(),
-                vec![self.source.failure(self.source.settings.with_prefix(name), error).await?],
+                vec![self.failure(self.source.settings.with_prefix(name), error).await?],
             ),
         };
-        let refused = failures.len() as u64;
-        if let Some(Failure { remark, .. }) = failures.first() {
-            let (import, item, reason) = (self.status.name, &remark.item, &remark.reason);
+        let refused =
+            self.store_failures(name, failures.into_iter().map(|failure| failure.remark).collect()).await?;
+        Ok(PassCounts { refused, ..counts })
+    }
+
+    /// Returns their number.
+    async fn store_failures(&self, name: &str, failures: Vec<Remark>) -> ImportResult<u64> {
+        let (import, refused) = (self.status.name, failures.len() as u64);
+        if let Some(Remark { item, reason }) = failures.first() {
             tracing::warn!(%import, refused, item, reason, "cannot import all images of a repository: see `shoal import dead`");
         }
-        self.status
-            .store_failures(name, failures.into_iter().map(|failure| failure.remark).collect())
-            .await?;
-        Ok(PassCounts { refused, ..counts })
+        self.status.store_failures(name, failures).await?;
+        Ok(refused)
+    }
+
+    /// Like [`Source::failure`]. Before a rate limit ends the pass, the images that were begun get their layers.
+    async fn failure(&self, item: String, error: ImportError) -> ImportResult<Failure> {
+        if error.is_rate_limit() {
+            drop(self.copying.write().await);
+        }
+        self.source.failure(item, error).await
     }
 
     async fn copy_listed(
@@ -190,7 +222,8 @@ impl PassRun<'_> {
         repository: &SourceRepository<'_>,
         Listing { images, tags, mut failures }: Listing,
     ) -> ImportResult<(PassCounts, Vec<Failure>)> {
-        let (copy, count) = (&RepositoryCopy::new(repository, &self.seen_blobs), images.len() as u64);
+        let (copy, count) =
+            (&RepositoryCopy::new(repository, &self.seen_blobs, &self.manifest_permits), images.len() as u64);
         self.estimate_total(count);
         let copies = futures::stream::iter(images).map(|image| async move {
             let failure = self.copy_image(repository, copy, &image).await;
@@ -204,6 +237,15 @@ impl PassRun<'_> {
             failures.extend(self.copy_tag(repository, copy, tag).await?);
         }
         failures.append(&mut copy.failures.lock());
+        for remark in repository.closed_lists() {
+            // A mirror often has a login that may only pull, and its source stays.
+            if self.source.settings.is_move() {
+                failures.push(Failure::lasting(remark));
+            } else {
+                let (import, Remark { item, reason }) = (self.status.name, remark);
+                tracing::info!(%import, item, reason, "the source of a mirror denies a list: copying its tags");
+            }
+        }
         let mut counts = PassCounts { images: count, ..*copy.counts.lock() };
         if self.source.settings.deletes {
             match follow_deletions(repository, &tags).await {
@@ -227,9 +269,13 @@ impl PassRun<'_> {
     ) -> ImportResult<Option<Failure>> {
         let _permit = self.permits.acquire().await;
         self.check_settings()?;
-        match copy.copy(image).await {
+        let copied = {
+            let _copying = self.copying.read().await;
+            copy.copy(image).await
+        };
+        match copied {
             Ok(()) => Ok(None),
-            Err(error) => self.source.failure(repository.item(image), error).await.map(Some),
+            Err(error) => self.failure(repository.item(image), error).await.map(Some),
         }
     }
 
@@ -241,7 +287,7 @@ impl PassRun<'_> {
     ) -> ImportResult<Option<Failure>> {
         match repository.resolve(Reference::Tag(tag.clone())).await {
             Ok(digest) => self.copy_image(repository, copy, &SourceImage::new(digest, vec![tag])).await,
-            Err(error) => self.source.failure(format!("{}:{tag}", repository.id.name), error).await.map(Some),
+            Err(error) => self.failure(format!("{}:{tag}", repository.id.name), error).await.map(Some),
         }
     }
 

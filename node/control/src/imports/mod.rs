@@ -8,14 +8,18 @@ mod copy;
 mod deletion;
 mod error;
 pub(crate) mod job;
+mod kept_manifests;
+mod login;
 mod policies;
 mod preview;
 mod source;
 mod status;
+mod unreadable;
 mod verification;
 
 use std::time::Duration;
 
+use cluster_core::access::Action;
 use cluster_core::command::{Command, JobChange, JobCommand, JobRefusal, Response};
 use cluster_core::key::RepositoryId;
 use cluster_core::record::{Job, RegistryDocument};
@@ -25,8 +29,6 @@ use node_core::auth::actor::Actor;
 use node_core::registry::credential::StoredCredential;
 use node_core::registry::upstream::Server;
 use node_core::telemetry::log::error_chain;
-use outgoing::Login;
-use proto::admin::credential::NewCredential;
 use proto::admin::imports::{
     ImportInfo, ImportPreview, Imports, NewImport, PageRequest, PolicyImport, PolicyReport, RefusedImages,
     Verification,
@@ -131,10 +133,16 @@ pub async fn list(control: &Control, actor: &Actor, query: RegistryQuery) -> Res
 /// Checks new settings, and connects to their source. Also returns the credential to store, if the request has a login.
 async fn connect<'a>(
     control: &'a Control,
+    actor: &Actor,
     registry: &RegistryId,
     request: NewImport,
 ) -> Result<(Source<'a>, Option<(DocumentId, StoredCredential)>)> {
-    let NewImport { name, mut settings, user, password, realm, .. } = request;
+    if request.machine_role {
+        // The role belongs to the cluster, and not to one of its accounts.
+        actor.require_on_cluster(Action::ManageCluster)?;
+    }
+    let login = login::own_login(&request)?;
+    let NewImport { name, mut settings, .. } = request;
     let name = parse_name(&name)?;
     settings.url = upstream_url(&settings.url);
     settings.prefix = settings.prefix.trim_end_matches('/').to_owned();
@@ -146,29 +154,22 @@ async fn connect<'a>(
             "a cache has these names: remove it with `shoal cache remove`, or choose another --prefix",
         ));
     }
-    let (server, sealed) = match (user, password, &settings.credential) {
-        (None, None, credential) if realm.is_none() => {
+    let (server, sealed) = match login {
+        None => {
             check_credential(
                 &control.metadata.read().await?,
                 registry,
-                credential.as_deref(),
+                settings.credential.as_deref(),
                 &settings.url,
             )?;
             (control.registry.upstreams.source(&control.registry, registry, &settings).await, None)
         }
-        (Some(user), Some(password), None) => {
-            let login = Login { user: user.clone(), password: password.clone(), realm: realm.clone() };
-            let (name, server) = (own_credential(&name), settings.url.clone());
-            settings.credential = Some(name.clone());
-            let sealed = credentials::seal(
-                control,
-                registry,
-                NewCredential { registry: None, name, server, user, password, realm },
-            )
-            .await?;
+        Some(login) => {
+            let name = own_credential(&name);
+            let sealed = credentials::seal_login(control, registry, (&name, &settings.url), &login).await?;
+            settings.credential = Some(name);
             (Server::of_import(&control.registry, &settings, Some(login)).await, Some(sealed))
         }
-        _ => return Err(Error::invalid("give either a user with a password, or the name of a credential")),
     };
     let has_login = settings.credential.is_some();
     let connect = async { Source::connect(&control.registry, (registry, &name), settings, server?).await };
@@ -188,7 +189,8 @@ fn own_credential(import: &DocumentId) -> String {
 #[boxed]
 pub async fn preview(control: &Control, actor: &Actor, mut request: NewImport) -> Result<ImportPreview> {
     let (registry, after) = (authorize(control, actor, request.registry.as_deref())?, request.after.take());
-    let (source, _) = connect(control, &registry, request).await?;
+    request.settings.is_no_use = true;
+    let (source, _) = connect(control, actor, &registry, request).await?;
     preview::preview(&source, after).await.map_err(|error| Error::Conflict(source.reason(&error)))
 }
 

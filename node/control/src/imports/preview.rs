@@ -11,19 +11,32 @@ use proto::digest::Digest;
 use proto::settings::Quota;
 
 use super::error::{ImportError, ImportResult};
-use super::source::{Listing, MAX_CONCURRENT_IMAGES, MAX_MANIFESTS, Source, SourceRepository};
+use super::source::{Listing, MAX_CONCURRENT_IMAGES, MAX_MANIFESTS, Source, SourceRepository, with_pauses};
 use crate::repository_pages::RepositoryPage;
 use proto::image_manifests::{Entries, entries};
+
+const UNMEASURED_NOTE: &str =
+    "the sizes of new images are left out: the source may count each manifest as a pull";
+
+/// Manifests from which sizes are taken.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Manifests {
+    Download,
+    OnlyKnown,
+}
 
 /// Previews the repositories after `after`, as many as fit into a page.
 pub(super) async fn preview(source: &Source<'_>, after: Option<String>) -> ImportResult<ImportPreview> {
     let started = Instant::now();
-    let mut page = RepositoryPage::new(source.repositories().await?, after, started);
-    let (mut repositories, mut refused) = (Vec::new(), Vec::new());
+    let (names, closed) = source.repositories().await?;
+    let mut refused = if after.is_none() { closed } else { Vec::new() };
+    let mut page = RepositoryPage::new(names, after, started);
+    let manifests = if source.may_limit_pulls().await { Manifests::OnlyKnown } else { Manifests::Download };
+    let mut repositories = Vec::new();
     while let Some(name) = page.next_name() {
         match source.list(&name).await {
             Ok((repository, listing)) => {
-                repositories.push(measure(&repository, listing, &mut refused).await?)
+                repositories.push(measure(&repository, listing, manifests, &mut refused).await?)
             }
             Err(error) => {
                 refused.push(source.failure(source.settings.with_prefix(&name), error).await?.remark)
@@ -36,6 +49,8 @@ pub(super) async fn preview(source: &Source<'_>, after: Option<String>) -> Impor
         let limit = state::quota::limit(&reader, registry, quota)?;
         ImportResult::Ok((limit != Quota::UNLIMITED).then(|| limit.saturating_sub(used)))
     };
+    let mut notes = source.notes();
+    notes.extend((manifests == Manifests::OnlyKnown).then(|| UNMEASURED_NOTE.to_owned()));
     Ok(ImportPreview {
         source: source.client.kind(),
         repositories,
@@ -45,7 +60,7 @@ pub(super) async fn preview(source: &Source<'_>, after: Option<String>) -> Impor
             state::repository::repository_count(&reader, registry)?,
         )?,
         free_bytes: free(Quota::Bytes, state::usage::registry_bytes(&reader, registry)?.bytes)?,
-        notes: source.notes(),
+        notes,
         next: page.cursor(),
     })
 }
@@ -53,25 +68,27 @@ pub(super) async fn preview(source: &Source<'_>, after: Option<String>) -> Impor
 async fn measure(
     repository: &SourceRepository<'_>,
     Listing { images, failures, .. }: Listing,
+    manifests: Manifests,
     refused: &mut Vec<Remark>,
 ) -> ImportResult<RepositoryPreview> {
     let (SourceRepository { source, id, .. }, count) = (repository, images.len() as u64);
-    refused.extend(failures.into_iter().map(|failure| failure.remark));
+    refused.extend(failures.into_iter().map(|failure| failure.remark).chain(repository.closed_lists()));
     let limit = |quota| {
         ImportResult::Ok(state::quota::repository_limit(&source.registry.metadata.read_local()?, id, quota)?)
     };
-    let (mut sizes, layer_limit) = (BTreeMap::new(), limit(Quota::LayerBytes)?);
-    let read = |image: SourceImage| async move { (sizes_of(repository, &image).await, image) };
+    let (mut sizes, mut unmeasured, layer_limit) = (BTreeMap::new(), 0, limit(Quota::LayerBytes)?);
+    let read = |image: SourceImage| async move { (sizes_of(repository, &image, manifests).await, image) };
     let mut images = futures::stream::iter(images).map(read).buffer_unordered(MAX_CONCURRENT_IMAGES);
     while let Some((read, image)) = images.next().await {
         match read {
             Ok(_) if image.is_schema_1 => {
                 refused.push(Remark::new(repository.item(&image), outgoing::SCHEMA_1))
             }
-            Ok(blobs) if image.size.is_none() && blobs.values().any(|size| *size > layer_limit) => {
+            Ok(None) => unmeasured += 1,
+            Ok(Some(blobs)) if image.size.is_none() && blobs.values().any(|size| *size > layer_limit) => {
                 refused.push(over_quota(repository.item(&image), Quota::LayerBytes));
             }
-            Ok(mut blobs) => sizes.append(&mut blobs),
+            Ok(Some(mut blobs)) => sizes.append(&mut blobs),
             Err(error) => refused.push(source.failure(repository.item(&image), error).await?.remark),
         }
     }
@@ -82,7 +99,7 @@ async fn measure(
     let exceeded = state::usage::exceeded_quota(&reader, id, added)?
         .or((count > limit(Quota::Images)?).then_some(Quota::Images));
     refused.extend(exceeded.map(|quota| over_quota(id.name.to_string(), quota)));
-    Ok(RepositoryPreview { name: id.name.to_string(), is_new, images: count, bytes })
+    Ok(RepositoryPreview { name: id.name.to_string(), is_new, images: count, bytes, unmeasured })
 }
 
 fn over_quota(item: String, quota: Quota) -> Remark {
@@ -90,18 +107,22 @@ fn over_quota(item: String, quota: Quota) -> Remark {
 }
 
 /// Returns the sizes of an image's blobs. If the source states the size of the whole image, returns only that: reading
-/// the manifest would change the time of its last pull.
+/// the manifest would change the time of its last pull. `None`: a manifest may not be downloaded.
 async fn sizes_of(
     repository: &SourceRepository<'_>,
     image: &SourceImage,
-) -> ImportResult<BTreeMap<Digest, u64>> {
+    manifests: Manifests,
+) -> ImportResult<Option<BTreeMap<Digest, u64>>> {
     if let Some(size) = image.size {
-        return Ok(BTreeMap::from([(image.digest, size)]));
+        return Ok(Some(BTreeMap::from([(image.digest, size)])));
     }
     let (mut sizes, mut unread, mut seen) = (BTreeMap::new(), vec![image.digest], BTreeSet::new());
     while let Some(digest) = unread.pop() {
-        let manifest = match repository.manifest(digest).await {
-            Err(error) if error.is_missing() && digest != image.digest => continue,
+        if manifests == Manifests::OnlyKnown && repository.known_manifest(digest)?.is_none() {
+            return Ok(None);
+        }
+        let manifest = match with_pauses(|| repository.manifest(digest)).await {
+            Err(error) if error.is_absent() && digest != image.digest => continue,
             read => read?.0,
         };
         let Entries { manifests: children, blobs } = entries(&manifest);
@@ -111,5 +132,5 @@ async fn sizes_of(
             return Err(ImportError::TooLarge);
         }
     }
-    Ok(sizes)
+    Ok(Some(sizes))
 }

@@ -10,8 +10,8 @@ use cluster_core::state::import::RepositoryRecords;
 use futures::StreamExt as _;
 use node_core::registry::Registry;
 use node_core::registry::tagged_images::{TaggedImage, repository_images};
-use node_core::registry::upstream::{Pause, PauseReason, Server, UpstreamError, source_of};
-use outgoing::source::{SourceClient, SourceImage};
+use node_core::registry::upstream::{Server, UpstreamError, source_of};
+use outgoing::source::{PartialList, SourceClient, SourceImage};
 use outgoing::{RemoteError, RemoteManifest};
 use parking_lot::Mutex;
 use proto::admin::imports::Remark;
@@ -26,6 +26,8 @@ use proto::settings::DocumentId;
 use proto::upstream::{Upstream, UpstreamImport};
 
 use super::error::{Impact, ImportError, ImportResult};
+use super::kept_manifests::KeptManifests;
+use super::unreadable;
 
 /// Images that are read from a source at the same time.
 pub(super) const MAX_CONCURRENT_IMAGES: usize = 16;
@@ -53,6 +55,8 @@ pub(super) struct SourceRepository<'a> {
     pub(super) records: RepositoryRecords,
     /// Tags of signatures and other attached artifacts that were not visited yet, by the image that they name.
     attached: Mutex<BTreeMap<Digest, Vec<Tag>>>,
+    /// Lists that the source denies, by their names for the operator. Tags are copied without them.
+    closed: Mutex<BTreeMap<String, Remark>>,
 }
 
 pub(super) struct Listing {
@@ -70,24 +74,26 @@ pub(super) struct Failure {
     pub(super) is_lasting: bool,
 }
 
+impl Failure {
+    pub(super) fn lasting(remark: Remark) -> Self {
+        Self { remark, is_lasting: true }
+    }
+}
+
 /// Repeats a step after the pauses that the source or the circuit breaker demand.
 pub(super) async fn with_pauses<T, E, F>(step: impl Fn() -> F) -> ImportResult<T>
 where
     F: Future<Output = Result<T, E>>,
-    E: Into<Arc<UpstreamError>>,
+    E: Into<ImportError>,
 {
     let mut pauses = 0;
     loop {
-        let error: Arc<UpstreamError> = match step().await {
+        let error: ImportError = match step().await {
             Ok(value) => return Ok(value),
             Err(error) => error.into(),
         };
-        let pause = match *error {
-            UpstreamError::Paused { pause: Pause { left, reason: PauseReason::Failures }, .. } => Some(left),
-            _ => error.retry_after(),
-        };
-        let Some(pause) = pause.filter(|pause| *pause <= MAX_PAUSE && pauses < MAX_PAUSES) else {
-            return Err(error.into());
+        let Some(pause) = error.pause().filter(|pause| *pause <= MAX_PAUSE && pauses < MAX_PAUSES) else {
+            return Err(error);
         };
         pauses += 1;
         tokio::time::sleep(pause.max(MIN_PAUSE)).await;
@@ -123,18 +129,38 @@ impl<'a> Source<'a> {
         with_pauses(|| self.server.request(request())).await
     }
 
-    /// Returns the names of the selected repositories, sorted.
-    pub(super) async fn repositories(&self) -> ImportResult<Vec<String>> {
-        let selection = &self.settings.selection;
-        let mut names = match self.settings.named_repositories() {
-            Some(names) => names.to_vec(),
-            None => self.request(|| self.client.repositories(&selection.repositories)).await?,
-        };
+    /// Whether the source may count each download of a manifest against a limit. Without a catalog, an import has
+    /// only the repositories that it names.
+    pub(super) async fn may_limit_pulls(&self) -> bool {
+        self.settings.selection.repositories.iter().any(|name| !name.contains('*'))
+            && self.client.is_public_service().await
+    }
+
+    pub(super) fn kept_manifests(&self) -> KeptManifests<'_> {
+        KeptManifests { metadata: &self.registry.metadata, registry: &self.registry_id, import: &self.name }
+    }
+
+    /// Returns the names of the selected repositories, sorted, and the lists of further ones that the source denies.
+    pub(super) async fn repositories(&self) -> ImportResult<(Vec<String>, Vec<Remark>)> {
+        let (selection, mut remarks) = (&self.settings.selection, Vec::new());
+        let mut names: Vec<String> =
+            selection.repositories.iter().filter(|name| !name.contains('*')).cloned().collect();
+        if self.settings.named_repositories().is_none() {
+            let PartialList { mut items, mut closed } =
+                self.request(|| self.client.repositories(&selection.repositories)).await?;
+            names.append(&mut items);
+            if let Some(whole) = closed.pop_if(|list| list.prefix.is_empty() && names.is_empty()) {
+                return Err(
+                    UpstreamError::Remote { host: self.server.remote.host(), source: whole.error }.into()
+                );
+            }
+            remarks.extend(closed.iter().filter_map(|list| unreadable::repositories(&self.settings, list)));
+        }
         // Invalid names stay, so that they are reported.
         names.retain(|name| selection.matches_repository_text(name));
         names.sort();
         names.dedup();
-        Ok(names)
+        Ok((names, remarks))
     }
 
     /// Reads the tags and images of a repository.
@@ -151,7 +177,14 @@ impl<'a> Source<'a> {
         };
         let upstream = source_of(import, &id).ok_or(ImportError::Name)?;
         let records = RepositoryRecords::new(&self.name, &id);
-        let repository = SourceRepository { source: self, id, upstream, records, attached: Mutex::default() };
+        let repository = SourceRepository {
+            source: self,
+            id,
+            upstream,
+            records,
+            attached: Mutex::default(),
+            closed: Mutex::default(),
+        };
         let listing = repository
             .list()
             .await
@@ -183,7 +216,7 @@ impl<'a> Source<'a> {
 
     /// Returns what the operator has to know about this source.
     pub(super) fn notes(&self) -> Vec<String> {
-        use SourceKind::{Ecr, GitLab, Harbor, Oci, Zot};
+        use SourceKind::{Ecr, GitLab, Oci, Zot};
         let (kind, settings) = (self.client.kind(), &self.settings);
         let notes = [
             (
@@ -195,7 +228,7 @@ impl<'a> Source<'a> {
                 "the source does not tell when images were pushed: they are dated by their creation",
             ),
             (
-                !self.server.remote.has_login() && matches!(kind, Harbor | GitLab),
+                !self.server.remote.has_login() && settings.named_repositories().is_none(),
                 "without --upstream-user, the source shows only public repositories",
             ),
             (kind == Ecr, "archived images cannot be copied: restore them in the source first"),
@@ -211,10 +244,21 @@ impl<'a> Source<'a> {
 impl SourceRepository<'_> {
     async fn list(&self) -> ImportResult<Listing> {
         let (Source { client, settings, .. }, name) = (self.source, &self.upstream.repository);
-        let described = self.source.request(|| client.images(name)).await?;
-        let mut tags: BTreeSet<Tag> = self.source.request(|| client.tags(name)).await?.into_iter().collect();
+        let PartialList { items: described, closed } = self.source.request(|| client.images(name)).await?;
+        for list in closed.iter().filter(|_| !settings.requires_tags()) {
+            self.add_closed(unreadable::untagged_images(&self.id.name, &list.error));
+        }
+        let (mut tags, mut failures) = (BTreeSet::<Tag>::new(), Vec::new());
+        for listed in self.source.request(|| client.tags(name)).await? {
+            match listed.parse() {
+                Ok(tag) => drop(tags.insert(tag)),
+                Err(_) => failures
+                    .extend(unreadable::invalid_tag(settings, &self.id.name, &listed).map(Failure::lasting)),
+            }
+        }
         tags.extend(described.iter().flat_map(|image| &image.tags).cloned());
-        if tags.is_empty() && described.is_empty() && settings.named_repositories().is_some() {
+        let is_named = settings.selection.repositories.iter().any(|named| named == name.as_str());
+        if tags.is_empty() && described.is_empty() && is_named {
             return Err(ImportError::NoRepository);
         }
         for tag in tags.iter().filter(|tag| !settings.selection.excepts_tag(tag)) {
@@ -232,7 +276,6 @@ impl SourceRepository<'_> {
                 add(&mut images, image);
             }
         }
-        let mut failures = Vec::new();
         let resolve = |tag: Tag| async move { (self.resolve(Reference::Tag(tag.clone())).await, tag) };
         let mut resolved =
             futures::stream::iter(unresolved).map(resolve).buffer_unordered(MAX_CONCURRENT_IMAGES);
@@ -255,6 +298,15 @@ impl SourceRepository<'_> {
         let mut images: Vec<SourceImage> = images.into_values().collect();
         images.sort_by_key(|image| image.times.pushed_ms);
         Ok(Listing { images, tags, failures })
+    }
+
+    fn add_closed(&self, remark: Remark) {
+        self.closed.lock().insert(remark.item.clone(), remark);
+    }
+
+    /// Returns the lists of this repository that the source has denied so far.
+    pub(super) fn closed_lists(&self) -> Vec<Remark> {
+        self.closed.lock().values().cloned().collect()
     }
 
     /// Returns the images that clients have pulled by their digests during a move, and that lack platforms or layers. The
@@ -282,29 +334,43 @@ impl SourceRepository<'_> {
         }
     }
 
-    /// Whether the source has a tag or a manifest.
+    /// Whether the source has a tag or a manifest. Fails if it denies the request.
     pub(super) async fn has(&self, reference: Reference) -> ImportResult<bool> {
         match self.resolve(reference).await {
-            Err(error) if error.is_missing() => Ok(false),
+            Err(error) if error.is_absent() => Ok(false),
             resolved => resolved.map(|_| true),
         }
     }
 
-    /// Returns a manifest with its bytes. Downloads it unless the repository here has it.
-    pub(super) async fn manifest(&self, digest: Digest) -> ImportResult<(Manifest, Vec<u8>)> {
-        if let Some(stored) = self.source.registry.stored_manifest(&self.id, &digest)? {
-            return Ok((stored.parse()?, stored.content));
+    /// Returns a manifest with its bytes, if that takes no download.
+    pub(super) fn known_manifest(&self, digest: Digest) -> ImportResult<Option<(Manifest, Vec<u8>)>> {
+        match self.source.registry.stored_manifest(&self.id, &digest)? {
+            Some(stored) => Ok(Some((stored.parse()?, stored.content))),
+            None => Ok(self.source.kept_manifests().find(digest)?),
         }
-        let (remote, reference) = (&self.source.server.remote, Reference::Digest(digest));
+    }
+
+    /// Returns a manifest with its bytes. Downloads it unless it is known. Waits for no pause.
+    pub(super) async fn manifest(&self, digest: Digest) -> ImportResult<(Manifest, Vec<u8>)> {
+        if let Some(known) = self.known_manifest(digest)? {
+            return Ok(known);
+        }
+        let (server, reference) = (self.source.server.for_manifests(), Reference::Digest(digest));
         let RemoteManifest { media_type, content, .. } =
-            self.source.request(|| remote.manifest(&self.upstream.repository, &reference)).await?;
+            server.probe(server.remote.manifest(&self.upstream.repository, &reference)).await?;
         Ok((Manifest::parse(media_type.as_deref(), &content)?, content.into()))
     }
 
     /// Returns the signatures and other artifacts that are attached to a manifest. Each tag is returned only once.
     pub(super) async fn attachments(&self, subject: Digest) -> ImportResult<Vec<SourceImage>> {
         let (remote, name) = (&self.source.server.remote, &self.upstream.repository);
-        let referrers = self.source.request(|| remote.all_referrers(name, &subject)).await?;
+        let referrers = match self.source.request(|| remote.all_referrers(name, &subject)).await {
+            Err(error) if error.is_withheld() => {
+                self.add_closed(unreadable::referrers(&self.id.name, &self.source.reason(&error)));
+                Vec::new()
+            }
+            listed => listed?,
+        };
         let mut images = BTreeMap::new();
         referrers.into_iter().for_each(|digest| add(&mut images, SourceImage::new(digest, Vec::new())));
         let tags = self.attached.lock().remove(&subject).unwrap_or_default();

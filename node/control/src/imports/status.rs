@@ -15,6 +15,8 @@ use serde::{Deserialize, Serialize};
 use crate::records;
 
 const KIND: RegistryDocument = RegistryDocument::Imported;
+/// Stands for a repository in the failures of closed lists of repositories.
+pub(super) const CLOSED_LISTS: &str = "*";
 /// Failures that are kept for one repository, and listed for one import.
 const MAX_KEPT_FAILURES: usize = 100;
 const MAX_LISTED_FAILURES: usize = 10_000;
@@ -59,6 +61,10 @@ impl Status<'_> {
         self.store(id, Some(String::new())).await
     }
 
+    pub(super) fn is_marked(self, id: &DocumentId) -> Result<bool> {
+        Ok(state::document::document(&self.metadata.read_local()?, self.registry, KIND, id)?.is_some())
+    }
+
     /// Replaces the failures of the source's repository `name`.
     pub(super) async fn store_failures(self, name: &str, mut refused: Vec<Remark>) -> Result<()> {
         refused.sort();
@@ -82,7 +88,9 @@ impl Status<'_> {
     pub(super) async fn forget_other_failures(self, names: &[String]) -> Result<()> {
         let mut outdated = Vec::new();
         self.visit_failures(|id, failures| {
-            outdated.extend(names.binary_search(&failures.repository).is_err().then_some(id))
+            let is_current =
+                failures.repository == CLOSED_LISTS || names.binary_search(&failures.repository).is_ok();
+            outdated.extend((!is_current).then_some(id))
         })?;
         for id in outdated {
             self.store(id, None).await?;

@@ -15,13 +15,16 @@ use proto::name::Reference;
 
 use super::error::{ImportError, ImportResult};
 use super::source::{Listing, MAX_CONCURRENT_IMAGES, MAX_MANIFESTS, Source, SourceRepository};
+use crate::expired_tags::ExpiredTags;
 use crate::repository_pages::RepositoryPage;
 
 /// Compares the repositories after `after`, as many as fit into a page.
 pub(super) async fn verify(source: &Source<'_>, after: Option<String>) -> ImportResult<Verification> {
     let started = Instant::now();
-    let mut page = RepositoryPage::new(source.repositories().await?, after, started);
-    let result = Mutex::new(Verification::default());
+    let (names, closed) = source.repositories().await?;
+    let mut page = RepositoryPage::new(names, after, started);
+    // A list can close between two pages, so each page reports them.
+    let result = Mutex::new(Verification { differences: closed, ..Verification::default() });
     while let Some(name) = page.next_name() {
         match source.list(&name).await {
             Ok((repository, listing)) => {
@@ -67,6 +70,7 @@ impl Comparison<'_> {
             };
             self.report(item, compare.await).await?;
         }
+        self.result.lock().differences.extend(self.repository.closed_lists());
         Ok(())
     }
 
@@ -98,8 +102,12 @@ impl Comparison<'_> {
                 let Some(stored) =
                     self.repository.source.registry.stored_manifest(&self.repository.id, &digest)?
                 else {
-                    if self.repository.has(Reference::Digest(digest)).await? {
-                        self.differs(&item, format!("its platform {digest} is missing here"));
+                    match self.repository.has(Reference::Digest(digest)).await {
+                        Ok(false) => {}
+                        Ok(true) => self.differs(&item, format!("its platform {digest} is missing here")),
+                        Err(error) => {
+                            self.report(format!("{}@{digest}", self.repository.id.name), Err(error)).await?
+                        }
                     }
                     continue;
                 };
@@ -124,7 +132,9 @@ impl Comparison<'_> {
             |item: &str, reason| self.result.lock().changed_here.push(Remark::new(item, reason));
         let mut plans = Vec::new();
         for tag in &image.tags {
-            let (item, plan) = (format!("{}:{tag}", id.name), records.plan_tag(&reader, tag, digest)?);
+            let returns = ExpiredTags { reader: &reader, id, records }.returns(tag, digest)?;
+            let plan = if returns { TagPlan::Move } else { records.plan_tag(&reader, tag, digest)? };
+            let item = format!("{}:{tag}", id.name);
             match (plan, records.tag(&reader, tag)?.here) {
                 (TagPlan::Move, None) => self.differs(&item, "the tag is missing here".to_owned()),
                 (TagPlan::Move, Some(here)) if here != digest => {

@@ -85,7 +85,7 @@ impl<'a> Exporter<'a> {
                 if !matches!(source, RemoteError::RateLimited(_)) && self.remote.ping().await.is_ok() =>
             {
                 Err(match source {
-                    RemoteError::Denied(_) | RemoteError::Inaccessible => {
+                    RemoteError::Denied(_) | RemoteError::Forbidden(_) | RemoteError::Inaccessible(_) => {
                         ExportError::ImageRefused { host, source }
                     }
                     source => ExportError::ImageFailed { host, source },

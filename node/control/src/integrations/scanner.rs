@@ -14,7 +14,7 @@ use cluster_core::record::RegistryDocument;
 use cluster_core::state;
 use node_core::registry::OWN_AUTHOR;
 use outgoing::header::{self, HeaderMap, HeaderName, HeaderValue};
-use outgoing::{Client, HttpResponse, Login, Method, OutgoingError, StatusCode, Url};
+use outgoing::{Client, HttpResponse, Login, Method, OutgoingError, ServerReason, StatusCode, Url};
 use proto::admin::scan::{ThirdPartyReport, VulnerabilityReport};
 use proto::digest::{Algorithm, Digest};
 use proto::identity::RegistryId;
@@ -50,8 +50,8 @@ const MAX_ERROR_LENGTH: usize = 300;
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum AdapterError {
     /// The scanner does not support this image.
-    #[error("the scanner refused the image with status {0}")]
-    Refused(StatusCode),
+    #[error("the scanner refused the image with status {0}{1}")]
+    Refused(StatusCode, ServerReason),
     #[error("the scanner could not scan the image: {0}")]
     Failed(String),
     #[error("the scanner did not finish the image within {} minutes", MAX_SCAN_TIME.as_secs() / 60)]
@@ -61,8 +61,8 @@ pub(crate) enum AdapterError {
     #[error("the repository does not accept the scanner's report")]
     ReportRefused(#[from] ManifestRefusal),
     /// The scanner cannot scan any image at the moment.
-    #[error("the scanner responded with status {0}")]
-    Unavailable(StatusCode),
+    #[error("the scanner responded with status {0}{1}")]
+    Unavailable(StatusCode, ServerReason),
     #[error("the scanner cannot be reached")]
     Unreachable(#[from] OutgoingError),
     #[error(transparent)]
@@ -82,7 +82,7 @@ impl AdapterError {
     pub(crate) fn concerns_only_image(&self) -> bool {
         matches!(
             self,
-            Self::Refused(_)
+            Self::Refused(..)
                 | Self::Failed(_)
                 | Self::TooLong
                 | Self::InvalidResponse(_)
@@ -123,7 +123,7 @@ impl Adapter {
     pub(crate) async fn ping(&self) -> Result<(), AdapterError> {
         let response =
             self.send(Method::GET, "metadata", (header::ACCEPT, METADATA_TYPE), String::new()).await?;
-        let text = check_status(response)?.read(MAX_RESPONSE_SIZE, RESPONSE_TIMEOUT).await?;
+        let text = check_status(response).await?.read(MAX_RESPONSE_SIZE, RESPONSE_TIMEOUT).await?;
         let metadata: Value =
             serde_json::from_slice(&text).map_err(|_| AdapterError::InvalidResponse("not JSON"))?;
         let kinds = metadata["capabilities"].as_array().into_iter().flatten();
@@ -165,7 +165,7 @@ impl Adapter {
         });
         let kind = (header::CONTENT_TYPE, SCAN_REQUEST_TYPE);
         let accepted = self.send(Method::POST, "scan", kind, request.to_string()).await?;
-        let accepted = check_status(accepted)?.read(MAX_RESPONSE_SIZE, RESPONSE_TIMEOUT).await?;
+        let accepted = check_status(accepted).await?.read(MAX_RESPONSE_SIZE, RESPONSE_TIMEOUT).await?;
         let path = format!("scan/{}/report", parse_scan_id(&accepted)?);
         let began = Instant::now();
         loop {
@@ -184,7 +184,7 @@ impl Adapter {
                 }
                 StatusCode::INTERNAL_SERVER_ERROR => return Err(scan_error(response).await),
                 _ => {
-                    let error = check_status(response).err();
+                    let error = check_status(response).await.err();
                     return Err(error.unwrap_or(AdapterError::InvalidResponse("no report")));
                 }
             }
@@ -192,13 +192,13 @@ impl Adapter {
     }
 }
 
-fn check_status(response: HttpResponse) -> Result<HttpResponse, AdapterError> {
+async fn check_status(response: HttpResponse) -> Result<HttpResponse, AdapterError> {
     match response.status() {
         status if status.is_success() => Ok(response),
         status @ (StatusCode::BAD_REQUEST | StatusCode::UNPROCESSABLE_ENTITY) => {
-            Err(AdapterError::Refused(status))
+            Err(AdapterError::Refused(status, ServerReason::read(response).await))
         }
-        status => Err(AdapterError::Unavailable(status)),
+        status => Err(AdapterError::Unavailable(status, ServerReason::read(response).await)),
     }
 }
 

@@ -9,6 +9,7 @@ use cluster_core::state;
 use cluster_core::state::import::RepositoryRecords;
 
 use super::plan::{LifecycleCounts, RepositoryPlan, execute_steps};
+use crate::expired_tags::LIFECYCLE_AUTHOR;
 use crate::job_run::clock::SteadyClock;
 use crate::job_run::error::JobError;
 use crate::job_run::progress::{JobProgress, JobResult};
@@ -54,7 +55,7 @@ pub(crate) async fn apply_policy(
         progress.done.fetch_add(count as u64, Relaxed);
     };
     let LifecycleCounts { expired, archived, untagged, kept } =
-        execute_steps(metadata, &steps, &"lifecycle".into(), add_progress).await?;
+        execute_steps(metadata, &steps, &LIFECYCLE_AUTHOR.into(), add_progress).await?;
     let kept = kept.len();
     let summary = format!(
         "{expired} images expired, {archived} archived, {kept} kept because they changed meanwhile, {untagged} lost tags"

@@ -27,6 +27,7 @@ use proto::policy::Extensions;
 use proto::role::Role;
 use tokio::sync::Semaphore;
 
+use crate::expired_tags;
 use crate::freed_space::{FreedSpace, Scope};
 use node_core::registry::Registry;
 use node_core::registry::propose_all;
@@ -223,6 +224,13 @@ pub(crate) async fn execute_steps(
         let responses = propose_all(metadata, commands.into_iter()).await?;
         for (LifecycleStep { priority, command, .. }, response) in due.into_iter().zip(responses) {
             let DeleteOrArchive { repository, digest, action, only_tags, .. } = command;
+            // A cluster with full disks refuses the record, and must still be able to delete images.
+            if matches!(response, Response::ImagesDeleted(_) | Response::Deleted)
+                && let Err(error) = expired_tags::record(metadata, command).await
+            {
+                let reason = error_chain(&error);
+                tracing::warn!(%repository, %digest, reason, "cannot record expired tags: their import may not bring them back");
+            }
             match response {
                 Response::ImagesDeleted(_) => counts.expired += 1,
                 Response::ImageChanged => counts.archived += 1,

@@ -25,7 +25,7 @@ const METADATA_CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time limit for a whole request to a metadata service.
 const METADATA_TIMEOUT: Duration = Duration::from_secs(10);
 /// Characters of a server's text that are shown to people.
-const MAX_TEXT_LENGTH: usize = 200;
+const MAX_TEXT_LENGTH: usize = 400;
 
 #[derive(Debug, thiserror::Error)]
 #[error("{cause}")]

@@ -5,6 +5,10 @@ use std::error::Error;
 use proto::bucket::BucketKind;
 
 use super::connector::{ErrorResponse, FailureCause, RequestFailure, printable};
+use crate::reason::ServerReason;
+
+/// Permissions that S3 needs on the KMS key of a bucket. Its message names the one that is missing.
+const KMS_PERMISSIONS: [&str; 2] = ["kms:GenerateDataKey", "kms:Decrypt"];
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BucketError {
@@ -22,8 +26,8 @@ pub enum BucketError {
     #[error("the bucket refuses the time of this machine: set its clock")]
     WrongClock,
     /// Has the names of the missing permissions.
-    #[error("the bucket denies access: check the login, and allow it {}", .0.join(", "))]
-    Denied(Vec<&'static str>),
+    #[error("the bucket denies access: check the login, and allow it {}{}", .0.join(", "), .1)]
+    Denied(Vec<&'static str>, ServerReason),
     #[error("the machine's role gives no credentials: give the machine or pod a role, or use a key ({0})")]
     NoRole(String),
     #[error("cannot {action} {object} in the bucket: {reason}")]
@@ -75,9 +79,7 @@ impl Operation {
 
     /// Converts an error of the library.
     pub(super) fn error(self, kind: BucketKind, object: &str, error: &object_store::Error) -> BucketError {
-        let mut sources =
-            std::iter::successors(Some(error as &(dyn Error + 'static)), |error| (*error).source());
-        match (sources.find_map(|source| source.downcast_ref::<RequestFailure>()), error) {
+        match (request_failure(error), error) {
             (Some(failure), _) if failure.is_for_role => BucketError::NoRole(failure.to_string()),
             (Some(failure @ RequestFailure { cause: FailureCause::Response(response), .. }), _) => self
                 .known_error(kind, object, response)
@@ -86,14 +88,14 @@ impl Operation {
             // Azure reports the result of a deletion inside a successful response.
             (None, object_store::Error::NotFound { .. }) => BucketError::NoObject(object.to_owned()),
             (None, object_store::Error::PermissionDenied { .. }) => {
-                BucketError::Denied(vec![self.permission(kind)])
+                BucketError::Denied(vec![self.permission(kind)], ServerReason::default())
             }
             (None, _) => self.failed(object, printable(&error.to_string())),
         }
     }
 
     fn known_error(self, kind: BucketKind, object: &str, response: &ErrorResponse) -> Option<BucketError> {
-        let ErrorResponse { status, code, region, .. } = response;
+        let ErrorResponse { status, code, region, message } = response;
         Some(match (status.as_u16(), code.as_str()) {
             (301 | 307, _) | (_, "AuthorizationHeaderMalformed") if !region.is_empty() => {
                 BucketError::OtherRegion(region.clone())
@@ -114,16 +116,40 @@ impl Operation {
             ) => BucketError::WrongLogin(code.clone()),
             (401, _) => BucketError::WrongLogin(status.to_string()),
             (403, "AccessDenied" | "AuthorizationFailure" | "AuthorizationPermissionMismatch") => {
-                BucketError::Denied(vec![self.permission(kind)])
+                let of_key = KMS_PERMISSIONS.into_iter().find(|permission| message.contains(permission));
+                let says_more = message.trim_end_matches('.') != "Access Denied";
+                let reason = ServerReason::new(if says_more { message } else { "" });
+                BucketError::Denied(vec![of_key.unwrap_or(self.permission(kind))], reason)
             }
             _ => return None,
         })
     }
 }
 
+fn request_failure(error: &object_store::Error) -> Option<&RequestFailure> {
+    let mut sources = std::iter::successors(Some(error as &(dyn Error + 'static)), |error| (*error).source());
+    sources.find_map(|source| source.downcast_ref())
+}
+
+/// Says why the machine's role gives no credentials. The library's own text may quote a token.
+pub(crate) fn role_failure(error: &object_store::Error) -> String {
+    request_failure(error)
+        .map_or_else(|| "its token or the response cannot be read".to_owned(), ToString::to_string)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_denial_for_the_kms_key_names_its_permission() {
+        let message = "User: backup is not authorized to perform: kms:Decrypt on resource: key/1".to_owned();
+        let (status, code) = (reqwest::StatusCode::FORBIDDEN, "AccessDenied".to_owned());
+        let response = ErrorResponse { status, code, message, ..Default::default() };
+        let text =
+            Operation::Read.known_error(BucketKind::S3, "OWNER", &response).expect("an error").to_string();
+        assert!(text.contains("allow it kms:Decrypt; it says") && text.contains("key/1"), "{text}");
+    }
 
     #[test]
     fn only_known_responses_get_a_remedy() {
@@ -135,7 +161,10 @@ mod tests {
         };
         assert_eq!(read(404, "NoSuchKey"), Some(BucketError::NoObject("OWNER".to_owned())));
         assert_eq!(read(404, "NoSuchBucket"), Some(BucketError::NoBucket));
-        assert_eq!(read(403, "AccessDenied"), Some(BucketError::Denied(vec!["s3:GetObject"])));
+        assert_eq!(
+            read(403, "AccessDenied"),
+            Some(BucketError::Denied(vec!["s3:GetObject"], ServerReason::default()))
+        );
         assert_eq!(read(400, "ExpiredToken"), Some(BucketError::WrongLogin("ExpiredToken".to_owned())));
         assert_eq!(read(301, "PermanentRedirect"), Some(BucketError::OtherRegion("eu-west-1".to_owned())));
         assert_eq!(read(403, "RequestTimeTooSkewed"), Some(BucketError::WrongClock));

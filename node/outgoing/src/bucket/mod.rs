@@ -26,7 +26,9 @@ use tokio::sync::Semaphore;
 use crate::client::Client;
 pub use error::BucketError;
 use error::Operation;
+pub(crate) use error::role_failure;
 pub use probe::BucketFeatures;
+pub(crate) use store::aws_role;
 pub use store::{BucketAddress, BucketLogin};
 pub use upload::ObjectWriter;
 

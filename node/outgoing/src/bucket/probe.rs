@@ -8,6 +8,7 @@ use proto::bucket::BucketKind;
 
 use super::Bucket;
 use super::error::{BucketError, Operation};
+use crate::reason::ServerReason;
 
 /// Name of the object that the probe writes and deletes.
 const NAME: &str = "PROBE";
@@ -27,7 +28,7 @@ impl Bucket {
     /// [`BucketError::Denied`] names all missing permissions. Any other error ends the probe at once.
     #[boxed]
     pub async fn probe(&self) -> Result<BucketFeatures, BucketError> {
-        let mut missing = Vec::new();
+        let mut missing = Denials::default();
         allowed(self.list(NAME, drop).await, &mut missing)?;
         let stored = self.store.put(&self.path(NAME), CONTENT.into()).await;
         let stored = allowed(stored.map_err(self.failed(Operation::Write, NAME)), &mut missing)?;
@@ -44,24 +45,31 @@ impl Bucket {
             allowed(self.abort_upload(&upload).await, &mut missing)?;
         }
         allowed(self.delete(NAME).await, &mut missing)?;
-        if !missing.is_empty() {
-            missing.sort_unstable();
-            missing.dedup();
-            return Err(BucketError::Denied(missing));
+        let Denials { mut permissions, first_reason } = missing;
+        if !permissions.is_empty() {
+            permissions.sort_unstable();
+            permissions.dedup();
+            return Err(BucketError::Denied(permissions, first_reason));
         }
         let version = stored.and_then(|stored| stored.version).filter(|version| version != "null");
         Ok(BucketFeatures { has_versions: version.is_some() && self.url.kind() != BucketKind::Google })
     }
 }
 
+#[derive(Default)]
+struct Denials {
+    permissions: Vec<&'static str>,
+    first_reason: ServerReason,
+}
+
 /// Returns `None` for a denied request, and adds its permission to `missing`.
-fn allowed<T>(
-    result: Result<T, BucketError>,
-    missing: &mut Vec<&'static str>,
-) -> Result<Option<T>, BucketError> {
+fn allowed<T>(result: Result<T, BucketError>, missing: &mut Denials) -> Result<Option<T>, BucketError> {
     match result {
-        Err(BucketError::Denied(permissions)) => {
-            missing.extend(permissions);
+        Err(BucketError::Denied(permissions, reason)) => {
+            missing.permissions.extend(permissions);
+            if missing.first_reason.is_empty() {
+                missing.first_reason = reason;
+            }
             Ok(None)
         }
         result => result.map(Some),

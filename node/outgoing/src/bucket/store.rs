@@ -209,21 +209,24 @@ fn s3(client: &Client, address: &BucketAddress, login: BucketLogin) -> Option<Ar
         BucketLogin::Key { id: key_id, secret: secret_key, session_token: token } => {
             Arc::new(StaticCredentialProvider::new(AwsCredential { key_id, secret_key, token }))
         }
-        BucketLogin::MachineRole => {
-            let role = builder.clone().with_http_connector(Connector::for_role(client).ok()?);
-            let role =
-                options(&AWS_ROLE_VARIABLES).fold(role, |role, (key, value)| role.with_config(key, value));
-            let service = variable("AWS_EC2_METADATA_SERVICE_ENDPOINT");
-            let role =
-                service.iter().fold(role, |role, url| role.with_metadata_endpoint(url.trim_end_matches('/')));
-            role.build().ok()?.credentials().clone()
-        }
+        BucketLogin::MachineRole => aws_role(client, &address.region)?,
     };
     let builder = builder.with_credentials(credentials.clone());
     let (inner, region) = (Connector::for_bucket(client), address.region.clone());
     Some(Arc::new(
         builder.with_http_connector(ChecksumConnector { inner, credentials, region }).build().ok()?,
     ))
+}
+
+/// Returns the source of the credentials that Amazon gives to this machine or pod. Sends no request.
+pub(crate) fn aws_role(client: &Client, region: &str) -> Option<AwsCredentialProvider> {
+    // The library offers them only with a bucket, which it does not contact.
+    let role = AmazonS3Builder::new().with_bucket_name("unused").with_region(region).with_retry(retries());
+    let role = role.with_http_connector(Connector::for_role(client).ok()?);
+    let role = options(&AWS_ROLE_VARIABLES).fold(role, |role, (key, value)| role.with_config(key, value));
+    let service = variable("AWS_EC2_METADATA_SERVICE_ENDPOINT");
+    let role = service.iter().fold(role, |role, url| role.with_metadata_endpoint(url.trim_end_matches('/')));
+    Some(role.build().ok()?.credentials().clone())
 }
 
 fn google(client: &Client, address: &BucketAddress, login: BucketLogin) -> Option<Arc<dyn Store>> {

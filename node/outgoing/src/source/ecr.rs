@@ -6,13 +6,13 @@ use std::time::Duration;
 use macros::boxed;
 use proto::digest::Digest;
 use proto::import::{LastPull, SourceTimes};
-use proto::name::{RepositoryName, Tag};
+use proto::name::RepositoryName;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::{SourceClient, SourceImage, append};
-use crate::ecr_token::{EcrAccessKey, ecr_endpoint};
+use crate::ecr_token::ecr_endpoint;
 use crate::pages::{ENDLESS, MAX_PAGES};
 use crate::remote::{RemoteError, is_schema_1};
 
@@ -39,7 +39,7 @@ pub struct Exclusion {
 struct ImageDetail {
     image_digest: Digest,
     #[serde(default)]
-    image_tags: Vec<Tag>,
+    image_tags: Vec<String>,
     image_size_in_bytes: Option<u64>,
     image_manifest_media_type: Option<String>,
     image_pushed_at: Option<f64>,
@@ -58,11 +58,7 @@ impl SourceClient {
 
     async fn ecr_call(&self, operation: &str, mut input: Value) -> Result<Value, RemoteError> {
         let registry = &self.registry;
-        let key = registry
-            .login
-            .as_ref()
-            .map(|login| EcrAccessKey::new(&registry.base, login, registry.ecr_region.as_ref()));
-        let key = key.transpose()?.flatten().ok_or(RemoteError::Denied(
+        let key = registry.ecr_access_key().await?.ok_or(RemoteError::Denied(
             "its API needs an access key: give the key's id as --upstream-user, and its secret as the password",
         ))?;
         // The key may belong to another account.
@@ -142,7 +138,7 @@ impl From<ImageDetail> for SourceImage {
         };
         Self {
             digest: image.image_digest,
-            tags: image.image_tags,
+            tags: image.image_tags.iter().filter_map(|tag| tag.parse().ok()).collect(),
             times,
             size: image.image_size_in_bytes,
             is_schema_1: image.image_manifest_media_type.as_deref().is_some_and(is_schema_1),

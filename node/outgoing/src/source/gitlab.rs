@@ -5,7 +5,7 @@ use macros::boxed;
 use reqwest::Url;
 use serde::Deserialize;
 
-use super::{SourceClient, append, encoded, namespaces};
+use super::{PartialList, SourceClient, encoded, namespaces};
 use crate::authorization::OTHER_TOKEN_SERVER;
 use crate::remote::RemoteError;
 
@@ -17,6 +17,8 @@ const PAGE: &str = "per_page=100";
 #[derive(Clone, Debug, Deserialize)]
 pub struct Project {
     id: u64,
+    #[serde(default)]
+    path_with_namespace: String,
     container_registry_enabled: Option<bool>,
     pub container_expiration_policy: Option<CleanupPolicy>,
     #[serde(skip)]
@@ -49,13 +51,17 @@ impl SourceClient {
 
     /// Returns the projects of the groups and users that `patterns` name, or else those of which the login is a member.
     #[boxed]
-    pub async fn gitlab_projects(&self, patterns: &[String]) -> Result<Vec<Project>, RemoteError> {
-        let mut projects: Vec<Project> = Vec::new();
+    pub async fn gitlab_projects(&self, patterns: &[String]) -> Result<PartialList<Project>, RemoteError> {
+        let mut projects = PartialList::<Project>::new();
         match namespaces(patterns) {
-            None if self.registry.login.is_none() => return Err(super::NO_CATALOG),
-            None => projects = self.api_list(&format!("api/v4/projects?{PAGE}&membership=true")).await?,
+            None if self.registry.login.is_none() => return PartialList::of(Err(super::NO_CATALOG)),
+            None => projects.add(
+                String::new(),
+                self.api_list(&format!("api/v4/projects?{PAGE}&membership=true")).await,
+            )?,
             Some(names) => {
-                for name in names.into_iter().map(encoded) {
+                for name in names {
+                    let (prefix, name) = (format!("{name}/"), encoded(name));
                     let of_group = format!("api/v4/groups/{name}/projects?{PAGE}&include_subgroups=true");
                     let listed = match self.api_list(&of_group).await {
                         Err(RemoteError::NotFound) => {
@@ -63,15 +69,20 @@ impl SourceClient {
                         }
                         listed => listed,
                     };
-                    append(&mut projects, listed?)?;
+                    projects.add(prefix, listed)?;
                 }
             }
         }
-        projects.retain(|project| project.container_registry_enabled != Some(false));
-        for project in &mut projects {
+        projects.items.retain(|project| project.container_registry_enabled != Some(false));
+        for project in std::mem::take(&mut projects.items) {
             let path = format!("api/v4/projects/{}/registry/repositories?{PAGE}", project.id);
-            let repositories: Vec<Repository> = self.api_list(&path).await?;
-            project.repositories = repositories.into_iter().map(|repository| repository.path).collect();
+            let prefix = format!("{}/", project.path_with_namespace);
+            // A guest of a private project sees the project, but not its registry.
+            let listed = self.api_list::<Repository>(&path).await.map(|listed| {
+                let repositories = listed.into_iter().map(|repository| repository.path).collect();
+                vec![Project { repositories, ..project }]
+            });
+            projects.add(prefix, listed)?;
         }
         Ok(projects)
     }

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use macros::boxed;
 use proto::digest::Digest;
 use proto::import::{SourceTimes, parse_time};
-use proto::name::{RepositoryName, Tag};
+use proto::name::RepositoryName;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::{SourceClient, SourceImage, append, encoded, last_pull, namespaces};
+use super::{PartialList, SourceClient, SourceImage, encoded, last_pull, namespaces};
 use crate::remote::{RemoteError, is_schema_1};
 
 /// `service` in the challenge of Harbor's registry.
@@ -17,6 +17,9 @@ pub(super) const SERVICE: &str = "harbor-registry";
 const API: &str = "/api/v2.0";
 /// The largest page that Harbor sends.
 const PAGE: &str = "page_size=100";
+const ONLY_PUBLIC: RemoteError =
+    RemoteError::Denied("its API does not take this login, and shows only public projects");
+const NO_PROJECT: RemoteError = RemoteError::Denied("it shows no such project to this login");
 
 #[derive(Clone, Debug, Deserialize)]
 pub struct Project {
@@ -26,6 +29,7 @@ pub struct Project {
     pub registry_id: Option<u64>,
     /// Settings such as `public`, `prevent_vul`, `severity` and `retention_id`.
     pub metadata: Option<BTreeMap<String, Value>>,
+    cve_allowlist: Option<CveAllowlist>,
 }
 
 impl Project {
@@ -37,6 +41,20 @@ impl Project {
     pub fn setting(&self, name: &str) -> Option<&str> {
         self.metadata.as_ref()?.get(name)?.as_str()
     }
+}
+
+/// Vulnerabilities that do not keep an image from being pulled.
+#[derive(Clone, Debug, Default, Deserialize)]
+pub struct CveAllowlist {
+    /// Seconds since 1970. Absent: never.
+    pub expires_at: Option<i64>,
+    pub items: Option<Vec<AllowedCve>>,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+pub struct AllowedCve {
+    #[serde(default)]
+    pub cve_id: String,
 }
 
 #[derive(Clone, Debug, Deserialize)]
@@ -81,6 +99,8 @@ pub struct Selector {
 pub struct Robot {
     /// Such as `robot$team+ci`.
     pub name: String,
+    /// `project` or `system`.
+    pub level: Option<String>,
     #[serde(default)]
     pub disable: bool,
     /// Seconds since 1970. -1: never.
@@ -121,7 +141,7 @@ struct Artifact {
 
 #[derive(Deserialize)]
 struct ArtifactTag {
-    name: Tag,
+    name: String,
     push_time: Option<String>,
 }
 
@@ -137,16 +157,40 @@ impl SourceClient {
     }
 
     /// Leaves out proxy caches: their images belong to another registry.
-    pub(super) async fn harbor_repositories(&self, patterns: &[String]) -> Result<Vec<String>, RemoteError> {
-        let mut names = Vec::new();
-        for project in self.harbor_projects(patterns).await? {
-            if project.proxied_registry().is_none() {
-                let path = format!("{API}/projects/{}/repositories?{PAGE}&sort=name", encoded(&project.name));
-                let repositories: Vec<Repository> = self.api_list(&path).await?;
-                append(&mut names, repositories.into_iter().map(|repository| repository.name).collect())?;
+    pub(super) async fn harbor_repositories(
+        &self,
+        patterns: &[String],
+    ) -> Result<PartialList<String>, RemoteError> {
+        let projects = match self.harbor_projects(patterns).await {
+            Ok(projects) => projects,
+            Err(error) => return PartialList::of(Err(error)),
+        };
+        let mut names = PartialList::new();
+        if let Some(wanted) = namespaces(patterns) {
+            for name in wanted.into_iter().filter(|name| projects.iter().all(|project| project.name != *name))
+            {
+                names.add(format!("{name}/"), Err(NO_PROJECT))?;
             }
+        } else if self.harbor_ignores_login(&projects).await {
+            names.add(String::new(), Err(ONLY_PUBLIC))?;
+        }
+        for project in projects.iter().filter(|project| project.proxied_registry().is_none()) {
+            let path = format!("{API}/projects/{}/repositories?{PAGE}&sort=name", encoded(&project.name));
+            let listed = self.api_list::<Repository>(&path).await;
+            let listed = listed.map(|all| all.into_iter().map(|repository| repository.name).collect());
+            names.add(format!("{}/", project.name), listed)?;
         }
         Ok(names)
+    }
+
+    /// Whether the API has treated the login as none. It answers 401 only where it needs a user.
+    async fn harbor_ignores_login(&self, listed: &[Project]) -> bool {
+        self.registry.has_login()
+            && listed.iter().all(|project| project.setting("public") == Some("true"))
+            && self
+                .api_get::<Value>(&format!("{API}/users/current"))
+                .await
+                .is_err_and(|error| error.is_wrong_login())
     }
 
     pub(super) async fn harbor_images(&self, name: &RepositoryName) -> Result<Vec<SourceImage>, RemoteError> {
@@ -172,6 +216,15 @@ impl SourceClient {
     #[boxed]
     pub async fn harbor_immutability(&self, project: &Project) -> Result<Vec<Rule>, RemoteError> {
         self.api_list(&format!("{API}/projects/{}/immutabletagrules?{PAGE}", project.project_id)).await
+    }
+
+    /// Returns the list that applies to a project: that of the system, unless the project has chosen its own.
+    #[boxed]
+    pub async fn harbor_allowlist(&self, project: &Project) -> Result<CveAllowlist, RemoteError> {
+        if project.setting("reuse_sys_cve_allowlist") == Some("false") {
+            return Ok(project.cve_allowlist.clone().unwrap_or_default());
+        }
+        self.api_get(&format!("{API}/system/CVEAllowlist")).await
     }
 
     /// Returns the robots of a project, or those of the whole system.
@@ -204,7 +257,7 @@ impl From<Artifact> for SourceImage {
         };
         Self {
             digest: artifact.digest,
-            tags: tags.into_iter().map(|tag| tag.name).collect(),
+            tags: tags.into_iter().filter_map(|tag| tag.name.parse().ok()).collect(),
             times,
             size: artifact.size,
             is_schema_1: artifact.manifest_media_type.as_deref().is_some_and(is_schema_1),

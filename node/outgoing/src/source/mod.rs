@@ -17,14 +17,14 @@ use reqwest::{Method, Url};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
+use crate::authorization::CATALOG_SCOPE;
 use crate::challenge::Challenge;
 use crate::pages::{Pages, read_json};
-use crate::remote::{RegistryAction, RegistryClient, RemoteError, with_authorization};
+use crate::remote::{EXPIRED_ACCESS_KEY, RegistryAction, RegistryClient, RemoteError, with_authorization};
 
 /// Maximum number of items in one list.
 const MAX_ITEMS: usize = 200_000;
 const TOO_LONG: RemoteError = RemoteError::InvalidResponse("one of its lists has more than 200,000 items");
-const CATALOG_SCOPE: &str = "registry:catalog:*";
 const NO_CATALOG: RemoteError = RemoteError::Denied(
     "it does not list its repositories: give a login that may list them, or name each with --repository",
 );
@@ -48,6 +48,52 @@ impl SourceImage {
     }
 }
 
+/// Items of a source, and the lists of further ones that it denies.
+#[derive(Debug)]
+pub struct PartialList<T> {
+    pub items: Vec<T>,
+    pub closed: Vec<ClosedList>,
+}
+
+#[derive(Debug)]
+pub struct ClosedList {
+    /// Beginning of the names that the list would have, such as `team/`.
+    pub prefix: String,
+    pub error: RemoteError,
+}
+
+impl<T> PartialList<T> {
+    fn new() -> Self {
+        Self { items: Vec::new(), closed: Vec::new() }
+    }
+
+    /// Adds the list of the names that begin with `prefix`, or notes that it is closed.
+    fn add(&mut self, prefix: String, listed: Result<Vec<T>, RemoteError>) -> Result<(), RemoteError> {
+        match listed {
+            Err(error) if is_closed(&error) => append(&mut self.closed, vec![ClosedList { prefix, error }]),
+            listed => append(&mut self.items, listed?),
+        }
+    }
+
+    fn of(listed: Result<Vec<T>, RemoteError>) -> Result<Self, RemoteError> {
+        let mut list = Self::new();
+        list.add(String::new(), listed).map(|()| list)
+    }
+}
+
+/// Whether the source works, but does not show a list to this login. That includes the status 401: the API of a vendor
+/// can refuse a login that its registry takes.
+fn is_closed(error: &RemoteError) -> bool {
+    use RemoteError::{Denied, Forbidden, Inaccessible, NotFound, Refused};
+    !matches!(error, Denied(EXPIRED_ACCESS_KEY))
+        && matches!(error, Denied(_) | Forbidden(_) | Inaccessible(_) | NotFound | Refused(..))
+}
+
+#[derive(Deserialize)]
+struct Catalog {
+    repositories: Option<Vec<String>>,
+}
+
 /// Client for a source whose kind is known.
 #[derive(Clone, Debug)]
 pub struct SourceClient {
@@ -64,7 +110,8 @@ impl SourceClient {
         // Harbor's API would treat a wrong login as none, and list only the public projects.
         match registry.ping().await {
             // Some token servers issue no anonymous token without a repository.
-            Err(RemoteError::Denied(_) | RemoteError::NotFound) if registry.login.is_none() => {}
+            Err(RemoteError::Denied(_) | RemoteError::Forbidden(_) | RemoteError::NotFound)
+                if registry.login.is_none() => {}
             pinged => pinged?,
         }
         let mut source = Self { api: registry.base.clone(), registry, kind: SourceKind::Oci };
@@ -96,51 +143,61 @@ impl SourceClient {
     /// Returns the names of all repositories, unsorted. May leave out those that match none of `patterns`, if there are
     /// any. The names may be invalid.
     #[boxed]
-    pub async fn repositories(&self, patterns: &[String]) -> Result<Vec<String>, RemoteError> {
+    pub async fn repositories(&self, patterns: &[String]) -> Result<PartialList<String>, RemoteError> {
         match self.kind {
-            SourceKind::Oci | SourceKind::Zot => self.catalog().await,
+            SourceKind::Oci | SourceKind::Zot => PartialList::of(self.catalog().await),
             SourceKind::Harbor => self.harbor_repositories(patterns).await,
             SourceKind::Ecr => {
-                Ok(self.ecr_repositories().await?.into_iter().map(|found| found.name).collect())
+                let listed = self.ecr_repositories().await;
+                PartialList::of(listed.map(|all| all.into_iter().map(|found| found.name).collect()))
             }
             SourceKind::GitLab => {
-                let projects = self.gitlab_projects(patterns).await?;
-                Ok(projects.into_iter().flat_map(|project| project.repositories).collect())
+                let PartialList { items, closed } = self.gitlab_projects(patterns).await?;
+                Ok(PartialList {
+                    items: items.into_iter().flat_map(|project| project.repositories).collect(),
+                    closed,
+                })
             }
         }
     }
 
-    /// Returns all tags of a repository, or an error: never a part of them.
+    /// Returns the names of all tags of a repository, or an error: never a part of them. The names may be invalid.
     #[boxed]
-    pub async fn tags(&self, name: &RepositoryName) -> Result<Vec<Tag>, RemoteError> {
+    pub async fn tags(&self, name: &RepositoryName) -> Result<Vec<String>, RemoteError> {
         self.registry.list_tags(name, RegistryAction::Pull).await
     }
 
-    /// Returns the images that the vendor's API describes. Empty if there is no such API.
+    /// Returns the images that the vendor's API describes, with their valid tags. Empty if there is no such API.
     #[boxed]
-    pub async fn images(&self, name: &RepositoryName) -> Result<Vec<SourceImage>, RemoteError> {
-        match self.kind {
+    pub async fn images(&self, name: &RepositoryName) -> Result<PartialList<SourceImage>, RemoteError> {
+        PartialList::of(match self.kind {
             SourceKind::Oci | SourceKind::GitLab => Ok(Vec::new()),
             SourceKind::Zot => self.zot_images(name).await,
             SourceKind::Harbor => self.harbor_images(name).await,
             SourceKind::Ecr => self.ecr_images(name).await,
-        }
+        })
+    }
+
+    /// Whether the source looks like a public service, such as Docker Hub: it has neither a vendor's API nor a catalog.
+    #[boxed]
+    pub async fn is_public_service(&self) -> bool {
+        let has_catalog = async {
+            let url = self.registry.url("_catalog?n=1")?;
+            let request =
+                self.registry.request_with_scope(Method::GET, &url, HeaderMap::new(), Some(CATALOG_SCOPE));
+            read_json::<Catalog>(request.await?.0).await
+        };
+        self.kind == SourceKind::Oci && has_catalog.await.is_err()
     }
 
     async fn catalog(&self) -> Result<Vec<String>, RemoteError> {
-        #[derive(Deserialize)]
-        struct Catalog {
-            repositories: Option<Vec<String>>,
-        }
         // The size of a page is left to the registry: CNCF Distribution refuses one above its limit.
         let (mut names, mut pages) = (Vec::new(), Pages::new(self.registry.url("_catalog")?));
         while let Some(url) = pages.next()? {
             let request =
-                self.registry.request_with_scope(Method::GET, &url, HeaderMap::new(), CATALOG_SCOPE);
+                self.registry.request_with_scope(Method::GET, &url, HeaderMap::new(), Some(CATALOG_SCOPE));
             let page: Catalog = match async { pages.read(request.await?.0).await }.await {
-                Err(RemoteError::Denied(_) | RemoteError::NotFound | RemoteError::Refused(_)) => {
-                    return Err(NO_CATALOG);
-                }
+                Err(error) if is_closed(&error) => return Err(NO_CATALOG),
                 page => page?,
             };
             append(&mut names, page.repositories.unwrap_or_default())?;

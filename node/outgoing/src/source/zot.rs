@@ -2,7 +2,7 @@
 
 use proto::digest::Digest;
 use proto::import::{SourceTimes, parse_time};
-use proto::name::{RepositoryName, Tag};
+use proto::name::RepositoryName;
 use reqwest::header::HeaderMap;
 use reqwest::{Method, Url};
 use serde::Deserialize;
@@ -20,7 +20,7 @@ const PROBE: &str = r#"{ImageList(repo:"-"){Results{PushTimestamp LastPullTimest
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct ImageSummary {
-    tag: Tag,
+    tag: String,
     digest: Digest,
     size: Option<String>,
     push_timestamp: Option<String>,
@@ -36,7 +36,8 @@ impl SourceClient {
 
     pub(super) async fn has_zot_search(&self) -> Result<bool, RemoteError> {
         let url = self.search_url(PROBE)?;
-        let request = self.registry.request_with_scope(Method::GET, &url, HeaderMap::new(), CATALOG_SCOPE);
+        let request =
+            self.registry.request_with_scope(Method::GET, &url, HeaderMap::new(), Some(CATALOG_SCOPE));
         match async { read_json::<Value>(request.await?.0).await }.await {
             Ok(response) => Ok(response["data"].get("ImageList").is_some()),
             // After a passing failure, images would be imported without their times.
@@ -78,6 +79,6 @@ impl From<ImageSummary> for SourceImage {
             last_pull: last_pull(image.last_pull_timestamp.as_deref()),
         };
         let size = image.size.and_then(|size| size.parse().ok());
-        Self { times, size, ..Self::new(image.digest, vec![image.tag]) }
+        Self { times, size, ..Self::new(image.digest, Vec::from_iter(image.tag.parse().ok())) }
     }
 }

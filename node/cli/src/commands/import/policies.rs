@@ -7,7 +7,7 @@ use proto::admin::imports::{PolicyImport, PolicyReport, Translated};
 use super::ImportArgs;
 use crate::client::ClientError;
 use crate::commands::verification::remarks;
-use crate::output::{columns, count, print, render};
+use crate::output::{columns, count, print, render, warn};
 use crate::text_file::{read_json, read_text};
 
 #[derive(Debug, clap::Args)]
@@ -17,6 +17,9 @@ pub struct PolicyArgs {
     /// Store the translations. Settings that exist here stay
     #[arg(long)]
     apply: bool,
+    /// Include what an earlier --apply has stored and was removed here since, such as revoked robots and grants
+    #[arg(long)]
+    again: bool,
     /// zot's configuration in JSON, for its retention rules
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
@@ -29,16 +32,18 @@ pub struct PolicyArgs {
 }
 
 pub(super) fn run(policies: PolicyArgs) -> Result<String, ClientError> {
-    let PolicyArgs { import: ImportArgs { name, args }, apply, config, htpasswd, logins } = policies;
+    let PolicyArgs { import: ImportArgs { name, args }, apply, again, config, htpasswd, logins } = policies;
     let request = PolicyImport {
         registry: args.registry(),
         name,
         apply,
+        again,
         zot_config: config.as_deref().map(read_json).transpose()?,
         htpasswd: htpasswd.as_deref().map(read_text).transpose()?,
         logins: logins.as_deref().map(read_text).transpose()?,
     };
     let report: PolicyReport = args.client()?.post_slow("imports/policies", &request)?;
+    report.warnings.iter().for_each(|warning| warn(warning));
     let text = render(args.options.output, &report, |report| describe(report, apply));
     match failures(&report) {
         0 => Ok(text),

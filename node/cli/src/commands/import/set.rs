@@ -34,6 +34,12 @@ pub struct SetArgs {
     /// File with the password or access token of that user, or with the secret of the access key; - is standard input
     #[arg(long, requires = "upstream_user", value_name = "FILE")]
     upstream_password_file: Option<PathBuf>,
+    /// File with the session token, if the access key for Amazon ECR is a temporary one
+    #[arg(long, requires = "upstream_user", value_name = "FILE")]
+    upstream_session_token_file: Option<PathBuf>,
+    /// Log in to Amazon ECR with the role of each node's machine or pod, instead of an access key
+    #[arg(long, conflicts_with_all = ["upstream_user", "credential"])]
+    machine_role: bool,
     /// Host that issues tokens for the source, if it is another one, such as gitlab.example
     #[arg(long, requires = "upstream_user", value_name = "HOST")]
     realm: Option<String>,
@@ -101,6 +107,8 @@ pub(super) fn run(set: SetArgs, unset: Option<UnsetArgs>) -> Result<String, Clie
         user: set.upstream_user,
         password: set.upstream_password_file.as_deref().map(read_password).transpose()?,
         realm: set.realm,
+        session_token: set.upstream_session_token_file.as_deref().map(read_password).transpose()?,
+        machine_role: set.machine_role,
         after: None,
     };
     let (client, change) =
@@ -178,15 +186,19 @@ fn total_bytes<'a>(repositories: impl IntoIterator<Item = &'a RepositoryPreview>
 
 fn describe_preview(ImportPreview { source, repositories, refused, notes, .. }: &ImportPreview) -> String {
     let row = |repository: &RepositoryPreview| {
-        vec![repository.name.clone(), repository.images.to_string(), bytes(repository.bytes)]
+        let size = if repository.unmeasured > 0 { "unknown".to_owned() } else { bytes(repository.bytes) };
+        vec![repository.name.clone(), repository.images.to_string(), size]
+    };
+    let size = match repositories.iter().any(|repository| repository.unmeasured > 0) {
+        true => "of unknown size".to_owned(),
+        false => format!("with at most {}", bytes(total_bytes(repositories))),
     };
     let notes: String = notes.iter().map(|note| format!("Note: {note}.\n")).collect();
     format!(
-        "{}\n{}{notes}The source ({source}) has {} in {}, with at most {}. Nothing was changed.\n",
+        "{}\n{}{notes}The source ({source}) has {} in {}, {size}. Nothing was changed.\n",
         columns(&["REPOSITORY", "IMAGES", "SIZE"], repositories.iter().map(row)),
         remarks("REFUSED", refused),
         count(repositories.iter().map(|repository| repository.images).sum(), "image"),
         repository_count(repositories.len() as u64),
-        bytes(total_bytes(repositories)),
     )
 }

@@ -4,14 +4,15 @@ use cluster_core::access::Resource;
 use cluster_core::command::PrincipalCommand;
 use cluster_core::command::principal::{CreateRobotToken, CreateUser};
 use cluster_core::record::{Entity, EntityKind, Redacted};
+use cluster_core::state::principal::policy;
 use node_core::auth::actor::Actor;
 use node_core::auth::robot::{adopted, credentials};
-use proto::admin::iam::RobotGrant;
-use proto::grant::GrantPattern;
+use proto::admin::iam::{GrantRequest, GrantTarget, RobotGrant};
+use proto::grant::{Grant, GrantPattern};
 use proto::identity::AccountId;
 
 use super::robot_owner::{self, RobotOwner};
-use super::{IamRequest, robot};
+use super::{IamRequest, kind_of, robot};
 use crate::{Control, Error, Result};
 
 /// Creates a user whose password has this hash of bcrypt. The caller has checked the hash.
@@ -31,6 +32,22 @@ pub(crate) async fn create_user(
     iam.check_permission("iam:CreateUser", Resource::Entity(user.clone()))?;
     let command = CreateUser { account: user.account, name: user.name, password_hash: Some(Redacted(hash)) };
     control.change_principal(PrincipalCommand::CreateUser(command)).await
+}
+
+/// Whether a user or group has exactly this grant on repositories of its own account.
+pub(crate) fn has_grant(
+    control: &Control,
+    actor: &Actor,
+    account: &AccountId,
+    request: &GrantRequest,
+) -> Result<bool> {
+    let iam = IamRequest { control, actor: actor.clone(), account: account.clone() };
+    let GrantTarget::Entity(principal) = &request.to else { return Ok(false) };
+    let Ok(entity) = iam.entity(kind_of(principal.kind), &principal.name) else { return Ok(false) };
+    let grant =
+        Grant { right: request.right, repositories: request.repositories.clone(), owner: account.clone() };
+    let policies = policy::policies(&control.metadata.read_local()?, &entity)?;
+    Ok(policies.iter().any(|(_, text)| Grant::all_in(text, None).contains(&grant)))
 }
 
 /// Returns the team that [`create_robot`] gives a robot. `None`: it would be the caller's own.

@@ -152,7 +152,7 @@ async fn read_content(bucket: &Bucket) -> Result<BucketContent, BucketError> {
     };
     match read.await {
         // The probe names all missing permissions, not only the first.
-        Err(denied @ BucketError::Denied(_)) => Err(bucket.probe().await.err().unwrap_or(denied)),
+        Err(denied @ BucketError::Denied(..)) => Err(bucket.probe().await.err().unwrap_or(denied)),
         content => content,
     }
 }

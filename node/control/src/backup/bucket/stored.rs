@@ -28,7 +28,7 @@ pub(super) async fn read_owner(bucket: &Bucket) -> Result<Option<String>, Bucket
     };
     match bucket.get(OWNER).await {
         // S3 may respond with 403 for a missing object, if the login may list only a prefix.
-        Err(denied @ BucketError::Denied(_)) => {
+        Err(denied @ BucketError::Denied(..)) => {
             let mut exists = false;
             bucket.list(OWNER, |object| exists |= object.name == OWNER).await?;
             if exists { Err(denied) } else { Ok(None) }

@@ -1,20 +1,42 @@
 //! Translates the settings of a Harbor project.
 
-use outgoing::source::harbor::{Member, Project, Retention, Rule};
+use std::collections::BTreeSet;
+
+use outgoing::source::harbor::{CveAllowlist, Member, Project, Retention, Rule};
 use proto::admin::iam::GrantRequest;
+use proto::day::Day;
 use proto::finding::Severity;
+use proto::gate::{MAX_EXCEPTIONS, MAX_TEXT};
 use proto::grant::Right;
 use proto::import::Import;
 use proto::settings::{Mutability, TagMutability};
 
 use super::retention::{harbor_rules_for, harbor_tags, of_harbor};
-use super::setting::{Setting, Translation};
+use super::setting::{AllowedFindings, Setting, Translation};
 
+const DAY_MS: u64 = 24 * 3600 * 1000;
+/// End of the year 9999. An exception of a gate needs a last day.
+const NEVER_MS: u64 = 253_402_300_800_000;
+const MAINTAINER: u32 = 4;
+/// Settings of a project that [`translate`] deals with.
+const KNOWN_SETTINGS: [&str; 8] = [
+    "auto_scan",
+    "enable_content_trust",
+    "enable_content_trust_cosign",
+    "prevent_vul",
+    "public",
+    "retention_id",
+    "reuse_sys_cve_allowlist",
+    "severity",
+];
+
+/// Parts that the source does not show are empty.
 pub(super) struct ProjectSettings {
     pub(super) project: Project,
     pub(super) members: Vec<Member>,
     pub(super) retention: Option<Retention>,
     pub(super) immutability: Vec<Rule>,
+    pub(super) allowlist: CveAllowlist,
     /// For a proxy cache: the URL of its registry, and whether Harbor logs in there.
     pub(super) proxied: Option<(String, bool)>,
 }
@@ -24,9 +46,10 @@ pub(super) fn translate(
     settings: &ProjectSettings,
     repositories: &[String],
     import: &Import,
+    now_ms: u64,
     translation: &mut Translation,
 ) {
-    let ProjectSettings { project, members, retention, immutability, proxied } = settings;
+    let ProjectSettings { project, members, retention, immutability, allowlist, proxied } = settings;
     let (prefix, pattern) =
         (format!("{}/", project.name), import.with_prefix(&format!("{}/*", project.name)));
     for name in repositories {
@@ -54,7 +77,25 @@ pub(super) fn translate(
     }
     let is_on = |name| project.setting(name) == Some("true");
     if is_on("prevent_vul") {
-        translation.add(&pattern, Setting::Gate(severity(project.setting("severity").unwrap_or_default())));
+        let allowed = allowed_findings(allowlist, now_ms, |reason| translation.skip(&pattern, reason));
+        translation
+            .add(&pattern, Setting::Gate(severity(project.setting("severity").unwrap_or_default()), allowed));
+    } else if allowlist.items.iter().flatten().next().is_some() {
+        translation
+            .skip(&pattern, "its CVE allowlist needs a gate, and Harbor refuses no vulnerable images there");
+    }
+    if is_on("auto_scan") {
+        translation.skip(&pattern, "Harbor scans each pushed image: use `shoal scan on-push`");
+    }
+    for name in project.metadata.iter().flat_map(|settings| settings.keys()) {
+        let is_off = matches!(project.setting(name), Some("" | "false" | "-1" | "0"));
+        if !is_off && !KNOWN_SETTINGS.contains(&name.as_str()) {
+            translation.skip(&pattern, format!("the setting {name:?} has no translation"));
+        }
+    }
+    for member in members.iter().filter(|member| member.role_id == MAINTAINER) {
+        translation
+            .skip(&pattern, format!("the maintainer {:?} may push here, but not delete", member.entity_name));
     }
     if is_on("enable_content_trust") || is_on("enable_content_trust_cosign") {
         translation.skip(
@@ -77,6 +118,34 @@ pub(super) fn translate(
             ),
         }
     }
+}
+
+/// Translates a CVE allowlist. Calls `skip` with each reason for which entries are left out.
+fn allowed_findings(
+    list: &CveAllowlist,
+    now_ms: u64,
+    mut skip: impl FnMut(String),
+) -> Option<AllowedFindings> {
+    let listed: BTreeSet<&str> = list.items.iter().flatten().map(|item| item.cve_id.as_str()).collect();
+    let end_ms =
+        list.expires_at.map_or(NEVER_MS, |seconds| u64::try_from(seconds).unwrap_or(0).saturating_mul(1000));
+    // An exception lasts for whole days, and must not outlast the list.
+    let until = Day::of_ms(end_ms.min(NEVER_MS).saturating_sub(DAY_MS));
+    if !listed.is_empty() && until < Day::of_ms(now_ms) {
+        skip("its CVE allowlist has expired, or does so today".to_owned());
+        return None;
+    }
+    let is_id =
+        |id: &&str| (1..=MAX_TEXT).contains(&id.len()) && id.bytes().all(|byte| byte.is_ascii_graphic());
+    let ids: Vec<String> =
+        listed.iter().copied().filter(is_id).take(MAX_EXCEPTIONS).map(str::to_owned).collect();
+    if ids.len() < listed.len() {
+        let count = listed.len() - ids.len();
+        skip(format!(
+            "{count} of the entries in its CVE allowlist: a gate takes up to {MAX_EXCEPTIONS} valid ids"
+        ));
+    }
+    (!ids.is_empty()).then_some(AllowedFindings { ids, until })
 }
 
 /// Harbor refuses this severity and higher ones. An unknown name refuses all.
@@ -112,7 +181,7 @@ fn grant(member: &Member, pattern: &str) -> Option<GrantRequest> {
     let right = match member.role_id {
         1 => Right::Admin,
         // Developers and maintainers. Maintainers may also delete, but `admin` would let them add members.
-        2 | 4 => Right::Push,
+        2 | MAINTAINER => Right::Push,
         // Guests and limited guests.
         3 | 5 => Right::Pull,
         _ => return None,
@@ -124,4 +193,29 @@ fn grant(member: &Member, pattern: &str) -> Option<GrantRequest> {
     };
     let to = format!("{kind}/{}", member.entity_name).parse().ok()?;
     Some(GrantRequest { to, right, repositories: pattern.parse().ok()?, owner: None })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn exceptions_end_no_later_than_the_allowlist() {
+        let translate = |expires_at: Option<i64>, second: &str| {
+            let list = json!({"expires_at": expires_at, "items": [{"cve_id": "CVE-1"}, {"cve_id": second}]});
+            let (list, mut skipped) = (serde_json::from_value(list).expect("a list"), 0);
+            let allowed = allowed_findings(&list, 2 * DAY_MS, |_| skipped += 1);
+            (
+                allowed
+                    .map(|allowed| format!("{} {}", allowed.ids.join(" "), allowed.until))
+                    .unwrap_or_default(),
+                skipped,
+            )
+        };
+        assert_eq!(translate(None, "CVE-2"), ("CVE-1 CVE-2 9999-12-31".to_owned(), 0));
+        assert_eq!(translate(Some(5 * 86_400 + 60), "a\nb"), ("CVE-1 1970-01-05".to_owned(), 1));
+        assert_eq!(translate(Some(86_400), "CVE-2"), (String::new(), 1));
+    }
 }

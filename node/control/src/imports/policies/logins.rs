@@ -66,7 +66,17 @@ pub(super) fn of_logins(
     for (name, secret) in &logins {
         match robots.iter().find(|robot| robot.name == *name) {
             Some(robot) => match of_robot(robot, secret, import, now_ms) {
-                Ok(setting) => translation.add(name, setting),
+                Ok(setting) => {
+                    translation.add(name, setting);
+                    for lost in robot
+                        .permissions
+                        .iter()
+                        .flatten()
+                        .filter_map(|permission| lost_access(robot, permission, import))
+                    {
+                        translation.skip(name, lost);
+                    }
+                }
                 Err(reason) => translation.skip(name, reason),
             },
             None if is_adoptable(name) => {
@@ -82,8 +92,12 @@ pub(super) fn of_logins(
 
 fn of_robot(robot: &Robot, secret: &str, import: &Import, now_ms: u64) -> Result<Setting, &'static str> {
     let expires_ms = u64::try_from(robot.expires_at).ok().map(|seconds| seconds.saturating_mul(1000));
-    let grants: Vec<RobotGrant> =
-        robot.permissions.iter().flatten().filter_map(|permission| grant(permission, import)).collect();
+    let grants: Vec<RobotGrant> = robot
+        .permissions
+        .iter()
+        .flatten()
+        .filter_map(|permission| grant(robot, permission, import))
+        .collect();
     let obstacles = [
         (
             robot.disable || expires_ms.is_some_and(|expires_ms| expires_ms <= now_ms),
@@ -108,22 +122,37 @@ fn of_robot(robot: &Robot, secret: &str, import: &Import, now_ms: u64) -> Result
     }
 }
 
-fn grant(permission: &RobotPermission, import: &Import) -> Option<RobotGrant> {
+/// Describes the part of a permission that the robot does not get here.
+fn lost_access(robot: &Robot, permission: &RobotPermission, import: &Import) -> Option<String> {
+    const GRANTED: [&str; 3] = ["repository:pull", "repository:push", "tag:list"];
+    let is_granted = grant(robot, permission, import).is_some();
+    let allowed = permission.access.iter().filter(|access| access.effect.as_deref() != Some("deny"));
+    let names = allowed.map(|access| format!("{}:{}", access.resource, access.action));
+    let lost: Vec<String> = names.filter(|name| !is_granted || !GRANTED.contains(&name.as_str())).collect();
+    (!lost.is_empty()).then(|| {
+        format!("it does not get these permissions on {:?}: {}", permission.namespace, lost.join(", "))
+    })
+}
+
+fn grant(robot: &Robot, permission: &RobotPermission, import: &Import) -> Option<RobotGrant> {
+    // `None`: no entry names the action.
     let may = |action: &str| {
-        let mut entries = permission
+        let entries = permission
             .access
             .iter()
-            .filter(|access| access.resource == "repository" && access.action == action)
-            .peekable();
-        entries.peek().is_some() && entries.all(|access| access.effect.as_deref() != Some("deny"))
+            .filter(|access| access.resource == "repository" && access.action == action);
+        entries.map(|access| access.effect.as_deref() != Some("deny")).min()
     };
+    let may_push = may("push") == Some(true);
+    // Harbor lets the robot of a project pull where it may push.
+    let may_pull = may("pull").unwrap_or(may_push && robot.level.as_deref() != Some("system"));
     let pattern = match permission.namespace.as_str() {
         // Without a prefix, this would include repositories that were never in the source.
         "*" if import.prefix.is_empty() => return None,
         "*" => import.with_prefix("*"),
         project => import.with_prefix(&format!("{project}/*")),
     };
-    let right = if may("push") { Right::Push } else { Right::Pull };
-    (permission.kind == "project" && may("pull"))
+    let right = if may_push { Right::Push } else { Right::Pull };
+    (permission.kind == "project" && may_pull)
         .then_some(RobotGrant { right, repositories: pattern.parse().ok()? })
 }

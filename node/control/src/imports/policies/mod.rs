@@ -16,7 +16,7 @@ use cluster_core::state;
 use cluster_core::state::principal::{role, user};
 use node_core::auth::actor::Actor;
 use outgoing::source::harbor::{Project, Robot};
-use proto::admin::imports::{PolicyImport, PolicyReport, Translated};
+use proto::admin::imports::{PolicyImport, PolicyReport, Remark, Translated};
 use proto::arn::PrincipalArn;
 use proto::import::SourceKind;
 use proto::text_file::{check_json, without_mark};
@@ -25,6 +25,7 @@ use serde_json::Value;
 
 use super::error::ImportResult;
 use super::source::Source;
+use super::status::Status;
 use crate::access::iam::adoption;
 use crate::{Control, Error, Result};
 use retention::ZotStorage;
@@ -50,12 +51,24 @@ pub(super) async fn import(
         control.registry.clock.now_ms(),
         &mut translation,
     );
-    let Translation { mut settings, skipped } = translation;
+    let Translation { mut settings, mut skipped } = translation;
     settings.sort_by_key(|(_, setting)| setting.kind());
-    let (mut translated, mut unprotected) = (Vec::new(), Vec::new());
+    let (mut translated, mut unprotected, mut warnings) = (Vec::new(), Vec::new(), Vec::new());
+    let status = Status { metadata: &control.metadata, registry: &source.registry_id, name: &source.name };
     for (item, setting) in settings {
         let ((mut summary, document), (_, kind)) = (store::describe(&setting), setting.kind());
-        let exists = store::exists(control, &source.registry_id, &item, &setting).await?;
+        let exists = store::exists(control, actor, &source.registry_id, &item, &setting).await?;
+        let applied = store::applied_id(&source.name, &item, &setting);
+        if !exists && !request.again && status.is_marked(&applied)? {
+            let reason = "was removed here or changed since an earlier --apply: --again stores it";
+            skipped.push(Remark::new(item, format!("the {kind} ({summary}) {reason}")));
+            continue;
+        }
+        if kind == "gate" && !exists && control.registry.advisories().await?.is_none() {
+            warnings.push(format!(
+                "the gate {item} refuses every pull while there are no advisories: run `shoal scan enable`"
+            ));
+        }
         if let (Setting::Robot { grants, .. }, false) = (&setting, exists) {
             let team = adoption::team_of_robot(control, actor, &source.registry_id.account, grants).await?;
             summary +=
@@ -71,10 +84,13 @@ pub(super) async fn import(
                 .err()
                 .map(|error| error.to_string()),
         };
+        if request.apply && failure.is_none() {
+            status.mark(applied).await?;
+        }
         unprotected.extend((kind == "gate" && failure.is_some()).then(|| item.clone()));
         translated.push(Translated { kind: kind.to_owned(), item, summary, document, exists, failure });
     }
-    Ok(PolicyReport { translated, skipped })
+    Ok(PolicyReport { translated, skipped, warnings })
 }
 
 /// Translates what the source's API, or zot's configuration, says. Returns Harbor's robots.
@@ -83,7 +99,9 @@ async fn read_source(
     zot: Option<(ZotStorage, bool)>,
     translation: &mut Translation,
 ) -> ImportResult<Vec<Robot>> {
-    let (Source { client, settings, .. }, names) = (source, source.repositories().await?);
+    let (Source { client, settings, .. }, (names, closed)) = (source, source.repositories().await?);
+    translation.skipped.extend(closed);
+    translation.skip("other settings", unread_settings(client.kind()));
     let is_selected = |name: &String| names.binary_search(name).is_ok();
     if let Some((storage, has_access_control)) = zot {
         for name in &names {
@@ -98,11 +116,20 @@ async fn read_source(
     match client.kind() {
         SourceKind::Harbor => return read_harbor(source, &names, translation).await,
         SourceKind::Ecr => {
-            for repository in source.request(|| client.ecr_repositories()).await? {
+            let listed = source.request(|| client.ecr_repositories()).await;
+            for repository in
+                or_skip(source, "settings of repositories", listed, translation).await?.unwrap_or_default()
+            {
                 let name = repository.name.clone();
                 if is_selected(&name) {
-                    let lifecycle_policy = source.request(|| client.ecr_lifecycle_policy(&name)).await?;
-                    let policy = source.request(|| client.ecr_repository_policy(&name)).await?;
+                    let read = source.request(|| client.ecr_lifecycle_policy(&name)).await;
+                    let lifecycle_policy =
+                        or_skip(source, &format!("lifecycle policy of {name}"), read, translation)
+                            .await?
+                            .flatten();
+                    let read = source.request(|| client.ecr_repository_policy(&name)).await;
+                    let policy =
+                        or_skip(source, &format!("policy of {name}"), read, translation).await?.flatten();
                     let (found, reader) = (
                         ecr::RepositorySettings { repository, lifecycle_policy, policy },
                         source.registry.metadata.read_local()?,
@@ -117,8 +144,14 @@ async fn read_source(
             }
         }
         SourceKind::GitLab => {
-            for project in source.request(|| client.gitlab_projects(&settings.selection.repositories)).await?
-            {
+            let projects =
+                source.request(|| client.gitlab_projects(&settings.selection.repositories)).await?;
+            for list in projects.closed {
+                for name in names.iter().filter(|name| format!("{name}/").starts_with(&list.prefix)) {
+                    translation.add_retention(&settings.with_prefix(name), Err(list.error.to_string()));
+                }
+            }
+            for project in projects.items {
                 let policy = project.container_expiration_policy.unwrap_or_default();
                 for name in project.repositories.iter().filter(|name| is_selected(name)) {
                     translation.add_retention(&settings.with_prefix(name), retention::of_gitlab(&policy));
@@ -138,7 +171,9 @@ async fn read_harbor(
 ) -> ImportResult<Vec<Robot>> {
     let Source { client, settings, .. } = source;
     let mut robots = Vec::new();
-    let mut projects = source.request(|| client.harbor_projects(&settings.selection.repositories)).await?;
+    let listed = source.request(|| client.harbor_projects(&settings.selection.repositories)).await;
+    let mut projects =
+        or_skip(source, "settings of projects", listed, translation).await?.unwrap_or_default();
     projects.retain(|project| {
         let prefix = format!("{}/", project.name);
         settings.selection.matches_repository_text(&prefix)
@@ -146,36 +181,77 @@ async fn read_harbor(
     });
     for project in projects.iter().map(Some).chain([None]) {
         let item = project.map_or("system", |project| &project.name);
-        match source.request(|| client.harbor_robots(project)).await {
-            Ok(mut listed) => robots.append(&mut listed),
-            Err(error) => {
-                translation.skipped.push(source.failure(format!("robots of {item}"), error).await?.remark)
-            }
-        }
+        let listed = source.request(|| client.harbor_robots(project)).await;
+        robots.extend(
+            or_skip(source, &format!("robots of {item}"), listed, translation).await?.unwrap_or_default(),
+        );
     }
     for project in projects {
-        match read_project(source, project.clone()).await {
-            Ok(found) => harbor::translate(&found, names, settings, translation),
-            Err(error) => translation
-                .skipped
-                .push(source.failure(format!("settings of {}", project.name), error).await?.remark),
-        }
+        let found = read_project(source, project, translation).await?;
+        harbor::translate(&found, names, settings, source.registry.clock.now_ms(), translation);
     }
     Ok(robots)
 }
 
-async fn read_project(source: &Source<'_>, project: Project) -> ImportResult<harbor::ProjectSettings> {
-    let client = &source.client;
-    Ok(harbor::ProjectSettings {
-        members: source.request(|| client.harbor_members(&project)).await?,
-        retention: source.request(|| client.harbor_retention(&project)).await?,
-        immutability: source.request(|| client.harbor_immutability(&project)).await?,
-        proxied: match project.proxied_registry() {
-            Some(id) => Some(source.request(|| client.harbor_proxied(id)).await?),
-            None => None,
-        },
-        project,
-    })
+async fn read_project(
+    source: &Source<'_>,
+    project: Project,
+    translation: &mut Translation,
+) -> ImportResult<harbor::ProjectSettings> {
+    let (client, item) = (&source.client, |part: &str| format!("{part} of {}", project.name));
+    let read = source.request(|| client.harbor_members(&project)).await;
+    let members = or_skip(source, &item("members"), read, translation).await?.unwrap_or_default();
+    let read = source.request(|| client.harbor_allowlist(&project)).await;
+    let allowlist = or_skip(source, &item("CVE allowlist"), read, translation).await?.unwrap_or_default();
+    let read = source.request(|| client.harbor_immutability(&project)).await;
+    let immutability = or_skip(source, &item("immutable tags and retention"), read, translation).await?;
+    let (mut retention, mut proxied) = (None, None);
+    // Harbor's retention spares immutable tags, so its translation would delete more without them.
+    if immutability.is_some() {
+        let read = source.request(|| client.harbor_retention(&project)).await;
+        retention = or_skip(source, &item("retention"), read, translation).await?.flatten();
+    }
+    if let Some(id) = project.proxied_registry() {
+        let read = source.request(|| client.harbor_proxied(id)).await;
+        proxied = or_skip(source, &item("cached registry"), read, translation).await?;
+    }
+    let immutability = immutability.unwrap_or_default();
+    Ok(harbor::ProjectSettings { project, members, retention, immutability, allowlist, proxied })
+}
+
+/// Returns what was read, or lists `item` as left out. Fails if the whole source does.
+async fn or_skip<T>(
+    source: &Source<'_>,
+    item: &str,
+    read: ImportResult<T>,
+    translation: &mut Translation,
+) -> ImportResult<Option<T>> {
+    let reason = match read {
+        Ok(value) => return Ok(Some(value)),
+        Err(error) if error.is_missing() => "the source does not show it".to_owned(),
+        Err(error) => source.failure(item.to_owned(), error).await?.remark.reason,
+    };
+    translation.skip(item, reason);
+    Ok(None)
+}
+
+/// Names the kinds of settings that a source may have, and that no translation looks at.
+fn unread_settings(kind: SourceKind) -> &'static str {
+    match kind {
+        SourceKind::Harbor => {
+            "not read: quotas, webhooks, replications, labels, scanners, preheating, sign-on and administrators"
+        }
+        SourceKind::Ecr => {
+            "not read: IAM and registry policies, scanning, signing, replication, cache rules, templates, \
+             encryption and resource tags"
+        }
+        SourceKind::GitLab => {
+            "not read: visibility, deploy tokens, protected repositories, protected and immutable tags"
+        }
+        SourceKind::Oci | SourceKind::Zot => {
+            "not read: permissions, sign-on, mirrors, notifications and scanning"
+        }
+    }
 }
 
 /// Whether a principal of a policy, given as an ARN or the number of an account, exists here.

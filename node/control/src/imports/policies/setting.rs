@@ -2,6 +2,7 @@
 
 use proto::admin::iam::{GrantRequest, RobotGrant};
 use proto::admin::imports::Remark;
+use proto::day::Day;
 use proto::finding::Severity;
 use proto::grant::GrantPattern;
 use proto::settings::{Mutability, matches_wildcards};
@@ -9,8 +10,8 @@ use proto::settings::{Mutability, matches_wildcards};
 /// A setting for a repository, a pattern of repositories or a principal.
 #[derive(Clone, PartialEq, Eq)]
 pub(super) enum Setting {
-    /// Refuses images with findings of this severity or a higher one.
-    Gate(Severity),
+    /// Refuses images with findings of this severity or a higher one, except for the allowed ones.
+    Gate(Severity, Option<AllowedFindings>),
     Mutability(Mutability),
     /// Text of a lifecycle policy.
     Lifecycle(String),
@@ -28,6 +29,13 @@ pub(super) enum Setting {
 }
 
 #[derive(Clone, PartialEq, Eq)]
+pub(super) struct AllowedFindings {
+    pub(super) ids: Vec<String>,
+    /// Last day on which they are allowed.
+    pub(super) until: Day,
+}
+
+#[derive(Clone, PartialEq, Eq)]
 pub(super) enum Password {
     Plain(String),
     Bcrypt(String),
@@ -38,7 +46,7 @@ impl Setting {
     /// permissions.
     pub(super) fn kind(&self) -> (u8, &'static str) {
         match self {
-            Self::Gate(_) => (0, "gate"),
+            Self::Gate(..) => (0, "gate"),
             Self::Mutability(_) => (1, "mutability"),
             Self::Lifecycle(_) => (2, "lifecycle"),
             Self::Cache(_) => (3, "cache"),

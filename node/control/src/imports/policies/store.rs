@@ -3,19 +3,22 @@
 use cluster_core::key::RepositoryId;
 use cluster_core::record::{RegistryDocument, RepositoryDocument};
 use cluster_core::state;
+use cluster_core::state::import::record_id;
 use cluster_core::state::principal::{robot_token, user};
 use node_core::auth::actor::Actor;
 use node_core::auth::robot::adopted;
 use proto::admin::caches::NewCache;
-use proto::admin::gate::NewGate;
+use proto::admin::gate::{ExceptionTerms, GateExceptionRequest, NewGate};
 use proto::admin::iam::IamCall;
 use proto::admin::lifecycle_policy::NewLifecyclePolicy;
-use proto::gate::{Gate, ScanCondition};
+use proto::digest::{Algorithm, Digest};
+use proto::finding::Severity;
+use proto::gate::{ExceptionTarget, Gate, ScanCondition};
 use proto::identity::RegistryId;
 use proto::lifecycle::words::describe_document;
-use proto::settings::{Mutability, matches_wildcards};
+use proto::settings::{DocumentId, Mutability, matches_wildcards};
 
-use super::setting::{Password, Setting};
+use super::setting::{AllowedFindings, Password, Setting};
 use crate::access::iam::{self, AccountQuery, adoption};
 use crate::access::resource_policies::{self, Lockout};
 use crate::documents::Mode;
@@ -26,8 +29,14 @@ use crate::{Control, Error, Result, caches, gates};
 /// Returns the setting in words, and the text of a policy.
 pub(super) fn describe(setting: &Setting) -> (String, Option<String>) {
     let summary = match setting {
-        Setting::Gate(severity) => {
-            format!("refuse images with findings of {severity} or more, and unscanned ones")
+        Setting::Gate(severity, allowed) => {
+            let allowed = allowed
+                .as_ref()
+                .map(|AllowedFindings { ids, until }| format!("; allow until {until}: {}", ids.join(", ")));
+            format!(
+                "refuse images with findings of {severity} or more, and unscanned ones{}",
+                allowed.unwrap_or_default()
+            )
         }
         Setting::Mutability(mutability) => {
             let exclusions: Vec<&str> =
@@ -40,7 +49,7 @@ pub(super) fn describe(setting: &Setting) -> (String, Option<String>) {
                 Some(text.clone()),
             );
         }
-        Setting::Policy(text) => return ("unchanged".to_owned(), Some(text.clone())),
+        Setting::Policy(text) => return ("the repository's policy".to_owned(), Some(text.clone())),
         Setting::Cache(url) => format!("cache of {url}"),
         Setting::User(_) => "user with the same password; give it permissions with `shoal grant`".to_owned(),
         Setting::Grant(grant) => format!("{} for {}", grant.right, grant.to),
@@ -53,9 +62,18 @@ pub(super) fn describe(setting: &Setting) -> (String, Option<String>) {
     (summary, None)
 }
 
+/// Returns the id of the record that an import has stored this setting. A login or a member stays the same when the
+/// source changes its permissions.
+pub(super) fn applied_id(import: &DocumentId, item: &str, setting: &Setting) -> DocumentId {
+    let member = if let Setting::Grant(grant) = setting { grant.to.to_string() } else { String::new() };
+    let name = format!("{}\n{item}\n{member}", setting.kind().1);
+    record_id(import, &format!("applied/{}", Digest::of(Algorithm::Sha256, name.as_bytes()).hex()))
+}
+
 /// Whether `item` has a setting of this kind here.
 pub(super) async fn exists(
     control: &Control,
+    actor: &Actor,
     registry: &RegistryId,
     item: &str,
     setting: &Setting,
@@ -71,7 +89,7 @@ pub(super) async fn exists(
         None => Ok(false),
     };
     match setting {
-        Setting::Gate(_) => of_registry(RegistryDocument::Gate),
+        Setting::Gate(..) => of_registry(RegistryDocument::Gate),
         Setting::Cache(_) => of_registry(RegistryDocument::PullThroughCacheRule),
         Setting::Lifecycle(_) => of_repository(RepositoryDocument::LifecyclePolicy),
         Setting::Policy(_) => of_repository(RepositoryDocument::Policy),
@@ -84,8 +102,7 @@ pub(super) async fn exists(
         Setting::Robot { secret, .. } => {
             Ok(robot_token::robot_token(&reader, &adopted(&registry.account, item, secret).0)?.is_some())
         }
-        // A repeated grant changes nothing.
-        Setting::Grant(_) => Ok(false),
+        Setting::Grant(grant) => adoption::has_grant(control, actor, &registry.account, grant),
     }
 }
 
@@ -100,27 +117,8 @@ pub(super) async fn store(
     let call = |call| iam::call(control, actor, AccountQuery { account: Some(account.to_string()) }, call);
     let repository = || control.repository(named_registry.as_deref(), item);
     let stored = match setting {
-        Setting::Gate(severity) => {
-            // Only the closest gate applies, so a new one would switch off the conditions of a wider one.
-            let present = control.documents(actor, registry).list::<Gate>().await?;
-            if let Some(wider) = present.iter().find(|gate| matches_wildcards(gate.id.as_str(), item)) {
-                let wider = &wider.id;
-                return Err(Error::Conflict(format!(
-                    "the gate {wider} applies now: use `shoal gate set` with the conditions of both"
-                )));
-            }
-            let gate = Gate {
-                scan: Some(ScanCondition { severity: Some(severity), ..ScanCondition::default() }),
-                ..Gate::default()
-            };
-            gates::set(
-                control,
-                actor,
-                Mode::Store,
-                NewGate { registry: named_registry, pattern: item.to_owned(), gate },
-            )
-            .await
-            .map(drop)
+        Setting::Gate(severity, allowed) => {
+            store_gate(control, actor, (registry, item), severity, allowed).await
         }
         Setting::Cache(upstream) => {
             let (allow, deny, prefix) = (Vec::new(), Vec::new(), Some(item.to_owned()));
@@ -164,4 +162,48 @@ pub(super) async fn store(
         }
         error => error,
     })
+}
+
+async fn store_gate(
+    control: &Control,
+    actor: &Actor,
+    (registry, item): (&RegistryId, &str),
+    severity: Severity,
+    allowed: Option<AllowedFindings>,
+) -> Result<()> {
+    // Only the closest gate applies, so a new one would switch off the conditions of a wider one.
+    let present = control.documents(actor, registry).list::<Gate>().await?;
+    if let Some(wider) = present.iter().find(|gate| matches_wildcards(gate.id.as_str(), item)) {
+        let wider = &wider.id;
+        return Err(Error::Conflict(format!(
+            "the gate {wider} applies now: use `shoal gate set` with the conditions of both"
+        )));
+    }
+    let gate = Gate {
+        scan: Some(ScanCondition { severity: Some(severity), ..ScanCondition::default() }),
+        ..Gate::default()
+    };
+    gates::set(
+        control,
+        actor,
+        Mode::Store,
+        NewGate { registry: Some(registry.to_string()), pattern: item.to_owned(), gate },
+    )
+    .await?;
+    let Some(AllowedFindings { ids, until }) = allowed else { return Ok(()) };
+    for id in ids {
+        let (reason, owner) = ("in the CVE allowlist of Harbor".to_owned(), "import".to_owned());
+        let exception = GateExceptionRequest {
+            registry: Some(registry.to_string()),
+            pattern: item.to_owned(),
+            target: ExceptionTarget::Vulnerability(id),
+            terms: Some(ExceptionTerms { reason, owner, until }),
+        };
+        gates::set_exception(control, actor, exception).await.map_err(|error| {
+            Error::Conflict(format!(
+                "the gate is stored, but lacks exceptions; remove it, and apply again: {error}"
+            ))
+        })?;
+    }
+    Ok(())
 }

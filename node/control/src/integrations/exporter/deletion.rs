@@ -56,7 +56,7 @@ impl Deletion<'_> {
         }
         match remote.delete_manifest(there, name).await {
             // Some registries cannot delete a tag. It then stays, with its record, until its image is deleted.
-            Err(RemoteError::Refused(_)) if matches!(name, Reference::Tag(_)) => {
+            Err(RemoteError::Refused(..)) if matches!(name, Reference::Tag(_)) => {
                 let reason = "the target deletes no single tags";
                 tracing::info!(%repository, %name, host = remote.host(), reason, "not deleted in the target of an export");
                 return Ok(());

@@ -76,7 +76,7 @@ impl ExportError {
     pub(super) fn of(remote: &RegistryClient, source: RemoteError) -> Self {
         let host = remote.host();
         match source {
-            RemoteError::Refused(_) | RemoteError::InvalidResponse(_) | RemoteError::NotFound => {
+            RemoteError::Refused(..) | RemoteError::InvalidResponse(_) | RemoteError::NotFound => {
                 Self::ImageRefused { host, source }
             }
             source => Self::RegistryUnavailable { host, source },

@@ -88,7 +88,10 @@ fn convert_error(error: &UpstreamError) -> OciError {
     }
     match error {
         error if error.is_missing() => OciError::no_such_manifest(),
-        UpstreamError::Remote { source: RemoteError::Denied(_), .. }
+        UpstreamError::Remote {
+            source: RemoteError::Denied(_) | RemoteError::Forbidden(_) | RemoteError::NoRole(_),
+            ..
+        }
         | UpstreamError::Paused { pause: Pause { reason: PauseReason::WrongLogin, .. }, .. }
         | UpstreamError::Outbound(_) => gateway(
             "the upstream registry denied access: check the credential of the pull-through cache rule or import",
@@ -101,8 +104,9 @@ fn convert_error(error: &UpstreamError) -> OciError {
         UpstreamError::Remote { source: RemoteError::OwnCluster, .. } => {
             gateway("the source of the import is this registry itself: see `shoal import list`")
         }
-        UpstreamError::Remote { source: RemoteError::Refused(_), .. } => {
-            gateway("the upstream registry refuses the request")
+        UpstreamError::Remote { source: RemoteError::Refused(_, reason), .. } => {
+            OciError::new(Code::Unavailable, format!("the upstream registry refuses the request{reason}"))
+                .status(StatusCode::BAD_GATEWAY)
         }
         UpstreamError::Remote { .. } | UpstreamError::Paused { .. } => {
             gateway("the upstream registry does not respond")

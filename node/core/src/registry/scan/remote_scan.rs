@@ -60,6 +60,7 @@ impl Registry {
         let response = match remote.blob(name, &layer.digest, 0).await {
             Ok((response, _)) => response,
             Err(RemoteError::NotFound) => return Ok(None),
+            Err(RemoteError::Inaccessible(_)) if !remote.has_login() => return Ok(None),
             Err(error) => return Err(RegistryError::Remote(error)),
         };
         let digest = layer.digest;

@@ -21,8 +21,16 @@ pub fn advice(error: &UpstreamError, has_login: bool) -> String {
 fn remote_advice(host: &str, error: &RemoteError, has_login: bool) -> String {
     match error {
         RemoteError::NotFound if has_login => format!("{host} does not have this image"),
-        RemoteError::Inaccessible => {
-            format!("{host} does not have this image, or its user may not pull it")
+        RemoteError::Inaccessible(reason) if has_login => {
+            format!("{host} does not have this image, or its user may not pull it{reason}")
+        }
+        RemoteError::Forbidden(reason) if has_login => {
+            format!("{host} refuses the user name or password, or this user lacks a permission{reason}")
+        }
+        RemoteError::Inaccessible(reason) | RemoteError::Forbidden(reason) => {
+            format!(
+                "{host} does not have this image, or wants a login: give one with --upstream-user{reason}"
+            )
         }
         RemoteError::Denied(reason) if reason.contains("access key") || reason.contains("--repository") => {
             (*reason).to_owned()
@@ -86,7 +94,9 @@ mod tests {
         assert!(say(RemoteError::Denied("no"), true).contains("refuses the user name or password"));
         let other_host = RemoteError::Denied("its token server has another host name: use --realm");
         assert!(say(other_host, true).ends_with("use --realm"));
-        assert!(say(RemoteError::Inaccessible, true).contains("its user may not pull it"));
+        assert!(
+            say(RemoteError::Inaccessible(Default::default()), true).contains("its user may not pull it")
+        );
         let limited = say(RemoteError::RateLimited(Some(Duration::from_secs(60))), true);
         assert_eq!(limited, "hub.example limits the requests of this node: wait for 60 s");
         assert_eq!(say(RemoteError::NotFound, true), "hub.example does not have this image");

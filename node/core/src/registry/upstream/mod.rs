@@ -119,7 +119,17 @@ pub enum UpstreamError {
 impl UpstreamError {
     /// Whether the upstream registry does not have the content, or does not show it to this user.
     pub fn is_missing(&self) -> bool {
-        matches!(self, Self::Remote { source: RemoteError::NotFound | RemoteError::Inaccessible, .. })
+        matches!(self, Self::Remote { source: RemoteError::NotFound | RemoteError::Inaccessible(_), .. })
+    }
+
+    /// Whether the upstream registry may have the content, but does not send it to this user.
+    pub fn is_withheld(&self) -> bool {
+        match self {
+            Self::Remote { source: RemoteError::Inaccessible(_) | RemoteError::Forbidden(_), .. } => true,
+            // Some registries answer 400 for content that they do not have.
+            Self::Remote { source: RemoteError::Refused(status, _), .. } => status.as_u16() != 400,
+            _ => false,
+        }
     }
 
     /// Whether the upstream registry is out of reach or limits requests, or requests are paused. The outage is logged

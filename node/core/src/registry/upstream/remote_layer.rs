@@ -112,7 +112,9 @@ impl Download {
                 Ok(Some(bytes)) if bytes.is_empty() => continue,
                 Ok(bytes) => return Ok(bytes),
                 Err(_) if self.layer.size == Some(self.offset) => return Ok(None),
-                Err(RemoteError::Refused(StatusCode::RANGE_NOT_SATISFIABLE)) if self.layer.size.is_some() => {
+                Err(RemoteError::Refused(StatusCode::RANGE_NOT_SATISFIABLE, _))
+                    if self.layer.size.is_some() =>
+                {
                     let source = RemoteError::InvalidResponse("the layer is shorter than its Content-Length");
                     return Err(UpstreamError::Remote { host, source });
                 }

@@ -27,6 +27,7 @@ pub struct Server {
     /// Client that also keeps the registry's access tokens.
     pub remote: RegistryClient,
     breaker: CircuitBreaker,
+    manifest_breaker: CircuitBreaker,
     /// Time at which the limited downloads so far would have ended at their rate.
     paced_until: Arc<Mutex<Instant>>,
 }
@@ -102,7 +103,14 @@ impl PullThroughCache {
 
 impl Server {
     fn new(remote: RegistryClient) -> Self {
-        Self { remote, breaker: CircuitBreaker::default(), paced_until: Arc::new(Mutex::new(Instant::now())) }
+        let (breaker, manifest_breaker) = Default::default();
+        Self { remote, breaker, manifest_breaker, paced_until: Arc::new(Mutex::new(Instant::now())) }
+    }
+
+    /// Returns the same registry with separate pauses, for an import's downloads of manifests. A limit on pulls counts
+    /// only these, and must not hold up the layers of the images that it has allowed.
+    pub fn for_manifests(&self) -> Self {
+        Self { breaker: self.manifest_breaker.clone(), ..self.clone() }
     }
 
     /// Creates a client of its own for the source of an import, which need not be stored yet.

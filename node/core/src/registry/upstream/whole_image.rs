@@ -194,9 +194,12 @@ impl PullThroughCache {
         }
         if registry.stored_manifest(repository, &digest).map_err(UpstreamError::from)?.is_none() {
             let reference = Reference::Digest(digest);
-            unless_absent(
-                with_short_pauses(|| self.refresh(registry, repository, upstream, &reference)).await,
-            )?;
+            // A remembered answer does not tell a missing platform from a denied one.
+            self.0.absent.lock().pop(&(repository.clone(), reference.clone()));
+            match with_short_pauses(|| self.refresh(registry, repository, upstream, &reference)).await {
+                Err(error) if error.is_withheld() => return Err(error),
+                fetched => unless_absent(fetched)?,
+            }
         }
         with_short_pauses(|| self.fetch_layers(registry, repository, upstream, digest)).await?;
         for tag in cosign_tags(&digest) {
@@ -239,9 +242,9 @@ pub(super) async fn is_whole(registry: &Registry, repository: &RepositoryId, ima
 }
 
 fn is_denial(error: &UpstreamError) -> bool {
-    matches!(error, UpstreamError::Remote { source: RemoteError::Denied(_), .. })
+    matches!(error, UpstreamError::Remote { source: RemoteError::Denied(_) | RemoteError::Forbidden(_), .. })
 }
 
 fn is_bad_request(error: &UpstreamError) -> bool {
-    matches!(error, UpstreamError::Remote { source: RemoteError::Refused(_), .. })
+    matches!(error, UpstreamError::Remote { source: RemoteError::Refused(..), .. })
 }
