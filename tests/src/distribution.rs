@@ -17,7 +17,7 @@ use crate::wait::wait_for;
 
 const START_TIMEOUT: Duration = Duration::from_secs(20);
 /// htpasswd line for `user` with the password `secret`.
-const USERS: &str = "user:$2b$05$lr50gU1GJMc38uLt99BtZ.yFRslki3lUUnWcF0OTnExyxSx6QYpkm\n";
+pub(crate) const USERS: &str = "user:$2b$05$lr50gU1GJMc38uLt99BtZ.yFRslki3lUUnWcF0OTnExyxSx6QYpkm\n";
 
 /// Running registry. Dropping it stops the process.
 #[derive(Debug)]

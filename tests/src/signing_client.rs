@@ -105,10 +105,15 @@ impl SigningClient {
 
     /// Returns a client with temporary credentials of the same principal.
     pub fn session(&self, host: &str) -> Self {
+        Self::new(&self.session_key(host))
+    }
+
+    /// Returns temporary credentials of the same principal, as [`Self::new`] takes them.
+    pub fn session_key(&self, host: &str) -> Value {
         let xml = self.call_sts(host, "Action=GetSessionToken").assert_status(200).text();
         let [id, secret, token] = ["AccessKeyId", "SecretAccessKey", "SessionToken"]
             .map(|name| xml.split(&format!("<{name}>")).nth(1).and_then(|rest| rest.split('<').next()));
-        Self::new(&json!({"id": id, "secret": secret, "token": token}))
+        json!({"id": id, "secret": secret, "token": token})
     }
 
     fn post(

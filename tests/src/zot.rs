@@ -4,10 +4,11 @@ use std::fs;
 use std::process::Command;
 use std::time::Duration;
 
-use serde_json::json;
+use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::cluster::free_port;
+use crate::distribution::USERS;
 use crate::http::Client;
 use crate::process::Daemon;
 use crate::sandbox::program_path;
@@ -15,7 +16,7 @@ use crate::wait::wait_for;
 
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Running registry that is open to everyone. Dropping it stops the process.
+/// Running registry. Dropping it stops the process.
 #[derive(Debug)]
 pub struct Zot {
     host: String,
@@ -24,13 +25,25 @@ pub struct Zot {
 }
 
 impl Zot {
+    /// Starts a registry that is open to everyone.
     pub fn start() -> Self {
+        Self::start_with(None)
+    }
+
+    /// With `access_control`, the registry has the login `user` with the password `secret`.
+    pub fn start_with(access_control: Option<Value>) -> Self {
         let (directory, port) = (TempDir::with_prefix("zot-").expect("a folder"), free_port());
-        let configuration = json!({
+        let mut configuration = json!({
             "storage": {"rootDirectory": directory.path().join("data"), "gc": false},
             "http": {"address": "127.0.0.1", "port": port.to_string(), "compat": ["docker2s2"]},
             "log": {"level": "info"},
         });
+        if let Some(access_control) = access_control {
+            let users = directory.path().join("users");
+            fs::write(&users, USERS).expect("a file");
+            configuration["http"]["auth"] = json!({"htpasswd": {"path": users}});
+            configuration["http"]["accessControl"] = access_control;
+        }
         let (file, log) = (directory.path().join("config.json"), directory.path().join("log"));
         fs::write(&file, configuration.to_string()).expect("a file");
         let mut command = Command::new(program_path("zot"));

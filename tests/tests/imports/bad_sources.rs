@@ -76,6 +76,39 @@ fn each_broken_image_is_refused_and_the_others_are_copied() {
 }
 
 #[test]
+fn what_the_source_withholds_is_named_and_must_be_accepted() {
+    let (node, source) = (start_node(), MockSource::start());
+    let [open, denied] = source.push_index("app", "multi");
+    ["blocked", "no+tag"].into_iter().for_each(|tag| drop(source.push("app", tag, 1)));
+    let platform = format!("app@{}", denied.digest);
+    source.intercept(move |request, stream| match &request.target {
+        target if target.ends_with(&denied.digest) || target.contains("/referrers/") => {
+            Some(send_status(stream, "403 Forbidden"))
+        }
+        target if target.ends_with("/blocked") => {
+            let body = br#"{"errors": [{"code": "PROJECTPOLICYVIOLATION", "message": "too\nvulnerable"}]}"#;
+            Some(respond(
+                stream,
+                "412 Precondition Failed",
+                &[],
+                if request.method == "GET" { body } else { b"" },
+            ))
+        }
+        _ => None,
+    });
+    assert_has(&refused(&node, &format!("import set old {} --wait", source.url())), &["4 refused"]);
+    assert_has(&run(&node, "import dead old"), &[&platform, "app:no+tag", "app@referrers", "too vulnerable"]);
+    let finish = "import finish old --accept app:blocked --accept app:no+tag --accept app@referrers";
+    assert_has(
+        &refused(&node, &format!("{finish} --accept app*")),
+        &[&platform, "1 difference", "app* has no effect"],
+    );
+    assert_has(&run(&node, &format!("{finish} --accept {platform}")), &["4 accepted differences"]);
+    assert_eq!(node.root().tags("app"), ["multi"]);
+    node.root().assert_pulls(&open);
+}
+
+#[test]
 fn a_rate_limit_is_waited_for() {
     let (node, source) = (start_node(), MockSource::start());
     let images = ["v1", "v2", "v3"].map(|tag| source.push("app", tag, 1));

@@ -1,5 +1,8 @@
 //! Tests mirrors: their filters, their schedule and their deletions.
 
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
+
 use tests::cluster::CLUSTER_TIMEOUT;
 use tests::content::sha256;
 use tests::mock_server::respond;
@@ -109,4 +112,58 @@ fn a_dry_run_shows_sizes_and_quotas_and_stores_nothing() {
     assert_eq!((source.requests("GET", "/blobs/"), run(&node, "import list").lines().count()), (0, 1));
     refused(&node, &format!("import set old {} --prefix old --wait", source.url()));
     assert_has(&run(&node, "import dead old"), &["quota"]);
+}
+
+#[test]
+fn each_period_of_a_pull_limit_finishes_images_and_wastes_no_pull() {
+    let (mut node, source) = (start_node(), MockSource::start());
+    let images = ["1", "2", "3"].map(|tag| source.push_index::<3>("db", tag));
+    // Two periods allow exactly the twelve manifests.
+    let begin_period = || {
+        let pulls = AtomicUsize::new(0);
+        source.intercept(move |request, stream| {
+            let is_pull = request.method == "GET" && request.target.contains("/manifests/");
+            if is_pull && pulls.fetch_add(1, Relaxed) >= 6 {
+                return Some(respond(stream, "429 Too Many Requests", &[("Retry-After", "21600")], b""));
+            }
+            request.target.contains("_catalog").then(|| send_status(stream, "401 Unauthorized"))
+        });
+    };
+    begin_period();
+    let set = format!("import set db {} --repository db --every 6h", source.url());
+    assert_has(&run(&node, &format!("{set} --dry-run")), &["3 images in 1 repository, of unknown size"]);
+    assert_eq!(source.requests("GET", "/manifests/"), 0);
+    assert_has(&refused(&node, &format!("{set} --wait")), &["limits"]);
+    assert_eq!(node.root().tags("db").len(), 1);
+    node.stop();
+    begin_period();
+    node.restart();
+    run(&node, "import run db");
+    assert_eq!(node.root().tags("db"), ["1", "2", "3"]);
+    images.iter().flatten().for_each(|image| node.root().assert_pulls(image));
+}
+
+#[test]
+fn a_moved_tag_returns_if_a_rule_has_deleted_it_but_not_if_a_person_has() {
+    let (node, source) = (start_node(), MockSource::start());
+    for (tag, age) in [("expired", 9), ("reused", 8), ("deleted", 7), ("new", 6)] {
+        source.push("db", tag, age);
+    }
+    run(&node, &format!("import set db {} --every 6h --wait", source.url()));
+    run(&node, "image delete db:deleted --yes");
+    run(&node, "lifecycle set db --keep-last 1 --yes");
+    run(&node, "lifecycle run db --yes");
+    run(&node, "import run db");
+    assert_eq!(node.root().tags("db"), ["new"]);
+    node.root().push_image("db", "reused");
+    run(&node, "image delete db:reused --yes");
+    let [moved, ..] = ["expired", "reused", "deleted"].map(|tag| source.push("db", tag, 1));
+    assert_has(&refused(&node, "import verify db"), &["the tag is missing here"]);
+    run(&node, "import run db");
+    assert_eq!(node.root().tags("db"), ["expired", "new"]);
+    assert_eq!(digest_at(&node, "db", "expired"), Ok(moved.digest));
+    run(&node, "image delete db:expired --yes");
+    source.push("db", "expired", 0);
+    run(&node, "import run db");
+    assert_eq!(node.root().tags("db"), ["new"]);
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use serde_json::{Value, json};
-use tests::content::{media_type, sha256};
+use tests::content::{descriptor, index, json_bytes, media_type, sha256};
 use tests::mock_server::{MockServer, ReceivedRequest, respond};
 use tests::registry::Image;
 
@@ -85,6 +85,19 @@ impl MockSource {
         let image = created_at(repository, days_ago(age_days));
         self.add(&image, &[tag]);
         image
+    }
+
+    /// Stores an index of new platforms, and returns these.
+    pub(crate) fn push_index<const N: usize>(&self, repository: &str, tag: &str) -> [Image; N] {
+        let platforms = [(); N].map(|()| created_at(repository, days_ago(1)));
+        platforms.iter().for_each(|image| self.add(image, &[]));
+        let list = json_bytes(&index(
+            &platforms.each_ref().map(|image| descriptor(media_type::IMAGE, &image.manifest)),
+        ));
+        for reference in [tag, &sha256(&list)] {
+            self.put(format!("{repository}/manifests/{reference}"), media_type::INDEX, &list);
+        }
+        platforms
     }
 
     /// Returns the number of requests so far with this method, and `part` in their path.

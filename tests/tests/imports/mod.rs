@@ -1,6 +1,7 @@
 //! Tests imports: moves and mirrors, from real registries and from mocks of those that cannot run here.
 
 mod bad_sources;
+mod logins;
 mod mirrors;
 mod mock;
 mod moves;

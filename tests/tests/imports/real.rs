@@ -216,6 +216,42 @@ fn the_newest_versions_of_distribution_are_kept_and_a_second_pass_fetches_no_blo
     check_versions(&flags, pushed, || source.request_count("GET /v2/team/app/blobs/"));
 }
 
+#[test]
+#[ignore = "needs zot: tests/run"]
+fn private_repositories_arrive_from_a_zot_that_also_serves_anonymous_clients() {
+    let source = Zot::start_with(Some(json!({"repositories": {
+        "**": {"defaultPolicy": ["read", "create"]},
+        "public/**": {"defaultPolicy": ["read", "create"], "anonymousPolicy": ["read"]},
+    }})));
+    let (node, user) = (start_node(), Client::basic(source.host(), "user", "secret"));
+    let images = ["public/base", "team/app", "team/web"].map(|name| {
+        let image = created_at(name, days_ago(1));
+        for blob in [&image.config, &image.layer] {
+            let upload = user.post(format!("/v2/{name}/blobs/uploads/?digest={}", sha256(blob)));
+            upload
+                .header("content-type", "application/octet-stream")
+                .body(&blob[..])
+                .send()
+                .assert_status(201);
+        }
+        user.put_manifest(name, "v1", media_type::IMAGE, &image.manifest).assert_status(201);
+        image
+    });
+    assert_eq!(source.client().get("/v2/_catalog").send().strings("repositories"), ["public/base"]);
+    let anonymous = format!("import set old http://{}", source.host());
+    let set = |password: &str| {
+        let file = write_file(&node, "password", password);
+        format!("{anonymous} --upstream-user user --upstream-password-file {file}")
+    };
+    assert_has(&refused(&node, &set("wrong")), &["refuses the user name or password"]);
+    assert!(first_import(&node).is_null());
+    run(&node, &set("secret"));
+    assert_has(&run(&node, "import finish old"), &["3 images in 3 repositories: nothing is missing"]);
+    images.iter().for_each(|image| node.root().assert_pulls(image));
+    assert_has(&run(&node, &anonymous), &["only public repositories"]);
+    assert_has(&run(&node, "import finish old"), &["had no login"]);
+}
+
 /// Moves `source` in and out again to `target`, and compares both with crane and cosign.
 fn move_in_and_out(source: &str, target: &str) {
     let node = start_node();

@@ -24,7 +24,7 @@ const HTPASSWD: &str = "carol:$2b$05$lr50gU1GJMc38uLt99BtZ.yFRslki3lUUnWcF0OTnEx
     root:$2b$05$lr50gU1GJMc38uLt99BtZ.yFRslki3lUUnWcF0OTnExyxSx6QYpkm\r\n";
 
 /// Puts a token server and an API in front of `source`. `api` has responses by path. A list comes in pages of one item,
-/// with `Link` as Harbor and GitLab send it.
+/// with `Link` as Harbor and GitLab send it. A text is a status.
 fn add_api(source: &MockSource, (token_path, service): (&'static str, &str), login: String, api: Value) {
     let challenge = format!("Bearer realm=\"{}{token_path}\",service=\"{service}\"", source.url());
     source.intercept(move |request, stream| {
@@ -44,6 +44,7 @@ fn add_api(source: &MockSource, (token_path, service): (&'static str, &str), log
             }
             _ if authorization != login => send_status(stream, "401 Unauthorized"),
             Value::Null => send_status(stream, "404 Not Found"),
+            Value::String(status) => send_status(stream, status),
             Value::Array(items) => {
                 let next =
                     (page < items.len()).then(|| format!(" , <{path}?page={}>; rel=\"next\"", page + 1));
@@ -203,7 +204,70 @@ fn the_settings_and_logins_of_harbor_keep_working_and_allow_no_more() {
     assert_has(&run(&node, &format!("{command} --apply")), &["exists here, and stays"]);
     assert_has(&run(&node, "robot list -o json"), &[r#""team": "team/*""#, r#""expires_ms": null"#]);
     run(&node, "robot revoke robot$team+ci");
-    assert_eq!(status(&robot, "GET", ""), 401);
+    run(&node, "revoke user/carol pull team/*");
+    let access = || [&robot, &carol].map(|client| status(client, "GET", "team/infra/app/tags/list"));
+    assert_has(&run(&node, &format!("{command} --apply")), &["was removed here", "nothing to store"]);
+    assert_eq!(access(), [401, 403]);
+    run(&node, &format!("{command} --apply --again"));
+    assert_eq!(access(), [200, 200]);
+}
+
+#[test]
+fn a_closed_list_of_harbor_costs_only_what_it_covers() {
+    let (node, source) = (start_node(), MockSource::start());
+    let image = source.push("team/app", "v1", 1);
+    let access = ["push", "delete"].map(|action| json!({"resource": "repository", "action": action}));
+    let api = json!({
+        "/api/v2.0/projects": [
+            {"project_id": 1, "name": "team", "metadata": {"prevent_vul": "true", "severity": "high", "auto_sbom_generation": "true"}},
+            {"project_id": 2, "name": "office"},
+        ],
+        "/api/v2.0/projects/office/repositories": "403 Forbidden",
+        "/api/v2.0/projects/team/repositories": [{"name": "team/app"}],
+        "/api/v2.0/projects/team/repositories/app/artifacts": "403 Forbidden",
+        "/api/v2.0/projects/1/members": "403 Forbidden",
+        "/api/v2.0/system/CVEAllowlist": {"items": [{"cve_id": "CVE-2026-1"}]},
+        "/api/v2.0/robots": [{
+            "name": "robot$team+ci", "level": "project", "expires_at": -1,
+            "permissions": [{"kind": "project", "namespace": "team", "access": access}],
+        }],
+    });
+    add_api(&source, ("/service/token", "harbor-registry"), basic("admin", "secret"), api);
+    run(&node, &format!("{} --wait --every 6h --repository team/app", set_with_login(&node, &source)));
+    node.root().assert_pulls(&image);
+    assert_has(&refused(&node, &format!("{} --wait", set_with_login(&node, &source))), &["2 refused"]);
+    let logins = write_file(&node, "logins", &format!("robot$team+ci:{ROBOT_SECRET}"));
+    assert_has(
+        &run(&node, &format!("import policies old --apply --logins {logins}")),
+        &[
+            "members of team",
+            "auto_sbom_generation",
+            "push on team/*",
+            "repository:delete",
+            "refuses every pull",
+        ],
+    );
+    assert_has(&run(&node, "gate list -o json"), &["CVE-2026-1"]);
+    assert_has(&refused(&node, "import finish old"), &["office/*", "team/app@untagged"]);
+    run(&node, "import finish old --accept office/* --accept team/app@untagged");
+}
+
+#[test]
+fn a_project_of_gitlab_that_a_guest_may_not_read_is_named() {
+    let (node, source) = (start_node(), MockSource::start());
+    let image = source.push("team/app", "v1", 1);
+    let api = json!({
+        "/api/v4/projects": [{"id": 1, "path_with_namespace": "office/desk"}, {"id": 2, "path_with_namespace": "team/app"}],
+        "/api/v4/projects/1/registry/repositories": "403 Forbidden",
+        "/api/v4/projects/2/registry/repositories": [{"path": "team/app"}],
+    });
+    add_api(&source, ("/jwt/auth", "container_registry"), "Bearer secret".to_owned(), api);
+    run(&node, &set_with_login(&node, &source));
+    assert_has(&refused(&node, "import finish old"), &["office/desk/*", "1 image in 1 repository"]);
+    run(&node, &format!("{} --except-repository office/* --wait", set_with_login(&node, &source)));
+    assert_has(&run(&node, "import dead old"), &["No image"]);
+    run(&node, "import finish old");
+    node.root().assert_pulls(&image);
 }
 
 #[test]

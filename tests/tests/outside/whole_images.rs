@@ -267,9 +267,18 @@ fn a_check_by_a_client_that_may_push_waits_for_the_room_that_a_copy_takes() {
 
 #[test]
 fn a_replication_goes_on_after_an_outage_upstream() {
+    replicate_after_failure(OUTAGE);
+}
+
+#[test]
+fn a_replication_does_not_take_a_denied_platform_for_a_missing_one() {
+    replicate_after_failure("403 Forbidden");
+}
+
+fn replicate_after_failure(status: &'static str) {
     let other = other_registry();
     let [index, first, second] = other.root().push_platforms("app", "v1");
-    let (link, is_down) = failing_link(&other, vec![second.clone()], OUTAGE);
+    let (link, is_down) = failing_link(&other, vec![second.clone()], status);
     let ground = cache_of(&format!("http://{}", link.host()));
     let destination = json!({"region": "eu-west-1", "registryId": DEFAULT_ACCOUNT});
     ground.call(
