@@ -35,6 +35,11 @@ pub fn parse(text: &str) -> Result<u64, SizeError> {
     u64::try_from(digits(whole)? * factor + digits(decimals)? * factor / scale).map_err(|_| SizeError)
 }
 
+/// Like [`parse`], for bytes a second. The text may end with `/s`.
+pub fn parse_rate(text: &str) -> Result<u64, SizeError> {
+    parse(text.strip_suffix("/s").unwrap_or(text))
+}
+
 /// Formats a size in bytes, such as `1.5 KiB`.
 pub fn format(count: u64) -> String {
     const UNITS: [&str; 6] = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];

@@ -29,7 +29,7 @@ pub(crate) enum ClientError {
         message: String,
     },
     /// The response does not come from a Shoal node, or comes from a very different release.
-    #[error("{url} is not a Shoal node, or has a very different release ({problem})")]
+    #[error("{url} is not a Shoal node, or its release lacks this command ({problem})")]
     UnexpectedResponse {
         url: String,
         /// Difference from the response of a Shoal node.

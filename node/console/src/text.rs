@@ -23,9 +23,9 @@ pub fn shorten(text: &str) -> String {
 /// Splits a message for terminals into pairs of a text and the command in backticks after it, for `message_text.html`.
 pub fn with_commands(mut message: &str) -> Vec<(&str, &str)> {
     let mut parts = Vec::new();
-    while let Some((text, rest)) = message.split_once('`')
-        && let Some((command, rest)) = rest.split_once('`')
-    {
+    while let Some((text, rest)) = message.split_once('`') {
+        // A shortened message can end inside a command.
+        let (command, rest) = rest.split_once('`').unwrap_or((rest, ""));
         parts.push((text, command));
         message = rest;
     }

@@ -12,7 +12,7 @@ use crate::Control;
 /// Maximum number of names that one search reads. If there are more, a pattern may match one of these.
 const MAX_NAMES: usize = 5_000;
 /// Maximum number of notes for one setting.
-const MAX_NOTES: usize = 5;
+pub(crate) const MAX_NOTES: usize = 5;
 
 /// Returns a note for each pattern that matches none of the repositories that the caller may see. A note is only
 /// advice, so there is none if the names cannot be read.

@@ -60,6 +60,7 @@ impl Difference {
 
 /// Response to a change of a setting.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "Changed{T}")]
 pub struct Changed<T> {
     #[serde(flatten)]
     pub result: T,

@@ -88,6 +88,12 @@ impl Quota {
         if self.is_size() { crate::size::format(amount) } else { amount.to_string() }
     }
 
+    /// Like [`Self::format`], with the bytes beside a rounded size, so that two amounts can be told apart.
+    pub fn format_exactly(self, amount: u64) -> String {
+        let text = self.format(amount);
+        if crate::size::parse(&text) == Ok(amount) { text } else { format!("{text} = {amount} B") }
+    }
+
     /// Returns the default. The values are those of Amazon ECR, except that request rates are unlimited, and that an
     /// image may have more tags, because CI may tag an unchanged image at each commit. AWS documents no number for
     /// creation templates.

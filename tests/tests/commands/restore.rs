@@ -1,4 +1,4 @@
-//! What a restored cluster does outside, and what all places say about its health.
+//! Tests that a restored cluster waits, and that all places agree on its health.
 
 use serde_json::Value;
 use tests::cluster::CLUSTER_TIMEOUT;
@@ -61,7 +61,7 @@ fn a_restored_cluster_waits_until_it_is_told_to_replace_the_old_one() {
         jobs.iter().filter(|job| job["paused"] == true && job["run"].is_null()).count()
     };
     assert_eq!(paused(), 5);
-    for text in [said, new.say("status"), new.refused(&["backup", "update", "--keep", "1"]).1] {
+    for text in [said, new.say("status"), new.refused(&["backup", "update", &format!("{home}/")]).1] {
         assert_has(&text, "shoal backup resume");
     }
     wait_for_health(&node, "Degraded");

@@ -210,3 +210,26 @@ fn sighup_reads_the_outgoing_networks_again() {
         assert_eq!(root.run(&["cache", "test", "lan"]).status.success(), works, "{networks}");
     }
 }
+
+#[test]
+fn mistakes_about_another_registry_are_named_and_lose_no_login() {
+    let (node, other) = (Server::start(with_loopback()), Server::start(ServerOptions::default()));
+    let (root, url) = (TestUser::root_of(&node), other.url());
+    let (right, wrong) = (root.file("right", other.password()), root.file("wrong", "wrong"));
+    root.say(&format!("cache add {url} --prefix hub --upstream-user root --upstream-password-file {right}"));
+    let update = ["cache", "update", "hub", "--upstream-user", "root", "--upstream-password-file", &wrong];
+    assert_has(&root.refused(&update).1, "keeps its login");
+    root.say("cache update hub --unset credential");
+    other.root().push_image("payments/api", "v1");
+    let set =
+        format!("import set old {url} --credential ecr-pullthroughcache/hub --except-repository payments");
+    assert_has(&root.say(&set), "did you mean 'payments/*'?");
+    root.say(&format!(
+        "import update old --upstream-user root --upstream-password-file {right} --rate 1MiB/s --wait"
+    ));
+    assert_eq!(fields(&root, "import", "old")["except-repository"], "payments");
+    for text in ["", "# alice:x\n", "alice\n", "{\n  \"http\": {}\n}\n"] {
+        let file = root.file("htpasswd", text);
+        assert_has(&root.refused(&["import", "policies", "old", "--htpasswd", &file]).1, "has no logins");
+    }
+}

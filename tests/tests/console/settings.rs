@@ -209,6 +209,12 @@ fn a_form_shows_what_it_drops_before_it_saves() {
         root.send(topic, least, &root.command(topic, least));
         assert_ne!(root.rows(topic), before);
     }
+    root.send("gates", "do=set&pattern=other/*&mode=warn&severity=low", "");
+    let list = root.get("/settings/gates").text();
+    assert!(
+        list.contains("mode=warn") && list.contains("severity=low"),
+        "Replace begins with the present values"
+    );
     let page = root.send("quotas", "do=limit&limit=1GiB&repositories=teams/*", "").text();
     assert!(page.contains("did you mean"), "{page}");
 }

@@ -362,7 +362,7 @@ fn quotas_are_settings_and_hold_in_both_dialects() {
     let session = root.post("/v2/team/app/blobs/uploads/").send();
     let location = session.header("location").expect("a session").to_owned();
     let chunked = root.patch(location).chunked(&long[..], 500).send();
-    let numbers = "layer-bytes does not allow this (used: 1025, allowed: 1024)";
+    let numbers = "layer-bytes does not allow this (used: 1.0 KiB = 1025 B, allowed: 1.0 KiB)";
     assert!(chunked.assert_error(413, "SIZE_INVALID").text().contains(numbers), "{}", chunked.text());
     root.push_blob("team/app", &long[1..]);
     let upload = ground.call("InitiateLayerUpload", &json!({ "repositoryName": "team/app" }));

@@ -63,7 +63,7 @@ fn a_pattern_sets_the_policy_of_all_repositories_that_match() {
     assert_eq!(names, ["team/a", "team/b"]);
     refused(&node, &["lifecycle", "show", "other/c"]);
     let unmatched = run_shoal(&node, &["lifecycle", "set", "no/*", "--keep-last", "5"]);
-    assert!(unmatched.status.code() == Some(1) && errors(&unmatched).contains("no repository"));
+    assert!(unmatched.status.code() == Some(1) && super::errors(&unmatched).contains("no repository"));
 }
 
 #[test]

@@ -146,7 +146,7 @@ pub struct ExportSettings {
     #[arg(long, value_name = "NAME", add = crate::complete::credential())]
     credential: Option<String>,
     /// Maximum speed for each image in bytes a second, such as 10MiB
-    #[arg(long, value_name = "SIZE", value_parser = crate::size::parse)]
+    #[arg(long, value_name = "SIZE", value_parser = crate::size::parse_rate)]
     rate: Option<u64>,
     /// Also delete images there that are deleted here, if this export put them there and they are unchanged
     #[arg(long)]

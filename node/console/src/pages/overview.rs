@@ -127,6 +127,9 @@ impl ServiceState {
             }
             _ if !obstacles.is_empty() => "This node is not ready for all requests.".to_owned(),
             Some(status) if status.blobs_damaged > 0 => "Some images cannot be pulled.".to_owned(),
+            Some(status) if health == Some(Health::Degraded) => {
+                format!("See below. {}", tolerated_failures(status))
+            }
             Some(status) => tolerated_failures(status),
             None if health > Some(Health::Healthy) => "An administrator can see why.".to_owned(),
             None => String::new(),

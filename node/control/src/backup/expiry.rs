@@ -24,7 +24,10 @@ pub(super) async fn note(
         None => tokio::time::timeout(LIST_TIMEOUT, count_backups(control, target, schedule)).await.ok()??,
     };
     (enough > keep as usize).then(|| {
-        format!("a backup starts at once, and then deletes all but the newest {keep}; --keep {enough} keeps as many as before")
+        format!(
+            "a backup starts at once, and then deletes all but the newest {keep}; --keep {enough} keeps \
+             as many as before"
+        )
     })
 }
 

@@ -78,9 +78,11 @@ pub async fn update(
         (control.documents(actor, control.default_registry()).in_mode(mode), DocumentId::singleton());
     retry(|| async {
         let edit = documents.edit::<StoredBackupSchedule>(&id).await?;
-        let (present, schedule) = (edit.present.as_ref().ok_or(NO_SCHEDULE)?, edit.patched(&update)?);
+        let (present, schedule): (_, BackupSchedule) =
+            (edit.present.as_ref().ok_or(NO_SCHEDULE)?, edit.patched(&update)?);
         let is_own = present.cluster_id == format_cluster_id(control.node.cluster_id);
-        if !is_own && !take_over && present.schedule.has_same_target(&schedule) {
+        // Another name of the target may lead to the same backups.
+        if !is_own && !take_over {
             return Err(Error::conflict(RESTORED_SCHEDULE));
         }
         // Only a bucket has an owner.

@@ -1,19 +1,23 @@
 //! Shows and updates the settings of one cache.
 
+use std::time::Duration;
+
 use macros::boxed;
 use node_core::auth::actor::Actor;
 use node_core::registry::credential::{self, StoredCredential};
-use outgoing::Login;
+use outgoing::{Login, RegistryClient};
 use proto::admin::caches::CacheInfo;
 use proto::admin::setting::{Changed, SettingUpdate, ShownSetting};
 use proto::ecr::OperationName as Ecr;
 use proto::upstream::cache_prefix;
 use serde::Deserialize;
 
-use super::rules::{CacheRule, delete_own_credential};
+use super::rules::CacheRule;
 use super::{NOT_FOUND, cache_credential_id, cache_info, rule_error, seal_login};
 use crate::documents::{Mode, SettingQuery, retry, take_input};
 use crate::{Control, Error, Result};
+
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
@@ -81,13 +85,31 @@ pub async fn update(
             rule.set("credentialArn", arn);
         }
         if let Some(login) = login.clone() {
-            let sealed = seal_login(control, &registry, &own, new.upstream, login).await?;
+            let sealed = seal_login(control, &registry, &own, new.upstream, login.clone()).await?;
+            refuse_wrong_login(control, &rule.url(), login).await?;
             of_login = documents.put(&own, sealed).await?.difference.changes;
         }
         let mut stored = edit.store(rule).await?;
-        delete_own_credential(&documents, present).await?;
+        if let Some(name) = old.credential.filter(|_| stored.value.credential() != present.credential()) {
+            stored
+                .difference
+                .notes
+                .push(format!("the credential stays stored: `shoal credential remove {name}`"));
+        }
         stored.difference.changes.extend(of_login);
         Ok(Changed { result: cache_info(&stored), difference: stored.difference })
     })
     .await
+}
+
+/// The old password cannot be read again, so a wrong one must not replace it. A registry that is down refuses none.
+async fn refuse_wrong_login(control: &Control, url: &str, login: Login) -> Result<()> {
+    let client = control.registry.outbound.client().map_err(Error::conflict)?.clone();
+    let upstream = RegistryClient::new(client, url.parse().map_err(Error::invalid)?, Some(login));
+    match tokio::time::timeout(LOGIN_TIMEOUT, upstream.ping()).await {
+        Ok(Err(error)) if error.is_wrong_login() => {
+            Err(Error::Conflict(format!("{error}; the cache keeps its login")))
+        }
+        _ => Ok(()),
+    }
 }

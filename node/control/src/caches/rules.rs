@@ -163,18 +163,12 @@ pub async fn delete(
     actor.require(Ecr::DeletePullThroughCacheRule, registry)?;
     let documents = control.documents(actor, registry);
     let rule = documents.take::<CacheRule>(&documents.stored_prefix::<CacheRule>(prefix).await?).await?;
-    delete_own_credential(&documents, &rule.value).await?;
-    Ok(rule)
-}
-
-/// Deletes the credential that was created together with `rule`, unless a cache still uses it.
-pub(super) async fn delete_own_credential(documents: &Documents<'_>, rule: &CacheRule) -> Result<()> {
-    if let Some(id) = rule.credential()
+    if let Some(id) = rule.value.credential()
         && documents.find::<StoredCredential>(&id).await?.is_some_and(|stored| stored.value.is_of_cache)
     {
-        delete_unused_credential(documents, &id).await?;
+        delete_unused_credential(&documents, &id).await?;
     }
-    Ok(())
+    Ok(rule)
 }
 
 /// Deletes a credential unless a cache uses it.

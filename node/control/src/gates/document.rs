@@ -106,6 +106,10 @@ pub(super) fn updated(present: &Gate, mut patched: Value) -> Result<Gate> {
     if let Some(scan) = &mut gate.scan {
         *scan = updated_scan(present.scan.unwrap_or_default(), *scan)?;
     }
+    // The need for a scan goes with its last condition.
+    gate.scan.take_if(|scan| {
+        *scan == ScanCondition::default() && present.scan.is_some_and(|before| before != *scan)
+    });
     if let Some((signatures, before)) = gate.signatures.as_mut().zip(present.signatures.as_ref()) {
         if signatures.identities.is_empty() && !before.identities.is_empty() {
             signatures.trusted_root = None;
@@ -134,4 +138,35 @@ fn updated_scan(before: ScanCondition, mut scan: ScanCondition) -> Result<ScanCo
         ));
     }
     Ok(scan)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_removed_condition_leaves_none_behind() {
+        let gate = |scan: &Value| json!({"scan": scan, "uses_roles": true});
+        let by_risk = json!({"severity": "UNDEFINED", "only_exploited": true});
+        for (before, patched, after) in [
+            (json!({"severity": "HIGH", "only_fixed": true}), json!({"only_fixed": true}), Value::Null),
+            (by_risk.clone(), json!({"severity": "UNDEFINED"}), Value::Null),
+            (Value::Null, json!({"only_exploited": true}), by_risk),
+            (json!({}), json!({}), json!({})),
+        ] {
+            let [before, after]: [Gate; 2] =
+                [before, after].map(|scan| serde_json::from_value(gate(&scan)).unwrap());
+            assert_eq!(updated(&before, gate(&patched)).unwrap(), after);
+        }
+        assert!(updated(&Gate::default(), gate(&json!({"only_fixed": true}))).is_err());
+    }
+
+    #[test]
+    fn an_update_keeps_the_meaning_of_a_gate_from_an_earlier_release() {
+        let signatures = json!({"needed": 1, "keys": [{"name": "k", "pem": "p"}]});
+        let old =
+            Gate::read(&json!({"scan": {"severity": "HIGH"}, "signatures": signatures}).to_string()).unwrap();
+        let new = updated(&old, old.compared(&DocumentId::singleton())).unwrap();
+        assert_eq!((new.uses_roles, new.scan.unwrap().unrated), (false, Some(Severity::Undefined)));
+    }
 }

@@ -1,5 +1,7 @@
 //! Shows, sets and updates the settings of one import.
 
+use std::time::Duration;
+
 use cluster_core::format_level;
 use cluster_core::record::RegistryDocument;
 use macros::boxed;
@@ -10,10 +12,14 @@ use proto::admin::setting::{Changed, SettingUpdate, ShownSetting};
 use proto::identity::RegistryId;
 use proto::import::Import;
 
+use super::source::Source;
 use super::{NOT_FOUND, authorize, connect, describe, request_pass, time_before_pass};
 use crate::documents::{Edit, Mode, SettingQuery, retry, take_input};
 use crate::integrations::parse_name;
-use crate::{Control, Error, Result, records};
+use crate::{Control, Error, Result, records, unmatched};
+
+/// Time for which a change waits for the names in the source. They are only for a note.
+const LIST_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[boxed]
 pub async fn show(control: &Control, actor: &Actor, query: SettingQuery) -> Result<ShownSetting> {
@@ -96,8 +102,10 @@ async fn store(
         }
         None => Default::default(),
     };
+    let notes = unmatched_filters(&source).await;
     let now_ms = time_before_pass(control).await?;
     let mut difference = edit.store(settings.clone()).await?.difference;
+    difference.notes = notes;
     difference.changes.extend(of_login.changes);
     difference.needs_confirmation |= of_login.needs_confirmation;
     if !is_new && mode == Mode::Store && !request_pass(control, registry, name).await? {
@@ -107,4 +115,21 @@ async fn store(
     }
     let described = describe(control, registry, name, settings.clone()).await?;
     Ok(Changed { result: ImportInfo { now_ms, notes: source.notes(), ..described }, difference })
+}
+
+async fn unmatched_filters(source: &Source<'_>) -> Vec<String> {
+    let filter = &source.settings.selection;
+    let patterns = [&filter.repositories[..], &filter.except_repositories].concat();
+    if patterns.is_empty() {
+        return Vec::new();
+    }
+    match tokio::time::timeout(LIST_TIMEOUT, source.client.repositories(&[])).await {
+        Ok(Ok(list)) if list.closed.is_empty() && !list.items.is_empty() => {
+            let note = |pattern: &String| unmatched::note(pattern, &list.items, "that the source lists");
+            tokio::task::block_in_place(|| {
+                patterns.iter().filter_map(note).take(unmatched::MAX_NOTES).collect()
+            })
+        }
+        _ => Vec::new(),
+    }
 }

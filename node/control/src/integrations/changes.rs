@@ -1,5 +1,6 @@
 //! Shows, sets and updates the settings of one integration.
 
+use cluster_core::state;
 use node_core::auth::actor::Actor;
 use proto::admin::integration::{CreateIntegration, IntegrationCreated, IntegrationRef};
 use proto::admin::setting::{Changed, SettingUpdate, ShownSetting};
@@ -43,20 +44,23 @@ pub async fn set<T: IntegrationSettings>(
     }
     retry(|| async {
         let mut edit = documents.edit::<T::Stored>(&id).await?;
+        let mut unreadable = None;
         if let Some(present) = &edit.present {
             if !manager.manages(T::team(present)) {
                 return Err(
                     manager.refuse(Error::conflict("a webhook of others has this name: choose another one"))
                 );
             }
-            // A cluster that was restored without its keys must be able to replace the settings.
-            if let Ok(plain) = T::decrypted(control, (&manager.registry, &id), present).await {
-                edit.compared = plain;
+            match T::decrypted(control, (&manager.registry, &id), present).await {
+                Ok(plain) => edit.compared = plain,
+                Err(error) => unreadable = Some(error.to_string()),
             }
         }
         // A webhook stays with its team. Otherwise the team's receiver could get the events of others.
         let team = team.as_ref().or(edit.present.as_ref().and_then(T::team)).cloned();
-        store(&manager, mode, &edit, settings.clone(), team).await
+        let mut changed = store(&manager, mode, &edit, settings.clone(), team).await?;
+        changed.difference.notes.extend(unreadable);
+        Ok(changed)
     })
     .await
 }
@@ -107,12 +111,14 @@ async fn store<T: IntegrationSettings>(
 ) -> Result<Changed<IntegrationCreated>> {
     let Manager { control, actor, registry, .. } = manager;
     settings.check(&control.metadata.read().await?, registry)?;
+    let job = T::JOB(registry.clone(), edit.id.clone());
+    let is_paused = state::job::job(&control.metadata.read_local()?, &job)?.is_some_and(|job| job.is_paused);
     let filter = settings.selection();
     let patterns = [&filter.repositories[..], &filter.except_repositories].concat();
     let team = manager.team_for(team, filter).await?;
     let (mut difference, secret) = settings.store(manager, edit, team.clone()).await?;
     difference.notes = unmatched::notes(control, actor, registry, &patterns);
-    let job = T::JOB(registry.clone(), edit.id.clone()).to_string();
+    difference.notes.extend(is_paused.then(|| format!("it is paused until `shoal job resume {job}`")));
     let secret = secret.filter(|_| mode == Mode::Store);
-    Ok(Changed { result: IntegrationCreated { job, secret, team }, difference })
+    Ok(Changed { result: IntegrationCreated { job: job.to_string(), secret, team }, difference })
 }

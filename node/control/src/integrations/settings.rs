@@ -30,6 +30,7 @@ use node_core::telemetry::log::now_ms;
 
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
+const NO_KEY: &str = "the webhook cannot be decrypted: restore secrets.keys, or remove it and set it anew";
 const SECRET_BYTES: usize = 32;
 const MAX_HEADER_SIZE: usize = 8 << 10;
 
@@ -207,8 +208,7 @@ impl IntegrationSettings for Webhook {
         stored: &StoredWebhook,
     ) -> Result<Value> {
         let (secrets, mut stored) = (&control.registry.outbound.secrets, stored.clone());
-        let unreadable =
-            |_| Error::conflict("the webhook cannot be decrypted: replace it with `shoal webhook set`");
+        let unreadable = |_| Error::conflict(NO_KEY);
         stored.decrypt_url(secrets, registry, name).await.map_err(unreadable)?;
         if let Some(sealed) = stored.authorization {
             let id = authorization_id(name).map_err(Error::invalid)?;

@@ -40,12 +40,7 @@ impl Document for QuotaLimit {
 
     fn compared(&self, id: &DocumentId) -> Value {
         let quota = id.as_str().split('/').next().and_then(|name| name.parse::<Quota>().ok());
-        // The number tells two limits apart that are rounded to the same size.
-        match quota.filter(|quota| quota.is_size()).map(|quota| quota.format(self.0)) {
-            Some(size) if proto::size::parse(&size) == Ok(self.0) => json!({"limit": size}),
-            Some(size) => json!({"limit": format!("{size} ({} B)", self.0)}),
-            None => json!({"limit": self.0}),
-        }
+        json!({"limit": quota.map_or_else(|| self.0.to_string(), |quota| quota.format_exactly(self.0))})
     }
 
     stored_as_json!();

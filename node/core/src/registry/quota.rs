@@ -13,8 +13,8 @@ use super::Registry;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "the quota {quota} does not allow this (used: {}, allowed: {}){trash}; an administrator can raise it with: {command}",
-    quota.format(*used),
-    quota.format(*allowed)
+    quota.format_exactly(*used),
+    quota.format_exactly(*allowed)
 )]
 pub struct ExceededQuota {
     quota: Quota,

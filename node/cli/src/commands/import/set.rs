@@ -67,7 +67,7 @@ pub struct SetArgs {
     #[arg(long, value_parser = humantime::parse_duration, value_name = "TIME")]
     every: Option<Duration>,
     /// Maximum speed of a pass in bytes a second, such as 10MiB (at least 16KiB)
-    #[arg(long, value_name = "SIZE", value_parser = crate::size::parse)]
+    #[arg(long, value_name = "SIZE", value_parser = crate::size::parse_rate)]
     rate: Option<u64>,
     /// Also delete tags here that the source deletes, if they were imported and are unchanged; their images go to the trash
     #[arg(long)]
@@ -119,7 +119,11 @@ pub(super) fn run(set: SetArgs, unset: Option<UnsetArgs>) -> Result<String, Clie
             change.send(&client, "imports/update", &update)?
         }
         None if set.dry_run => {
-            let difference = change.send::<ImportInfo>(&client, "imports", &request)?.difference;
+            let difference = match change.send::<ImportInfo>(&client, "imports", &request) {
+                // A node of an earlier release has only the preview.
+                Err(ClientError::UnexpectedResponse { .. }) => Default::default(),
+                compared => compared?.difference,
+            };
             setting::report(&difference);
             let previewed = Changed { result: preview(&client, request)?, difference };
             return Ok(render(set.args.options.output, &previewed, |all| describe_preview(&all.result)));

@@ -4,6 +4,7 @@ use std::io::Write as _;
 
 use proto::admin::lifecycle::PlannedImages;
 use proto::admin::lifecycle::{ImageDecision, LifecyclePlan, LifecyclePlanRequest};
+use proto::admin::setting::Difference;
 use serde::Serialize;
 
 use super::rules::{Dialect, RuleArgs};
@@ -53,6 +54,9 @@ pub(super) struct Effect {
     /// Platforms and attachments that are deleted or archived.
     pub(super) other_manifests: u64,
     pub(super) freed_bytes: u64,
+    /// Only for a new policy.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) difference: Option<Difference>,
     #[serde(skip)]
     pub(super) plan: String,
 }
@@ -62,7 +66,17 @@ impl Effect {
         let (PlannedImages { images, expire, archive }, other_manifests) =
             (plan.counts(), plan.other_manifests());
         let LifecyclePlan { id, untag, freed_bytes, .. } = plan;
-        Self { repository, images, expire, archive, untag, other_manifests, freed_bytes, plan: id }
+        Self {
+            repository,
+            images,
+            expire,
+            archive,
+            untag,
+            other_manifests,
+            freed_bytes,
+            difference: None,
+            plan: id,
+        }
     }
 }
 

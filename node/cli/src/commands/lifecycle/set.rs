@@ -1,6 +1,6 @@
 //! `shoal lifecycle set`.
 
-use proto::admin::lifecycle_policy::{NewRetention, Retention};
+use proto::admin::lifecycle_policy::{NewRetention, RepositoryRetention, Retention};
 use proto::admin::setting::{Changed, Difference};
 
 use super::RepositoriesArgs;
@@ -64,7 +64,11 @@ pub(super) fn run(
 }
 
 fn effects(retention: &Retention) -> Vec<Effect> {
-    retention.repositories.iter().map(|one| Effect::new(one.repository.clone(), one.plan.clone())).collect()
+    let effect = |RepositoryRetention { repository, plan, difference }| Effect {
+        difference: Some(difference),
+        ..Effect::new(repository, plan)
+    };
+    retention.repositories.iter().cloned().map(effect).collect()
 }
 
 fn remarks(changed: &Changed<Retention>, pattern: &str) -> Vec<String> {

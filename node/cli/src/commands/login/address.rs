@@ -13,7 +13,7 @@ use crate::server_url::{ServerUrl, ServerUrlError};
 #[derive(Clone, Debug)]
 pub(super) struct Address {
     url: ServerUrl,
-    /// The same without TLS, only for a host of this machine. Elsewhere, others could read the password.
+    /// URL without TLS, only for a host of this machine. Elsewhere, others could read the password.
     fallback: Option<ServerUrl>,
 }
 

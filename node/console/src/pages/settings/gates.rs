@@ -2,11 +2,12 @@
 
 use proto::admin::gate::GateInfo;
 use proto::day::Day;
+use proto::finding::Severity;
 use proto::gate::words::conditions;
-use proto::gate::{Exception, ExceptionTarget, GateMode};
+use proto::gate::{Exception, ExceptionTarget, FailMode, GateMode};
 
 use super::form::{DELETION, Field, Form, Input, OF_ROW, OFFERED, field, hidden};
-use super::table::{Cell, Row, Table, action};
+use super::table::{Action, Cell, Row, Table, action};
 use super::{Listing, TopicTexts};
 
 const PATTERN: Field = hidden("pattern");
@@ -118,6 +119,28 @@ fn exception_row(pattern: &str, exception: &Exception, today: Day) -> Row {
     }
 }
 
+/// Returns the link to the form with the values of a gate, except its keys.
+fn replacement(GateInfo { pattern, gate, .. }: &GateInfo) -> Action {
+    let (scan, checked) = (gate.scan.unwrap_or_default(), |is_on| if is_on { "on" } else { "" });
+    let mode = match gate.mode {
+        GateMode::Enforce => "enforce",
+        GateMode::Warn => "warn",
+        GateMode::Off => "off",
+    };
+    // A link leaves out an empty value, and the form would then have its default. It trims the space.
+    let severity = scan.severity.filter(|severity| *severity != Severity::Undefined);
+    let severity = severity.map_or(" ".to_owned(), |severity| severity.to_string().to_lowercase());
+    let values = [
+        ("pattern", pattern.as_str()),
+        ("mode", mode),
+        ("severity", &severity),
+        ("fixed", checked(scan.only_fixed)),
+        ("exploited", checked(scan.only_exploited)),
+        ("open", checked(gate.fail == FailMode::Open)),
+    ];
+    action("Replace", "set", &values)
+}
+
 pub fn listing(gates: &[GateInfo], now_ms: u64) -> Listing {
     let row = |info: &GateInfo| {
         let pattern = [("pattern", info.pattern.as_str())];
@@ -129,7 +152,7 @@ pub fn listing(gates: &[GateInfo], now_ms: u64) -> Listing {
         Row {
             cells: vec![Cell::code(&info.pattern), mode, Cell::lines(conditions(&info.gate, info.unrated))],
             actions: vec![
-                action("Replace", "set", &pattern),
+                replacement(info),
                 action("Add exception", "except", &pattern),
                 action("Delete", "delete", &pattern),
             ],

@@ -40,6 +40,15 @@ fn entries<'a>(text: &'a str, file: &str, translation: &mut Translation) -> Vec<
     entries
 }
 
+/// Whether a text has any line of the form `NAME:VALUE`, and so can be a file of logins.
+pub(super) fn has_logins(text: &str) -> bool {
+    let is_word = |text: &str| !text.is_empty() && !text.contains([' ', '"', '<', '{']);
+    let mut lines = without_mark(text).lines().map(str::trim).filter(|line| !line.starts_with('#'));
+    lines.any(|line| {
+        line.split_once(':').is_some_and(|(name, value)| is_word(name.trim()) && !value.is_empty())
+    })
+}
+
 pub(super) fn of_htpasswd(text: &str, translation: &mut Translation) {
     for (user, hash) in entries(text, "htpasswd", translation) {
         if is_bcrypt(hash) {

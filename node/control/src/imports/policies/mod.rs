@@ -40,6 +40,13 @@ pub(super) async fn import(
     request: PolicyImport,
 ) -> Result<PolicyReport> {
     let zot = request.zot_config.as_deref().map(parse_zot_config).transpose()?;
+    for (option, text) in [("--htpasswd", &request.htpasswd), ("--logins", &request.logins)] {
+        if text.as_deref().is_some_and(|text| !logins::has_logins(text)) {
+            return Err(Error::Invalid(format!(
+                "the file of {option} has no logins: give one with lines of NAME:VALUE"
+            )));
+        }
+    }
     let mut translation = Translation::default();
     let robots = read_source(source, zot, &mut translation).await;
     let robots = robots.map_err(|error| Error::Conflict(source.reason(&error)))?;
