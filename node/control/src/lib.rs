@@ -35,6 +35,7 @@ mod records;
 pub mod replication;
 pub mod repositories;
 mod repository_pages;
+pub mod retention;
 pub mod scans;
 pub mod settings;
 pub mod storage;

@@ -8,7 +8,6 @@ pub(crate) mod plan;
 pub mod policies;
 pub mod preview;
 pub mod pulls;
-pub mod retention;
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 

@@ -61,7 +61,7 @@ pub async fn set(control: &Control, actor: &Actor, new: NewLifecyclePolicy) -> R
     patterns(control, actor, &registry).await
 }
 
-pub(super) async fn store(
+pub(crate) async fn store(
     control: &Control,
     actor: &Actor,
     mode: Mode,
@@ -111,7 +111,7 @@ fn authorize(
     delegation.require(action, registry, is_delegated)
 }
 
-pub(super) async fn patterns(
+pub(crate) async fn patterns(
     control: &Control,
     actor: &Actor,
     registry: &RegistryId,

@@ -67,7 +67,7 @@ pub(super) fn compared(text: &str) -> Value {
 }
 
 /// Compares the policy of a repository with `new`. Does not authorize.
-pub(super) async fn difference_to(
+pub(crate) async fn difference_to(
     control: &Control,
     repository: &RepositoryId,
     new: Option<&str>,

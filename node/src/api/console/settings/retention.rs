@@ -4,7 +4,7 @@ use ::console::pages::settings::{FilledForm, ListQuery, Listing, retention};
 use control::documents::Mode;
 use control::lifecycle::patterns::{self, PatternQuery};
 use control::lifecycle::policies::{self, PolicyQuery};
-use control::{Error, Result, lifecycle, repositories};
+use control::{Error, Result, repositories};
 use node_core::telemetry::log::now_ms;
 use proto::admin::lifecycle_policy::{LifecyclePatterns, NewRetention};
 use proto::admin::repositories::{RepositoryInfo, RepositoryListQuery, TagMutabilityRequest};
@@ -81,8 +81,7 @@ pub(super) async fn change(request: &PageRequest, form: &FilledForm, is_previewe
     }
     let pattern = parse::<GrantPattern>(form, "repositories")?.to_string();
     let existing =
-        lifecycle::retention::matching(request.control(), &request.actor, &request.registry, &pattern)
-            .await?;
+        control::retention::matching(request.control(), &request.actor, &request.registry, &pattern).await?;
     if existing.len() > MAX_CHANGED {
         return Err(Error::Invalid(format!(
             "more than {MAX_CHANGED} repositories match: use the command below"
@@ -143,11 +142,10 @@ async fn set(
         allow_present_only: false,
     };
     if is_previewed {
-        return lifecycle::retention::set(request.control(), &request.actor, Mode::Store, new)
+        return control::retention::set(request.control(), &request.actor, Mode::Store, new)
             .await
             .map(|_| Change::Done);
     }
-    let planned =
-        lifecycle::retention::set(request.control(), &previewing(request), Mode::DryRun, new).await?;
+    let planned = control::retention::set(request.control(), &previewing(request), Mode::DryRun, new).await?;
     Ok(Change::Preview(retention::preview(&planned, now_ms())))
 }

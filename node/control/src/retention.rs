@@ -14,9 +14,9 @@ use proto::identity::RegistryId;
 use proto::lifecycle::simple_rules::Dialect;
 use proto::settings::matches_wildcards;
 
-use super::{patterns, policies};
 use crate::documents::Mode;
 use crate::error::UNEXPECTED_RESPONSE;
+use crate::lifecycle::{patterns, policies};
 use crate::{Control, Error, Result, repositories, unmatched};
 
 /// Maximum number of decisions in all plans of a response.
@@ -135,7 +135,7 @@ async fn plan(control: &Control, actor: &Actor, new: NewLifecyclePolicy) -> Resu
         policy: Some(policy.clone()),
         apply: None,
     };
-    let plan = super::plan(control, actor, request).await?;
+    let plan = crate::lifecycle::plan(control, actor, request).await?;
     actor.require_in_advance(Ecr::PutLifecyclePolicy, &id, None)?;
     policies::check_new(control, actor, &id.registry, Some(&id), &policy)?;
     let difference = if actor.may(Ecr::GetLifecyclePolicy, &id)? {
