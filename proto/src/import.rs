@@ -140,10 +140,12 @@ impl Import {
     /// Checks everything except the URL and the credential.
     pub fn check(&self) -> Result<(), ImportError> {
         self.selection.check()?;
-        let mut patterns = self.selection.repositories.iter().chain(&self.selection.except_repositories);
+        // A source may list names with capitals, which can only be left out.
+        let exceptions = self.selection.except_repositories.iter().map(|pattern| pattern.to_lowercase());
+        let mut patterns = self.selection.repositories.iter().cloned().chain(exceptions);
         let is_interval = |seconds| (MIN_INTERVAL_SECONDS..=MAX_INTERVAL_SECONDS).contains(&seconds);
         let checks = [
-            (patterns.all(|pattern| can_match_a_name(pattern)), ImportError::Repository),
+            (patterns.all(|pattern| can_match_a_name(&pattern)), ImportError::Repository),
             (self.prefix.is_empty() || self.prefix.parse::<RepositoryName>().is_ok(), ImportError::Prefix),
             (
                 self.semver.as_deref().is_none_or(|text| VersionRange::parse(text).is_some()),

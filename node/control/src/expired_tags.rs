@@ -66,6 +66,13 @@ impl ExpiredTags<'_> {
         Ok(outdated.into_iter().map(|id| records::deletion(&self.id.registry, KIND, id)).collect())
     }
 
+    /// Whether a tag was deleted, and neither by a rule nor by the import, whose events have `import_author`.
+    pub(crate) fn is_deleted_by_person(&self, tag: &Tag, import_author: &str) -> Result<bool> {
+        Ok(self.records.tag(self.reader, tag)?.here.is_none()
+            && self.expired_image(tag)?.is_none()
+            && last_move(self.reader, self.id, tag)?.is_none_or(|(_, event)| event.actor != import_author))
+    }
+
     /// Returns the imported image of a tag whose last change was its deletion by a rule.
     fn expired_image(&self, tag: &Tag) -> Result<Option<Digest>> {
         let known = self.records.tag(self.reader, tag)?;

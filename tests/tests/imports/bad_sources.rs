@@ -109,6 +109,53 @@ fn what_the_source_withholds_is_named_and_must_be_accepted() {
 }
 
 #[test]
+fn a_repository_that_leaves_the_catalog_is_named() {
+    let (node, source) = (start_node(), MockSource::start());
+    ["app", "denied", "hidden", "Capitals"].into_iter().for_each(|name| drop(source.push(name, "v1", 1)));
+    run(&node, &format!("import set old {} --except-repository Capitals --wait", source.url()));
+    source.intercept(|request, stream| match &request.target {
+        target if target.contains("_catalog") => {
+            Some(send_json(stream, &[], &json!({"repositories": ["app"]})))
+        }
+        target if target.contains("/denied/") => Some(send_status(stream, "403 Forbidden")),
+        target => target.contains("/hidden/").then(|| send_status(stream, "404 Not Found")),
+    });
+    assert_has(&refused(&node, "import finish old"), &["\ndenied ", "1 difference"]);
+    assert_has(&run(&node, "import finish old --accept denied"), &["NOT IN THE SOURCE", "\nhidden "]);
+}
+
+#[test]
+fn a_mirrored_tag_waits_for_a_denied_platform() {
+    let (node, source) = (start_node(), MockSource::start());
+    let working = source.push("app", "v1", 1);
+    run(&node, &format!("import set old {} --every 1h --wait", source.url()));
+    let ([_, one], [only]) = (source.push_index("app", "v1"), source.push_index("app", "v2"));
+    source.intercept(move |request, stream| {
+        let is_denied = [&one, &only].iter().any(|image| request.target.ends_with(&image.digest));
+        is_denied.then(|| send_status(stream, "403 Forbidden"))
+    });
+    refused(&node, "import run old");
+    assert_eq!(["v1", "v2"].map(|tag| digest_at(&node, "app", tag)), [Ok(working.digest), Err(404)]);
+    source.stop_intercepting();
+    run(&node, "import finish old");
+}
+
+#[test]
+fn a_tag_that_a_person_deleted_stays_away_when_the_source_loses_it_for_a_pass() {
+    let (node, source) = (start_node(), MockSource::start());
+    let [deleted, _] = ["v1", "v2"].map(|tag| source.push("app", tag, 1));
+    run(&node, &format!("import set old {} --deletes --wait", source.url()));
+    run(&node, "image delete app:v1 --permanent --yes");
+    source.remove("app/manifests/v1");
+    run(&node, "import run old");
+    source.add(&deleted, &["v1"]);
+    run(&node, "import run old");
+    assert_eq!(digest_at(&node, "app", "v1"), Err(404));
+    let other = MockSource::start();
+    assert_has(&run(&node, &format!("import update old {} --dry-run", other.url())), &["passes delete"]);
+}
+
+#[test]
 fn a_rate_limit_is_waited_for() {
     let (node, source) = (start_node(), MockSource::start());
     let images = ["v1", "v2", "v3"].map(|tag| source.push("app", tag, 1));

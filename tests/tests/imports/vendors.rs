@@ -253,6 +253,28 @@ fn a_closed_list_of_harbor_costs_only_what_it_covers() {
 }
 
 #[test]
+fn a_move_gets_the_push_times_once_harbor_lists_them() {
+    let (node, source) = (start_node(), MockSource::start());
+    let listed = [("prod", 300, 2), ("stale", 200, 100)].map(|(tag, built, pushed)| {
+        let digest = source.push("team/app", tag, built).digest;
+        json!({"digest": digest, "tags": [{"name": tag}], "push_time": rfc3339(days_ago(pushed)), "pull_time": NEVER})
+    });
+    let answer = |artifacts: Value| {
+        let api = json!({
+            "/api/v2.0/projects": [{"project_id": 1, "name": "team"}],
+            "/api/v2.0/projects/team/repositories": [{"name": "team/app"}],
+            "/api/v2.0/projects/team/repositories/app/artifacts": artifacts,
+        });
+        add_api(&source, ("/service/token", "harbor-registry"), basic("admin", "secret"), api);
+    };
+    answer(json!("403 Forbidden"));
+    refused(&node, &format!("{} --wait", set_with_login(&node, &source)));
+    answer(json!(listed));
+    run(&node, "import finish old");
+    assert_eq!(expiring(&node, "team/app", "--keep-last 1").0, "stale");
+}
+
+#[test]
 fn a_project_of_gitlab_that_a_guest_may_not_read_is_named() {
     let (node, source) = (start_node(), MockSource::start());
     let image = source.push("team/app", "v1", 1);

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `/HASH/TAG` | digest that the tag had at its last import |
 //! | `/HASH/DIGEST` | empty: the manifest was imported |
-//! | `/complete/HASH` | empty: a pass has copied the whole repository |
+//! | `/complete/HASH` | its name in the source, or empty: a pass has copied the whole repository |
 //! | `/complete` | empty: a pass has reached the end of the source |
 //! | `/refused/HASH`, `/progress` | JSON that only the job and its operations read |
 //! | `/expired/HASH/TAG` | a lifecycle rule has deleted the tag; only the job and its operations read the text |

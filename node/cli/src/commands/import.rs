@@ -7,7 +7,7 @@ use std::thread;
 use std::time::Duration;
 
 use clap::Subcommand;
-use proto::admin::imports::{ImportInfo, Imports, Pass, RefusedImages};
+use proto::admin::imports::{ImportInfo, Imports, Pass, RefusedImages, Verification};
 use proto::admin::integration::IntegrationRef;
 
 use super::registry_args::RegistryArgs;
@@ -88,8 +88,9 @@ pub(crate) fn run(command: Command) -> Result<String, ClientError> {
             args.options.get(&args.path("imports/dead", &[("name", &name)]), show_refused)
         }
         Command::Policies(args) => policies::run(args),
-        Command::Verify(ImportArgs { name, args }) => {
-            let verification = verification::compare(&args.client()?, &args, "imports/verify", &name)?;
+        Command::Verify(import) => {
+            let verification = import.compare(&import.args.client()?)?;
+            let ImportArgs { name, args } = import;
             verification::report(
                 &args,
                 &verification,
@@ -144,7 +145,10 @@ impl ImportArgs {
                     import.job.job
                 )));
             }
-            line.show(&state(&import));
+            // Until the pass begins, the state has the failure of an earlier one.
+            if import.job.run.is_some() || import.job.failures == 0 {
+                line.show(&state(&import));
+            }
             thread::sleep(POLL_INTERVAL);
         }
     }
@@ -167,10 +171,18 @@ impl ImportArgs {
         )))
     }
 
+    fn compare(&self, client: &Client) -> Result<Verification, ClientError> {
+        let verification = verification::compare(client, &self.args, "imports/verify", &self.name)?;
+        if verification.not_in_source.is_none() {
+            warn("this node's release overlooks what the source denies: compare again at an upgraded node");
+        }
+        Ok(verification)
+    }
+
     fn finish(&self, accepted: &[String]) -> Result<String, ClientError> {
         let (client, Self { name, args }) = (self.args.client()?.without_progress(), self);
         self.run_pass(&client)?;
-        let verification = verification::compare(&client, args, "imports/verify", name)?;
+        let verification = self.compare(&client)?;
         let is_listed = |item: &String| verification.differences.iter().any(|listed| listed.item == *item);
         for item in accepted.iter().filter(|item| !is_listed(item)) {
             warn(&format!("--accept {item} has no effect: no difference has this name"));

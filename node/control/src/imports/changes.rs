@@ -108,6 +108,12 @@ async fn store(
     difference.notes = notes;
     difference.changes.extend(of_login.changes);
     difference.needs_confirmation |= of_login.needs_confirmation;
+    if settings.deletes && edit.present.as_ref().is_some_and(|before| before.url != settings.url) {
+        difference
+            .notes
+            .push("with --deletes, passes delete the imported tags that the new source lacks".to_owned());
+        difference.needs_confirmation = true;
+    }
     if !is_new && mode == Mode::Store && !request_pass(control, registry, name).await? {
         difference
             .notes

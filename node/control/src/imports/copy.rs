@@ -20,7 +20,7 @@ use node_core::registry::configuration::configuration_of;
 use node_core::registry::{ManifestPut, ManifestRefusal};
 use outgoing::source::SourceImage;
 use parking_lot::Mutex;
-use proto::admin::imports::{PassCounts, Remark};
+use proto::admin::imports::PassCounts;
 use proto::digest::Digest;
 use proto::image_manifests::entries;
 use proto::import::{LastPull, SourceTimes, author_name, parse_time};
@@ -121,19 +121,13 @@ impl<'a> RepositoryCopy<'a> {
             if nesting.has_new_subject {
                 self.forget_deleted_tags(image).await?;
             }
-            let Some((tags, is_new)) = self.plan(image, nesting)? else { return Ok(()) };
+            let Some((mut tags, is_new)) = self.plan(image, nesting)? else { return Ok(()) };
             let Parts { read: mut parts, withheld } =
                 with_pauses(|| self.read_image(image.digest, nesting.depth)).await?;
-            for (digest, error) in withheld {
-                let failure = self
-                    .repository
-                    .source
-                    .failure(format!("{}@{digest}", self.repository.id.name), error)
-                    .await;
-                let Failure { remark: Remark { item, reason }, is_lasting } = failure?;
-                let reason =
-                    format!("{} is copied without this platform: {reason}", self.repository.item(image));
-                self.failures.lock().push(Failure { remark: Remark { item, reason }, is_lasting });
+            if !withheld.is_empty() {
+                self.report_withheld(image, withheld).await?;
+                // A tag that works here must not lose a platform, and a new one needs at least one.
+                tags = if parts.len() > 1 { self.unused_tags(tags)? } else { Vec::new() };
             }
             let mut attachments = Vec::new();
             let copied = async {
@@ -171,6 +165,30 @@ impl<'a> RepositoryCopy<'a> {
             self.store(&root, tags, times).await
         }
         .boxed()
+    }
+
+    async fn report_withheld(
+        &self,
+        image: &SourceImage,
+        withheld: BTreeMap<Digest, ImportError>,
+    ) -> ImportResult<()> {
+        let SourceRepository { source, id, .. } = self.repository;
+        for (digest, error) in withheld {
+            let mut failure = source.failure(format!("{}@{digest}", id.name), error).await?;
+            failure.remark.reason.insert_str(0, &format!("a platform of {}: ", self.repository.item(image)));
+            self.failures.lock().push(failure);
+        }
+        Ok(())
+    }
+
+    fn unused_tags(&self, tags: Vec<Tag>) -> ImportResult<Vec<Tag>> {
+        let (reader, mut unused) = (self.repository.source.registry.metadata.read_local()?, Vec::new());
+        for tag in tags {
+            if state::tag::tag(&reader, &self.repository.id, &tag)?.is_none() {
+                unused.push(tag);
+            }
+        }
+        Ok(unused)
     }
 
     /// Lets the tags return that a lifecycle rule has deleted with another image.
@@ -323,7 +341,8 @@ impl<'a> RepositoryCopy<'a> {
                 .filter(|image| !image.state.is_undated && !image.state.is_evictable())
                 .map(|image| image.manifest.pushed_ms);
         }
-        if pushed_ms.is_none() {
+        // A stored time is final, so none is guessed while a later pass may learn the true one.
+        if pushed_ms.is_none() && !self.repository.awaits_times() {
             for part in parts {
                 pushed_ms = pushed_ms.max(self.created_ms(&part.manifest).await);
             }

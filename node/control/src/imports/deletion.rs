@@ -14,6 +14,7 @@ use proto::name::{Reference, Tag};
 
 use super::error::ImportResult;
 use super::source::SourceRepository;
+use crate::expired_tags::ExpiredTags;
 use crate::records;
 
 /// Deletes the imported tags that are not in `listed`, the complete list of the source. Returns their number.
@@ -30,6 +31,11 @@ pub(super) async fn follow_deletions(
     let mut deleted = 0;
     let imported = records.tags(&metadata.read_local()?)?;
     for tag in imported.into_iter().filter(|tag| !listed.contains(tag)) {
+        let stays_deleted = ExpiredTags { reader: &metadata.read_local()?, id, records }
+            .is_deleted_by_person(&tag, &author_name(&upstream.url))?;
+        if stays_deleted {
+            continue;
+        }
         let reference = Reference::Tag(tag.clone());
         // Pages of a list can skip an item when another one is deleted meanwhile.
         if repository.has(reference.clone()).await? {

@@ -148,7 +148,7 @@ impl PassRun<'_> {
             after: None,
             counts: PassCounts::default(),
         });
-        let (mut names, closed) = self.source.repositories().await?;
+        let (mut names, closed) = self.source.known_repositories().await?;
         let closed = self.store_failures(CLOSED_LISTS, closed).await?;
         self.status.forget_other_failures(&names).await?;
         pass.repositories = names.len() as u64;
@@ -256,7 +256,7 @@ impl PassRun<'_> {
             }
         }
         if failures.iter().all(|failure| failure.is_lasting) {
-            self.status.mark(repository.records.complete_id()).await?;
+            self.status.mark_copied(&repository.records, repository.upstream.repository.as_str()).await?;
         }
         Ok((counts, failures))
     }

@@ -23,6 +23,9 @@ pub(super) fn own_login(request: &NewImport) -> Result<Option<Login>> {
             "the session token has spaces or other characters that no token has: correct it",
         ));
     }
+    if is_ecr && session_token.is_none() && user.as_ref().is_some_and(|key| key.starts_with("ASIA")) {
+        return Err(Error::invalid("this access key is a temporary one: add --upstream-session-token-file"));
+    }
     let has_details = realm.is_some() || session_token.is_some();
     match (user, password, settings.credential, machine_role) {
         (None, None, _, false) if !has_details => Ok(None),

@@ -27,6 +27,7 @@ use proto::upstream::{Upstream, UpstreamImport};
 
 use super::error::{Impact, ImportError, ImportResult};
 use super::kept_manifests::KeptManifests;
+use super::status::Status;
 use super::unreadable;
 
 /// Images that are read from a source at the same time.
@@ -160,6 +161,24 @@ impl<'a> Source<'a> {
         names.retain(|name| selection.matches_repository_text(name));
         names.sort();
         names.dedup();
+        Ok((names, remarks))
+    }
+
+    /// Like [`Self::repositories`]. A move adds those of its earlier passes: a source leaves a repository out of its
+    /// lists without an error when the login loses the permission.
+    pub(super) async fn known_repositories(&self) -> ImportResult<(Vec<String>, Vec<Remark>)> {
+        let (mut names, remarks) = self.repositories().await?;
+        if self.settings.is_move() {
+            let status =
+                Status { metadata: &self.registry.metadata, registry: &self.registry_id, name: &self.name };
+            let earlier = tokio::task::block_in_place(|| status.visited_repositories())?;
+            names.extend(earlier.into_iter().filter(|name| {
+                self.settings.selection.matches_repository_text(name)
+                    && self.settings.with_prefix(name).parse::<RepositoryName>().is_ok()
+            }));
+            names.sort();
+            names.dedup();
+        }
         Ok((names, remarks))
     }
 
@@ -298,6 +317,12 @@ impl SourceRepository<'_> {
         let mut images: Vec<SourceImage> = images.into_values().collect();
         images.sort_by_key(|image| image.times.pushed_ms);
         Ok(Listing { images, tags, failures })
+    }
+
+    /// Whether the source of a move denies the list that has the times of its images.
+    pub(super) fn awaits_times(&self) -> bool {
+        self.source.settings.is_move()
+            && self.closed.lock().contains_key(&unreadable::untagged_item(&self.id.name))
     }
 
     fn add_closed(&self, remark: Remark) {

@@ -4,7 +4,7 @@ use cluster::{Metadata, StateReader};
 use cluster_core::plan::problems::IncompleteImport;
 use cluster_core::record::{Job, RegistryDocument};
 use cluster_core::state;
-use cluster_core::state::import::record_id;
+use cluster_core::state::import::{RepositoryRecords, record_id};
 use node_core::registry::{BATCH_SIZE, RegistryError, RegistryResult as Result};
 use proto::admin::imports::{Pass, RefusedImages, Remark};
 use proto::digest::{Algorithm, Digest};
@@ -61,6 +61,22 @@ impl Status<'_> {
         self.store(id, Some(String::new())).await
     }
 
+    /// Records that the source's repository `name` is copied.
+    pub(super) async fn mark_copied(self, records: &RepositoryRecords, name: &str) -> Result<()> {
+        self.store(records.complete_id(), Some(name.to_owned())).await
+    }
+
+    /// Returns the names in the source that were copied or have failures. Some may be invalid.
+    pub(super) fn visited_repositories(self) -> Result<Vec<String>> {
+        let mut names = Vec::new();
+        self.visit_failures(|_, failures| names.push(failures.repository))?;
+        self.visit("complete/", |_, name| {
+            names.extend((!name.is_empty()).then_some(name));
+            Ok(())
+        })?;
+        Ok(names)
+    }
+
     pub(super) fn is_marked(self, id: &DocumentId) -> Result<bool> {
         Ok(state::document::document(&self.metadata.read_local()?, self.registry, KIND, id)?.is_some())
     }
@@ -112,7 +128,14 @@ impl Status<'_> {
     }
 
     fn visit_failures(self, mut visit: impl FnMut(DocumentId, Failures)) -> Result<()> {
-        let (reader, prefix) = (self.metadata.read_local()?, record_id(self.name, "refused/"));
+        self.visit("refused/", |id, text| {
+            visit(id, serde_json::from_str(&text).map_err(|_| RegistryError::Unexpected)?);
+            Ok(())
+        })
+    }
+
+    fn visit(self, prefix: &str, mut visit: impl FnMut(DocumentId, String) -> Result<()>) -> Result<()> {
+        let (reader, prefix) = (self.metadata.read_local()?, record_id(self.name, prefix));
         let mut after = prefix.clone();
         loop {
             let page = state::document::documents(&reader, self.registry, KIND, Some(&after), BATCH_SIZE)?;
@@ -121,7 +144,7 @@ impl Status<'_> {
                     return Ok(());
                 }
                 after = id.clone();
-                visit(id, serde_json::from_str(&record.text).map_err(|_| RegistryError::Unexpected)?);
+                visit(id, record.text)?;
             }
             if !page.more {
                 return Ok(());

@@ -35,7 +35,11 @@ pub(super) fn untagged_images(repository: &RepositoryName, error: &RemoteError) 
          or copy only tags with --tag '*'",
         cause(error)
     );
-    Remark::new(format!("{repository}@untagged"), reason)
+    Remark::new(untagged_item(repository), reason)
+}
+
+pub(super) fn untagged_item(repository: &RepositoryName) -> String {
+    format!("{repository}@untagged")
 }
 
 pub(super) fn referrers(repository: &RepositoryName, cause: &str) -> Remark {

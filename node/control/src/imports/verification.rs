@@ -21,7 +21,7 @@ use crate::repository_pages::RepositoryPage;
 /// Compares the repositories after `after`, as many as fit into a page.
 pub(super) async fn verify(source: &Source<'_>, after: Option<String>) -> ImportResult<Verification> {
     let started = Instant::now();
-    let (names, closed) = source.repositories().await?;
+    let (names, closed) = source.known_repositories().await?;
     let mut page = RepositoryPage::new(names, after, started);
     // A list can close between two pages, so each page reports them.
     let result = Mutex::new(Verification { differences: closed, ..Verification::default() });
@@ -38,7 +38,9 @@ pub(super) async fn verify(source: &Source<'_>, after: Option<String>) -> Import
         result.lock().repositories += 1;
     }
     let mut result = Verification { next: page.cursor(), ..result.into_inner() };
-    for remarks in [&mut result.differences, &mut result.changed_here] {
+    for remarks in
+        [&mut result.differences, &mut result.changed_here, result.not_in_source.get_or_insert_default()]
+    {
         remarks.sort();
         remarks.dedup();
     }
@@ -51,7 +53,13 @@ struct Comparison<'a> {
 }
 
 impl Comparison<'_> {
-    async fn run(&self, Listing { images, failures, .. }: Listing) -> ImportResult<()> {
+    async fn run(&self, Listing { images, tags, failures }: Listing) -> ImportResult<()> {
+        if images.is_empty() && tags.is_empty() && failures.is_empty() {
+            self.source_lacks(
+                self.repository.id.name.as_str(),
+                "the repository is empty, deleted, or hidden from this login",
+            );
+        }
         self.result.lock().images += images.len() as u64;
         self.result.lock().differences.extend(failures.into_iter().map(|failure| failure.remark));
         let compare = |image: SourceImage| async move {
@@ -87,6 +95,10 @@ impl Comparison<'_> {
         self.result.lock().differences.push(Remark::new(item, reason));
     }
 
+    fn source_lacks(&self, item: &str, reason: &str) {
+        self.result.lock().not_in_source.get_or_insert_default().push(Remark::new(item, reason));
+    }
+
     /// Compares an image with its platforms, and with everything that is attached to them.
     async fn compare(&self, image: SourceImage) -> ImportResult<()> {
         let (mut images, mut visited) = (vec![(self.repository.item(&image), image)], BTreeSet::new());
@@ -103,7 +115,9 @@ impl Comparison<'_> {
                     self.repository.source.registry.stored_manifest(&self.repository.id, &digest)?
                 else {
                     match self.repository.has(Reference::Digest(digest)).await {
-                        Ok(false) => {}
+                        Ok(false) => {
+                            self.source_lacks(&item, &format!("the source lacks its platform {digest}"))
+                        }
                         Ok(true) => self.differs(&item, format!("its platform {digest} is missing here")),
                         Err(error) => {
                             self.report(format!("{}@{digest}", self.repository.id.name), Err(error)).await?

@@ -13,6 +13,7 @@ use super::setting::{Password, Setting, Translation};
 
 /// Shortest secret of a robot. Attempts to log in with a token are not slowed down, so it must not be guessable.
 const MIN_SECRET_LENGTH: usize = 16;
+const HASH_PREFIXES: [&str; 7] = ["$2a$", "$2b$", "$2y$", "$apr1$", "$5$", "$6$", "{SHA}"];
 const MAX_LINES: usize = 10_000;
 
 /// Returns the names and values of lines of the form `NAME:VALUE`. Other lines are reported by their number only,
@@ -90,6 +91,9 @@ pub(super) fn of_logins(
             },
             None if is_adoptable(name) => {
                 translation.skip(name, "the source does not list this robot, so its permissions are unknown")
+            }
+            None if HASH_PREFIXES.iter().any(|prefix| secret.starts_with(prefix)) => {
+                translation.skip(name, "this is the hash of a password: give the file with --htpasswd")
             }
             None => translation.add(name, Setting::User(Password::Plain((*secret).to_owned()))),
         }
