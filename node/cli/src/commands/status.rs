@@ -53,7 +53,11 @@ fn not_ready(status: &Status) -> Vec<String> {
 
 /// `time_left` describes the time until no copies are missing.
 fn table(status: &Status, time_left: &str) -> String {
-    let quorum = if status.quorum { "yes" } else { "NO: writes and reads by tag fail" };
+    let quorum = match (status.quorum, status.contact_age_seconds) {
+        (true, _) => "yes",
+        (false, Some(_)) => "NO: this edge is cut off",
+        (false, None) => "NO: writes and reads by tag fail",
+    };
     let may_fail = status.voters_responding.saturating_sub(status.voters.saturating_sub(status.voters_spare));
     let spare = match may_fail {
         0 => "none may fail".to_owned(),

@@ -161,6 +161,7 @@ impl ProblemMonitor {
         Ok(ClusterFacts {
             now_ms,
             has_quorum,
+            is_observed_by_edge: self.registry.edge.is_some(),
             quorum: voters.len() / 2 + 1,
             nodes,
             linked_passwords: self.linked_passwords(&reader)?,

@@ -33,6 +33,18 @@ fn no_quorum(facts: &ClusterFacts) -> Option<Problem> {
     if facts.has_quorum {
         return None;
     }
+    // An edge cannot tell a broken link from stopped voters, so it must not suggest a recovery.
+    if facts.is_observed_by_edge {
+        return Some(Problem {
+            kind: ProblemKind::NoQuorum,
+            subject: None,
+            since_ms: None,
+            summary: "this edge is cut off: it reaches no majority of the voters".to_owned(),
+            effect: "It serves the images that its site has. Pulls by tag need `--stale-tags`, and pushes an outbox.".to_owned(),
+            remedy: "Check the link of this site. At a full node, check the cluster:".to_owned(),
+            command: "shoal status".to_owned(),
+        });
+    }
     let voters = facts.nodes.iter().filter(|node| node.is_voter).count();
     let silent = facts.nodes.iter().filter(|node| node.is_voter && node.silent_since_ms.is_some());
     let silent: Vec<&ObservedNode> = silent.collect();

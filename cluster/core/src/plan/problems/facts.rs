@@ -18,6 +18,7 @@ pub struct ClusterFacts {
     pub now_ms: u64,
     /// The leader has confirmed with a majority of the voters that the state of the observing node is current.
     pub has_quorum: bool,
+    pub is_observed_by_edge: bool,
     /// Number of voters that must agree.
     pub quorum: usize,
     /// All nodes, sorted by id.

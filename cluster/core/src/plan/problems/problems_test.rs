@@ -33,6 +33,7 @@ fn facts() -> ClusterFacts {
     ClusterFacts {
         now_ms: NOW_MS,
         has_quorum: true,
+        is_observed_by_edge: false,
         quorum: 2,
         nodes: vec![node(1), node(2), node(3)],
         wanted_copies: 3,
@@ -110,6 +111,8 @@ fn without_a_quorum_the_silent_voters_are_named() {
     assert!(problems[0].remedy.contains(&node(1).node.to_string()), "{problems:?}");
     let undecided = find(|facts| facts.has_quorum = false);
     assert_eq!(undecided[0].command, "journalctl -u shoal");
+    let cut_off = find(|facts| (facts.has_quorum, facts.is_observed_by_edge) = (false, true));
+    assert!(cut_off[0].summary.contains("edge is cut off"), "{cut_off:?}");
 }
 
 #[test]
