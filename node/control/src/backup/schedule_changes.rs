@@ -124,6 +124,7 @@ async fn store(
     let schedule = request.schedule;
     let same = before.filter(|before| before.schedule.has_same_target(&schedule));
     let deletion = expiry::note(control, &target, &schedule, same.map(|same| same.schedule.keep)).await;
+    let takes_over = same.is_some_and(|same| same.cluster_id != cluster_id);
     let stored = StoredBackupSchedule {
         last: same.filter(|same| same.cluster_id == cluster_id).and_then(|same| same.last.clone()),
         cluster_id,
@@ -133,6 +134,11 @@ async fn store(
     let mut difference = edit.store(stored).await?.difference;
     difference.needs_confirmation |= deletion.is_some();
     difference.notes.extend(deletion);
+    if takes_over {
+        difference
+            .notes
+            .push("this cluster takes the target over from the one that it was restored from".to_owned());
+    }
     let (new_key, notes) = bucket.map(|bucket| (bucket.new_key, bucket.notes)).unwrap_or_default();
     let status = match start_backup(control, before.filter(|_| mode == Mode::Store)).await {
         Ok(status) => status,
@@ -211,7 +217,7 @@ fn check(control: &Control, reader: &StateReader, request: &BackupScheduleReques
         _ if has_bucket_options => {
             return Err(Error::invalid(
                 "the target is no bucket such as s3://acme-backups/shoal: correct it, or leave out the options for \
-                 buckets",
+                 buckets. `backup update` removes stored ones with --unset",
             ));
         }
         BackupTarget::Directory(_) if credential.is_some() => {
