@@ -29,7 +29,7 @@ fn words_in_the_wrong_place_are_explained() {
         (&["grant", "alice"], "Example: shoal grant alice pull 'team/*'"),
         (&["image", "list"], "Example: shoal image list team/app"),
         (&["image", "list", "team/app", "--srt", "size"], "similar: --sort"),
-        (&["image", "lst", "team/app"], "similar: list"),
+        (&["image", "lst", "team/app"], "similar: ls, list"),
         (&["imge"], "`shoal --help` lists all commands"),
         (&["lifecycle", "set", "team/app", "--keep-last", "ten"], "--keep-last: write a whole number"),
         (&["status", "--watch=soon"], "--watch: write a number and a unit, such as 30s"),

@@ -355,7 +355,7 @@ fn quotas_are_settings_and_hold_in_both_dialects() {
     ground.call("RegisterPullTimeUpdateExclusion", &exclude("a"));
     assert_eq!(refused("RegisterPullTimeUpdateExclusion", exclude("b")), "400 LimitExceededException");
 
-    assert!(quota(&["set", "layer-bytes", "1KiB"]).contains("1024"));
+    assert!(quota(&["set", "layer-bytes", "1KiB"]).contains("1.0 KiB"));
     let long = unique_bytes(1025);
     let whole = root.post(format!("/v2/team/app/blobs/uploads/?digest={}", sha256(&long))).body(&long[..]);
     whole.send().assert_error(413, "SIZE_INVALID");

@@ -83,5 +83,5 @@ fn quotas_of_bytes_refuse_what_would_be_too_much_and_keep_what_is_there() {
     assert_eq!(error_type(&refused), "400 InvalidParameterException");
     assert!(refused.text().contains("shoal quota set bytes LIMIT"), "{}", refused.text());
     let listed = done(&node, &["quota", "list", "--repository", "team/app"]);
-    assert!(listed.contains(&most) && !listed.contains("pull-through"), "{listed}");
+    assert!(listed.contains("2.0 KiB") && !listed.contains("pull-through"), "{listed}");
 }

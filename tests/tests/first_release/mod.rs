@@ -22,7 +22,6 @@ use tempfile::TempDir;
 use tests::cluster::{CLUSTER_TIMEOUT, Cluster, run_shoal};
 use tests::content::sha256;
 use tests::http::Client;
-use tests::process::run_command;
 use tests::raw::HttpResponse;
 use tests::server::{shoal_binary, workspace};
 use tests::signing_client::SigningClient;
@@ -214,7 +213,9 @@ fn restore_backup(fixture: &str) {
     let mut restore = Command::new(shoal_binary());
     restore.args(["backup", "restore"]).arg(file("state")).arg("--blobs").arg(file("blobs"));
     restore.arg("--data-dir").arg(file("data"));
-    run_command(&mut restore, b"", CLUSTER_TIMEOUT).expect("a result").assert_success();
+    let restored = restore.output().expect("a result");
+    // The layer of team/damaged was lost before the backup.
+    assert!(String::from_utf8_lossy(&restored.stderr).contains("incomplete: 1 of"), "{restored:?}");
     fs::copy(file("secrets.keys"), file("data/secrets.keys")).expect("a copy");
     let server = start(Some(file("data")), &[]);
     assert_same_responses(fixture, &server, "responses");

@@ -56,7 +56,7 @@ fn a_person_keeps_the_user_and_gets_the_groups_of_each_sign_in() {
 fn claims_that_the_id_token_lacks_come_from_userinfo() {
     let (node, issuer) = setup();
     let browser = node.anonymous();
-    for (subject, status, text) in [("1", 303, ""), ("other", 502, "another `sub`")] {
+    for (subject, status, text) in [("1", 303, ""), ("other", 502, "another <code>sub</code>")] {
         let begun = BegunSignIn::at(&browser, "corp");
         let code = issuer.code(&begun, &json!({"sub": "1"}));
         issuer.state.lock().userinfo = person(subject, "carol", "dev");
@@ -109,9 +109,9 @@ fn each_problem_of_a_sign_in_has_its_page() {
         shoal(&node, &format!("group link {group} corp groups={group}"));
     }
     for (changes, status, text) in [
-        (json!({"nonce": "other"}), 502, "`nonce`"),
-        (json!({"aud": "other"}), 502, "`aud`"),
-        (json!({"iss": "https://other.invalid"}), 502, "`iss`"),
+        (json!({"nonce": "other"}), 502, "<code>nonce</code>"),
+        (json!({"aud": "other"}), 502, "<code>aud</code>"),
+        (json!({"iss": "https://other.invalid"}), 502, "<code>iss</code>"),
         (json!({"iat": now_s() - 900, "exp": now_s() - 600}), 502, "expired"),
         (
             json!({"groups": null, "_claim_names": {"groups": "src1"}}),
