@@ -140,7 +140,12 @@ impl MaliciousPeer {
 
     /// Sends a join request to the first member of `token` and returns the result.
     pub fn send_join_request(&self, token: &JoinToken, request: &JoinRequest) -> Outcome {
-        let answer = self.call(&token.members[0], Protocol::Join, request.encode_to_vec());
+        let send = || self.call(&token.members[0], Protocol::Join, request.encode_to_vec());
+        // Connections of non-members have short time limits, so a real node repeats its request, too.
+        let answer = match send() {
+            Err(CallError::Interrupted) => send(),
+            answer => answer,
+        };
         let outcome = answer.map(|answer| JoinReply::decode(answer.as_slice()).map(|reply| reply.outcome));
         match outcome {
             Ok(Ok(Some(outcome))) => outcome,
