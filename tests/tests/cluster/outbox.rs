@@ -190,7 +190,7 @@ fn a_push_that_began_while_an_edge_was_cut_off_ends_when_it_is_linked() {
     let target = format!("/v2/team/app/blobs/uploads/?digest={}", sha256(&much));
     let refused = edge.root().post(target).body(much).send();
     refused.assert_error(507, "UNAVAILABLE");
-    assert!(refused.text().contains("4194304 are allowed"), "{}", refused.text());
+    assert!(refused.text().contains("4.0 MiB are allowed"), "{}", refused.text());
     restart_cluster(&mut cluster);
     let is_linked = || edge.root().get("/v2/team/app/tags/list").send().status == 404;
     wait_until("the edge to be online again", CLUSTER_TIMEOUT, is_linked);

@@ -378,7 +378,7 @@ fn quotas_are_settings_and_hold_in_both_dialects() {
     let refusal = ground.refused("DescribeRepositories", &json!({}));
     assert!(refusal.contains("ThrottlingException") && refusal.contains("allowed: 0"), "{refusal}");
     // Another registry has separate quotas.
-    assert!(quota(&["list", "--registry", "000000000000/elsewhere"]).contains("54525952000"));
+    assert!(quota(&["list", "--registry", "000000000000/elsewhere"]).contains("50.7 GiB"));
     let wrong = tests::principal::command_error(&ground.node, DEFAULT_ACCOUNT, &["quota", "set", "all", "1"]);
     assert!(wrong.contains("no such quota"), "{wrong}");
 }

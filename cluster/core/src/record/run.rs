@@ -147,7 +147,7 @@ mod tests {
         let job = JobRecord {
             due_ms: Some(0),
             is_paused: true,
-            is_paused_by_restore: true,
+            is_paused_by_restore: false,
             is_next_run_requested: false,
             failures: 8,
             run: Some(run),
@@ -158,7 +158,12 @@ mod tests {
         };
         assert_eq!(JobRecord::decode(&job.encode()).unwrap(), job);
         let urgent = JobRun { is_urgent: true, freed_bytes: 10, ..run };
-        let urgent = JobRecord { run: Some(urgent), is_next_run_urgent: true, ..job.clone() };
+        let urgent = JobRecord {
+            run: Some(urgent),
+            is_next_run_urgent: true,
+            is_paused_by_restore: true,
+            ..job.clone()
+        };
         assert_eq!(JobRecord::decode(&urgent.encode()).unwrap(), urgent);
         let short = JobRecord { ended: vec![job.ended[1].clone()], last_event: 0, missed_events: 0, ..job };
         let run = [8, 1, 16, 7, 24, 2, 32, 3, 40, 4, 48, 5];
