@@ -58,6 +58,19 @@ spec:
       containers:
         - name: shoal
           {{- include "shoal.image" . | nindent 10 }}
+          # As for full nodes. HTTP stays on 127.0.0.1, which machines in an IPv6-only network have too.
+          command:
+            - /bin/sh
+            - -ec
+            - |
+              host=$HOST_IP
+              case $host in *:*)
+                host="[$host]"
+                export SHOAL_PEER_LISTEN="${SHOAL_PEER_LISTEN:-[::]:{{ $edge.peerPort }}}"
+              esac
+              export SHOAL_PEER_ADDRESSES="${SHOAL_PEER_ADDRESSES-$host:{{ $edge.peerPort }}}"
+              exec shoal "$@"
+            - shoal
           args: [serve, --config, /etc/shoal/config/shoal.toml, --cluster-key-file, /etc/shoal/keys/edge.key]
           env:
             - name: FOLDER
@@ -69,7 +82,6 @@ spec:
               valueFrom: { fieldRef: { fieldPath: spec.nodeName } }
             - name: HOST_IP
               valueFrom: { fieldRef: { fieldPath: status.hostIP } }
-            - { name: SHOAL_PEER_ADDRESSES, value: "$(HOST_IP):{{ $edge.peerPort }}" }
             {{- include "shoal.zone" . | nindent 12 }}
             {{- with $edge.extraEnv }}
             {{- toYaml . | nindent 12 }}

@@ -52,6 +52,17 @@ spec:
       containers:
         - name: shoal
           {{- include "shoal.image" . | nindent 10 }}
+          # Only a running pod knows its IP version, and [::] fails on a kernel without IPv6. extraEnv wins.
+          command:
+            - /bin/sh
+            - -ec
+            - |
+              case $POD_IP in *:*)
+                [ "$SHOAL_LISTEN" != 0.0.0.0:5000 ] || export SHOAL_LISTEN="[::]:5000"
+                export SHOAL_PEER_LISTEN="${SHOAL_PEER_LISTEN:-[::]:5001}"
+              esac
+              exec shoal "$@"
+            - shoal
           args: [serve, --config, /etc/shoal/config/shoal.toml]
           env:
             # The image sets the first two, and variables win over the file. Only a folder of the volume can be private.
@@ -63,6 +74,8 @@ spec:
             - { name: SHOAL_URL, value: "{{ $scheme }}://127.0.0.1:5000" }
             - name: SHOAL_NAME
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
+            - name: POD_IP
+              valueFrom: { fieldRef: { fieldPath: status.podIP } }
             - { name: SHOAL_PEER_ADDRESSES, value: "$(SHOAL_NAME).{{ include "shoal.peersHost" . }}:5001" }
             {{- include "shoal.zone" . | nindent 12 }}
             {{- with .Values.extraEnv }}
