@@ -33,7 +33,7 @@ impl Peers {
         timeout: Duration,
     ) -> BoxFuture<'a, Result<Vec<u8>, CallError>> {
         async move {
-            let deadline = Instant::now() + timeout;
+            let deadline = Instant::now() + timeout + self.0.shared.extra_time(to.key());
             let reply = self.send_and_wait(to, protocol, &message, deadline);
             self.with_metrics(protocol, reply).await
         }
@@ -79,8 +79,10 @@ impl Peers {
             None => swarm.open(to, protocol, deadline).await?,
         };
         let reuse_timeout = self.0.shared.limits.stream_reuse_timeout();
+        // Pings would cost an edge more bytes than its calls.
+        let may_ping = !self.0.shared.is_edge_link(to.key());
         // Without new streams, both nodes would count the connection as unused, and close it when this stream ends.
-        if origin.pinged.unwrap_or(origin.opened).elapsed() >= reuse_timeout && self.ping(to) {
+        if may_ping && origin.pinged.unwrap_or(origin.opened).elapsed() >= reuse_timeout && self.ping(to) {
             origin.pinged = Some(Instant::now());
         }
         let mut stream = ByteStream::new(stream, protocol, self.0.shared.metrics.clone(), None, slots)
@@ -88,7 +90,7 @@ impl Peers {
         let exchange =
             timeout_at(deadline, send_and_receive(&mut stream, is_reused, protocol, limits, message));
         let response = match protocol {
-            Protocol::Raft | Protocol::Metadata if class == ConnectionClass::Control => {
+            Protocol::Raft | Protocol::Metadata if may_ping && class == ConnectionClass::Control => {
                 loss_probe::ping_while_waiting(exchange, &peer_limits.ping_pace, || _ = self.ping(to)).await
             }
             // Other requests may take long because the peer is still working on them.

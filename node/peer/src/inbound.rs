@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU16, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -41,7 +41,7 @@ pub(crate) struct Inbound {
     pub(crate) shared: Arc<SharedState>,
     handlers: RwLock<HashMap<Protocol, ProtocolHandler>>,
     /// Protocols that have a handler, as bits. Read for every event of a connection.
-    served: AtomicU16,
+    served: AtomicU32,
     streams: Arc<Semaphore>,
     refusals: Arc<Semaphore>,
     /// One for each [`Refusal`].
@@ -60,7 +60,7 @@ impl Inbound {
     pub(crate) fn new(shared: Arc<SharedState>) -> Self {
         Self {
             handlers: RwLock::default(),
-            served: AtomicU16::default(),
+            served: AtomicU32::default(),
             streams: Arc::new(Semaphore::new(shared.limits.streams)),
             refusals: Arc::new(Semaphore::new(MAX_CONCURRENT_REFUSALS)),
             log_throttles: Default::default(),
@@ -142,8 +142,11 @@ impl Inbound {
             |slots: &Arc<Semaphore>| slots.clone().try_acquire_owned().map_err(|_| Refusal::Overloaded);
         let slots = [Some(slot(&peer_limits.of(protocol).incoming)?), Some(slot(&self.streams)?)];
         let limits = &self.shared.limits;
-        let idle_timeout =
-            if is_member { limits.stream_idle_timeout } else { limits.non_member_idle_timeout };
+        let idle_timeout = if is_member {
+            self.shared.stream_idle_timeout(key, protocol)
+        } else {
+            limits.non_member_idle_timeout
+        };
         Ok(Admission { handler, peer_limits, slots, idle_timeout })
     }
 

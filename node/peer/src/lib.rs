@@ -11,6 +11,9 @@
 //! libp2p swarm, in a task that dials on demand. Callers reach open connections without that task. If probes show that
 //! only one of them reaches a member ([`Peers::probe_if_due`]), that one carries everything.
 //!
+//! A link with an edge at either end may be slow and metered. Its connections send few keep-alives, and its time limits
+//! grow with the measured delay ([`Peers::link_state`]).
+//!
 //! # Guarantees and limits
 //!
 //! - Only members are served and dialled; [`Protocol::Join`] and [`Protocol::Form`] accept any key.
@@ -29,6 +32,7 @@ pub mod frame;
 mod identity;
 mod idle_streams;
 mod inbound;
+mod link;
 mod log_throttle;
 mod loss_probe;
 mod mdns_discovery;
@@ -48,6 +52,7 @@ mod transport;
 
 pub use addresses::{HostNodes, IdentifyError};
 pub use error::{CallError, StartError};
+pub use link::LinkState;
 pub use log_throttle::LogThrottle;
 pub use members::Members;
 pub use metrics::{ConnectionMetrics, Counter, Metrics, ProtocolMetrics};

@@ -5,7 +5,9 @@ use std::net::{IpAddr, SocketAddr};
 use libp2p::Multiaddr;
 use libp2p::multiaddr::Protocol as Part;
 use proto::identity::HostPort;
+use proto::identity::PeerKey;
 
+use crate::identity::key_of;
 use crate::protocol::ConnectionClass;
 
 /// Maximum number of IP addresses that are tried for one name.
@@ -31,6 +33,11 @@ pub(crate) fn socket_address(address: &Multiaddr) -> Option<SocketAddr> {
         Part::Tcp(port) | Part::Udp(port) => Some(SocketAddr::new(ip, port)),
         _ => None,
     }
+}
+
+/// Returns the key that a dial of this multiaddress expects.
+pub(crate) fn peer_key(address: &Multiaddr) -> Option<PeerKey> {
+    address.iter().find_map(|part| if let Part::P2p(peer) = part { key_of(peer) } else { None })
 }
 
 /// Resolves host names with the system's resolver and returns all addresses. Skips names that do not resolve. Cancel

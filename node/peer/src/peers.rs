@@ -17,6 +17,7 @@ use crate::error::{CallError, StartError};
 use crate::identity;
 use crate::idle_streams::IdleStreams;
 use crate::inbound::{Inbound, ProtocolHandler};
+use crate::link::{LinkState, MAX_BACKLOG_TIME};
 use crate::loss_probe::PING_TIMEOUT;
 use crate::mdns_discovery::{MdnsAddresses, MdnsDiscovery};
 use crate::members::Members;
@@ -58,9 +59,9 @@ impl Peers {
         let keypair = identity::keypair(seed)?;
         let local_peer = keypair.public().to_peer_id();
         let key = identity::key_of(local_peer).ok_or(StartError::Key)?;
-        let bound = transport::bind(&keypair, listen, &limits)?;
 
         let shared = Arc::new(SharedState {
+            key,
             members,
             stream_limits: StreamLimits::new(limits.calls_waiting),
             limits,
@@ -70,6 +71,7 @@ impl Peers {
             stopped: CancellationToken::new(),
             loop_ended: CancellationToken::new(),
         });
+        let bound = transport::bind(&keypair, listen, &shared)?;
         let inbound = Arc::new(Inbound::new(shared.clone()));
         let pong = |_, _| futures::future::ready(Some(Vec::new())).boxed();
         inbound.serve(Protocol::Ping, ProtocolHandler::Calls(Arc::new(pong)));
@@ -99,9 +101,31 @@ impl Peers {
     }
 
     /// Returns the bytes exchanged with each member since it became one, in both directions. Encryption and packet
-    /// headers are not included.
+    /// headers are included; the number of TCP packets is estimated.
     pub fn moved_bytes(&self) -> Vec<(PeerKey, u64)> {
         self.0.shared.stream_limits.moved_bytes()
+    }
+
+    /// Returns the measurements of the link to a member. Calls and streams add its extra time to their timeouts.
+    pub fn link_state(&self, peer: PeerKey) -> LinkState {
+        let shared = &self.0.shared;
+        LinkState {
+            received_bytes: shared.link(peer).received_bytes.get(),
+            extra_time: shared.extra_time(peer),
+        }
+    }
+
+    /// Like [`Peers::open`], for a short exchange that must not wait behind the blobs on a link to an edge.
+    pub async fn open_urgent(
+        &self,
+        to: &PeerAddress,
+        protocol: Protocol,
+        timeout: Duration,
+    ) -> Result<ByteStream, CallError> {
+        if self.0.shared.is_congested(to.key()) && self.is_connected(ConnectionClass::Control, &to.key()) {
+            return self.open_on(ConnectionClass::Control, to, protocol, timeout).await;
+        }
+        self.open(to, protocol, timeout).await
     }
 
     /// Opens a byte stream before the timeout. A peer that has too many streams, or does not know this node as a
@@ -116,8 +140,13 @@ impl Peers {
         let (deadline, mut probes) = (Instant::now() + timeout, limits.probes.subscribe());
         let class = self.class_for(to, protocol, &probes.borrow());
         let switched = async {
-            tokio::time::sleep(SLOW_OPEN_TIME).await;
-            limits.probes.send_modify(ProbeHistory::suspect);
+            tokio::time::sleep(SLOW_OPEN_TIME + 2 * self.0.shared.extra_time(to.key())).await;
+            if !(self.0.shared.is_edge_link(to.key())
+                && self.is_connected(class, &to.key())
+                && limits.link.is_busy())
+            {
+                limits.probes.send_modify(ProbeHistory::suspect);
+            }
             let _ = probes.wait_for(|history| self.class_for(to, protocol, history) != class).await;
         };
         tokio::select! {
@@ -139,7 +168,7 @@ impl Peers {
     /// Whether the peer answers a ping on a connection that is open already. That of a killed peer looks open for seconds.
     async fn responds_on(&self, class: ConnectionClass, to: &PeerAddress) -> bool {
         let Ok(limits) = self.peer_limits(to, Protocol::Ping) else { return false };
-        let deadline = Instant::now() + PING_TIMEOUT;
+        let deadline = Instant::now() + PING_TIMEOUT + self.0.shared.extra_time(to.key());
         self.is_connected(class, &to.key())
             && self.call_on(class, to, &limits, Protocol::Ping, &[], deadline).await.is_ok()
     }
@@ -169,13 +198,25 @@ impl Peers {
         protocol: Protocol,
         timeout: Duration,
     ) -> Result<ByteStream, CallError> {
-        let deadline = Instant::now() + timeout;
+        let shared = &self.0.shared;
+        let deadline = Instant::now() + timeout + shared.extra_time(to.key());
         let open = async {
             let limits = self.peer_limits(to, protocol)?;
             let slots = [Some(limits.of(protocol).acquire_outgoing(deadline).await?), None];
-            let (stream, _) = self.handle(class).open(to, protocol, deadline).await?;
+            let expired = async {
+                tokio::time::sleep_until(deadline).await;
+                // The peer's response waits behind the bytes of other streams.
+                while shared.is_congested(to.key()) && limits.link.is_busy() {
+                    tokio::time::sleep(SLOW_OPEN_TIME).await;
+                }
+            };
+            let (stream, _) = tokio::select! {
+                biased;
+                opened = self.handle(class).open(to, protocol, deadline + MAX_BACKLOG_TIME) => opened?,
+                () = expired => return Err(CallError::Unreachable),
+            };
             let (metrics, idle_timeout) =
-                (self.0.shared.metrics.clone(), self.0.shared.limits.stream_idle_timeout);
+                (shared.metrics.clone(), shared.stream_idle_timeout(to.key(), protocol));
             Ok(ByteStream::new(stream, protocol, metrics, Some(idle_timeout), slots)
                 .with_peer_limits(limits, class))
         };

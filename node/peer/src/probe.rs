@@ -19,6 +19,8 @@ use crate::{multiaddress, transport};
 const LARGE_SIZE: usize = 9 * 1024;
 /// Time limit for each message, including a handshake.
 const TIMEOUT: Duration = Duration::from_secs(3);
+/// Further time for the large message on a link to an edge. At 64 kbit/s, those to three nodes take seven seconds each way.
+const EDGE_TRANSFER_TIME: Duration = Duration::from_secs(20);
 /// Time limit for two round trips without a handshake.
 const GREETING_TIMEOUT: Duration = Duration::from_secs(1);
 /// If TCP moves this many bytes during a probe, it works: on a slow link, the probe waits behind blobs.
@@ -58,6 +60,13 @@ impl Peers {
             other => other.ok(),
         };
         let (udp, tcp) = (state(udp)?, state(tcp)?);
+        if self.0.shared.is_congested(to.key()) {
+            return Some(verdict_under_load(
+                limits.probes.borrow().latest(),
+                udp,
+                limits.link.is_busy() && self.is_connected(ConnectionClass::Bulk, &to.key()),
+            ));
+        }
         let is_busy = udp == TransportState::Works && tcp_bytes.get() - bytes_before >= BUSY_BYTES;
         // The first failure moves traffic, which must not wait for a closer look.
         let has_failed_before = limits.probes.borrow().latest().tcp != TransportState::Works;
@@ -91,7 +100,14 @@ impl Peers {
     async fn probe_on(&self, class: ConnectionClass, to: &PeerAddress) -> Result<TransportState, CallError> {
         let limits = self.peer_limits(to, Protocol::Probe)?;
         for (size, fault) in [(0, TransportState::Silent), (LARGE_SIZE, TransportState::DropsLargePackets)] {
-            let (message, deadline) = (vec![0; size], Instant::now() + TIMEOUT);
+            let shared = &self.0.shared;
+            if shared.is_congested(to.key()) && (size > 0 || class == ConnectionClass::Bulk) {
+                break;
+            }
+            let transfer_time =
+                if size > 0 && shared.is_edge_link(to.key()) { EDGE_TRANSFER_TIME } else { Duration::ZERO };
+            let (message, deadline) =
+                (vec![0; size], Instant::now() + TIMEOUT + transfer_time + shared.extra_time(to.key()));
             match self.call_on(class, to, &limits, Protocol::Probe, &message, deadline).await {
                 Ok(_) => {}
                 Err(error) if error.is_silence() => return Ok(fault),
@@ -100,4 +116,21 @@ impl Peers {
         }
         Ok(TransportState::Works)
     }
+}
+
+/// On a full link, only the empty message over UDP says something: the others wait behind blobs.
+fn verdict_under_load(before: Reachability, udp: TransportState, does_tcp_carry: bool) -> Reachability {
+    let udp = match (before.udp, udp) {
+        (_, TransportState::Silent) => TransportState::Silent,
+        (TransportState::DropsLargePackets, _) => TransportState::DropsLargePackets,
+        _ => TransportState::Works,
+    };
+    let tcp = match udp {
+        _ if does_tcp_carry => TransportState::Works,
+        // The peer may be down, or have just come back.
+        TransportState::Silent => TransportState::Silent,
+        _ if !before.responds() => TransportState::Works,
+        _ => before.tcp,
+    };
+    Reachability { udp, tcp, ..before }
 }

@@ -10,6 +10,8 @@ use crate::protocol::ConnectionClass;
 /// Number of failed probes in a row after which a fault is reported. A busy machine or a restart can fail fewer. Traffic
 /// changes its transport after the first one, because a mistake there costs little.
 const FAILURES_TO_REPORT: u32 = 3;
+/// Largest factor by which [`ProbeIntervals::degraded`] grows.
+const MAX_SLOWDOWN: u32 = 30;
 
 /// Times between the starts of two probes of a peer.
 #[derive(Clone, Copy, Debug)]
@@ -49,10 +51,17 @@ impl ProbeHistory {
     /// Returns whether a probe is due. If so, it counts as running until [`Self::finish`].
     pub(crate) fn start_if_due(&mut self, intervals: ProbeIntervals, now: Instant) -> bool {
         let is_unconfirmed = self.failures.iter().any(|failures| (1..FAILURES_TO_REPORT).contains(failures));
-        let interval = if self.is_suspected || is_unconfirmed {
+        let is_known_down =
+            intervals.healthy.is_none() && self.failures.iter().all(|failures| *failures >= MAX_SLOWDOWN);
+        let interval = if (self.is_suspected && !is_known_down) || is_unconfirmed {
             Some(intervals.in_doubt)
         } else if self.latest().has_fault() {
-            Some(intervals.degraded)
+            // A node that saves the probes of healthy peers also saves most of those of a lasting fault.
+            let repeats = self.failures[0]
+                .max(self.failures[1])
+                .saturating_sub(FAILURES_TO_REPORT)
+                .clamp(1, MAX_SLOWDOWN);
+            Some(intervals.degraded * if intervals.healthy.is_none() { repeats } else { 1 })
         } else {
             intervals.healthy
         };

@@ -75,6 +75,8 @@ pub enum Protocol {
     Probe,
     /// An edge requests a TLS certificate from the cluster's own authority.
     Certificate,
+    /// Carries reports and audit entries of edges to full nodes, and between these.
+    Report,
 }
 
 const KIB: usize = 1024;
@@ -98,7 +100,7 @@ const fn streams(name: &'static str, max_concurrent: usize) -> Properties {
 
 impl Protocol {
     /// All protocols, in the order of their declaration.
-    pub const ALL: [Self; 16] = [
+    pub const ALL: [Self; 17] = [
         Self::Raft,
         Self::Metadata,
         Self::EdgeLog,
@@ -115,13 +117,15 @@ impl Protocol {
         Self::Form,
         Self::Probe,
         Self::Certificate,
+        Self::Report,
     ];
 
     const fn properties(self) -> Properties {
         match self {
             Self::Raft => calls("/shoal/raft/1", 16 * MIB, 64),
             Self::Metadata => calls("/shoal/metadata/1", 16 * MIB, 256),
-            Self::EdgeLog => calls("/shoal/follow/1", 16 * MIB, 1),
+            // Requests on connections that the edge has given up may still wait for entries.
+            Self::EdgeLog => calls("/shoal/follow/1", 16 * MIB, 4),
             Self::Join => calls("/shoal/join/1", 16 * KIB, 4),
             // Contains the piece list of a blob of up to 8 GiB.
             Self::Copy => calls("/shoal/copy/1", MIB + 16 * KIB, 64),
@@ -139,6 +143,8 @@ impl Protocol {
             Self::Probe => calls("/shoal/probe/1", 16 * KIB, 8),
             // Contains a hundred long names.
             Self::Certificate => calls("/shoal/certificate/1", 64 * KIB, 1),
+            // Contains the reports of some hundred edges.
+            Self::Report => calls("/shoal/report/1", 4 * MIB, 8),
         }
     }
 
@@ -159,7 +165,7 @@ impl Protocol {
 
     /// Whether a stream may carry several calls in turn. This pays only for frequent calls.
     pub(crate) fn reuses_streams(self) -> bool {
-        matches!(self, Self::Raft | Self::Metadata)
+        matches!(self, Self::Raft | Self::Metadata | Self::EdgeLog)
     }
 
     pub fn callers(self) -> Callers {
@@ -195,13 +201,13 @@ impl AsRef<str> for Protocol {
 
 /// A set of protocols, with one bit for each.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct ProtocolSet(pub(crate) u16);
+pub(crate) struct ProtocolSet(pub(crate) u32);
 
-const _: () = assert!(Protocol::ALL.len() <= u16::BITS as usize);
+const _: () = assert!(Protocol::ALL.len() <= u32::BITS as usize);
 
 impl ProtocolSet {
     pub(crate) fn one(protocol: Protocol) -> Self {
-        Self(1 << protocol as u16)
+        Self(1 << protocol as u32)
     }
 }
 

@@ -47,8 +47,8 @@ pub struct Limits {
     pub calls_waiting: usize,
     /// Time limit from the first packet to an authenticated connection, and for negotiating a stream.
     pub handshake_timeout: Duration,
-    /// Time without any packet after which a control connection counts as dead. Keep-alives are sent at a quarter of
-    /// this time.
+    /// Time without any packet after which a control connection between full nodes counts as dead. Keep-alives are sent
+    /// at a quarter of this time. An edge waits this long, and the extra time of its link, for an acknowledgement.
     pub silence_timeout: Duration,
     /// Time without a new stream after which an unused connection to a member is closed, for control and bulk
     /// connections. Control connections cost more, because they send keep-alives, and hundreds of edges would soon all
@@ -75,13 +75,13 @@ impl Limits {
 impl Default for Limits {
     fn default() -> Self {
         Self {
-            connections: 1024,
+            connections: 4096,
             connections_per_peer: 4,
             non_members: 16,
             pending_handshakes: 256,
             pending_per_host: 64,
             dials: 256,
-            streams: 4096,
+            streams: 8192,
             calls_waiting: 2048,
             handshake_timeout: Duration::from_secs(2),
             silence_timeout: Duration::from_secs(2),

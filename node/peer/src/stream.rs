@@ -77,6 +77,16 @@ impl ByteStream {
         total.add(bytes as u64);
         if let Some((limits, carrier)) = &self.peer_limits {
             limits.bytes[*carrier as usize].add(bytes as u64);
+            // TCP is measured at its socket.
+            match ((self.class, *carrier), direction) {
+                ((ConnectionClass::Bulk, ConnectionClass::Control), Direction::Read) => {
+                    limits.link.record_received(bytes)
+                }
+                ((ConnectionClass::Bulk, ConnectionClass::Control), Direction::Write) => {
+                    limits.link.record_moved(bytes)
+                }
+                _ => {}
+            }
         }
     }
 

@@ -13,6 +13,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::error::CallError;
 use crate::idle_streams::{IdleStreams, MAX_OFFERS};
+use crate::link::Link;
 use crate::loss_probe::{self, PingPace};
 use crate::members::Members;
 use crate::metrics::Counter;
@@ -99,6 +100,7 @@ pub(crate) struct PeerLimits {
     /// Bytes sent and received on streams, for each kind of connection.
     pub(crate) bytes: [Counter; ConnectionClass::ALL.len()],
     pub(crate) probes: watch::Sender<ProbeHistory>,
+    pub(crate) link: Arc<Link>,
 }
 
 impl PeerLimits {
@@ -109,6 +111,7 @@ impl PeerLimits {
             ping_pace: PingPace::default(),
             bytes: Default::default(),
             probes: watch::Sender::default(),
+            link: Arc::default(),
         }
     }
 
@@ -137,7 +140,11 @@ impl StreamLimits {
     /// Returns the bytes sent to and received from each member since it became one.
     pub(crate) fn moved_bytes(&self) -> Vec<(PeerKey, u64)> {
         let peers = self.peers.lock();
-        peers.iter().map(|(key, limits)| (*key, limits.bytes.iter().map(Counter::get).sum())).collect()
+        peers.iter().map(|(key, limits)| (*key, limits.link.wire_bytes.get())).collect()
+    }
+
+    pub(crate) fn has_busy_link(&self) -> bool {
+        self.peers.lock().values().any(|limits| limits.link.is_busy())
     }
 
     /// Calls `visit` with the idle streams of each member and protocol.

@@ -10,7 +10,8 @@
 //! - Every node that has a leaf serves it.
 //! - The first holder sends each leaf about once, and each leaf is transferred to another region about once.
 //! - Over a slow link, a node first asks for a delta from a blob that it has ([`DeltaPlan`]).
-//! - A slow, silent or malicious holder costs at most two seconds; one that computes a delta is given longer.
+//! - A slow, silent or malicious holder costs two seconds, and the extra time of its link, if another one is fast.
+//!   Otherwise it is kept as long as bytes arrive. One that computes a delta is given longer.
 //! - Memory use is limited for a blob of any size.
 //!
 //! Non-goals: fair credit between the nodes of one cluster, finding holders, and keeping secret from members which

@@ -60,9 +60,11 @@ pub trait ServedBlob: Send + Sync {
 
 /// Time after which a node should retry when this one is busy.
 const BUSY_RETRY_DELAY: Duration = Duration::from_millis(200);
+/// Responses to slow readers for each slot. Behind a slow link, one leaf takes half a minute.
+const SLOW_RESPONSES_PER_SLOT: usize = 16;
 
-/// Serves any number of streams. Each running response uses the memory of one leaf. At most twice
-/// [`ServeLimits::max_responses`] responses run at once.
+/// Serves any number of streams. Each running response uses the memory of one leaf. Beside
+/// [`ServeLimits::max_responses`], only those to slow readers run.
 pub struct BlobServer<S> {
     source: S,
     limits: ServeLimits,
@@ -80,7 +82,10 @@ impl<S: BlobProvider> BlobServer<S> {
             slots: [0, 1, 2].map(|locality| {
                 let (max, rate) = (limits.max_responses[locality], limits.rates[locality]);
                 // More parallel responses than the rate supports would look silent to the other side.
-                ServeSlots::new(max_responses(max, rate), if rate.is_none() { max } else { 0 })
+                ServeSlots::new(
+                    max_responses(max, rate),
+                    if rate.is_none() { SLOW_RESPONSES_PER_SLOT * max } else { 0 },
+                )
             }),
             bandwidth: BandwidthLimits::new(limits.rates),
             sent: Default::default(),

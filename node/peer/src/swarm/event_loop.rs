@@ -29,6 +29,8 @@ use crate::shared_state::SharedState;
 /// Pause after the first failed dial of a peer. It doubles up to [`MAX_RETRY_DELAY`].
 const FIRST_RETRY_DELAY: Duration = Duration::from_millis(50);
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(1);
+/// At an edge, the pause then grows by a twentieth each time, up to this: each dial costs some kilobytes.
+const MAX_EDGE_RETRY_DELAY: Duration = Duration::from_secs(20);
 /// Time between two checks for expired pauses, dials and connections.
 const TICK_INTERVAL: Duration = Duration::from_millis(500);
 /// Time limit for closing all connections.
@@ -128,6 +130,13 @@ impl EventLoop {
                 let _ = reply.send(Err(CallError::Unreachable));
                 return;
             }
+            Some(Attempt::WaitingToRetry { delay, .. })
+                if *delay >= MAX_RETRY_DELAY
+                    && self.shared.is_edge()
+                    && self.class == ConnectionClass::Control =>
+            {
+                (*delay + *delay / 20).min(MAX_EDGE_RETRY_DELAY)
+            }
             Some(Attempt::WaitingToRetry { delay, .. }) => (*delay * 2).min(MAX_RETRY_DELAY),
             None => FIRST_RETRY_DELAY,
         };
@@ -139,7 +148,7 @@ impl EventLoop {
         let (waiting, since) = (vec![reply], Instant::now());
         let running = Running { waiting, since, retry_delay, addresses: Vec::new(), dial: None };
         self.attempts.insert(key, Attempt::Running(running));
-        let (class, resolve_timeout) = (self.class, self.shared.limits.handshake_timeout);
+        let (class, resolve_timeout) = (self.class, self.shared.dial_timeout(Some(key)));
         let multiaddr = move |address| multiaddress::multiaddr(class, address);
         let ips = to.hosts().iter().map(|host| Some((host.ip()?, host.port()).into()));
         if let Some(addresses) = ips.collect::<Option<Vec<SocketAddr>>>() {
@@ -183,7 +192,8 @@ impl EventLoop {
         let slow = self.attempts.iter().filter_map(|(key, attempt)| {
             let Attempt::Running(running) = attempt else { return None };
             let is_slow = running.dial.is_some() && running.since.elapsed() >= TICK_INTERVAL;
-            is_slow.then(|| (*key, running.addresses.clone()))
+            // On a slow link, further handshakes would delay the first.
+            (is_slow && !self.shared.is_edge_link(*key)).then(|| (*key, running.addresses.clone()))
         });
         for (key, addresses) in slow.collect::<Vec<_>>() {
             self.dial(key, addresses);
@@ -283,11 +293,11 @@ impl EventLoop {
         self.close(self.table.expired_non_members(self.shared.limits.non_member_lifetime));
         self.repeat_slow_dials();
         // Removes old pauses, and attempts that are stuck. Resolving host names and the handshake each take at most
-        // `handshake_timeout`, so an attempt that is much older is stuck.
+        // `dial_timeout`, so an attempt that is much older is stuck.
         let now = Instant::now();
-        let max_time = self.shared.limits.handshake_timeout * 4;
-        self.attempts.retain(|_, attempt| match attempt {
-            Attempt::Running(running) => running.since + max_time > now,
+
+        self.attempts.retain(|key, attempt| match attempt {
+            Attempt::Running(running) => running.since + self.shared.dial_timeout(Some(*key)) * 4 > now,
             Attempt::WaitingToRetry { until, delay } => *until + *delay * 4 > now,
         });
     }

@@ -24,6 +24,7 @@ use tokio::time::{Instant, Sleep};
 use super::table::{HandlerConnection, OpenStreamRequest, OpenStreamResult};
 use crate::error::CallError;
 use crate::inbound::Inbound;
+use crate::link::MAX_BACKLOG_TIME;
 use crate::protocol::{ConnectionClass, Protocol, ProtocolSet};
 use crate::settings::Limits;
 
@@ -67,17 +68,13 @@ impl Handler {
         inbound: Arc<Inbound>,
         limits: &Limits,
     ) -> Self {
-        let idle = limits.idle_timeouts[class as usize];
-        let idle_timer = Box::pin(tokio::time::sleep(idle));
-        Self {
-            class,
-            connection,
-            inbound,
-            handshake: limits.handshake_timeout,
-            idle,
-            idle_timer,
-            is_idle: false,
+        let (mut idle, mut handshake) = (limits.idle_timeouts[class as usize], limits.handshake_timeout);
+        if connection.keeps_open.load(Relaxed) && inbound.shared.is_edge_link(connection.key) {
+            // Keep-alives soon cost more than a new handshake.
+            (idle, handshake) = (limits.idle_timeouts[ConnectionClass::Control as usize], MAX_BACKLOG_TIME);
         }
+        let idle_timer = Box::pin(tokio::time::sleep(idle));
+        Self { class, connection, inbound, handshake, idle, idle_timer, is_idle: false }
     }
 
     fn reset_idle_timer(&mut self) {

@@ -4,23 +4,23 @@
 //! dial each other at the same time end up in one socket where both are the dialler. This transport dials from the
 //! listening address and a free port. It also sets keep-alive options, so that the kernel detects a dead peer.
 
-use std::io::{self, IoSlice};
+use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures::future::{BoxFuture, Ready, ready};
-use futures::io::BufReader;
-use futures::{AsyncRead, AsyncWrite, FutureExt};
+
+use futures::FutureExt;
 use libp2p::Multiaddr;
 use libp2p::core::transport::{DialOpts, ListenerId, Transport, TransportError, TransportEvent};
 use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::time::Sleep;
-use tokio_util::compat::{Compat, TokioAsyncReadCompatExt};
 
+use super::tcp_stream::{Buffered, UnnamedSockets};
 use crate::multiaddress;
 use crate::protocol::ConnectionClass;
 
@@ -43,9 +43,6 @@ const CONGESTION: &[u8] = b"bbr";
 /// Pause after a failed accept, which happens while file descriptors run out.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// Size of a connection's read buffer, in bytes.
-const READ_BUFFER: usize = 64 * 1024;
-
 /// A bound socket. It accepts connections after `listen_on`.
 pub(super) struct Tcp {
     listener: TcpListener,
@@ -53,6 +50,7 @@ pub(super) struct Tcp {
     id: Option<ListenerId>,
     announced: bool,
     retry_timer: Option<Pin<Box<Sleep>>>,
+    pub(super) unnamed: UnnamedSockets,
 }
 
 impl Tcp {
@@ -72,7 +70,14 @@ impl Tcp {
         socket.listen(BACKLOG)?;
         let listener = TcpListener::from_std(socket.into())?;
         let address = listener.local_addr()?;
-        Ok(Self { listener, address, id: None, announced: false, retry_timer: None })
+        Ok(Self {
+            listener,
+            address,
+            id: None,
+            announced: false,
+            retry_timer: None,
+            unnamed: UnnamedSockets::default(),
+        })
     }
 
     pub(super) fn address(&self) -> SocketAddr {
@@ -118,8 +123,8 @@ impl Transport for Tcp {
         let Some(to) = multiaddress::socket_address(&address) else {
             return Err(TransportError::MultiaddrNotSupported(address));
         };
-        let from = self.address.ip();
-        Ok(async move { Ok(buffered(connect(from, to).await?)) }.boxed())
+        let (from, unnamed) = (self.address.ip(), self.unnamed.clone());
+        Ok(async move { Ok(unnamed.add(connect(from, to).await?, to)) }.boxed())
     }
 
     fn poll(
@@ -139,50 +144,11 @@ impl Transport for Tcp {
                     listener_id,
                     local_addr: multiaddress::multiaddr(ConnectionClass::Bulk, self.address),
                     send_back_addr: multiaddress::multiaddr(ConnectionClass::Bulk, from),
-                    upgrade: ready(Ok(buffered(stream))),
+                    upgrade: ready(Ok(self.unnamed.add(stream, from))),
                 },
                 Err(error) => TransportEvent::ListenerError { listener_id, error },
             };
         Poll::Ready(event)
-    }
-}
-
-/// A connection with a large read buffer, because TLS reads only 4 KiB at a time.
-pub(super) type Buffered = BufReader<VectoredStream>;
-
-fn buffered(stream: TcpStream) -> Buffered {
-    BufReader::with_capacity(READ_BUFFER, VectoredStream(stream.compat()))
-}
-
-/// A connection that writes several buffers in one system call. `Compat` does not forward vectored writes, so each TLS
-/// record would need its own call.
-pub(super) struct VectoredStream(Compat<TcpStream>);
-
-impl AsyncRead for VectoredStream {
-    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, into: &mut [u8]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.0).poll_read(cx, into)
-    }
-}
-
-impl AsyncWrite for VectoredStream {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.0).poll_write(cx, bytes)
-    }
-
-    fn poll_write_vectored(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        buffers: &[IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
-        tokio::io::AsyncWrite::poll_write_vectored(Pin::new(self.0.get_mut()), cx, buffers)
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_flush(cx)
-    }
-
-    fn poll_close(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_close(cx)
     }
 }
 

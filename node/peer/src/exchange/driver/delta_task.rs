@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf as _, Bytes, BytesMut};
+use proto::identity::NodeId;
 use tokio::io::AsyncReadExt as _;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
@@ -121,10 +122,10 @@ impl<C: Connect, S: Sink> DeltaTask<C, S> {
             offset: self.offset,
             is_direct,
         };
-        in_time(codec::write_delta_request(&mut stream, &request)).await?;
+        self.in_time(sender.node, codec::write_delta_request(&mut stream, &request)).await?;
         loop {
             let asked = Instant::now();
-            let message = in_time(codec::read_delta_message(&mut stream)).await?;
+            let message = self.in_time(sender.node, codec::read_delta_message(&mut stream)).await?;
             self.wait_left = self.wait_left.saturating_sub(asked.elapsed());
             self.report(FetchEvent::DeltaProgress).await;
             match message {
@@ -142,7 +143,7 @@ impl<C: Connect, S: Sink> DeltaTask<C, S> {
                 }
                 DeltaMessage::Segment { base, length } => {
                     self.wait_for_budget(sender.locality).await?;
-                    let bytes = self.read_segment(&mut stream, length, sender.locality).await?;
+                    let bytes = self.read_segment(&mut stream, length, sender).await?;
                     self.apply(sender, DeltaSegment { base, bytes }).await?;
                 }
             }
@@ -166,14 +167,15 @@ impl<C: Connect, S: Sink> DeltaTask<C, S> {
         &self,
         stream: &mut C::Stream,
         length: usize,
-        locality: PeerLocality,
+        sender: HolderCandidate,
     ) -> Result<Bytes, Interruption> {
+        let locality = sender.locality;
         let _slot = self.manager.bandwidth.acquire_slot(locality).await;
         let mut bytes = Vec::new();
         while bytes.len() < length {
             let start = bytes.len();
             bytes.resize(length.min(start + MIN_PROGRESS as usize), 0);
-            let count = in_time(stream.read_exact(&mut bytes[start..])).await? as u64;
+            let count = self.in_time(sender.node, stream.read_exact(&mut bytes[start..])).await? as u64;
             self.manager.received[locality as usize].add(count);
             self.manager.bandwidth.received[locality as usize].take(count).await;
             self.report(FetchEvent::DeltaProgress).await;
@@ -226,12 +228,27 @@ impl<C: Connect, S: Sink> DeltaTask<C, S> {
         Ok(())
     }
 
+    /// Waits for `transfer` as long as bytes arrive from the sender. They may be those of other streams.
+    async fn in_time<T, E>(
+        &self,
+        sender: NodeId,
+        transfer: impl Future<Output = Result<T, E>>,
+    ) -> Result<T, Interruption> {
+        let mut transfer = std::pin::pin!(transfer);
+        loop {
+            let before = self.manager.connect.link(sender);
+            if let Ok(result) = timeout(SILENCE_TIMEOUT + 3 * before.extra_time, &mut transfer).await {
+                return result.map_err(|_| Interruption::Unavailable);
+            }
+            if self.manager.connect.link(sender).received_bytes < before.received_bytes + MIN_PROGRESS {
+                return Err(Interruption::Unavailable);
+            }
+            self.report(FetchEvent::DeltaProgress).await;
+        }
+    }
+
     async fn report(&self, event: FetchEvent) {
         // Sending fails only if the fetch has ended.
         _ = self.events.send(Ok(event)).await;
     }
-}
-
-async fn in_time<T, E>(transfer: impl Future<Output = Result<T, E>>) -> Result<T, Interruption> {
-    timeout(SILENCE_TIMEOUT, transfer).await.ok().and_then(Result::ok).ok_or(Interruption::Unavailable)
 }

@@ -21,6 +21,7 @@ use super::memory_gauge::MemoryGauge;
 use super::origins::Origins;
 use super::readers::{MAX_WAIT, Readers};
 use super::streams::Streams;
+use super::uplink::Uplink;
 use crate::exchange::bandwidth_limits::BandwidthLimits;
 use crate::exchange::piece_layout::{LEAF_SIZE, LeafSet, PieceLayout};
 use crate::exchange::quarantine::Quarantine;
@@ -33,6 +34,7 @@ pub(super) struct FetchManager<C: Connect, S: Sink> {
     pub(super) node: NodeId,
     pub(super) connect: C,
     pub(super) streams: Streams<C::Stream>,
+    pub(super) uplink: Uplink,
     pub(super) running: Mutex<Running<S>>,
     pub(super) quarantine: Quarantine,
     pub(super) bandwidth: Arc<BandwidthLimits>,
@@ -71,6 +73,8 @@ pub(super) struct FetchState<S> {
     pub(super) layout: PieceLayout,
     /// Whether a client waits for the blob.
     pub(super) is_awaited: AtomicBool,
+    /// See [`Fetch::is_under_way`].
+    pub(super) is_under_way: AtomicBool,
     pub(super) sink: S,
     pub(super) stored: Mutex<LeafSet>,
     /// Notified when a leaf or the piece list was stored.
@@ -86,6 +90,11 @@ pub(super) struct FetchState<S> {
 impl<S: Sink> Fetch<S> {
     pub fn sink(&self) -> &S {
         &self.guard.state.sink
+    }
+
+    /// Whether bytes have arrived from a node that has the blob, perhaps still those of other blobs.
+    pub fn is_under_way(&self) -> bool {
+        self.guard.state.is_under_way.load(Ordering::Relaxed)
     }
 
     /// Waits until the blob is durable in the sink. If the fetch fails, all callers get its error. Cancel safe.
@@ -112,6 +121,7 @@ impl<S: Sink> FetchState<S> {
             blob,
             layout: PieceLayout::of(blob.size),
             is_awaited: AtomicBool::new(is_awaited),
+            is_under_way: AtomicBool::new(false),
             stored: Mutex::new(sink.leaves()),
             sink,
             arrived: watch::channel(()).0,

@@ -11,6 +11,7 @@ use super::error::SinkError;
 use crate::exchange::delta::DeltaPlan;
 use crate::exchange::piece_layout::LeafSet;
 use crate::exchange::session::{DropReason, HolderCandidate, PeerLocality};
+use crate::link::LinkState;
 
 /// Access to the other nodes.
 pub trait Connect: Send + Sync + 'static {
@@ -31,6 +32,16 @@ pub trait Connect: Send + Sync + 'static {
 
     /// Returns how near `node` is.
     fn locality(&self, node: NodeId) -> PeerLocality;
+
+    /// Returns the measurements of the link to `node`.
+    fn link(&self, _node: NodeId) -> LinkState {
+        LinkState::default()
+    }
+
+    /// Whether `node` is behind this node's uplink: a line that such holders share, and that may be slow.
+    fn is_behind_uplink(&self, _node: NodeId) -> bool {
+        false
+    }
 
     /// Decides whether a fetch should try a delta. `is_resumed`: it has leaves already. Must be cancel safe.
     fn plan_delta(&self, blob: &BlobCopy, is_resumed: bool)

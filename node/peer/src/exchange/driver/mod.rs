@@ -16,6 +16,7 @@ mod readers;
 mod request_task;
 mod run;
 mod streams;
+mod uplink;
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
@@ -60,6 +61,7 @@ impl<C: Connect, S: Sink> Fetches<C, S> {
             node,
             connect,
             streams: Streams::default(),
+            uplink: uplink::Uplink::default(),
             running: Mutex::default(),
             quarantine: Quarantine::default(),
             bandwidth,

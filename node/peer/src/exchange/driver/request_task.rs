@@ -36,8 +36,9 @@ const INITIAL_BUFFER_SIZE: usize = LEAF_SIZE as usize;
 pub(super) type RequestEvent = Result<FetchEvent, SinkError>;
 
 /// Slots that a request holds until it ends: one of the holder's slots and, if it transfers content, one of the
-/// locality's slots.
-type RequestSlots<'a> = (Option<OwnedSemaphorePermit>, Option<SemaphorePermit<'a>>);
+/// locality's slots and perhaps one of the uplink.
+type RequestSlots<'a> =
+    (Option<OwnedSemaphorePermit>, Option<SemaphorePermit<'a>>, Option<SemaphorePermit<'a>>);
 
 /// A request to a holder, with everything it needs.
 pub(super) struct RequestTask<C: Connect, S: Sink> {
@@ -82,7 +83,14 @@ impl<C: Connect, S: Sink> RequestTask<C, S> {
     /// the sink stay there.
     pub(super) async fn run(self, part: PieceRequest) {
         let outcome = match self.acquire_slots(&part).await {
-            Ok(_slots) => self.exchange(&part).await,
+            Ok((_holder_slot, _locality_slot, uplink_slot)) => {
+                let started = Instant::now();
+                let outcome = self.exchange(&part).await;
+                if let (Some(slot), Ok(RequestOutcome::Complete)) = (uplink_slot, &outcome) {
+                    self.manager.uplink.release(slot, started.elapsed());
+                }
+                outcome
+            }
             Err(outcome) => Ok(outcome),
         };
         let event = match outcome {
@@ -98,11 +106,15 @@ impl<C: Connect, S: Sink> RequestTask<C, S> {
         self.check_bandwidth()?;
         let bandwidth = &self.manager.bandwidth;
         let slots = async {
+            let is_long = matches!(part, PieceRequest::Leaves(_) | PieceRequest::Whole)
+                && self.state.blob.size >= LEAF_SIZE / 4;
+            let needs_uplink = is_long && self.manager.connect.is_behind_uplink(self.holder);
+            let uplink_slot = if needs_uplink { self.manager.uplink.acquire().await } else { None };
             let max_slots = bandwidth.max_slots_per_node(self.locality);
             let holder_slot = self.manager.streams.acquire_slot(self.holder, max_slots).await;
             match part {
-                PieceRequest::Status => (holder_slot, None),
-                _ => (holder_slot, bandwidth.acquire_slot(self.locality).await),
+                PieceRequest::Status => (holder_slot, None, None),
+                _ => (holder_slot, bandwidth.acquire_slot(self.locality).await, uplink_slot),
             }
         };
         let started = Instant::now();

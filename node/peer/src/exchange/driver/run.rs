@@ -1,6 +1,7 @@
 //! The task of one fetch: passes events to the session and executes its decisions.
 
 use std::collections::HashMap;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -120,7 +121,10 @@ impl<'a, C: Connect, S: Sink> Run<'a, C, S> {
                 () = self.state.readers_moved.notified() => {
                     FetchEvent::ReadersMoved(self.state.readers.lock().needed().clone())
                 }
-                _ = tick.tick() => FetchEvent::Tick,
+                _ = tick.tick() => {
+                    self.measure_links();
+                    FetchEvent::Tick
+                }
             };
             for action in self.session.handle(self.started.elapsed(), event) {
                 match action {
@@ -139,6 +143,14 @@ impl<'a, C: Connect, S: Sink> Run<'a, C, S> {
                 }
             }
         }
+    }
+
+    fn measure_links(&mut self) {
+        let connect = &self.manager.connect;
+        self.session.measure_links(self.started.elapsed(), |node| {
+            (connect.link(node), connect.is_behind_uplink(node))
+        });
+        self.state.is_under_way.store(self.session.is_under_way(), Ordering::Relaxed);
     }
 
     async fn plan_delta(&mut self) {

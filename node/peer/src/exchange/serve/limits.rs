@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::super::bandwidth_limits::Rates;
+use crate::link::MAX_BACKLOG_TIME;
 
 #[derive(Clone, Copy, Debug)]
 pub struct ServeLimits {
@@ -28,8 +29,9 @@ impl Default for ServeLimits {
             max_responses: [16; 3],
             rates: [None; 3],
             slot_timeout: Duration::from_millis(500),
-            idle_timeout: Duration::from_secs(60),
-            write_timeout: Duration::from_secs(30),
+            // Between full nodes, the idle timeout of the stream comes first.
+            idle_timeout: MAX_BACKLOG_TIME,
+            write_timeout: MAX_BACKLOG_TIME,
         }
     }
 }

@@ -30,6 +30,7 @@ const READER_REQUEST_SHARE: usize = 4;
 /// headers contain the same status, so a busy fetch needs few status requests.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 const BUSY_POLL_INTERVAL: Duration = Duration::from_millis(50);
+const MAX_UPLINK_POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// Number of requests for leaves that counts as enough.
 pub(super) const ENOUGH_REQUESTS: usize = 8;
 /// After a pause, the status requests of at most this much time are sent at once.
@@ -56,10 +57,10 @@ impl Session {
     /// Asks the nearest holder, and a second one if the first takes longer than [`HEDGE_DELAY`].
     pub(super) fn request_hedged(&mut self, part: &PieceRequest) {
         let running = self.requests.values().filter(|request| request.part == *part);
-        let started: Vec<_> = running.map(|request| request.started).collect();
-        match started.as_slice() {
+        let due: Vec<_> = running.map(|request| self.hedge_time(request)).collect();
+        match due.as_slice() {
             [] => {}
-            [first] if self.now.saturating_sub(*first) >= HEDGE_DELAY => {}
+            [first] if *first <= self.now => {}
             _ => return,
         }
         let candidates = self.holders.iter().filter(|(_, holder)| {
@@ -84,6 +85,19 @@ impl Session {
         }
     }
 
+    /// Over an uplink, a second response would only slow down the first. So there the holder must be silent.
+    fn hedge_time(&self, request: &FetchRequest) -> Duration {
+        match self
+            .holders
+            .get(&request.holder)
+            .map(|holder| &holder.liveness)
+            .filter(|link| link.is_behind_uplink)
+        {
+            Some(link) => request.progress_at.max(link.heard_at.unwrap_or_default()) + link.extra_time,
+            None => request.started + HEDGE_DELAY,
+        }
+    }
+
     /// Requests the status of holders with incomplete or unknown content: new holders at once, the others in turn.
     pub(super) fn poll(&mut self) {
         let holders_to_poll = self.holders.iter().filter(|(_, holder)| {
@@ -101,6 +115,13 @@ impl Session {
         } else {
             // On a slow link, holders have little news before the next leaf arrives.
             (self.leaf_interval / 2).clamp(POLL_INTERVAL, BUSY_POLL_INTERVAL)
+        };
+        // Status requests must not fill a slow uplink.
+        let leaf_time = self.leaf_interval.max(self.now.saturating_sub(self.leaf_at));
+        let interval = if self.has_uplink() {
+            (leaf_time / 4).clamp(interval, MAX_UPLINK_POLL_INTERVAL)
+        } else {
+            interval
         };
         for (has_leaves, _, node) in holders_to_poll {
             if has_leaves {
@@ -268,7 +289,7 @@ impl Session {
     /// Used when all missing leaves are requested: chooses leaves of a slow request to request them a second time, only
     /// within the region.
     fn pick_again(&self, node: NodeId, holder: &Holder) -> Option<Range<u64>> {
-        if holder.locality == PeerLocality::OtherRegion {
+        if holder.locality == PeerLocality::OtherRegion || holder.liveness.is_behind_uplink {
             return None;
         }
         let rate =

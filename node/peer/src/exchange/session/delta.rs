@@ -54,8 +54,8 @@ impl Session {
     }
 
     fn feed_waiting_reader(&mut self) {
-        let is_idle =
-            self.now.saturating_sub(self.leaf_at) >= MAX_READER_WAIT && self.count_leaf_requests() == 0;
+        let is_idle = self.now.saturating_sub(self.leaf_at) >= MAX_READER_WAIT + 3 * self.extra_time
+            && self.count_leaf_requests() == 0;
         let mut needed = self.readers.values().map(|needed| needed.start);
         let Some(leaf) = needed.find(|leaf| self.map.is_open(*leaf)).filter(|_| is_idle && self.has_list)
         else {

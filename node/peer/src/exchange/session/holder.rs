@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::event::{DropReason, ExpectedContent, HolderCandidate, PeerLocality};
 use super::leaf_map::KnownLeaves;
+use super::link_watch::Liveness;
 use super::measured_rate::MeasuredRate;
 use super::{FIRST_DROP_TIME, FIRST_RETRY_DELAY, MAX_POLL_INTERVAL, MIN_POLL_INTERVAL, SILENCE_TIMEOUT};
 use crate::exchange::codec::{HolderStatus, PieceRequest};
@@ -45,6 +46,7 @@ pub(super) struct Holder {
     /// Number of leaves in the next request. A value above one piece permits more parallel requests.
     request_leaves: u64,
     pub(super) rate: MeasuredRate,
+    pub(super) liveness: Liveness,
     /// Bytes a second of the last complete request, including its wait for a slot. `u64::MAX` before the first.
     pub(super) speed: u64,
     /// Skipped before this time, unless it reports a new status, because it had no suitable leaves.
@@ -99,6 +101,7 @@ impl Holder {
             round_trip: None,
             request_leaves: if is_remote { 1 } else { layout.block_leaves() },
             rate: MeasuredRate::default(),
+            liveness: Liveness::default(),
             speed: u64::MAX,
             nothing_until: Duration::ZERO,
             failures: 0,
@@ -250,7 +253,9 @@ impl Holder {
     /// Drops the holder, for a time or for ever.
     pub(super) fn mark_dropped(&mut self, reason: DropReason, now: Duration) {
         self.times_dropped += 1;
-        let is_hopeless = self.times_dropped >= MAX_FAILURES && !self.has_sent;
+        let is_hopeless = self.times_dropped >= MAX_FAILURES
+            && !self.has_sent
+            && !(self.liveness.is_behind_uplink && self.liveness.heard_at.is_some());
         let for_ever = matches!(reason, DropReason::Wrong | DropReason::Refused) || is_hopeless;
         let back = (!for_ever).then(|| now + FIRST_DROP_TIME * (1 << self.times_dropped.min(MAX_FAILURES)));
         self.state = State::Dropped(back);

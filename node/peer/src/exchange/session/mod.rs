@@ -13,6 +13,8 @@ mod event;
 mod find;
 mod holder;
 mod leaf_map;
+mod link_watch;
+mod liveness;
 mod measured_rate;
 mod ranking;
 mod region;
@@ -41,11 +43,11 @@ pub use event::{DropReason, ExpectedContent, FetchFailure, HolderCandidate, Peer
 pub(super) use event::{FetchAction, FetchEvent, RequestOutcome};
 pub use ranking::meeting_points;
 
-/// A holder that sends less than [`MIN_PROGRESS`] bytes in this time is dropped.
+/// A holder that sends less than [`MIN_PROGRESS`] bytes in this time may be dropped: see [`liveness`].
 pub(super) const SILENCE_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) const MIN_PROGRESS: u64 = 16 * 1024;
 
-/// A fetch that receives nothing for this long fails.
+/// A fetch that receives nothing for this long, and three times the extra time of its links, fails.
 pub(super) const STARVATION_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Time after which a second holder is asked for the same piece list or small blob.
@@ -92,6 +94,8 @@ pub(super) struct Session {
     other_fetchers: BTreeSet<NodeId>,
     /// Time of the last progress.
     progress_at: Duration,
+    /// Largest extra time of the links to the holders.
+    extra_time: Duration,
     /// Time of the last leaf, and the average time between two leaves.
     leaf_at: Duration,
     leaf_interval: Duration,
@@ -139,6 +143,7 @@ impl Session {
             readers: BTreeMap::new(),
             other_fetchers: BTreeSet::new(),
             progress_at: Duration::ZERO,
+            extra_time: Duration::ZERO,
             leaf_at: Duration::ZERO,
             leaf_interval: Duration::ZERO,
             is_impatient: false,
@@ -214,7 +219,7 @@ impl Session {
         if !is_thorough && self.has_list && self.requests.len() >= ENOUGH_REQUESTS && !self.is_small() {
             return self.fill();
         }
-        self.is_impatient |= self.now.saturating_sub(self.progress_at) >= REGION_TIMEOUT;
+        self.is_impatient |= self.now.saturating_sub(self.progress_at) >= REGION_TIMEOUT + self.extra_time;
         self.decide_on_delta();
         if self.is_small() {
             self.request_hedged(&PieceRequest::Whole);
@@ -232,7 +237,7 @@ impl Session {
         self.find();
         if self.is_last_search && !self.is_searching && self.count_active_holders() == 0 {
             self.end(FetchAction::Failed(FetchFailure::NoHolder { last: self.last_drop_reason }));
-        } else if self.now.saturating_sub(self.progress_at) >= STARVATION_TIMEOUT {
+        } else if self.now.saturating_sub(self.progress_at) >= STARVATION_TIMEOUT + 3 * self.extra_time {
             self.end(FetchAction::Failed(FetchFailure::Starved));
         }
     }
@@ -244,9 +249,12 @@ impl Session {
         self.is_over = true;
     }
 
-    /// Whether the blob is requested as a whole.
+    /// Whether the blob is requested as a whole. After an interruption, only the missing leaves are.
     fn is_small(&self) -> bool {
-        self.map.layout.size() < SMALL_BLOB_SIZE && self.delta.is_none()
+        self.map.layout.size() < SMALL_BLOB_SIZE
+            && self.delta.is_none()
+            && (self.map.stored().is_empty()
+                || self.requests.values().any(|request| request.part == PieceRequest::Whole))
     }
 }
 

@@ -1,6 +1,5 @@
 //! The running requests: processes their events and results, and drops holders that fail.
 
-use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -10,7 +9,7 @@ use super::holder::TARGET_REQUEST_TIME;
 use super::leaf_map::KnownLeaves;
 use super::{
     DropReason, FetchAction, FetchRequestId, MAX_NAMED_NODES, MIN_PROGRESS, PeerLocality, RequestOutcome,
-    SILENCE_TIMEOUT, Session,
+    Session,
 };
 use crate::exchange::codec::{HolderStatus, PieceRequest};
 
@@ -32,7 +31,7 @@ pub(super) struct FetchRequest {
     pub(super) progress_at: Duration,
     bytes: u64,
     /// Bytes have arrived and are being stored.
-    is_storing: bool,
+    pub(super) is_storing: bool,
 }
 
 impl Session {
@@ -214,18 +213,7 @@ impl Session {
         true
     }
 
-    /// Drops holders whose requests made no progress for [`SILENCE_TIMEOUT`].
-    pub(super) fn drop_silent_holders(&mut self) {
-        let silent = self.requests.values().filter(|request| {
-            !request.is_storing && self.now.saturating_sub(request.progress_at) >= SILENCE_TIMEOUT
-        });
-        let silent: BTreeSet<_> = silent.map(|request| request.holder).collect();
-        for holder in silent {
-            self.drop_holder(holder, DropReason::Silent);
-        }
-    }
-
-    fn drop_holder(&mut self, node: NodeId, reason: DropReason) {
+    pub(super) fn drop_holder(&mut self, node: NodeId, reason: DropReason) {
         let Some(holder) = self.holders.get_mut(&node).filter(|holder| holder.is_active()) else { return };
         holder.mark_dropped(reason, self.now);
         self.map.update_holder(holder.locality, &holder.known, &KnownLeaves::Nothing);
