@@ -41,6 +41,7 @@ impl std::fmt::Debug for RaftContext {
 pub(super) enum Leader {
     /// This node leads and has a quorum.
     ThisNode,
+    /// At an edge, this can be a node that passes requests on to the leader.
     OtherNode(Member),
     /// No leader that accepts requests is known.
     Unknown,
@@ -70,6 +71,7 @@ impl RaftContext {
             let leads = metrics.state == ServerState::Leader && has_quorum;
             return if leads { Leader::ThisNode } else { Leader::Unknown };
         }
+        let node = self.transport.edge_contact.relay().unwrap_or(node);
         match metrics.membership_config.membership().get_node(&node.get()) {
             Some(basic) => Leader::OtherNode(Member { node, address: basic.addr.clone() }),
             None => Leader::Unknown,
@@ -80,6 +82,13 @@ impl RaftContext {
     /// probably replaced soon.
     pub(super) fn was_led_lately(&self) -> bool {
         self.leader() == Leader::ThisNode || raft::was_led_lately(&self.transport)
+    }
+
+    /// See [`crate::Metadata::extra_time`].
+    pub(super) fn extra_time(&self) -> Duration {
+        let leader = || self.raft.metrics().borrow().current_leader.and_then(NodeId::new);
+        let node = self.transport.edge_contact.source().or_else(leader).filter(|node| *node != self.node);
+        node.map_or(Duration::ZERO, |node| self.transport.extra_time(node))
     }
 
     /// Log time of the applied state. 0: it cannot be read.
@@ -108,7 +117,9 @@ impl RaftContext {
     async fn wait_for_successor(&self, leader: &Member) {
         const LATE_REPLY_TIMEOUT: Duration = Duration::from_millis(200);
         let mut metrics = self.raft.server_metrics();
-        let is_successor = |node: u64| node != leader.node.get();
+        let is_relay = self.transport.edge_contact.relay() == Some(leader.node);
+        let known = metrics.borrow().current_leader.filter(|_| is_relay);
+        let is_successor = |node: u64| node != leader.node.get() && Some(node) != known;
         if metrics.wait_for(|metrics| metrics.current_leader.is_some_and(is_successor)).await.is_err() {
             // Raft has stopped. The timeout of the request ends the wait.
             std::future::pending::<()>().await;
@@ -129,6 +140,9 @@ impl RaftContext {
             reply = request => reply,
             () = self.wait_for_successor(leader) => Err(TransportError::NoReply),
         };
+        if reply.is_err() {
+            self.transport.edge_contact.record_failed_call(leader.node);
+        }
         match reply {
             Ok(bytes) => match message::decode_reply(&bytes) {
                 Some(ReplyKind::NotLeader(_) | ReplyKind::Refused(_)) => Err(LeaderCallError::NotExecuted),

@@ -18,6 +18,7 @@ mod batcher;
 mod changes;
 mod commit;
 mod edge_sync;
+mod edge_traffic;
 mod leader;
 mod log_clock;
 mod low_disk;
@@ -78,6 +79,7 @@ struct Inner {
     counters: Arc<status::Counters>,
     check_results: Arc<parking_lot::Mutex<state_check::CheckResults>>,
     own_report: parking_lot::Mutex<cluster_core::node_report::NodeReport>,
+    edge_traffic: edge_traffic::EdgeTraffic,
     stop: CancellationToken,
     /// Tasks that end when `stop` is cancelled.
     tasks: Mutex<JoinSet<()>>,
@@ -142,7 +144,10 @@ impl Metadata {
                 }
                 Service::Follow => {
                     let sender = &self.inner.raft_handler.edge_log_sender;
-                    sender.handle_request(&self.inner.group.raft, from, request).await
+                    let confirm = async { self.inner.reads.confirm().await.ok() };
+                    sender
+                        .handle_request(&self.inner.group.raft, from, request, confirm, &self.inner.stop)
+                        .await
                 }
                 Service::Metadata => request_handler::handle_request(&self.inner, from, request).await,
             }
@@ -233,9 +238,13 @@ impl Metadata {
         self.inner.group.raft.metrics().borrow().current_leader.and_then(NodeId::new)
     }
 
-    /// Whether this node leads, or has heard from a leader within its lease. Cancel safe.
+    /// Whether this node leads, has heard from a leader within its lease, or follows a node that has. Cancel safe.
     pub fn has_leader(&self) -> BoxFuture<'_, bool> {
-        raft::has_leader(&self.inner.group.raft, self.inner.group.node.get()).boxed()
+        async move {
+            self.followed_node().is_some()
+                || raft::has_leader(&self.inner.group.raft, self.inner.group.node.get()).await
+        }
+        .boxed()
     }
 
     /// Describes the first log entry that this release cannot apply, because a newer release wrote it. This node stops

@@ -219,6 +219,7 @@ fn start_tasks(dir: PathBuf, group: RaftContext, raft_handler: RaftRequestHandle
         counters,
         check_results,
         own_report: Default::default(),
+        edge_traffic: Default::default(),
         stop,
         tasks: Mutex::new(tasks),
         election_tasks: Mutex::new(election_tasks),

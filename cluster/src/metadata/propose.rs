@@ -39,7 +39,11 @@ impl Metadata {
     /// Advances the log time to the present and changes nothing else. Cancel safe.
     pub fn tick(&self) -> BoxFuture<'_, Result<(), ProposeError>> {
         async move {
-            let ticked = self.inner.proposals.propose(None, ProposalSource::ThisNode, PROPOSE_TIMEOUT).await;
+            let ticked = self
+                .inner
+                .proposals
+                .propose(None, ProposalSource::ThisNode, PROPOSE_TIMEOUT + self.extra_time())
+                .await;
             ticked.map(drop)
         }
         .boxed()
@@ -61,7 +65,8 @@ impl Metadata {
 
     async fn propose_within(&self, command: Command, timeout: Duration) -> Result<Response, ProposeError> {
         let source = ProposalSource::ThisNode;
-        let committed = self.inner.proposals.propose(Some(command), source, timeout).await?;
+        let committed =
+            self.inner.proposals.propose(Some(command), source, timeout + self.extra_time()).await?;
         // Every command has a response. Only a tick has none.
         committed.response.ok_or(ProposeError::Unavailable(Unavailable::TimedOut))
     }

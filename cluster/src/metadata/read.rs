@@ -53,7 +53,7 @@ type Reader = oneshot::Sender<ReadIndexResult>;
 
 /// Queue of readers that wait for the next round.
 #[derive(Clone, Debug)]
-pub(super) struct ReadQueue(mpsc::Sender<Reader>);
+pub(super) struct ReadQueue(mpsc::Sender<Reader>, RaftContext);
 
 impl ReadQueue {
     /// Waits until this node has applied all that was acknowledged before the call. Cancel safe.
@@ -65,18 +65,22 @@ impl ReadQueue {
             confirmed.await.map_err(|_| stopping)?
         };
         let timed_out = |_| ReadError::Unavailable(Unavailable::TimedOut);
-        tokio::time::timeout(READ_TIMEOUT, round).await.map_err(timed_out)?
+        let mut round = std::pin::pin!(round);
+        match tokio::time::timeout(READ_TIMEOUT, &mut round).await {
+            Ok(confirmed) => confirmed,
+            Err(_) => tokio::time::timeout(self.1.extra_time(), round).await.map_err(timed_out)?,
+        }
     }
 }
 
 /// Starts the task that runs the rounds until `stop` is cancelled.
 pub(super) fn start(group: RaftContext, tasks: &mut JoinSet<()>, stop: &CancellationToken) -> ReadQueue {
     let (sender, readers) = mpsc::channel(MAX_WAITING_READERS);
-    let stop = stop.clone();
+    let (stop, queue) = (stop.clone(), ReadQueue(sender, group.clone()));
     tasks.spawn(async move {
         let _ = stop.run_until_cancelled(run(group, readers)).await;
     });
-    ReadQueue(sender)
+    queue
 }
 
 async fn run(group: RaftContext, mut readers: mpsc::Receiver<Reader>) {
@@ -91,7 +95,7 @@ async fn run(group: RaftContext, mut readers: mpsc::Receiver<Reader>) {
 }
 
 async fn confirm(group: &RaftContext) -> ReadIndexResult {
-    let deadline = Instant::now() + READ_TIMEOUT;
+    let deadline = Instant::now() + READ_TIMEOUT + group.extra_time();
     loop {
         let confirmed = match group.leader() {
             Leader::ThisNode => confirm_as_leader(group, deadline).await,

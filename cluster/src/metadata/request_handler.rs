@@ -1,8 +1,10 @@
 //! Answers requests of the protocol `metadata` from other nodes. Any bytes get a reply, in bounded time and memory.
 
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use cluster_core::access::edge_may_propose;
+use cluster_core::command::Response;
 use cluster_core::command::{Batch, Command};
 use cluster_core::record::NodeKind;
 use cluster_core::state;
@@ -11,10 +13,13 @@ use proto::identity::NodeId;
 use proto::wire::raft as wire;
 
 use super::leader::Leader;
+use super::leader::LeaderCallError;
 use super::low_disk::has_low_disk;
 use super::message::{self, ReplyKind, RequestKind};
+use super::propose::Committed;
 use super::propose::{MAX_COMMANDS, PROPOSE_TIMEOUT, ProposalSource};
 use super::{Inner, ReadError, Unavailable, node_report, status};
+use crate::raft::transport::Member;
 use crate::storage::Storable as _;
 
 /// Longest wait until this node and the edges that follow it have applied an entry that another node waits for.
@@ -26,7 +31,7 @@ const UNSUPPORTED_COMMAND: &str = "the request has a command that this release d
 pub(super) async fn handle_request(inner: &Inner, from: NodeId, request: &[u8]) -> Vec<u8> {
     let reply = match message::decode_request(request) {
         Ok(RequestKind::Propose(request)) => propose(inner, from, &request).await,
-        Ok(RequestKind::ReadIndex(_)) => read_index(inner).await,
+        Ok(RequestKind::ReadIndex(_)) => read_index(inner, from).await,
         Ok(RequestKind::Status(_)) => Ok(status_reply(inner, from)),
         Ok(RequestKind::CatchUp(request)) => wait_for_catch_up(inner, request.index).await,
         Err(reason) => Err(reason),
@@ -44,7 +49,8 @@ fn not_leader(inner: &Inner) -> ReplyKind {
 
 async fn propose(inner: &Inner, from: NodeId, request: &wire::Propose) -> Result<ReplyKind, &'static str> {
     let is_other_term = request.term != 0 && request.term != inner.group.term();
-    if inner.group.leader() != Leader::ThisNode || is_other_term || inner.stop.is_cancelled() {
+    let (leader, is_edge) = (inner.group.leader(), is_edge(inner, from));
+    if !answers(inner, &leader, is_edge) || is_other_term || inner.stop.is_cancelled() {
         return Ok(not_leader(inner));
     }
     let levels = inner.state.release.levels;
@@ -52,7 +58,7 @@ async fn propose(inner: &Inner, from: NodeId, request: &wire::Propose) -> Result
     if commands.len() > MAX_COMMANDS || commands.is_empty() != request.tick {
         return Err("the request has no commands or too many");
     }
-    if is_edge(inner, from) {
+    if is_edge {
         let level = inner.state.reader().ok().and_then(|view| state::node::level(&view).ok());
         if !commands.iter().all(|command| edge_may_propose(from, level.unwrap_or(u32::MAX), command)) {
             tracing::warn!(node.id = %from, "refused a command that an edge may not propose");
@@ -61,6 +67,14 @@ async fn propose(inner: &Inner, from: NodeId, request: &wire::Propose) -> Result
         // The ids of edges are not kept, so that edges cannot fill this node's memory with them.
         if request.is_repeat {
             return Err("an edge may not repeat a request");
+        }
+        if inner.edge_traffic.absorb(&commands) {
+            let answer =
+                message::result_to_wire(Ok(Committed { index: 0, response: Some(Response::ImageChanged) }));
+            return Ok(ReplyKind::Proposed(wire::Proposed { answers: vec![answer] }));
+        }
+        if let Leader::OtherNode(leader) = leader {
+            return Ok(relay(inner, &leader, request).await);
         }
     } else if !inner.group.accepted_requests.accept(request, tokio::time::Instant::now()) {
         return Err("the request may have been accepted before");
@@ -79,6 +93,26 @@ async fn propose(inner: &Inner, from: NodeId, request: &wire::Propose) -> Result
     Ok(ReplyKind::Proposed(wire::Proposed { answers }))
 }
 
+/// Whether this node takes reads and commands. Every full node does so for edges, which may not reach the leader.
+fn answers(inner: &Inner, leader: &Leader, is_for_edge: bool) -> bool {
+    match leader {
+        Leader::ThisNode => true,
+        Leader::OtherNode(_) => is_for_edge && !is_edge(inner, inner.group.node),
+        Leader::Unknown => false,
+    }
+}
+
+/// Passes the checked commands of an edge on, with their ids and their term.
+async fn relay(inner: &Inner, leader: &Member, request: &wire::Propose) -> ReplyKind {
+    let request = RequestKind::Propose(wire::Propose { id: 0, ..request.clone() });
+    match inner.group.call_leader(leader, request, PROPOSE_TIMEOUT).await {
+        Ok(reply) => reply,
+        Err(LeaderCallError::NotExecuted) => not_leader(inner),
+        // Without answers, the outcome is unknown.
+        Err(LeaderCallError::NoReply) => ReplyKind::Proposed(wire::Proposed::default()),
+    }
+}
+
 /// Whether `node` may only propose commands about itself: an edge, or a removed node, which has no record. `false` if
 /// the state cannot be read, since nothing can be committed then.
 fn is_edge(inner: &Inner, node: NodeId) -> bool {
@@ -91,13 +125,18 @@ fn is_edge(inner: &Inner, node: NodeId) -> bool {
     }
 }
 
-async fn read_index(inner: &Inner) -> Result<ReplyKind, &'static str> {
-    if inner.group.leader() != Leader::ThisNode {
+async fn read_index(inner: &Inner, from: NodeId) -> Result<ReplyKind, &'static str> {
+    let (leader, is_for_edge) = (inner.group.leader(), inner.members.borrow().edges.contains(&from));
+    if !answers(inner, &leader, is_for_edge) {
         return Ok(not_leader(inner));
     }
     match inner.reads.confirm().await {
         Ok(index) => {
-            let is_full = has_low_disk(&inner.group);
+            let is_full = if leader == Leader::ThisNode {
+                has_low_disk(&inner.group)
+            } else {
+                inner.group.is_leader_disk_low.load(Ordering::Relaxed)
+            };
             let entry = inner.log.log_id(index).map(|log_id| log_id.to_wire());
             Ok(ReplyKind::ReadIndex(wire::ReadIndexReply { index, is_full, entry }))
         }

@@ -15,8 +15,8 @@ pub(super) const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(100);
 /// A node that has heard from a leader within this time votes for no other node. Six heartbeats, since a busy machine
 /// or a slow disk may delay some. Not more, since a new leader must be elected well within 2 s.
 pub(super) const LEADER_LEASE: Duration = Duration::from_millis(600);
-/// Time between two heartbeats to learners, if there is nothing new. Also the longest time that an edge's request for
-/// new entries stays open.
+/// Time between two heartbeats to learners, if there is nothing new. Also the time for which a request for
+/// new entries stays open, unless the edge asks for another.
 pub(super) const LEARNER_HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 /// Lease of a leader for learners: [`LEARNER_HEARTBEAT_INTERVAL`], [`REQUEST_TIMEOUT`] and a margin. Not longer, since
 /// a new voter uses it until it learns of its vote, and would delay an election.

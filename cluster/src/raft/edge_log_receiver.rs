@@ -7,6 +7,7 @@ use openraft::LogId;
 use openraft::raft::AppendEntriesResponse;
 use prost::Message as _;
 use proto::wire::raft as wire;
+use tokio::time::Instant;
 use wire::follow_reply::Kind;
 
 use super::config::Raft;
@@ -31,14 +32,36 @@ pub enum FetchEntriesError {
 }
 
 impl RaftRequestHandler {
-    /// Waits until `source` has entries that this node lacks, and applies them.
+    /// Waits up to `wait` until `source` has entries that this node lacks, and applies them.
     pub(crate) async fn fetch_entries(
         &self,
         raft: &Raft,
         transport: &TransportHandle,
         source: &Member,
+        wait: Duration,
         timeout: Duration,
     ) -> Result<(), FetchEntriesError> {
+        let contact = &transport.edge_contact;
+        // A new source must answer at once. So must one whose replies follow each other too quickly for a confirmation.
+        let is_settled = contact.source() == Some(source.node)
+            && contact
+                .confirmed_at()
+                .is_some_and(|at| at.elapsed() < wait / 2 + transport.extra_time(source.node));
+        let wait = if is_settled { wait } else { Duration::ZERO };
+        self.request_entries(raft, transport, source, wait, timeout)
+            .await
+            .inspect_err(|_| contact.record_loss())
+    }
+
+    async fn request_entries(
+        &self,
+        raft: &Raft,
+        transport: &TransportHandle,
+        source: &Member,
+        wait: Duration,
+        timeout: Duration,
+    ) -> Result<(), FetchEntriesError> {
+        let sent_at = Instant::now();
         let after = *self.state.apply_notifier.applied().borrow();
         let (snapshot_id, received) = self.incoming.progress();
         let request = wire::FollowRequest {
@@ -46,6 +69,7 @@ impl RaftRequestHandler {
             after: after.as_ref().map(Storable::to_wire),
             snapshot_id,
             received,
+            wait_ms: u32::try_from(wait.as_millis()).ok(),
         };
         let reply = transport.call(source, Service::Follow, request.encode_to_vec(), timeout).await?;
         let reply =
@@ -61,7 +85,13 @@ impl RaftRequestHandler {
                 let reply = self.incoming.receive_chunk(raft, &self.state, chunk, data).await;
                 reply.map(drop).map_err(FetchEntriesError::NotApplied)
             }
-        }
+        }?;
+        let confirmation =
+            reply.confirmation.filter(|confirmed| Some(confirmed.index) <= self.state.applied_index());
+        let confirmed_at = confirmation
+            .map(|confirmed| Instant::now().min(sent_at + Duration::from_millis(confirmed.after_ms.into())));
+        transport.edge_contact.record_reply(source.node, reply.relays, confirmed_at);
+        Ok(())
     }
 
     async fn apply_entries(

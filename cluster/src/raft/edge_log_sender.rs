@@ -21,9 +21,9 @@ use proto::identity::NodeId;
 use proto::wire::raft as wire;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 use wire::follow_reply::Kind;
 
-use super::check_quorum::QuorumCheck;
 use super::config::{LEARNER_HEARTBEAT_INTERVAL, Raft};
 use super::edge_progress::EdgeProgress;
 use super::transport::TransportHandle;
@@ -44,7 +44,9 @@ const MAX_REPLY_BYTES: u64 = 256 << 10;
 /// Maximum number of filtered snapshots that are created in parallel.
 const MAX_CONCURRENT_SNAPSHOTS: usize = 4;
 /// Idle time after which a transfer starts again from the beginning.
-const TRANSFER_TTL: Duration = Duration::from_secs(60);
+const TRANSFER_TTL: Duration = Duration::from_secs(300);
+/// Longest wait for new entries, whatever the edge asks for.
+const MAX_WAIT: Duration = Duration::from_secs(30);
 
 const NO_LEADER: &str = "this node knows no leader";
 const UNREADABLE: &str = "the log or the state of this node cannot be read";
@@ -53,7 +55,7 @@ const UNREADABLE: &str = "the log or the state of this node cannot be read";
 #[derive(Clone, Debug)]
 pub(crate) struct EdgeLogSender {
     node: u64,
-    quorum_check: QuorumCheck,
+    transport: TransportHandle,
     log: LogStore,
     state: StateStore,
     /// Each waiting request holds one clone, so that the requests can be counted.
@@ -78,7 +80,7 @@ impl EdgeLogSender {
     pub(crate) fn new(node: u64, transport: &TransportHandle, log: LogStore, state: StateStore) -> Self {
         Self {
             node,
-            quorum_check: transport.quorum_check.clone(),
+            transport: transport.clone(),
             log,
             state,
             waiting_requests: Arc::default(),
@@ -89,15 +91,30 @@ impl EdgeLogSender {
         }
     }
 
-    /// Returns the reply to a request of an edge. Waits for new entries for about [`LEARNER_HEARTBEAT_INTERVAL`] at
-    /// most. Cancel safe.
-    pub(crate) async fn handle_request(&self, raft: &Raft, edge: NodeId, request: &[u8]) -> Vec<u8> {
-        let reply = self.reply(raft, edge, request).await;
-        let refused = |reason: &str| Kind::Refused(wire::Refused { reason: reason.to_owned() });
-        wire::FollowReply { kind: Some(reply.unwrap_or_else(refused)) }.encode_to_vec()
+    /// Returns the reply to a request of an edge. Waits for new entries as long as the edge asks, or until `stop`.
+    /// `confirm` returns a read index. Cancel safe.
+    pub(crate) async fn handle_request(
+        &self,
+        raft: &Raft,
+        edge: NodeId,
+        request: &[u8],
+        confirm: impl Future<Output = Option<u64>>,
+        stop: &CancellationToken,
+    ) -> Vec<u8> {
+        let reply = stop.run_until_cancelled(self.reply(raft, edge, request, confirm)).await;
+        let refused = |reason: &str| (Kind::Refused(wire::Refused { reason: reason.to_owned() }), None);
+        let (kind, confirmation) = reply.unwrap_or(Err("this node is stopping")).unwrap_or_else(refused);
+        wire::FollowReply { kind: Some(kind), confirmation, relays: true }.encode_to_vec()
     }
 
-    async fn reply(&self, raft: &Raft, edge: NodeId, request: &[u8]) -> Result<Kind, &'static str> {
+    async fn reply(
+        &self,
+        raft: &Raft,
+        edge: NodeId,
+        request: &[u8],
+        confirm: impl Future<Output = Option<u64>>,
+    ) -> Result<(Kind, Option<wire::Confirmation>), &'static str> {
+        let arrived = Instant::now();
         let request = wire::FollowRequest::decode(request).map_err(|_| "the request cannot be decoded")?;
         if request.version != message::VERSION {
             return Err("the request has a version that this release does not know");
@@ -108,7 +125,20 @@ impl EdgeLogSender {
         }
         // The connection of a removed node may last a little longer than its record.
         let record = self.state.node(edge).ok_or("the sender is not a node of this cluster")?;
-        self.next_entries(raft, edge, record, request).await
+        let after = message::optional_log_id(request.after).ok_or("the request is invalid")?;
+        let wait = request
+            .wait_ms
+            .map_or(LEARNER_HEARTBEAT_INTERVAL, |ms| Duration::from_millis(ms.into()).min(MAX_WAIT));
+        let waiting =
+            self.edge_progress.record(edge, self.usable_base(after)?.map_or(0, |after| after.index), wait);
+        self.wait_for_entries(after, arrived + wait).await;
+        drop(waiting);
+        let (waited, mut confirmation) = (arrived.elapsed(), None);
+        if request.wait_ms.is_some() && waited >= wait.min(LEARNER_HEARTBEAT_INTERVAL) {
+            let after_ms = u32::try_from(waited.as_millis()).unwrap_or(0);
+            confirmation = Some(wire::Confirmation { index: confirm.await.ok_or(NO_LEADER)?, after_ms });
+        }
+        Ok((self.next_entries(raft, edge, record, request).await?, confirmation))
     }
 
     /// Returns the entries after those that the edge has, or a part of a snapshot.
@@ -120,15 +150,14 @@ impl EdgeLogSender {
         request: wire::FollowRequest,
     ) -> Result<Kind, &'static str> {
         let after = message::optional_log_id(request.after).ok_or("the request is invalid")?;
-        self.edge_progress.record(edge, self.usable_base(after)?.map_or(0, |after| after.index));
-        let applied = self.wait_for_entries(after).await;
+        let applied = *self.state.apply_notifier.applied().borrow();
         // A reply makes the edge believe that there is a leader.
         let vote = raft.server_metrics().borrow().vote;
         // Raft does not respond while the disk hangs.
         let has_leader =
             tokio::time::timeout(LEARNER_HEARTBEAT_INTERVAL, election::has_leader(raft, self.node)).await;
         if !vote.committed
-            || self.quorum_check.is_silent()
+            || self.transport.quorum_check.is_silent()
             || self.state.divergence.get().is_some()
             || has_leader != Ok(true)
         {
@@ -175,19 +204,27 @@ impl EdgeLogSender {
         }
     }
 
-    /// Waits for an entry later than `after`, for at most [`LEARNER_HEARTBEAT_INTERVAL`]. Returns the last entry that
-    /// this node has applied.
-    async fn wait_for_entries(&self, after: Option<LogId<u64>>) -> Option<LogId<u64>> {
-        let mut applied = self.state.apply_notifier.applied();
-        if *applied.borrow() <= after {
-            let waiting = Arc::clone(&self.waiting_requests);
-            let is_new = applied.wait_for(|applied| *applied > after);
-            if tokio::time::timeout(LEARNER_HEARTBEAT_INTERVAL, is_new).await.is_ok() {
+    /// Waits for an entry later than `after`. Ends early if this node loses its leader, so that the edge tries another.
+    async fn wait_for_entries(&self, after: Option<LogId<u64>>, deadline: Instant) {
+        let (mut applied, waiting) =
+            (self.state.apply_notifier.applied(), Arc::clone(&self.waiting_requests));
+        while *applied.borrow() <= after && Instant::now() < deadline {
+            let check_at = deadline.min(Instant::now() + LEARNER_HEARTBEAT_INTERVAL);
+            if tokio::time::timeout_at(check_at, applied.wait_for(|applied| *applied > after)).await.is_ok() {
                 let requests = u32::try_from(Arc::strong_count(&waiting)).unwrap_or(u32::MAX);
-                tokio::time::sleep(REPLY_DELAY_PER_EDGE.saturating_mul(requests).min(MAX_REPLY_DELAY)).await;
+                return tokio::time::sleep(
+                    REPLY_DELAY_PER_EDGE.saturating_mul(requests).min(MAX_REPLY_DELAY),
+                )
+                .await;
+            }
+            let is_stuck = self.state.space().is_exhausted() || self.state.divergence.get().is_some();
+            if is_stuck
+                || self.transport.quorum_check.is_silent()
+                || election::is_leader_silent(&self.transport)
+            {
+                return;
             }
         }
-        *applied.borrow()
     }
 
     /// Returns the next chunk for an edge that may access only some repositories. The chunks have its part of the

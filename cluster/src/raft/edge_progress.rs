@@ -11,27 +11,44 @@ use proto::identity::NodeId;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
-use super::config::LEARNER_HEARTBEAT_INTERVAL;
-
-/// An edge that sends no request for this long follows another node or is cut off. An edge sends the next request once
-/// it has applied the last reply. A reply takes up to [`LEARNER_HEARTBEAT_INTERVAL`] without new entries, and seconds
-/// over a slow link.
-const EDGE_TIMEOUT: Duration = LEARNER_HEARTBEAT_INTERVAL.saturating_mul(10);
+/// An edge that sends no request for this long after a reply follows another node or is cut off. It sends the next
+/// request once it has applied the reply, which takes seconds over a slow link.
+const EDGE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Last applied entry of each edge that follows this node. Clones share it.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct EdgeProgress(Arc<watch::Sender<Positions>>);
 
-/// Index of the last applied entry by edge, with the time of the edge's report.
+/// Index of the last applied entry by edge, with the time of the reply: in the future while the request waits.
 type Positions = BTreeMap<NodeId, (u64, Instant)>;
 
+/// A request that waits for entries, until this is dropped.
+pub(super) struct WaitingRequest<'a> {
+    progress: &'a EdgeProgress,
+    edge: NodeId,
+    until: Instant,
+}
+
+impl Drop for WaitingRequest<'_> {
+    fn drop(&mut self) {
+        self.progress.0.send_if_modified(|positions| {
+            if let Some((_, time)) = positions.get_mut(&self.edge).filter(|(_, time)| *time == self.until) {
+                *time = Instant::now();
+            }
+            false
+        });
+    }
+}
+
 impl EdgeProgress {
-    pub(super) fn record(&self, edge: NodeId, applied: u64) {
+    pub(super) fn record(&self, edge: NodeId, applied: u64, wait: Duration) -> WaitingRequest<'_> {
+        let until = Instant::now() + wait;
         self.0.send_modify(|positions| {
-            if positions.insert(edge, (applied, Instant::now())).is_none() {
+            if positions.insert(edge, (applied, until)).is_none() {
                 positions.retain(|_, (_, time)| time.elapsed() < EDGE_TIMEOUT);
             }
         });
+        WaitingRequest { progress: self, edge, until }
     }
 
     /// Edges that follow this node now, each with the index of the last entry that it has applied.
@@ -64,11 +81,11 @@ mod tests {
         let progress = EdgeProgress::default();
         let late = async |index| progress.late_edges(index, Duration::from_secs(1)).await;
         assert_eq!(late(9).await, []);
-        progress.record(edge(1), 9);
-        progress.record(edge(2), 8);
-        progress.record(edge(3), 0);
+        progress.record(edge(1), 9, EDGE_TIMEOUT);
+        progress.record(edge(2), 8, EDGE_TIMEOUT);
+        progress.record(edge(3), 0, EDGE_TIMEOUT);
         assert_eq!((late(8).await, late(9).await), (vec![], vec![edge(2)]));
-        let (late_edges, ()) = tokio::join!(late(9), async { progress.record(edge(2), 9) });
+        let (late_edges, _) = tokio::join!(late(9), async { progress.record(edge(2), 9, EDGE_TIMEOUT) });
         assert_eq!((late_edges, progress.positions().len()), (vec![], 3));
         tokio::time::advance(EDGE_TIMEOUT).await;
         assert_eq!(

@@ -268,13 +268,17 @@ pub(crate) async fn has_leader(raft: &Raft, node: u64) -> bool {
 pub(crate) fn was_led_lately(transport: &TransportHandle) -> bool {
     /// Five times as long as most elections take.
     const RECENT: Duration = Duration::from_secs(5);
-    transport.quorum_check.last_leader_contact().is_some_and(|time| time.elapsed() <= RECENT)
+    last_leader_contact(transport).is_some_and(|time| time.elapsed() <= RECENT)
 }
 
 /// Whether the node that Raft names as the leader has been silent for longer than the longest lease. A node that led
 /// until a moment ago has recorded no contact yet. Does not wait for Raft's task.
 pub(crate) fn is_leader_silent(transport: &TransportHandle) -> bool {
-    transport.quorum_check.last_leader_contact().is_some_and(|time| time.elapsed() > LEARNER_LEASE)
+    last_leader_contact(transport).is_some_and(|time| time.elapsed() > LEARNER_LEASE)
+}
+
+fn last_leader_contact(transport: &TransportHandle) -> Option<Instant> {
+    transport.quorum_check.last_leader_contact().max(transport.edge_contact.followed_at())
 }
 
 /// Lets this node grant `ballot` during the lease of the current leader, which asked for this election.

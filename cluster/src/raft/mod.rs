@@ -12,6 +12,7 @@
 mod call;
 mod check_quorum;
 mod config;
+mod edge_contact;
 mod edge_log_receiver;
 mod edge_log_sender;
 mod edge_progress;

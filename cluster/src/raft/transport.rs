@@ -14,6 +14,7 @@ use proto::identity::NodeId;
 use tokio::time::Instant;
 
 use super::check_quorum::QuorumCheck;
+use super::edge_contact::EdgeContact;
 use super::peer_clocks::PeerClocks;
 use super::rollback::RollbackGuard;
 
@@ -41,7 +42,7 @@ pub enum Service {
     Raft,
     /// Proposals, read indices and status.
     Metadata,
-    /// Requests of edges for new entries. A reply may take a second on purpose.
+    /// Requests of edges for new entries. A reply may take many seconds on purpose.
     Follow,
 }
 
@@ -67,6 +68,11 @@ pub trait Transport: Clone + Send + Sync + 'static {
         request: Vec<u8>,
         timeout: Duration,
     ) -> impl Future<Output = Result<Vec<u8>, TransportError>> + Send;
+
+    /// Returns the time that the link to this node needs beyond that of a data centre. `call` adds it to its timeout.
+    fn extra_time(&self, _to: NodeId) -> Duration {
+        Duration::ZERO
+    }
 }
 
 /// Transport for a group of one. It reaches no other node.
@@ -84,6 +90,7 @@ type Reply<'a> = BoxFuture<'a, Result<Vec<u8>, TransportError>>;
 pub(crate) trait DynTransport: Send + Sync {
     fn call<'a>(&'a self, to: &'a Member, service: Service, request: Vec<u8>, timeout: Duration)
     -> Reply<'a>;
+    fn extra_time(&self, to: NodeId) -> Duration;
 }
 
 impl<T: Transport> DynTransport for T {
@@ -96,6 +103,10 @@ impl<T: Transport> DynTransport for T {
     ) -> Reply<'a> {
         Box::pin(Transport::call(self, to, service, request, timeout))
     }
+
+    fn extra_time(&self, to: NodeId) -> Duration {
+        Transport::extra_time(self, to)
+    }
 }
 
 /// Handle to any [`Transport`]. Also records which nodes reply.
@@ -104,6 +115,7 @@ pub(crate) struct TransportHandle {
     transport: Arc<dyn DynTransport>,
     pub(super) quorum_check: QuorumCheck,
     pub(crate) clocks: PeerClocks,
+    pub(crate) edge_contact: EdgeContact,
     pub(super) rollback_guard: Arc<RollbackGuard>,
 }
 
@@ -113,8 +125,13 @@ impl TransportHandle {
             transport,
             quorum_check: QuorumCheck::default(),
             clocks: PeerClocks::default(),
+            edge_contact: EdgeContact::default(),
             rollback_guard,
         }
+    }
+
+    pub(crate) fn extra_time(&self, to: NodeId) -> Duration {
+        self.transport.extra_time(to)
     }
 
     /// Like [`Transport::call`], but enforces the timeout for every implementation.
@@ -126,7 +143,9 @@ impl TransportHandle {
         timeout: Duration,
     ) -> Result<Vec<u8>, TransportError> {
         let call = self.transport.call(to, service, request, timeout);
-        let reply = tokio::time::timeout(timeout, call).await.unwrap_or(Err(TransportError::NoReply))?;
+        let reply = tokio::time::timeout(timeout + self.extra_time(to.node), call)
+            .await
+            .unwrap_or(Err(TransportError::NoReply))?;
         self.quorum_check.record_reply(to.node.get(), Instant::now());
         Ok(reply)
     }

@@ -25,7 +25,7 @@ const DELETED_PREFIX: &[u8] = b"\0gone";
 /// Maximum memory for the keys that changed last, in bytes. Enough for some thousand pushes.
 const MAX_BYTES: usize = 8 << 20;
 /// As [`MAX_BYTES`], until an edge requests changes from this node. Most nodes never get such a request. An edge that
-/// follows this node sends a request about every second.
+/// follows this node requests each change at once.
 const MAX_BYTES_UNUSED: usize = 2 << 20;
 /// Memory for a key beside its own bytes.
 const KEY_OVERHEAD_BYTES: usize = 48;

@@ -93,7 +93,7 @@ fn actual_and_expected(
 
 async fn follow(cluster: &Cluster, source: u64) -> Result<(), FetchEntriesError> {
     let member = Member { node: node(source), address: format!("node-{source}") };
-    cluster.nodes[&EDGE].fetch_entries(&member, FOLLOW_TIMEOUT).await
+    cluster.nodes[&EDGE].fetch_entries(&member, Duration::from_secs(1), FOLLOW_TIMEOUT).await
 }
 
 async fn catch_up(cluster: &Cluster, source: u64) {
@@ -128,7 +128,7 @@ async fn an_edge_has_its_part_and_nothing_else_whoever_it_follows() {
 
     let full_bytes = cluster.net.reply_bytes(EDGE);
     let edge = Member { node: node(EDGE), address: String::new() };
-    let refused = cluster.nodes[&2].fetch_entries(&edge, FOLLOW_TIMEOUT).await;
+    let refused = cluster.nodes[&2].fetch_entries(&edge, Duration::from_secs(1), FOLLOW_TIMEOUT).await;
     assert!(matches!(refused, Err(FetchEntriesError::Refused(_))), "{refused:?}");
 
     // Any full node can send the changes, even after a restart of the edge.

@@ -45,7 +45,6 @@ mod unmatched;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use cluster::{Metadata, PeerStatus, StateReader};
 use cluster_core::access::AccessSettings;
@@ -165,11 +164,10 @@ impl Control {
     /// Whether this node has no contact to a majority of the voters, so that its metadata may be old.
     #[boxed]
     pub async fn is_cut_off(&self) -> bool {
-        const MAX_EDGE_AGE: Duration = Duration::from_secs(10);
         // A leader that has lost the others stays leader. Only a failed read shows it.
         let can_read = !self.node.lacks_quorum.load(Ordering::Relaxed);
         match &self.registry.edge {
-            Some(edge) => edge.age() > MAX_EDGE_AGE,
+            Some(edge) => edge.is_cut_off(),
             None => !(can_read && self.metadata.has_leader().await),
         }
     }

@@ -188,6 +188,7 @@ impl MembershipSetup<'_> {
         let caught_up = tokio::time::timeout(CATCH_UP_TIMEOUT, state).await;
         let cluster =
             caught_up.context("this node did not catch up with the cluster in time; start it again")??;
+        address_writer.publish_members(self.metadata);
         if cluster.cluster_id != pending.token.cluster_id {
             bail!("the nodes in the join token belong to another cluster");
         }

@@ -120,7 +120,8 @@ async fn serve(config: Config, on_built: impl FnOnce(&node::Node, &CancellationT
     let start = if join_token.is_some() { Start::Join } else { Start::Bootstrap };
     let transport = PeerTransport { peers: peers.clone(), address_book: address_book.clone() };
     let metadata = open_metadata(&data, key.node(), &own_address, transport, start).await?;
-    let edge_sync = EdgeSync::new(&metadata, &address_book, (&config.region, &config.zone));
+    let location = (&config.region, &config.zone);
+    let edge_sync = EdgeSync::new(&metadata, &address_book, location, config.edge.limits.follow_wait());
     let setup = MembershipSetup {
         config: &config,
         data: &data,

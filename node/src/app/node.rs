@@ -234,7 +234,7 @@ impl Node {
         runner.start(ProblemCheck(problems));
         runner.start(ReadinessCheck::new(readiness.clone()));
         runner.start(NetworkProbe::new(registry.clone(), holders.clone()));
-        runner.start(ClusterClockUpdater::new(metadata.clone(), cluster_clock.clone()));
+        runner.start(ClusterClockUpdater::new(metadata.clone(), cluster_clock.clone(), edge.clone()));
         runner.start(NodeReporter::new(registry.clone(), readiness, cluster_clock, certificate.clone()));
         runner.start(NameReporter { metadata: metadata.clone(), node, name: config.name.clone() });
         runner.start(PullReporter::new(registry.clone(), config.data_dir.join("pulls.txt")));

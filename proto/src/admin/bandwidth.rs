@@ -20,6 +20,9 @@ pub struct BandwidthStatus {
     pub budget: Option<BandwidthBudget>,
     /// Absent: the release of the node has no deltas.
     pub deltas: Option<DeltaStatus>,
+    /// Rates and budgets that do not cover the traffic with the cluster, each with the remedy.
+    #[serde(default)]
+    pub warnings: Vec<String>,
 }
 
 /// When the responding node uses deltas, and what they have saved since its start.

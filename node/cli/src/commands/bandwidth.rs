@@ -57,6 +57,7 @@ fn table(status: &BandwidthStatus) -> String {
             ("sent", saved(savings.sent)),
         ]);
     }
+    rows.extend(status.warnings.iter().map(|warning| ("WARNING", warning.clone())));
     pairs(rows)
 }
 
@@ -81,7 +82,14 @@ mod tests {
         savings.received.add(3, 90);
         let (budget, deltas) =
             (Some(budget), Some(DeltaStatus { mode: DeltaMode::Auto, links: Vec::new(), savings }));
-        let shown = table(&BandwidthStatus { zone_rate, region_rate, wide_area_rate, budget, deltas });
+        let shown = table(&BandwidthStatus {
+            zone_rate,
+            region_rate,
+            wide_area_rate,
+            budget,
+            deltas,
+            warnings: Vec::new(),
+        });
         for line in [
             "left            2 B",
             "allowed now     only transfers for waiting clients and running pushes",

@@ -84,11 +84,11 @@ fn edge_names(control: &Control, node: NodeId) -> Result<TlsNames> {
     Ok(edge.tls_names)
 }
 
-/// Asks full nodes for a certificate for this edge, the leader first.
+/// Asks full nodes for a certificate for this edge, its gateway first.
 async fn request(control: &Control, key: &KeyPair) -> Result<String> {
     let copies = &control.registry.copies;
     let voters = control.metadata.members().borrow().voters.clone();
-    let leader = control.metadata.leader();
+    let leader = control.metadata.gateway();
     let nodes = leader.into_iter().chain(voters.into_iter().filter(|voter| Some(*voter) != leader));
     let message = CertificateRequest { public_key: key.subject_public_key_info() }.encode_to_vec();
     for address in nodes.filter_map(|node| copies.address_book.address(node)).take(MAX_ASKED_NODES) {

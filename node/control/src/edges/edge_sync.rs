@@ -15,24 +15,31 @@ use node_core::adapters::address_book::AddressBook;
 
 /// Time limit for a response, which may be a large manifest over a slow connection. A dead connection ends the request
 /// earlier.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(300);
 /// Delay after no node has responded.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
-/// Time after which nearer nodes are tried again.
-const MAX_TIME_AT_SOURCE: Duration = Duration::from_secs(300);
+/// Time after which nearer nodes are tried again. One that is still down delays new entries by some seconds.
+const MAX_TIME_AT_SOURCE: Duration = Duration::from_secs(3600);
 
 #[derive(Clone)]
 pub struct EdgeSync {
     metadata: Metadata,
     address_book: AddressBook,
     location: (Region, Zone),
+    /// Time for which a request waits for new entries.
+    wait: Duration,
 }
 
 impl EdgeSync {
     /// Creates the job. `location` is the region and zone of this node.
-    pub fn new(metadata: &Metadata, address_book: &AddressBook, location: (&Region, &Zone)) -> Self {
+    pub fn new(
+        metadata: &Metadata,
+        address_book: &AddressBook,
+        location: (&Region, &Zone),
+        wait: Duration,
+    ) -> Self {
         let location = (location.0.clone(), location.1.clone());
-        Self { metadata: metadata.clone(), address_book: address_book.clone(), location }
+        Self { metadata: metadata.clone(), address_book: address_book.clone(), location, wait }
     }
 
     /// Runs until `stop`. Only for an edge.
@@ -71,7 +78,7 @@ impl EdgeSync {
         while started.elapsed() < MAX_TIME_AT_SOURCE {
             let address = self.address_book.address(source).map(|address| address.to_string());
             let member = Member { node: source, address: address.unwrap_or_default() };
-            self.metadata.fetch_entries(&member, REQUEST_TIMEOUT).await?;
+            self.metadata.fetch_entries(&member, self.wait, REQUEST_TIMEOUT).await?;
             *pause = RETRY_DELAY;
         }
         Ok(())

@@ -19,6 +19,8 @@ use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
 use node_core::telemetry::log::error_chain;
 
 const REPORT_INTERVAL: Duration = Duration::from_secs(60);
+/// Shortest time between two records of the traffic of edges. Each record travels to all edges.
+const EDGE_TRAFFIC_INTERVAL: Duration = Duration::from_secs(600);
 /// A power cut loses the pulls of this time.
 const SAVE_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -96,6 +98,7 @@ pub struct TrafficReporter {
     server: Arc<BlobServer>,
     /// Bytes of `server` that the meter has already.
     counted: Traffic,
+    edges_recorded: Option<Instant>,
 }
 
 impl PeriodicTask for TrafficReporter {
@@ -116,16 +119,23 @@ impl PeriodicTask for TrafficReporter {
 
     #[boxed]
     async fn on_stop(&mut self) {
+        self.edges_recorded = None;
         self.report().await;
     }
 }
 
 impl TrafficReporter {
     pub fn new(registry: Registry, server: Arc<BlobServer>) -> Self {
-        Self { registry, server, counted: Traffic::default() }
+        Self { registry, server, counted: Traffic::default(), edges_recorded: None }
     }
 
     async fn report(&mut self) {
+        if self.edges_recorded.is_none_or(|at| at.elapsed() >= EDGE_TRAFFIC_INTERVAL) {
+            for (repository, traffic) in self.registry.metadata.take_edge_traffic() {
+                self.registry.meter.record(repository.as_ref(), traffic);
+                self.edges_recorded = Some(Instant::now());
+            }
+        }
         let sent = self.sent_to_nodes();
         let new_traffic = Traffic {
             near_bytes: sent.near_bytes - self.counted.near_bytes,

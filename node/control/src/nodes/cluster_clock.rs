@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use cluster::{Metadata, ReadError};
 use macros::boxed;
+use node_core::authority::edge::Edge;
 use node_core::cluster_clock::ClusterClock;
 use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
 
@@ -16,6 +17,7 @@ const MAX_DIFFERENCE_SECONDS: u64 = 20;
 pub struct ClusterClockUpdater {
     metadata: Metadata,
     clock: Arc<ClusterClock>,
+    edge: Option<Edge>,
     /// Log time at the last update.
     last_ms: u64,
     is_wrong: bool,
@@ -26,7 +28,11 @@ impl PeriodicTask for ClusterClockUpdater {
     const RUNS_ON: RunsOn = RunsOn::EveryNode;
 
     fn interval(&self) -> Duration {
-        self.metadata.poll_interval(POLL_INTERVAL)
+        if self.edge.as_ref().is_some_and(Edge::is_following) {
+            POLL_INTERVAL
+        } else {
+            self.metadata.poll_interval(POLL_INTERVAL)
+        }
     }
 
     #[boxed]
@@ -51,10 +57,10 @@ impl PeriodicTask for ClusterClockUpdater {
 }
 
 impl ClusterClockUpdater {
-    pub fn new(metadata: Metadata, clock: Arc<ClusterClock>) -> Self {
+    pub fn new(metadata: Metadata, clock: Arc<ClusterClock>, edge: Option<Edge>) -> Self {
         // The log time at the start can be old. It shows the current time only once it has advanced.
         let last_ms = metadata.applied_log_time().unwrap_or_default();
-        Self { metadata, clock, last_ms, is_wrong: false }
+        Self { metadata, clock, edge, last_ms, is_wrong: false }
     }
 
     /// Sets the clock if the log time has advanced. After a jump of this node's clock, asks the cluster for its time.
@@ -68,7 +74,9 @@ impl ClusterClockUpdater {
             return Ok(());
         }
         // A node that was cut off first applies old entries.
-        self.metadata.wait_until_current().await?;
+        if !self.edge.as_ref().is_some_and(Edge::is_following) {
+            self.metadata.wait_until_current().await?;
+        }
         self.last_ms = self.metadata.applied_log_time()?;
         self.clock.set(self.last_ms);
         Ok(())

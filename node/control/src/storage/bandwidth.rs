@@ -51,6 +51,20 @@ impl BandwidthUsage {
         self.add(0)
     }
 
+    /// Describes the settings that limit nothing.
+    pub fn warnings(&self, holders: &Holders) -> Vec<String> {
+        let (members, this) = (self.metadata.members().borrow().clone(), holders.address_book.this_node());
+        let links =
+            members.members.keys().filter(|node| **node != this).map(|node| (node, holders.locality(*node)));
+        // An edge gets next to nothing from the edges of other regions.
+        let is_used = |node, link| {
+            link != PeerLocality::OtherRegion || ![&this, node].iter().all(|end| members.edges.contains(end))
+        };
+        self.policy.unused_limits(
+            &links.filter(|(node, link)| is_used(*node, *link)).map(|(_, link)| link).collect(),
+        )
+    }
+
     fn restore(&self, data_dir: &Path) {
         let text = match std::fs::read(data_dir.join(FILE_NAME)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return,
@@ -134,6 +148,9 @@ impl BandwidthLimiter {
     pub fn new(usage: Arc<BandwidthUsage>, holders: Holders, data_dir: PathBuf) -> Self {
         if usage.policy.budget.is_some() {
             usage.restore(&data_dir);
+        }
+        for warning in usage.warnings(&holders) {
+            tracing::warn!("{warning}");
         }
         let saved = (usage.current().0, Instant::now());
         Self { usage, holders, data_dir, counted: BTreeMap::new(), saved, wide_area: CrossRegionPolicy::Open }

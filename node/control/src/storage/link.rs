@@ -36,5 +36,12 @@ pub async fn show(control: &Control, actor: &Actor, usage: Arc<BandwidthUsage>) 
         .collect();
     let deltas =
         Some(DeltaStatus { mode: holders.deltas.mode, links, savings: holders.deltas.metrics.savings() });
-    Ok(BandwidthStatus { zone_rate, region_rate, wide_area_rate, budget, deltas })
+    Ok(BandwidthStatus {
+        zone_rate,
+        region_rate,
+        wide_area_rate,
+        budget,
+        deltas,
+        warnings: usage.warnings(holders),
+    })
 }

@@ -12,6 +12,7 @@ use cluster_core::state;
 use macros::boxed;
 use parking_lot::Mutex;
 use peer::{Members, PeerAddress};
+use proto::identity::PeerKey;
 use proto::identity::{MAX_HOSTS, NodeId};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -49,6 +50,7 @@ struct Inner {
 #[derive(Default)]
 struct KnownNodes {
     members: BTreeMap<NodeId, PeerAddress>,
+    edges: BTreeSet<NodeId>,
     /// Latest known start of each node, and when it was reported.
     starts: BTreeMap<NodeId, (NodeStart, Instant)>,
 }
@@ -77,6 +79,10 @@ impl AddressBook {
     /// Returns the address of `node`, if it is known.
     pub fn address(&self, node: NodeId) -> Option<PeerAddress> {
         self.addresses.borrow().get(&node).cloned()
+    }
+
+    pub fn key(&self, node: NodeId) -> Option<PeerKey> {
+        self.addresses.borrow().get(&node).map(PeerAddress::key)
     }
 
     /// Returns all known nodes.
@@ -129,6 +135,9 @@ impl AddressBookWriter {
     pub fn publish(&self) {
         let addresses = Arc::new(self.0.known.lock().addresses(Instant::now()));
         let keys: Members = addresses.values().map(PeerAddress::key).collect();
+        let keys = keys.with_edges(
+            self.0.known.lock().edges.iter().filter_map(|edge| addresses.get(edge)).map(PeerAddress::key),
+        );
         self.0.keys.send_if_modified(|current| {
             let is_new = *current != keys;
             *current = keys;
@@ -178,6 +187,7 @@ impl AddressBookWriter {
                 self.0.known.lock().record(NodeStart { incarnation: record.incarnation, address });
             }
         }
+        self.0.known.lock().edges = current.edges;
         self.set_members(addresses);
     }
 

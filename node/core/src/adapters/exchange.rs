@@ -11,6 +11,7 @@ use cluster::Metadata;
 use cluster_core::record::NodeKind;
 use cluster_core::state;
 use cluster_core::state::filtered::FilteredState;
+use peer::LinkState;
 use peer::exchange::{
     self, BlobProvider, Connect, DeltaPlan, DropReason, ExpectedContent, HolderCandidate, LeafSet,
     PeerLocality, PieceCheck, Sink, SinkError,
@@ -111,6 +112,16 @@ impl Connect for Holders {
 
     fn locality(&self, node: NodeId) -> PeerLocality {
         self.distance(self.address_book.this_node(), node)
+    }
+
+    fn link(&self, node: NodeId) -> LinkState {
+        self.address_book.key(node).map(|key| self.peers.link_state(key)).unwrap_or_default()
+    }
+
+    fn is_behind_uplink(&self, node: NodeId) -> bool {
+        let members = self.metadata.members();
+        let edges = &members.borrow().edges;
+        edges.contains(&self.address_book.this_node()) && !edges.contains(&node)
     }
 
     async fn plan_delta(&self, blob: &BlobCopy, is_resumed: bool) -> Option<DeltaPlan> {

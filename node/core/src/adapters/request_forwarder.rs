@@ -91,7 +91,10 @@ impl RequestForwarder {
         body: Body,
     ) -> Result<Response, ForwardError> {
         let address = self.address_book.address(node).ok_or(ForwardError::UnknownNode)?;
-        let stream = self.peers.open(&address, Protocol::ForwardedRequest, CONNECT_TIMEOUT).await?;
+        let stream = match parts.uri.path().contains("/blobs/") {
+            true => self.peers.open(&address, Protocol::ForwardedRequest, CONNECT_TIMEOUT).await?,
+            false => self.peers.open_urgent(&address, Protocol::ForwardedRequest, CONNECT_TIMEOUT).await?,
+        };
         let (mut sender, driver) =
             hyper::client::conn::http1::Builder::new().handshake(TokioIo::new(stream)).await?;
         // The task ends when the stream closes: when the exchange is finished or dropped, or `peers` stops.

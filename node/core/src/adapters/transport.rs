@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use cluster::{Member, Metadata, Service, Transport, TransportError};
 use peer::{CallError, PeerAddress, Peers, Protocol};
+use proto::identity::NodeId;
 
 use super::address_book::AddressBook;
 use crate::auth::node_key::derive_node_id;
@@ -33,6 +34,10 @@ impl Transport for PeerTransport {
             CallError::Interrupted | CallError::TimedOut => TransportError::NoReply,
             _ => TransportError::Unreachable,
         })
+    }
+
+    fn extra_time(&self, to: NodeId) -> Duration {
+        self.address_book.key(to).map_or(Duration::ZERO, |key| self.peers.link_state(key).extra_time)
     }
 }
 

@@ -202,7 +202,7 @@ impl ProviderKeys {
     /// `None`: this node is no edge, or the leader has not read the keys.
     async fn ask_leader(&self, provider: &Provider) -> Option<()> {
         let path = format!("{READ_KEYS_PATH}{}/{}", provider.account, provider.name);
-        self.post.as_ref()?(self.metadata.leader()?, path).await.then_some(())?;
+        self.post.as_ref()?(self.metadata.gateway()?, path).await.then_some(())?;
         self.metadata.wait_until_current().await.ok()
     }
 

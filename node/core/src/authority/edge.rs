@@ -2,8 +2,8 @@
 //!
 //! An edge follows the log without a vote and answers from its own state. That state reflects all log entries up to one
 //! index, which never decreases. The edge asks the leader whether the state is current: for each read of a tag or a
-//! listing, and also once a second, or less often in large clusters. The time since the last confirmation is the age of
-//! the state.
+//! listing. The node that it follows also confirms that with its replies. The time since the last confirmation is the
+//! age of the state.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -20,13 +20,15 @@ use crate::telemetry::log::now_ms;
 
 /// Maximum time for the leader to confirm that this node's state is current, if the edge can answer without it.
 const CONFIRM_TIMEOUT: Duration = Duration::from_millis(500);
-/// Maximum time for that confirmation when no client waits, or when the request fails without it. A satellite link or a
-/// busy leader can take longer than [`CONFIRM_TIMEOUT`].
+/// Maximum time for that confirmation when no client waits, or when the request fails without it. A busy leader can
+/// take longer than [`CONFIRM_TIMEOUT`]. The extra time of the link is added.
 const SLOW_LINK_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a confirmation must be overdue before a waiting client is refused. When many edges begin to fetch a blob,
 /// the leader's link can be so full that a single confirmation fails.
 const CUT_OFF_DELAY: Duration = Duration::from_secs(7);
-/// Time between two requests to the leader when there are no reads.
+/// Longest wait of a request for new entries. Shorter than the 30 s after which some NATs forget a connection.
+const MAX_FOLLOW_WAIT: Duration = Duration::from_secs(20);
+/// Time between two requests to the leader, while no followed node confirms the state.
 const CONFIRM_INTERVAL: Duration = Duration::from_secs(1);
 /// Time by which a clock that NTP sets may be behind the leader's, in milliseconds.
 const CLOCK_TOLERANCE_MS: u64 = 2000;
@@ -81,6 +83,8 @@ struct Contact {
     at: Instant,
     /// Age of the state at that time. Zero, except before the first contact of this process.
     age: Duration,
+    /// Last time at which [`Edge::is_following`] was seen to hold.
+    followed_at: Option<Instant>,
 }
 
 /// State of this node as an edge. Clones share it.
@@ -106,18 +110,40 @@ impl Edge {
         metadata.sync_before_apply();
         // The previous process had its last contact no earlier than the time of its last log entry. From here on, only
         // the monotonic clock is used.
-        let contact = Contact { at: Instant::now(), age: age_at_start(now_ms(), state::log_time(&reader)?) };
+        let contact = Contact {
+            at: Instant::now(),
+            age: age_at_start(now_ms(), state::log_time(&reader)?),
+            followed_at: None,
+        };
         Ok(Some(Self { metadata: metadata.clone(), limits, contact: Arc::new(Mutex::new(contact)) }))
     }
 
     /// Returns the time since this node's state was last known to be current.
     pub fn age(&self) -> Duration {
         let contact = self.contact.lock();
-        contact.age.saturating_add(contact.at.elapsed())
+        let age = contact.age.saturating_add(contact.at.elapsed());
+        self.metadata.confirmed_at().map_or(age, |at| age.min(at.elapsed()))
+    }
+
+    /// Whether this edge follows a node whose last confirmation came in time. It then gets each change at once.
+    pub fn is_following(&self) -> bool {
+        let max_age = self.limits.follow_wait() * 3 / 2 + self.slow_timeout();
+        self.metadata.followed_node().is_some()
+            && self.metadata.confirmed_at().is_some_and(|at| at.elapsed() < max_age)
+    }
+
+    /// Whether this edge has had no contact for some seconds.
+    pub fn is_cut_off(&self) -> bool {
+        let silence = self.contact.lock().followed_at.map_or(Duration::MAX, |at| at.elapsed());
+        !self.is_following() && silence.min(self.age()) >= CONFIRM_INTERVAL + CUT_OFF_DELAY
+    }
+
+    fn slow_timeout(&self) -> Duration {
+        SLOW_LINK_TIMEOUT + self.metadata.extra_time()
     }
 
     /// Makes this node's state current for a request, or returns how old it is. Takes at most half a second, or two
-    /// if the request would fail. Cancel safe.
+    /// if the request would fail, and the extra time of the link. Cancel safe.
     ///
     /// # Errors
     /// [`CutOff`]: 503, since another node may answer.
@@ -125,8 +151,10 @@ impl Edge {
     pub async fn check_consistency(&self, kind: RequestKind) -> Result<ReadConsistency, CutOff> {
         let timeout = match decide_without_contact(kind, self.age(), self.limits) {
             Ok(ReadConsistency::Current) => return Ok(ReadConsistency::Current),
+            // A slow link is no reason for an old answer.
+            Ok(_) if self.is_following() => CONFIRM_TIMEOUT + self.metadata.extra_time(),
             Ok(ReadConsistency::Stale(_) | ReadConsistency::LocalOnly) => CONFIRM_TIMEOUT,
-            Err(CutOff) => SLOW_LINK_TIMEOUT,
+            Err(CutOff) => self.slow_timeout(),
         };
         if self.confirm(timeout).await {
             return Ok(ReadConsistency::Current);
@@ -142,7 +170,7 @@ impl Edge {
     /// Whether the leader confirms within two seconds that the policies are current. Cancel safe.
     #[boxed]
     pub(super) async fn refresh_policies(&self) -> bool {
-        self.confirm(SLOW_LINK_TIMEOUT).await
+        self.confirm(self.slow_timeout()).await
     }
 
     /// Whether this edge would accept a push if it were cut off now.
@@ -159,7 +187,7 @@ impl Edge {
         }
         let mut contact = self.contact.lock();
         if contact.at < requested_at {
-            *contact = Contact { at: requested_at, age: Duration::ZERO };
+            (contact.at, contact.age) = (requested_at, Duration::ZERO);
         }
         true
     }
@@ -168,8 +196,14 @@ impl Edge {
     /// seven seconds overdue. Cancel safe.
     #[boxed]
     pub async fn wait_until_cut_off(&self) {
-        let min_age = self.metadata.poll_interval(CONFIRM_INTERVAL) + CUT_OFF_DELAY;
-        while self.confirm(SLOW_LINK_TIMEOUT).await || self.age() < min_age {
+        loop {
+            // Most fetches need no request to the leader: their first bytes come sooner.
+            if self.is_following() {
+                tokio::time::sleep(CONFIRM_INTERVAL).await;
+            }
+            if !self.confirm(self.slow_timeout()).await && self.is_cut_off() {
+                return;
+            }
             tokio::time::sleep(CONFIRM_INTERVAL).await;
         }
     }
@@ -178,9 +212,20 @@ impl Edge {
     #[boxed]
     pub async fn run(self, stop: CancellationToken) {
         let mut is_linked = true;
-        let pause = || tokio::time::sleep(self.metadata.poll_interval(CONFIRM_INTERVAL));
+        let pause = || {
+            tokio::time::sleep(if self.is_following() {
+                CONFIRM_INTERVAL
+            } else {
+                self.metadata.poll_interval(CONFIRM_INTERVAL)
+            })
+        };
         while stop.run_until_cancelled(pause()).await.is_some() {
-            let was_linked = std::mem::replace(&mut is_linked, self.confirm(SLOW_LINK_TIMEOUT).await);
+            let is_following = self.is_following();
+            if is_following {
+                self.contact.lock().followed_at = Some(Instant::now());
+            }
+            let was_linked =
+                std::mem::replace(&mut is_linked, is_following || self.confirm(self.slow_timeout()).await);
             match (was_linked, is_linked) {
                 (true, false) => tracing::warn!(
                     age_seconds = self.age().as_secs(),
@@ -194,6 +239,12 @@ impl Edge {
 }
 
 impl EdgeLimits {
+    /// Returns how long a request for new entries may wait. The age of the state must stay well below the limits.
+    pub fn follow_wait(self) -> Duration {
+        let limits = [self.max_stale, self.max_policy_age].into_iter().filter(|limit| !limit.is_zero());
+        limits.map(|limit| limit / 8).fold(MAX_FOLLOW_WAIT, Duration::min).max(CONFIRM_INTERVAL)
+    }
+
     fn trusts_policies(self, age: Duration) -> bool {
         !self.max_policy_age.is_zero() && age <= self.max_policy_age
     }

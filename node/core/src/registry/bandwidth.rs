@@ -4,9 +4,11 @@
 //! Pure functions of the settings, the time and the use so far. `jobs/bandwidth` measures the use and applies the
 //! limits.
 
+use std::collections::BTreeSet;
 use std::num::NonZeroU64;
 use std::ops::Range;
 
+use peer::exchange::PeerLocality;
 use peer::exchange::{CrossRegionPolicy, Rates};
 use proto::daily_window::DailyWindow;
 use proto::deltas::DeltaMode;
@@ -122,6 +124,30 @@ impl BandwidthPolicy {
         let since_ms = self.month(budget, now_ms).start;
         let before = if since_ms > used.since_ms { 0 } else { used.bytes };
         BudgetUse { since_ms, bytes: before.saturating_add(more) }
+    }
+
+    /// Describes the settings that limit nothing. `links`: how near the nodes are that they should cover.
+    pub fn unused_limits(&self, links: &BTreeSet<PeerLocality>) -> Vec<String> {
+        let [site, region, wide_area] = self.rates.each_ref().map(|rate| rate.slowest().is_some());
+        let far = "other regions, but the cluster is in the region of this node: let the node join with a --region of its own";
+        let settings = [
+            (
+                "--site-rate",
+                site,
+                PeerLocality::Zone,
+                "this --zone, which has no other node: see --region-rate and --wide-area-rate",
+            ),
+            (
+                "--region-rate",
+                region,
+                PeerLocality::Region,
+                "other zones of this --region, which have no node: see --site-rate and --wide-area-rate",
+            ),
+            ("--wide-area-rate", wide_area, PeerLocality::OtherRegion, far),
+            ("--wide-area-budget", self.budget.is_some(), PeerLocality::OtherRegion, far),
+        ];
+        let unused = settings.into_iter().filter(|(_, is_set, link, _)| *is_set && !links.contains(link));
+        unused.map(|(flag, .., covered)| format!("{flag} covers only traffic with {covered}")).collect()
     }
 
     /// Returns the limits at this time, after `used_bytes` of the budget.

@@ -1,6 +1,7 @@
 //! Opens blobs: from this node's disk or, while they arrive, from other nodes.
 
 use std::ops::Range;
+use std::time::Duration;
 
 use blobs::{BlobCopy, BlobError, IncomingCopy, Reader};
 use bytes::Bytes;
@@ -28,16 +29,29 @@ pub enum OpenBlob {
 }
 
 impl Registry {
-    /// Ends when a client should no longer wait for the first bytes of `opened`: at an edge that has to fetch them, and is
-    /// cut off. The fetch itself gives up only after half a minute, because another node may still get the blob.
-    pub fn gives_up_on(&self, opened: &OpenBlob) -> impl Future<Output = CutOff> + use<> {
-        let edge = self.edge.clone().filter(|_| matches!(opened, OpenBlob::Fetching(_)));
+    /// Ends when a response should no longer wait for the first bytes of `opened`.
+    ///
+    /// `Ok`: the bytes are on their way, but slowly, so the headers should go first. `Err`: this edge is cut off, and nothing
+    /// has arrived. The fetch itself gives up only after half a minute, because another node may still get the blob.
+    pub fn first_bytes_overdue(
+        &self,
+        opened: &OpenBlob,
+    ) -> impl Future<Output = std::result::Result<(), CutOff>> + use<> {
+        /// containerd gives up a response that has not begun after 30 s.
+        const HEADER_DELAY: Duration = Duration::from_secs(10);
+        let fetch = if let OpenBlob::Fetching(fetch) = opened { Some(fetch.clone()) } else { None };
+        let edge = self.edge.clone();
         async move {
-            match edge {
-                Some(edge) => edge.wait_until_cut_off().await,
-                None => std::future::pending().await,
+            let Some((edge, fetch)) = edge.zip(fetch) else { return std::future::pending().await };
+            loop {
+                let is_cut_off = tokio::time::timeout(HEADER_DELAY, edge.wait_until_cut_off()).await.is_ok();
+                if fetch.is_under_way() {
+                    return Ok(());
+                }
+                if is_cut_off {
+                    return Err(CutOff);
+                }
             }
-            CutOff
         }
     }
 

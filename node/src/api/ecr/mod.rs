@@ -124,7 +124,7 @@ async fn handle_request(State(ecr): State<Arc<EcrState>>, request: Request) -> R
 
 /// Forwards a request to the leader. An edge has no secrets with which it could check signatures.
 async fn forward_to_leader(ecr: &EcrState, parts: &Parts, body: Body) -> Response {
-    let (forwarder, leader) = (&ecr.api.forwarder, ecr.api.registry.metadata.leader());
+    let (forwarder, leader) = (&ecr.api.forwarder, ecr.api.registry.metadata.gateway());
     let connection = parts.extensions.get::<RequestContext>();
     let (Some(forwarder), Some(leader), Some(connection)) = (forwarder, leader, connection) else {
         return render(Err(Failure::server()));

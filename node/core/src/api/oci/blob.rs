@@ -7,6 +7,7 @@ use blobs::BlobCopy;
 use bytes::Bytes;
 use cluster_core::key::RepositoryId;
 use cluster_core::record::BlobRecord;
+use futures::TryFutureExt;
 use proto::digest::Digest;
 use proto::name::RepositoryName;
 use proto::range::{ByteRange, MAX_RANGES, RangeSelection};
@@ -177,7 +178,7 @@ async fn send(
 }
 
 /// Opens the body and waits until its first bytes have arrived and been checked. If the blob cannot be read, the error
-/// comes before the status is sent. An edge that is cut off gives up after a few seconds.
+/// comes before the status is sent. An edge waits only for some seconds.
 async fn open(
     request: &OciRequest<'_>,
     copy: &BlobCopy,
@@ -186,15 +187,16 @@ async fn open(
 ) -> OciResult<Body> {
     let registry = request.state.registry.clone();
     let opened = registry.open_blob(copy, record).await?;
-    let cut_off = registry.gives_up_on(&opened);
+    let overdue = registry.first_bytes_overdue(&opened);
     let frames = request.connection.frames.clone();
     let sending = blob_body::BlobSource { registry, copy: *copy, record: record.clone(), frames };
-    let body = blob_body::body(sending, opened, segments);
+    let mut body = Box::pin(blob_body::body(sending, opened, segments));
     tokio::select! {
         biased;
-        body = body => Ok(body?),
-        cut_off = cut_off => Err(cut_off.into()),
+        body = &mut body => return Ok(body?),
+        overdue = overdue => overdue?,
     }
+    Ok(Body::from_stream(body.map_ok(Body::into_data_stream).map_err(axum::Error::new).try_flatten_stream()))
 }
 
 fn whole_blob(size: u64) -> Vec<Segment> {

@@ -134,7 +134,7 @@ fn node_for_change(request: &OciRequest<'_>, operation: &Operation) -> OciResult
     if is_upload || !is_change {
         return Ok(None);
     }
-    request.state.registry.metadata.leader().map(Some).ok_or_else(|| CutOff.into())
+    request.state.registry.metadata.gateway().map(Some).ok_or_else(|| CutOff.into())
 }
 
 /// Forwards the request to `leader`.

@@ -92,7 +92,7 @@ fn count_refusal(request: &OciRequest<'_>) {
         );
         let OciState { registry, forwarder, .. } = request.state;
         if let (Some(_), Some(forwarder), Some(leader)) =
-            (&registry.edge, forwarder, registry.metadata.leader())
+            (&registry.edge, forwarder, registry.metadata.gateway())
         {
             forwarder.notify(leader, REFUSAL_PATH);
         }

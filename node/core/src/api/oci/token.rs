@@ -72,7 +72,7 @@ fn for_public_pulls(request: &OciRequest<'_>, form: &[u8]) -> OciResult {
 async fn issued_by_leader(request: &OciRequest<'_>, body: &Bytes) -> Option<Response> {
     let OciRequest { state: api, parts, connection, .. } = request;
     api.registry.edge.as_ref().filter(|_| !has_own_token(request, body))?;
-    let leader = api.registry.metadata.leader()?;
+    let leader = api.registry.metadata.gateway()?;
     api.forwarder.as_ref()?.forward(leader, parts, connection, Body::from(body.clone())).await.ok()
 }
 

@@ -193,7 +193,7 @@ impl OutboxDelivery {
     }
 
     fn leader(&self) -> Result<NodeId, DeliveryError> {
-        self.metadata.leader().ok_or(DeliveryError::Unreachable)
+        self.metadata.gateway().ok_or(DeliveryError::Unreachable)
     }
 
     /// Sends a request with the operator's credentials to the registry of `push`.
