@@ -7,8 +7,8 @@ use std::path::PathBuf;
 use anyhow::Context;
 use benches::cluster::table::table;
 use benches::cluster::{
-    Bench, Scale, SwarmSize, collection, deltas, edges, failover, far, growth, lists, machines, operations,
-    report_progress, swarm, swarms, transfer, writes,
+    Bench, Scale, SwarmSize, collection, deltas, edges, failover, far, growth, idle_edge, lists, machines,
+    operations, report_progress, slow_links, swarm, swarms, transfer, writes,
 };
 use benches::size::parse_size;
 use clap::{Parser, ValueEnum};
@@ -78,6 +78,10 @@ enum Section {
     Regions,
     /// An edge behind a slow, lossy link (needs root)
     Far,
+    /// Pulls at edges behind links of 64 kbit/s to 10 Mbit/s, compared with plain downloads (needs root)
+    Links,
+    /// Bytes of an idle edge, alone and beside many others (needs root)
+    Idle,
     /// Updates of real images over a slow link, compared with distribution as a cache (needs root and benches/pairs)
     Deltas,
 }
@@ -142,6 +146,8 @@ async fn run(options: Options) -> anyhow::Result<()> {
             Section::Swarms => swarms::measure(&bench).await,
             Section::Regions => swarm::measure_regions(&bench).await,
             Section::Far => far::measure(&bench).await,
+            Section::Links => slow_links::measure(&bench).await,
+            Section::Idle => idle_edge::measure(&bench).await,
             Section::Deltas => deltas::measure(&bench).await,
         };
         match measured {

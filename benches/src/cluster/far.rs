@@ -9,12 +9,13 @@ use tokio::time::{Instant, sleep};
 use super::clients::{Client, pull};
 use super::network::Network;
 use super::shoal::{Cluster, NodePlacement, curl};
-use super::simulated_links::{FarLink, LinkQuality};
+use super::simulated_links::{FarLink, LinkQuality, USUAL_QUEUE};
 use super::table::{Row, Target};
 use super::{Bench, wait_for};
 use crate::size::MIB;
 
-const QUALITY: LinkQuality = LinkQuality { mbit: 5.0, delay: Duration::from_millis(150), lost: 20 };
+const QUALITY: LinkQuality =
+    LinkQuality { mbit: 5.0, delay: Duration::from_millis(150), lost: 20, queue: USUAL_QUEUE };
 /// Time between two interruptions, and length of each.
 const INTERRUPTIONS: (Duration, Duration) = (Duration::from_secs(18), Duration::from_secs(2));
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(600);

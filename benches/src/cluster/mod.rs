@@ -13,6 +13,7 @@ pub mod failover;
 pub mod far;
 pub mod growth;
 pub mod grpc;
+pub mod idle_edge;
 pub mod lists;
 pub mod machines;
 pub mod network;
@@ -20,6 +21,7 @@ pub mod operations;
 pub mod process;
 pub mod shoal;
 pub mod simulated_links;
+pub mod slow_links;
 pub mod swarm;
 pub mod swarms;
 pub mod table;
@@ -71,6 +73,8 @@ pub struct Scale {
     pub far_blob: u64,
     /// Number of images that are pushed while that link is down.
     pub far_images: u64,
+    /// Time for which the bytes of an idle edge are counted, in seconds.
+    pub idle_seconds: u64,
     /// Pairs of images with a larger layer are left out, in bytes.
     pub largest_pair: u64,
     /// Sizes of the layers whose deltas are measured for memory, in bytes.
@@ -124,6 +128,7 @@ impl Scale {
         region_blob: 500 << 20,
         far_blob: 200 << 20,
         far_images: 5000,
+        idle_seconds: 600,
         largest_pair: u64::MAX,
         delta_layers: [200 << 20, 2 << 30],
     };
@@ -144,6 +149,7 @@ impl Scale {
         region_blob: 4 << 20,
         far_blob: 5 << 20,
         far_images: 100,
+        idle_seconds: 60,
         largest_pair: 4 << 20,
         delta_layers: [2 << 20, 20 << 20],
     };

@@ -172,6 +172,22 @@ pub fn run_in_namespace<T: Send>(
     made.unwrap_or_else(|_| Err(anyhow!("the thread in {namespace} panicked")))
 }
 
+/// Lets packets into a namespace only while it has exchanged others with their sender in the last 30 s, as a NAT does.
+///
+/// # Errors
+/// iptables is missing.
+pub fn forget_connections(namespace: &str) -> anyhow::Result<()> {
+    run_command(&format!(
+        "ip netns exec {namespace} iptables -A INPUT ! -i lo -m conntrack ! --ctstate ESTABLISHED -j DROP"
+    ))?;
+    let timeouts = [
+        "netfilter/nf_conntrack_udp_timeout",
+        "netfilter/nf_conntrack_udp_timeout_stream",
+        "netfilter/nf_conntrack_tcp_timeout_established",
+    ];
+    set_kernel_settings(namespace, &timeouts.map(|setting| (setting, "30")))
+}
+
 /// Changes network settings of the kernel inside a namespace. Skips those of modules that are not loaded.
 fn set_kernel_settings(namespace: &str, settings: &[(&str, &str)]) -> anyhow::Result<()> {
     run_in_namespace(namespace, || {

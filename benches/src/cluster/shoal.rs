@@ -39,6 +39,8 @@ pub struct NodePlacement {
     pub clock: Option<PathBuf>,
     /// Value of `--deltas`. `None`: the default.
     pub deltas: Option<&'static str>,
+    /// Whether the node has a budget, so large that it only counts.
+    pub is_metered: bool,
 }
 
 impl NodePlacement {
@@ -53,6 +55,7 @@ impl NodePlacement {
             low_priority: false,
             clock: None,
             deltas: None,
+            is_metered: false,
         }
     }
 
@@ -165,6 +168,9 @@ impl Cluster {
         give("--zone", &place.zone);
         if let Some(deltas) = place.deltas {
             give("--deltas", deltas);
+        }
+        if place.is_metered {
+            give("--wide-area-budget", "1TiB/month");
         }
         if let Some(token) = token {
             give("--join", token);

@@ -19,8 +19,8 @@ use tokio_tun::Tun;
 
 use super::network::run_in_namespace;
 
-/// Longest time that a frame waits for the link, as in a modem. Later frames are lost.
-const MAX_QUEUE_TIME: Duration = Duration::from_millis(200);
+/// [`LinkQuality::queue`] of an ordinary modem.
+pub const USUAL_QUEUE: Duration = Duration::from_millis(200);
 /// Maximum size of a frame, in bytes.
 const MAX_FRAME_BYTES: usize = 1600;
 
@@ -33,6 +33,8 @@ pub struct LinkQuality {
     pub delay: Duration,
     /// Lost frames per thousand.
     pub lost: u64,
+    /// Longest time that a frame waits for the link. Later frames are lost.
+    pub queue: Duration,
 }
 
 /// Links between virtual devices, one for each pair.
@@ -132,7 +134,7 @@ impl Port {
             };
             for way in self.ways.iter_mut().filter(|way| known.is_none_or(|known| known == way.to)) {
                 way.free = way.free.max(now);
-                if self.is_cut.load(Relaxed) || way.free - now > MAX_QUEUE_TIME {
+                if self.is_cut.load(Relaxed) || way.free - now > self.quality.queue {
                     continue;
                 }
                 way.free += Duration::from_secs_f64(length as f64 * 8.0 / (self.quality.mbit * 1e6));

@@ -14,7 +14,7 @@ use super::clients::{Client, pull};
 use super::far::metric;
 use super::network::{Interface, Network};
 use super::shoal::{Cluster, NodePlacement};
-use super::simulated_links::LinkQuality;
+use super::simulated_links::{LinkQuality, USUAL_QUEUE};
 use super::table::{Row, Target, percentile};
 use super::{Bench, SwarmSize, competitors, report_progress};
 use crate::process::cpu_seconds;
@@ -152,7 +152,8 @@ pub async fn measure_regions(bench: &Bench) -> anyhow::Result<(Vec<Row>, Vec<Str
         }
         switches.push(switch);
     }
-    let quality = LinkQuality { mbit: f64::from(REGION_MBIT), delay: REGION_DELAY, lost: 0 };
+    let quality =
+        LinkQuality { mbit: f64::from(REGION_MBIT), delay: REGION_DELAY, lost: 0, queue: USUAL_QUEUE };
     let links = network.join(&switches, quality)?;
     let others = places.split_off(1);
     let first = places.pop().context("no node")?;

@@ -12,12 +12,12 @@ use crate::cluster::clients::{Client, pull};
 use crate::cluster::competitors::{start_cache, start_registry};
 use crate::cluster::network::Network;
 use crate::cluster::shoal::{Cluster, NodePlacement};
-use crate::cluster::simulated_links::{FarLink, LinkQuality};
+use crate::cluster::simulated_links::{FarLink, LinkQuality, USUAL_QUEUE};
 use crate::cluster::table::{Row, Target, median};
 use crate::cluster::{Bench, report_progress, wait_for};
 
 pub(super) const SLOW_LINK: LinkQuality =
-    LinkQuality { mbit: 10.0, delay: Duration::from_millis(40), lost: 0 };
+    LinkQuality { mbit: 10.0, delay: Duration::from_millis(40), lost: 0, queue: USUAL_QUEUE };
 /// A link counts as idle when less than [`IDLE_BYTES`] cross it in this time.
 const IDLE_TIME: Duration = Duration::from_millis(500);
 const IDLE_BYTES: u64 = 20_000;
