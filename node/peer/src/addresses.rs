@@ -47,6 +47,11 @@ impl Peers {
     /// Returns the nodes at this host, whatever their keys. Only [`crate::Protocol`]s that anyone may call work with
     /// them, unless they are members. Cancel safe.
     pub async fn identify(&self, host: &HostPort, time_limit: Duration) -> Result<HostNodes, IdentifyError> {
+        let time_limit = if self.0.shared.is_edge() {
+            time_limit.max(self.0.shared.dial_timeout(None))
+        } else {
+            time_limit
+        };
         let resolved = timeout(time_limit, multiaddress::resolve(std::slice::from_ref(host))).await;
         let mut addresses = resolved.unwrap_or_default();
         // Prefers this node's IP version: all nodes usually listen on the same one.

@@ -62,6 +62,7 @@ impl Peers {
 
         let shared = Arc::new(SharedState {
             key,
+            is_presumed_edge: false.into(),
             members,
             stream_limits: StreamLimits::new(limits.calls_waiting),
             limits,
@@ -104,6 +105,11 @@ impl Peers {
     /// headers are included; the number of TCP packets is estimated.
     pub fn moved_bytes(&self) -> Vec<(PeerKey, u64)> {
         self.0.shared.stream_limits.moved_bytes()
+    }
+
+    /// Treats all links as those of an edge, whatever the members say. A node that joins is not among them yet.
+    pub fn presume_edge(&self, is_edge: bool) {
+        self.0.shared.is_presumed_edge.store(is_edge, std::sync::atomic::Ordering::Relaxed);
     }
 
     /// Returns the measurements of the link to a member. Calls and streams add its extra time to their timeouts.

@@ -17,9 +17,12 @@ use crate::{multiaddress, transport};
 
 /// Size of the large message in bytes. It fills a jumbo frame.
 const LARGE_SIZE: usize = 9 * 1024;
+/// The same on a link to an edge with at least this round trip, which has no jumbo frames and may be slow.
+const FAR_LARGE_SIZE: usize = 1600;
+const FAR_ROUND_TRIP: Duration = Duration::from_millis(20);
 /// Time limit for each message, including a handshake.
 const TIMEOUT: Duration = Duration::from_secs(3);
-/// Further time for the large message on a link to an edge. At 64 kbit/s, those to three nodes take seven seconds each way.
+/// Further time for the large message on a link to an edge. A short queue can drop its packets several times.
 const EDGE_TRANSFER_TIME: Duration = Duration::from_secs(20);
 /// Time limit for two round trips without a handshake.
 const GREETING_TIMEOUT: Duration = Duration::from_secs(1);
@@ -36,7 +39,12 @@ impl Peers {
         let (peers, to) = (self.clone(), to.clone());
         self.0.shared.tasks.spawn(async move {
             let result = peers.0.shared.closing.run_until_cancelled(peers.probe(&to, &limits)).await;
-            limits.probes.send_modify(|history| history.finish(result.flatten()));
+            let shared = &peers.0.shared;
+            let (is_edge_link, is_loaded) = (shared.is_edge_link(to.key()), shared.is_congested(to.key()));
+            limits.probes.send_modify(|history| match is_edge_link {
+                true => history.finish_on_edge_link(result.flatten(), is_loaded, Instant::now()),
+                false => history.finish(result.flatten()),
+            });
         });
     }
 
@@ -104,6 +112,8 @@ impl Peers {
             if shared.is_congested(to.key()) && (size > 0 || class == ConnectionClass::Bulk) {
                 break;
             }
+            let is_far = shared.is_edge_link(to.key()) && *limits.link.round_trip.lock() >= FAR_ROUND_TRIP;
+            let size = if is_far { size.min(FAR_LARGE_SIZE) } else { size };
             let transfer_time =
                 if size > 0 && shared.is_edge_link(to.key()) { EDGE_TRANSFER_TIME } else { Duration::ZERO };
             let (message, deadline) =

@@ -10,6 +10,7 @@ use crate::protocol::ConnectionClass;
 /// Number of failed probes in a row after which a fault is reported. A busy machine or a restart can fail fewer. Traffic
 /// changes its transport after the first one, because a mistake there costs little.
 const FAILURES_TO_REPORT: u32 = 3;
+const RECOVERY_TIME: Duration = Duration::from_secs(30);
 /// Largest factor by which [`ProbeIntervals::degraded`] grows.
 const MAX_SLOWDOWN: u32 = 30;
 
@@ -39,6 +40,8 @@ pub(crate) struct ProbeHistory {
     failures: [u32; 2],
     started: Option<Instant>,
     is_running: bool,
+    /// Last time at which the peer counted as down.
+    down_at: Option<Instant>,
     is_suspected: bool,
 }
 
@@ -84,6 +87,25 @@ impl ProbeHistory {
             *failures = if state == TransportState::Works { 0 } else { failures.saturating_add(1) };
         }
         (self.latest, self.is_running) = (result, false);
+    }
+
+    /// Like [`Self::finish`], on a link to an edge. Under load, and while TCP still backs off after an outage, the failure of
+    /// one transport moves traffic but comes no closer to a report.
+    pub(crate) fn finish_on_edge_link(
+        &mut self,
+        result: Option<Reachability>,
+        is_loaded: bool,
+        now: Instant,
+    ) {
+        let before = self.failures;
+        if !self.latest().responds() {
+            self.down_at = Some(now);
+        }
+        self.finish(result);
+        if self.latest().responds() && (is_loaded || self.down_at.is_some_and(|at| now - at < RECOVERY_TIME))
+        {
+            self.failures = [0, 1].map(|transport| self.failures[transport].min(before[transport].max(1)));
+        }
     }
 
     pub(crate) fn latest(&self) -> Reachability {
@@ -148,5 +170,19 @@ mod tests {
         }
         assert!(!history.start_if_due(intervals, now + 9 * second));
         assert!(history.start_if_due(intervals, now + 99 * second));
+    }
+
+    #[test]
+    fn neither_load_nor_an_outage_looks_like_a_blocked_port() {
+        let (mut history, start) = (ProbeHistory::default(), Instant::now());
+        history.finish(Some(Reachability { udp: Silent, ..NO_TCP }));
+        for (second, is_loaded, is_reported) in
+            [(0, false, false), (40, true, false), (50, false, true), (60, true, true)]
+        {
+            (0..5).for_each(|_| {
+                history.finish_on_edge_link(Some(NO_TCP), is_loaded, start + Duration::from_secs(second))
+            });
+            assert_eq!(history.results().confirmed.has_fault(), is_reported, "after {second} s");
+        }
     }
 }

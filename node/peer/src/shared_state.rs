@@ -1,6 +1,7 @@
 //! State that the parts of this crate share.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use proto::identity::PeerKey;
@@ -17,6 +18,8 @@ use crate::stream_limits::StreamLimits;
 
 pub(crate) struct SharedState {
     pub(crate) key: PeerKey,
+    /// See [`crate::Peers::presume_edge`].
+    pub(crate) is_presumed_edge: AtomicBool,
     pub(crate) members: watch::Receiver<Members>,
     pub(crate) limits: Limits,
     pub(crate) stream_limits: StreamLimits,
@@ -37,7 +40,7 @@ impl SharedState {
     }
 
     pub(crate) fn is_edge(&self) -> bool {
-        self.members.borrow().is_edge(&self.key)
+        self.is_presumed_edge.load(Ordering::Relaxed) || self.members.borrow().is_edge(&self.key)
     }
 
     /// Whether this node or the peer is an edge.
@@ -68,13 +71,14 @@ impl SharedState {
         match peer.filter(|peer| self.is_edge_link(*peer)) {
             // The round trip is not known before the first connection.
             Some(peer) => 3 * self.limits.handshake_timeout + self.extra_time(peer),
+            None if self.is_edge() => 3 * self.limits.handshake_timeout,
             None => self.limits.handshake_timeout,
         }
     }
 
     /// Time limit for an incoming handshake. Only its end shows whether the peer is an edge.
     pub(crate) fn accept_timeout(&self) -> Duration {
-        self.limits.handshake_timeout * if self.members.borrow().has_edges() { 10 } else { 1 }
+        self.limits.handshake_timeout * if self.members.borrow().has_edges() { 10 } else { 3 }
     }
 
     pub(crate) fn stream_idle_timeout(&self, peer: PeerKey, protocol: Protocol) -> Duration {

@@ -151,6 +151,7 @@ impl<'a> Forming<'a> {
         if key.kind == KeyKind::Cluster {
             discovery::serve(&self.peers, key_file.clone(), membership);
         }
+        self.peers.presume_edge(key.kind == KeyKind::Edge);
         let probed = discovery::probe_all(&self.peers, &key, &self.config.peers).await;
         Ok((key, probed))
     }

@@ -173,6 +173,7 @@ impl MembershipSetup<'_> {
         pending.write_file(self.data.path())?;
         address_writer.set_members(pending.token.members.iter().cloned());
         let accepted = self.request_join(pending).await?;
+        self.peers.presume_edge(accepted.is_edge);
         self.wait_reason.set("it waits for the state of the cluster".to_owned());
         address_writer.set_members(accepted.members.iter().filter_map(|text| text.parse().ok()));
         super::process::print("the cluster accepted this node; catching up\n")?;
@@ -250,6 +251,10 @@ impl MembershipSetup<'_> {
         request: &JoinRequest,
     ) -> Result<JoinAccepted, JoinError> {
         let reply = self.peers.call(member, Protocol::Join, request.encode_to_vec(), REQUEST_TIMEOUT).await;
+        if reply.as_ref().is_err_and(|error| error.is_silence()) && !self.is_forming {
+            // The link may be too slow for the timers of full nodes.
+            self.peers.presume_edge(true);
+        }
         let reply = reply.map_err(|error| JoinError::Temporary(self.explain(member, error)))?;
         let reply = JoinReply::decode(reply.as_slice())
             .map_err(|_| JoinError::Temporary("the response is invalid".to_owned()))?;

@@ -120,6 +120,36 @@ fn a_pull_at_an_edge_survives_a_short_loss_of_contact() {
     rig.assert_no_panics();
 }
 
+#[test]
+fn three_layers_at_once_arrive_over_a_slow_link() {
+    let mut rig = Rig::start(3, 3);
+    rig.join_edge();
+    let layers = [0; 3].map(|_| unique_bytes(70_000));
+    layers.iter().for_each(|layer| _ = rig.client(0).push_blob("team/cached", layer));
+    rig.network.limit_speed(EDGE, 128);
+    let edge = rig.client(EDGE);
+    thread::scope(|scope| {
+        layers.iter().for_each(|layer| _ = scope.spawn(|| assert!(try_pull(&edge, layer))))
+    });
+    let log = rig.cluster.nodes[EDGE].log();
+    assert!(!log.contains("partly blocked") && !log.contains("is cut off"), "{log}");
+}
+
+#[test]
+fn an_edge_that_reaches_only_a_follower_pulls_and_pushes() {
+    let mut rig = Rig::start(3, 3);
+    rig.join_edge();
+    let leader = rig.cluster.leader();
+    rig.network.cut_groups(&[EDGE], &[leader, (leader + 1) % 3]);
+    let (image, edge) = (rig.client(leader).push_image("team/far", "v1"), rig.client(EDGE));
+    wait_for_copies(&rig);
+    wait_until("the tag", tests::cluster::CLUSTER_TIMEOUT, || {
+        edge.head("/v2/team/far/manifests/v1").send().status == 200
+    });
+    assert_pulls(&edge, &image);
+    edge.push_image("team/far", "v2");
+}
+
 /// Pulls a blob. Returns whether it was complete. Wrong bytes fail the test.
 fn try_pull(client: &Client, bytes: &[u8]) -> bool {
     let answer = client.get(format!("/v2/team/cached/blobs/{}", sha256(bytes))).try_send();

@@ -11,6 +11,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster::Metadata;
+use cluster_core::record::{NodeKind, NodeRecord};
+use cluster_core::state;
 use macros::boxed;
 use parking_lot::Mutex;
 use peer::PeerKey;
@@ -53,16 +55,20 @@ impl BandwidthUsage {
 
     /// Describes the settings that limit nothing.
     pub fn warnings(&self, holders: &Holders) -> Vec<String> {
-        let (members, this) = (self.metadata.members().borrow().clone(), holders.address_book.this_node());
-        let links =
-            members.members.keys().filter(|node| **node != this).map(|node| (node, holders.locality(*node)));
+        let nodes = self
+            .metadata
+            .read_local()
+            .ok()
+            .and_then(|reader| state::node::nodes(&reader).ok())
+            .unwrap_or_default();
+        let this = holders.address_book.this_node();
+        let Some((_, own)) = nodes.iter().find(|(node, _)| *node == this) else { return Vec::new() };
         // An edge gets next to nothing from the edges of other regions.
-        let is_used = |node, link| {
-            link != PeerLocality::OtherRegion || ![&this, node].iter().all(|end| members.edges.contains(end))
+        let is_used = |other: &NodeRecord| {
+            other.region == own.region || [own.kind, other.kind].contains(&NodeKind::Full)
         };
-        self.policy.unused_limits(
-            &links.filter(|(node, link)| is_used(*node, *link)).map(|(_, link)| link).collect(),
-        )
+        let others = nodes.iter().filter(|(node, record)| *node != this && is_used(record));
+        self.policy.unused_limits(&others.map(|(node, _)| holders.locality(*node)).collect())
     }
 
     fn restore(&self, data_dir: &Path) {

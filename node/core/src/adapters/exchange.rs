@@ -124,6 +124,10 @@ impl Connect for Holders {
         edges.contains(&self.address_book.this_node()) && !edges.contains(&node)
     }
 
+    fn uplink_node(&self) -> Option<NodeId> {
+        self.metadata.followed_node()
+    }
+
     async fn plan_delta(&self, blob: &BlobCopy, is_resumed: bool) -> Option<DeltaPlan> {
         self.delta_plan(blob, is_resumed).await
     }

@@ -248,4 +248,12 @@ mod tests {
         assert_eq!(next, BudgetUse { since_ms: ms("2026-04-01", 0, 0), bytes: 7 });
         assert_eq!(terms.add_use(next, 1, march).bytes, 8);
     }
+
+    #[test]
+    fn limits_that_cover_no_node_are_named() {
+        let warnings = terms(0, 1).unused_limits(&[PeerLocality::Zone, PeerLocality::Region].into());
+        let flags: Vec<_> = warnings.iter().filter_map(|warning| warning.split(' ').next()).collect();
+        assert_eq!(flags, ["--wide-area-rate", "--wide-area-budget"]);
+        assert!(terms(0, 1).unused_limits(&[PeerLocality::OtherRegion].into()).is_empty());
+    }
 }

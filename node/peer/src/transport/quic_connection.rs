@@ -112,9 +112,11 @@ impl StreamMuxer for Muxer {
     }
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<StreamMuxerEvent>> {
-        // A node learns that it is an edge only after it has connected to join.
-        if self.keep_alives == KeepAlives::Frequent && self.shared.is_edge_link(self.peer) {
-            return Poll::Ready(Err(io::Error::other("a link to an edge needs other timers")));
+        // A node learns whether it is an edge only after it has connected to join.
+        let unsuitable =
+            if self.shared.is_edge_link(self.peer) { KeepAlives::Frequent } else { KeepAlives::Rare };
+        if self.keep_alives == unsuitable {
+            return Poll::Ready(Err(io::Error::other("the link needs other timers")));
         }
         while self.timer.poll_tick(cx).is_ready() {
             let overdue = self.measure().saturating_sub(self.shared.limits.silence_timeout);

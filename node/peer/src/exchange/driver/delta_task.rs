@@ -176,7 +176,7 @@ impl<C: Connect, S: Sink> DeltaTask<C, S> {
             let start = bytes.len();
             bytes.resize(length.min(start + MIN_PROGRESS as usize), 0);
             let count = self.in_time(sender.node, stream.read_exact(&mut bytes[start..])).await? as u64;
-            self.manager.received[locality as usize].add(count);
+            self.manager.count_received(locality, self.manager.connect.is_behind_uplink(sender.node), count);
             self.manager.bandwidth.received[locality as usize].take(count).await;
             self.report(FetchEvent::DeltaProgress).await;
         }

@@ -25,6 +25,7 @@ use super::uplink::Uplink;
 use crate::exchange::bandwidth_limits::BandwidthLimits;
 use crate::exchange::piece_layout::{LEAF_SIZE, LeafSet, PieceLayout};
 use crate::exchange::quarantine::Quarantine;
+use crate::exchange::session::PeerLocality;
 use crate::metrics::Counter;
 
 /// Running fetches by digest and generation.
@@ -40,11 +41,22 @@ pub(super) struct FetchManager<C: Connect, S: Sink> {
     pub(super) bandwidth: Arc<BandwidthLimits>,
     /// Bytes of piece lists and leaves that were received, by the sender's locality.
     pub(super) received: [Counter; 3],
+    /// The part of them that came over the uplink.
+    pub(super) uplink_bytes: Counter,
     pub(super) origins: Origins,
     /// Slots for checked leaves that wait for readers.
     pub(super) leaf_slots: Arc<Semaphore>,
     pub(super) tasks: TaskTracker,
     pub(super) stop: CancellationToken,
+}
+
+impl<C: Connect, S: Sink> FetchManager<C, S> {
+    pub(super) fn count_received(&self, locality: PeerLocality, is_behind_uplink: bool, bytes: u64) {
+        if is_behind_uplink {
+            self.uplink_bytes.add(bytes);
+        }
+        self.received[locality as usize].add(bytes);
+    }
 }
 
 /// Handle of a running fetch. Clones share it. When the last clone and the last reader are dropped, the fetch stops.

@@ -43,6 +43,11 @@ pub trait Connect: Send + Sync + 'static {
         false
     }
 
+    /// Returns a node behind the uplink that is known to respond.
+    fn uplink_node(&self) -> Option<NodeId> {
+        None
+    }
+
     /// Decides whether a fetch should try a delta. `is_resumed`: it has leaves already. Must be cancel safe.
     fn plan_delta(&self, blob: &BlobCopy, is_resumed: bool)
     -> impl Future<Output = Option<DeltaPlan>> + Send;

@@ -66,6 +66,7 @@ impl<C: Connect, S: Sink> Fetches<C, S> {
             quarantine: Quarantine::default(),
             bandwidth,
             received: Default::default(),
+            uplink_bytes: Default::default(),
             origins: Origins::default(),
             leaf_slots: Arc::new(Semaphore::new(MAX_WAITING_LEAVES)),
             tasks: TaskTracker::new(),
@@ -144,6 +145,11 @@ impl<C: Connect, S: Sink> Fetches<C, S> {
     /// Returns the bytes of piece lists, leaves and deltas that nodes of this locality sent, correct or not.
     pub fn received_bytes(&self, locality: PeerLocality) -> u64 {
         self.manager.received[locality as usize].get()
+    }
+
+    /// Returns the part of these bytes that came over the uplink.
+    pub fn uplink_bytes(&self) -> u64 {
+        self.manager.uplink_bytes.get()
     }
 
     /// Stops all fetches and waits for their tasks. Returns false if some still run after `timeout`. Cancel safe: the

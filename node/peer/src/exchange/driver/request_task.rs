@@ -238,7 +238,7 @@ impl<C: Connect, S: Sink> RequestTask<C, S> {
         let mut bytes = BytesMut::zeroed(size.min(INITIAL_BUFFER_SIZE));
         let (mut reported_at, mut unreported) = (Instant::now(), 0);
         let rate = &self.manager.bandwidth.received[self.locality as usize];
-        let mut filled = 0;
+        let (mut filled, is_behind_uplink) = (0, self.manager.connect.is_behind_uplink(self.holder));
         while filled < size {
             if filled == bytes.len() {
                 bytes.resize(size.min(filled * 2), 0);
@@ -251,7 +251,7 @@ impl<C: Connect, S: Sink> RequestTask<C, S> {
             filled += count;
             let read = count as u64;
             unreported += read;
-            self.manager.received[self.locality as usize].add(read);
+            self.manager.count_received(self.locality, is_behind_uplink, read);
             rate.take(read).await;
             if reported_at.elapsed() >= PROGRESS_INTERVAL {
                 self.report(FetchEvent::Progress(self.id, unreported)).await;

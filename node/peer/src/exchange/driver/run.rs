@@ -109,6 +109,7 @@ impl<'a, C: Connect, S: Sink> Run<'a, C, S> {
 
     async fn until_done(mut self) -> Result<(), FetchError> {
         self.plan_delta().await;
+        self.measure_links();
         let mut tick = tokio::time::interval(TICK_INTERVAL);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
@@ -150,6 +151,9 @@ impl<'a, C: Connect, S: Sink> Run<'a, C, S> {
         self.session.measure_links(self.started.elapsed(), |node| {
             (connect.link(node), connect.is_behind_uplink(node))
         });
+        // The choice outlasts a loss of contact.
+        self.session.slow_uplink =
+            connect.uplink_node().or(self.session.slow_uplink).filter(|_| self.manager.uplink.is_slow());
         self.state.is_under_way.store(self.session.is_under_way(), Ordering::Relaxed);
     }
 

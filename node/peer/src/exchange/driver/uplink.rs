@@ -26,6 +26,11 @@ impl Default for Uplink {
 }
 
 impl Uplink {
+    /// Also true until the first responses have shown otherwise.
+    pub(super) fn is_slow(&self) -> bool {
+        self.slots.load(Relaxed) < 2 * INITIAL_RESPONSES
+    }
+
     /// Waits for a slot, first come, first served. Cancel safe.
     pub(super) async fn acquire(&self) -> Option<SemaphorePermit<'_>> {
         self.free.acquire().await.ok()

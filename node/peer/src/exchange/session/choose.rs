@@ -93,7 +93,9 @@ impl Session {
             .map(|holder| &holder.liveness)
             .filter(|link| link.is_behind_uplink)
         {
-            Some(link) => request.progress_at.max(link.heard_at.unwrap_or_default()) + link.extra_time,
+            Some(link) => {
+                request.progress_at.max(link.heard_at.unwrap_or_default()) + self.patience(link.extra_time)
+            }
             None => request.started + HEDGE_DELAY,
         }
     }

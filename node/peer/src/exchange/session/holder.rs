@@ -47,6 +47,10 @@ pub(super) struct Holder {
     request_leaves: u64,
     pub(super) rate: MeasuredRate,
     pub(super) liveness: Liveness,
+    /// The blob's record names it.
+    pub(super) is_recorded: bool,
+    /// Another holder is asked in its place, over the same slow uplink.
+    pub(super) is_on_standby: bool,
     /// Bytes a second of the last complete request, including its wait for a slot. `u64::MAX` before the first.
     pub(super) speed: u64,
     /// Skipped before this time, unless it reports a new status, because it had no suitable leaves.
@@ -102,6 +106,8 @@ impl Holder {
             request_leaves: if is_remote { 1 } else { layout.block_leaves() },
             rate: MeasuredRate::default(),
             liveness: Liveness::default(),
+            is_recorded: candidate.expected == ExpectedContent::Complete,
+            is_on_standby: false,
             speed: u64::MAX,
             nothing_until: Duration::ZERO,
             failures: 0,
@@ -130,7 +136,7 @@ impl Holder {
 
     /// Whether the holder can get a request now.
     pub(super) fn is_ready(&self, now: Duration) -> bool {
-        self.is_active() && self.paused_until <= now
+        self.is_active() && self.paused_until <= now && !self.is_on_standby
     }
 
     /// Returns the leaves that the holder would probably send now; `None`: all.

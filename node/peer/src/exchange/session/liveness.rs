@@ -14,6 +14,7 @@ use super::link_watch::Liveness;
 use super::request::FetchRequest;
 use super::{DropReason, SILENCE_TIMEOUT, Session};
 use crate::exchange::codec::PieceRequest;
+use crate::exchange::random::mix;
 use crate::link::LinkState;
 
 /// Bytes a second from which a holder can replace a slow one.
@@ -43,9 +44,42 @@ impl Session {
         self.holders.values().any(|holder| holder.liveness.heard_at.is_some())
     }
 
+    /// Returns the silence that is allowed beyond that of a data centre. Over a slow uplink, a change of the holder
+    /// wastes many seconds of bytes, and TCP needs half a minute to get over an outage of 20 s.
+    pub(super) fn patience(&self, extra_time: Duration) -> Duration {
+        if self.slow_uplink.is_some() && self.is_under_way() { 3 * extra_time } else { extra_time }
+    }
+
     /// Whether some holder is behind an uplink.
     pub(super) fn has_uplink(&self) -> bool {
         self.holders.values().any(|holder| holder.liveness.is_behind_uplink)
+    }
+
+    /// Asks only one of the recorded holders over a slow uplink, the same in all fetches if possible. In a short queue,
+    /// parallel TCP connections starve each other for many seconds.
+    pub(super) fn choose_standbys(&mut self) {
+        let main = self
+            .slow_uplink
+            .filter(|_| {
+                self.now.saturating_sub(self.progress_at)
+                    < super::REGION_TIMEOUT + self.patience(self.extra_time)
+            })
+            .and_then(|followed| {
+                let usable = self.holders.iter().filter(|(_, holder)| {
+                    holder.is_recorded
+                        && holder.is_active()
+                        && holder.known == KnownLeaves::All
+                        && holder.list_missing_until.is_zero()
+                });
+                usable
+                    .min_by_key(|(node, holder)| {
+                        (holder.locality, **node != followed, mix(self.node.get() ^ node.get()))
+                    })
+                    .map(|(node, _)| *node)
+            });
+        for (node, holder) in &mut self.holders {
+            holder.is_on_standby = holder.is_recorded && main.is_some_and(|main| main != *node);
+        }
     }
 
     pub(super) fn drop_silent_holders(&mut self) {
@@ -72,7 +106,10 @@ impl Session {
         if !is_behind_uplink && others.clone().any(|other| (FAST_RATE..u64::MAX).contains(&other.speed)) {
             return true;
         }
-        let is_silent = is_over(request.progress_at.max(heard_at.unwrap_or_default()), extra_time);
+        let is_silent = is_over(
+            request.progress_at.max(heard_at.unwrap_or_default()),
+            if is_behind_uplink { self.patience(extra_time) } else { extra_time },
+        );
         if is_behind_uplink && heard_at.is_some() {
             // If the others are overdue too, the line is down. Connections outlast a short outage.
             let is_heard =
@@ -81,5 +118,48 @@ impl Session {
                 && others.any(|other| is_heard(other) || other.leaf_requests + other.other_requests == 0);
         }
         is_silent
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::digest::{Algorithm, Digest};
+
+    use super::*;
+    use crate::exchange::session::sim_test::id;
+    use crate::exchange::session::{ExpectedContent, FetchAction, FetchEvent, HolderCandidate, PeerLocality};
+    use crate::exchange::{LeafSet, PieceLayout};
+
+    #[test]
+    fn a_slow_uplink_has_one_holder_for_as_long_as_its_bytes_arrive() {
+        let (digest, layout) = (Digest::of(Algorithm::Sha256, b""), PieceLayout::of(4 << 20));
+        let mut session = Session::new(&digest, layout, LeafSet::none(layout.leaves()), true, id(9), 1);
+        session.slow_uplink = Some(id(1));
+        let holder = |number| HolderCandidate {
+            node: id(number),
+            locality: PeerLocality::OtherRegion,
+            expected: ExpectedContent::Complete,
+        };
+        let mut first_requests = std::collections::BTreeMap::new();
+        for second in 0..=108 {
+            // The bytes belong to other fetches, and end after 100 s.
+            let (now, link) = (
+                Duration::from_secs(second),
+                LinkState { received_bytes: 8000 * second.min(100), ..LinkState::default() },
+            );
+            session
+                .measure_links(now, |node| (if node == id(1) { link } else { LinkState::default() }, true));
+            let event = if second == 0 {
+                FetchEvent::HoldersFound((0..2).map(holder).collect())
+            } else {
+                FetchEvent::Tick
+            };
+            for action in session.handle(now, event) {
+                if let FetchAction::Request { holder, .. } = action {
+                    first_requests.entry(holder).or_insert(second);
+                }
+            }
+        }
+        assert_eq!(first_requests, [(id(1), 0), (id(0), 108)].into());
     }
 }

@@ -96,6 +96,8 @@ pub(super) struct Session {
     progress_at: Duration,
     /// Largest extra time of the links to the holders.
     extra_time: Duration,
+    /// While the uplink is slow: the node that is known to respond over it.
+    pub(super) slow_uplink: Option<NodeId>,
     /// Time of the last leaf, and the average time between two leaves.
     leaf_at: Duration,
     leaf_interval: Duration,
@@ -144,6 +146,7 @@ impl Session {
             other_fetchers: BTreeSet::new(),
             progress_at: Duration::ZERO,
             extra_time: Duration::ZERO,
+            slow_uplink: None,
             leaf_at: Duration::ZERO,
             leaf_interval: Duration::ZERO,
             is_impatient: false,
@@ -220,6 +223,7 @@ impl Session {
             return self.fill();
         }
         self.is_impatient |= self.now.saturating_sub(self.progress_at) >= REGION_TIMEOUT + self.extra_time;
+        self.choose_standbys();
         self.decide_on_delta();
         if self.is_small() {
             self.request_hedged(&PieceRequest::Whole);
