@@ -89,6 +89,15 @@ groups:
           summary: "The cluster has a problem: {{ $labels.kind }}"
           description: "`shoal status` says since when, what it endangers, and which command helps."
 
+      # Each full node counts all edges.
+      - alert: ShoalEdgeProblem
+        expr: sum by (kind) (max by (region, kind) (shoal_edge_problems)) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} edges have a problem: {{ $labels.kind }}"
+          description: "`shoal edge list` names them, the worst first."
+
       - alert: ShoalVolumeFailed
         expr: shoal_blob_volume_failed == 1
         labels: { severity: critical }

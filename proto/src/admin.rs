@@ -5,6 +5,7 @@
 //! registry. New releases only add fields, and readers ignore fields that they do not know.
 
 pub mod audit;
+pub mod audit_trail;
 pub mod backup;
 pub mod bandwidth;
 pub mod caches;
@@ -12,6 +13,8 @@ pub mod caller;
 pub mod certificate;
 mod cluster_problem;
 pub mod credential;
+pub mod edge_report;
+pub mod edges;
 pub mod encryption_keys;
 pub mod event;
 pub mod finding_totals;
@@ -33,6 +36,7 @@ pub mod prefetch;
 pub mod providers;
 pub mod quota;
 pub mod repositories;
+pub mod rollout;
 pub mod scan;
 pub mod setting;
 pub mod support;
@@ -142,6 +146,9 @@ pub struct Node {
     /// Edges only: the names for which the edge gets a certificate from the cluster's own authority.
     #[serde(default)]
     pub tls_names: TlsNames,
+    /// Only when a full node shows one edge: its state and its last report.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub edge: Option<Box<edges::EdgeInfo>>,
     #[serde(flatten)]
     pub report: NodeReport,
 }
@@ -233,6 +240,9 @@ pub struct Status {
     /// Verdict that follows from `problems`. Absent: the node runs an older release without this field.
     #[serde(default)]
     pub health: Option<Health>,
+    /// Absent: the cluster has no edges, or the responding node is one.
+    #[serde(default)]
+    pub edges: Option<edges::EdgeCounts>,
     /// Problems of the cluster, the most urgent first.
     #[serde(default)]
     pub problems: Vec<ClusterProblem>,

@@ -25,6 +25,19 @@ serialize_as_text!(DailyWindow);
 pub struct DailyWindowError;
 
 impl DailyWindow {
+    /// Returns the length in minutes.
+    pub fn length(self) -> u16 {
+        if self.from < self.until { self.until - self.from } else { DAY_MINUTES - self.from + self.until }
+    }
+
+    /// Returns the milliseconds within the window, from a fixed day before 1970 up to this local time.
+    pub(crate) fn covered_ms(self, time_ms: u64) -> u64 {
+        let [day, from, length] =
+            [DAY_MINUTES, self.from, self.length()].map(|minutes| u64::from(minutes) * 60_000);
+        let shifted = time_ms.saturating_add(day - from);
+        shifted / day * length + length.min(shifted % day)
+    }
+
     /// Returns whether the window contains a time, in minutes after midnight.
     pub fn has(self, minute: u16) -> bool {
         if self.from < self.until {

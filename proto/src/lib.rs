@@ -3,6 +3,7 @@
 //! Input is parsed into these types where it enters the process, or refused with an error. This crate never does IO,
 //! does not know HTTP and does not depend on an async runtime.
 
+pub mod absence;
 pub mod admin;
 pub mod advisory_source;
 pub mod arn;

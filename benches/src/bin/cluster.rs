@@ -7,8 +7,8 @@ use std::path::PathBuf;
 use anyhow::Context;
 use benches::cluster::table::table;
 use benches::cluster::{
-    Bench, Scale, SwarmSize, collection, deltas, edges, failover, far, growth, idle_edge, lists, machines,
-    operations, report_progress, slow_links, swarm, swarms, transfer, writes,
+    Bench, Scale, SwarmSize, collection, deltas, edges, failover, far, fleet, growth, idle_edge, lists,
+    machines, operations, report_progress, slow_links, swarm, swarms, transfer, writes,
 };
 use benches::size::parse_size;
 use clap::{Parser, ValueEnum};
@@ -82,6 +82,8 @@ enum Section {
     Links,
     /// Bytes of an idle edge, alone and beside many others (needs root)
     Idle,
+    /// One node with the reports of 2,000 generated edges, and a million pulls in its audit trail
+    Fleet,
     /// Updates of real images over a slow link, compared with distribution as a cache (needs root and benches/pairs)
     Deltas,
 }
@@ -148,6 +150,7 @@ async fn run(options: Options) -> anyhow::Result<()> {
             Section::Far => far::measure(&bench).await,
             Section::Links => slow_links::measure(&bench).await,
             Section::Idle => idle_edge::measure(&bench).await,
+            Section::Fleet => fleet::measure(&bench),
             Section::Deltas => deltas::measure(&bench).await,
         };
         match measured {

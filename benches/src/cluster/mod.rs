@@ -11,6 +11,7 @@ pub mod edges;
 pub mod etcd;
 pub mod failover;
 pub mod far;
+pub mod fleet;
 pub mod growth;
 pub mod grpc;
 pub mod idle_edge;

@@ -33,7 +33,7 @@ pub struct LinkQuality {
     pub delay: Duration,
     /// Lost frames per thousand.
     pub lost: u64,
-    /// Longest time that a frame waits for the link. Later frames are lost.
+    /// Longest time that a frame waits for the link. Later frames are lost, but one frame can always wait.
     pub queue: Duration,
 }
 
@@ -120,6 +120,7 @@ impl Port {
     /// Reads frames from the device and schedules their arrival at the other ends.
     async fn forward_frames(mut self) {
         let (random, mut frame) = (RandomState::new(), vec![0; MAX_FRAME_BYTES]);
+        let frame_time = Duration::from_secs_f64(MAX_FRAME_BYTES as f64 * 8.0 / (self.quality.mbit * 1e6));
         // The device is removed with its namespace.
         while let Ok(length) = self.device.recv(&mut frame).await {
             let (now, frame) = (Instant::now(), &frame[..length]);
@@ -134,7 +135,7 @@ impl Port {
             };
             for way in self.ways.iter_mut().filter(|way| known.is_none_or(|known| known == way.to)) {
                 way.free = way.free.max(now);
-                if self.is_cut.load(Relaxed) || way.free - now > self.quality.queue {
+                if self.is_cut.load(Relaxed) || way.free - now > self.quality.queue.max(frame_time) {
                     continue;
                 }
                 way.free += Duration::from_secs_f64(length as f64 * 8.0 / (self.quality.mbit * 1e6));

@@ -54,9 +54,4 @@ impl Metadata {
     pub fn extra_time(&self) -> Duration {
         self.inner.group.extra_time()
     }
-
-    /// Returns the edges that follow this node, each with the index of the last entry that it has applied.
-    pub fn following_edges(&self) -> Vec<(NodeId, u64)> {
-        self.inner.raft_handler.edge_log_sender.edge_progress.positions()
-    }
 }

@@ -60,6 +60,9 @@ use crate::raft;
 use crate::raft::transport::{Member, Service, Transport};
 use crate::storage::{DroppedBlob, LogStore, StateReader, StateStore};
 
+/// Limits the requests of all nodes to one voter to 20 a second.
+const INTERVAL_PER_NODE: Duration = Duration::from_millis(50);
+
 /// Handle to the cluster's metadata on this node. Clones share one Raft node.
 #[derive(Clone, Debug)]
 pub struct Metadata {
@@ -256,10 +259,14 @@ impl Metadata {
     /// Interval for requests that every node regularly sends to the voters: the given minimum, or longer in
     /// large clusters.
     pub fn poll_interval(&self, min_interval: Duration) -> Duration {
-        /// Limits the requests of all nodes to one voter to 20 a second.
-        const INTERVAL_PER_NODE: Duration = Duration::from_millis(50);
         let members = u32::try_from(self.inner.members.borrow().members.len()).unwrap_or(u32::MAX);
         min_interval.max(INTERVAL_PER_NODE.saturating_mul(members))
+    }
+
+    /// Like [`Metadata::poll_interval`], for requests that edges do not send.
+    pub fn full_node_poll_interval(&self, min_interval: Duration) -> Duration {
+        let members = self.inner.members.borrow();
+        min_interval.max(INTERVAL_PER_NODE * members.members.len().saturating_sub(members.edges.len()) as u32)
     }
 
     /// From now on, syncs the commit index to disk before it applies the entries up to it. So any state that this node

@@ -13,6 +13,10 @@ use proto::wire::raft as wire;
 use super::Metadata;
 
 impl Metadata {
+    pub fn own_report(&self) -> NodeReport {
+        self.inner.own_report.lock().clone()
+    }
+
     /// Replaces the report that other nodes get with [`Metadata::member_statuses`].
     pub fn set_report(&self, report: NodeReport) {
         *self.inner.own_report.lock() = report;

@@ -41,6 +41,7 @@
 {{- $settings := dict "peer_listen" (printf "0.0.0.0:%d" (int .Values.edge.peerPort)) "region" .Values.config.region -}}
 {{- $_ := set $settings "peers" (printf "%s:5001" (include "shoal.peersHost" .)) -}}
 {{- $_ := set $settings "host_names" (include "shoal.hostNames" .) -}}
+{{- if not (hasKey .Values.edge.config "may_be_away") }}{{ $_ := set $settings "remove_after" "1d" }}{{ end -}}
 {{- range $key, $value := .Values.edge.config }}{{ $_ := set $settings $key $value }}{{ end -}}
 {{- include "shoal.toml" $settings -}}
 {{- end -}}

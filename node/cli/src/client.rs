@@ -126,6 +126,22 @@ impl Client {
         self.send(Method::GET, path, SendBody::none(), self.timeout)
     }
 
+    /// Like [`Self::get`]. The inner error is one that may pass, as while the cluster elects a leader.
+    pub(crate) fn get_if_available<T: DeserializeOwned>(
+        &self,
+        path: &str,
+    ) -> Result<Result<T, ClientError>, ClientError> {
+        let response = match self.exchange(Method::GET, path, SendBody::none(), self.timeout) {
+            Ok(response) => response,
+            Err(error) => return Ok(Err(error)),
+        };
+        let may_pass = response.status().is_server_error();
+        match self.check_status(response).and_then(|response| self.parse(response)) {
+            Err(error) if !may_pass && !error.is_unreachable() => Err(error),
+            result => Ok(result),
+        }
+    }
+
     /// Sends `document` to `path` as JSON.
     pub(crate) fn post<T: DeserializeOwned>(
         &self,
@@ -253,13 +269,26 @@ impl Client {
         timeout: Duration,
     ) -> Result<T, ClientError> {
         let _waiting = self.show_waiting();
-        let response = self.request(method, path, body, timeout)?;
+        self.parse(self.request(method, path, body, timeout)?)
+    }
+
+    fn parse<T: DeserializeOwned>(&self, response: Response<Body>) -> Result<T, ClientError> {
         serde_json::from_slice(&self.read_body(response)?)
             .map_err(|error| self.unexpected_response(error.to_string()))
     }
 
     /// Sends a request to the admin API. Returns an error if the status of the response is not a success.
     fn request(
+        &self,
+        method: Method,
+        path: &str,
+        body: SendBody<'_>,
+        timeout: Duration,
+    ) -> Result<Response<Body>, ClientError> {
+        self.check_status(self.exchange(method, path, body, timeout)?)
+    }
+
+    fn exchange(
         &self,
         method: Method,
         path: &str,
@@ -273,7 +302,10 @@ impl Client {
             .header("content-type", "application/json");
         let request = request.body(body).map_err(|error| self.unexpected_response(error.to_string()))?;
         let request = self.agent.configure_request(request).timeout_global(Some(timeout)).build();
-        let response = self.agent.run(request).map_err(|source| self.unreachable(source))?;
+        self.agent.run(request).map_err(|source| self.unreachable(source))
+    }
+
+    fn check_status(&self, response: Response<Body>) -> Result<Response<Body>, ClientError> {
         let status = response.status();
         if status.is_success() {
             return Ok(response);

@@ -18,6 +18,8 @@ pub struct Column {
     pub y: u64,
     pub width: u64,
     pub height: u64,
+    /// See `console.css`.
+    pub color: usize,
 }
 
 impl Columns {
@@ -30,9 +32,36 @@ impl Columns {
             let share = u128::from(value) * u128::from(HEIGHT) / u128::from(largest);
             // Small values stay visible.
             let height = u64::try_from(share).unwrap_or(HEIGHT).max(value.min(1));
-            Column { label, x, y: HEIGHT - height, width: (step * 4 / 5).max(1), height }
+            Column { label, x, y: HEIGHT - height, width: (step * 4 / 5).max(1), height, color: 0 }
         };
         Self { title, columns: (0..).step_by(step as usize).zip(values).map(column).collect() }
+    }
+
+    /// Draws the parts of each column on top of each other. Each has a label, a colour and a value.
+    pub fn stacked(title: String, stacks: Vec<Vec<(String, usize, u64)>>) -> Self {
+        let total = |parts: &[(String, usize, u64)]| {
+            parts.iter().fold(0_u64, |sum, (.., value)| sum.saturating_add(*value))
+        };
+        let outlines = Self::new(title, stacks.iter().map(|parts| (String::new(), total(parts))));
+        let mut columns = Vec::new();
+        for (outline, parts) in outlines.columns.into_iter().zip(&stacks) {
+            let level = |count| {
+                (u128::from(total(&parts[..count])) * u128::from(outline.height)
+                    / u128::from(total(parts).max(1))) as u64
+            };
+            for (at, (label, color, _)) in
+                parts.iter().enumerate().filter(|(at, _)| level(at + 1) > level(*at))
+            {
+                columns.push(Column {
+                    label: label.clone(),
+                    y: HEIGHT - level(at + 1),
+                    height: level(at + 1) - level(at),
+                    color: *color,
+                    ..outline
+                });
+            }
+        }
+        Self { title: outlines.title, columns }
     }
 }
 

@@ -66,6 +66,11 @@ impl Frame {
         NAVIGATION.into_iter().filter(is_open).map(entry).collect()
     }
 
+    /// Like [`Self::link`], without parameters.
+    pub fn page(&self, path: &str) -> String {
+        self.link(path, &[])
+    }
+
     pub fn home(&self) -> String {
         self.link("/", &[])
     }

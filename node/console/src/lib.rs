@@ -10,6 +10,7 @@ pub mod commands;
 pub mod frame;
 pub mod link;
 pub mod pages;
+pub mod picture;
 pub mod text;
 
 /// Returns the HTML of a page.

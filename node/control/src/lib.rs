@@ -8,6 +8,7 @@
 //! operations.
 
 pub mod access;
+pub mod audit_trail;
 pub mod backup;
 pub mod caches;
 pub mod certificates;
@@ -33,9 +34,11 @@ mod random;
 pub mod recent;
 mod records;
 pub mod replication;
+mod report_protocol;
 pub mod repositories;
 mod repository_pages;
 pub mod retention;
+mod saved_file;
 pub mod scans;
 pub mod settings;
 pub mod storage;
@@ -156,9 +159,9 @@ impl Control {
         self.registry.edge.is_some()
     }
 
-    /// Returns the leader, as far as this node knows.
+    /// Returns the leader, as far as this node knows. For an edge, the node that it follows stands in.
     pub fn leader(&self) -> Option<proto::identity::NodeId> {
-        self.metadata.leader()
+        self.metadata.gateway()
     }
 
     /// Whether this node has no contact to a majority of the voters, so that its metadata may be old.

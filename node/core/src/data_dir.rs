@@ -218,6 +218,11 @@ impl DataDir {
     pub fn audit(&self) -> PathBuf {
         self.path.join("audit")
     }
+
+    /// Second audit log: pulls, and the entries of edges.
+    pub fn audit_pulls(&self) -> PathBuf {
+        self.path.join("audit-pulls")
+    }
 }
 
 /// Whether `path` holds only files that a first start may leave behind when it crashes early.

@@ -5,6 +5,7 @@ mod blob_import;
 mod bootstrap;
 pub(crate) mod cluster_key;
 mod collect_metrics;
+mod fleet;
 mod forming;
 mod https;
 mod membership;
@@ -258,6 +259,7 @@ async fn open_parts(
     let keyring = open_keyring(config.data_dir.clone()).await?;
     let secrets = SecretStore::new(peers.clone(), metadata.clone(), address_book.clone(), keyring);
     let audit = open_audit(data.audit(), config.audit_size).await?;
+    let pull_log = open_audit(data.audit_pulls(), config.audit_size).await?;
     let outbox = outbox::open(config, data, metadata, &blobs, node)?;
     Ok(NodeParts {
         metadata: metadata.clone(),
@@ -270,6 +272,7 @@ async fn open_parts(
         data_dir: data.presence()?,
         secrets,
         audit,
+        pull_log,
         outbox,
         stopping,
         removed: Arc::default(),

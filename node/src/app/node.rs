@@ -1,5 +1,6 @@
 //! Builds all services of a node, runs them while it handles requests, and stops them.
 
+use control::edges::reports::Fleet;
 use control::{Control, NodeServices};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -120,8 +121,10 @@ impl Node {
         let region_loss_bytes = Arc::new(AtomicU64::new(0));
         let tokens = Tokens::new(key, cluster.cluster_id, cluster.registry.clone(), registry.clock.clone());
         let access_settings = access_settings(config, cluster);
-        let authorizer =
-            Arc::new(Authorizer::new(access_settings.clone(), audit.clone(), registry.clock.clone()));
+        let authorizer = Arc::new(
+            Authorizer::new(access_settings.clone(), audit.clone(), registry.clock.clone())
+                .with_pull_log(parts.pull_log.clone()),
+        );
         let observed = ObservedJobs {
             clock: tokens.clock.clone(),
             certificate: certificate.clone(),
@@ -156,6 +159,7 @@ impl Node {
             readiness.clone(),
             cluster_clock.clone(),
             metrics.problems.clone(),
+            Fleet::new(registry.clone()),
         ));
         let holdings = parts.register_handlers(&copies, &holders);
         let services = NodeServices {
@@ -174,6 +178,8 @@ impl Node {
             tasks: tasks.clone(),
         };
         let control = Control::new(registry.clone(), services);
+        let (trail, rollouts) =
+            super::fleet::start(config, parts, &control, &problems.fleet, bandwidth.clone());
         let signed = EcrServices::new(control.clone())?;
         let client_routes = |forwarder| {
             let api = Arc::new(OciState {
@@ -196,11 +202,13 @@ impl Node {
             certificate: certificate.clone(),
             scrub: scrub.clone(),
             bandwidth: bandwidth.clone(),
+            trail: trail.clone(),
             external_scans: ExternalScans::default(),
         });
         let console = Arc::new(ConsoleState::new(
             control.clone(),
             monitors.clone(),
+            trail,
             config.hosts.clone(),
             forwarder.clone(),
         ));
@@ -252,7 +260,7 @@ impl Node {
             config.cache_size,
             pins.clone(),
         ));
-        runner.start(Prefetch::new(node, registry.clone(), pins));
+        runner.start(Prefetch::new(node, registry.clone(), pins, rollouts));
         runner.start(UpstreamPrefetch::new(registry.clone()));
         runner.start(PendingTags::new(registry.clone()));
         runner.start(UpstreamImageEviction::new(registry.clone()));

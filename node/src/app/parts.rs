@@ -46,6 +46,7 @@ pub(super) struct NodeParts {
     pub(super) data_dir: DataDirPresence,
     pub(super) secrets: SecretStore,
     pub(super) audit: Arc<AuditLog>,
+    pub(super) pull_log: Arc<AuditLog>,
     pub(super) outbox: Option<Outbox>,
     /// Whether the node is shutting down.
     pub(super) stopping: Arc<AtomicBool>,
@@ -120,6 +121,7 @@ impl NodeParts {
             outbox: self.outbox.clone(),
             pulls: node_core::registry::PullTimes::default(),
             meter: node_core::registry::TrafficMeter::default(),
+            source_bytes: Arc::default(),
             rates: node_core::registry::RequestLimiter::default(),
             outbound,
             upstreams: PullThroughCache::new(config.outgoing.upstream_ttl, tasks.clone()),
@@ -151,6 +153,7 @@ impl NodeParts {
             data_dir: config.data_dir.clone(),
             removed: self.removed.clone(),
             stop_signal: StopSignal::default(),
+            rejoins: config.edge.absence.remove_after.is_some(),
         }
     }
 }

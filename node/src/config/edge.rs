@@ -5,13 +5,17 @@ use std::path::{Path, PathBuf};
 use super::password_file::unreadable;
 use super::source::Values;
 use super::value::{Size, parse};
+use control::edges::reporter::AbsenceSettings;
 use node_core::authority::edge::EdgeLimits;
+use proto::absence::{ExpectedAbsence, MIN_REMOVE_AFTER};
+use proto::cluster_key::{ClusterKey, KeyKind};
 
 #[derive(Clone, Debug)]
 pub(crate) struct EdgeConfig {
     /// Limits for serving requests without contact to the cluster.
     pub(crate) limits: EdgeLimits,
     pub(crate) outbox: OutboxConfig,
+    pub(crate) absence: AbsenceSettings,
 }
 
 /// Queue of pushes that are delivered when the edge reaches the cluster again.
@@ -30,6 +34,7 @@ pub(super) fn resolve(values: &Values, mistakes: &mut Vec<String>) -> Option<Edg
         parse::<humantime::Duration>(values, name, "24h", expected, mistakes).map(Into::into)
     };
     let (max_stale, max_policy_age) = (time("max_stale"), time("max_policy_age"));
+    let absence = parse_absence(values, mistakes);
     let outbox = parse_outbox(values, mistakes)?;
     let limits = EdgeLimits {
         stale_tags: stale_tags?,
@@ -37,7 +42,27 @@ pub(super) fn resolve(values: &Values, mistakes: &mut Vec<String>) -> Option<Edg
         max_policy_age: max_policy_age?,
         accepts_pushes: outbox.size > 0,
     };
-    Some(EdgeConfig { limits, outbox })
+    Some(EdgeConfig { limits, outbox, absence: absence? })
+}
+
+fn parse_absence(values: &Values, mistakes: &mut Vec<String>) -> Option<AbsenceSettings> {
+    let expected = "a time such as 30d, hours such as 22:00-06:00, or both with a comma between them";
+    let may_be_away: Option<ExpectedAbsence> = parse(values, "may_be_away", "15m", expected, mistakes);
+    let Some(value) = values.get("remove_after").filter(|value| value.text.trim() != "never") else {
+        return Some(AbsenceSettings { may_be_away: may_be_away?, remove_after: None });
+    };
+    let time =
+        *parse::<humantime::Duration>(values, "remove_after", "", "a time such as 1d, or never", mistakes)?;
+    let key = values
+        .get("cluster_key_file")
+        .and_then(|file| super::file::read_text(Path::new(&file.text)).ok()?.parse::<ClusterKey>().ok());
+    if values.contains_key("join") || key.is_none_or(|key| key.kind != KeyKind::Edge) {
+        mistakes.push(format!("{value}: a removed edge must be able to join again: give it the edge key as --cluster-key-file, and no --join"));
+    }
+    if time < MIN_REMOVE_AFTER || time <= may_be_away?.length() {
+        mistakes.push(format!("{value}: expected at least 1h, and more than --may-be-away"));
+    }
+    Some(AbsenceSettings { may_be_away: may_be_away?, remove_after: Some(time) })
 }
 
 fn parse_outbox(values: &Values, mistakes: &mut Vec<String>) -> Option<OutboxConfig> {

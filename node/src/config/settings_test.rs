@@ -255,3 +255,39 @@ fn each_wrong_setting_of_tls_says_what_to_do() {
         assert!(matches!(&mistakes[..], [one] if one.contains(expected)), "{expected}: {mistakes:?}");
     }
 }
+
+#[test]
+fn only_an_edge_that_can_join_again_may_ask_for_its_removal() {
+    let key = proto::cluster_key::ClusterKey::new(
+        "images".parse().expect("a name"),
+        proto::day::Day::of_ms(1 << 40),
+        "a".repeat(proto::cluster_key::SECRET_LENGTH),
+    )
+    .expect("a key");
+    let [of_cluster, of_edge] = [key.clone(), key.edge_key()].map(|key| file(&key.to_string()));
+    for (key, away, after, mistake) in [
+        (&of_edge, "22:00-06:00", "9h", ""),
+        (&of_cluster, "15m", "never", ""),
+        (&of_cluster, "15m", "1d", "the edge key"),
+        (&of_edge, "15m", "59m", "at least 1h"),
+        (&of_edge, "22:00-06:00", "8h", "more than --may-be-away"),
+        (&of_edge, "nights", "1d", "such as 30d"),
+    ] {
+        let key = key.path().to_str().expect("a path");
+        let loaded = load(
+            &[
+                "--peers",
+                "127.0.0.1:5001",
+                "--cluster-key-file",
+                key,
+                "--may-be-away",
+                away,
+                "--remove-after",
+                after,
+            ],
+            &[],
+        );
+        let said = loaded.err().unwrap_or_default().concat();
+        assert!(said.contains(mistake) && said.is_empty() == mistake.is_empty(), "{away}, {after}: {said}");
+    }
+}

@@ -139,6 +139,14 @@ pub(crate) struct Flags {
     /// contact [env: SHOAL_MAX_POLICY_AGE] [default: 24h]
     #[arg(long, value_name = "TIME")]
     max_policy_age: Option<String>,
+    /// On an edge: absence that is no problem, as a time such as 30d, as hours such as 22:00-06:00, or as both with a comma
+    /// [env: SHOAL_MAY_BE_AWAY] [default: 15m]
+    #[arg(long, value_name = "TIME")]
+    may_be_away: Option<String>,
+    /// On an edge with the edge key: let the cluster remove it after this absence, such as 1d. If it returns, it joins anew
+    /// [env: SHOAL_REMOVE_AFTER] [default: never]
+    #[arg(long, value_name = "TIME")]
+    remove_after: Option<String>,
     /// On an edge: maximum size of the pushes that it accepts without contact to the cluster and delivers later, such
     /// as 20GiB [env: SHOAL_OUTBOX] [default: 0]
     #[arg(long, value_name = "SIZE")]
@@ -203,7 +211,7 @@ pub(crate) struct Flags {
 
 impl Flags {
     /// Returns all settings with their names in the configuration file.
-    fn settings(&self) -> [(&'static str, &Option<String>); 52] {
+    fn settings(&self) -> [(&'static str, &Option<String>); 54] {
         [
             ("data_dir", &self.data_dir),
             ("listen", &self.listen),
@@ -240,6 +248,8 @@ impl Flags {
             ("stale_tags", &self.stale_tags),
             ("max_stale", &self.max_stale),
             ("max_policy_age", &self.max_policy_age),
+            ("may_be_away", &self.may_be_away),
+            ("remove_after", &self.remove_after),
             ("outbox", &self.outbox),
             ("outbox_login_file", &self.outbox_login_file),
             ("scrub_rate", &self.scrub_rate),

@@ -4,7 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// Decision on a request that changes something, or that was denied.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AuditEntry {
     pub time_ms: u64,
     /// ARN of the caller, or `anonymous`. For a robot token: its user, whose policies decide.
@@ -36,6 +36,26 @@ pub struct AuditEntry {
     pub reason: String,
     /// Request id, as in the response. One request can need several decisions.
     pub request_id: String,
+    /// Pulls only: digest of the manifest.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub digest: Option<String>,
+    /// Only in the trail of all nodes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub origin: Option<EntryOrigin>,
+}
+
+/// Where an entry was written.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct EntryOrigin {
+    /// Id of the node.
+    pub node: String,
+    /// Its region and zone, such as `eu/store-7`. Empty for a full node that was removed.
+    pub site: String,
+    /// Time at which a full node got the entry.
+    pub arrived_ms: u64,
+    /// Entries of edges: the place in the edge's own logs. An entry that arrives twice has the same one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub position: Option<String>,
 }
 
 /// Page of audit entries, the oldest first.

@@ -90,6 +90,9 @@ pub struct ImageInfo {
     pub has_sbom: bool,
     /// An archived image cannot be pulled until it is restored.
     pub archived: bool,
+    /// In lists: whether a gate refuses pulls. Absent: the caller may not read findings, or there was no time to decide.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub refused_by_gate: Option<bool>,
     /// The image cannot be deleted before this time. `u64::MAX`: the protection has no end.
     pub protected_until_ms: Option<u64>,
 }

@@ -15,6 +15,7 @@ mod deltas;
 mod divergence;
 mod edge;
 mod failure;
+mod fleet;
 mod forming;
 mod identity;
 mod jobs;

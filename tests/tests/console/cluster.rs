@@ -16,6 +16,7 @@ fn users_stay_signed_in_at_every_node_also_while_others_are_down() {
     for tag in ["latest", "latest", "v1"] {
         cluster.nodes[0].root().push_image("team/app", tag);
     }
+    assert!(cluster.run_shoal(&["prefetch", "set", "team/app:v1", "--edges"]).status.success());
     let leader = cluster.leader();
     let follower = (leader + 1) % 3;
     run_scripts("cluster_scripts", &[&cluster.nodes[leader], &cluster.nodes[follower], &edge], "team/app");

@@ -37,7 +37,7 @@ fn expressions() -> Vec<String> {
 }
 
 /// Metrics that make each alert fire, as series of `promtool test rules` with a value each minute.
-const FIRING: [(&str, &[(&str, &str)]); 25] = [
+const FIRING: [(&str, &[(&str, &str)]); 26] = [
     ("ShoalNodeDown", &[(r#"up{job="shoal"}"#, "0+0x130")]),
     ("ShoalNotReady", &[("shoal_ready", "0+0x130")]),
     ("ShoalNodeRemoved", &[("shoal_removed", "1+0x130")]),
@@ -56,6 +56,7 @@ const FIRING: [(&str, &[(&str, &str)]); 25] = [
         &[("shoal_raft_ready", "0+0x130"), (r#"shoal_task_consecutive_failures{task="janitor"}"#, "1+1x130")],
     ),
     ("ShoalProblem", &[(r#"shoal_problems{kind="failed-job"}"#, "1+0x130")]),
+    ("ShoalEdgeProblem", &[(r#"shoal_edge_problems{region="north",kind="edges-away"}"#, "3+0x130")]),
     ("ShoalVolumeFailed", &[("shoal_blob_volume_failed", "1+0x130")]),
     ("ShoalDiskFills", &[("shoal_disk_free_bytes", "1000000-1000x130")]),
     ("ShoalCopiesMissing", &[("shoal_blobs_with_too_few_copies", "3+0x130")]),

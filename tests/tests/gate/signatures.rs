@@ -1,6 +1,7 @@
 //! Tests gates with signatures by cosign, stored under a tag and as referrers.
 
 use tests::content::{self, json_bytes, sha256};
+use tests::principal::{DEFAULT_ACCOUNT, command_output};
 use tests::sandbox::Sandbox;
 use tests::{Server, ServerOptions};
 
@@ -15,6 +16,10 @@ const MODES: [&[&str]; 2] = [
 fn sign(sandbox: &Sandbox, mode: usize, key: &str, image: &str) {
     let fixed = ["sign", "--key", key, "--allow-http-registry", "-y"];
     sandbox.run("cosign", &[&fixed, MODES[mode], &[image]].concat());
+}
+
+fn is_marked(node: &Server, repository: &str) -> bool {
+    command_output(node, DEFAULT_ACCOUNT, &["image", "list", repository]).contains("REFUSED by a gate")
 }
 
 /// Creates a key pair with `openssl` and imports the private key into cosign. Returns the path of the public key.
@@ -48,6 +53,7 @@ fn only_signed_images_are_pulled() {
             let name = sandbox.image_name(&format!("{repository}@{image}"));
             let lacks = "signed by 0 of the trusted keys, but at least 1 must sign";
             wait_for_refusal(&puller, &repository, "v1", Some(lacks));
+            assert!(is_marked(&node, &repository));
             // A signature with another key does not satisfy the gate.
             sign(&sandbox, mode, &format!("{}-cosign.key", kinds[1 - place].0), &name);
             assert!(
@@ -56,10 +62,14 @@ fn only_signed_images_are_pulled() {
             );
             sign(&sandbox, mode, &format!("{kind}-cosign.key"), &name);
             wait_for_refusal(&puller, &repository, "v1", None);
+            assert!(!is_marked(&node, &repository));
             let said = gate(&node, &["check", &format!("{repository}:v1")]).expect("it passes");
             assert!(said.contains(&format!("signed by {kind}")), "{said}");
         }
     }
+    assert!(
+        command_output(&node, DEFAULT_ACCOUNT, &["audit", "--all-nodes", "--denied"]).contains("gate ec/m0")
+    );
     // Now the gate needs both signatures. Afterwards it needs a key that has expired.
     let [ec, rsa] = &keys;
     gate(&node, &["set", "ec/*", "--key", ec, "--key", rsa, "--signatures", "2"]).expect("a gate");

@@ -16,6 +16,7 @@ use crate::model::api::oci::Oci;
 use crate::model::api::transfer::Transfer as _;
 use crate::model::content::PINNED_TAG;
 use crate::model::content::{CACHE_QUOTA_BYTES, Content, public_key};
+use crate::model::fleet;
 use crate::model::import::Move;
 use crate::model::invariants::{Decision, Invariants};
 use crate::model::model::{Model, Refusal, SIGNED_UPSTREAM, UPSTREAM_TAGS};
@@ -149,6 +150,13 @@ impl<'a> Case<'a> {
             self.decisions.extend(Decision::of(&self.content, call, &outcome, &actor, session.request_ids()));
         }
         self.model.apply_call(call, &outcome);
+        // An edge sends its entries only once a minute.
+        if let (Operation::Pull(repo @ (Repo::Team | Repo::Prod), tag, _), Node::Full(_), Ok(_)) =
+            (operation, node, &outcome)
+        {
+            let image = Reference::Digest(self.model.image(repo, tag).context("no image")?);
+            fleet::trail_has_the_pull(self.world, &self.content.image_name(repo, image), &actor)?;
+        }
         let Some((repo, last_event)) = operation.target().zip(last_event) else { return Ok(()) };
         self.world.settle()?;
         if matches!(operation, Operation::DeleteRepository(_)) && outcome.is_ok() {
@@ -335,6 +343,7 @@ impl<'a> Case<'a> {
         self.set("prefetches", &json!({"images": images, "places": {"edges": true}}))?;
         let image = self.model.image(repo, tag).context("no image")?;
         let stored = self.invariants().edge_has_prefetched(repo, tag, image);
+        let stored = stored.and_then(|()| fleet::rollout_completes(self.world, repo, &images));
         match Admin(&root).delete(&format!("prefetches?images={images}")) {
             Ok(_) | Err(Refusal::NotFound) => stored,
             Err(refusal) => Err(refusal.into()),

@@ -20,6 +20,7 @@ mod api;
 mod case;
 mod content;
 mod edge_names;
+mod fleet;
 mod import;
 mod invariants;
 #[expect(clippy::module_inception, reason = "the suite is named after its model")]

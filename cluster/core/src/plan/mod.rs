@@ -16,4 +16,5 @@ pub mod problems;
 pub mod region_loss;
 pub mod repair;
 pub mod replication;
+pub mod rollout;
 pub mod voters;

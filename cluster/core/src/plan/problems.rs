@@ -5,6 +5,7 @@
 
 mod certificate;
 mod cluster;
+mod edges;
 mod facts;
 mod history;
 mod network;
@@ -17,6 +18,7 @@ mod time;
 
 use proto::admin::Health;
 
+pub use edges::{EDGE_PROBLEMS, absence_problem, first_names, reported_problems};
 pub use facts::{
     ClusterFacts, FailedJob, IncompleteExport, IncompleteImport, ObservedNode, ScheduledBackups,
 };
@@ -38,6 +40,7 @@ pub fn find_problems(facts: &ClusterFacts) -> Vec<Problem> {
     problems.extend(network::network_problems(facts));
     problems.extend(robot::robot_problems(&facts.expiring_robots, facts.now_ms));
     problems.extend(password::password_problem(&facts.linked_passwords, facts.now_ms));
+    problems.extend(edges::edge_problems(&facts.edges));
     problems.extend(time::time_ahead(facts));
     problems.extend(scanning::scanning_problems(&facts.scanning, facts.now_ms));
     problems.sort_by_key(|problem| problem.kind);

@@ -1,14 +1,17 @@
-//! `shoal audit`: shows the access decisions of a node.
+//! `shoal audit`: shows the access decisions of one node, or of all.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use proto::admin::audit::{AuditEntry, AuditPage};
+use proto::admin::audit_trail::{AuditTrail, Gap, MAX_LAST, TrailQuery};
 
 use crate::CommonArgs;
-use crate::client::ClientError;
-use crate::output::{format_time, print, render_one_of_many};
+use crate::client::{Client, ClientError};
+use crate::output::{Format, format_time, print, printable, render, render_one_of_many, warn};
+use crate::query::with_query;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const DEFAULT_LAST: usize = 100;
 
 #[derive(Debug, clap::Args)]
 pub struct Command {
@@ -21,6 +24,15 @@ pub struct Command {
     /// Show only requests of this user and its robot tokens, or of this robot token
     #[arg(long, value_name = "ARN", add = crate::complete::user_arn())]
     principal: Option<String>,
+    /// Show the entries of all nodes, edges included, and say which ones may be missing
+    #[arg(long)]
+    all_nodes: bool,
+    /// With --all-nodes: show only this many of the newest entries [default: 100, or all with --since]
+    #[arg(long, requires = "all_nodes", value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..=MAX_LAST as i64))]
+    last: Option<u16>,
+    /// With --all-nodes: also show pulls
+    #[arg(long, requires = "all_nodes")]
+    pulls: bool,
     /// Keep running and show new decisions, until interrupted
     #[arg(short, long)]
     follow: bool,
@@ -53,8 +65,14 @@ fn text(entry: &AuditEntry) -> String {
         _ => entry.principal.clone(),
     };
     let AuditEntry { time_ms, source, action, resource, .. } = entry;
+    let digest = entry.digest.as_ref().map(|digest| format!("@{digest}")).unwrap_or_default();
+    let place = entry
+        .origin
+        .as_ref()
+        .map(|origin| format!(" at {}", format!("{} node {}", origin.site, origin.node).trim()))
+        .unwrap_or_default();
     let line = format!(
-        "{} {decision:7} {principal} from {source}: {action} {resource}{tag}{detail} ({reason})",
+        "{} {decision:7} {principal} from {source}{place}: {action} {resource}{tag}{digest}{detail} ({reason})",
         format_time(*time_ms)
     );
     line.replace(char::is_control, "?") + "\n"
@@ -63,13 +81,29 @@ fn text(entry: &AuditEntry) -> String {
 /// Prints each page as soon as it arrives.
 pub(crate) fn run(command: &Command) -> Result<String, ClientError> {
     let client = command.options.client()?;
-    let since = command.since.and_then(|since| SystemTime::now().checked_sub(since));
-    let since_ms =
-        since.and_then(|since| since.duration_since(UNIX_EPOCH).ok()).map_or(0, |since| since.as_millis());
+    let since_ms = since_ms(command.since);
+    let query = TrailQuery {
+        since_ms,
+        pulls: command.pulls,
+        denied: command.denied,
+        principal: command.principal.clone(),
+        ..TrailQuery::default()
+    };
+    if command.all_nodes {
+        let last = command.last.map(usize::from).or(command.since.is_none().then_some(DEFAULT_LAST));
+        return all_nodes(command, &client, TrailQuery { last, ..query });
+    }
     let mut page: AuditPage = client.get(&format!("audit?since_ms={since_ms}"))?;
     loop {
-        if !print(&command.show(&page)) || !page.more && !command.follow {
+        if !print(&command.show(&page)) {
             return Ok(String::new());
+        }
+        if !page.more && !command.follow {
+            return Ok(if command.options.output == Format::Table {
+                of_lost_nodes(&client, query)
+            } else {
+                String::new()
+            });
         }
         if !page.more {
             std::thread::sleep(POLL_INTERVAL);
@@ -78,4 +112,69 @@ pub(crate) fn run(command: &Command) -> Result<String, ClientError> {
         let next = if is_position { page.next.as_str() } else { "-" };
         page = client.get(&format!("audit?since_ms={since_ms}&next={next}"))?;
     }
+}
+
+pub(super) fn since_ms(age: Option<Duration>) -> u64 {
+    let since = age.and_then(|age| SystemTime::now().checked_sub(age)?.duration_since(UNIX_EPOCH).ok());
+    since.map_or(0, |since| since.as_millis() as u64)
+}
+
+pub(super) fn warn_of_gap(gap: &Gap) {
+    warn(&format!("note: {}", gap.text));
+}
+
+/// Reads all pages that exist now.
+fn read_trail(client: &Client, mut query: TrailQuery) -> Result<AuditTrail, ClientError> {
+    let mut pages = Vec::new();
+    loop {
+        let page: AuditTrail = client.get(&with_query("audit/all", &query))?;
+        pages.push(page.entries);
+        if !page.more {
+            let mut entries: Vec<_> = pages.into_iter().rev().flatten().collect();
+            entries.sort_by_key(|entry| {
+                std::cmp::Reverse(entry.origin.as_ref().map(|origin| origin.arrived_ms))
+            });
+            return Ok(AuditTrail { entries, ..page });
+        }
+        query.next = Some(page.next);
+    }
+}
+
+/// The oldest first, as in a log.
+fn lines(trail: &AuditTrail) -> String {
+    trail.entries.iter().rev().map(text).collect()
+}
+
+fn all_nodes(command: &Command, client: &Client, mut query: TrailQuery) -> Result<String, ClientError> {
+    let (format, mut known_gaps) = (command.options.output, Vec::new());
+    loop {
+        let trail = read_trail(client, query.clone())?;
+        let text = if command.follow {
+            render_one_of_many(format, &trail, lines)
+        } else {
+            render(format, &trail, lines)
+        };
+        let is_news = query.next.is_none() || !trail.entries.is_empty() || trail.missing != known_gaps;
+        let is_open = !is_news || print(&text);
+        trail
+            .missing
+            .iter()
+            .filter(|gap| format == Format::Table && !known_gaps.contains(*gap))
+            .for_each(warn_of_gap);
+        if !is_open || !command.follow {
+            return Ok(String::new());
+        }
+        (query.last, query.next, known_gaps) = (None, Some(trail.next), trail.missing);
+        std::thread::sleep(POLL_INTERVAL);
+    }
+}
+
+/// Returns the last entries of the full nodes that cannot be asked any more. Older releases have none.
+fn of_lost_nodes(client: &Client, query: TrailQuery) -> String {
+    let trail = read_trail(client, TrailQuery { lost_nodes: true, last: Some(DEFAULT_LAST), ..query })
+        .unwrap_or_default();
+    if !trail.entries.is_empty() {
+        warn("note: the last entries of nodes that do not answer follow; --all-nodes shows the whole trail");
+    }
+    printable(&lines(&trail))
 }

@@ -1,7 +1,8 @@
-//! `shoal edge`: lets containerd pull through a node nearby, and manages the outbox of an edge.
+//! `shoal edge`: lists and removes edges, lets containerd pull through a node nearby, and manages the outbox of an edge.
 
 mod containerd;
 mod containerd_config;
+mod fleet;
 mod hosts_file;
 
 use clap::Subcommand;
@@ -11,6 +12,10 @@ use crate::client::ClientError;
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
+    /// List the edges with their problems, the worst first.
+    List(fleet::ListArgs),
+    /// Remove all edges that have been away for some time.
+    Remove(fleet::RemoveArgs),
     /// Make containerd on this machine, and with it Kubernetes, pull through a node.
     #[command(subcommand)]
     Containerd(containerd::Command),
@@ -21,6 +26,8 @@ pub enum Command {
 
 pub(crate) fn run(command: Command) -> Result<String, ClientError> {
     match command {
+        Command::List(args) => fleet::list(args),
+        Command::Remove(args) => fleet::remove(&args),
         Command::Containerd(command) => containerd::run(command),
         Command::Outbox(command) => outbox::run(command),
     }

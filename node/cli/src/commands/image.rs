@@ -3,6 +3,7 @@
 mod delete;
 mod history;
 mod list;
+mod pulls;
 mod update_cost;
 
 use clap::Subcommand;
@@ -37,6 +38,8 @@ pub enum Command {
     Move(CopyArgs),
     /// Show who moved a tag when, and from which image to which; the newest change first
     History(HistoryArgs),
+    /// Show who pulled an image or one of its platforms, at all nodes and edges
+    Pulls(pulls::PullsArgs),
     /// Undo the last change of a tag, or restore a deleted image
     Undo {
         #[command(flatten)]
@@ -213,6 +216,7 @@ pub(crate) fn run(command: Command) -> Result<String, ClientError> {
         Command::List(args) => list::list(args),
         Command::Show(args) => list::show(args),
         Command::Delete(args) => delete::delete(args),
+        Command::Pulls(args) => pulls::show(args),
         Command::History(args) => history::history(args),
         Command::Undo { image, to } => history::undo(image, to),
         Command::Trash { repository: RepositoryArgs { repository, args }, parts } => {

@@ -135,7 +135,7 @@ pub enum Command {
     /// Show and edit the IAM policies that all permissions are made of
     #[command(subcommand)]
     Policy(policy::Command),
-    /// Show which requests a node allowed or denied
+    /// Show which requests were allowed or denied
     Audit(audit::Command),
     /// Show who changed which repository, image or tag
     Events(events::Command),
@@ -157,7 +157,7 @@ pub enum Command {
     /// Store logins for other registries and for buckets
     #[command(subcommand)]
     Credential(credential::Command),
-    /// Let this machine pull through a node nearby
+    /// Watch the edges, and let this machine pull through one
     #[command(subcommand)]
     Edge(edge::Command),
     /// Copy images to nodes before they are pulled

@@ -1,9 +1,10 @@
 //! Shows a node as text.
 
+use proto::admin::edges::EdgeInfo;
 use proto::admin::{Node, NodeKind, NodeState, RaftRole, RunningFetch, VotePin};
 use proto::identity::NodeName;
 
-use crate::output::{api_name, bytes, join_or_dash, or_dash, pairs};
+use crate::output::{api_name, bytes, format_time, join_or_dash, or_dash, pairs};
 
 /// Returns the API path of a node by its id or name. Invalid text becomes `-`, so that it cannot lead to another path.
 pub(crate) fn node_path(node: &str) -> String {
@@ -43,7 +44,21 @@ pub(crate) fn show(node: &Node) -> String {
     ];
     let tls_names =
         (!node.tls_names.is_empty()).then(|| ("TLS names", join_or_dash(&Vec::from_iter(&node.tls_names))));
-    pairs(rows.into_iter().chain(tls_names).chain(fetches))
+    pairs(
+        rows.into_iter()
+            .chain(tls_names)
+            .chain(node.edge.iter().flat_map(|edge| edge_rows(edge)))
+            .chain(fetches),
+    )
+}
+
+fn edge_rows(edge: &EdgeInfo) -> impl Iterator<Item = (&'static str, String)> {
+    let contact = format!("{}; last at {}", edge.state.as_str(), format_time(edge.last_contact_ms));
+    let problems = edge.problems.iter().map(|problem| ("PROBLEM", problem.text.clone()));
+    [("contact", contact), ("report", edge.reported_ms.map_or_else(|| "no report".to_owned(), format_time))]
+        .into_iter()
+        .chain(edge.facts())
+        .chain(problems)
 }
 
 /// Describes a blob that arrives from other nodes.

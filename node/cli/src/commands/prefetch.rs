@@ -1,9 +1,12 @@
 //! `shoal prefetch`: manages the rules that copy images to nodes before anyone pulls them.
 
+mod wait;
+
 use std::time::Duration;
 
 use clap::Subcommand;
 use proto::admin::prefetch::{NewPrefetch, NodeProgress, PrefetchInfo, PrefetchProgress, Prefetches};
+use proto::admin::rollout::Rollout;
 use proto::daily_window::DailyWindow;
 use proto::identity::NodeLabel;
 use proto::prefetch::NodeSelector;
@@ -12,7 +15,7 @@ use super::registry_args::RegistryArgs;
 use super::setting;
 use crate::CommonArgs;
 use crate::client::ClientError;
-use crate::output::{api_name, bytes, columns, format_time, or_dash};
+use crate::output::{Format, api_name, bytes, columns, format_time, or_dash, render};
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
@@ -21,7 +24,9 @@ pub enum Command {
     /// Make nodes fetch these images now, and matching ones when they are pushed, and keep them. Replaces an earlier
     /// rule for the same images.
     Set(Box<SetArgs>),
-    /// Show how much of the images each node has.
+    /// Wait until the sites have an image. Exit code 4: not in time.
+    Wait(wait::WaitArgs),
+    /// Show at how many sites an image is complete, or how much of the images of a rule each node has.
     #[command(mut_arg("images", |images| images.add(crate::complete::prefetch())))]
     Show(ImagesArgs),
     /// Remove a rule. The images stay until the cache needs their space.
@@ -99,13 +104,43 @@ pub(crate) fn run(command: Command) -> Result<String, ClientError> {
             let (request, args) = set.into_request();
             setting::post(&args.options, "prefetches", &request, show)
         }
-        Command::Show(ImagesArgs { images, args }) => {
-            args.options.get(&args.path("prefetches/progress", &[("images", &images)]), show)
-        }
+        Command::Wait(args) => wait::wait(&args),
+        Command::Show(ImagesArgs { images, args }) => show_progress(images, &args),
         Command::Remove(ImagesArgs { images, args }) => {
             args.options.delete(&args.path("prefetches", &[("images", &images)]), list)
         }
     }
+}
+
+/// The fields of both are one document, because programs read those of the rule.
+#[derive(serde::Serialize)]
+struct Shown {
+    #[serde(flatten)]
+    rollout: Option<Rollout>,
+    #[serde(flatten)]
+    rule: Option<PrefetchProgress>,
+}
+
+fn show_progress(image: String, args: &RegistryArgs) -> Result<String, ClientError> {
+    /// With more sites, people get no table of all nodes.
+    const MAX_SITES: u64 = 20;
+    let of_rule = args.path("prefetches/progress", &[("images", &image)]);
+    if image.contains('*') {
+        return args.options.get(&of_rule, show);
+    }
+    let client = args.client()?;
+    let rollout = client.get::<Rollout>(&args.path("rollouts/show", &[("image", &image)]));
+    let is_enough = args.options.output == Format::Table
+        && rollout.as_ref().is_ok_and(|rollout| rollout.sites > MAX_SITES);
+    let rule: Option<PrefetchProgress> = if is_enough { None } else { client.get(&of_rule).ok() };
+    // Edges and older releases know only rules.
+    let has_image = rule
+        .as_ref()
+        .is_some_and(|rule| rule.blobs + rule.upstream_images > 0 || rule.upstream_problem.is_some());
+    let rollout = if has_image { rollout.ok() } else { Some(rollout?) };
+    Ok(render(args.options.output, &Shown { rollout, rule }, |Shown { rollout, rule }| {
+        rollout.iter().map(wait::describe).chain(rule.iter().map(show)).collect::<Vec<_>>().join("\n")
+    }))
 }
 
 fn list(all: &Prefetches) -> String {

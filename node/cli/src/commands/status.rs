@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use proto::admin::{ClusterProblem, NodeHealth, RegionLoss, Status};
+use proto::admin::{ClusterProblem, NodeHealth, NodeKind, RegionLoss, Status};
 
 use crate::WatchArgs;
 use crate::client::ClientError;
@@ -97,12 +97,15 @@ fn table(status: &Status, time_left: &str) -> String {
         ("blobs damaged", damaged),
         ("level", level(status)),
     ];
-    let nodes = columns(&TITLES, status.nodes.iter().map(row));
+    // `shoal edge list` is for large fleets.
+    let is_listed =
+        |node: &&NodeHealth| node.kind == NodeKind::Full || status.nodes.len() <= MAX_LISTED_NODES;
+    let nodes = columns(&TITLES, status.nodes.iter().filter(is_listed).map(row));
     let names = status.host_names.as_ref().map(|names| {
         ("host names", if names.is_empty() { super::host_name::NOT_SET.to_owned() } else { names.join(", ") })
     });
     let health = status.health.map(|health| ("health", health.as_str().to_owned()));
-    let rows = health.into_iter().chain(rows);
+    let rows = health.into_iter().chain(rows).chain(status.edges.map(|edges| ("edges", edges.to_string())));
     let rows = pairs(rows.chain(names).chain(in_one_region(status)).chain(contact).chain(clock));
     let problems: String = status.problems.iter().map(describe).collect();
     format!("{rows}\n{problems}{nodes}{}", region_losses(&status.region_losses))
@@ -154,6 +157,7 @@ fn level(status: &Status) -> String {
     format!("{}; {newest} once these run a newer release: {}", status.level, old.join(", "))
 }
 
+const MAX_LISTED_NODES: usize = 50;
 const TITLES: [&str; 11] =
     ["NODE", "NAME", "ROLE", "STATE", "REGION", "ZONE", "FREE", "RELEASE", "TERM", "APPLIED", "LAG"];
 

@@ -4,11 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use askama::Template;
+use proto::admin::edges::{EdgeInfo, FleetTraffic};
 use proto::admin::job::JobSummary;
 use proto::admin::{NodeHealth, NodeKind, NodeState, RaftRole, Status};
 
 use super::disk::Disk;
 use super::fetch::{FetchRow, NodeNames, node_name};
+use super::fleet::FleetView;
 use super::jobs::{JobRow, job_rows};
 use super::overview::{ProblemRow, ServiceState, problem_rows};
 use crate::frame::Frame;
@@ -16,6 +18,7 @@ use crate::text::{count, number, size};
 
 /// Larger clusters are shown as counts, with only those nodes that have a problem.
 const MAX_NODES: usize = 50;
+const MAX_NODES_WITH_EDGES: usize = 12;
 const MAX_FETCHES: usize = 50;
 
 #[derive(Template)]
@@ -23,6 +26,8 @@ const MAX_FETCHES: usize = 50;
 pub struct ClusterPage {
     frame: Frame,
     summary: String,
+    /// `None` at an edge.
+    fleet: Option<FleetView>,
     state: ServiceState,
     problems: Vec<ProblemRow>,
     /// Counts by zone. Empty if the page lists all nodes.
@@ -62,14 +67,18 @@ struct NodeRow {
 
 impl ClusterPage {
     pub fn new(frame: Frame, status: &Status, jobs: Option<&JobSummary>, now_ms: u64) -> Self {
-        let is_large = status.nodes.len() > MAX_NODES;
+        // Many edges have a page of their own.
+        let lists_edges = status.edges.is_none() || status.nodes.len() <= MAX_NODES_WITH_EDGES;
+        let nodes: Vec<_> =
+            status.nodes.iter().filter(|node| lists_edges || node.kind == NodeKind::Full).cloned().collect();
+        let is_large = nodes.len() > MAX_NODES;
         let with_problems: BTreeSet<&str> =
             status.problems.iter().filter_map(|problem| problem.subject.as_deref()).collect();
         let is_named = |node: &&NodeHealth| {
             !is_large || with_problems.contains(node.id.as_str()) || !node_state(node).is_good
         };
         let mut regions = BTreeMap::<&str, Vec<NodeRow>>::new();
-        for node in sorted_by_zone(&status.nodes).into_iter().filter(is_named).take(MAX_NODES) {
+        for node in sorted_by_zone(&nodes).into_iter().filter(is_named).take(MAX_NODES) {
             regions.entry(node.region.as_str()).or_default().push(node_row(&frame, status, node));
         }
         let names: NodeNames<'_> =
@@ -78,9 +87,10 @@ impl ClusterPage {
             status.nodes.iter().flat_map(|node| node.report.fetches.iter().map(move |fetch| (node, fetch)));
         Self {
             summary: summary(status),
+            fleet: None,
             state: ServiceState::new(status.not_ready.as_deref().unwrap_or_default(), Some(status), None),
             problems: problem_rows(&frame, status, now_ms),
-            zones: if is_large { zone_rows(&status.nodes) } else { Vec::new() },
+            zones: if is_large { zone_rows(&nodes) } else { Vec::new() },
             regions: regions
                 .into_iter()
                 .map(|(name, nodes)| RegionGroup { name: name.to_owned(), nodes })
@@ -99,6 +109,17 @@ impl ClusterPage {
             all_jobs: frame.link("/jobs", &[]),
             frame,
         }
+    }
+
+    /// Adds the picture and the bytes, which only full nodes know.
+    pub fn with_fleet(
+        self,
+        status: &Status,
+        edges: &[EdgeInfo],
+        traffic: &FleetTraffic,
+        now_ms: u64,
+    ) -> Self {
+        Self { fleet: Some(FleetView::new(&self.frame, status, edges, traffic, now_ms)), ..self }
     }
 }
 

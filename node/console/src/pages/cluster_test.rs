@@ -63,6 +63,7 @@ fn status(nodes: Vec<NodeHealth>) -> Status {
         level: 9,
         peer_bytes_today: 3 << 30,
         other_region_bytes_today: 0,
+        edges: None,
         health: Some(Health::Healthy),
         problems: Vec::new(),
         nodes,

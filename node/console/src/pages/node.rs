@@ -1,9 +1,10 @@
 //! One node: disk, copies, how far it is behind, and the blobs that it receives.
 
 use askama::Template;
+use proto::admin::edges::{EdgeInfo, EdgeState};
 use proto::admin::{Node, NodeKind, NodeState};
 
-use super::cluster::{role_text, state_text};
+use super::cluster::{StateText, role_text, state_text};
 use super::disk::Disk;
 use super::fetch::{FetchRow, NodeNames};
 use super::operation::{Operation, Operations};
@@ -22,7 +23,9 @@ pub struct NodePage {
     disk: Option<Disk>,
     /// Names and values.
     facts: Vec<(&'static str, String)>,
-    joined: DisplayTime,
+    times: Vec<(&'static str, DisplayTime)>,
+    /// Reports of edges have no fetches.
+    knows_fetches: bool,
     /// Command that removes the node. `None`: the node is active, or other nodes need its copies.
     removal: Option<String>,
     fetches: Vec<FetchRow>,
@@ -32,7 +35,7 @@ pub struct NodePage {
 impl NodePage {
     /// `done` is the operation that has just been done.
     pub fn new(frame: Frame, node: &Node, may_change: bool, done: Option<Operation>, now_ms: u64) -> Self {
-        let state = state_text(node.state, node.lag_entries);
+        let state = node.edge.as_deref().map_or_else(|| state_text(node.state, node.lag_entries), edge_state);
         let name = node.name.as_ref().map_or_else(|| shorten(&node.id), ToString::to_string);
         let names = NodeNames::from([(node.id.as_str(), name.clone())]);
         let possible: &[Operation] = match (node.kind, node.state) {
@@ -42,13 +45,23 @@ impl NodePage {
             (NodeKind::Full, NodeState::Draining | NodeState::Lost) => &[Operation::Undrain],
         };
         let fetches = node.report.fetches.iter().map(|fetch| FetchRow::new(&node.id, fetch, &names));
+        let edge = node.edge.as_ref();
+        let times = [
+            ("Last contact", edge.map(|edge| edge.last_contact_ms)),
+            ("Last report", edge.and_then(|edge| edge.reported_ms)),
+            ("Joined", Some(node.joined_ms)),
+        ];
         Self {
             cluster: frame.link("/cluster", &[]),
             state: state.text,
             is_good: state.is_good,
             disk: Disk::new([(node.capacity_bytes, &node.report)]),
             facts: facts(node),
-            joined: DisplayTime::new(node.joined_ms, now_ms),
+            times: times
+                .into_iter()
+                .filter_map(|(name, ms)| Some((name, DisplayTime::new(ms?, now_ms))))
+                .collect(),
+            knows_fetches: node.edge.is_none(),
             removal: (node.copies_needed == Some(0))
                 .then(|| format!("shoal node remove {}", quote(&node.id))),
             fetches: fetches.collect(),
@@ -82,7 +95,21 @@ fn facts(node: &Node) -> Vec<(&'static str, String)> {
         ("Labels", shorten(&labels.join(", "))),
         ("Id", shorten(&node.id)),
     ];
-    facts.into_iter().filter(|(_, value)| !value.is_empty()).collect()
+    node.edge
+        .iter()
+        .flat_map(|edge| edge.facts())
+        .chain(facts)
+        .filter(|(_, value)| !value.is_empty())
+        .collect()
+}
+
+fn edge_state(edge: &EdgeInfo) -> StateText {
+    let state = if edge.state == EdgeState::Off { "off as expected" } else { edge.state.as_str() };
+    let text = match edge.remarks().as_str() {
+        "" => state.to_owned(),
+        remarks => format!("{state}: {}", crate::text::visible(remarks)),
+    };
+    StateText { text, is_good: edge.problems.is_empty() }
 }
 
 fn entries(lag: u64) -> String {
@@ -126,6 +153,7 @@ mod tests {
             joined_ms: 0,
             labels: Vec::new(),
             withholds_admin_passwords: false,
+            edge: None,
             tls_names: Default::default(),
             repositories: Vec::new(),
             report,

@@ -83,6 +83,7 @@ struct ImageRow {
     has_signature: bool,
     has_sbom: bool,
     is_archived: bool,
+    is_refused: bool,
 }
 
 impl ImageFilter {
@@ -201,6 +202,7 @@ fn image_row(frame: &Frame, repository: &str, image: &ImageInfo, now_ms: u64) ->
         has_signature: image.has_signature,
         has_sbom: image.has_sbom,
         is_archived: image.archived,
+        is_refused: image.refused_by_gate == Some(true),
     }
 }
 
@@ -253,6 +255,7 @@ mod tests {
             archived: false,
             has_signature: true,
             has_sbom: false,
+            refused_by_gate: None,
             protected_until_ms: None,
             role: proto::role::Role::Image,
         }

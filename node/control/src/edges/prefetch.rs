@@ -15,12 +15,15 @@ use cluster_core::plan::prefetch::applies_to;
 use cluster_core::state;
 use futures::future::join_all;
 use macros::boxed;
+use peer::exchange::PeerLocality;
+use proto::admin::rollout::Delay;
 use proto::digest::Digest;
 use proto::identity::NodeId;
 
+use super::own_rollouts::OwnRollouts;
 use node_core::adapters::holdings::held_bytes_here;
 use node_core::registry::prefetch::{
-    PinnedBlobs, PinnedBlobsCache, PrefetchRule, awaits_layers, blobs_of, rules,
+    PinnedBlobs, PinnedBlobsCache, PrefetchRule, SelectedImage, awaits_layers, rules, selected_images,
 };
 use node_core::registry::{Registry, RegistryError};
 use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
@@ -48,6 +51,7 @@ pub struct Prefetch {
     node: NodeId,
     registry: Registry,
     pins: PinnedBlobsCache,
+    rollouts: OwnRollouts,
     last: Option<LastPass>,
     /// Whether an edge has looked for the images that it served before this start.
     knows_served: bool,
@@ -60,6 +64,10 @@ struct PrefetchInput {
     event: u64,
     /// Changes when an edge serves another image.
     served: u64,
+    /// Changes when a copy is deleted for room or found damaged.
+    lost_copies: u64,
+    /// While a window is closed: changes when clients have fetched blobs.
+    fetched: Option<[u64; 3]>,
     /// Active rules for this node, each with whether it allows fetches now.
     rules: Vec<(PrefetchRule, bool)>,
 }
@@ -81,6 +89,8 @@ struct PendingCopies {
     allowed_now: Vec<BlobCopy>,
     /// Whether a cache is still fetching further blobs.
     awaits_layers: bool,
+    /// Each with whether it may be fetched now.
+    images: Vec<(SelectedImage, bool)>,
 }
 
 impl PeriodicTask for Prefetch {
@@ -114,8 +124,9 @@ impl PeriodicTask for Prefetch {
             return Ok(());
         }
         let started = Instant::now();
-        let pending = self.pending_copies(input.rules.clone()).await?;
+        let mut pending = self.pending_copies(input.rules.clone()).await?;
         let missing = self.missing_copies(&pending).await?;
+        self.rollouts.plan(&self.registry, std::mem::take(&mut pending.images), &missing);
         let duration = started.elapsed();
         let awaits_layers = pending.awaits_layers;
         let is_complete = self.fetch(pending, missing, started).await? && !awaits_layers;
@@ -126,8 +137,8 @@ impl PeriodicTask for Prefetch {
 }
 
 impl Prefetch {
-    pub fn new(node: NodeId, registry: Registry, pins: PinnedBlobsCache) -> Self {
-        Self { node, registry, pins, last: None, knows_served: false }
+    pub fn new(node: NodeId, registry: Registry, pins: PinnedBlobsCache, rollouts: OwnRollouts) -> Self {
+        Self { node, registry, pins, rollouts, last: None, knows_served: false }
     }
 
     fn input(&self) -> Result<PrefetchInput, RegistryError> {
@@ -143,10 +154,15 @@ impl Prefetch {
             let may_fetch = rule.prefetch.may_fetch(now_ms);
             (rule, may_fetch)
         });
+        let disk = self.registry.blobs.metrics();
+        let (rules, fetches): (Vec<_>, _) = (rules.collect(), &self.registry.copies.fetches);
+        let is_waiting = rules.iter().any(|(_, may_fetch)| !may_fetch) && fetches.progress(1).is_empty();
         Ok(PrefetchInput {
             event: state::event::newest_number(&reader)?,
             served: self.registry.served.version(),
-            rules: rules.collect(),
+            lost_copies: disk.evicted_copies.get() + disk.damaged_copies.get(),
+            fetched: is_waiting.then(|| PeerLocality::ALL.map(|locality| fetches.received_bytes(locality))),
+            rules,
         })
     }
 
@@ -154,7 +170,7 @@ impl Prefetch {
         let (reader, registry) = (self.registry.metadata.read_local()?, self.registry.clone());
         let list = move || {
             let mut blobs = registry.signatures_of_served_images()?;
-            let mut allowed_now = blobs.clone();
+            let (mut allowed_now, mut images) = (blobs.clone(), Vec::new());
             let (since_ms, mut is_waiting) =
                 (registry.clock.now_ms().saturating_sub(MAX_LAYER_WAIT_MS), false);
             for (rule, may_fetch) in &rules {
@@ -162,14 +178,16 @@ impl Prefetch {
                 if registry.edge.is_some() {
                     registry.add_prefetched_images(&rule.images)?;
                 }
-                let needed = blobs_of(&reader, &rule.images)?;
-                if *may_fetch {
-                    allowed_now.extend(needed.clone());
+                for image in selected_images(&reader, &rule.images)? {
+                    if *may_fetch {
+                        allowed_now.extend(&image.blobs);
+                    }
+                    blobs.extend(&image.blobs);
+                    images.push((image, *may_fetch));
                 }
-                blobs.extend(needed);
             }
             let allowed_now = allowed_now.into_values().collect();
-            Ok::<_, RegistryError>(PendingCopies { blobs, allowed_now, awaits_layers: is_waiting })
+            Ok::<_, RegistryError>(PendingCopies { blobs, allowed_now, awaits_layers: is_waiting, images })
         };
         tokio::task::spawn_blocking(list).await.map_err(|_| RegistryError::Unexpected)?
     }
@@ -205,6 +223,7 @@ impl Prefetch {
             let batch = self.take_fitting(&mut remaining).await?;
             if batch.is_empty() {
                 tracing::warn!(blobs = remaining.len(), "not enough disk space to prefetch more blobs");
+                remaining.iter().for_each(|copy| self.rollouts.failed(copy.digest, Delay::Disk));
                 break;
             }
             let fetches = batch.iter().map(|copy| self.registry.copies.fetch(copy, Bytes::new()));
@@ -212,9 +231,11 @@ impl Prefetch {
                 match result {
                     Ok(()) => {
                         missing.remove(&copy.digest);
+                        self.rollouts.arrived(&self.registry, &copy.digest);
                     }
                     Err(error) => {
                         tracing::warn!(digest = %copy.digest, reason = %error_chain(&error), "cannot prefetch a blob");
+                        self.rollouts.failed(copy.digest, Delay::Failure);
                     }
                 }
             }

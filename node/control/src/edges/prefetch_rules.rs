@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use cluster_core::access::Action;
 use cluster_core::plan::prefetch::applies_to;
-use cluster_core::record::{NodeRecord, RegistryDocument};
+use cluster_core::record::{NodeKind, NodeRecord, RegistryDocument};
 use cluster_core::state;
 use macros::boxed;
 use proto::admin::prefetch::{NewPrefetch, NodeProgress, PrefetchInfo, PrefetchProgress, Prefetches};
@@ -151,8 +151,12 @@ async fn rule_progress(
     let blobs = tokio::task::spawn_blocking(move || blobs_of(&reader, &selector)).await;
     let blobs = blobs.map_err(|_| Error::Unavailable("the images could not be listed"))??;
     let copies: Vec<_> = blobs.into_values().collect();
+    let statuses = control.metadata.member_statuses(std::time::Duration::from_secs(1)).await;
+    // Hundreds of edges may be switched off.
+    let running =
+        nodes.iter().filter(|(node, record)| record.kind == NodeKind::Full || statuses.contains_key(node));
     let held_bytes =
-        control.node.holdings.held_bytes(&nodes.keys().copied().collect::<Vec<_>>(), &copies).await;
+        control.node.holdings.held_bytes(&running.map(|(node, _)| *node).collect::<Vec<_>>(), &copies).await;
     let progress = |(node, record): (NodeId, NodeRecord)| NodeProgress {
         id: node.to_string(),
         kind: kind_document(record.kind),

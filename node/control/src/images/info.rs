@@ -91,6 +91,7 @@ impl ImageReader<'_> {
             has_signature: has_attached(ArtifactKind::Signature) || self.has_cosign_tag(digest, "sig")?,
             has_sbom: has_attached(ArtifactKind::Sbom) || self.has_cosign_tag(digest, "sbom")?,
             archived: state.class == StorageClass::Archived,
+            refused_by_gate: None,
             protected_until_ms: state.protected_until_ms,
         })
     }

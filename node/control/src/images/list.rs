@@ -4,8 +4,10 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use cluster::StateReader;
+use cluster_core::key::RepositoryId;
 use cluster_core::record::TagRecord;
 use cluster_core::state::image::{Image, ImageCursor};
 use cluster_core::state::{self, Page, StateResult};
@@ -24,6 +26,8 @@ use proto::ecr::OperationName as Ecr;
 
 /// Maximum number of images or tags that are read for one page.
 const MAX_ROWS_READ: usize = 5000;
+/// Time for the decisions of a gate about one page. They are cached, so the next request gets further.
+const GATE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Images or tags read at once.
 const BATCH_SIZE: usize = 200;
 /// If at most this many tags match `tag_prefix`, their images are read and sorted by push time for each page.
@@ -51,7 +55,22 @@ pub async fn list(control: &Control, actor: &Actor, query: ImageListQuery) -> Re
         ImageOrder::Name => listing.by_name(after),
         ImageOrder::Size => listing.by_size(after),
     };
-    tokio::task::block_in_place(page)
+    let mut page = tokio::task::block_in_place(page)?;
+    drop(reader);
+    if actor.may(Ecr::DescribeImageScanFindings, &repository)? {
+        _ = tokio::time::timeout(GATE_TIMEOUT, mark_refused(control, &repository, &mut page.images)).await;
+    }
+    Ok(page)
+}
+
+async fn mark_refused(control: &Control, repository: &RepositoryId, images: &mut [ImageInfo]) {
+    for image in images {
+        tokio::task::consume_budget().await;
+        let Ok(digest) = image.digest.parse() else { continue };
+        let decision = control.registry.check_image(repository, &digest).await;
+        image.refused_by_gate =
+            decision.ok().map(|decision| decision.is_some_and(|decision| !decision.is_allowed()));
+    }
 }
 
 fn wrong_cursor() -> Error {

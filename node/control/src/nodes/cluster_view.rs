@@ -154,6 +154,7 @@ impl ClusterView {
             repositories: record.repositories,
             withholds_admin_passwords: record.withholds_admin_passwords,
             tls_names: record.tls_names.clone(),
+            edge: None,
             report: self.report(node),
         })
     }

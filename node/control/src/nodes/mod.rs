@@ -20,6 +20,7 @@ pub mod time;
 pub mod tls_names;
 pub mod warnings;
 
+use crate::edges::reports::Fleet;
 use crate::names::{NO_NODE, find_node};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -32,6 +33,9 @@ use cluster_core::format_level;
 use cluster_core::record::{MAX_LABELS, NodeKind, NodeState, VoterPin};
 use cluster_core::state;
 use macros::boxed;
+use proto::absence::ExpectedAbsence;
+use proto::admin::NodeReport;
+use proto::admin::edge_report::EdgeReport;
 use proto::admin::{Node, NodeLabelChange, Nodes, VotePin, VotePinRequest};
 use proto::identity::NodeId;
 use schemars::JsonSchema;
@@ -56,12 +60,34 @@ pub async fn list(control: &Control, actor: &Actor) -> Result<Nodes> {
 }
 
 #[boxed]
-pub async fn show(control: &Control, actor: &Actor, id: String) -> Result<Node> {
+pub async fn show(control: &Control, actor: &Actor, id: String, fleet: Fleet) -> Result<Node> {
     actor.require_on_cluster(Action::ReadMetrics)?;
     let node = find_node(&control.metadata.read_local()?, &id)?;
     let view = ClusterView::new(control, ClusterView::request_statuses(control).await)?;
     let record = state::node::node(&view.reader, node)?.ok_or(NO_NODE)?;
-    view.describe(node, record, &control.totals()?)
+    let edge = fleet.edge(node, &record).map(Box::new);
+    let mut shown = view.describe(node, record, &control.totals()?)?;
+    if let Some(EdgeReport {
+        free_bytes,
+        disk_usage,
+        disk_full_ms,
+        clock_seconds_ahead,
+        certificate_expires_ms,
+        deltas,
+        ..
+    }) = edge.as_ref().and_then(|edge| edge.report.clone())
+    {
+        shown.report = NodeReport {
+            free_bytes,
+            disk_usage,
+            disk_full_ms,
+            clock_seconds_ahead,
+            certificate_expires_ms,
+            deltas,
+            fetches: Vec::new(),
+        };
+    }
+    Ok(Node { edge, ..shown })
 }
 
 /// Moves the node's copies to other nodes.
@@ -125,6 +151,9 @@ pub async fn label(control: &Control, actor: &Actor, id: String, request: NodeLa
     actor.require_on_cluster(Action::ManageCluster)?;
     let node = find_node(&control.metadata.read_local()?, &id)?;
     let NodeLabelChange { add, remove } = request;
+    if add.iter().filter_map(ExpectedAbsence::of_label).any(|absence| absence.is_err()) {
+        return Err(Error::invalid("this label takes a time, such as may-be-away=30d"));
+    }
     let record = state::node::node(&control.metadata.read().await?, node)?.ok_or(NO_NODE)?;
     let kept = record.labels.iter().filter(|label| !remove.contains(label));
     if kept.chain(&add).collect::<BTreeSet<_>>().len() > MAX_LABELS {

@@ -27,17 +27,19 @@ use proto::admin::Health;
 use proto::identity::NodeId;
 
 use crate::backup::CurrentSchedule;
+use crate::edges::reports::Fleet;
 use crate::nodes::readiness::ReadinessMonitor;
 use crate::nodes::state_counts::StateCounts;
 use crate::scans::readiness::scanning_facts;
 
-/// Time between two checks. Longer in large clusters, because each check asks all full nodes.
+/// Time between two checks. Longer with many full nodes, because each check asks all full nodes.
 const POLL_INTERVAL: Duration = Duration::from_secs(3);
 /// Time limit for the status of a node.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub struct ProblemMonitor {
     registry: Registry,
+    pub fleet: Fleet,
     readiness: Arc<ReadinessMonitor>,
     clock: Arc<ClusterClock>,
     metrics: ProblemMetrics,
@@ -58,9 +60,11 @@ impl ProblemMonitor {
         readiness: Arc<ReadinessMonitor>,
         clock: Arc<ClusterClock>,
         metrics: ProblemMetrics,
+        fleet: Fleet,
     ) -> Self {
         let monitor = Self {
             registry,
+            fleet,
             readiness,
             clock,
             metrics,
@@ -155,6 +159,7 @@ impl ProblemMonitor {
                 report: status.map(|status| status.report.clone()).unwrap_or_default(),
             }
         };
+        let edges = self.fleet.edges(&nodes);
         let nodes: Vec<ObservedNode> = nodes.into_iter().map(observe).collect();
         *self.unready.lock() =
             nodes.iter().filter_map(|node| Some((node.node, unreadiness(node, now_ms)?))).collect();
@@ -164,6 +169,7 @@ impl ProblemMonitor {
             is_observed_by_edge: self.registry.edge.is_some(),
             quorum: voters.len() / 2 + 1,
             nodes,
+            edges,
             linked_passwords: self.linked_passwords(&reader)?,
             wanted_copies: state::node::layout(&reader)?.unwrap_or_default().wanted_copies(),
             blobs: counts.blobs,
@@ -238,7 +244,7 @@ impl PeriodicTask for ProblemCheck {
     const RUNS_ON: RunsOn = RunsOn::FullNodes;
 
     fn interval(&self) -> Duration {
-        self.0.registry.metadata.poll_interval(POLL_INTERVAL)
+        self.0.registry.metadata.full_node_poll_interval(POLL_INTERVAL)
     }
 
     #[boxed]

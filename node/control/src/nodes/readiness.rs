@@ -192,7 +192,8 @@ impl PeriodicTask for ReadinessCheck {
     const STARTS_AT_ONCE: bool = true;
 
     fn interval(&self) -> Duration {
-        self.monitor.registry.metadata.poll_interval(POLL_INTERVAL)
+        // Edges ask nobody, and so do not count.
+        self.monitor.registry.metadata.full_node_poll_interval(POLL_INTERVAL)
     }
 
     #[boxed]

@@ -54,7 +54,7 @@ pub enum StopReason {
     Diverged(Diverged),
     #[error(
         "this node was removed from the cluster: stop it for good, or let it join as a new node, with an empty data \
-         directory and a token of `shoal join-token create`"
+         directory and a token of `shoal join-token create`; with --cluster-key-file, it does that by itself"
     )]
     Removed,
 }
@@ -75,6 +75,8 @@ pub struct Registration {
     /// Set once the voters say that this node was removed.
     pub removed: Arc<AtomicBool>,
     pub stop_signal: StopSignal,
+    /// The node has `--remove-after`: after a removal, it stops in order to join anew.
+    pub rejoins: bool,
 }
 
 impl Registration {
@@ -99,7 +101,7 @@ impl Registration {
                 && !is_marked
                 && let Some(removed) = self.address_gossip.find_removal().await
             {
-                if !is_registered {
+                if !is_registered || self.rejoins {
                     return self.stop_as_removed(&stop).await;
                 }
                 is_marked = removed.has_all_copies && self.mark_removed();

@@ -11,6 +11,7 @@ use cluster_core::plan::problems::{Problem, health};
 use cluster_core::readiness::NodeFacts;
 use cluster_core::record::format_cluster_id;
 use cluster_core::{readiness, state};
+use proto::admin::edges::EdgeCounts;
 use proto::admin::{ClusterProblem, Status};
 use proto::identity::{NodeId, Region};
 
@@ -96,6 +97,8 @@ pub async fn show(control: &Control, actor: &Actor, monitors: Monitors) -> Resul
         peer_bytes_today: traffic.near_bytes,
         other_region_bytes_today: traffic.far_bytes,
         blobs_damaged: counts.blobs.lost,
+        edges: Some(EdgeCounts::of(&monitors.problems.fleet.edges(&nodes)))
+            .filter(|counts| *counts != EdgeCounts::default()),
         health: Some(health(&problems)),
         problems: problems.into_iter().map(problem_document).collect(),
     })

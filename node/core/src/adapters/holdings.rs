@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use blobs::{BlobCopy, BlobStore, LEAF_SIZE};
 use futures::future::join_all;
+use futures::{StreamExt, stream};
 use macros::boxed;
 use peer::{ConnectionClass, Protocol};
 use prost::Message as _;
@@ -18,6 +19,9 @@ use super::exchange::{Holders, received_leaves};
 const VERSION: u32 = 1;
 /// Maximum time for a node to reply.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
+/// Number of nodes that are asked at a time, and the time after which no more are.
+const MAX_CONCURRENT_CALLS: usize = 64;
+const TOTAL_TIMEOUT: Duration = Duration::from_secs(15);
 /// Maximum number of blobs in one request.
 const MAX_BLOBS: usize = 1000;
 
@@ -42,9 +46,11 @@ impl HoldingsService {
     /// four for edges, are missing from the result. Cancel safe.
     #[boxed]
     pub async fn held_bytes(&self, nodes: &[NodeId], copies: &[BlobCopy]) -> BTreeMap<NodeId, Vec<u64>> {
+        let replies = stream::iter(nodes.to_vec())
+            .map(|node| async move { Some((node, self.held_bytes_at(node, copies).await?)) });
         let replies =
-            nodes.iter().map(|node| async move { Some((*node, self.held_bytes_at(*node, copies).await?)) });
-        join_all(replies).await.into_iter().flatten().collect()
+            replies.buffer_unordered(MAX_CONCURRENT_CALLS).take_until(tokio::time::sleep(TOTAL_TIMEOUT));
+        replies.filter_map(std::future::ready).collect().await
     }
 
     /// Returns the repositories for which one of `nodes` has open uploads, as `account/region/name`. `None`: a node did
@@ -91,18 +97,35 @@ impl HoldingsService {
         Some(all)
     }
 
-    /// Sends a request to `node`. If an edge cannot be called, a full node that is connected to it passes the request
+    /// Sends a request to `node`. If this node has no connection to an edge, a full node that is connected to it passes the request
     /// on.
     async fn call_or_forward(&self, node: NodeId, mut request: HoldingsRequest) -> Option<HoldingsReply> {
-        let reply = self.call(node, &request).await;
-        let present = self.holders.metadata.members().borrow().clone();
-        if reply.is_some() || !present.edges.contains(&node) {
-            return reply;
+        let (members, key) = (self.holders.metadata.members(), self.holders.address_book.key(node)?);
+        let is_edge = members.borrow().edges.contains(&node);
+        if !is_edge || self.holders.peers.is_connected(ConnectionClass::Control, &key) {
+            return self.call(node, &request).await;
         }
+        let direct = request.clone();
         request.edge = node.get();
         let this = self.holders.address_book.this_node();
-        let full = present.members.keys().filter(|other| **other != this && !present.edges.contains(other));
-        join_all(full.map(|other| self.call(*other, &request))).await.into_iter().flatten().next()
+        let full: Vec<NodeId> = {
+            let present = members.borrow();
+            present
+                .members
+                .keys()
+                .copied()
+                .filter(|other| *other != this && !present.edges.contains(other))
+                .collect()
+        };
+        match join_all(full.into_iter().map(|other| self.call(other, &request)))
+            .await
+            .into_iter()
+            .flatten()
+            .next()
+        {
+            None => self.call(node, &direct).await,
+            reply => reply,
+        }
     }
 
     async fn call(&self, node: NodeId, request: &HoldingsRequest) -> Option<HoldingsReply> {

@@ -7,7 +7,9 @@ use cluster_core::access::policy::Tags;
 use cluster_core::state::Page;
 use cluster_core::state::repository::NameSearch;
 use proto::admin::setting::Difference;
+use proto::digest::Digest;
 use proto::identity::RegistryId;
+use proto::name::Reference;
 use std::sync::Arc;
 
 use cluster::{Metadata, ReadError, StateReader};
@@ -201,6 +203,18 @@ impl Actor {
                 format!("denied: {reason}"),
             );
         }
+    }
+
+    /// Writes a pull, or its refusal by a gate, to the audit trail, at most once an hour for each address and image.
+    pub fn record_pull(
+        &self,
+        repository: &RepositoryId,
+        reference: &Reference,
+        digest: &Digest,
+        refusal: Option<String>,
+    ) {
+        let tag = if let Reference::Tag(tag) = reference { Some(tag) } else { None };
+        self.authorizer.record_pull((&self.identity, self.client), repository, tag, digest, refusal);
     }
 
     /// Writes to the audit log what a stored change has done to a setting, if anything.

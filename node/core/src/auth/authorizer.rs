@@ -12,12 +12,15 @@ use cluster_core::access::{
     AccessSettings, Caller, Context, Decision, DenyReason, Permission, Policies, Request, Resource, decide,
     denies_tags,
 };
+use cluster_core::key::RepositoryId;
 use cluster_core::record::{Entity, EntityKind};
 use cluster_core::state::principal::{policy, principal_info, robot_token};
 use cluster_core::state::{self, StateResult};
 use cluster_core::view::View;
 use proto::admin::audit::AuditEntry;
+use proto::digest::Digest;
 use proto::identity::RegistryId;
+use proto::name::Tag;
 use proto::policy::PolicyKind;
 use proto::policy::key::ConditionKey;
 use proto::settings::{ResourceTagKey, ResourceTagValue};
@@ -30,6 +33,7 @@ use super::robot;
 use crate::cluster_clock::ClusterClock;
 use crate::telemetry::audit::AuditLog;
 use crate::telemetry::log;
+use crate::telemetry::pull_log::PullLog;
 
 /// Result of an authorization, by HTTP status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,6 +66,7 @@ pub struct Authorizer {
     settings: AccessSettings,
     policies: PolicyCache,
     audit: Arc<AuditLog>,
+    pulls: Option<PullLog>,
     clock: Arc<ClusterClock>,
 }
 
@@ -74,6 +79,11 @@ struct CollectedPolicies {
     repository: Option<Arc<ParsedPolicies>>,
     registry: Option<Arc<ParsedPolicies>>,
     trust: Option<Arc<ParsedPolicies>>,
+}
+
+/// Returns the ARN by which the entries of pulls name a repository.
+pub fn pulled_resource(RepositoryId { registry, name }: &RepositoryId) -> String {
+    format!("arn:aws:ecr:{}:{}:repository/{name}", registry.region, registry.account)
 }
 
 /// Returns an entry without an action, for any resource.
@@ -102,13 +112,44 @@ fn audit_entry(
         is_allowed,
         reason,
         request_id: client.request_id.to_string(),
+        digest: None,
+        origin: None,
     }
 }
 
 impl Authorizer {
     /// Creates an authorizer with the operator's settings. Decisions are written to `audit`.
     pub fn new(settings: AccessSettings, audit: Arc<AuditLog>, clock: Arc<ClusterClock>) -> Self {
-        Self { settings, policies: PolicyCache::default(), audit, clock }
+        Self { settings, policies: PolicyCache::default(), audit, pulls: None, clock }
+    }
+
+    /// Also writes pulls, to `log`.
+    pub fn with_pull_log(self, log: Arc<AuditLog>) -> Self {
+        Self { pulls: Some(PullLog::new(log)), ..self }
+    }
+
+    pub(super) fn record_pull(
+        &self,
+        (identity, client): (&Identity, ClientInfo),
+        repository: &RepositoryId,
+        tag: Option<&Tag>,
+        digest: &Digest,
+        refusal: Option<String>,
+    ) {
+        let Some(pulls) = &self.pulls else { return };
+        let robot = if let AuthMethod::RobotToken(id) = identity.auth_method { Some(id) } else { None };
+        let is_allowed = refusal.is_none();
+        pulls.record((&identity.caller, robot, client.address, repository, digest, is_allowed), || {
+            let reason = refusal.map_or("allowed: pulled".to_owned(), |reason| format!("denied: {reason}"));
+            AuditEntry {
+                action: "ecr:BatchGetImage".to_owned(),
+                resource: pulled_resource(repository),
+                tag: tag.map(ToString::to_string),
+                digest: is_allowed.then(|| digest.to_string()),
+                detail: (!is_allowed).then(|| digest.to_string()),
+                ..audit_entry(identity, client, None, is_allowed, reason)
+            }
+        });
     }
 
     /// Returns the condition keys of the cluster's time, for decisions without a connection.
@@ -172,6 +213,8 @@ impl Authorizer {
             is_allowed,
             reason,
             request_id: client.request_id.to_string(),
+            digest: None,
+            origin: None,
         });
     }
 

@@ -60,6 +60,11 @@ impl Purpose {
         !matches!(self, Self::Move | Self::Scan | Self::ExportPull | Self::ExportCheck)
     }
 
+    /// Whether the audit trail counts the read as a pull. A mirror passes the image on.
+    pub(crate) fn is_audited(self) -> bool {
+        self.is_use() || self == Self::ExportPull
+    }
+
     /// Whether the manifest is served although the gate refuses the image. Its layers never are, so nobody can run it.
     fn is_exempt(
         self,
@@ -94,6 +99,8 @@ pub struct Read {
     /// The client wants only an image that upstream confirms now.
     pub wants_newest: bool,
     pub route: Route,
+    /// Another node has passed the request on. That one records the pull, under its own site.
+    pub is_forwarded: bool,
 }
 
 pub struct ReadImage {
@@ -127,7 +134,7 @@ pub async fn read(
         Some(upstream) => Box::pin(reader.read_under_quota(&upstream, reference)).await,
         None => {
             let (manifest, content) = reader.find(reference).await?;
-            let violation = reader.admit(&manifest.digest).await?;
+            let violation = reader.admit(reference, &manifest.digest).await?;
             Ok(Answer::Here(ReadImage { manifest, content, freshness: Freshness::Current, violation }))
         }
     }
@@ -142,7 +149,8 @@ pub async fn read_here(
     reference: &Reference,
     purpose: Purpose,
 ) -> Result<ReadImage, ImageError> {
-    let here = Read { purpose, needs_content: true, wants_newest: false, route: Route::Here };
+    let here =
+        Read { purpose, needs_content: true, wants_newest: false, route: Route::Here, is_forwarded: false };
     match read(registry, actor, repository, reference, here).await {
         Ok(Answer::Here(image)) => Ok(image),
         Ok(Answer::Forward(_)) | Err(ImageError::MayNotFetch) => Err(ImageError::NotFound),
@@ -262,7 +270,7 @@ impl Reader<'_> {
                 }
             }
         }
-        let admitted = self.admit(&digest).await;
+        let admitted = self.admit(reference, &digest).await;
         // An image that is refused because it has no scan is scanned once its layers are here.
         if (fetches && read.needs_content)
             || (admitted.is_err() && (fetches || (may_fetch && read.purpose == Purpose::Copy)))
@@ -288,7 +296,11 @@ impl Reader<'_> {
 
     /// Applies the gate, and records the use of the image. Requests a scan if the gate needs one. Returns the decision if
     /// the image is served although it does not pass.
-    async fn admit(&self, digest: &Digest) -> Result<Option<Arc<GateDecision>>, ImageError> {
+    async fn admit(
+        &self,
+        reference: &Reference,
+        digest: &Digest,
+    ) -> Result<Option<Arc<GateDecision>>, ImageError> {
         let Self { registry, actor, repository, read: Read { purpose, .. } } = *self;
         let mut violation = None;
         if purpose != Purpose::Scan
@@ -301,10 +313,16 @@ impl Reader<'_> {
                 let is_served = decision.is_allowed() || purpose.is_exempt(actor, repository, &decision)?;
                 registry.gates.record_violation(repository, digest, &decision, is_served);
                 if !is_served {
+                    if purpose.is_audited() {
+                        actor.record_pull(repository, reference, digest, Some(decision.to_string()));
+                    }
                     return Err(ImageError::Gate(decision));
                 }
                 violation = Some(decision);
             }
+        }
+        if purpose.is_audited() && !self.read.is_forwarded {
+            actor.record_pull(repository, reference, digest, None);
         }
         if purpose.is_use() {
             registry.record_pull(actor.caller(), repository, digest)?;

@@ -5,6 +5,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 use cluster::{Metadata, ProposeError, Unavailable};
 use cluster_core::command::image::{ImageCommand, MAX_USAGE_ENTRIES};
@@ -21,6 +22,14 @@ const MAX_REPOSITORIES: usize = 100_000;
 /// Traffic since the last report. The key `None` stands for traffic to other nodes. Clones share the counts.
 #[derive(Clone, Default)]
 pub struct TrafficMeter(Arc<Mutex<HashMap<Option<RepositoryId>, Traffic>>>);
+
+/// Bytes of blobs since the start of this node, from two sources that the exchange does not count.
+#[derive(Default)]
+pub struct SourceBytes {
+    /// Served to clients from this node's disk.
+    pub disk: AtomicU64,
+    pub upstream: AtomicU64,
+}
 
 impl TrafficMeter {
     /// Adds traffic of an existing repository or, if `repository` is `None`, traffic to other nodes.

@@ -59,7 +59,7 @@ use error::Result;
 pub use error::{RefusableResult, RegistryError, Result as RegistryResult};
 pub use fetch::OpenBlob;
 pub use layer::{COPIES_AT_PUSH, STAGING_MS};
-pub use meter::TrafficMeter;
+pub use meter::{SourceBytes, TrafficMeter};
 use outbound::OutboundClient;
 pub use propose::{BATCH_SIZE, propose_all};
 pub use pull::{FoundManifest, ReferrerRow};
@@ -90,6 +90,7 @@ pub struct Registry {
     pub pulls: PullTimes,
     /// Traffic of this node, until it is reported to the cluster.
     pub meter: TrafficMeter,
+    pub source_bytes: Arc<SourceBytes>,
     /// Limits on requests per second.
     pub rates: RequestLimiter,
     /// Client for servers outside the cluster.

@@ -44,23 +44,47 @@ pub fn rules(reader: &StateReader) -> StateResult<Vec<PrefetchRule>, StateReader
     Ok(rules.collect())
 }
 
+/// An image with everything that a node prefetches for it.
+#[derive(Clone, Debug)]
+pub struct SelectedImage {
+    pub image: TaggedImage,
+    pub pushed_ms: u64,
+    pub blobs: BTreeMap<Digest, BlobCopy>,
+}
+
+impl SelectedImage {
+    /// `None`: the image is missing, or has too many parts.
+    pub fn read(reader: &StateReader, image: TaggedImage) -> StateResult<Option<Self>, StateReader> {
+        let (TaggedImage { repository, digest, .. }, mut blobs) = (&image, BTreeMap::new());
+        match whole(reader, repository, digest, Extent::Copy)? {
+            Ok(whole) if whole.manifests.is_empty() => return Ok(None),
+            Ok(whole) => add_copies(reader, whole.blobs, &mut blobs)?,
+            Err(reason) => {
+                tracing::warn!(%repository, %digest, %reason, "image not prefetched");
+                return Ok(None);
+            }
+        }
+        let record = state::manifest::manifest(reader, repository, digest)?;
+        Ok(record.map(|record| Self { image, pushed_ms: record.pushed_ms, blobs }))
+    }
+}
+
+/// Returns all images that `selector` matches.
+pub fn selected_images(
+    reader: &StateReader,
+    selector: &ImageSelector,
+) -> StateResult<Vec<SelectedImage>, StateReader> {
+    let all = images(reader, selector.registry(), |name| selector.matches_repository(name))?.into_iter();
+    let matching = all.filter(|image| selector.matches(&image.digest, image.tags.iter()));
+    matching.filter_map(|image| SelectedImage::read(reader, image).transpose()).collect()
+}
+
 /// Returns the blobs of all images that `selector` matches.
 pub fn blobs_of(
     reader: &StateReader,
     selector: &ImageSelector,
 ) -> StateResult<BTreeMap<Digest, BlobCopy>, StateReader> {
-    let mut found = BTreeMap::new();
-    for TaggedImage { repository, digest, tags } in
-        images(reader, selector.registry(), |name| selector.matches_repository(name))?
-    {
-        if selector.matches(&digest, tags.iter()) {
-            match whole(reader, &repository, &digest, Extent::Copy)? {
-                Ok(whole) => add_copies(reader, whole.blobs, &mut found)?,
-                Err(reason) => tracing::warn!(%repository, %digest, %reason, "image not prefetched"),
-            }
-        }
-    }
-    Ok(found)
+    Ok(selected_images(reader, selector)?.into_iter().flat_map(|image| image.blobs).collect())
 }
 
 /// Whether an image that `selector` matches has come from an upstream registry after `since_ms`, and still lacks layers.

@@ -20,14 +20,14 @@ use std::time::{Duration, Instant};
 use proto::admin::audit::{AuditEntry, AuditPage};
 use tokio_util::sync::CancellationToken;
 
+use super::audit_files::{LogFiles, MAX_FILES, file_times, parse_position, path};
 use super::log::now_ms;
 
 /// Maximum number of lines that wait for the writer.
 const QUEUE_CAPACITY: usize = 16_384;
 /// Longest time until a written line is synced.
 const SYNC_INTERVAL: Duration = Duration::from_secs(1);
-/// Number of files that are kept.
-const MAX_FILES: u64 = 16;
+
 /// Lower limit of the file size at which a new file is started, in bytes.
 const MIN_FILE_SIZE: u64 = 64 << 10;
 /// Longest line that is read, in bytes.
@@ -40,17 +40,22 @@ const MAX_CHANGES_SIZE: usize = 8 << 10;
 const PAGE_SIZE: usize = 1000;
 /// A page ends once this many bytes were read from the files.
 const PAGE_BYTES: u64 = 1 << 20;
-const FILE_SUFFIX: &str = ".jsonl";
 
 /// Handle to the audit log. Dropping it waits until all queued entries are written.
 #[derive(Debug)]
 pub struct AuditLog {
-    sender: Option<SyncSender<String>>,
+    sender: Option<SyncSender<Task>>,
     writer: Option<JoinHandle<()>>,
     counts: Arc<Counts>,
     directory: PathBuf,
     /// Cancelled when the writer thread ends.
     pub ended: CancellationToken,
+}
+
+enum Task {
+    Write(String),
+    /// Replies whether the lines before it are on disk.
+    Sync(SyncSender<bool>),
 }
 
 #[derive(Debug, Default)]
@@ -95,10 +100,25 @@ impl AuditLog {
         let reason = entry.reason.chars().take(MAX_REASON).collect();
         let changes = first_changes(&entry.changes);
         let line = serde_json::to_string(&AuditEntry { reason, changes, ..entry.clone() }).ok();
-        let sent = line.zip(self.sender.as_ref()).is_some_and(|(line, sender)| sender.try_send(line).is_ok());
+        let sent = line
+            .zip(self.sender.as_ref())
+            .is_some_and(|(line, sender)| sender.try_send(Task::Write(line)).is_ok());
         if !sent {
             self.counts.lost.fetch_add(1, Ordering::Relaxed);
         }
+    }
+
+    /// Writes entries, and returns whether all of them are on disk. Blocks.
+    pub fn record_durably(&self, entries: &[AuditEntry]) -> bool {
+        let (lost, (reply, synced)) = (self.counts().1, sync_channel(1));
+        entries.iter().for_each(|entry| self.record(entry));
+        self.sender.as_ref().is_some_and(|sender| sender.send(Task::Sync(reply)).is_ok())
+            && synced.recv() == Ok(true)
+            && self.counts().1 == lost
+    }
+
+    pub fn files(&self) -> LogFiles {
+        LogFiles(self.directory.clone())
     }
 
     /// Returns the numbers of written and of dropped entries.
@@ -198,11 +218,15 @@ impl LogWriter {
         Ok(Self { directory, file, length, max_file_size, is_synced: true, is_failing: false })
     }
 
-    fn run(mut self, lines: &Receiver<String>, counts: &Counts) {
+    fn run(mut self, lines: &Receiver<Task>, counts: &Counts) {
         let mut synced = Instant::now();
         loop {
             match lines.recv_timeout(SYNC_INTERVAL) {
-                Ok(line) => self.write_and_count(&line, counts),
+                Ok(Task::Write(line)) => self.write_and_count(&line, counts),
+                Ok(Task::Sync(reply)) => {
+                    self.sync();
+                    _ = reply.send(self.is_synced);
+                }
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => break,
             }
@@ -263,10 +287,6 @@ impl LogWriter {
     }
 }
 
-fn path(directory: &Path, created_ms: u64) -> PathBuf {
-    directory.join(format!("{created_ms}{FILE_SUFFIX}"))
-}
-
 /// Opens a file for appending and returns it with its length. Ends a line that a crash cut off.
 fn open_for_append(directory: &Path, created_ms: u64) -> io::Result<(File, u64)> {
     let mut file = OpenOptions::new()
@@ -286,24 +306,6 @@ fn open_for_append(directory: &Path, created_ms: u64) -> io::Result<(File, u64)>
     }
     file.write_all(b"\n")?;
     Ok((file, length + 1))
-}
-
-/// Returns the creation times of all files, the oldest first.
-fn file_times(directory: &Path) -> io::Result<Vec<u64>> {
-    let mut names = Vec::new();
-    for entry in fs::read_dir(directory)? {
-        let name = entry?.file_name();
-        let number: Option<u64> = name.to_str().and_then(|name| name.strip_suffix(FILE_SUFFIX)?.parse().ok());
-        names.extend(number);
-    }
-    names.sort_unstable();
-    Ok(names)
-}
-
-/// Parses a position: the creation time of a file and an offset in it.
-fn parse_position(text: &str) -> Option<(u64, u64)> {
-    let (name, at) = text.split_once('.')?;
-    Some((name.parse().ok()?, at.parse().ok()?))
 }
 
 #[cfg(test)]

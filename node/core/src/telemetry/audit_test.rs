@@ -16,6 +16,8 @@ fn entry(number: u64) -> AuditEntry {
         changes: Vec::new(),
         is_allowed: number.is_multiple_of(2),
         reason: "x".repeat(200),
+        digest: None,
+        origin: None,
         request_id: String::new(),
     }
 }

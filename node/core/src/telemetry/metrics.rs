@@ -18,6 +18,8 @@ use prometheus_client::metrics::info::Info;
 use prometheus_client::registry::{Registry, Unit};
 use proto::admin::Health;
 
+use super::edge_metrics::EdgeMetrics;
+
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 pub struct RequestLabels {
     pub operation: &'static str,
@@ -162,6 +164,22 @@ pub struct JobMetrics {
     pub freed_bytes: Counter,
 }
 
+impl JobMetrics {
+    fn register(&self, registry: &mut Registry) {
+        registry.register("job_runs", "Job runs that ended on this node", self.runs.clone());
+        registry.register(
+            "job_items",
+            "Images or blobs that jobs on this node processed",
+            self.items.clone(),
+        );
+        registry.register(
+            "collection_freed_bytes",
+            "Size of the blobs that collections on this node have dropped, one copy of each",
+            self.freed_bytes.clone(),
+        );
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct TaskLabels {
     task: &'static str,
@@ -231,6 +249,7 @@ pub struct Metrics {
     pub requests: RequestMetrics,
     pub jobs: JobMetrics,
     pub problems: ProblemMetrics,
+    pub edges: EdgeMetrics,
 }
 
 impl Metrics {
@@ -283,20 +302,11 @@ impl Metrics {
         let help = "Pulls through a mirror that were denied, so that the client went to the other registry";
         registry.register("mirror_refusals", help, requests.mirror_refusals.clone());
         requests.sign_on.register(&mut registry);
-        registry.register("job_runs", "Job runs that ended on this node", jobs.runs.clone());
-        registry.register(
-            "job_items",
-            "Images or blobs that jobs on this node processed",
-            jobs.items.clone(),
-        );
-        registry.register(
-            "collection_freed_bytes",
-            "Size of the blobs that collections on this node have dropped, one copy of each",
-            jobs.freed_bytes.clone(),
-        );
+        jobs.register(&mut registry);
         tasks.register(&mut registry);
-        let problems = ProblemMetrics::default();
+        let (problems, edges) = (ProblemMetrics::default(), EdgeMetrics::default());
         problems.register(&mut registry);
+        registry.register_collector(Box::new(edges.clone()));
         let sent = connections.sent.clone();
         registry.register_collector(Box::new(ObservableCollector(Box::new(move || {
             let mut all = observe();
@@ -308,7 +318,7 @@ impl Metrics {
             all.push(ObservableMetric::counter("sent_by_copy_bytes", help, by_copy));
             all
         }))));
-        Self { registry, connections, requests, jobs, problems }
+        Self { registry, connections, requests, jobs, problems, edges }
     }
 
     /// Returns the metrics in Prometheus' text format.

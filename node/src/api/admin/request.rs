@@ -10,6 +10,7 @@ use axum::extract::{FromRequestParts, Query};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, Uri};
 use cluster_core::access::Caller;
+use control::audit_trail::Trail;
 use control::certificates::OwnCertificate;
 use control::nodes::status::Monitors;
 use control::scans::external_scans::ExternalScans;
@@ -33,6 +34,7 @@ pub(crate) struct AdminState {
     /// Forwards requests to other nodes, such as those about an upload.
     pub(crate) forwarder: RequestForwarder,
     pub(crate) monitors: Monitors,
+    pub(crate) trail: Trail,
     pub(crate) certificate: OwnCertificate,
     pub(crate) scrub: Arc<ScrubState>,
     pub(crate) bandwidth: Arc<BandwidthUsage>,
@@ -130,7 +132,7 @@ impl AdminRequest {
                     "a robot token"
                 };
                 Err(Error::LoginRefused(format!(
-                    "{token} can only pull, push, and run `shoal scan show` and `shoal gate check`: log in as a user"
+                    "{token} can only pull, push, and run `shoal scan show`, `shoal gate check` and `shoal prefetch wait`: log in as a user"
                 )))
             }
             Ok(_) => Err(Error::LoginNeeded),

@@ -2,10 +2,12 @@
 
 use axum::http::Method;
 use control::access::{accounts, audit, iam, providers, secrets, sessions};
+use control::audit_trail::{self, Trail};
 use control::backup::{resume, schedule_changes};
 use control::caches::host_names;
 use control::documents::Mode;
-use control::edges::{prefetch_rules, queued_pushes};
+use control::edges::reports::Fleet;
+use control::edges::{self, prefetch_rules, queued_pushes, rollouts};
 use control::events::EventsQuery;
 use control::imports;
 use control::integrations::{self, IntegrationSettings};
@@ -263,6 +265,12 @@ fn access_routes() -> Vec<Route> {
             call(accounts::set_root_password, (Path, Body)),
         ),
         get("/audit", "Read this node's audit log", call(audit::list, Query)),
+        get(
+            "/audit/all",
+            "Read the audit trail of all nodes",
+            call(audit_trail::list, (Query, TopicState(trail))),
+        ),
+        get("/audit/pulls", "List who pulled an image", call(audit_trail::pulls, (Query, TopicState(trail)))),
         get("/secrets", "List the keys that encrypt secrets", call(secrets::list, ())),
         post("/secrets", "Encrypt secrets with a new key", call(secrets::rotate, ())),
     ]
@@ -296,7 +304,7 @@ fn node_routes() -> Vec<Route> {
         get("/time", "Show the cluster's time", call(nodes::time::show, monitors)),
         post("/time/repair", "Set a time that is in the future back", call(nodes::time::repair, monitors)),
         get("/nodes", "List nodes", call(nodes::list, ())),
-        get("/nodes/{id}", "Show a node", call(nodes::show, Path)),
+        get("/nodes/{id}", "Show a node", call(nodes::show, (Path, TopicState(fleet)))),
         delete("/nodes/{id}", "Remove a node", call(nodes::remove, (Path, Query))),
         post("/nodes/{id}/drain", "Move all copies away from a node", call(nodes::drain, Path)),
         post(
@@ -367,6 +375,27 @@ fn storage_routes() -> Vec<Route> {
 
 fn edge_routes() -> Vec<Route> {
     vec![
+        get("/edges", "List the edges, the worst first", call(edges::list::list, (Query, TopicState(fleet)))),
+        post(
+            "/edges/removal",
+            "Remove the edges that are away",
+            call(edges::removal::remove, (TopicState(fleet), Body)),
+        ),
+        get(
+            "/edges/traffic",
+            "Show the bytes of each region by their source",
+            call(edges::list::traffic, TopicState(fleet)),
+        ),
+        get(
+            "/rollouts",
+            "List the newest images of the prefetch rules",
+            call(rollouts::list, TopicState(fleet)),
+        ),
+        get(
+            "/rollouts/show",
+            "Show at how many sites an image is complete",
+            call(rollouts::show, (Query, TopicState(fleet))).for_robots(),
+        ),
         get("/prefetches", "List prefetch rules", call(prefetch_rules::list, ())),
         post("/prefetches", "Create or replace a prefetch rule", call(prefetch_rules::set, Body)),
         delete("/prefetches", "Delete a prefetch rule", call(prefetch_rules::remove, Query)),
@@ -379,6 +408,14 @@ fn edge_routes() -> Vec<Route> {
         post("/outbox/{id}", "Deliver a refused push again", call(queued_pushes::retry, (Path, Body))),
         delete("/outbox/{id}", "Drop a push", call(queued_pushes::remove, Path)),
     ]
+}
+
+fn fleet(state: &AdminState) -> Fleet {
+    state.monitors.problems.fleet.clone()
+}
+
+fn trail(state: &AdminState) -> Trail {
+    state.trail.clone()
 }
 
 fn backup_routes() -> Vec<Route> {

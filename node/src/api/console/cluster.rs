@@ -7,8 +7,10 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use cluster_core::access::Action;
 use control::Result;
+use control::edges::list;
 use control::jobs;
 use node_core::telemetry::log::now_ms;
+use proto::admin::edges::EdgeQuery;
 
 use super::reply;
 use super::request::PageRequest;
@@ -21,6 +23,16 @@ pub(super) async fn show(request: &PageRequest) -> Result<Response> {
         None
     };
     let frame = request.frame_with_status(Section::Cluster, Some(&status))?;
-    let page = ClusterPage::new(frame, &status, jobs.as_ref(), now_ms());
+    let mut page = ClusterPage::new(frame, &status, jobs.as_ref(), now_ms());
+    if !request.control().is_edge() {
+        let edges =
+            list::list(request.control(), &request.actor, EdgeQuery::default(), request.fleet()).await?.edges;
+        page = page.with_fleet(
+            &status,
+            &edges,
+            &list::traffic(request.control(), &request.actor, request.fleet()).await?,
+            now_ms(),
+        );
+    }
     Ok(reply::html(StatusCode::OK, render(&page)))
 }

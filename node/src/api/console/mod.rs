@@ -8,6 +8,7 @@
 mod access;
 mod authorize;
 mod cluster;
+mod edges;
 mod events;
 mod form;
 mod history;
@@ -65,6 +66,8 @@ pub(crate) fn router(state: Arc<ConsoleState>) -> Router {
         .route("/teams/{*name}", get(show))
         .route("/search", get(show))
         .route("/cluster", get(show))
+        .route("/edges", get(show))
+        .route("/rollouts", get(show))
         .route("/nodes/{id}", get(show).post(submission::submit))
         .route("/jobs", get(show))
         .route("/jobs/{*name}", get(show).post(submission::submit))
@@ -129,6 +132,8 @@ async fn page(request: &PageRequest, route: &Route) -> Result<Response> {
         Route::Cluster => cluster::show(request).await,
         Route::Node(node) => nodes::show(request, *node).await,
         Route::NodeChange(node, operation) => nodes::confirm(request, *node, *operation),
+        Route::Edges => edges::list(request).await,
+        Route::Rollouts => edges::rollouts(request).await,
         Route::Jobs => jobs::list(request).await,
         Route::Job(job) => jobs::show(request, job).await,
         Route::JobChange(job, operation) => jobs::confirm(request, job, *operation),

@@ -17,7 +17,7 @@ use super::request::PageRequest;
 
 pub(super) async fn show(request: &PageRequest, node: NodeId) -> Result<Response> {
     let (id, frame) = (node.to_string(), request.frame(Section::Cluster));
-    let document = nodes::show(request.control(), &request.actor, id).await?;
+    let document = nodes::show(request.control(), &request.actor, id, request.fleet()).await?;
     let may_change = request.may_change(Action::ManageCluster, request.cluster())?;
     let page = NodePage::new(frame, &document, may_change, operation::done(request), now_ms());
     Ok(reply::html(StatusCode::OK, render(&page)))

@@ -4,6 +4,8 @@ use super::reply;
 use axum::response::Response;
 use cluster_core::key::RepositoryId;
 use control::access::sessions;
+use control::audit_trail::Trail;
+use control::edges::reports::Fleet;
 use control::nodes::status::{self, Monitors};
 use control::recent::RecentResult;
 use control::teams;
@@ -44,6 +46,7 @@ use super::topic_access;
 pub(crate) struct ConsoleState {
     pub(super) control: Control,
     pub(super) monitors: Monitors,
+    pub(super) trail: Trail,
     hosts: Hosts,
     status: RecentResult<Arc<Status>>,
     usage: ReportCache<UsageQuery, Usage>,
@@ -56,6 +59,7 @@ impl ConsoleState {
     pub(crate) fn new(
         control: Control,
         monitors: Monitors,
+        trail: Trail,
         hosts: Hosts,
         forwarder: RequestForwarder,
     ) -> Self {
@@ -63,6 +67,7 @@ impl ConsoleState {
         Self {
             control,
             monitors,
+            trail,
             hosts,
             status: RecentResult::default(),
             usage: ReportCache::default(),
@@ -107,6 +112,10 @@ impl Visitor {
 
     pub(super) fn control(&self) -> &Control {
         &self.state.control
+    }
+
+    pub(super) fn fleet(&self) -> Fleet {
+        self.state.monitors.problems.fleet.clone()
     }
 
     /// Returns the request of the signed-in user. `None`: there is no valid session.

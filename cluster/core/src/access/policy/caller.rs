@@ -13,7 +13,7 @@ use super::Context;
 use crate::record::Owner;
 
 /// Sender of a request, after authentication. `Display` writes the ARN, for messages and logs.
-#[derive(Clone, Debug, PartialEq, Eq, Display)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Display)]
 pub enum Caller {
     /// Caller without a login. The principal `*` matches it, too.
     #[display("anonymous")]

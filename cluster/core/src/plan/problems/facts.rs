@@ -1,5 +1,6 @@
 //! Facts from which the problems of a cluster follow.
 
+use proto::admin::edges::EdgeInfo;
 use proto::identity::{HostPort, NodeId};
 
 use super::robot::ExpiringRobot;
@@ -23,6 +24,8 @@ pub struct ClusterFacts {
     pub quorum: usize,
     /// All nodes, sorted by id.
     pub nodes: Vec<ObservedNode>,
+    /// The edges, the worst first. Empty at an edge.
+    pub edges: Vec<EdgeInfo>,
     /// Number of copies that each blob should have.
     pub wanted_copies: u32,
     pub blobs: IncompleteBlobs,

@@ -4,7 +4,7 @@ use proto::disk_usage::DiskUsage;
 
 use super::facts::{ClusterFacts, ObservedNode};
 use super::problem::{Problem, ProblemKind, format_hour};
-use crate::node_report::CertificateReport;
+use crate::node_report::{CertificateReport, DiskReport};
 use crate::record::{NodeKind, NodeState};
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
@@ -13,9 +13,9 @@ const MAX_DISK_PERCENT: u64 = 85;
 /// Maximum time ahead for which a full disk is forecast. The growth of one day says little about later times.
 const MAX_FORECAST_MS: u64 = 90 * DAY_MS;
 /// Largest tolerated difference between the clocks of two nodes.
-const MAX_CLOCK_DIFFERENCE_SECONDS: u64 = crate::majority_time::MAX_DIFFERENCE_MS / 1000;
+pub(super) const MAX_CLOCK_DIFFERENCE_SECONDS: u64 = crate::majority_time::MAX_DIFFERENCE_MS / 1000;
 /// A certificate that expires within this time is a problem. Tools renew certificates weeks before they expire.
-const CERTIFICATE_WARNING_MS: u64 = 5 * DAY_MS;
+pub(super) const CERTIFICATE_WARNING_MS: u64 = 5 * DAY_MS;
 
 /// Returns the problems of one node.
 pub(super) fn node_problems(node: &ObservedNode, facts: &ClusterFacts) -> Vec<Problem> {
@@ -35,7 +35,7 @@ pub(super) fn node_problems(node: &ObservedNode, facts: &ClusterFacts) -> Vec<Pr
 }
 
 fn node_away(node: &ObservedNode, facts: &ClusterFacts) -> Option<Problem> {
-    // Edges may come and go.
+    // Edges have one problem together.
     if node.kind == NodeKind::Edge || !node.is_away(facts.now_ms) || facts.is_blocked(node.node) {
         return None;
     }
@@ -90,16 +90,19 @@ fn too_many_open_files(node: &ObservedNode) -> Option<Problem> {
     })
 }
 
-fn disk_filling(node: &ObservedNode, now_ms: u64) -> Option<Problem> {
-    let disk = node.report.disk?;
-    let usage = disk.usage.or_else(|| DiskUsage::from_free(node.capacity_bytes, disk.free_bytes))?;
+/// Returns how full a disk is in percent, if that is a problem.
+pub(super) fn filling_percent(disk: DiskReport, capacity_bytes: u64, now_ms: u64) -> Option<u64> {
+    let usage = disk.usage.or_else(|| DiskUsage::from_free(capacity_bytes, disk.free_bytes))?;
     let percent = usage.percent();
     // Cached copies may fill the disk: they make way for uploads.
     let without_cache = DiskUsage::from_free(usage.usable_bytes(), disk.free_bytes)?.percent();
     let is_full_soon = disk.full_ms.is_some_and(|full_ms| full_ms.saturating_sub(now_ms) < DAY_MS);
-    if percent.min(without_cache) <= MAX_DISK_PERCENT && !is_full_soon {
-        return None;
-    }
+    (percent.min(without_cache) > MAX_DISK_PERCENT || is_full_soon).then_some(percent)
+}
+
+fn disk_filling(node: &ObservedNode, now_ms: u64) -> Option<Problem> {
+    let disk = node.report.disk?;
+    let percent = filling_percent(disk, node.capacity_bytes, now_ms)?;
     let is_near = |full_ms: &u64| full_ms.saturating_sub(now_ms) < MAX_FORECAST_MS;
     let forecast = disk.full_ms.filter(is_near).filter(|_| disk.free_bytes > 0);
     let forecast =

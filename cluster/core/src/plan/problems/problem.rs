@@ -22,6 +22,12 @@ pub enum ProblemKind {
     CertificateNotRenewed,
     CertificateIncomplete,
     ClocksApart,
+    EdgesAway,
+    EdgeDisks,
+    EdgeCertificates,
+    EdgeOutboxes,
+    EdgeBudgets,
+    EdgeClocks,
     PausedByRestore,
     OldBackup,
     FailedJob,
@@ -39,7 +45,7 @@ pub enum ProblemKind {
 }
 
 impl ProblemKind {
-    pub const ALL: [Self; 28] = [
+    pub const ALL: [Self; 34] = [
         Self::NoQuorum,
         Self::DifferentMetadata,
         Self::DamagedBlobs,
@@ -54,6 +60,12 @@ impl ProblemKind {
         Self::CertificateNotRenewed,
         Self::CertificateIncomplete,
         Self::ClocksApart,
+        Self::EdgesAway,
+        Self::EdgeDisks,
+        Self::EdgeCertificates,
+        Self::EdgeOutboxes,
+        Self::EdgeBudgets,
+        Self::EdgeClocks,
         Self::PausedByRestore,
         Self::OldBackup,
         Self::FailedJob,
@@ -101,6 +113,12 @@ impl ProblemKind {
             Self::CertificateNotRenewed => "certificate-not-renewed",
             Self::CertificateIncomplete => "certificate-incomplete",
             Self::ClocksApart => "clocks-apart",
+            Self::EdgesAway => "edges-away",
+            Self::EdgeDisks => "edge-disks",
+            Self::EdgeCertificates => "edge-certificates",
+            Self::EdgeOutboxes => "edge-outboxes",
+            Self::EdgeBudgets => "edge-budgets",
+            Self::EdgeClocks => "edge-clocks",
             Self::PausedByRestore => "paused-by-restore",
             Self::OldBackup => "old-backup",
             Self::FailedJob => "failed-job",

@@ -83,7 +83,8 @@ fn table(repository: &str, images: &[ImageInfo]) -> String {
             format_time(image.pushed_ms),
             or_dash(pushed_by),
             or_dash(image.last_pulled_ms.map(format_time)),
-            findings_summary(image),
+            findings_summary(image)
+                + if image.refused_by_gate == Some(true) { "; REFUSED by a gate" } else { "" },
         ]
     };
     let titles = ["TAGS", "PLATFORMS", "SIZE", "PUSHED", "BY", "LAST PULL", "FINDINGS"];

@@ -1,7 +1,7 @@
 //! Known vulnerabilities of an image.
 
 use askama::Template;
-use proto::admin::scan::{PlatformScan, ScanInfo, ScanResult};
+use proto::admin::scan::{PackageUpdate, PlatformScan, ScanInfo, ScanResult};
 use proto::finding::{Coverage, Finding, FixState, Gap, Report, Severity};
 
 use super::change::ChangeKind;
@@ -17,6 +17,7 @@ use crate::text::{DisplayTime, count, shorten};
 pub(super) const IN_PROGRESS: &str = "IN_PROGRESS";
 /// Maximum number of entries in the list of gaps.
 const MAX_GAPS: usize = 20;
+const MAX_UPDATES: usize = 5;
 
 #[derive(Template)]
 #[template(path = "findings.html")]
@@ -30,6 +31,8 @@ pub struct FindingsPage {
     /// Value of `do` for the button that scans the image. `None`: the user may not scan it.
     scan: Option<&'static str>,
     platforms: Vec<PlatformRow>,
+    /// The updates that fix most, each with its packages, its two versions and the number of findings.
+    updates: Vec<[String; 4]>,
     rows: Vec<FindingRow>,
     /// Parts of the image that were not compared with advisories.
     gaps: Vec<String>,
@@ -97,6 +100,8 @@ struct FindingRow {
     advisory: Option<String>,
     title: String,
     package: String,
+    version: String,
+    exploited: Option<String>,
     fix: String,
     notes: Vec<String>,
 }
@@ -137,6 +142,12 @@ impl FindingsPage {
             is_running: scan.is_some_and(|scan| scan.status == IN_PROGRESS),
             scan: rights.may_scan.then(|| ChangeKind::Scan.name()),
             platforms: result.iter().flat_map(|result| &result.images).map(platform).collect(),
+            updates: result
+                .iter()
+                .flat_map(|result| &result.updates)
+                .take(if filter == FindingFilter::default() { MAX_UPDATES } else { 0 })
+                .map(update_row)
+                .collect(),
             rows: findings.into_iter().skip(start).take(PAGE_SIZE).map(finding_row).collect(),
             gaps: report.map(|report| gaps(&report.coverage)).unwrap_or_default(),
             has_packages: rights.may_read_layers && report.is_some(),
@@ -175,6 +186,14 @@ fn summary(scan: &ScanInfo, report: Option<&Report>) -> String {
     }
 }
 
+fn update_row(update: &PackageUpdate) -> [String; 4] {
+    let packages = Vec::from_iter(update.packages.iter().map(String::as_str)).join(", ");
+    let fixes: Vec<_> =
+        update.fixes.iter().rev().map(|(severity, count)| format!("{count} {}", severity.word())).collect();
+    let origin = if update.is_in_base_image { " (in the base image)" } else { "" };
+    [shorten(&packages) + origin, shorten(&update.version), shorten(&update.fixed_version), fixes.join(", ")]
+}
+
 fn finding_row(finding: &Finding) -> FindingRow {
     let exploited = finding.exploited_since.as_deref().map(|day| format!("exploited since {}", shorten(day)));
     let statement = finding.statement.as_deref().map(shorten);
@@ -185,9 +204,11 @@ fn finding_row(finding: &Finding) -> FindingRow {
         name: shorten(&finding.name),
         advisory: finding.references.iter().find(|address| is_web_address(address)).cloned(),
         title: shorten(finding.title.as_ref().unwrap_or(&finding.description)),
-        package: shorten(&format!("{} {}", finding.package, finding.version)),
+        package: shorten(&finding.package),
+        version: shorten(&finding.version),
+        exploited,
         fix: fix(finding),
-        notes: [exploited, finding.epss.map(|epss| format!("EPSS {epss}")), uncertain, statement]
+        notes: [finding.epss.map(|epss| format!("EPSS {epss}")), uncertain, statement]
             .into_iter()
             .flatten()
             .collect(),

@@ -42,6 +42,7 @@ fn details(text: &str) -> ImageDetails {
             archived: false,
             has_signature: false,
             has_sbom: false,
+            refused_by_gate: None,
             protected_until_ms: None,
             role: proto::role::Role::Image,
         },

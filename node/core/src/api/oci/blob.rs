@@ -11,6 +11,7 @@ use futures::TryFutureExt;
 use proto::digest::Digest;
 use proto::name::RepositoryName;
 use proto::range::{ByteRange, MAX_RANGES, RangeSelection};
+use std::sync::atomic::Ordering;
 
 use super::blob_body::{self, Segment};
 use super::error::{Code, OciError, OciResult};
@@ -23,6 +24,7 @@ use crate::auth::AuthMethod;
 use crate::images::Answer;
 use crate::layers::{self, Layer, Open, Purpose};
 use crate::registry::BlobDeletion;
+use crate::registry::OpenBlob;
 use crate::telemetry::metrics::OperationLabels;
 
 pub(super) async fn read(
@@ -187,6 +189,9 @@ async fn open(
 ) -> OciResult<Body> {
     let registry = request.state.registry.clone();
     let opened = registry.open_blob(copy, record).await?;
+    if matches!(opened, OpenBlob::Local(_)) {
+        registry.source_bytes.disk.fetch_add(segments.iter().map(Segment::len).sum(), Ordering::Relaxed);
+    }
     let overdue = registry.first_bytes_overdue(&opened);
     let frames = request.connection.frames.clone();
     let sending = blob_body::BlobSource { registry, copy: *copy, record: record.clone(), frames };

@@ -57,6 +57,7 @@ pub(super) async fn read(
         needs_content: !request.is_head(),
         wants_newest: upstream::wants_newest(request),
         route: upstream::first_route(request),
+        is_forwarded: request.state.forwarder.is_none(),
     };
     let ReadImage { manifest, content, freshness, violation } = loop {
         let forward =
@@ -69,7 +70,12 @@ pub(super) async fn read(
             .await
             .map_err(failed)?
         {
-            Forwarded::Answered(response) => return Ok(response),
+            Forwarded::Answered(response) => {
+                if let Some(digest) = served_digest(&response).filter(|_| read.purpose.is_audited()) {
+                    actor.record_pull(&repository, reference, &digest, None);
+                }
+                return Ok(response);
+            }
             Forwarded::Failed(route) => read.route = route,
         }
     };
@@ -252,4 +258,8 @@ pub(super) async fn delete(
         registry.wait_until_applied().await;
     }
     Ok(reply::empty(StatusCode::ACCEPTED))
+}
+
+fn served_digest(response: &Response) -> Option<proto::digest::Digest> {
+    response.headers().get("docker-content-digest")?.to_str().ok()?.parse().ok()
 }

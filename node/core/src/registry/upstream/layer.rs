@@ -132,6 +132,14 @@ impl LayerImport {
     }
 }
 
+/// Returns a function that counts bytes as received from upstream.
+fn counter(registry: &Registry) -> impl Fn(&Bytes) + use<> {
+    let sources = registry.source_bytes.clone();
+    move |bytes| {
+        sources.upstream.fetch_add(bytes.len() as u64, Relaxed);
+    }
+}
+
 fn blob_error(error: BlobError) -> UpstreamError {
     RegistryError::from(error).into()
 }
@@ -214,7 +222,8 @@ impl PullThroughCache {
         if size == Some(0) && hasher.clone().finish() != digest {
             return Err(Arc::new(wrong_digest(layer.server.remote.host())));
         }
-        Ok((size, layer.checked_bytes(Some(response), 0, hasher).map_err(Arc::new).boxed()))
+        let bytes = layer.checked_bytes(Some(response), 0, hasher).inspect_ok(counter(registry));
+        Ok((size, bytes.map_err(Arc::new).boxed()))
     }
 
     /// Starts the download of a layer.
@@ -299,7 +308,7 @@ fn is_stored(registry: &Registry, repository: &RepositoryId, layer: &Digest) -> 
 
 impl LayerFetch {
     async fn run(&self, response: HttpResponse) -> Result<(), UpstreamError> {
-        let body = self.source.clone().bytes(response);
+        let body = self.source.clone().bytes(response).inspect_ok(counter(&self.registry));
         let appended = self.upload.append(Some(0), None, Box::pin(body)).await;
         appended.map_err(|error| match error {
             BlobError::Body(error) => match error.downcast::<UpstreamError>() {

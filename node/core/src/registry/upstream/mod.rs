@@ -388,7 +388,12 @@ impl Registry {
         let mut nodes = Vec::new();
         for (node, record) in state::node::nodes(&reader)? {
             let works = record.kind == NodeKind::Full && record.state == NodeState::Active;
-            if works && (node == this || reachable.contains(&node)) {
+            // An edge may reach only some of the full nodes.
+            let is_blocked = || {
+                self.metadata.followed_node().is_some_and(|followed| followed != node)
+                    && !self.copies.peers.probe_results(record.public_key).confirmed.responds()
+            };
+            if works && (node == this || reachable.contains(&node)) && !is_blocked() {
                 nodes.push(node);
             }
         }
