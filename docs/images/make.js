@@ -1,5 +1,5 @@
-// Makes the pictures of the web console in this folder. Start an empty cluster of three nodes first; then, after
-// tests/install:
+// Makes the pictures of the web console in this folder. Start an empty cluster of three nodes first, with some
+// edges in other regions; then, after tests/install:
 //   NODE_PATH=target/clients/node_modules node docs/images/make.js http://127.0.0.1:5000 ROOT_PASSWORD
 "use strict";
 
@@ -54,6 +54,10 @@ async function pushExamples() {
     layers[2] = randomBytes((2100 + 40 * version) << 10);
     await pushImage("team/app", [`v${version}`, "latest"], layers);
   }
+  const rule = JSON.stringify({ images: "team/app:v*", places: { edges: true } });
+  await send("POST", "/api/v1/prefetches", rule, "application/json");
+  // The edges fetch the images, and report their bytes.
+  await new Promise((resolve) => setTimeout(resolve, 60_000));
   const call = (body) => send("POST", "/api/v1/iam", JSON.stringify(body), "application/json");
   await call({ call: "CreateGroup", name: "dev" });
   for (const name of ["alice", "bob"]) await call({ call: "CreateUser", name });
@@ -69,7 +73,7 @@ async function pushExamples() {
 async function main() {
   await pushExamples();
   const browser = await chromium.launch({ executablePath: "/usr/bin/chromium" });
-  const page = await browser.newPage({ baseURL: url, viewport: { width: 1120, height: 640 } });
+  const page = await browser.newPage({ baseURL: url, viewport: { width: 1120, height: 700 } });
   await page.goto("/sign-in");
   await page.getByLabel("User").fill("root");
   await page.getByLabel("Password").fill(password);
