@@ -143,7 +143,11 @@ impl MaliciousPeer {
         let send = || self.call(&token.members[0], Protocol::Join, request.encode_to_vec());
         // Connections of non-members have short time limits, so a real node repeats its request, too.
         let answer = match send() {
-            Err(CallError::Interrupted) => send(),
+            Err(CallError::Interrupted | CallError::Unreachable) => {
+                // A failed dial is followed by a pause.
+                std::thread::sleep(Duration::from_secs(1));
+                send()
+            }
             answer => answer,
         };
         let outcome = answer.map(|answer| JoinReply::decode(answer.as_slice()).map(|reply| reply.outcome));

@@ -16,7 +16,7 @@ use tests::cluster::CLUSTER_TIMEOUT;
 use tests::console::sign_in_at;
 use tests::content::sha256;
 use tests::journal::random;
-use tests::malicious_peer::{MaliciousPeer, peer_address};
+use tests::malicious_peer::MaliciousPeer;
 use tests::{Server, ServerOptions, wait_until};
 
 use super::Bench;
@@ -45,7 +45,7 @@ fn edge(number: u64) -> MaliciousPeer {
     MaliciousPeer::with_key(seed)
 }
 
-fn join(node: &Server, number: u64) -> anyhow::Result<()> {
+fn join(node: &Server, number: u64) -> anyhow::Result<JoinToken> {
     let (root, body) = (node.root(), json!({"kind": "edge", "ttl_seconds": 600}).to_string());
     let issued =
         root.post("/api/v1/tokens").header("content-type", "application/json").body(body).send().json();
@@ -56,7 +56,7 @@ fn join(node: &Server, number: u64) -> anyhow::Result<()> {
     edge.send_join_request(&token, &request);
     edge.run(edge.peers().shutdown(Duration::from_secs(1)));
     root.delete(format!("/api/v1/tokens/{}", issued["id"].as_str().context("no id")?)).send();
-    Ok(())
+    Ok(token)
 }
 
 /// Every fourth edge is soon away, and the others are off as expected.
@@ -83,8 +83,9 @@ fn heap_mib(node: &Server) -> f64 {
 }
 
 fn reports(node: &Server, edges: u64) -> anyhow::Result<Vec<Row>> {
-    (0..edges).try_for_each(|number| join(node, number))?;
-    let (address, before) = (peer_address(node), heap_mib(node));
+    let address = join(node, 0)?.members.remove(0);
+    (1..edges).try_for_each(|number| join(node, number).map(drop))?;
+    let before = heap_mib(node);
     for number in 0..edges {
         let edge = edge(number);
         edge.set_members([address.key()]);

@@ -125,7 +125,8 @@ fn pulls_of_a_platform_count_once_for_their_index_and_need_a_permission_to_be_se
         "rollouts",
         "rollouts/show?image=other/app:v1",
     ] {
-        robot.get(format!("/api/v1/{path}")).send().assert_refused(&[401, 403]);
+        let status = robot.get(format!("/api/v1/{path}")).send().status;
+        assert!([401, 403].contains(&status), "{path}: {status}");
     }
 
     let code = |image| wait_as(&login, &node, image, "1m").0;
@@ -135,7 +136,8 @@ fn pulls_of_a_platform_count_once_for_their_index_and_need_a_permission_to_be_se
     run(&node, "prefetch set shop/*:v* --region local");
     assert_eq!(["shop/till:v1", "shop/till:v2"].map(code), [0, 1]);
 
-    let index = run(&node, "image delete shop/till:v1 --yes")["digest"].clone();
+    let index = run(&node, "image pulls shop/till:v1")["digest"].clone();
+    run(&node, "image delete shop/till:v1 --yes");
     let pulls =
         run(&node, &format!("image pulls shop/till@{} --since 0s", index.as_str().expect("a digest")));
     assert_eq!(pulls["pullers"].as_array().map(Vec::len), Some(1), "an entry stands for an hour: {pulls}");

@@ -9,7 +9,7 @@ use cluster_core::access::Action;
 use cluster_core::key::RepositoryId;
 use cluster_core::record::NodeKind;
 use cluster_core::state;
-use cluster_core::state::image::{Extent, trashed_manifest, whole};
+use cluster_core::state::image::{Extent, trashed_whole, whole};
 use futures::future::join_all;
 use macros::boxed;
 use node_core::auth::actor::Actor;
@@ -20,7 +20,7 @@ use proto::admin::audit::{AuditEntry, EntryOrigin};
 use proto::admin::audit_trail::{AuditTrail, Gap, ImagePulls, MAX_LAST, Puller, PullsQuery, TrailQuery};
 use proto::digest::Digest;
 use proto::identity::NodeId;
-use proto::manifest::Manifest;
+
 use proto::name::Reference;
 use serde::{Deserialize, Serialize};
 
@@ -232,16 +232,14 @@ pub async fn pulls(control: &Control, actor: &Actor, query: PullsQuery, trail: T
     Ok(ImagePulls { digest: digest.to_string(), pullers: pullers.into_vec(), missing })
 }
 
-/// Returns the platforms of an image, also of one in the trash. `None`: it is unknown.
+/// Returns the platforms of an image; of one in the trash, also its attachments. `None`: it is unknown.
 fn parts(reader: &StateReader, repository: &RepositoryId, digest: &Digest) -> Result<Option<Vec<Digest>>> {
     let stored = whole(reader, repository, digest, Extent::Parts)?.map_err(Error::invalid)?;
     if !stored.manifests.is_empty() {
         return Ok(Some(stored.digests().chain(stored.missing.iter().copied()).collect()));
     }
-    let trashed = trashed_manifest(reader, repository, digest)?;
-    let manifest =
-        trashed.and_then(|(record, content)| Manifest::parse(Some(&record.media_type), &content).ok());
-    Ok(manifest.map(|manifest| manifest.children.iter().map(|child| child.digest).collect()))
+    let trashed = trashed_whole(reader, repository, digest)?.map_err(Error::invalid)?;
+    Ok((!trashed.is_empty()).then_some(trashed))
 }
 
 /// Sorts by arrival, the newest first. Drops the entries that an edge has sent again because a reply was lost.

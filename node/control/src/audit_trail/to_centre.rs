@@ -42,6 +42,8 @@ pub struct AuditSender {
     /// The part of this process's dropped entries that `sent` has.
     counted_drops: u64,
     called: Option<Instant>,
+    /// Calls that have failed in a row. The first ones are soon repeated: a node that starts is followed before it takes entries.
+    failures: u32,
 }
 
 impl PeriodicTask for AuditSender {
@@ -54,9 +56,13 @@ impl PeriodicTask for AuditSender {
 
     #[boxed]
     async fn run_once(&mut self) -> TaskResult {
+        let pause = if (1..5).contains(&self.failures) {
+            POLL_INTERVAL * (1 << self.failures)
+        } else {
+            SEND_INTERVAL
+        };
         // After an outage, the entries go at once.
-        self.called
-            .take_if(|at| at.elapsed() >= SEND_INTERVAL || self.control.metadata.followed_node().is_none());
+        self.called.take_if(|at| at.elapsed() >= pause || self.control.metadata.followed_node().is_none());
         if self.called.is_some() {
             return Ok(());
         }
@@ -90,7 +96,7 @@ impl AuditSender {
         for (end, log) in sent.ends.iter_mut().zip(trail.files()) {
             *end = log.end().unwrap_or(*end).min(*end);
         }
-        Self { control, trail, backlog, file, sent, counted_drops: 0, called: None }
+        Self { control, trail, backlog, file, sent, counted_drops: 0, called: None, failures: 0 }
     }
 
     /// Sends the new entries of a log. Returns the time of the first one that has to wait.
@@ -122,6 +128,7 @@ impl AuditSender {
         let bytes = self.sent.bytes + batch.size();
         let is_stored = bytes <= MAX_DAILY_BYTES
             && call::<()>(&self.control.registry, to, Topic::AuditEntries, batch, CALL_TIMEOUT).await.is_ok();
+        self.failures = if is_stored { 0 } else { self.failures.saturating_add(1) };
         if is_stored {
             self.sent.bytes = bytes;
         }

@@ -145,7 +145,9 @@ impl Reporter {
             self.sent.iter_mut().for_each(|(_, node)| *node = None);
         }
         let waited = self.attempted.map_or(Duration::MAX, |at| at.elapsed());
-        if waited < if self.is_unsupported { BUSY_INTERVAL } else { URGENT_INTERVAL } {
+        // A node that starts is followed before it takes reports.
+        let is_old_release = self.is_unsupported && self.cut_off_at.elapsed() >= BUSY_INTERVAL;
+        if waited < if is_old_release { BUSY_INTERVAL } else { URGENT_INTERVAL } {
             return;
         }
         let Some(report) = self.report() else { return };
