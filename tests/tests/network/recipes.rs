@@ -120,7 +120,10 @@ fn a_node_and_an_edge_join_a_node_on_all_addresses_which_then_survives_alone() {
     let [show, accept, serve] = recipe.map(|line| line.replace(" /data", " /var/lib/shoal"));
     let shown = first.try_run(&as_shoal(&show)).assert_failure().text();
     let (_, orphans) = shown.split_once("These edges are orphaned").expect("a list of edges");
-    assert!(orphans.contains("c  zone site-7  10.1.0.5:5001") && !orphans.contains("10.0.0.12"), "{shown}");
+    assert!(
+        orphans.contains("site-7  zone site-7  10.1.0.5:5001") && !orphans.contains("10.0.0.12"),
+        "{shown}"
+    );
     first.run(&as_shoal(&accept));
     first.start_node(&serve);
     first.wait_for_readyz(200, "ready");
