@@ -148,6 +148,8 @@ fn alerts_and_dashboard_ask_for_metrics_that_a_node_has() {
         let words: Vec<&str> = line.split([' ', '{']).collect();
         match words.as_slice() {
             ["#", "TYPE", name, "counter"] => _ = known.insert(format!("{name}_total")),
+            // It has series only in a cluster with edges.
+            ["#", "TYPE", name @ "shoal_edge_problems", _] => _ = known.insert((*name).to_owned()),
             ["#", ..] => {}
             [name, ..] => _ = known.insert((*name).to_owned()),
             [] => {}
