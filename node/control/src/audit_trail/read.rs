@@ -158,13 +158,7 @@ impl Trail {
             sources.extend(copy.map(|(source, _)| source));
         }
 
-        for Source { node, .. } in sources.iter().filter(|source| source.found.is_cut) {
-            missing.push(gap(
-                "search-cut",
-                *node,
-                format!("the search ended before the older entries of node {node}: choose a shorter time"),
-            ));
-        }
+        missing.extend(sources.iter().filter(|source| source.found.is_cut).map(cut_search));
         missing.extend(control.is_edge().then(|| {
             gap("other-nodes", this, "an edge has only its own entries: ask a full node".to_owned())
         }));
@@ -174,6 +168,11 @@ impl Trail {
         ));
         Ok((sources, missing))
     }
+}
+
+fn cut_search(Source { node, .. }: &Source) -> Gap {
+    let text = format!("the search ended before the older entries of node {node}: choose a shorter time");
+    gap("search-cut", *node, text)
 }
 
 /// Also works without a quorum.
