@@ -17,7 +17,7 @@ use crate::{multiaddress, transport};
 
 /// Size of the large message in bytes. It fills a jumbo frame.
 const LARGE_SIZE: usize = 9 * 1024;
-/// The same on a link to an edge with at least this round trip, which has no jumbo frames and may be slow.
+/// Size of that message on a link to an edge with at least this round trip, which has no jumbo frames and may be slow.
 const FAR_LARGE_SIZE: usize = 1600;
 const FAR_ROUND_TRIP: Duration = Duration::from_millis(20);
 /// Time limit for each message, including a handshake.

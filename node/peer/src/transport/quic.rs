@@ -24,7 +24,7 @@ use quinn_proto::HashedConnectionIdGenerator;
 use ring::hmac;
 use socket2::{Domain, Socket, Type};
 
-use super::quic_connection::{self, KeepAlives};
+use super::quic_connection::{self, EDGE_KEEP_ALIVE, KeepAlives};
 use crate::error::StartError;
 use crate::multiaddress;
 use crate::protocol::ConnectionClass;
@@ -36,8 +36,6 @@ const STREAM_WINDOW: u32 = 4 << 20;
 const CONNECTION_WINDOW: u32 = 16 << 20;
 /// Maximum number of streams that the peer may have open. More than all protocols together need.
 const MAX_STREAMS: u32 = 1024;
-/// Time between two keep-alives on a link to an edge. They keep a NAT open, and show the edge that its peer has died.
-const EDGE_KEEP_ALIVE: Duration = Duration::from_secs(7);
 const EDGE_IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time between two searches for a larger packet size. Each costs some kilobytes.
 const MTU_SEARCH_INTERVAL: Duration = Duration::from_secs(6 * 3600);

@@ -21,6 +21,8 @@ use crate::identity::key_of;
 use crate::link;
 use crate::shared_state::SharedState;
 
+/// Time between two keep-alives on a link to an edge. They keep a NAT open, and show the edge that its peer has died.
+pub(super) const EDGE_KEEP_ALIVE: Duration = Duration::from_secs(7);
 const UDP_HEADER_BYTES: u64 = 8;
 /// Time between two measurements: at an edge, and at a full node, which may have thousands of connections.
 const EDGE_INTERVAL: Duration = Duration::from_millis(250);
@@ -70,7 +72,7 @@ pub(super) fn start(
 }
 
 impl Muxer {
-    /// Returns for how long sent packets have had no response.
+    /// Returns for how long a packet has been overdue.
     fn measure(&mut self) -> Duration {
         let (stats, link) = (self.connection.stats(), self.shared.link(self.peer));
         let headers = link::header_bytes(self.connection.remote_address().ip()) + UDP_HEADER_BYTES;
@@ -137,19 +139,25 @@ impl Drop for Muxer {
 }
 
 /// Notices that frames which need an acknowledgement get none. QUIC repeats them, so their count keeps growing.
+/// If the peer has dialled, this side may send nothing, so a missing keep-alive counts too.
 #[derive(Default)]
 struct Silence {
     sent: u64,
     received: u64,
-    since: Option<Instant>,
+    /// Time from which a packet is expected.
+    due: Option<Instant>,
 }
 
 impl Silence {
     /// Takes the totals of such frames and of received packets. Returns the length of the silence.
     fn update(&mut self, sent: u64, received: u64, now: Instant) -> Duration {
-        let since = self.since.or((sent > self.sent).then_some(now)).filter(|_| received == self.received);
-        *self = Self { sent, received, since };
-        since.map_or(Duration::ZERO, |since| now - since)
+        let due = match self.due.filter(|_| received == self.received) {
+            Some(due) if sent > self.sent => due.min(now),
+            Some(due) => due,
+            None => now + EDGE_KEEP_ALIVE,
+        };
+        *self = Self { sent, received, due: Some(due) };
+        now.saturating_duration_since(due)
     }
 }
 
@@ -158,11 +166,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_an_unanswered_connection_is_silent() {
+    fn a_connection_without_an_answer_or_a_keep_alive_is_silent() {
         let (mut silence, start) = (Silence::default(), Instant::now());
-        for (second, sent, received, expected) in
-            [(0, 3, 3, 0), (9, 3, 3, 0), (10, 4, 3, 0), (12, 6, 3, 2), (13, 7, 4, 0), (20, 7, 4, 0)]
-        {
+        for (second, sent, received, expected) in [
+            (0, 3, 3, 0),
+            (3, 3, 3, 0),
+            (4, 4, 3, 0),
+            (6, 6, 3, 2),
+            (13, 7, 4, 0),
+            (20, 7, 4, 0),
+            (23, 7, 4, 3),
+        ] {
             assert_eq!(
                 silence.update(sent, received, start + Duration::from_secs(second)).as_secs(),
                 expected

@@ -94,7 +94,8 @@ impl Session {
             .filter(|link| link.is_behind_uplink)
         {
             Some(link) => {
-                request.progress_at.max(link.heard_at.unwrap_or_default()) + self.patience(link.extra_time)
+                request.progress_at.max(link.heard_at.unwrap_or_default())
+                    + self.stall_allowance(link.extra_time)
             }
             None => request.started + HEDGE_DELAY,
         }

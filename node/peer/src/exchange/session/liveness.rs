@@ -46,7 +46,7 @@ impl Session {
 
     /// Returns the silence that is allowed beyond that of a data centre. Over a slow uplink, a change of the holder
     /// wastes many seconds of bytes, and TCP needs half a minute to get over an outage of 20 s.
-    pub(super) fn patience(&self, extra_time: Duration) -> Duration {
+    pub(super) fn stall_allowance(&self, extra_time: Duration) -> Duration {
         if self.slow_uplink.is_some() && self.is_under_way() { 3 * extra_time } else { extra_time }
     }
 
@@ -62,7 +62,7 @@ impl Session {
             .slow_uplink
             .filter(|_| {
                 self.now.saturating_sub(self.progress_at)
-                    < super::REGION_TIMEOUT + self.patience(self.extra_time)
+                    < super::REGION_TIMEOUT + self.stall_allowance(self.extra_time)
             })
             .and_then(|followed| {
                 let usable = self.holders.iter().filter(|(_, holder)| {
@@ -108,7 +108,7 @@ impl Session {
         }
         let is_silent = is_over(
             request.progress_at.max(heard_at.unwrap_or_default()),
-            if is_behind_uplink { self.patience(extra_time) } else { extra_time },
+            if is_behind_uplink { self.stall_allowance(extra_time) } else { extra_time },
         );
         if is_behind_uplink && heard_at.is_some() {
             // If the others are overdue too, the line is down. Connections outlast a short outage.
