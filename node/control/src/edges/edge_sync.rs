@@ -92,8 +92,11 @@ impl EdgeSync {
         let mut sources =
             plan::log_sources::nearest_full_nodes(own_node, (&self.location.0, &self.location.1), &nodes);
         // Adds the nodes that only the address book knows: the local state may be missing, or older than their joins.
-        let is_unlisted = |node: &NodeId| *node != own_node && nodes.iter().all(|(listed, _)| listed != node);
-        sources.extend(self.address_book.nodes().into_iter().filter(is_unlisted));
+        let mut unlisted = &self.address_book.nodes() - &self.metadata.members().borrow().edges;
+        for listed in nodes.iter().map(|(node, _)| node).chain([&own_node]) {
+            unlisted.remove(listed);
+        }
+        sources.extend(unlisted);
         sources
     }
 }

@@ -96,15 +96,17 @@ impl AddressBook {
 }
 
 impl KnownNodes {
-    /// Stores a start unless a newer one is known. Returns whether it was stored.
+    /// Stores a start unless a newer one is known. Returns whether that may change [`Self::addresses`].
     fn record(&mut self, start: NodeStart) -> bool {
         let Some(node) = derive_node_id(start.address.key().as_bytes()) else { return false };
-        let is_latest =
-            self.starts.get(&node).is_none_or(|(known, _)| known.incarnation <= start.incarnation);
-        if is_latest {
-            self.starts.insert(node, (start, Instant::now()));
+        let known = self.starts.get(&node).map(|(known, _)| known);
+        if known.is_some_and(|known| known.incarnation > start.incarnation) {
+            return false;
         }
-        is_latest
+        // Without a leader, a node hears hundreds of known addresses a round, and publishing copies all members.
+        let is_new = known != Some(&start) || !self.members.contains_key(&node);
+        self.starts.insert(node, (start, Instant::now()));
+        is_new
     }
 
     /// Returns all nodes with all of their addresses. Reported addresses come first.
@@ -242,5 +244,20 @@ mod tests {
         assert!(known.addresses(now + REPORTED_MEMBER_TTL).is_empty());
         known.members.insert(node, told);
         assert!(known.addresses(now + REPORTED_MEMBER_TTL).contains_key(&node));
+    }
+
+    #[test]
+    fn a_repeated_address_of_a_member_is_not_published_again() {
+        let (member, mut known) = (address('1', "a:1"), KnownNodes::default());
+        known.members.insert(derive_node_id(member.key().as_bytes()).expect("a node"), member);
+        for (key, hosts, is_new) in [
+            ('1', "a:1", true),
+            ('1', "a:1", false),
+            ('1', "b:1", true),
+            ('2', "c:1", true),
+            ('2', "c:1", true),
+        ] {
+            assert_eq!(known.record(node_start(1, address(key, hosts))), is_new, "{key} at {hosts}");
+        }
     }
 }
