@@ -16,6 +16,8 @@ use serde::{Deserialize, Serialize};
 pub(super) const MAX_BATCH_BYTES: u64 = 64 << 10;
 pub(super) const MAX_DAILY_BYTES: u64 = 4 << 20;
 pub(super) const DAY: Duration = Duration::from_secs(24 * 3600);
+/// In characters. Names of repositories have up to 256, and reasons 512.
+const MAX_TEXT_LENGTH: usize = 600;
 
 /// Entries of one of an edge's two logs, each with the position of its end.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -73,12 +75,49 @@ impl Senders {
                 position: Some(format!("{}.{file}.{offset}", batch.log)),
                 ..origin.clone()
             }),
-            ..entry
+            ..bounded(entry)
         };
         log.record_durably(&batch.entries.into_iter().map(stamp).collect::<Vec<_>>()).then_some(())
     }
 }
 
+/// Shortens texts that no honest edge writes. They would fill the tables of all readers.
+fn bounded(mut entry: AuditEntry) -> AuditEntry {
+    let AuditEntry {
+        principal,
+        source,
+        action,
+        resource,
+        reason,
+        request_id,
+        robot,
+        robot_id,
+        tag,
+        detail,
+        digest,
+        ..
+    } = &mut entry;
+    let optional = [robot, robot_id, tag, detail, digest].into_iter().flatten();
+    for text in [principal, source, action, resource, reason, request_id].into_iter().chain(optional) {
+        if let Some((end, _)) = text.char_indices().nth(MAX_TEXT_LENGTH) {
+            text.replace_range(end.., "…");
+        }
+    }
+    entry
+}
+
 pub(super) fn site_name(record: &NodeRecord) -> String {
     format!("{}/{}", record.region, record.zone)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_overlong_texts_of_an_edge_are_shortened() {
+        let sent =
+            AuditEntry { reason: "ä".repeat(512), tag: Some("ä".repeat(30_000)), ..AuditEntry::default() };
+        assert_eq!(bounded(sent.clone()), AuditEntry { tag: Some("ä".repeat(600) + "…"), ..sent });
+    }
 }
