@@ -21,7 +21,7 @@ const TEXT_HEIGHT: u64 = 22;
 const LINE_LENGTH: u64 = 48;
 const MAX_LINE_WIDTH: u64 = 8;
 
-/// From the best to the worst.
+/// Ordered from the best state to the worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum State {
     Works,

@@ -11,7 +11,7 @@ use crate::absence::ExpectedAbsence;
 use crate::day::Day;
 use crate::size;
 
-/// From the best to the worst.
+/// Ordered from the best state to the worst.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum EdgeState {

@@ -43,9 +43,9 @@ impl Delay {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct RolloutCost {
-    /// From other edges.
+    /// Bytes from other edges.
     pub peer_bytes: u64,
-    /// From full nodes.
+    /// Bytes from full nodes.
     pub cluster_bytes: u64,
     pub saved_by_deltas: u64,
 }
@@ -103,6 +103,9 @@ pub struct Rollout {
     pub digest: Option<String>,
     /// Whether a cache is still fetching platforms or layers. Until then, no site is complete.
     pub awaits_cache: bool,
+    /// Whether a gate refuses pulls of the image. Absent in lists, and if there was no time to decide.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub refused_by_gate: Option<bool>,
     pub sites: u64,
     pub complete_sites: u64,
     /// Number of the other sites, by their worst reason.
@@ -131,6 +134,8 @@ impl Rollout {
     /// Says what the counts leave out.
     pub fn notes(&self) -> Vec<String> {
         let notes = [
+            (self.refused_by_gate == Some(true))
+                .then(|| "a gate refuses pulls of this image: see `shoal gate check`".to_owned()),
             self.awaits_cache
                 .then(|| "the cache is still fetching the image from its upstream registry".to_owned()),
             (self.limited_edges > 0).then(|| {

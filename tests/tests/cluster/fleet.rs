@@ -131,7 +131,8 @@ fn pulls_of_a_platform_count_once_for_their_index_and_need_a_permission_to_be_se
 
     let code = |image| wait_as(&login, &node, image, "1m").0;
     assert_eq!(code("shop/till:v1"), 1, "no rule");
-    run(&node, "prefetch set shop/*:v* --edges");
+    let said = command_output(&node, DEFAULT_ACCOUNT, &["prefetch", "set", "shop/*:v*", "--edges"]);
+    assert!(said.contains("selects no node"), "{said}");
     assert_eq!(code("shop/till:v1"), 1, "no node");
     run(&node, "prefetch set shop/*:v* --region local");
     assert_eq!(["shop/till:v1", "shop/till:v2"].map(code), [0, 1]);

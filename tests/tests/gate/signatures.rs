@@ -19,7 +19,12 @@ fn sign(sandbox: &Sandbox, mode: usize, key: &str, image: &str) {
 }
 
 fn is_marked(node: &Server, repository: &str) -> bool {
-    command_output(node, DEFAULT_ACCOUNT, &["image", "list", repository]).contains("REFUSED by a gate")
+    let (run, image) =
+        (|arguments: &[&str]| command_output(node, DEFAULT_ACCOUNT, arguments), format!("{repository}:v1"));
+    let is_marked = run(&["image", "list", repository]).contains("REFUSED by a gate");
+    run(&["prefetch", "set", &image, "--region", "local"]);
+    assert_eq!(run(&["prefetch", "wait", &image]).contains("a gate refuses"), is_marked);
+    is_marked
 }
 
 /// Creates a key pair with `openssl` and imports the private key into cosign. Returns the path of the public key.

@@ -130,10 +130,14 @@ fn show_progress(image: String, args: &RegistryArgs) -> Result<String, ClientErr
     }
     let client = args.client()?;
     let rollout = client.get::<Rollout>(&args.path("rollouts/show", &[("image", &image)]));
+    // Older releases lack the route.
+    if matches!(rollout, Err(ClientError::UnexpectedResponse { .. })) {
+        return args.options.get(&of_rule, show);
+    }
     let is_enough = args.options.output == Format::Table
         && rollout.as_ref().is_ok_and(|rollout| rollout.sites > MAX_SITES);
     let rule: Option<PrefetchProgress> = if is_enough { None } else { client.get(&of_rule).ok() };
-    // Edges and older releases know only rules.
+    // Edges know only rules.
     let has_image = rule
         .as_ref()
         .is_some_and(|rule| rule.blobs + rule.upstream_images > 0 || rule.upstream_problem.is_some());
@@ -176,5 +180,10 @@ fn show(progress: &PrefetchProgress) -> String {
         (None, 0) => String::new(),
         (None, images) => format!("Images that the cache has yet to fetch, not counted above: {images}\n"),
     };
-    columns(&["NODE", "KIND", "REGION", "ZONE", "HAS"], progress.nodes.iter().map(row)) + &upstream
+    let unused = if progress.nodes.is_empty() {
+        "The rule selects no node now: compare it with `shoal node list`.\n"
+    } else {
+        ""
+    };
+    columns(&["NODE", "KIND", "REGION", "ZONE", "HAS"], progress.nodes.iter().map(row)) + &upstream + unused
 }

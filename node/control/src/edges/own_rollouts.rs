@@ -24,7 +24,7 @@ struct State {
     unlisted_until_ms: Option<u64>,
     /// Why the last attempt has not brought a blob.
     obstacles: BTreeMap<Digest, Delay>,
-    /// By the digest of the image.
+    /// The keys are digests of images.
     costs: BTreeMap<Digest, RolloutCost>,
 }
 

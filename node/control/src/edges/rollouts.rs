@@ -17,7 +17,6 @@ use node_core::auth::actor::Actor;
 use node_core::registry::prefetch::{PrefetchRule, SelectedImage, rules, selected_images};
 use node_core::registry::tagged_images::TaggedImage;
 use node_core::registry::upstream::is_complete;
-use proto::admin::edges::EdgeState;
 use proto::admin::rollout::{Rollout, RolloutQuery, Rollouts};
 use proto::ecr::OperationName;
 use proto::identity::NodeId;
@@ -25,6 +24,7 @@ use proto::name::Reference;
 
 use super::list::require_full_node;
 use super::reports::Fleet;
+use crate::images::list::{GATE_TIMEOUT, is_refused};
 use crate::names::{named_tag, parse_image_reference};
 use crate::{Control, Error, Result};
 
@@ -63,6 +63,8 @@ pub async fn show(control: &Control, actor: &Actor, query: RolloutQuery, fleet: 
             .ok_or(Error::NoImage);
     };
     let mut rollout = survey.rollout(&image, query.image.clone(), query.connected_only).await?;
+    let refusal = is_refused(control, &repository, &image.image.digest);
+    rollout.refused_by_gate = tokio::time::timeout(GATE_TIMEOUT, refusal).await.ok().flatten();
     if !may_see_names {
         rollout.unfinished.clear();
     }
@@ -154,7 +156,7 @@ impl<'a> Survey<'a> {
             let state = (record.kind == NodeKind::Edge).then(|| table.state(*node, record, self.now_ms));
             if !record.may_access(repository) {
                 rollout.limited_edges += 1;
-            } else if connected_only && state > Some(EdgeState::Connected) {
+            } else if connected_only && table.is_disconnected(*node) {
                 rollout.disconnected_edges += 1;
             } else {
                 let report = table.row(*node).map(|row| &row.report);

@@ -27,7 +27,7 @@ use proto::ecr::OperationName as Ecr;
 /// Maximum number of images or tags that are read for one page.
 const MAX_ROWS_READ: usize = 5000;
 /// Time for the decisions of a gate about one page. They are cached, so the next request gets further.
-const GATE_TIMEOUT: Duration = Duration::from_secs(2);
+pub(crate) const GATE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Images or tags read at once.
 const BATCH_SIZE: usize = 200;
 /// If at most this many tags match `tag_prefix`, their images are read and sorted by push time for each page.
@@ -67,10 +67,18 @@ async fn mark_refused(control: &Control, repository: &RepositoryId, images: &mut
     for image in images {
         tokio::task::consume_budget().await;
         let Ok(digest) = image.digest.parse() else { continue };
-        let decision = control.registry.check_image(repository, &digest).await;
-        image.refused_by_gate =
-            decision.ok().map(|decision| decision.is_some_and(|decision| !decision.is_allowed()));
+        image.refused_by_gate = is_refused(control, repository, &digest).await;
     }
+}
+
+/// Whether a gate refuses pulls of the image. `None`: that cannot be decided now.
+pub(crate) async fn is_refused(
+    control: &Control,
+    repository: &RepositoryId,
+    digest: &Digest,
+) -> Option<bool> {
+    let decision = control.registry.check_image(repository, digest).await.ok()?;
+    Some(decision.is_some_and(|decision| !decision.is_allowed()))
 }
 
 fn wrong_cursor() -> Error {

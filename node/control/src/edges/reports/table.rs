@@ -17,6 +17,8 @@ const MAX_REPORTS_A_MINUTE: usize = 6;
 const MAX_BYTES_PER_MS: u64 = 1_250_000;
 /// Time with a quorum that edges get to connect, before any of them counts as away.
 const RECONNECT_MS: u64 = 8000;
+/// Time in which a running edge follows another full node after the death of its own, with a margin.
+const FAILOVER_MS: u64 = 20_000;
 /// Rows in one answer. They fit into a frame even if each report has its full size.
 const MAX_ROWS: usize = 500;
 
@@ -186,7 +188,8 @@ impl Table {
         self.rows.retain(|node, _| is_member(node));
         self.contacts.retain(|node, _| is_member(node));
         self.arrivals.retain(|node, _| is_member(node));
-        self.history.renew(nodes.iter().map(|(_, record)| record.region.as_str()), now_ms);
+        let full_nodes_first = nodes.iter().filter(|(_, record)| record.kind != NodeKind::Edge).chain(nodes);
+        self.history.renew(full_nodes_first.map(|(_, record)| record.region.as_str()), now_ms);
         for (node, _) in nodes.iter().filter(|(_, record)| record.kind == NodeKind::Edge) {
             let contact =
                 self.contacts.entry(node.get()).or_insert(Contact { last_ms: now_ms, ..Contact::default() });
@@ -235,6 +238,11 @@ impl Table {
             }
             _ => EdgeState::Off,
         }
+    }
+
+    /// Whether an edge has had no contact for longer than a change of its full node takes.
+    pub(crate) fn is_disconnected(&self, node: NodeId) -> bool {
+        self.contacts.get(&node.get()).is_some_and(|contact| contact.counted_ms >= FAILOVER_MS)
     }
 
     /// Describes an edge, without its rollouts.

@@ -148,3 +148,30 @@ fn full_nodes_agree_on_rows_and_count_bytes_once() {
     assert_eq!([&first, &second].map(served_today), [12_005; 2]);
     assert_eq!(first.history.describe(START_MS).regions.len(), 51);
 }
+
+#[test]
+fn the_region_of_a_full_node_keeps_its_name_among_many() {
+    let (mut nodes, mut table) = (edges(60), Table::default());
+    nodes[59].1.kind = NodeKind::Full;
+    table.observe(&nodes, &BTreeMap::new(), START_MS, Some(0));
+    assert_eq!(
+        ["region-59", "region-60"].map(|region| table.history.name_of(region)),
+        ["other", "region-60"]
+    );
+}
+
+#[test]
+fn an_edge_that_changes_its_full_node_is_not_left_out_of_a_wait() {
+    let (nodes, mut table) = (edges(1), Table::default());
+    let edge = nodes[0].0;
+    for (follows, elapsed_ms, expected) in [
+        (true, Some(3000), false),
+        (false, Some(12_000), false),
+        (false, None, false),
+        (false, Some(9000), true),
+        (true, Some(3000), false),
+    ] {
+        table.observe(&nodes, &follows.then_some((edge, 9)).into_iter().collect(), START_MS, elapsed_ms);
+        assert_eq!(table.is_disconnected(edge), expected);
+    }
+}
