@@ -213,11 +213,14 @@ impl ProblemMonitor {
         statuses: &BTreeMap<NodeId, PeerStatus>,
         now_ms: u64,
     ) -> BTreeMap<NodeId, u64> {
+        // An edge asks only for a status, so its earlier responses can be much older than its last contact.
+        let cut_off = self.registry.edge.as_ref().filter(|edge| edge.is_cut_off());
+        let contact_ms = cut_off.map_or(0, |edge| now_ms.saturating_sub(edge.age().as_millis() as u64));
         let mut last_responses = self.last_responses.lock();
         let last_response = |node: &NodeId| {
             let earlier = last_responses.get(node).filter(|_| !statuses.contains_key(node));
             // The cluster's time may have been set back since.
-            (*node, earlier.map_or(now_ms, |earlier_ms| now_ms.min(*earlier_ms)))
+            (*node, earlier.map_or(now_ms, |earlier_ms| now_ms.min(*earlier_ms).max(contact_ms)))
         };
         let updated: BTreeMap<NodeId, u64> = nodes.iter().map(|(node, _)| last_response(node)).collect();
         *last_responses = updated.clone();

@@ -192,7 +192,7 @@ impl PeriodicTask for ReadinessCheck {
     const STARTS_AT_ONCE: bool = true;
 
     fn interval(&self) -> Duration {
-        // Edges ask nobody, and so do not count.
+        // Only full nodes send requests for this check.
         self.monitor.registry.metadata.full_node_poll_interval(POLL_INTERVAL)
     }
 
