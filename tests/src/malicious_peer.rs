@@ -142,14 +142,11 @@ impl MaliciousPeer {
     pub fn send_join_request(&self, token: &JoinToken, request: &JoinRequest) -> Outcome {
         let send = || self.call(&token.members[0], Protocol::Join, request.encode_to_vec());
         // Connections of non-members have short time limits, so a real node repeats its request, too.
-        let answer = match send() {
-            Err(CallError::Interrupted | CallError::Unreachable) => {
-                // A failed dial is followed by a pause.
-                std::thread::sleep(Duration::from_secs(1));
-                send()
-            }
-            answer => answer,
-        };
+        let answer =
+            crate::wait::wait_for("an answer to the join", Duration::from_secs(30), || match send() {
+                Err(error @ (CallError::Interrupted | CallError::Unreachable)) => Err(error),
+                answer => Ok(answer),
+            });
         let outcome = answer.map(|answer| JoinReply::decode(answer.as_slice()).map(|reply| reply.outcome));
         match outcome {
             Ok(Ok(Some(outcome))) => outcome,

@@ -39,7 +39,7 @@ pub async fn measure(bench: &Bench) -> anyhow::Result<(Vec<Row>, Vec<String>)> {
             true,
         )
         .await?;
-    let (alone, budget) = count(bench, &cluster, &link).await?;
+    let (alone, [budget, routed_budget]) = count(bench, &cluster, &link).await?;
     let delay = change_delay(&cluster).await?;
 
     for number in 0..bench.scale.edges {
@@ -66,6 +66,7 @@ pub async fn measure(bench: &Bench) -> anyhow::Result<(Vec<Row>, Vec<String>)> {
     let rows = vec![
         Row::new("an idle edge", "MB a day", alone).target(Target::Max(5.0)),
         budget,
+        routed_budget,
         Row::new("a change reaches the idle edge", "s at most", delay).target(Target::Max(1.0)),
         Row::new(what, "MB a day", beside).compared_with("alone", alone).target(Target::MaxRatio(2.0)),
     ];
@@ -76,17 +77,22 @@ pub async fn measure(bench: &Bench) -> anyhow::Result<(Vec<Row>, Vec<String>)> {
     Ok((rows, vec![note]))
 }
 
-/// Returns the MB a day, and the row about the budget.
-async fn count(bench: &Bench, cluster: &Cluster, link: &FarLink) -> anyhow::Result<(f64, Row)> {
-    let counts = || anyhow::Ok((metric(cluster, EDGE, "wide_area_used_bytes")?, carried(link)));
+/// Returns the MB a day, and the rows about the budget.
+async fn count(bench: &Bench, cluster: &Cluster, link: &FarLink) -> anyhow::Result<(f64, [Row; 2])> {
+    let counts =
+        || anyhow::Ok((metric(cluster, EDGE, "wide_area_used_bytes")?, carried(link), link.arp_bytes()));
     sleep(SETTLING_TIME).await;
     let before = counts()?;
     sleep(Duration::from_secs(bench.scale.idle_seconds)).await;
     let after = counts()?;
-    let bytes = after.1 - before.1;
+    let (counted, bytes, arp) = (after.0 - before.0, after.1 - before.1, after.2 - before.2);
+
     Ok((
         bytes as f64 * 86_400.0 / bench.scale.idle_seconds as f64 / 1e6,
-        budget_row("an idle edge", after.0 - before.0, bytes),
+        [
+            budget_row("an idle edge", counted, bytes),
+            budget_row("an idle edge, without ARP", counted, bytes - arp),
+        ],
     ))
 }
 

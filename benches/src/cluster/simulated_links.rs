@@ -23,6 +23,7 @@ use super::network::run_in_namespace;
 pub const USUAL_QUEUE: Duration = Duration::from_millis(200);
 /// Maximum size of a frame, in bytes.
 const MAX_FRAME_BYTES: usize = 1600;
+const ETHER_TYPE_ARP: [u8; 2] = [0x08, 0x06];
 
 /// Properties of a link, the same in both directions.
 #[derive(Clone, Copy, Debug)]
@@ -42,6 +43,7 @@ pub struct LinkQuality {
 pub struct FarLink {
     is_cut: Arc<AtomicBool>,
     carried: Arc<ByteCounters>,
+    arp_bytes: Arc<AtomicU64>,
     _tasks: JoinSet<()>,
 }
 
@@ -73,6 +75,7 @@ impl FarLink {
             Arc::new(pairs.filter(|(from, to)| from != to).map(|pair| (pair, AtomicU64::new(0))).collect());
         let (is_cut, places, mut tasks) =
             (Arc::new(AtomicBool::new(false)), MacTable::default(), JoinSet::new());
+        let arp_bytes = Arc::<AtomicU64>::default();
         for (from, device) in devices.iter().enumerate() {
             let mut ways = Vec::new();
             for (to, other) in devices.iter().enumerate().filter(|(to, _)| *to != from) {
@@ -81,10 +84,12 @@ impl FarLink {
                 tasks.spawn(deliver_frames(other.clone(), waiting));
             }
             let (device, places) = (device.clone(), places.clone());
-            let (is_cut, carried) = (is_cut.clone(), carried.clone());
-            tasks.spawn(Port { from, device, quality, is_cut, carried, places, ways }.forward_frames());
+            let (is_cut, carried, arp_bytes) = (is_cut.clone(), carried.clone(), arp_bytes.clone());
+            tasks.spawn(
+                Port { from, device, quality, is_cut, carried, arp_bytes, places, ways }.forward_frames(),
+            );
         }
-        Ok(Self { is_cut, carried, _tasks: tasks })
+        Ok(Self { is_cut, carried, arp_bytes, _tasks: tasks })
     }
 
     /// Interrupts all links, or restores them.
@@ -97,6 +102,11 @@ impl FarLink {
     pub fn sent_bytes(&self, from: usize, to: usize) -> u64 {
         self.carried.get(&(from, to)).map_or(0, |carried| carried.load(Relaxed))
     }
+
+    /// Number of bytes of ARP in all directions. A router does not pass these on.
+    pub fn arp_bytes(&self) -> u64 {
+        self.arp_bytes.load(Relaxed)
+    }
 }
 
 struct Port {
@@ -105,6 +115,7 @@ struct Port {
     quality: LinkQuality,
     is_cut: Arc<AtomicBool>,
     carried: Arc<ByteCounters>,
+    arp_bytes: Arc<AtomicU64>,
     places: MacTable,
     ways: Vec<PortLink>,
 }
@@ -141,6 +152,9 @@ impl Port {
                 way.free += Duration::from_secs_f64(length as f64 * 8.0 / (self.quality.mbit * 1e6));
                 let Some(carried) = self.carried.get(&(self.from, way.to)) else { continue };
                 let number = carried.fetch_add(length as u64, Relaxed);
+                if frame[12..].starts_with(&ETHER_TYPE_ARP) {
+                    self.arp_bytes.fetch_add(length as u64, Relaxed);
+                }
                 if random.hash_one((number, now)) % 1000 < self.quality.lost {
                     continue;
                 }

@@ -150,6 +150,30 @@ fn an_edge_that_reaches_only_a_follower_pulls_and_pushes() {
     edge.push_image("team/far", "v2");
 }
 
+#[test]
+fn an_idle_edge_falls_quiet_and_still_gets_changes() {
+    let mut rig = Rig::start(1, 1);
+    rig.join_edge();
+    let counters = format!("/proc/{}/net/dev", rig.cluster.nodes[1].pid());
+    let carried = || -> u64 {
+        let table = std::fs::read_to_string(&counters).expect("the counters of the interfaces");
+        // The two nodes are alone on the loopback interface of their namespace.
+        let received =
+            table.split_once("lo:").and_then(|(_, row)| row.split_whitespace().next()?.parse().ok());
+        received.expect("the bytes of the interface")
+    };
+    // One request a second would take more.
+    wait_until("five seconds with less than 1,000 bytes", tests::cluster::CLUSTER_TIMEOUT, || {
+        let before = carried();
+        thread::sleep(Duration::from_secs(5));
+        carried() - before < 1000
+    });
+    let image = rig.client(0).push_image("team/far", "v1");
+    wait_until("the edge to know the image", tests::cluster::CLUSTER_TIMEOUT, || {
+        rig.client(1).head(format!("/v2/team/far/manifests/{}", image.digest)).send().status == 200
+    });
+}
+
 /// Pulls a blob. Returns whether it was complete. Wrong bytes fail the test.
 fn try_pull(client: &Client, bytes: &[u8]) -> bool {
     let answer = client.get(format!("/v2/team/cached/blobs/{}", sha256(bytes))).try_send();
