@@ -100,6 +100,10 @@ impl Namespace {
     /// [`Namespace::remove_speed_limit`]. Only one node can be limited at a time.
     pub fn limit_speed(&self, node: usize, kbits: u32) {
         let rate = format!("{kbits}kbit");
+        // Loopback has packets of 64 KiB. Below 1 Mbit/s, each would be followed by seconds of silence, as in an outage.
+        if kbits < 1000 {
+            run("ip", &["link", "set", "lo", "mtu", "1500", "gso_max_segs", "1"]);
+        }
         run("tc", &["qdisc", "add", "dev", "lo", "root", "handle", "1:", "htb"]);
         let class = ["class", "add", "dev", "lo", "parent", "1:", "classid"];
         for (id, end) in [("1:10", "src"), ("1:20", "dst")] {
