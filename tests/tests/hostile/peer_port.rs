@@ -84,13 +84,17 @@ fn noise_is_dropped_counted_and_told_once() {
         vec![0; 1 << 20],
     ];
     let count = noises.len() * 5;
-    for noise in noises.iter().cycle().take(count) {
-        let mut stream = connect(to, 1);
-        // The node may close the connection before it has received everything.
-        let _ = stream.write_all(noise);
-        let said = read_until_closed(&mut stream);
-        assert!(said.len() <= 64, "the node answered invalid data with {} bytes", said.len());
-    }
+    let send_all = |host| {
+        for noise in &noises {
+            let mut stream = connect(to, host);
+            // The node may close the connection before it has received everything.
+            let _ = stream.write_all(noise);
+            let said = read_until_closed(&mut stream);
+            assert!(said.len() <= 64, "the node answered invalid data with {} bytes", said.len());
+        }
+    };
+    // Two of the noises end only with the time limit of a handshake.
+    thread::scope(|scope| (11..16).for_each(|host| _ = scope.spawn(move || send_all(host))));
     assert!(node.metric("shoal_peer_handshakes_failed_total") >= count as u64);
     assert!(node.log().contains("handshakes of peers failed"));
     assert_unharmed(&node, memory);
