@@ -143,7 +143,7 @@ impl Edge {
     }
 
     /// Makes this node's state current for a request, or returns how old it is. Takes at most half a second, or two
-    /// if the request would fail, and the extra time of the link. Cancel safe.
+    /// if the request would fail, and the extra time of the link; on a slow link, twice that. Cancel safe.
     ///
     /// # Errors
     /// [`CutOff`]: 503, since another node may answer.
@@ -156,7 +156,9 @@ impl Edge {
             Ok(ReadConsistency::Stale(_) | ReadConsistency::LocalOnly) => CONFIRM_TIMEOUT,
             Err(CutOff) => self.slow_timeout(),
         };
-        if self.confirm(timeout).await {
+        // On a full link, the first time limit can pass while the request of an earlier reader is still being repeated.
+        let is_only_slow = || self.is_following() && self.metadata.extra_time() > SLOW_LINK_TIMEOUT;
+        if self.confirm(timeout).await || (is_only_slow() && self.confirm(timeout).await) {
             return Ok(ReadConsistency::Current);
         }
         decide_without_contact(kind, self.age(), self.limits)
