@@ -70,9 +70,12 @@ fn the_centre_sees_releases_problems_and_pulls_also_after_its_leader_is_destroye
     ship.restart();
     let (code, rollout) = wait_as(&robot, node, "shop/till:v1", "2m");
     assert_eq!((code, &rollout["complete_sites"]), (0, &json!(2)), "{rollout}");
-    let cost: u64 =
-        ["cluster_bytes", "peer_bytes"].iter().filter_map(|part| rollout["cost"][part].as_u64()).sum();
-    assert!(cost.abs_diff(2 * SIZE) < SIZE / 10, "{rollout}");
+    // An edge without a report is asked, and its cost follows with the report.
+    wait_for("the cost of both edges", CLUSTER_TIMEOUT, || {
+        let cost = &wait_as(&robot, node, "shop/till:v1", "2m").1["cost"];
+        let bytes: u64 = ["cluster_bytes", "peer_bytes"].iter().filter_map(|part| cost[part].as_u64()).sum();
+        if bytes.abs_diff(2 * SIZE) < SIZE / 10 { Ok(()) } else { Err(cost.to_string()) }
+    });
 
     let other = node.root().push_blob("other/app", &unique_bytes(3 << 19));
     shop.root().get(format!("/v2/other/app/blobs/{other}")).send().assert_status(200);

@@ -64,6 +64,9 @@ impl Copies {
             copy.extend(&chunk.lines[log])?;
             if chunk.copy_of.is_none() {
                 copy.truncate(chunk.ends[log])?;
+            } else if copy.end()? > chunk.ends[log] {
+                // The sender is an earlier partner with a shorter copy, so this one still has to be passed on.
+                label.sender = known.sender;
             }
         }
         label.complete_ms = label.complete_ms.filter(|_| chunk.is_last).max(known.complete_ms);
@@ -99,6 +102,28 @@ impl Copies {
                 fs::remove_dir_all(directory)?;
                 tracing::info!(node.id = %origin, "deleted the copy of an audit log that has not grown for 90 days");
             }
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_shorter_copy_is_no_reason_to_keep_a_longer_one_on_one_disk() -> io::Result<()> {
+        let directory = tempfile::tempdir()?;
+        let copies = Copies::new(directory.path().to_owned());
+        let from = |sender| CopyLabel { origin: 1, sender, ..CopyLabel::default() };
+        let lines = [Lines { start: (5, 0), text: "a\nb\n".to_owned() }, Lines::default()];
+        copies.extend(from(1), &Chunk { lines, ends: [(5, 4), (0, 0)], ..Chunk::default() })?;
+        for (length, sender) in [(2, 1), (4, 2)] {
+            copies.extend(
+                from(2),
+                &Chunk { ends: [(5, length), (0, 0)], copy_of: Some(from(1)), ..Chunk::default() },
+            )?;
+            assert_eq!(copies.list()[0].1.sender, sender);
         }
         Ok(())
     }
