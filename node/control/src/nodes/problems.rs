@@ -213,7 +213,7 @@ impl ProblemMonitor {
         statuses: &BTreeMap<NodeId, PeerStatus>,
         now_ms: u64,
     ) -> BTreeMap<NodeId, u64> {
-        // An edge asks only for a status, so its earlier responses can be much older than its last contact.
+        // An edge asks the full nodes only when a user wants its status, which can be long before its last contact.
         let cut_off = self.registry.edge.as_ref().filter(|edge| edge.is_cut_off());
         let contact_ms = cut_off.map_or(0, |edge| now_ms.saturating_sub(edge.age().as_millis() as u64));
         let mut last_responses = self.last_responses.lock();
