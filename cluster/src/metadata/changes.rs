@@ -1,11 +1,12 @@
 //! Lets a task sleep until the state of this node changes.
 
-use openraft::LogId;
 use tokio::sync::watch;
+
+use crate::storage::LogId;
 
 /// Notices that this node has applied entries or installed a snapshot. See [`super::Metadata::changes`].
 #[derive(Debug)]
-pub struct StateChanges(pub(super) watch::Receiver<Option<LogId<u64>>>);
+pub struct StateChanges(pub(super) watch::Receiver<Option<LogId>>);
 
 impl StateChanges {
     /// Waits until the state has changed since the last call returned. Cancel safe.

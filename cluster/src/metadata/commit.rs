@@ -7,7 +7,8 @@
 use cluster_core::command::{Batch, Command};
 use cluster_core::state::rewind::MIN_REWIND_MS;
 use cluster_core::{format_level, state};
-use openraft::error::{Fatal, RaftError};
+use openraft::errors::{ClientWriteError, Fatal, RaftError};
+use openraft::rt::WatchReceiver as _;
 use proto::wire::raft as wire;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
@@ -20,9 +21,9 @@ use super::propose::{
     earliest_deadline, expire,
 };
 use super::{majority_clock, unanswered};
-use crate::environment;
 use crate::raft::transport::Member;
-use crate::storage::EncodedBatch;
+use crate::storage::{EncodedBatch, TypeConfig};
+use crate::{environment, raft};
 
 /// 2020-01-01. An earlier time means that the clock was never set.
 const MIN_CLOCK_MS: u64 = 1_577_836_800_000;
@@ -73,7 +74,7 @@ pub(super) async fn commit(group: RaftContext, mut proposals: Vec<Proposal>, slo
             proposals.extend(not_executed);
         }
         if !proposals.is_empty() && !group.wait_for_retry(deadline).await {
-            let stopped = group.raft.metrics().borrow().running_state.clone().err();
+            let stopped = group.raft.metrics().borrow_watched().running_state.clone().err();
             if let Some(fatal) = stopped {
                 let error = error_from_fatal(fatal);
                 return proposals.into_iter().for_each(|proposal| proposal.complete(Err(error.clone())));
@@ -179,6 +180,8 @@ async fn write_entry(
             };
             proposals.iter().map(&mut result).collect()
         }
+        // Nothing was written: this node no longer leads, or has not heard from a quorum within its lease.
+        Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_)))) => all(NO_LEADER),
         // Some nodes may have the entry, so the outcome is unknown.
         Ok(Err(RaftError::APIError(_))) | Err(_) => all(UNKNOWN_OUTCOME),
         Ok(Err(RaftError::Fatal(fatal))) => all(error_from_fatal(fatal)),
@@ -191,7 +194,7 @@ async fn entry_time(group: &RaftContext, deadline: Instant) -> Result<u64, Propo
     let now_ms = majority_clock::now(group, log_ms).ms();
     if log_ms.saturating_sub(now_ms) >= MIN_REWIND_MS {
         // The last entry may set the log time back. This one must not bring the old time again.
-        let _ = tokio::time::timeout_at(deadline, group.raft.ensure_linearizable()).await;
+        let _ = tokio::time::timeout_at(deadline, raft::read_index(&group.raft, &group.transport)).await;
         log_ms = group.log_time();
     }
     if now_ms < MIN_CLOCK_MS {
@@ -273,7 +276,7 @@ fn clock_ms(group: &RaftContext) -> Option<u64> {
     environment::clock_ms(group.node).filter(|now| *now >= MIN_CLOCK_MS)
 }
 
-fn error_from_fatal(fatal: Fatal<u64>) -> ProposeError {
+fn error_from_fatal(fatal: Fatal<TypeConfig>) -> ProposeError {
     match fatal {
         Fatal::Stopped => ProposeError::Unavailable(Unavailable::Stopping),
         fatal => ProposeError::StorageFailed(std::sync::Arc::new(fatal)),

@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use openraft::ServerState;
+use openraft::rt::WatchReceiver as _;
+use openraft::{Instant as _, ServerState};
 use proto::identity::NodeId;
 use tokio::time::Instant;
 
@@ -15,7 +16,7 @@ use crate::raft::transport::{Member, Service, TransportError, TransportHandle};
 use crate::raft::{self, Raft};
 use crate::storage::StateStore;
 
-/// A leader that has not heard from a quorum for this long refuses commands, which would pile up in its log.
+/// A leader that has not heard from a quorum for this long no longer counts as one.
 const MAX_QUORUM_SILENCE: Duration = Duration::from_millis(1200);
 
 /// Id of this node, with the handles to Raft, the transport and the state.
@@ -59,15 +60,15 @@ pub(super) enum LeaderCallError {
 impl RaftContext {
     pub(super) fn leader(&self) -> Leader {
         let metrics = self.raft.metrics();
-        let metrics = metrics.borrow();
+        let metrics = metrics.borrow_watched();
         if metrics.running_state.is_err() {
             return Leader::Unknown;
         }
         let Some(node) = metrics.current_leader.and_then(NodeId::new) else { return Leader::Unknown };
         if node == self.node {
-            let has_quorum = metrics
-                .millis_since_quorum_ack
-                .is_none_or(|silence| u128::from(silence) < MAX_QUORUM_SILENCE.as_millis());
+            let is_alone = || metrics.membership_config.voter_ids().eq([node.get()]);
+            let has_quorum = metrics.last_quorum_acked.is_none_or(|time| time.elapsed() < MAX_QUORUM_SILENCE)
+                || is_alone();
             let leads = metrics.state == ServerState::Leader && has_quorum;
             return if leads { Leader::ThisNode } else { Leader::Unknown };
         }
@@ -86,7 +87,7 @@ impl RaftContext {
 
     /// See [`crate::Metadata::extra_time`].
     pub(super) fn extra_time(&self) -> Duration {
-        let leader = || self.raft.metrics().borrow().current_leader.and_then(NodeId::new);
+        let leader = || self.raft.metrics().borrow_watched().current_leader.and_then(NodeId::new);
         let node = self.transport.edge_contact.source().or_else(leader).filter(|node| *node != self.node);
         node.map_or(Duration::ZERO, |node| self.transport.extra_time(node))
     }
@@ -98,14 +99,14 @@ impl RaftContext {
 
     /// Newest term that this node knows.
     pub(super) fn term(&self) -> u64 {
-        self.raft.metrics().borrow().current_term
+        self.raft.metrics().borrow_watched().current_term
     }
 
     /// Waits a moment before the leader is looked up again. `false`: the deadline has passed or Raft has stopped.
     pub(super) async fn wait_for_retry(&self, deadline: Instant) -> bool {
         /// Polling is used because most changes of Raft's metrics are not a change of the leader.
         const POLL_INTERVAL: Duration = Duration::from_millis(20);
-        if self.raft.metrics().borrow().running_state.is_err() {
+        if self.raft.metrics().borrow_watched().running_state.is_err() {
             return false;
         }
         tokio::time::sleep_until(deadline.min(Instant::now() + POLL_INTERVAL)).await;
@@ -118,9 +119,9 @@ impl RaftContext {
         const LATE_REPLY_TIMEOUT: Duration = Duration::from_millis(200);
         let mut metrics = self.raft.server_metrics();
         let is_relay = self.transport.edge_contact.relay() == Some(leader.node);
-        let known = metrics.borrow().current_leader.filter(|_| is_relay);
+        let known = metrics.borrow_watched().current_leader.filter(|_| is_relay);
         let is_successor = |node: u64| node != leader.node.get() && Some(node) != known;
-        if metrics.wait_for(|metrics| metrics.current_leader.is_some_and(is_successor)).await.is_err() {
+        if metrics.wait_until(|metrics| metrics.current_leader.is_some_and(is_successor)).await.is_err() {
             // Raft has stopped. The timeout of the request ends the wait.
             std::future::pending::<()>().await;
         }

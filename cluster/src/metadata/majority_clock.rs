@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use cluster_core::majority_time::{Clocks, EntryTime, MAX_DIFFERENCE_MS, entry_time};
+use openraft::rt::WatchReceiver as _;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -16,7 +17,8 @@ const CHECKS_BEFORE_TRANSFER: u32 = 3;
 /// Returns this node's clock, the number of voters, and the clocks of the other voters that have replied just now.
 fn read_clocks(group: &RaftContext) -> (u64, usize, Vec<(u64, u64)>) {
     let own_ms = environment::clock_ms(group.node).unwrap_or(0);
-    let voters: Vec<u64> = group.raft.server_metrics().borrow().membership_config.voter_ids().collect();
+    let voters: Vec<u64> =
+        group.raft.server_metrics().borrow_watched().membership_config.voter_ids().collect();
     let others = voters.iter().filter(|voter| **voter != group.node.get());
     let others = others.filter_map(|voter| Some((*voter, group.transport.clocks.now_ms(*voter, own_ms)?)));
     (own_ms, voters.len(), others.collect())

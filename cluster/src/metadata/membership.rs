@@ -10,8 +10,9 @@ use std::time::Duration;
 
 use cluster_core::record::NodeKind;
 use cluster_core::state;
-use openraft::error::{ChangeMembershipError, ClientWriteError, RaftError};
-use openraft::{BasicNode, ChangeMembers, Membership};
+use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
+use openraft::rt::WatchReceiver as _;
+use openraft::{BasicNode, ChangeMembers};
 use proto::identity::NodeId;
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
 
@@ -19,7 +20,7 @@ use super::leader::{Leader, RaftContext};
 use super::{SharedError, Unavailable};
 use crate::raft;
 use crate::raft::transport::Member;
-use crate::storage::StateStore;
+use crate::storage::{Membership, StateStore};
 
 /// Longest wait for a membership change. After that the change may still take effect.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -42,7 +43,7 @@ pub struct Members {
 }
 
 impl Members {
-    fn from_membership(membership: &Membership<u64, BasicNode>) -> Self {
+    fn from_membership(membership: &Membership) -> Self {
         let members = membership.nodes().filter_map(|(node, basic)| Member::from_raft(*node, basic));
         Self {
             members: members.map(|member| (member.node, member)).collect(),
@@ -113,8 +114,8 @@ impl MembershipChanger {
         self.change_slot.try_acquire().map_err(|_| MembershipError::InProgress)
     }
 
-    fn membership(&self) -> Membership<u64, BasicNode> {
-        self.group.raft.metrics().borrow().membership_config.membership().clone()
+    fn membership(&self) -> Membership {
+        self.group.raft.metrics().borrow_watched().membership_config.membership().clone()
     }
 
     pub(super) async fn add_learner(&self, member: Member) -> Result<(), MembershipError> {
@@ -193,7 +194,7 @@ impl MembershipChanger {
             return 0;
         }
         let metrics = self.group.raft.metrics();
-        let metrics = metrics.borrow();
+        let metrics = metrics.borrow_watched();
         let last = metrics.last_log_index.unwrap_or(0);
         match metrics.replication.as_ref().and_then(|replication| *replication.get(&node.get())?) {
             Some(matching) => last.saturating_sub(matching.index),
@@ -212,18 +213,24 @@ impl MembershipChanger {
     async fn change_membership(&self, change: ChangeMembers<u64, BasicNode>) -> Result<(), MembershipError> {
         let changed = self.group.raft.change_membership(change, KEEP_AS_LEARNER);
         match tokio::time::timeout(CHANGE_TIMEOUT, changed).await {
-            Ok(Ok(_)) => Ok(()),
+            Ok(Ok(written)) => {
+                // The next change starts from Raft's metrics, which follow the reply.
+                let metrics = self.group.raft.wait(Some(CHANGE_TIMEOUT));
+                let _ = metrics.applied_index_at_least(Some(written.log_id.index), "a membership").await;
+                Ok(())
+            }
             Ok(Err(RaftError::APIError(error))) => Err(match error {
-                ClientWriteError::ForwardToLeader(_) => MembershipError::NotLeader,
-                ClientWriteError::ChangeMembershipError(ChangeMembershipError::InProgress(_)) => {
-                    MembershipError::InProgress
+                ClientWriteError::ForwardToLeader(_) | ClientWriteError::LogEntryDiscarded(_) => {
+                    MembershipError::NotLeader
                 }
-                ClientWriteError::ChangeMembershipError(ChangeMembershipError::EmptyMembership(_)) => {
-                    MembershipError::NoVoter
-                }
-                ClientWriteError::ChangeMembershipError(ChangeMembershipError::LearnerNotFound(missing)) => {
-                    NodeId::new(missing.node_id).map_or(MembershipError::NoVoter, MembershipError::NotAMember)
-                }
+                ClientWriteError::PreconditionFailed(_) => MembershipError::InProgress,
+                ClientWriteError::ChangeMembershipError(error) => match error {
+                    ChangeMembershipError::EmptyMembership(_) => MembershipError::NoVoter,
+                    ChangeMembershipError::LearnerNotFound(missing) => NodeId::new(missing.node_id)
+                        .map_or(MembershipError::NoVoter, MembershipError::NotAMember),
+                    // An earlier entry is not committed yet. The remaining errors concern custom quorum rules.
+                    _ => MembershipError::InProgress,
+                },
             }),
             Ok(Err(RaftError::Fatal(fatal))) => Err(MembershipError::StorageFailed(Arc::new(fatal))),
             Err(_) => Err(MembershipError::Unavailable(Unavailable::TimedOut)),
@@ -233,11 +240,11 @@ impl MembershipChanger {
 
 /// Updates `members` whenever the membership or the record of a node changes, until Raft stops.
 pub(super) async fn watch_members(group: RaftContext, members: watch::Sender<Members>) {
-    let (mut metrics, mut nodes) = (group.raft.server_metrics(), group.state.apply_notifier.node_changes());
+    let (mut roles, mut nodes) =
+        (raft::RoleChanges::new(&group.raft), group.state.apply_notifier.node_changes());
     loop {
         nodes.mark_unchanged();
-        let current = Members::from_membership(metrics.borrow_and_update().membership_config.membership())
-            .with_edges(&group.state);
+        let current = Members::from_membership(roles.membership()).with_edges(&group.state);
         let is_edge = current.edges.contains(&group.node);
         members.send_if_modified(|members| {
             let is_new = *members != current;
@@ -249,10 +256,10 @@ pub(super) async fn watch_members(group: RaftContext, members: watch::Sender<Mem
             tokio::time::sleep(EDGE_UPDATE_INTERVAL).await;
         }
         let changed = tokio::select! {
-            changed = metrics.changed() => changed,
-            changed = nodes.changed() => changed,
+            changed = roles.next() => changed,
+            changed = nodes.changed() => changed.ok(),
         };
-        if changed.is_err() {
+        if changed.is_none() {
             return;
         }
     }

@@ -103,7 +103,7 @@ async fn the_applied_index_is_never_older_than_a_view() {
 async fn commands_share_an_entry_while_the_previous_one_is_written() {
     let dir = TempDir::new().unwrap();
     let metadata = Metadata::open(config(&dir), NoPeers, Start::Bootstrap).await.unwrap();
-    let last_entry = || metadata.inner.group.raft.metrics().borrow().last_log_index.unwrap();
+    let last_entry = || metadata.inner.group.raft.metrics().borrow_watched().last_log_index.unwrap();
     let receiver = metadata.inner.state.apply_notifier.applied();
     // While it is borrowed, the first entry is being applied, and the second one waits for that.
     let notified = receiver.borrow();
@@ -125,7 +125,7 @@ async fn commands_share_an_entry_while_the_previous_one_is_written() {
     for proposal in proposals {
         proposal.await.unwrap();
     }
-    assert_eq!(last_entry(), before + 3, "the last two commands share an entry");
+    assert_eq!(metadata.status().last_log_index, before + 3, "the last two commands share an entry");
 }
 
 #[tokio::test]
@@ -133,7 +133,7 @@ async fn a_panic_of_raft_is_noticed() {
     let dir = TempDir::new().unwrap();
     let metadata = Metadata::open(config(&dir), NoPeers, Start::Bootstrap).await.unwrap();
     assert!(!metadata.has_crashed() && !metadata.is_leader_disk_low());
-    metadata.inner.group.raft.external_request(|_| panic!("a bug"));
+    metadata.inner.group.raft.external_request(|_| panic!("a bug")).await.unwrap();
     wait_for_crash(&metadata).await;
     assert!(metadata.read().await.is_err());
 }

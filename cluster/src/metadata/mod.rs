@@ -45,6 +45,7 @@ use std::time::Duration;
 use cluster_core::state;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use openraft::rt::WatchReceiver as _;
 use proto::identity::NodeId;
 use tokio::sync::{Mutex, broadcast, watch};
 use tokio::task::JoinSet;
@@ -238,7 +239,7 @@ impl Metadata {
     }
 
     pub fn leader(&self) -> Option<NodeId> {
-        self.inner.group.raft.metrics().borrow().current_leader.and_then(NodeId::new)
+        self.inner.group.raft.metrics().borrow_watched().current_leader.and_then(NodeId::new)
     }
 
     /// Whether this node leads, has heard from a leader within its lease, or follows a node that has. Cancel safe.

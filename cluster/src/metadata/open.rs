@@ -9,7 +9,8 @@ use cluster_core::format_level::SupportedLevels;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use openraft::BasicNode;
-use openraft::error::Fatal;
+use openraft::errors::Fatal;
+use openraft::rt::WatchReceiver as _;
 use proto::identity::NodeId;
 use tokio::sync::{Mutex, watch};
 use tokio::task::JoinSet;
@@ -26,10 +27,11 @@ use super::{Inner, Metadata, ReadError, SharedError, membership, read, status};
 use crate::environment;
 use crate::raft::transport::{DynTransport, TransportHandle};
 use crate::raft::{
-    self, EdgeLogSender, ElectionTask, IncomingSnapshot, LeadershipTransfer, Network, Raft,
-    RaftRequestHandler, RollbackGuard,
+    self, EdgeLogSender, ElectionTask, IncomingSnapshot, Network, Raft, RaftRequestHandler, RollbackGuard,
 };
-use crate::storage::{Directory, DirectoryError, Diverged, LogStore, OutgoingSnapshot, ReleaseSupport};
+use crate::storage::{
+    Directory, DirectoryError, Diverged, LogStore, OutgoingSnapshot, RaftRuntime, ReleaseSupport, TypeConfig,
+};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Start {
@@ -144,16 +146,12 @@ async fn start_raft(
     }
     let rollback_guard = Arc::new(RollbackGuard { incarnation: config.incarnation, state: state.clone() });
     let transport = TransportHandle::new(transport, Arc::clone(&rollback_guard));
-    let (outgoing, leadership_transfer) = (state.outgoing.clone(), LeadershipTransfer::default());
-    let network = Network {
-        transport: transport.clone(),
-        log: log.clone(),
-        outgoing: outgoing.clone(),
-        leadership_transfer: leadership_transfer.clone(),
-    };
+    let network =
+        Network { transport: transport.clone(), log: log.clone(), outgoing: state.outgoing.clone() };
     let settings = raft::openraft_config(entries_per_snapshot, entries_kept);
     let accepted_requests = Arc::new(AcceptedRequests::new(log.vote().map_or(0, |vote| vote.leader_id.term)));
-    let raft = Raft::new(node.get(), settings, network, log.clone(), state.clone()).await;
+    let raft = Raft::new(node.get(), settings, network, log.clone(), state.clone());
+    let raft = RaftRuntime::scope(environment::random_number(), raft).await;
     let raft = raft.map_err(|error| OpenError::Failed(Arc::new(error)))?;
     let group = RaftContext {
         node,
@@ -169,7 +167,6 @@ async fn start_raft(
         state: state.clone(),
         rollback_guard,
         incoming: IncomingSnapshot::default(),
-        leadership_transfer,
         edge_log_sender: EdgeLogSender::new(node.get(), &transport, log, state),
     };
     Ok(start_tasks(dir, group, raft_handler))
@@ -282,7 +279,7 @@ async fn join_or_create_group(
         let members = BTreeMap::from([(config.node.get(), first_node)]);
         raft.initialize(members).await.map_err(|error| Arc::new(error) as SharedError)?;
     }
-    let voters: Vec<_> = raft.metrics().borrow().membership_config.voter_ids().collect();
+    let voters: Vec<_> = raft.metrics().borrow_watched().membership_config.voter_ids().collect();
     if voters == [config.node.get()] || !is_member { wait_until_leading(metadata).await } else { Ok(()) }
 }
 
@@ -293,7 +290,7 @@ async fn wait_until_leading(metadata: &Metadata) -> Result<(), SharedError> {
         match (leader, metadata.inner.reads.confirm().await) {
             (Ok(_), Ok(_)) => return Ok(()),
             (_, Err(ReadError::StorageFailed(cause))) => return Err(cause),
-            (Err(_), _) => return Err(Arc::new(Fatal::<u64>::Stopped)),
+            (Err(_), _) => return Err(Arc::new(Fatal::<TypeConfig>::Stopped)),
             // This node may still be elected, or elected again.
             (Ok(_), Err(ReadError::Unavailable(_))) => tokio::time::sleep(Duration::from_millis(10)).await,
         }

@@ -9,8 +9,9 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use cluster_core::state::StateError;
-use openraft::error::{Fatal, RaftError};
+use openraft::errors::{Fatal, RaftError};
 use openraft::metrics::WaitError;
+use openraft::rt::WatchReceiver as _;
 use proto::wire::raft as wire;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
@@ -20,8 +21,9 @@ use tokio_util::sync::CancellationToken;
 use super::leader::{Leader, RaftContext};
 use super::message::{ReplyKind, RequestKind};
 use super::{SharedError, Unavailable};
+use crate::raft;
 use crate::raft::transport::Member;
-use crate::storage::{Storable, StorageError};
+use crate::storage::{Storable, StorageError, TypeConfig};
 
 /// Maximum number of readers that wait for the next round.
 const MAX_WAITING_READERS: usize = 4096;
@@ -106,7 +108,7 @@ async fn confirm(group: &RaftContext) -> ReadIndexResult {
             return confirmed;
         }
         if !group.wait_for_retry(deadline).await {
-            let stopped = group.raft.metrics().borrow().running_state.clone().err();
+            let stopped = group.raft.metrics().borrow_watched().running_state.clone().err();
             return Err(stopped.map_or(ReadError::Unavailable(Unavailable::NoLeader), error_from_fatal));
         }
     }
@@ -114,8 +116,8 @@ async fn confirm(group: &RaftContext) -> ReadIndexResult {
 
 /// Confirms with a quorum that this node leads. `None`: try again.
 async fn confirm_as_leader(group: &RaftContext, deadline: Instant) -> Option<ReadIndexResult> {
-    match tokio::time::timeout_at(deadline, group.raft.ensure_linearizable()).await {
-        Ok(Ok(log_id)) => Some(Ok(log_id.map_or(0, |log_id| log_id.index))),
+    match tokio::time::timeout_at(deadline, raft::read_index(&group.raft, &group.transport)).await {
+        Ok(Ok(index)) => Some(Ok(index)),
         Ok(Err(RaftError::Fatal(fatal))) => Some(Err(error_from_fatal(fatal))),
         Ok(Err(RaftError::APIError(_))) | Err(_) => None,
     }
@@ -144,7 +146,7 @@ async fn confirm_with_leader(
     }
 }
 
-fn error_from_fatal(fatal: Fatal<u64>) -> ReadError {
+fn error_from_fatal(fatal: Fatal<TypeConfig>) -> ReadError {
     match fatal {
         Fatal::Stopped => ReadError::Unavailable(Unavailable::Stopping),
         fatal => ReadError::StorageFailed(Arc::new(fatal)),

@@ -9,6 +9,7 @@ use cluster_core::command::{Batch, Command};
 use cluster_core::record::NodeKind;
 use cluster_core::state;
 use futures::future::join_all;
+use openraft::rt::WatchReceiver as _;
 use proto::identity::NodeId;
 use proto::wire::raft as wire;
 
@@ -43,7 +44,7 @@ pub(super) async fn handle_request(inner: &Inner, from: NodeId, request: &[u8]) 
 }
 
 fn not_leader(inner: &Inner) -> ReplyKind {
-    let leader = inner.group.raft.metrics().borrow().current_leader;
+    let leader = inner.group.raft.metrics().borrow_watched().current_leader;
     ReplyKind::NotLeader(wire::NotLeader { leader: leader.unwrap_or(0) })
 }
 

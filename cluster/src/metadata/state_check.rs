@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use cluster_core::state_check::{self, Comparison, HASH_VERSION, StateHash};
 use futures::future::join_all;
+use openraft::rt::WatchReceiver as _;
 use parking_lot::Mutex;
 use proto::identity::NodeId;
 use proto::wire::raft as wire;
@@ -109,7 +110,7 @@ impl StateCheck {
         for (node, reply) in replies.into_iter().flatten() {
             hashes.extend(reply.state_hash.and_then(|sent| Some((node, comparable(sent, index)?))));
         }
-        let leader = self.group.raft.metrics().borrow().current_leader.and_then(NodeId::new);
+        let leader = self.group.raft.metrics().borrow_watched().current_leader.and_then(NodeId::new);
         let mut results = self.results.lock();
         match state_check::compare(hash, &hashes, &voters, leader) {
             Comparison::MatchesMajority => {

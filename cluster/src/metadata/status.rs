@@ -8,9 +8,11 @@ use std::time::Duration;
 use cluster_core::node_report::NodeReport;
 use cluster_core::state::StateResult;
 use cluster_core::state::totals::Totals;
+use futures::FutureExt as _;
 use futures::future::join_all;
-use openraft::error::Fatal;
-use openraft::{ServerState, StorageError};
+use openraft::ServerState;
+use openraft::errors::Fatal;
+use openraft::rt::WatchReceiver as _;
 use proto::identity::NodeId;
 use proto::wire::raft as wire;
 
@@ -20,7 +22,7 @@ use super::message::{self, ReplyKind, RequestKind};
 use super::{Inner, Metadata, node_report};
 use crate::raft;
 use crate::raft::transport::{Member, Service};
-use crate::storage::{Diverged, StateReader};
+use crate::storage::{Diverged, LogId, StateReader};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
@@ -178,13 +180,14 @@ impl Metadata {
     /// Whether one of Raft's tasks, or of those beside it, has ended by an internal error. Only a restart of the process
     /// helps.
     pub fn has_crashed(&self) -> bool {
-        let metrics = self.inner.group.raft.metrics();
-        let has_ended = metrics.has_changed().is_err();
-        let has_core_crashed = match metrics.borrow().running_state {
+        let mut metrics = self.inner.group.raft.metrics();
+        drop(metrics.borrow_and_update());
+        let has_ended = matches!(metrics.changed().now_or_never(), Some(Err(_)));
+        let has_core_crashed = match metrics.borrow_watched().running_state {
             // Unless it panics, Raft's task stores an error here before it ends.
             Ok(()) => has_ended,
-            Err(Fatal::Panicked | Fatal::StorageError(StorageError::Defensive { .. })) => true,
-            Err(Fatal::Stopped | Fatal::StorageError(StorageError::IO { .. })) => false,
+            Err(Fatal::Panicked) => true,
+            Err(Fatal::Stopped | Fatal::StorageError(_)) => false,
         };
         has_core_crashed || self.inner.log.has_user_panicked()
     }
@@ -205,10 +208,12 @@ impl Counters {
 }
 
 pub(super) fn status(inner: &Inner) -> Status {
-    let metrics = inner.group.raft.metrics().borrow().clone();
-    let index = |log_id: Option<openraft::LogId<u64>>| log_id.map_or(0, |log_id| log_id.index);
-    let last_log_index = metrics.last_log_index.unwrap_or(0);
-    let progress = |(node, matching): (&u64, &Option<openraft::LogId<u64>>)| {
+    let metrics = inner.group.raft.metrics().borrow_watched().clone();
+    let index = |log_id: Option<LogId>| log_id.map_or(0, |log_id| log_id.index);
+    // A command is answered before Raft's metrics show its entry.
+    let applied_index = index(*inner.state.apply_notifier.applied().borrow());
+    let last_log_index = metrics.last_log_index.unwrap_or(0).max(applied_index);
+    let progress = |(node, matching): (&u64, &Option<LogId>)| {
         let matching_index = matching.map(|log_id| log_id.index);
         ReplicationProgress {
             node: *node,
@@ -238,11 +243,11 @@ pub(super) fn status(inner: &Inner) -> Status {
         leader: metrics.current_leader.filter(is_alive),
         term: metrics.current_term,
         voters: membership.voter_ids().collect(),
-        learners: membership.learner_ids().collect(),
+        learners: membership.non_write_voter_ids().collect(),
         quorum: quorum.unwrap_or(0) as u64,
         followers: others.map(progress).collect(),
         last_log_index,
-        applied_index: index(metrics.last_applied),
+        applied_index,
         verified_index: inner.check_results.lock().verified_index,
         snapshot_index: index(metrics.snapshot),
         purged_index: index(metrics.purged),

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use openraft::BasicNode;
-use openraft::error::{Fatal, RPCError, RaftError, StreamingError, Unreachable};
+use openraft::errors::{RPCError, StreamingError, Unreachable};
+use openraft::raft::{AppendEntriesRequest, AppendResult};
 
 use super::message::{self, ReplyKind, RequestKind};
 use super::transport::{Member, Service, TransportError, TransportHandle};
@@ -22,13 +22,13 @@ pub(super) enum CallError {
 }
 
 // Every error becomes `Unreachable`, since openraft retries the other kinds without a delay.
-impl From<CallError> for RPCError<u64, BasicNode, RaftError<u64>> {
+impl From<CallError> for RPCError<TypeConfig> {
     fn from(error: CallError) -> Self {
         Unreachable::new(&error).into()
     }
 }
 
-impl From<CallError> for StreamingError<TypeConfig, Fatal<u64>> {
+impl From<CallError> for StreamingError<TypeConfig> {
     fn from(error: CallError) -> Self {
         Unreachable::new(&error).into()
     }
@@ -52,5 +52,20 @@ pub(super) async fn call(
     match reply {
         ReplyKind::Refused(refused) => Err(CallError::Refused(refused.reason)),
         reply => Ok(reply),
+    }
+}
+
+pub(super) async fn append(
+    transport: TransportHandle,
+    to: Member,
+    request: AppendEntriesRequest<TypeConfig>,
+    timeout: Duration,
+) -> Result<AppendResult<TypeConfig>, CallError> {
+    let kind = RequestKind::Append(message::append_to_wire(&request));
+    match call(&transport, &to, kind, timeout).await? {
+        ReplyKind::Append(appended) => {
+            message::appended_from_wire(appended, &request).ok_or(CallError::InvalidReply)
+        }
+        _ => Err(CallError::InvalidReply),
     }
 }

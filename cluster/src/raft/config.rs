@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use openraft::SnapshotPolicy;
 
-use crate::storage::TypeConfig;
+use crate::storage::{StateStore, TypeConfig};
 
 /// The Raft node of this process.
-pub(crate) type Raft = openraft::Raft<TypeConfig>;
+pub(crate) type Raft = openraft::Raft<TypeConfig, StateStore>;
 
 /// Time between two heartbeats to voters.
 pub(super) const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(100);
@@ -32,13 +32,15 @@ pub(crate) fn openraft_config(entries_per_snapshot: u64, entries_kept: u64) -> A
     let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
     Arc::new(openraft::Config {
         cluster_name: "shoal".to_owned(),
-        // openraft also uses this as the timeout of a request. The heartbeats come from `election`.
+        // Only for openraft's warnings about late replies. The heartbeats come from `election`.
         heartbeat_interval: millis(REQUEST_TIMEOUT),
         // openraft only uses the maximum, as the lease. `election` decides when to start an election.
         election_timeout_min: millis(LEADER_LEASE) - 1,
         election_timeout_max: millis(LEADER_LEASE),
         enable_elect: false,
         enable_heartbeat: false,
+        // A node that returns with an older disk must not end its leader: it gets the missing entries again.
+        allow_log_reversion: Some(true),
         snapshot_policy: SnapshotPolicy::LogsSinceLast(entries_per_snapshot),
         max_in_snapshot_log_to_keep: entries_kept,
         // A log that keeps few entries is purged in smaller steps.

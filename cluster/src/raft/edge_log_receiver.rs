@@ -3,8 +3,7 @@
 
 use std::time::Duration;
 
-use openraft::LogId;
-use openraft::raft::AppendEntriesResponse;
+use openraft::rt::WatchReceiver as _;
 use prost::Message as _;
 use proto::wire::raft as wire;
 use tokio::time::Instant;
@@ -14,7 +13,7 @@ use super::config::Raft;
 use super::message;
 use super::request_handler::RaftRequestHandler;
 use super::transport::{Member, Service, TransportError, TransportHandle};
-use crate::storage::Storable;
+use crate::storage::{LogId, Storable};
 
 /// Why entries could not be fetched from a node. Another node may have them.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -79,7 +78,7 @@ impl RaftRequestHandler {
             Kind::Entries(append) => self.apply_entries(raft, after, append, timeout).await,
             Kind::SnapshotChunk(chunk) => {
                 let (chunk, data) = message::chunk_from_wire(chunk).ok_or(FetchEntriesError::InvalidReply)?;
-                if chunk.vote < raft.server_metrics().borrow().vote {
+                if chunk.vote < raft.server_metrics().borrow_watched().vote {
                     return Err(FetchEntriesError::InvalidReply);
                 }
                 let reply = self.incoming.receive_chunk(raft, &self.state, chunk, data).await;
@@ -97,7 +96,7 @@ impl RaftRequestHandler {
     async fn apply_entries(
         &self,
         raft: &Raft,
-        after: Option<LogId<u64>>,
+        after: Option<LogId>,
         append: wire::Append,
         timeout: Duration,
     ) -> Result<(), FetchEntriesError> {
@@ -108,7 +107,7 @@ impl RaftRequestHandler {
             return Err(FetchEntriesError::InvalidReply);
         }
         let response = self.append_to_log(raft, request).await.map_err(FetchEntriesError::NotApplied)?;
-        if !matches!(response, AppendEntriesResponse::Success) {
+        if response.is_err() {
             return Err(FetchEntriesError::InvalidReply);
         }
         // Otherwise the next request would fetch the same entries again.

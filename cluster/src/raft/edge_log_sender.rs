@@ -13,8 +13,8 @@ use std::time::Duration;
 
 use cluster_core::record::NodeRecord;
 use openraft::raft::AppendEntriesRequest;
+use openraft::rt::WatchReceiver as _;
 use openraft::storage::{RaftLogReader, RaftStateMachine};
-use openraft::{BasicNode, LogId, SnapshotMeta, Vote};
 use parking_lot::Mutex;
 use prost::Message as _;
 use proto::identity::NodeId;
@@ -29,7 +29,7 @@ use super::edge_progress::EdgeProgress;
 use super::transport::TransportHandle;
 use super::{election, message, snapshot_sender};
 use crate::environment;
-use crate::storage::{LogStore, SnapshotFile, StateStore};
+use crate::storage::{LogId, LogStore, SnapshotFile, SnapshotHeader, StateStore, Vote};
 
 /// Delay for each waiting edge, between a new entry and the replies with it. So this node sends at most about 500
 /// replies a second, however many edges follow it, and each edge gets fewer replies if there are more edges.
@@ -71,7 +71,7 @@ pub(crate) struct EdgeLogSender {
 /// Filtered state, or changes to one, that an edge fetches in several replies.
 #[derive(Debug)]
 struct EdgeTransfer {
-    meta: SnapshotMeta<u64, BasicNode>,
+    header: SnapshotHeader,
     file: Arc<SnapshotFile>,
     used: Instant,
 }
@@ -152,7 +152,7 @@ impl EdgeLogSender {
         let after = message::optional_log_id(request.after).ok_or("the request is invalid")?;
         let applied = *self.state.apply_notifier.applied().borrow();
         // A reply makes the edge believe that there is a leader.
-        let vote = raft.server_metrics().borrow().vote;
+        let vote = raft.server_metrics().borrow_watched().vote;
         // Raft does not respond while the disk hangs.
         let has_leader =
             tokio::time::timeout(LEARNER_HEARTBEAT_INTERVAL, election::has_leader(raft, self.node)).await;
@@ -178,7 +178,7 @@ impl EdgeLogSender {
         if record.repositories.is_empty() && after.is_none_or(|after| !self.log.contains(after)) {
             return self.next_snapshot_chunk(vote, &request).await;
         }
-        let next_index = |log_id: Option<LogId<u64>>| log_id.map_or(0, |log_id| log_id.index + 1);
+        let next_index = |log_id: Option<LogId>| log_id.map_or(0, |log_id| log_id.index + 1);
         let (first, end) = (next_index(after), next_index(applied));
         let mut entries = Vec::new();
         if first < end {
@@ -196,7 +196,7 @@ impl EdgeLogSender {
 
     /// Returns `after`, or `None` if the cluster has lost that entry (see [`super::rollback`]), so that the edge needs the
     /// whole state. Fails until that state has a higher index, since the log of the edge cannot go back.
-    fn usable_base(&self, after: Option<LogId<u64>>) -> Result<Option<LogId<u64>>, &'static str> {
+    fn usable_base(&self, after: Option<LogId>) -> Result<Option<LogId>, &'static str> {
         match after.filter(|after| self.state.contradicts(*after)) {
             None => Ok(after),
             Some(lost) if self.state.applied_index() > Some(lost.index) => Ok(None),
@@ -205,7 +205,7 @@ impl EdgeLogSender {
     }
 
     /// Waits for an entry later than `after`. Ends early if this node loses its leader, so that the edge tries another.
-    async fn wait_for_entries(&self, after: Option<LogId<u64>>, deadline: Instant) {
+    async fn wait_for_entries(&self, after: Option<LogId>, deadline: Instant) {
         let (mut applied, waiting) =
             (self.state.apply_notifier.applied(), Arc::clone(&self.waiting_requests));
         while *applied.borrow() <= after && Instant::now() < deadline {
@@ -231,28 +231,26 @@ impl EdgeLogSender {
     /// state, or the changes of that part since the entry `after`.
     async fn next_filtered_chunk(
         &self,
-        vote: Vote<u64>,
+        vote: Vote,
         edge: NodeId,
         record: NodeRecord,
-        after: Option<LogId<u64>>,
+        after: Option<LogId>,
         request: &wire::FollowRequest,
     ) -> Result<Kind, &'static str> {
         let transfer = self.transfers.lock().remove(&edge);
-        let (meta, file) = match transfer {
-            Some(transfer) if transfer.meta.snapshot_id == request.snapshot_id => {
-                (transfer.meta, transfer.file)
-            }
+        let (header, file) = match transfer {
+            Some(transfer) if transfer.header.id == request.snapshot_id => (transfer.header, transfer.file),
             _ => {
                 let state = self.state.clone();
                 let _permit = self.snapshot_slots.acquire().await;
                 let snapshot = environment::blocking(move || state.filtered_snapshot(&record, after)).await;
-                let (meta, file) = snapshot.ok().and_then(Result::ok).ok_or(UNREADABLE)?;
-                (meta, Arc::new(file))
+                let (header, file) = snapshot.ok().and_then(Result::ok).ok_or(UNREADABLE)?;
+                (header, Arc::new(file))
             }
         };
-        let chunk = next_chunk(vote, &meta, &file, request).await?;
+        let chunk = next_chunk(vote, &header, &file, request).await?;
         // Kept even after the last chunk, which may be lost on the way.
-        self.transfers.lock().insert(edge, EdgeTransfer { meta, file, used: Instant::now() });
+        self.transfers.lock().insert(edge, EdgeTransfer { header, file, used: Instant::now() });
         Ok(chunk)
     }
 
@@ -264,35 +262,35 @@ impl EdgeLogSender {
     /// Returns the next chunk of the whole state, for an edge that lacks purged entries.
     async fn next_snapshot_chunk(
         &self,
-        vote: Vote<u64>,
+        vote: Vote,
         request: &wire::FollowRequest,
     ) -> Result<Kind, &'static str> {
         let outgoing = &self.state.outgoing;
-        let (meta, file) = {
+        let (header, file) = {
             let _guard = self.snapshot_lock.lock().await;
             // A snapshot for other nodes can be older than an edge whose entries the cluster lost.
             outgoing.clear_up_to(request.after.map(|after| after.index));
             let snapshot = self.state.clone().get_current_snapshot().await.map_err(|_| UNREADABLE)?;
             let snapshot = snapshot.ok_or("this node has no state yet")?;
-            let meta = snapshot.meta.clone();
-            (meta, outgoing.file(snapshot).await.map_err(|_| UNREADABLE)?)
+            let header = SnapshotHeader::whole(snapshot.meta.clone());
+            (header, outgoing.file(snapshot).await.map_err(|_| UNREADABLE)?)
         };
         outgoing.touch();
-        next_chunk(vote, &meta, &file, request).await
+        next_chunk(vote, &header, &file, request).await
     }
 }
 
 /// Returns the chunk that follows the bytes that the edge has; the first chunk if these are of another snapshot.
 async fn next_chunk(
-    vote: Vote<u64>,
-    meta: &SnapshotMeta<u64, BasicNode>,
+    vote: Vote,
+    header: &SnapshotHeader,
     file: &Arc<SnapshotFile>,
     request: &wire::FollowRequest,
 ) -> Result<Kind, &'static str> {
     let size = file.size().map_err(|_| UNREADABLE)?;
-    let is_same = request.snapshot_id == meta.snapshot_id && request.received < size;
+    let is_same = request.snapshot_id == header.id && request.received < size;
     let offset = if is_same { request.received } else { 0 };
     let data = snapshot_sender::read_chunk(file, offset, MAX_REPLY_BYTES as usize).await;
     let data = data.map_err(|_| UNREADABLE)?;
-    Ok(Kind::SnapshotChunk(snapshot_sender::chunk(vote, meta, size, offset, data)))
+    Ok(Kind::SnapshotChunk(snapshot_sender::chunk(vote, header, size, offset, data)))
 }

@@ -1,7 +1,6 @@
 //! Sends heartbeats, starts elections and transfers the leadership.
 //!
-//! Replaces openraft's own elections and heartbeats. openraft 0.9 has neither a pre-vote nor a transfer of leadership,
-//! draws its election timeout only once, and gives a request no more time than lies between two heartbeats.
+//! openraft's own elections and heartbeats are switched off.
 //!
 //! A voter that has not heard from a leader for longer than [`LEADER_LEASE`] first runs a pre-vote: it asks the other
 //! voters whether they would vote for it, and starts an election only if a quorum would. So a node that was cut off
@@ -13,18 +12,19 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use openraft::raft::VoteRequest;
-use openraft::{BasicNode, EffectiveMembership, LogId, Snapshot, SnapshotMeta, Vote};
-use parking_lot::Mutex;
+use openraft::Instant as _;
+use openraft::raft::{TransferLeaderRequest, VoteRequest};
+use openraft::rt::WatchReceiver as _;
 use tokio::time::Instant;
 
 use super::call::call;
 use super::config::{HEARTBEAT_INTERVAL, LEADER_LEASE, LEARNER_LEASE, Raft};
 use super::leader_log::LeaderLog;
-use super::message::{self, ElectionReason, ReplyKind, RequestKind};
+use super::message::{self, ReplyKind, RequestKind};
+use super::role_changes::RoleChanges;
 use super::transport::{Member, TransportHandle};
 use crate::environment;
-use crate::storage::{LogStore, StateSnapshot};
+use crate::storage::{LogId, LogStore, StoredMembership, TypeConfig, Vote};
 
 /// Shortest time between two checks for a missing leader.
 const CHECK_INTERVAL: Duration = Duration::from_millis(25);
@@ -37,46 +37,29 @@ const MAX_RANDOM_DELAY: Duration = Duration::from_millis(250);
 const ELECTION_RETRY_DELAY: Duration = Duration::from_millis(150);
 /// Longest wait for the replies to a pre-vote or to a transfer of leadership.
 pub(super) const REPLY_TIMEOUT: Duration = Duration::from_millis(300);
-/// A leader's disk counts as stuck when writing the log takes this long. Proposals time out earlier.
-const DISK_TIMEOUT: Duration = Duration::from_secs(2);
 /// Shortest silence of a leader with a stuck disk, so that a new leader is elected even if the disk responds at times.
 const STUCK_DISK_SILENCE: Duration = LEADER_LEASE.saturating_mul(3);
 /// Longest time from a transfer of leadership to the new leader.
 pub(super) const TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Remembers that the leader asked this node to take over. Clones share this.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct LeadershipTransfer(Arc<Mutex<Option<Instant>>>);
-
-impl LeadershipTransfer {
-    /// Whether the current election is part of a transfer of leadership.
-    pub(super) fn is_in_progress(&self) -> bool {
-        self.0.lock().is_some_and(|start| start.elapsed() < TRANSFER_TIMEOUT)
-    }
-
-    fn begin(&self) {
-        *self.0.lock() = Some(Instant::now());
-    }
-}
-
 /// The part of Raft's state that elections depend on, at one moment.
 #[derive(Clone, Debug)]
 struct ElectionState {
-    vote: Vote<u64>,
+    vote: Vote,
     /// Time of the last message from a leader, or of the last vote that this node gave.
     last_contact: Option<Instant>,
-    last_log_id: Option<LogId<u64>>,
-    membership: Arc<EffectiveMembership<u64, BasicNode>>,
+    last_log_id: Option<LogId>,
+    membership: Arc<StoredMembership>,
 }
 
 impl ElectionState {
     /// Reads the current state. `None`: Raft has stopped.
     async fn read(raft: &Raft) -> Option<Self> {
         // This may be one step old. Raft checks the vote itself against the real log.
-        let last_log_id = raft.data_metrics().borrow().last_log;
+        let last_log_id = raft.data_metrics().borrow_watched().last_log;
         let state = raft.with_raft_state(move |state| Self {
             vote: *state.vote_ref(),
-            last_contact: state.vote_last_modified(),
+            last_contact: state.vote_last_modified().map(|time| Instant::now() - time.elapsed()),
             last_log_id,
             membership: Arc::clone(state.membership_state.effective()),
         });
@@ -100,7 +83,7 @@ impl ElectionState {
     /// Whether `nodes` has a majority of every configuration: two during a membership change, otherwise one.
     fn is_quorum(&self, nodes: &BTreeSet<u64>) -> bool {
         let configs = self.membership.get_joint_config();
-        let agreeing = |config: &Vec<u64>| config.iter().filter(|node| nodes.contains(node)).count();
+        let agreeing = |config: &BTreeSet<u64>| config.iter().filter(|node| nodes.contains(node)).count();
         configs.iter().all(|config| 2 * agreeing(config) > config.len())
     }
 }
@@ -122,10 +105,10 @@ impl ElectionTask {
         let mut wait_start = start;
         let (mut random_delay, mut vote) = (environment::random_duration(MAX_RANDOM_DELAY), None);
         let mut leader_log = LeaderLog::new(self.node);
-        let mut changes = self.raft.server_metrics();
+        let mut changes = RoleChanges::new(&self.raft);
         loop {
             // A new vote, role or membership ends the pause.
-            if let Ok(Err(_)) = tokio::time::timeout(pause, changes.changed()).await {
+            if let Ok(None) = tokio::time::timeout(pause, changes.next()).await {
                 return;
             }
             pause = CHECK_INTERVAL;
@@ -135,7 +118,7 @@ impl ElectionTask {
                 random_delay = environment::random_duration(MAX_RANDOM_DELAY);
             }
             let has_full_disk = self.log.space().is_exhausted();
-            if has_full_disk || self.log.sync_duration() >= DISK_TIMEOUT {
+            if has_full_disk || self.log.is_stuck() {
                 stuck_until = Instant::now() + STUCK_DISK_SILENCE;
             }
             self.update_silence(&state, stuck_until);
@@ -161,7 +144,8 @@ impl ElectionTask {
             let is_alone = state.membership.voter_ids().count() == 1;
             let has_voted = state.last_contact.is_some_and(|time| time > start);
             let election_timeout = election_timeout(is_alone, state.vote.committed, has_voted, random_delay);
-            if !state.is_voter(self.node) {
+            // With a stuck disk, this node refuses heartbeats, and could not store its vote.
+            if !state.is_voter(self.node) || self.log.is_stuck() {
                 pause = IDLE_INTERVAL;
                 continue;
             }
@@ -175,7 +159,7 @@ impl ElectionTask {
             // A leader with a full disk would confirm no write.
             if (is_alone || !has_full_disk) && self.wins_pre_vote(&state).await {
                 tracing::info!(term = state.vote.leader_id.term + 1, "starting an election");
-                if self.raft.trigger().elect().await.is_err() {
+                if self.raft.trigger().elect(false).await.is_err() {
                     return;
                 }
             }
@@ -219,7 +203,7 @@ impl ElectionTask {
     async fn wins_pre_vote(&self, state: &ElectionState) -> bool {
         let vote = Vote::new(state.vote.leader_id.term + 1, self.node);
         let request = VoteRequest::new(vote, state.last_log_id);
-        let ballot = message::ballot_to_wire(&request, ElectionReason::NoLeader);
+        let ballot = message::ballot_to_wire(&request);
         // During a membership change, a voter can be in both configurations.
         let voters: BTreeSet<_> = state.membership.voter_ids().filter(|voter| *voter != self.node).collect();
         let mut replies = FuturesUnordered::new();
@@ -253,7 +237,7 @@ fn election_timeout(is_alone: bool, had_leader: bool, has_voted: bool, random_de
 }
 
 /// Whether this node would vote for the sender of `ballot`.
-pub(super) async fn would_grant(raft: &Raft, node: u64, ballot: &VoteRequest<u64>) -> bool {
+pub(super) async fn would_grant(raft: &Raft, node: u64, ballot: &VoteRequest<TypeConfig>) -> bool {
     let Some(state) = ElectionState::read(raft).await else { return false };
     !state.is_leader(node) && !state.has_leader(node) && ballot.last_log_id >= state.last_log_id
 }
@@ -281,29 +265,14 @@ fn last_leader_contact(transport: &TransportHandle) -> Option<Instant> {
     transport.quorum_check.last_leader_contact().max(transport.edge_contact.followed_at())
 }
 
-/// Lets this node grant `ballot` during the lease of the current leader, which asked for this election.
-pub(super) async fn allow_transfer(raft: &Raft, ballot: &VoteRequest<u64>) {
-    let Some(state) = ElectionState::read(raft).await else { return };
-    let may_win = ballot.last_log_id >= state.last_log_id && state.is_voter(ballot.vote.leader_id.node_id);
-    if may_win && ballot.vote > state.vote {
-        // An empty snapshot only raises the vote that this node knows. Raft then decides whether to grant the ballot.
-        let snapshot = Snapshot { meta: SnapshotMeta::default(), snapshot: Box::new(StateSnapshot::Empty) };
-        let _ = raft.install_full_snapshot(ballot.vote, snapshot).await;
-    }
-}
-
 /// Starts an election because the leader of `vote` asks for it. `Err`: this node does not know it as the leader.
-pub(super) async fn campaign(
-    raft: &Raft,
-    vote: Vote<u64>,
-    transfer: &LeadershipTransfer,
-) -> Result<(), &'static str> {
-    let current = raft.metrics().borrow().vote;
+pub(super) async fn campaign(raft: &Raft, node: u64, vote: Vote) -> Result<(), &'static str> {
+    let current = raft.metrics().borrow_watched().vote;
     if !vote.committed || current != vote {
         return Err("only the leader can transfer its leadership");
     }
-    transfer.begin();
-    raft.trigger().elect().await.map_err(|_| "this node is stopping")
+    let started = raft.handle_transfer_leader(TransferLeaderRequest::new(vote, node, None)).await;
+    started.map_err(|_| "this node is stopping")?.map_err(|_| "another election has begun")
 }
 
 #[cfg(test)]

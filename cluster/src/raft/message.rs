@@ -6,8 +6,8 @@
 use cluster_core::command::Batch;
 use cluster_core::command::encoding::DecodeError;
 use cluster_core::format_level::SupportedLevels;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
-use openraft::{Entry, EntryPayload, LogId, Membership, SnapshotMeta, StoredMembership, Vote};
+use openraft::EntryPayload;
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult, VoteRequest, VoteResponse};
 use prost::Message;
 use proto::wire::raft as wire;
 use wire::appended::Outcome;
@@ -15,7 +15,9 @@ pub(crate) use wire::raft_reply::Kind as ReplyKind;
 pub(crate) use wire::raft_request::Kind as RequestKind;
 
 use super::transport::MAX_MESSAGE_BYTES;
-use crate::storage::{Storable, TypeConfig};
+use crate::storage::{
+    Entry, LogId, Membership, SnapshotHeader, SnapshotMeta, Storable, StoredMembership, TypeConfig, Vote,
+};
 
 /// Version of the requests that this release sends and accepts.
 pub(crate) const VERSION: u32 = 1;
@@ -55,7 +57,7 @@ pub(crate) fn decode_reply(bytes: &[u8]) -> Option<(ReplyKind, u64, Option<u64>)
 }
 
 /// Returns the vote of the node that replied, if the reply has a valid one.
-pub(super) fn vote_in(reply: &ReplyKind) -> Option<Vote<u64>> {
+pub(super) fn vote_in(reply: &ReplyKind) -> Option<Vote> {
     vote_from_wire(match reply {
         ReplyKind::Append(wire::Appended { outcome: Some(Outcome::HigherVote(vote)) }) => *vote,
         ReplyKind::Vote(reply) => reply.vote?,
@@ -80,8 +82,8 @@ pub(crate) fn append_to_wire(request: &AppendEntriesRequest<TypeConfig>) -> wire
     }
 }
 
-/// Decodes the entries that a leader sends. They must follow `previous` and each other, and must not have a later term
-/// than the vote. Does not check whether this release can apply them.
+/// Decodes the entries that a leader sends. They must follow `previous` and each other, and must not be of a later
+/// leader than the vote. Does not check whether this release can apply them.
 pub(crate) fn append_from_wire(append: wire::Append) -> Option<AppendEntriesRequest<TypeConfig>> {
     let vote = vote_from_wire(append.vote?)?;
     let prev_log_id = optional_log_id(append.previous)?;
@@ -95,7 +97,7 @@ pub(crate) fn append_from_wire(append: wire::Append) -> Option<AppendEntriesRequ
         let entry = entry_from_wire(wire::Entry::decode(entry).ok()?)?;
         let follows = entry.log_id.index == previous.map_or(0, |log_id| log_id.index + 1)
             && previous.is_none_or(|log_id| log_id.leader_id <= entry.log_id.leader_id)
-            && entry.log_id.leader_id.term <= vote.leader_id.term;
+            && entry.log_id.leader_id <= vote.leader_id;
         if !follows || entries.len() == MAX_ENTRIES {
             return None;
         }
@@ -103,12 +105,11 @@ pub(crate) fn append_from_wire(append: wire::Append) -> Option<AppendEntriesRequ
         entries.push(entry);
         rest = after;
     }
-    let is_valid =
-        rest.is_empty() && prev_log_id.is_none_or(|prev| prev.leader_id.term <= vote.leader_id.term);
+    let is_valid = rest.is_empty() && prev_log_id.is_none_or(|prev| prev.leader_id <= vote.leader_id);
     is_valid.then_some(AppendEntriesRequest { vote, prev_log_id, entries, leader_commit })
 }
 
-fn entry_from_wire(entry: wire::Entry) -> Option<Entry<TypeConfig>> {
+fn entry_from_wire(entry: wire::Entry) -> Option<Entry> {
     let entry = Entry::from_wire(entry)?;
     let is_valid = match &entry.payload {
         EntryPayload::Blank | EntryPayload::Normal(_) => true,
@@ -118,10 +119,7 @@ fn entry_from_wire(entry: wire::Entry) -> Option<Entry<TypeConfig>> {
 }
 
 /// Returns the first entry that a release with these levels cannot apply, and the reason.
-pub(crate) fn first_unsupported(
-    levels: SupportedLevels,
-    entries: &[Entry<TypeConfig>],
-) -> Option<(u64, DecodeError)> {
+pub(crate) fn first_unsupported(levels: SupportedLevels, entries: &[Entry]) -> Option<(u64, DecodeError)> {
     entries.iter().find_map(|entry| match &entry.payload {
         EntryPayload::Normal(batch) => {
             Batch::decode_as(levels, &batch.0).err().map(|error| (entry.log_id.index, error))
@@ -130,21 +128,18 @@ pub(crate) fn first_unsupported(
     })
 }
 
-fn is_valid_membership(membership: &Membership<u64, openraft::BasicNode>) -> bool {
+fn is_valid_membership(membership: &Membership) -> bool {
     let configs = membership.get_joint_config();
     let has_voters = (1..=2).contains(&configs.len()) && configs.iter().all(|config| !config.is_empty());
     has_voters && membership.nodes().count() <= MAX_MEMBERS && membership.nodes().all(|(node, _)| *node != 0)
 }
 
-pub(crate) fn appended_to_wire(response: &AppendEntriesResponse<u64>) -> wire::Appended {
+pub(crate) fn appended_to_wire(response: &AppendResult<TypeConfig>) -> wire::Appended {
     let outcome = match response {
-        AppendEntriesResponse::Success => Outcome::Success(wire::Nothing {}),
-        AppendEntriesResponse::PartialSuccess(matching) => {
-            let matching = matching.as_ref().map(Storable::to_wire);
-            Outcome::PartialSuccess(wire::PartialSuccess { matching })
-        }
-        AppendEntriesResponse::Conflict => Outcome::Conflict(wire::Nothing {}),
-        AppendEntriesResponse::HigherVote(vote) => Outcome::HigherVote(vote.to_wire()),
+        // openraft accepts all entries of a request or none.
+        Ok(_) => Outcome::Success(wire::Nothing {}),
+        Err(AppendError::Conflict { .. }) => Outcome::Conflict(wire::Nothing {}),
+        Err(AppendError::HigherVote(vote)) => Outcome::HigherVote(vote.to_wire()),
     };
     wire::Appended { outcome: Some(outcome) }
 }
@@ -153,47 +148,50 @@ pub(crate) fn appended_to_wire(response: &AppendEntriesResponse<u64>) -> wire::A
 pub(crate) fn appended_from_wire(
     appended: wire::Appended,
     request: &AppendEntriesRequest<TypeConfig>,
-) -> Option<AppendEntriesResponse<u64>> {
+) -> Option<AppendResult<TypeConfig>> {
     let last = request.entries.last().map_or(request.prev_log_id, |entry| Some(entry.log_id));
     match appended.outcome? {
-        Outcome::Success(_) => Some(AppendEntriesResponse::Success),
+        Outcome::Success(_) => Some(Ok(last)),
         Outcome::PartialSuccess(partial) => {
             let matching = optional_log_id(partial.matching)?;
             let is_valid = matching >= request.prev_log_id && matching <= last;
-            is_valid.then_some(AppendEntriesResponse::PartialSuccess(matching))
+            is_valid.then_some(Ok(matching))
         }
-        Outcome::Conflict(_) => request.prev_log_id.map(|_| AppendEntriesResponse::Conflict),
+        Outcome::Conflict(_) => {
+            request.prev_log_id.map(|log_id| Err(AppendError::Conflict { log_id, hint: None }))
+        }
         Outcome::HigherVote(vote) => {
             let vote = vote_from_wire(vote)?;
-            (vote > request.vote).then_some(AppendEntriesResponse::HigherVote(vote))
+            (vote > request.vote).then_some(Err(AppendError::HigherVote(vote)))
         }
     }
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ElectionReason {
-    NoLeader,
-    /// The leader asked the candidate to take over.
-    LeadershipTransfer,
-}
-
-pub(crate) fn ballot_to_wire(request: &VoteRequest<u64>, reason: ElectionReason) -> wire::Ballot {
+pub(crate) fn ballot_to_wire(request: &VoteRequest<TypeConfig>) -> wire::Ballot {
     wire::Ballot {
         vote: Some(request.vote.to_wire()),
         last: request.last_log_id.as_ref().map(Storable::to_wire),
-        handed_over: reason == ElectionReason::LeadershipTransfer,
+        handed_over: request.leadership_transfer_from.is_some(),
+        former_leader: request.leadership_transfer_from.as_ref().map(Storable::to_wire),
     }
 }
 
-pub(crate) fn ballot_from_wire(ballot: wire::Ballot) -> Option<(VoteRequest<u64>, ElectionReason)> {
-    let vote = vote_from_wire(ballot.vote?)?;
-    let request = VoteRequest::new(vote, optional_log_id(ballot.last)?);
-    let reason =
-        if ballot.handed_over { ElectionReason::LeadershipTransfer } else { ElectionReason::NoLeader };
-    (!vote.committed).then_some((request, reason))
+/// `own_vote`: that of this node. An older release does not name the leader that handed over, which is the one of the
+/// term before the ballot.
+pub(crate) fn ballot_from_wire(
+    ballot: wire::Ballot,
+    own_vote: Option<Vote>,
+) -> Option<VoteRequest<TypeConfig>> {
+    let vote = vote_from_wire(ballot.vote?).filter(|vote| !vote.committed)?;
+    let former_leader = match ballot.former_leader {
+        Some(former) => Some(vote_from_wire(former)?),
+        None => own_vote.filter(|own| own.leader_id.term + 1 == vote.leader_id.term),
+    };
+    let leadership_transfer_from = former_leader.filter(|_| ballot.handed_over);
+    Some(VoteRequest { vote, last_log_id: optional_log_id(ballot.last)?, leadership_transfer_from })
 }
 
-pub(crate) fn ballot_reply_to_wire(response: &VoteResponse<u64>) -> wire::BallotReply {
+pub(crate) fn ballot_reply_to_wire(response: &VoteResponse<TypeConfig>) -> wire::BallotReply {
     wire::BallotReply {
         vote: Some(response.vote.to_wire()),
         last: response.last_log_id.as_ref().map(Storable::to_wire),
@@ -201,15 +199,15 @@ pub(crate) fn ballot_reply_to_wire(response: &VoteResponse<u64>) -> wire::Ballot
     }
 }
 
-pub(crate) fn ballot_reply_from_wire(reply: wire::BallotReply) -> Option<VoteResponse<u64>> {
+pub(crate) fn ballot_reply_from_wire(reply: wire::BallotReply) -> Option<VoteResponse<TypeConfig>> {
     let vote = vote_from_wire(reply.vote?)?;
     Some(VoteResponse::new(vote, optional_log_id(reply.last)?, reply.granted))
 }
 
 /// Description of a snapshot chunk, without its data.
 pub(crate) struct ChunkInfo {
-    pub(crate) vote: Vote<u64>,
-    pub(crate) meta: SnapshotMeta<u64, openraft::BasicNode>,
+    pub(crate) vote: Vote,
+    pub(crate) header: SnapshotHeader,
     pub(crate) size: u64,
     pub(crate) offset: u64,
 }
@@ -219,26 +217,62 @@ pub(crate) fn chunk_from_wire(chunk: wire::SnapshotChunk) -> Option<(ChunkInfo, 
     let last_membership = StoredMembership::from_wire(chunk.membership?)?;
     let last_log_id = Some(log_id_from_wire(chunk.last?)?);
     let is_valid = vote.committed
+        // A node can apply the entries of a new leader while it still sends with its former vote.
+        && last_log_id.is_some_and(|last| last.leader_id <= vote.leader_id)
         && (1..=MAX_SNAPSHOT_ID_LEN).contains(&chunk.snapshot_id.len())
         && is_valid_membership(last_membership.membership())
         && *last_membership.log_id() <= last_log_id
         && chunk.offset.checked_add(chunk.data.len() as u64)? <= chunk.size;
-    let meta = SnapshotMeta { last_log_id, last_membership, snapshot_id: chunk.snapshot_id };
-    is_valid.then_some((ChunkInfo { vote, meta, size: chunk.size, offset: chunk.offset }, chunk.data))
+    let header =
+        SnapshotHeader { id: chunk.snapshot_id, meta: SnapshotMeta { last_log_id, last_membership } };
+    is_valid.then_some((ChunkInfo { vote, header, size: chunk.size, offset: chunk.offset }, chunk.data))
 }
 
-pub(crate) fn vote_from_wire(vote: wire::Vote) -> Option<Vote<u64>> {
+pub(crate) fn vote_from_wire(vote: wire::Vote) -> Option<Vote> {
     let is_valid = vote.term <= MAX_TERM_AND_INDEX && vote.node != 0;
     is_valid.then(|| Vote::from_wire(vote)).flatten()
 }
 
-fn log_id_from_wire(log_id: wire::LogId) -> Option<LogId<u64>> {
+fn log_id_from_wire(log_id: wire::LogId) -> Option<LogId> {
     let is_valid = log_id.term <= MAX_TERM_AND_INDEX && log_id.index <= MAX_TERM_AND_INDEX;
     is_valid.then(|| LogId::from_wire(log_id)).flatten()
 }
 
 /// Outer `None`: the log id is invalid. Inner `None`: there is no log id.
 #[expect(clippy::option_option, reason = "a missing log id is valid, a wrong one is not")]
-pub(super) fn optional_log_id(log_id: Option<wire::LogId>) -> Option<Option<LogId<u64>>> {
+pub(super) fn optional_log_id(log_id: Option<wire::LogId>) -> Option<Option<LogId>> {
     log_id.map_or(Some(None), |log_id| log_id_from_wire(log_id).map(Some))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_ballot_of_an_older_release_ends_only_the_lease_of_the_term_before() {
+        let (leader, later) = (Vote::new_committed(4, 1), Vote::new_committed(5, 1));
+        let request =
+            VoteRequest { leadership_transfer_from: Some(leader), ..VoteRequest::new(Vote::new(5, 2), None) };
+        let former = |ballot, own| ballot_from_wire(ballot, Some(own)).unwrap().leadership_transfer_from;
+        let ballot = ballot_to_wire(&request);
+        assert!(ballot.handed_over, "older releases read only the flag");
+        assert_eq!(former(ballot, later), Some(leader));
+        let old = wire::Ballot { former_leader: None, ..ballot };
+        assert_eq!((former(old, leader), former(old, later)), (Some(leader), None));
+        assert_eq!(former(wire::Ballot { handed_over: false, ..old }, leader), None);
+    }
+
+    #[test]
+    fn positions_of_a_later_leader_than_the_sender_are_refused() {
+        let vote = Some(Vote::new_committed(4, 2).to_wire());
+        let members = StoredMembership::new(None, Membership::new_with_defaults(vec![[2].into()], []));
+        for (term, node, is_valid) in [(3, 9, true), (4, 2, true), (4, 3, false), (5, 1, false)] {
+            let (last, membership) = (Some(wire::LogId { term, node, index: 7 }), Some(members.to_wire()));
+            let chunk =
+                wire::SnapshotChunk { vote, last, membership, snapshot_id: "a".into(), ..Default::default() };
+            assert_eq!(chunk_from_wire(chunk).is_some(), is_valid, "{last:?}");
+            let append = wire::Append { vote, previous: last, ..Default::default() };
+            assert_eq!(append_from_wire(append).is_some(), is_valid, "{last:?}");
+        }
+    }
 }

@@ -6,14 +6,15 @@
 
 use std::sync::Arc;
 
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest};
+use openraft::raft::{AppendEntriesRequest, AppendResult, VoteRequest};
+use openraft::rt::WatchReceiver as _;
 use proto::identity::NodeId;
 use proto::wire::raft as wire;
 
 use super::config::Raft;
 use super::edge_log_sender::EdgeLogSender;
-use super::election::{self, LeadershipTransfer};
-use super::message::{self, ElectionReason, ReplyKind, RequestKind};
+use super::election;
+use super::message::{self, ReplyKind, RequestKind};
 use super::rollback::RollbackGuard;
 use super::snapshot_receiver::IncomingSnapshot;
 use crate::environment;
@@ -25,7 +26,6 @@ pub(crate) struct RaftRequestHandler {
     pub(crate) state: StateStore,
     pub(crate) rollback_guard: Arc<RollbackGuard>,
     pub(crate) incoming: IncomingSnapshot,
-    pub(crate) leadership_transfer: LeadershipTransfer,
     pub(crate) edge_log_sender: EdgeLogSender,
 }
 
@@ -36,6 +36,7 @@ const WRONG_SENDER: &str = "the request names another node as its sender";
 const SENDER_IS_EDGE: &str = "an edge neither leads nor votes";
 const UNSUPPORTED_ENTRY: &str = "the release of this node does not support an entry";
 const LOW_DISK: &str = "the disk of this node is nearly full";
+const STUCK_DISK: &str = "the disk of this node is full or does not respond";
 const RAFT_STOPPED: &str = "this node is stopping or its storage failed";
 
 impl RaftRequestHandler {
@@ -66,11 +67,12 @@ impl RaftRequestHandler {
                 self.append(raft, from, request).await
             }
             RequestKind::Vote(ballot) => {
-                let (request, reason) = message::ballot_from_wire(ballot).ok_or(INVALID_REQUEST)?;
-                self.vote(raft, from, request, reason).await
+                let request =
+                    message::ballot_from_wire(ballot, self.state.log.vote()).ok_or(INVALID_REQUEST)?;
+                self.vote(raft, from, request).await
             }
             RequestKind::PreVote(ballot) => {
-                let (request, _) = message::ballot_from_wire(ballot).ok_or(INVALID_REQUEST)?;
+                let request = message::ballot_from_wire(ballot, None).ok_or(INVALID_REQUEST)?;
                 check_sender(from, request.vote.leader_id.node_id)?;
                 let would_grant = election::would_grant(raft, self.node, &request).await;
                 Ok(ReplyKind::PreVote(wire::PreVoteReply { would_grant }))
@@ -79,7 +81,7 @@ impl RaftRequestHandler {
                 let (chunk, data) = message::chunk_from_wire(chunk).ok_or(INVALID_REQUEST)?;
                 check_sender(from, chunk.vote.leader_id.node_id)?;
                 self.check_may_lead(raft, from).await?;
-                self.rollback_guard.check_log_ids(chunk.vote, chunk.meta.last_log_id)?;
+                self.rollback_guard.check_log_ids(chunk.vote, chunk.header.meta.last_log_id)?;
                 let reply = self.incoming.receive_chunk(raft, &self.state, chunk, data).await?;
                 Ok(ReplyKind::SnapshotChunk(reply))
             }
@@ -89,7 +91,7 @@ impl RaftRequestHandler {
                 if self.state.space().is_low() {
                     return Err(LOW_DISK);
                 }
-                election::campaign(raft, vote, &self.leadership_transfer).await?;
+                election::campaign(raft, self.node, vote).await?;
                 Ok(ReplyKind::StandForElection(wire::StandForElectionReply {}))
             }
         }
@@ -101,6 +103,10 @@ impl RaftRequestHandler {
             return Err(INVALID_REQUEST);
         }
         self.check_may_lead(raft, from).await?;
+        // Otherwise the leader would count this node for its quorum, and edges would go on following it.
+        if self.state.log.is_stuck() {
+            return Err(STUCK_DISK);
+        }
         self.rollback_guard.check_append(&request).await?;
         let response = self.append_to_log(raft, request).await?;
         Ok(ReplyKind::Append(message::appended_to_wire(&response)))
@@ -111,7 +117,7 @@ impl RaftRequestHandler {
         &self,
         raft: &Raft,
         request: AppendEntriesRequest<TypeConfig>,
-    ) -> Result<AppendEntriesResponse<u64>, &'static str> {
+    ) -> Result<AppendResult<TypeConfig>, &'static str> {
         let release = &self.state.release;
         // Applying such an entry would stop Raft, and again at every start. So it never enters the log.
         if let Some((index, error)) = message::first_unsupported(release.levels, &request.entries) {
@@ -121,18 +127,9 @@ impl RaftRequestHandler {
         raft.append_entries(request).await.map_err(|_| RAFT_STOPPED)
     }
 
-    async fn vote(
-        &self,
-        raft: &Raft,
-        from: u64,
-        request: VoteRequest<u64>,
-        reason: ElectionReason,
-    ) -> ReplyResult {
+    async fn vote(&self, raft: &Raft, from: u64, request: VoteRequest<TypeConfig>) -> ReplyResult {
         check_sender(from, request.vote.leader_id.node_id)?;
         self.check_may_lead(raft, from).await?;
-        if reason == ElectionReason::LeadershipTransfer {
-            election::allow_transfer(raft, &request).await;
-        }
         let response = raft.vote(request).await.map_err(|_| RAFT_STOPPED)?;
         Ok(ReplyKind::Vote(message::ballot_reply_to_wire(&response)))
     }
@@ -142,7 +139,7 @@ impl RaftRequestHandler {
     async fn check_may_lead(&self, raft: &Raft, from: u64) -> Result<(), &'static str> {
         let (is_leader, is_voter) = {
             let metrics = raft.server_metrics();
-            let metrics = metrics.borrow();
+            let metrics = metrics.borrow_watched();
             let is_voter = metrics.membership_config.voter_ids().any(|voter| voter == from);
             (metrics.current_leader == Some(from), is_voter)
         };

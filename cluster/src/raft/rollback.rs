@@ -6,10 +6,9 @@
 
 use cluster_core::incarnation;
 use openraft::raft::AppendEntriesRequest;
-use openraft::{LogId, Vote};
 use proto::identity::NodeId;
 
-use crate::storage::{StateStore, TypeConfig};
+use crate::storage::{LogId, StateStore, TypeConfig, Vote};
 
 const OUTDATED: &str = "the node runs on an old copy of its data directory";
 const DIVERGED: &str = "the metadata of this node has diverged from the cluster's";
@@ -36,7 +35,7 @@ impl RollbackGuard {
 
     /// Checks the vote in a reply. A vote for this node in a term that it does not remember proves that its own disk was
     /// rolled back. openraft would go on as the leader of that term, without the entries.
-    pub(super) fn check_vote(&self, vote: Vote<u64>) -> Result<(), &'static str> {
+    pub(super) fn check_vote(&self, vote: Vote) -> Result<(), &'static str> {
         let log = &self.state.log;
         let is_own = log.owner() == Some(vote.leader_id.node_id);
         if is_own && log.vote().is_some_and(|known| known.leader_id < vote.leader_id) {
@@ -65,14 +64,14 @@ impl RollbackGuard {
     /// Checks ids from the log of the leader with this vote.
     pub(super) fn check_log_ids(
         &self,
-        leader: Vote<u64>,
-        log_ids: impl IntoIterator<Item = LogId<u64>>,
+        leader: Vote,
+        log_ids: impl IntoIterator<Item = LogId>,
     ) -> Result<(), &'static str> {
         let conflict = log_ids.into_iter().find(|log_id| self.state.contradicts(*log_id));
         conflict.map_or(Ok(()), |log_id| self.refuse_conflict(leader, log_id.index))
     }
 
-    fn refuse_conflict(&self, leader: Vote<u64>, index: u64) -> Result<(), &'static str> {
+    fn refuse_conflict(&self, leader: Vote, index: u64) -> Result<(), &'static str> {
         // A former leader may lack committed entries, and Raft refuses it. The vote is read after the entries, so that it
         // is not older than they are.
         if Some(leader) < self.state.log.vote() {

@@ -4,9 +4,10 @@
 //! states have equal bytes.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use openraft::{BasicNode, LogId, Snapshot, SnapshotMeta, Vote};
+use openraft::rt::WatchReceiver as _;
 use parking_lot::Mutex;
 use proto::wire::raft as wire;
 use tokio::time::Instant;
@@ -14,7 +15,9 @@ use tokio::time::Instant;
 use super::config::Raft;
 use super::message::ChunkInfo;
 use crate::environment;
-use crate::storage::{SnapshotFile, StateSnapshot, StateStore, Storable, StorageError};
+use crate::storage::{
+    LogId, Snapshot, SnapshotFile, SnapshotHeader, StateSnapshot, StateStore, Storable, StorageError, Vote,
+};
 
 /// Idle time after which even a transfer from an older leader may replace the current transfer.
 const REPLACEABLE_AFTER: Duration = Duration::from_secs(10);
@@ -25,6 +28,8 @@ const TRANSFER_TTL: Duration = Duration::from_secs(120);
 #[derive(Clone, Debug, Default)]
 pub(crate) struct IncomingSnapshot {
     slot: Arc<Mutex<TransferSlot>>,
+    /// Whether a received snapshot is about to replace the state.
+    is_installing: Arc<AtomicBool>,
 }
 
 #[derive(Debug, Default)]
@@ -38,8 +43,8 @@ enum TransferSlot {
 
 #[derive(Debug)]
 struct PartialSnapshot {
-    vote: Vote<u64>,
-    meta: SnapshotMeta<u64, BasicNode>,
+    vote: Vote,
+    header: SnapshotHeader,
     size: u64,
     received: u64,
     file: SnapshotFile,
@@ -74,7 +79,7 @@ impl IncomingSnapshot {
     /// for its next chunk.
     pub(super) fn progress(&self) -> (String, u64) {
         match &*self.slot.lock() {
-            TransferSlot::Receiving(snapshot) => (snapshot.meta.snapshot_id.clone(), snapshot.received),
+            TransferSlot::Receiving(snapshot) => (snapshot.header.id.clone(), snapshot.received),
             TransferSlot::Empty | TransferSlot::Busy => (String::new(), 0),
         }
     }
@@ -85,7 +90,7 @@ impl IncomingSnapshot {
         let snapshot = match std::mem::replace(&mut *slot, TransferSlot::Busy) {
             TransferSlot::Busy => return Err("another chunk of a snapshot is being written"),
             TransferSlot::Receiving(snapshot)
-                if snapshot.meta == chunk.meta && snapshot.size == chunk.size =>
+                if snapshot.header == chunk.header && snapshot.size == chunk.size =>
             {
                 Some(snapshot)
             }
@@ -110,22 +115,27 @@ impl IncomingSnapshot {
         chunk: ChunkInfo,
         data: Vec<u8>,
     ) -> ChunkResult {
-        let (vote, applied) = {
+        let (vote, applied, committed) = {
             let metrics = raft.metrics();
-            let metrics = metrics.borrow();
-            (metrics.vote, metrics.last_applied)
+            let metrics = metrics.borrow_watched();
+            (metrics.vote, metrics.last_applied, metrics.local_committed)
         };
         let reply =
             |received| Ok(wire::SnapshotReply { vote: Some(vote.to_wire()), received, installed: false });
         if chunk.vote < vote {
             return reply(0);
         }
-        if applied >= chunk.meta.last_log_id {
+        let last = chunk.header.meta.last_log_id;
+        if applied >= last {
             return install(raft, chunk, StateSnapshot::Empty).await;
+        }
+        // Only at an edge with entries that the cluster lost. openraft would panic.
+        if last.zip(committed).is_some_and(|(last, own)| last > own && last.index <= own.index) {
+            return Err("the snapshot ends before entries that this node has committed");
         }
         // An installation continues after its request has timed out. This chunk may be based on the state that the
         // installation is replacing.
-        if state.installing.is_running() {
+        if self.is_installing.load(Ordering::SeqCst) {
             return Err("a snapshot is being installed");
         }
         let mut guard = self.reserve_slot(&chunk)?;
@@ -149,16 +159,16 @@ impl IncomingSnapshot {
         if !is_last {
             return reply(guard.snapshot.insert(snapshot).received);
         }
-        let installing = state.installing.clone();
-        installing.begin(chunk.meta.last_log_id.map_or(0, |log_id| log_id.index));
+        let is_installing = Arc::clone(&self.is_installing);
+        is_installing.store(true, Ordering::SeqCst);
         if chunk.offset > 0 {
-            tracing::info!(snapshot = %chunk.meta.snapshot_id, size_bytes = chunk.size, "installing a snapshot");
+            tracing::info!(snapshot = %chunk.header.id, size_bytes = chunk.size, "installing a snapshot");
         }
         let raft = raft.clone();
         // Raft completes the installation even if this request is dropped.
         let installed = tokio::spawn(async move {
             let reply = install(&raft, chunk, StateSnapshot::Received(snapshot.file)).await;
-            installing.end();
+            is_installing.store(false, Ordering::SeqCst);
             reply
         });
         installed.await.unwrap_or(Err("this node is stopping"))
@@ -176,28 +186,28 @@ async fn create_file(state: &StateStore, chunk: &ChunkInfo) -> Result<Box<Partia
         Ok(None) => return Err("the disk has no space for the snapshot"),
         Ok(Some(Err(_))) | Err(_) => return Err("the snapshot cannot be written"),
     };
-    let (vote, meta) = (chunk.vote, chunk.meta.clone());
-    Ok(Box::new(PartialSnapshot { vote, meta, size, received: 0, file, last_used: Instant::now() }))
+    let (vote, header) = (chunk.vote, chunk.header.clone());
+    Ok(Box::new(PartialSnapshot { vote, header, size, received: 0, file, last_used: Instant::now() }))
 }
 
 fn write_chunk(
     mut snapshot: Box<PartialSnapshot>,
     data: &[u8],
     is_last: bool,
-    applied: Option<LogId<u64>>,
+    applied: Option<LogId>,
 ) -> Result<Box<PartialSnapshot>, StorageError> {
     snapshot.file.write_at(snapshot.received, data)?;
     snapshot.received += data.len() as u64;
     if is_last {
-        snapshot.file.verify(&snapshot.meta, applied)?;
+        snapshot.file.verify(&snapshot.header.meta, applied)?;
     }
     Ok(snapshot)
 }
 
 /// Replaces the state by `content`, which `chunk` describes.
 async fn install(raft: &Raft, chunk: ChunkInfo, content: StateSnapshot) -> ChunkResult {
-    let ChunkInfo { vote, meta, size, .. } = chunk;
-    let snapshot = Snapshot { meta, snapshot: Box::new(content) };
+    let ChunkInfo { vote, header, size, .. } = chunk;
+    let snapshot = Snapshot { meta: header.meta, snapshot: content };
     let response = raft.install_full_snapshot(vote, snapshot).await.map_err(|_| "this node is stopping")?;
     let installed = response.vote <= vote;
     Ok(wire::SnapshotReply { vote: Some(response.vote.to_wire()), received: size, installed })

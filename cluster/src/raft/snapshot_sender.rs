@@ -3,16 +3,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use openraft::error::{Fatal, StreamingError, Unreachable};
+use openraft::errors::{StreamingError, Unreachable};
 use openraft::raft::SnapshotResponse;
-use openraft::{Snapshot, SnapshotMeta, StorageIOError, Vote};
+use openraft::type_config::TypeConfigExt as _;
 use proto::wire::raft as wire;
 
 use super::call::{CallError, call};
 use super::message::{self, ReplyKind, RequestKind};
 use super::transport::{Member, TransportHandle};
 use crate::environment;
-use crate::storage::{OutgoingSnapshot, SnapshotFile, Storable, StorageError, TypeConfig};
+use crate::storage::{
+    OutgoingSnapshot, Snapshot, SnapshotFile, SnapshotHeader, Storable, StorageError, TypeConfig, Vote,
+};
 
 const CHUNK_BYTES: usize = 1 << 20;
 /// Longest time from sending a chunk to its reply.
@@ -22,7 +24,7 @@ const INSTALL_TIMEOUT: Duration = Duration::from_secs(300);
 /// Time before a retry after the snapshot file could not be written, for example because the disk is full.
 const FILE_RETRY_DELAY: Duration = Duration::from_secs(10);
 
-type SendError = StreamingError<TypeConfig, Fatal<u64>>;
+type SendError = StreamingError<TypeConfig>;
 
 /// Returns when the receiver has installed the snapshot, or knows a later vote. Cancel safe: the next call continues
 /// from the last byte that the receiver has.
@@ -30,10 +32,11 @@ pub(super) async fn send_snapshot(
     transport: &TransportHandle,
     outgoing: &OutgoingSnapshot,
     to: &Member,
-    vote: Vote<u64>,
-    snapshot: Snapshot<TypeConfig>,
-) -> Result<SnapshotResponse<u64>, SendError> {
-    let meta = snapshot.meta.clone();
+    vote: Vote,
+    snapshot: Snapshot,
+) -> Result<SnapshotResponse<TypeConfig>, SendError> {
+    let header = SnapshotHeader::whole(snapshot.meta.clone());
+    tracing::info!(node.id = %to.node, snapshot = %header.id, "sending a snapshot");
     let file = outgoing.file(snapshot).await;
     if let Err(error @ StorageError::Snapshot { .. }) = &file {
         let reason = std::error::Error::source(error).map(ToString::to_string);
@@ -52,7 +55,7 @@ pub(super) async fn send_snapshot(
         outgoing.touch();
         let chunk_len = data.len() as u64;
         let is_last = chunk_len > 0 && offset + chunk_len == size;
-        let chunk = chunk(vote, &meta, size, offset, std::mem::take(&mut data));
+        let chunk = chunk(vote, &header, size, offset, std::mem::take(&mut data));
         let timeout = if is_last { INSTALL_TIMEOUT } else { CHUNK_TIMEOUT };
         let reply = match call(transport, to, RequestKind::SnapshotChunk(chunk), timeout).await? {
             ReplyKind::SnapshotChunk(reply) => reply,
@@ -94,22 +97,25 @@ pub(super) async fn read_chunk(
 fn send_error(error: &StorageError) -> SendError {
     match error {
         StorageError::Snapshot { .. } => Unreachable::new(error).into(),
-        damage => StreamingError::StorageError(StorageIOError::read_snapshot(None, damage).into()),
+        damage => StreamingError::StorageError(openraft::StorageError::read_snapshot(
+            None,
+            TypeConfig::err_from_error(damage),
+        )),
     }
 }
 
 pub(super) fn chunk(
-    vote: Vote<u64>,
-    meta: &SnapshotMeta<u64, openraft::BasicNode>,
+    vote: Vote,
+    header: &SnapshotHeader,
     size: u64,
     offset: u64,
     data: Vec<u8>,
 ) -> wire::SnapshotChunk {
     wire::SnapshotChunk {
         vote: Some(vote.to_wire()),
-        snapshot_id: meta.snapshot_id.clone(),
-        last: meta.last_log_id.as_ref().map(Storable::to_wire),
-        membership: Some(meta.last_membership.to_wire()),
+        snapshot_id: header.id.clone(),
+        last: header.meta.last_log_id.as_ref().map(Storable::to_wire),
+        membership: Some(header.meta.last_membership.to_wire()),
         size,
         offset,
         data,

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use openraft::{BasicNode, RaftMetrics};
+use openraft::RaftMetrics;
+use openraft::rt::WatchReceiver as _;
 use proto::wire::raft as wire;
 
 use super::call::call;
@@ -10,9 +11,9 @@ use super::config::Raft;
 use super::election::{REPLY_TIMEOUT, TRANSFER_TIMEOUT};
 use super::message::RequestKind;
 use super::transport::{Member, TransportHandle};
-use crate::storage::Storable;
+use crate::storage::{Storable, TypeConfig};
 
-type Metrics = RaftMetrics<u64, BasicNode>;
+type Metrics = RaftMetrics<TypeConfig>;
 
 /// If this node leads, transfers the leadership to the voter `to`, or else to a voter with the most log entries.
 /// Returns whether another node leads now. Proposals in progress get an unknown outcome. Cancel safe.
@@ -26,7 +27,7 @@ pub(crate) async fn transfer_leadership(
     const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(100);
     let has_caught_up = |metrics: &Metrics| successors(metrics, node, to).is_none_or(|(_, lag)| lag == 0);
     let caught_up = raft.wait(Some(CATCH_UP_TIMEOUT)).metrics(has_caught_up, "equal logs").await;
-    let metrics = caught_up.unwrap_or_else(|_| raft.metrics().borrow().clone());
+    let metrics = caught_up.unwrap_or_else(|_| raft.metrics().borrow_watched().clone());
     let Some((members, _)) = successors(&metrics, node, to) else { return false };
     for member in members {
         let request = wire::StandForElection { vote: Some(metrics.vote.to_wire()) };

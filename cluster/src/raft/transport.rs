@@ -11,6 +11,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use openraft::BasicNode;
 use proto::identity::NodeId;
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::check_quorum::QuorumCheck;
@@ -114,6 +115,8 @@ impl<T: Transport> DynTransport for T {
 pub(crate) struct TransportHandle {
     transport: Arc<dyn DynTransport>,
     pub(super) quorum_check: QuorumCheck,
+    /// Start of the last read that had to wait for heartbeats: see [`super::heartbeat`].
+    pub(super) waiting_read: watch::Sender<Option<Instant>>,
     pub(crate) clocks: PeerClocks,
     pub(crate) edge_contact: EdgeContact,
     pub(super) rollback_guard: Arc<RollbackGuard>,
@@ -124,6 +127,7 @@ impl TransportHandle {
         Self {
             transport,
             quorum_check: QuorumCheck::default(),
+            waiting_read: watch::Sender::default(),
             clocks: PeerClocks::default(),
             edge_contact: EdgeContact::default(),
             rollback_guard,

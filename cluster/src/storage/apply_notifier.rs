@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use cluster_core::command::{Batch, Command, NodeCommand, Response};
-use openraft::LogId;
 use proto::digest::Digest;
 use proto::upload::UploadId;
 use tokio::sync::{broadcast, watch};
+
+use super::raft_types::LogId;
 
 /// Number of dropped blobs that are kept for a slow receiver.
 const DROP_CHANNEL_CAPACITY: usize = 16_384;
@@ -21,7 +22,7 @@ pub(crate) struct ApplyNotifier {
     drops: broadcast::Sender<Arc<DroppedBlob>>,
     nodes: watch::Sender<()>,
     apply_starts: watch::Sender<()>,
-    applied: watch::Sender<Option<LogId<u64>>>,
+    applied: watch::Sender<Option<LogId>>,
 }
 
 /// Effects of log entries that receivers are notified of.
@@ -73,7 +74,7 @@ fn without_author(command: &Command) -> &Command {
 
 impl ApplyNotifier {
     /// `applied`: the last entry of the current state.
-    pub(super) fn new(applied: Option<LogId<u64>>) -> Self {
+    pub(super) fn new(applied: Option<LogId>) -> Self {
         Self {
             drops: broadcast::channel(DROP_CHANNEL_CAPACITY).0,
             nodes: watch::Sender::default(),
@@ -88,7 +89,7 @@ impl ApplyNotifier {
     }
 
     /// Notifies receivers that the state has the entries up to `applied`.
-    pub(super) fn notify(&self, applied: Option<LogId<u64>>, effects: Effects) {
+    pub(super) fn notify(&self, applied: Option<LogId>, effects: Effects) {
         for blob in effects.drops.into_iter().flatten() {
             // Fails if there is no receiver.
             let _ = self.drops.send(Arc::new(blob));
@@ -104,7 +105,7 @@ impl ApplyNotifier {
     }
 
     /// Notifies receivers that a snapshot, whose last entry is `applied`, replaced the whole state.
-    pub(super) fn notify_replaced(&self, applied: Option<LogId<u64>>) {
+    pub(super) fn notify_replaced(&self, applied: Option<LogId>) {
         self.notify(applied, Effects { drops: Vec::new(), changes_nodes: true });
     }
 
@@ -123,7 +124,7 @@ impl ApplyNotifier {
         self.apply_starts.subscribe()
     }
 
-    pub(crate) fn applied(&self) -> watch::Receiver<Option<LogId<u64>>> {
+    pub(crate) fn applied(&self) -> watch::Receiver<Option<LogId>> {
         self.applied.subscribe()
     }
 }

@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use cluster_core::command::Response;
-use openraft::{Entry, EntryPayload};
+use openraft::EntryPayload;
 use parking_lot::Mutex;
 
-use super::type_config::TypeConfig;
+use super::type_config::Entry;
 
 /// Awaited commands by id, with `None` until a command is applied. Clones share the map.
 #[derive(Clone, Debug, Default)]
@@ -58,7 +58,7 @@ impl AwaitedCommands {
     }
 
     /// Returns the awaited commands in `entry`: the position and id of each.
-    pub(super) fn find_in(&self, entry: &Entry<TypeConfig>) -> Vec<(usize, u64)> {
+    pub(super) fn find_in(&self, entry: &Entry) -> Vec<(usize, u64)> {
         let awaited = self.0.lock();
         match &entry.payload {
             EntryPayload::Normal(batch) if !awaited.is_empty() => {
@@ -98,10 +98,10 @@ impl Drop for AwaitedGuard {
 #[cfg(test)]
 mod tests {
     use cluster_core::command::Batch;
-    use openraft::{CommittedLeaderId, LogId};
 
     use super::*;
     use crate::storage::EncodedBatch;
+    use crate::storage::raft_types::{LeaderId, LogId};
 
     #[test]
     fn a_command_is_recognized_by_its_id_while_it_is_awaited() {
@@ -113,7 +113,7 @@ mod tests {
             batch,
             "older releases read the batch without the ids"
         );
-        let log_id = LogId::new(CommittedLeaderId::new(1, 1), 5);
+        let log_id = LogId::new(LeaderId { term: 1, node_id: 1 }, 5);
         let entry = Entry { log_id, payload: EntryPayload::Normal(encoded) };
         assert!(awaited.find_in(&entry).is_empty());
         let guard = awaited.begin(vec![8, 9]);

@@ -10,7 +10,6 @@ use super::engine::Engine;
 use super::error::StorageError;
 use super::file;
 use super::log::{LogHead, LogStore};
-use super::snapshot_transfer::InstallStatus;
 use super::state::StateStore;
 
 const FORMAT: &str = "shoal-metadata 2\n";
@@ -85,9 +84,8 @@ impl Directory {
         // The directory has only incomplete snapshots. A failed removal matters only if the next line fails, too.
         let _ = fs::remove_dir_all(&snapshots);
         fs::create_dir_all(&snapshots).map_err(io_error(&snapshots))?;
-        let installing = InstallStatus::default();
-        let log = LogStore::open(&log_path, Arc::clone(&state), installing.clone())?;
-        let stores = Self { state: StateStore::open(state, log.clone(), snapshots, installing)?, log };
+        let log = LogStore::open(&log_path, Arc::clone(&state))?;
+        let stores = Self { state: StateStore::open(state, log.clone(), snapshots)?, log };
         if stores.state.applied_index() < stores.log.purged_index() {
             return Err(DirectoryError::StateBehindLog { path: state_path });
         }

@@ -3,13 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use openraft::{BasicNode, CommittedLeaderId, LogId, Membership, StoredMembership, Vote};
+use openraft::BasicNode;
 use prost::Message;
 use prost::bytes::Bytes;
 use proto::wire::command::CommandIds;
 use proto::wire::raft as wire;
 
 use super::error::StorageError;
+use super::raft_types::{LeaderId, LogId, Membership, StoredMembership, Vote};
 
 const VERSION: u8 = 1;
 
@@ -37,6 +38,12 @@ impl EncodedBatch {
 impl std::fmt::Debug for EncodedBatch {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "EncodedBatch({} bytes)", self.0.len())
+    }
+}
+
+impl std::fmt::Display for EncodedBatch {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        std::fmt::Debug::fmt(self, f)
     }
 }
 
@@ -78,7 +85,7 @@ pub(super) fn optional_from_wire<T: Storable>(wire: Option<T::Wire>) -> Option<O
     wire.map_or(Some(None), |wire| T::from_wire(wire).map(Some))
 }
 
-impl Storable for Vote<u64> {
+impl Storable for Vote {
     type Wire = wire::Vote;
 
     fn to_wire(&self) -> wire::Vote {
@@ -92,7 +99,7 @@ impl Storable for Vote<u64> {
     }
 }
 
-impl Storable for LogId<u64> {
+impl Storable for LogId {
     type Wire = wire::LogId;
 
     fn to_wire(&self) -> wire::LogId {
@@ -100,11 +107,11 @@ impl Storable for LogId<u64> {
     }
 
     fn from_wire(wire: wire::LogId) -> Option<Self> {
-        Some(Self::new(CommittedLeaderId::new(wire.term, wire.node), wire.index))
+        Some(Self::new(LeaderId { term: wire.term, node_id: wire.node }, wire.index))
     }
 }
 
-impl Storable for StoredMembership<u64, BasicNode> {
+impl Storable for StoredMembership {
     type Wire = wire::StoredMembership;
 
     fn to_wire(&self) -> wire::StoredMembership {
@@ -119,7 +126,7 @@ impl Storable for StoredMembership<u64, BasicNode> {
     }
 }
 
-pub(super) fn membership_to_wire(membership: &Membership<u64, BasicNode>) -> wire::Membership {
+pub(super) fn membership_to_wire(membership: &Membership) -> wire::Membership {
     let voters = |nodes: &BTreeSet<u64>| wire::VoterSet { nodes: nodes.iter().copied().collect() };
     let member =
         |(node, basic): (&u64, &BasicNode)| wire::Member { node: *node, address: basic.addr.clone() };
@@ -129,9 +136,9 @@ pub(super) fn membership_to_wire(membership: &Membership<u64, BasicNode>) -> wir
     }
 }
 
-pub(super) fn membership_from_wire(wire: wire::Membership) -> Option<Membership<u64, BasicNode>> {
+pub(super) fn membership_from_wire(wire: wire::Membership) -> Option<Membership> {
     let members: BTreeMap<u64, BasicNode> =
         wire.members.into_iter().map(|member| (member.node, BasicNode { addr: member.address })).collect();
     let configs: Vec<_> = wire.configs.into_iter().map(|set| set.nodes.into_iter().collect()).collect();
-    Some(Membership::new(configs, members))
+    Membership::new(configs, members).ok()
 }

@@ -9,13 +9,13 @@ use std::sync::Arc;
 
 use cluster_core::state::filtered::FilteredState;
 use cluster_core::view::{Pair, View, Visit};
-use openraft::LogId;
 use parking_lot::Mutex;
 
 use super::encoding::Storable;
 use super::engine::{Change, Reader};
 use super::error::StorageError;
 use super::position::{APPLIED, MEMBERSHIP};
+use super::raft_types::LogId;
 
 /// Key of the position of the state that the changes apply to.
 pub(super) const BASE_POSITION: &[u8] = b"\0since";
@@ -37,9 +37,9 @@ pub(super) struct ChangedKeys(Arc<Mutex<ChangeHistory>>);
 #[derive(Debug, Default)]
 struct ChangeHistory {
     /// Entry after which all changed keys are known.
-    since: Option<LogId<u64>>,
+    since: Option<LogId>,
     /// Changed keys, each group with the last entry that changed them.
-    groups: VecDeque<(LogId<u64>, Vec<Vec<u8>>)>,
+    groups: VecDeque<(LogId, Vec<Vec<u8>>)>,
     bytes: usize,
     /// Whether an edge has requested changes.
     is_used: bool,
@@ -47,13 +47,13 @@ struct ChangeHistory {
 
 impl ChangedKeys {
     /// `applied`: the last entry of the current state.
-    pub(super) fn new(applied: Option<LogId<u64>>) -> Self {
+    pub(super) fn new(applied: Option<LogId>) -> Self {
         Self(Arc::new(Mutex::new(ChangeHistory { since: applied, ..ChangeHistory::default() })))
     }
 
     /// Records the keys that entries up to `last` change. Called before the state has the changes, so that a reader
     /// never sees a change that is not recorded.
-    pub(super) fn record<'k>(&self, last: LogId<u64>, keys: impl Iterator<Item = &'k Vec<u8>>) {
+    pub(super) fn record<'k>(&self, last: LogId, keys: impl Iterator<Item = &'k Vec<u8>>) {
         let keys: Vec<_> = keys.cloned().collect();
         let mut history = self.0.lock();
         history.bytes += bytes(&keys);
@@ -68,13 +68,13 @@ impl ChangedKeys {
     }
 
     /// Starts again after the state was replaced. `applied`: its last entry.
-    pub(super) fn reset(&self, applied: Option<LogId<u64>>) {
+    pub(super) fn reset(&self, applied: Option<LogId>) {
         *self.0.lock() = ChangeHistory { since: applied, ..ChangeHistory::default() };
     }
 
     /// Returns all keys that changed after the entry `after`, and perhaps some others. `None`: they are no longer
     /// known.
-    fn changed_after(&self, after: LogId<u64>) -> Option<BTreeSet<Vec<u8>>> {
+    fn changed_after(&self, after: LogId) -> Option<BTreeSet<Vec<u8>>> {
         let mut history = self.0.lock();
         history.is_used = true;
         let later = history.groups.iter().filter(|(last, _)| *last > after);
@@ -91,7 +91,7 @@ pub(super) fn scan(
     filter: FilteredState<'_>,
     reader: &Reader,
     changed_keys: &ChangedKeys,
-    after: Option<LogId<u64>>,
+    after: Option<LogId>,
     visit: &mut Visit<'_>,
 ) -> Result<(), StorageError> {
     // Read after the view was opened, so the keys of all changes in the view are included.
@@ -126,12 +126,12 @@ pub(super) fn to_change((key, value): Pair) -> Option<Change> {
 
 #[cfg(test)]
 mod tests {
-    use openraft::CommittedLeaderId;
 
     use super::*;
+    use crate::storage::raft_types::LeaderId;
 
-    fn log_id(index: u64) -> LogId<u64> {
-        LogId::new(CommittedLeaderId::new(1, 1), index)
+    fn log_id(index: u64) -> LogId {
+        LogId::new(LeaderId { term: 1, node_id: 1 }, index)
     }
 
     #[test]

@@ -14,15 +14,13 @@ mod segments;
 mod step_down;
 mod sync_mark;
 
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use openraft::storage::{LogFlushed, RaftLogStorage};
-use openraft::{
-    Entry, EntryPayload, LogId, LogState, OptionalSend, RaftLogId, StorageError as RaftStorageError,
-    StorageIOError, Vote,
-};
+use openraft::storage::{IOFlushed, RaftLogStorage};
+use openraft::{EntryPayload, LogState, OptionalSend};
 use parking_lot::Mutex;
 use proto::identity::NodeId;
 use tokio::sync::Notify;
@@ -37,9 +35,9 @@ use super::encoding::Storable;
 use super::engine::{Durability, Engine};
 use super::error::StorageError;
 use super::panic_flag::PanicFlag;
-use super::position::applied_index;
-use super::snapshot_transfer::InstallStatus;
-use super::type_config::TypeConfig;
+use super::raft_types::{LogId, Vote};
+
+use super::type_config::{Entry, TypeConfig};
 
 /// Total size up to which records are encoded and hashed on the calling thread, in bytes. This takes well below a
 /// millisecond. Larger ones go to a thread that may block.
@@ -53,7 +51,6 @@ pub(crate) struct LogStore {
     syncer: Arc<Syncer>,
     /// File of the state. Synced before the log entries that it has applied are purged.
     state: Arc<Engine>,
-    installing: InstallStatus,
     /// Whether the index of the last committed entry is synced to disk before the entry is applied.
     syncs_before_apply: Arc<AtomicBool>,
     /// The state on disk certainly has all entries before this index.
@@ -80,11 +77,7 @@ impl LogStore {
     }
 
     /// Reads the whole log in `dir`. `state` holds the applied entries.
-    pub(super) fn open(
-        dir: &Path,
-        state: Arc<Engine>,
-        installing: InstallStatus,
-    ) -> Result<Self, StorageError> {
+    pub(super) fn open(dir: &Path, state: Arc<Engine>) -> Result<Self, StorageError> {
         let mut table = EntryTable::default();
         let segments = Segments::open(dir, state.space.clone(), &mut |path, start, payload| {
             let record = Record::read(path, start.offset, payload)?;
@@ -100,7 +93,6 @@ impl LogStore {
             table: Arc::new(Mutex::new(table)),
             syncer: Arc::new(Syncer::new()),
             state,
-            installing,
             syncs_before_apply: Arc::default(),
             durable_state_end: Arc::default(),
             purges: Arc::default(),
@@ -119,7 +111,7 @@ impl LogStore {
     }
 
     /// Newest vote that this node has given or accepted.
-    pub(crate) fn vote(&self) -> Option<Vote<u64>> {
+    pub(crate) fn vote(&self) -> Option<Vote> {
         self.head().vote
     }
 
@@ -204,7 +196,7 @@ impl LogStore {
 impl RaftLogStorage<TypeConfig> for LogStore {
     type LogReader = Self;
 
-    async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, RaftStorageError<u64>> {
+    async fn get_log_state(&mut self) -> io::Result<LogState<TypeConfig>> {
         let head = self.head();
         Ok(LogState { last_purged_log_id: head.purged, last_log_id: head.last })
     }
@@ -213,86 +205,71 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         self.clone()
     }
 
-    async fn save_vote(&mut self, vote: &Vote<u64>) -> Result<(), RaftStorageError<u64>> {
+    async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         let written = self.write(vec![Record::Vote(*vote)], SyncMode::Now).await;
-        written.map_err(|error| StorageIOError::write_vote(&error).into())
-    }
-
-    async fn read_vote(&mut self) -> Result<Option<Vote<u64>>, RaftStorageError<u64>> {
-        Ok(self.head().vote)
+        written.map_err(io::Error::other)
     }
 
     /// Synced soon, or at once after [`LogStore::sync_before_apply`]. So after a crash, the stored index may be
     /// slightly older, but the log always has its entry.
-    async fn save_committed(&mut self, committed: Option<LogId<u64>>) -> Result<(), RaftStorageError<u64>> {
+    async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
         let Some(committed) = committed else { return Ok(()) };
         let sync =
             if self.syncs_before_apply.load(Ordering::Relaxed) { SyncMode::Now } else { SyncMode::Soon };
         let written = self.write(vec![Record::Committed(committed)], sync).await;
-        written.map_err(|error| StorageIOError::write(&error))?;
+        written.map_err(io::Error::other)?;
         if sync == SyncMode::Soon {
             self.syncer.request_delayed_sync(&self.segments);
         }
         Ok(())
     }
 
-    async fn read_committed(&mut self) -> Result<Option<LogId<u64>>, RaftStorageError<u64>> {
+    async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
         Ok(self.head().committed)
     }
 
-    /// A leader's own entries count as written before they are on disk: see [`disk_sync`].
-    async fn append<I>(
-        &mut self,
-        entries: I,
-        callback: LogFlushed<TypeConfig>,
-    ) -> Result<(), RaftStorageError<u64>>
+    /// A leader's own entries count as written before they are on disk: see [`disk_sync`]. A follower does not
+    /// wait here either, so that it answers heartbeats while its disk is slow.
+    async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig>) -> io::Result<()>
     where
-        I: IntoIterator<Item = Entry<TypeConfig>> + OptionalSend,
+        I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let records: Vec<_> = entries.into_iter().map(Record::Entry).collect();
-        let sync = {
-            let table = self.table.lock();
-            let is_own = |record: &Record| match record {
-                // openraft starts a membership change when the previous one is committed, without waiting until it is
-                // applied. So a membership entry must be on this disk, too.
-                Record::Entry(entry) if matches!(entry.payload, EntryPayload::Membership(_)) => false,
-                Record::Entry(entry) => table.is_own_entry(*entry.get_log_id()),
-                _ => false,
-            };
-            if records.iter().all(is_own) { SyncMode::Soon } else { SyncMode::Now }
-        };
-        let written = self.write(records, sync).await;
-        written.map_err(|error| StorageIOError::write_logs(&error))?;
-        if sync == SyncMode::Soon {
-            self.syncer.request_sync(&self.segments);
+        let entries: Vec<_> = entries.into_iter().collect();
+        let are_own = entries.iter().all(|entry| self.table.lock().is_own_entry(entry.log_id));
+        // openraft starts a membership change when the previous one is committed, without waiting until it is applied.
+        // So a membership entry must be on this disk, too.
+        let has_membership = entries.iter().any(|entry| matches!(entry.payload, EntryPayload::Membership(_)));
+        let sync = if are_own && has_membership { SyncMode::Now } else { SyncMode::Soon };
+        self.write(entries.into_iter().map(Record::Entry).collect(), sync).await.map_err(io::Error::other)?;
+        if are_own {
+            callback.io_completed(Ok(()));
+        } else {
+            self.syncer.report_next_sync(callback);
         }
-        callback.log_io_completed(Ok(()));
+        self.syncer.request_sync(&self.segments);
         Ok(())
     }
 
-    async fn truncate(&mut self, log_id: LogId<u64>) -> Result<(), RaftStorageError<u64>> {
+    async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
         let last = {
             let table = self.table.lock();
-            let previous = log_id.index.checked_sub(1).and_then(|index| table.location(index));
-            previous.map_or(table.head.purged, |location| Some(location.log_id))
+            let kept = last.and_then(|last| table.locations(0, last.index + 1).last());
+            kept.map_or(table.head.purged, |location| Some(location.log_id))
         };
         let written = self.write(vec![Record::Truncated(last)], SyncMode::Now).await;
-        written.map_err(|error| StorageIOError::write_logs(&error).into())
+        written.map_err(io::Error::other)
     }
 
     /// Needs no IO if the state on disk already has the purged entries: see [`purged_files`].
-    async fn purge(&mut self, log_id: LogId<u64>) -> Result<(), RaftStorageError<u64>> {
-        let purgeable =
-            self.installing.wait_until_purgeable(log_id.index, || applied_index(&self.state)).await;
-        purgeable.map_err(|error| StorageIOError::write_logs(&error))?;
+    async fn purge(&mut self, log_id: LogId) -> io::Result<()> {
         if !self.is_in_durable_state(log_id.index) {
             let state = Arc::clone(&self.state);
             let synced = blocking(self.path(), move || state.write([], Durability::Now)).await;
-            synced.map_err(|error| StorageIOError::write_logs(&error))?;
+            synced.map_err(io::Error::other)?;
         }
         let written = self.write(vec![Record::Purged(log_id)], SyncMode::Soon).await;
-        written.map_err(|error| StorageIOError::write_logs(&error))?;
+        written.map_err(io::Error::other)?;
         self.purges.notify_one();
         Ok(())
     }

@@ -5,14 +5,14 @@
 //! the position of the state, so that indices continue. The FORMAT file is written last, when everything else is on
 //! disk. The caller moves the directory to its final place.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use cluster_core::format_level::SupportedLevels;
 use cluster_core::view::{Pair, StagedView, View, Visit, key_after, read_chunk};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use openraft::{BasicNode, CommittedLeaderId, LogId, Membership, RaftLogReader, StoredMembership, Vote};
+use openraft::{BasicNode, RaftLogReader};
 use proto::identity::NodeId;
 
 use super::apply::apply_entry;
@@ -23,6 +23,7 @@ use super::engine::{Engine, OtherKeys, Reader};
 use super::error::StorageError;
 use super::log::{LogHead, LogStore};
 use super::position::{APPLIED, MEMBERSHIP, Position, position_in};
+use super::raft_types::{LeaderId, LogId, Membership, StoredMembership, Vote};
 use super::release::ReleaseSupport;
 use super::snapshot::AFTER_ALL_KEYS;
 
@@ -166,9 +167,9 @@ fn write(
 ) -> Result<(), StorageError> {
     let state_path = dir.join("state.db");
     let BootstrapConfig { node, address, position } = config;
-    let log_id = LogId::new(CommittedLeaderId::new(position.term, node.get()), position.index);
+    let log_id = LogId::new(LeaderId { term: position.term, node_id: node.get() }, position.index);
     let members = BTreeMap::from([(node.get(), BasicNode { addr: address.clone() })]);
-    let membership = Membership::new(vec![BTreeSet::from([node.get()])], members);
+    let membership = Membership::from(members);
     let position_pairs = [
         (APPLIED.to_vec(), log_id.encode()),
         (MEMBERSHIP.to_vec(), StoredMembership::new(Some(log_id), membership).encode()),

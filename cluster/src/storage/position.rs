@@ -3,11 +3,11 @@
 use std::path::Path;
 
 use cluster_core::view::View;
-use openraft::{BasicNode, LogId, StoredMembership};
 
 use super::encoding::Storable;
 use super::engine::{Engine, Reader};
 use super::error::StorageError;
+use super::raft_types::{LogId, StoredMembership};
 
 /// Key of the id of the last applied entry. It cannot collide with keys of `cluster_core::key`, which begin with a
 /// letter.
@@ -23,8 +23,8 @@ pub struct Position {
     pub index: u64,
 }
 
-impl From<Option<LogId<u64>>> for Position {
-    fn from(applied: Option<LogId<u64>>) -> Self {
+impl From<Option<LogId>> for Position {
+    fn from(applied: Option<LogId>) -> Self {
         applied.map_or(Self::default(), |log_id| Self { term: log_id.leader_id.term, index: log_id.index })
     }
 }
@@ -34,7 +34,7 @@ pub fn position(reader: &Reader) -> Result<Position, StorageError> {
 }
 
 /// Id of the last applied entry, and the members.
-pub(super) type AppliedPosition = (Option<LogId<u64>>, StoredMembership<u64, BasicNode>);
+pub(super) type AppliedPosition = (Option<LogId>, StoredMembership);
 
 pub(super) fn read_position(reader: &Reader) -> Result<AppliedPosition, StorageError> {
     position_in(reader, reader.path())
@@ -49,10 +49,7 @@ pub(super) fn position_in(
     Ok((applied_in(view, path)?, membership.transpose()?.unwrap_or_default()))
 }
 
-fn applied_in(
-    view: &impl View<Error = StorageError>,
-    path: &Path,
-) -> Result<Option<LogId<u64>>, StorageError> {
+fn applied_in(view: &impl View<Error = StorageError>, path: &Path) -> Result<Option<LogId>, StorageError> {
     view.get(APPLIED)?.map(|value| LogId::decode(path, APPLIED, &value)).transpose()
 }
 

@@ -20,7 +20,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use cluster_core::view::{View, Visit};
-use openraft::{BasicNode, LogId, SnapshotMeta, StoredMembership};
 
 use super::disk_space::DiskSpace;
 use super::encoding::Storable;
@@ -28,6 +27,7 @@ use super::engine::Reader;
 use super::error::StorageError;
 use super::filtered_snapshot::BASE_POSITION;
 use super::position::{APPLIED, MEMBERSHIP};
+use super::raft_types::{LogId, SnapshotMeta, StoredMembership};
 use pairs::{END_MARKER, HEADER, PairReader};
 
 /// Bytes of a snapshot that are written between two checks of the free space.
@@ -174,8 +174,8 @@ impl SnapshotFile {
     /// `meta`. If it has only changes, they must apply to the state at `applied`. Blocks.
     pub(crate) fn verify(
         &mut self,
-        meta: &SnapshotMeta<u64, BasicNode>,
-        applied: Option<LogId<u64>>,
+        meta: &SnapshotMeta,
+        applied: Option<LogId>,
     ) -> Result<SnapshotKind, StorageError> {
         let (mut position, mut membership, mut base_position) = (None, None, None);
         for pair in self.pairs()? {
@@ -187,7 +187,7 @@ impl SnapshotFile {
                 _ => {}
             }
         }
-        let encoded = |log_id: Option<LogId<u64>>| log_id.map(|log_id| log_id.encode());
+        let encoded = |log_id: Option<LogId>| log_id.map(|log_id| log_id.encode());
         let has_membership = match membership {
             Some(membership) => membership == meta.last_membership.encode(),
             None => meta.last_membership == StoredMembership::default(),

@@ -5,18 +5,17 @@ use std::sync::Arc;
 
 use cluster_core::view::View;
 use openraft::storage::RaftStateMachine;
-use openraft::{CommittedLeaderId, LogId, SnapshotMeta};
 use tempfile::TempDir;
 
 use super::super::encoding::Storable;
 use super::super::engine::{Durability, Engine};
 use super::super::log::{LogHead, LogStore};
-use super::super::snapshot_transfer::InstallStatus;
+use super::super::raft_types::{LeaderId, LogId, SnapshotMeta};
 use super::super::state::StateStore;
 use super::*;
 
-fn log_id(index: u64) -> LogId<u64> {
-    LogId::new(CommittedLeaderId::new(1, 1), index)
+fn log_id(index: u64) -> LogId {
+    LogId::new(LeaderId { term: 1, node_id: 1 }, index)
 }
 
 fn store(dir: &TempDir, index: u64, pairs: &[(&str, &str)]) -> StateStore {
@@ -26,10 +25,10 @@ fn store(dir: &TempDir, index: u64, pairs: &[(&str, &str)]) -> StateStore {
     let position = (APPLIED.to_vec(), Some(log_id(index).encode()));
     let pairs = pairs.iter().map(|(key, value)| (key.as_bytes().to_vec(), Some(value.as_bytes().to_vec())));
     engine.write(pairs.chain([position]), Durability::Now).unwrap();
-    let (log, installing) = (dir.path().join("log"), InstallStatus::default());
+    let log = dir.path().join("log");
     LogStore::create(&log, LogHead::default()).unwrap();
-    let log = LogStore::open(&log, Arc::clone(&engine), installing.clone()).unwrap();
-    StateStore::open(engine, log, dir.path().to_owned(), installing).unwrap()
+    let log = LogStore::open(&log, Arc::clone(&engine)).unwrap();
+    StateStore::open(engine, log, dir.path().to_owned()).unwrap()
 }
 
 fn all_pairs(store: &StateStore) -> Vec<(Vec<u8>, Vec<u8>)> {
@@ -42,15 +41,14 @@ fn all_pairs(store: &StateStore) -> Vec<(Vec<u8>, Vec<u8>)> {
     pairs
 }
 
-fn meta(index: u64) -> SnapshotMeta<u64, openraft::BasicNode> {
+fn meta(index: u64) -> SnapshotMeta {
     SnapshotMeta { last_log_id: Some(log_id(index)), ..SnapshotMeta::default() }
 }
 
 async fn install(store: &mut StateStore, meta_index: u64, bytes: &[u8]) -> bool {
-    let mut received = store.begin_receiving_snapshot().await.unwrap();
-    let StateSnapshot::Received(file) = received.as_mut() else { panic!("not a file") };
+    let mut file = store.new_snapshot_file().unwrap();
     file.file.write_all(bytes).unwrap();
-    store.install_snapshot(&meta(meta_index), received).await.is_ok()
+    store.install_snapshot(&meta(meta_index), StateSnapshot::Received(file)).await.is_ok()
 }
 
 fn bytes_of(store: &StateStore, dir: &TempDir) -> Vec<u8> {

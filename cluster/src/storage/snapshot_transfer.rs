@@ -1,19 +1,18 @@
-//! Tracks snapshots that are being sent or installed.
+//! Tracks the snapshot that is being sent.
 
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use openraft::{BasicNode, Snapshot, SnapshotMeta};
 use parking_lot::Mutex;
-use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::blocking::blocking;
 use super::disk_space::DiskSpace;
 use super::error::StorageError;
+use super::raft_types::SnapshotMeta;
 use super::snapshot::{SnapshotFile, StateSnapshot};
-use super::type_config::TypeConfig;
+use super::type_config::Snapshot;
 
 /// Idle time after which a snapshot that is being sent is deleted.
 const TRANSFER_TTL: Duration = Duration::from_secs(60);
@@ -29,7 +28,7 @@ pub(crate) struct OutgoingSnapshot {
 
 #[derive(Debug)]
 struct SentSnapshot {
-    meta: SnapshotMeta<u64, BasicNode>,
+    meta: SnapshotMeta,
     file: Arc<SnapshotFile>,
     used: Instant,
 }
@@ -40,20 +39,17 @@ impl OutgoingSnapshot {
     }
 
     /// Returns the snapshot that is being sent, unless it has been idle for too long.
-    pub(super) fn current(&self) -> Option<Snapshot<TypeConfig>> {
+    pub(super) fn current(&self) -> Option<Snapshot> {
         self.expire();
         let sent = self.sent.lock();
         let sent = sent.as_ref()?;
-        let snapshot = Box::new(StateSnapshot::Sending(Arc::clone(&sent.file)));
+        let snapshot = StateSnapshot::Sending(Arc::clone(&sent.file));
         Some(Snapshot { meta: sent.meta.clone(), snapshot })
     }
 
     /// Returns `snapshot` as a file. Creates the file if there is only a view, and keeps it for the next try.
-    pub(crate) async fn file(
-        &self,
-        snapshot: Snapshot<TypeConfig>,
-    ) -> Result<Arc<SnapshotFile>, StorageError> {
-        let reader = match *snapshot.snapshot {
+    pub(crate) async fn file(&self, snapshot: Snapshot) -> Result<Arc<SnapshotFile>, StorageError> {
+        let reader = match snapshot.snapshot {
             StateSnapshot::Sending(file) => return Ok(file),
             StateSnapshot::Received(file) => return Ok(Arc::new(file)),
             StateSnapshot::Empty => return Err(StorageError::SnapshotDamaged),
@@ -87,66 +83,5 @@ impl OutgoingSnapshot {
     /// Deletes the snapshot if it has been idle for too long.
     pub(crate) fn expire(&self) {
         self.sent.lock().take_if(|sent| sent.used.elapsed() > TRANSFER_TTL);
-    }
-}
-
-/// Whether a received snapshot is about to replace the state. openraft empties the log while the state is still being
-/// replaced. So the log must wait, or a crash in between could destroy both.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct InstallStatus(Arc<watch::Sender<InstallPhase>>);
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum InstallPhase {
-    #[default]
-    Idle,
-    /// Index of the last entry in the snapshot.
-    Running(u64),
-    Failed,
-}
-
-impl InstallStatus {
-    /// Called before Raft gets the snapshot.
-    pub(crate) fn begin(&self, index: u64) {
-        self.0.send_replace(InstallPhase::Running(index));
-    }
-
-    /// Called when Raft has returned, with or without success.
-    pub(crate) fn end(&self) {
-        self.0.send_if_modified(|phase| {
-            let is_running = matches!(phase, InstallPhase::Running(_));
-            if is_running {
-                *phase = InstallPhase::Idle;
-            }
-            is_running
-        });
-    }
-
-    /// Whether a received snapshot is about to replace the state.
-    pub(crate) fn is_running(&self) -> bool {
-        matches!(*self.0.borrow(), InstallPhase::Running(_))
-    }
-
-    pub(super) fn fail(&self) {
-        self.0.send_replace(InstallPhase::Failed);
-    }
-
-    /// Waits until the log may purge the entries up to `end`. `applied` returns the index that the state has reached.
-    pub(super) async fn wait_until_purgeable(
-        &self,
-        end: u64,
-        mut applied: impl FnMut() -> Option<u64>,
-    ) -> Result<(), StorageError> {
-        /// Time between two calls of `applied`. There is no notification to wait for here.
-        const POLL_INTERVAL: Duration = Duration::from_millis(2);
-        loop {
-            let phase = *self.0.borrow();
-            match phase {
-                InstallPhase::Failed => return Err(StorageError::SnapshotDamaged),
-                InstallPhase::Running(index) if end <= index && applied() < Some(end) => {
-                    tokio::time::sleep(POLL_INTERVAL).await;
-                }
-                InstallPhase::Running(_) | InstallPhase::Idle => return Ok(()),
-            }
-        }
     }
 }

@@ -1,5 +1,6 @@
 //! The replicated state: applies log entries, and installs snapshots.
 
+use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -10,7 +11,7 @@ use cluster_core::state::filtered::FilteredState;
 use cluster_core::state::totals::{Subtotals, Totals};
 use cluster_core::state::{self, StateError, StateResult};
 use cluster_core::view::{StagedView, Visit};
-use openraft::{BasicNode, Entry, EntryPayload, LogId, Snapshot, SnapshotMeta, StorageIOError};
+use openraft::EntryPayload;
 use proto::identity::NodeId;
 
 use super::apply::apply_entry;
@@ -25,10 +26,11 @@ use super::filtered_snapshot::{self, ChangedKeys};
 use super::kept_totals::{AtIndex, KeptTotals};
 use super::log::LogStore;
 use super::position::{applied_index, position, read_position};
+use super::raft_types::{LogId, SnapshotHeader, SnapshotMeta};
 use super::release::ReleaseSupport;
 use super::snapshot::{SnapshotFile, SnapshotKind, StateSnapshot};
-use super::snapshot_transfer::{InstallStatus, OutgoingSnapshot};
-use super::type_config::TypeConfig;
+use super::snapshot_transfer::OutgoingSnapshot;
+use super::type_config::{Entry, Snapshot};
 
 /// Size of the applied commands, in bytes, above which their changes are written before the next entry is applied.
 const MAX_BATCH_BYTES: usize = 16 << 20;
@@ -41,7 +43,6 @@ pub(crate) struct StateStore {
     engine: Arc<Engine>,
     snapshots: PathBuf,
     pub(crate) outgoing: OutgoingSnapshot,
-    pub(crate) installing: InstallStatus,
     pub(crate) log: LogStore,
     pub(crate) divergence: Divergence,
     pub(crate) release: ReleaseSupport,
@@ -55,12 +56,7 @@ pub(crate) struct StateStore {
 
 impl StateStore {
     /// `snapshots`: empty directory for snapshots that are being sent or received.
-    pub(super) fn open(
-        engine: Arc<Engine>,
-        log: LogStore,
-        snapshots: PathBuf,
-        installing: InstallStatus,
-    ) -> Result<Self, StorageError> {
+    pub(super) fn open(engine: Arc<Engine>, log: LogStore, snapshots: PathBuf) -> Result<Self, StorageError> {
         let outgoing = OutgoingSnapshot::new(snapshots.clone(), engine.space.clone());
         let release = ReleaseSupport::new(SupportedLevels::THIS_RELEASE);
         // Read at the start, so that a damaged position is noticed there.
@@ -74,7 +70,6 @@ impl StateStore {
             divergence: Divergence::default(),
             snapshots,
             outgoing,
-            installing,
             release,
             apply_notifier,
             awaited_commands: AwaitedCommands::default(),
@@ -118,7 +113,7 @@ impl StateStore {
     }
 
     /// Whether a log with the entry `other` certainly lacks an entry that this node has applied, or is about to.
-    pub(crate) fn contradicts(&self, other: LogId<u64>) -> bool {
+    pub(crate) fn contradicts(&self, other: LogId) -> bool {
         let applied = *self.apply_notifier.applied().borrow();
         self.log.contradicts(applied, other)
     }
@@ -133,16 +128,14 @@ impl StateStore {
     pub(crate) fn filtered_snapshot(
         &self,
         edge: &NodeRecord,
-        after: Option<LogId<u64>>,
-    ) -> Result<(SnapshotMeta<u64, BasicNode>, SnapshotFile), StorageError> {
+        after: Option<LogId>,
+    ) -> Result<(SnapshotHeader, SnapshotFile), StorageError> {
         let reader = self.reader()?;
-        let mut meta = snapshot_meta(&reader)?;
-        let after_id = after.map_or_else(|| "nothing".to_owned(), |after| after.to_string());
-        meta.snapshot_id = format!("{after_id} to {}", meta.snapshot_id);
+        let header = SnapshotHeader::filtered(after, snapshot_meta(&reader)?);
         let scan = |visit: &mut Visit<'_>| {
             filtered_snapshot::scan(FilteredState::of(edge), &reader, &self.changed_keys, after, visit)
         };
-        Ok((meta, SnapshotFile::from_pairs(&self.snapshots, self.space(), scan)?))
+        Ok((header, SnapshotFile::from_pairs(&self.snapshots, self.space(), scan)?))
     }
 
     /// See [`Engine::rewrite`]. Blocks.
@@ -158,7 +151,7 @@ impl StateStore {
     /// The snapshot that is being sent, if the log still has the entries after it. A snapshot that was built at the
     /// start of the transfer may have let the log purge them. The receiver would then need a snapshot again, and get
     /// the same old one forever.
-    pub(super) fn current_outgoing(&self) -> Option<Snapshot<TypeConfig>> {
+    pub(super) fn current_outgoing(&self) -> Option<Snapshot> {
         let sent = self.outgoing.current()?;
         if sent.meta.last_log_id.map(|log_id| log_id.index) >= self.log.purged_index() {
             return Some(sent);
@@ -174,11 +167,11 @@ impl StateStore {
     /// Applies the entries in order. Returns the responses for each entry. Blocks.
     pub(super) fn apply_blocking(
         &self,
-        entries: Vec<Entry<TypeConfig>>,
+        entries: Vec<Entry>,
         durability: Durability,
-    ) -> Result<Vec<Vec<Response>>, StorageIOError<u64>> {
+    ) -> io::Result<Vec<Vec<Response>>> {
         self.space().wait_for_room();
-        let stage = || self.reader().map(StagedView::new).map_err(write_error);
+        let stage = || self.reader().map(StagedView::new).map_err(io::Error::other);
         let mut responses = Vec::with_capacity(entries.len());
         let (mut staged, mut staged_bytes) = (stage()?, 0);
         let (mut effects, mut last) = (Effects::default(), None);
@@ -202,7 +195,7 @@ impl StateStore {
             effects.extend(applied.effects);
             if applied.is_checkpoint {
                 self.write(staged, last, Durability::Later)?;
-                self.checkpoints.offer(self.reader().map_err(write_error)?);
+                self.checkpoints.offer(self.reader().map_err(io::Error::other)?);
                 (staged, staged_bytes) = (stage()?, 0);
             }
         }
@@ -217,25 +210,21 @@ impl StateStore {
     fn write(
         &self,
         staged: StagedView<Reader>,
-        last: Option<LogId<u64>>,
+        last: Option<LogId>,
         durability: Durability,
-    ) -> Result<(), StorageIOError<u64>> {
-        let subtotals = Subtotals::of_changes(&staged).map_err(write_error)?;
+    ) -> io::Result<()> {
+        let subtotals = Subtotals::of_changes(&staged).map_err(io::Error::other)?;
         let changes = staged.into_changes();
         if let Some(last) = last {
             self.changed_keys.record(last, changes.keys());
         }
-        self.engine.write(changes, durability).map_err(write_error)?;
+        self.engine.write(changes, durability).map_err(io::Error::other)?;
         self.totals.record(AtIndex { index: last.map_or(0, |last| last.index), subtotals });
         Ok(())
     }
 
     /// Replaces the state, or a part of it, by a received snapshot. Blocks.
-    pub(super) fn install(
-        &self,
-        meta: &SnapshotMeta<u64, BasicNode>,
-        snapshot: StateSnapshot,
-    ) -> Result<(), StorageError> {
+    pub(super) fn install(&self, meta: &SnapshotMeta, snapshot: StateSnapshot) -> Result<(), StorageError> {
         let mut file = snapshot.into_file(&self.snapshots, self.space())?;
         let other_keys = match file.verify(meta, read_position(&self.reader()?)?.0)? {
             SnapshotKind::State => OtherKeys::Delete,
@@ -250,12 +239,7 @@ impl StateStore {
     }
 }
 
-fn write_error(error: impl std::error::Error + 'static) -> StorageIOError<u64> {
-    StorageIOError::write_state_machine(&error)
-}
-
-pub(super) fn snapshot_meta(reader: &Reader) -> Result<SnapshotMeta<u64, BasicNode>, StorageError> {
+pub(super) fn snapshot_meta(reader: &Reader) -> Result<SnapshotMeta, StorageError> {
     let (last_log_id, last_membership) = read_position(reader)?;
-    let snapshot_id = last_log_id.map_or_else(|| "empty".to_owned(), |log_id| log_id.to_string());
-    Ok(SnapshotMeta { last_log_id, last_membership, snapshot_id })
+    Ok(SnapshotMeta { last_log_id, last_membership })
 }

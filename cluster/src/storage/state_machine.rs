@@ -3,20 +3,21 @@
 //! Writes are synced once per [`WRITES_PER_SYNC`], at each snapshot and before the log is purged. After a crash, the
 //! lost ones are applied again from the log.
 
+use std::io;
+
 use cluster_core::command::Response;
-use openraft::storage::RaftStateMachine;
-use openraft::{
-    BasicNode, Entry, OptionalSend, RaftSnapshotBuilder, Snapshot, SnapshotMeta,
-    StorageError as RaftStorageError, StorageIOError,
-};
+use futures::{Stream, TryStreamExt as _};
+use openraft::storage::{EntryResponder, RaftStateMachine};
+use openraft::{OptionalSend, RaftSnapshotBuilder};
 
 use super::blocking::blocking;
 use super::engine::{Durability, Reader};
 use super::error::StorageError;
 use super::position::{AppliedPosition, read_position};
+use super::raft_types::SnapshotMeta;
 use super::snapshot::StateSnapshot;
 use super::state::{StateStore, snapshot_meta};
-use super::type_config::TypeConfig;
+use super::type_config::{Entry, Snapshot, TypeConfig};
 use crate::environment;
 
 /// Number of writes between two syncs. Limits how much is applied again after a crash, and the disk space that redb
@@ -24,10 +25,7 @@ use crate::environment;
 const WRITES_PER_SYNC: u32 = 256;
 
 impl StateStore {
-    async fn apply_all(
-        &mut self,
-        entries: Vec<Entry<TypeConfig>>,
-    ) -> Result<Vec<Vec<Response>>, RaftStorageError<u64>> {
+    async fn apply_all(&mut self, entries: Vec<Entry>) -> io::Result<Vec<Vec<Response>>> {
         self.writes_since_sync += 1;
         let durability = if self.writes_since_sync == WRITES_PER_SYNC {
             self.writes_since_sync = 0;
@@ -36,16 +34,14 @@ impl StateStore {
             Durability::Later
         };
         if let Some(last) = entries.last() {
-            // openraft counts the leader's own copy as committed before it is on disk.
+            // An entry can be committed before it is on this disk.
             let on_disk = self.log.wait_until_on_disk(last.log_id.index).await;
-            on_disk.map_err(|error| StorageIOError::write_logs(&error))?;
+            on_disk.map_err(io::Error::other)?;
         }
         self.apply_notifier.notify_start();
         let store = self.clone();
         let responses = environment::blocking(move || store.apply_blocking(entries, durability)).await;
-        let panicked =
-            |_| StorageIOError::write_state_machine(&StorageError::EnginePanicked { path: self.path() });
-        Ok(responses.map_err(panicked)??)
+        responses.map_err(|_| io::Error::other(StorageError::EnginePanicked { path: self.path() }))?
     }
 
     /// Runs `work` on a thread that may block.
@@ -60,55 +56,44 @@ impl StateStore {
 
 impl RaftStateMachine<TypeConfig> for StateStore {
     type SnapshotBuilder = Self;
+    type SnapshotData = StateSnapshot;
 
-    async fn applied_state(&mut self) -> Result<AppliedPosition, RaftStorageError<u64>> {
+    async fn applied_state(&mut self) -> io::Result<AppliedPosition> {
         let position = self.blocking(|store| read_position(&store.reader()?)).await;
-        position.map_err(|error| StorageIOError::read_state_machine(&error).into())
+        position.map_err(io::Error::other)
     }
 
-    async fn apply<I>(&mut self, entries: I) -> Result<Vec<Vec<Response>>, RaftStorageError<u64>>
+    async fn apply<S>(&mut self, entries: S) -> io::Result<()>
     where
-        I: IntoIterator<Item = Entry<TypeConfig>> + OptionalSend,
-        I::IntoIter: OptionalSend,
+        S: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin + OptionalSend,
     {
-        let responses = self.apply_all(entries.into_iter().collect()).await;
-        if responses.is_err() {
-            // Otherwise a purge of the log could wait forever for a snapshot to be installed.
-            self.installing.fail();
+        let (entries, responders): (Vec<_>, Vec<_>) = entries.try_collect().await?;
+        for (responses, responder) in self.apply_all(entries).await?.into_iter().zip(responders) {
+            if let Some(responder) = responder {
+                responder.send(responses);
+            }
         }
-        responses
+        Ok(())
     }
 
     async fn get_snapshot_builder(&mut self) -> Self {
         self.clone()
     }
 
-    async fn begin_receiving_snapshot(&mut self) -> Result<Box<StateSnapshot>, RaftStorageError<u64>> {
-        let file = self.blocking(Self::new_snapshot_file).await;
-        let file = file.map_err(|error| StorageIOError::write_snapshot(None, &error))?;
-        Ok(Box::new(StateSnapshot::Received(file)))
-    }
-
-    async fn install_snapshot(
-        &mut self,
-        meta: &SnapshotMeta<u64, BasicNode>,
-        snapshot: Box<StateSnapshot>,
-    ) -> Result<(), RaftStorageError<u64>> {
+    async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: StateSnapshot) -> io::Result<()> {
         let received_meta = meta.clone();
-        let installed = self.blocking(move |store| store.install(&received_meta, *snapshot)).await;
-        match installed {
-            Ok(()) => {
-                self.awaited_commands.forget_unapplied();
-                self.apply_notifier.notify_replaced(meta.last_log_id);
-            }
-            Err(_) => self.installing.fail(),
+        let installed = self.blocking(move |store| store.install(&received_meta, snapshot)).await;
+        if installed.is_ok() {
+            self.awaited_commands.forget_unapplied();
+            self.apply_notifier.notify_replaced(meta.last_log_id);
         }
+
         // The snapshot that is being sent is older than the new state.
         self.outgoing.clear();
-        installed.map_err(|error| StorageIOError::write_snapshot(Some(meta.signature()), &error).into())
+        installed.map_err(io::Error::other)
     }
 
-    async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot<TypeConfig>>, RaftStorageError<u64>> {
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
         if let Some(sent) = self.current_outgoing() {
             return Ok(Some(sent));
         }
@@ -117,13 +102,15 @@ impl RaftStateMachine<TypeConfig> for StateStore {
             let meta = snapshot_meta(&reader)?;
             Ok(meta.last_log_id.is_some().then(|| snapshot(meta, reader)))
         };
-        self.blocking(view).await.map_err(|error| StorageIOError::read_snapshot(None, &error).into())
+        self.blocking(view).await.map_err(io::Error::other)
     }
 }
 
 impl RaftSnapshotBuilder<TypeConfig> for StateStore {
+    type SnapshotData = StateSnapshot;
+
     /// The state is its own snapshot, so this only syncs it. Its bytes are created when they are sent.
-    async fn build_snapshot(&mut self) -> Result<Snapshot<TypeConfig>, RaftStorageError<u64>> {
+    async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
         if let Some(sent) = self.current_outgoing() {
             return Ok(sent);
         }
@@ -134,10 +121,10 @@ impl RaftSnapshotBuilder<TypeConfig> for StateStore {
             store.log.record_durable_state(meta.last_log_id);
             Ok(snapshot(meta, reader))
         };
-        self.blocking(build).await.map_err(|error| StorageIOError::write_snapshot(None, &error).into())
+        self.blocking(build).await.map_err(io::Error::other)
     }
 }
 
-fn snapshot(meta: SnapshotMeta<u64, BasicNode>, reader: Reader) -> Snapshot<TypeConfig> {
-    Snapshot { meta, snapshot: Box::new(StateSnapshot::View(reader)) }
+fn snapshot(meta: SnapshotMeta, reader: Reader) -> Snapshot {
+    Snapshot { meta, snapshot: StateSnapshot::View(reader) }
 }

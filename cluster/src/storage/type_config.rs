@@ -1,12 +1,21 @@
 //! The types with which openraft is used, and the encoding of a log entry, which depends on them.
 
 use cluster_core::command::Response;
-use openraft::{BasicNode, Entry, EntryPayload, LogId};
+use openraft::rt::deterministic_rng::DeterministicRng;
+use openraft::{BasicNode, EntryPayload};
+use openraft_rt_tokio::TokioRuntime;
 use proto::wire::raft as wire;
 use wire::entry::Payload;
 
 use super::encoding::{EncodedBatch, Storable, membership_from_wire, membership_to_wire};
+use super::raft_types::{LeaderId, LogId, Membership};
 use super::snapshot::StateSnapshot;
+
+/// Takes Raft's random numbers from a seed, which the simulation controls. A call of openraft that starts a task must
+/// run in [`DeterministicRng::scope`].
+pub(crate) type RaftRuntime = DeterministicRng<TokioRuntime>;
+pub(crate) type Entry = openraft::Entry<LeaderId, EntryPayload<EncodedBatch, Membership>>;
+pub(crate) type Snapshot = openraft::Snapshot<LeaderId, Membership, StateSnapshot>;
 
 openraft::declare_raft_types!(
     /// openraft types of the group. The id of a member is the number of its `NodeId`.
@@ -15,10 +24,10 @@ openraft::declare_raft_types!(
         R = Vec<Response>,
         NodeId = u64,
         Node = BasicNode,
-        SnapshotData = StateSnapshot,
+        AsyncRuntime = RaftRuntime,
 );
 
-impl Storable for Entry<TypeConfig> {
+impl Storable for Entry {
     type Wire = wire::Entry;
 
     fn to_wire(&self) -> wire::Entry {

@@ -75,6 +75,7 @@ fn leader_claims(node: NodeId) -> Vec<Vec<u8>> {
         vote: vote(false),
         last: Some(raft::LogId { term: FAR_TERM, node: node.get(), index: FAR_TERM }),
         handed_over,
+        former_leader: None,
     };
     let chunk = raft::SnapshotChunk {
         vote: vote(true),

@@ -5,21 +5,22 @@
 
 use std::cmp::Ordering;
 
-use openraft::{Entry, LogId, RaftLogReader as _};
+use openraft::RaftLogReader as _;
 
 use super::super::encoding::Storable as _;
-use super::super::type_config::TypeConfig;
+use super::super::raft_types::LogId;
+use super::super::type_config::Entry;
 use super::LogStore;
 
 impl LogStore {
     /// Id of the entry at `index`. `None`: the log does not have it.
-    pub(crate) fn log_id(&self, index: u64) -> Option<LogId<u64>> {
+    pub(crate) fn log_id(&self, index: u64) -> Option<LogId> {
         self.table.lock().location(index).map(|location| location.log_id)
     }
 
     /// Whether a log with the entry `other` certainly lacks an entry that is committed here. `applied`: the last entry
     /// of the state.
-    pub(in crate::storage) fn contradicts(&self, applied: Option<LogId<u64>>, other: LogId<u64>) -> bool {
+    pub(in crate::storage) fn contradicts(&self, applied: Option<LogId>, other: LogId) -> bool {
         let table = self.table.lock();
         let Some(committed) = table.head.committed.max(applied) else { return false };
         let id_at = |index| table.location(index).map(|location| location.log_id);
@@ -31,7 +32,7 @@ impl LogStore {
 
     /// Returns the index of the first of these consecutive entries that this log has with the same id, but with another
     /// content. A leader that forgot its term and was elected in it again writes such entries.
-    pub(crate) async fn first_rewritten(&self, entries: &[Entry<TypeConfig>]) -> Option<u64> {
+    pub(crate) async fn first_rewritten(&self, entries: &[Entry]) -> Option<u64> {
         // Mostly none: entries overlap only if a request is repeated.
         for entry in entries.iter().filter(|entry| self.contains(entry.log_id)) {
             let index = entry.log_id.index;
@@ -46,7 +47,7 @@ impl LogStore {
 }
 
 /// Whether one log can have both entries. Terms never decrease along a log.
-fn fit_one_log(one: LogId<u64>, other: LogId<u64>) -> bool {
+fn fit_one_log(one: LogId, other: LogId) -> bool {
     match one.index.cmp(&other.index) {
         Ordering::Less => one.leader_id <= other.leader_id,
         Ordering::Equal => one == other,

@@ -6,8 +6,9 @@
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
+use std::{fmt, io};
 
-use openraft::LogId;
+use openraft::storage::IOFlushed;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
@@ -15,6 +16,8 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::super::blocking::blocking;
 use super::super::error::StorageError;
+use super::super::raft_types::LogId;
+use super::super::type_config::TypeConfig;
 use super::LogStore;
 use super::segments::Segments;
 
@@ -23,6 +26,8 @@ type SyncedBytes = Option<u64>;
 
 /// Longest time until the index of the last committed entry is synced. Most of the time, another sync comes earlier.
 const MAX_SYNC_DELAY: Duration = Duration::from_secs(1);
+/// A disk counts as stuck when writing the log takes this long. Proposals time out earlier.
+const DISK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Syncs the log on request, one sync at a time.
 #[derive(Debug)]
@@ -32,7 +37,6 @@ pub(super) struct Syncer {
 }
 
 /// State that the [`Syncer`] and its task share.
-#[derive(Debug)]
 struct SyncState {
     synced: watch::Sender<SyncedBytes>,
     requests: Notify,
@@ -40,17 +44,33 @@ struct SyncState {
     delayed_requests: Notify,
     /// Start of the current sync, if there is one.
     sync_start: Mutex<Option<Instant>>,
+    /// Appends that wait for the next sync to begin and end.
+    callbacks: Mutex<Vec<IOFlushed<TypeConfig>>>,
+}
+
+impl fmt::Debug for SyncState {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("SyncState").finish_non_exhaustive()
+    }
 }
 
 impl Syncer {
     pub(super) fn new() -> Self {
-        let (requests, delayed_requests, sync_start, task) = Default::default();
+        let (requests, delayed_requests, sync_start, callbacks, task) = Default::default();
         let synced = watch::Sender::new(Some(0));
-        Self { shared: Arc::new(SyncState { synced, requests, delayed_requests, sync_start }), task }
+        Self {
+            shared: Arc::new(SyncState { synced, requests, delayed_requests, sync_start, callbacks }),
+            task,
+        }
     }
 
     pub(super) fn publish(&self, result: &Result<u64, StorageError>) {
         self.shared.publish(result);
+    }
+
+    /// Passes the result of the next sync to `callback`. The caller requests that sync.
+    pub(super) fn report_next_sync(&self, callback: IOFlushed<TypeConfig>) {
+        self.shared.callbacks.lock().push(callback);
     }
 
     /// Starts a sync of everything that was appended. Must be called inside a runtime.
@@ -86,9 +106,14 @@ impl SyncState {
             }
             let (segments, path) = (Arc::clone(&segments), segments.dir.clone());
             *self.sync_start.lock() = Some(Instant::now());
+            let callbacks = std::mem::take(&mut *self.callbacks.lock());
             let result = blocking(path, move || segments.sync()).await;
             *self.sync_start.lock() = None;
             self.publish(&result);
+            let result = result.map(drop).map_err(Arc::new);
+            for callback in callbacks {
+                callback.io_completed(result.clone().map_err(io::Error::other));
+            }
         }
     }
 
@@ -118,15 +143,15 @@ impl LogStore {
         synced.ok().and_then(|synced| *synced).map(drop).ok_or_else(broken)
     }
 
-    /// How long the current sync has taken so far. 0 without one.
-    pub(crate) fn sync_duration(&self) -> Duration {
-        self.syncer.shared.sync_start.lock().map_or(Duration::ZERO, |start| start.elapsed())
+    /// Whether the current sync has taken [`DISK_TIMEOUT`].
+    pub(crate) fn is_stuck(&self) -> bool {
+        self.syncer.shared.sync_start.lock().is_some_and(|start| start.elapsed() >= DISK_TIMEOUT)
     }
 
     /// Returns `committed`, or the last entry before it that is on disk. An entry of an earlier leader counts as
     /// committed only together with a later entry of this leader (Raft paper, 5.4.2). Without such an entry on disk,
     /// returns `None`.
-    pub(crate) fn committed_on_disk(&self, committed: Option<LogId<u64>>) -> Option<LogId<u64>> {
+    pub(crate) fn committed_on_disk(&self, committed: Option<LogId>) -> Option<LogId> {
         let synced = (*self.syncer.shared.synced.borrow()).unwrap_or_default();
         let last = self.table.lock().last_synced(synced);
         if committed <= last {

@@ -4,13 +4,14 @@
 use std::collections::VecDeque;
 use std::path::Path;
 
-use openraft::{Entry, EntryPayload, LogId, Vote};
+use openraft::EntryPayload;
 use proto::wire::raft as wire;
 use wire::log_record::Record as WireRecord;
 
 use super::super::encoding::{Storable, optional_from_wire};
 use super::super::error::StorageError;
-use super::super::type_config::TypeConfig;
+use super::super::raft_types::{LogId, Vote};
+use super::super::type_config::Entry;
 use super::frame::SegmentOffset;
 use super::recent_entries::RecentEntries;
 
@@ -21,14 +22,14 @@ pub(super) enum Record {
     Head(LogHead),
     /// Id of the node that the log belongs to.
     Owner(u64),
-    Vote(Vote<u64>),
-    Entry(Entry<TypeConfig>),
+    Vote(Vote),
+    Entry(Entry),
     /// Deletes the entries after this one.
-    Truncated(Option<LogId<u64>>),
+    Truncated(Option<LogId>),
     /// Deletes the entries up to this one.
-    Purged(LogId<u64>),
+    Purged(LogId),
     /// The entries up to this one are certainly committed.
-    Committed(LogId<u64>),
+    Committed(LogId),
 }
 
 impl Record {
@@ -45,17 +46,17 @@ impl Record {
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(in crate::storage) struct LogHead {
     pub(in crate::storage) owner: Option<u64>,
-    pub(in crate::storage) vote: Option<Vote<u64>>,
-    pub(in crate::storage) purged: Option<LogId<u64>>,
+    pub(in crate::storage) vote: Option<Vote>,
+    pub(in crate::storage) purged: Option<LogId>,
     /// Last entry that is known to be committed. At the start, the state is brought up to it, even without a quorum.
-    pub(in crate::storage) committed: Option<LogId<u64>>,
+    pub(in crate::storage) committed: Option<LogId>,
     /// The last entry, or the last purged one if the log is empty.
-    pub(in crate::storage) last: Option<LogId<u64>>,
+    pub(in crate::storage) last: Option<LogId>,
 }
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct EntryLocation {
-    pub(super) log_id: LogId<u64>,
+    pub(super) log_id: LogId,
     pub(super) start: SegmentOffset,
     /// Size of the record, in bytes.
     pub(super) len: usize,
@@ -78,11 +79,7 @@ pub(super) struct EntryTable {
 impl EntryTable {
     /// Applies a record. `locate` returns the location of an entry. `false`: the record does not fit the earlier ones.
     #[must_use]
-    pub(super) fn apply(
-        &mut self,
-        record: &Record,
-        locate: impl FnOnce(LogId<u64>) -> EntryLocation,
-    ) -> bool {
+    pub(super) fn apply(&mut self, record: &Record, locate: impl FnOnce(LogId) -> EntryLocation) -> bool {
         match record {
             Record::Head(head) => {
                 let is_first = self.head == LogHead::default();
@@ -159,7 +156,7 @@ impl EntryTable {
     }
 
     /// Whether this node leads and wrote the entry in its current term.
-    pub(super) fn is_own_entry(&self, log_id: LogId<u64>) -> bool {
+    pub(super) fn is_own_entry(&self, log_id: LogId) -> bool {
         self.head.vote.is_some_and(|vote| {
             vote.committed
                 && self.head.owner == Some(vote.leader_id.node_id)
@@ -169,7 +166,7 @@ impl EntryTable {
     }
 
     /// Returns the last entry that is on disk when `synced` bytes are synced, counted as in [`EntryLocation::end`].
-    pub(super) fn last_synced(&self, synced: u64) -> Option<LogId<u64>> {
+    pub(super) fn last_synced(&self, synced: u64) -> Option<LogId> {
         let count = self.locations.partition_point(|location| location.end <= synced);
         match count.checked_sub(1) {
             Some(last) => self.locations.get(last).map(|location| location.log_id),
@@ -178,7 +175,7 @@ impl EntryTable {
     }
 }
 
-fn next_index(last: Option<LogId<u64>>) -> u64 {
+fn next_index(last: Option<LogId>) -> u64 {
     last.map_or(0, |log_id| log_id.index + 1)
 }
 

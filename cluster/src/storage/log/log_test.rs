@@ -1,9 +1,10 @@
 //! Tests the log on real files: its content after it is opened again, and which records count as on disk.
 
 use futures::FutureExt;
-use openraft::{CommittedLeaderId, EntryPayload};
+use openraft::EntryPayload;
 use tempfile::TempDir;
 
+use super::super::raft_types::LeaderId;
 use super::*;
 
 struct TestLogDir {
@@ -21,12 +22,12 @@ impl TestLogDir {
     }
 
     fn open(&self) -> Result<LogStore, StorageError> {
-        LogStore::open(&self.dir.path().join("log"), Arc::clone(&self.state), InstallStatus::default())
+        LogStore::open(&self.dir.path().join("log"), Arc::clone(&self.state))
     }
 }
 
-fn log_id(term: u64, index: u64) -> LogId<u64> {
-    LogId::new(CommittedLeaderId::new(term, 1), index)
+fn log_id(term: u64, index: u64) -> LogId {
+    LogId::new(LeaderId { term, node_id: 1 }, index)
 }
 
 fn entry(term: u64, index: u64, size: usize) -> Record {
@@ -169,7 +170,7 @@ async fn a_change_of_members_is_on_the_leaders_disk_before_it_counts() {
     let mut log = test.open().unwrap();
     log.set_owner(NodeId::new(1).unwrap()).unwrap();
     log.write_blocking(&[Record::Vote(Vote { committed: true, ..Vote::new(1, 1) })], SyncMode::Now).unwrap();
-    let members = openraft::Membership::new(vec![std::collections::BTreeSet::from([1])], None);
+    let members = openraft::Membership::new_with_defaults(vec![[1].into()], []);
     let entry = Entry { log_id: log_id(1, 0), payload: EntryPayload::Membership(members) };
     openraft::storage::RaftLogStorageExt::blocking_append(&mut log, [entry]).await.unwrap();
     assert!(log.wait_until_on_disk(0).now_or_never().is_some_and(|reached| reached.is_ok()));
@@ -220,4 +221,16 @@ async fn an_entry_with_a_known_id_and_another_content_is_noticed() {
         let Record::Entry(sent) = entry(term, 1, size) else { unreachable!() };
         assert_eq!(log.first_rewritten(&[sent]).await, expected);
     }
+}
+
+#[tokio::test]
+async fn a_follower_goes_on_during_a_sync_and_confirms_only_after_it() {
+    let test = TestLogDir::new();
+    let mut log = test.open().unwrap();
+    let (sender, mut flushed) = <TypeConfig as openraft::type_config::TypeConfigExt>::oneshot();
+    let entry = Entry { log_id: log_id(1, 0), payload: EntryPayload::Blank };
+    log.append([entry], IOFlushed::signal(sender)).now_or_never().unwrap().unwrap();
+    assert!((&mut flushed).now_or_never().is_none());
+    flushed.await.unwrap().unwrap();
+    log.wait_until_on_disk(0).now_or_never().unwrap().unwrap();
 }

@@ -6,15 +6,14 @@
 
 use std::sync::atomic::Ordering;
 
-use openraft::LogId;
-
 use super::super::blocking::blocking;
 use super::super::error::StorageError;
+use super::super::raft_types::LogId;
 use super::LogStore;
 
 impl LogStore {
     /// Records that the state on disk has all entries up to `last`.
-    pub(in crate::storage) fn record_durable_state(&self, last: Option<LogId<u64>>) {
+    pub(in crate::storage) fn record_durable_state(&self, last: Option<LogId>) {
         self.durable_state_end.fetch_max(last.map_or(0, |last| last.index + 1), Ordering::AcqRel);
     }
 

@@ -1,13 +1,15 @@
 //! Reads log entries, to send them to followers and to apply them to the state.
 
 use std::fmt::Debug;
+use std::io;
 use std::ops::{Bound, RangeBounds};
 
-use openraft::{Entry, LogId, OptionalSend, RaftLogReader, StorageError as RaftStorageError, StorageIOError};
+use openraft::{OptionalSend, RaftLogReader};
 
 use super::super::blocking::blocking;
 use super::super::error::StorageError;
-use super::super::type_config::TypeConfig;
+use super::super::raft_types::{LogId, Vote};
+use super::super::type_config::{Entry, TypeConfig};
 use super::LogStore;
 use super::entry_table::{EntryLocation, Record};
 
@@ -28,13 +30,13 @@ impl LogStore {
     }
 
     /// Whether the entry with this id is in the log, or is the last purged entry.
-    pub(crate) fn contains(&self, log_id: LogId<u64>) -> bool {
+    pub(crate) fn contains(&self, log_id: LogId) -> bool {
         let table = self.table.lock();
         table.location(log_id.index).map(|location| location.log_id).or(table.head.purged) == Some(log_id)
     }
 
     /// Reads the entries at these locations.
-    async fn read(&self, locations: Vec<EntryLocation>) -> Result<Vec<Entry<TypeConfig>>, StorageError> {
+    async fn read(&self, locations: Vec<EntryLocation>) -> Result<Vec<Entry>, StorageError> {
         let log = self.clone();
         let read = move || {
             let mut entries = Vec::with_capacity(locations.len());
@@ -59,10 +61,14 @@ impl LogStore {
 }
 
 impl RaftLogReader<TypeConfig> for LogStore {
+    async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
+        Ok(self.vote())
+    }
+
     async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: RB,
-    ) -> Result<Vec<Entry<TypeConfig>>, RaftStorageError<u64>> {
+    ) -> io::Result<Vec<Entry>> {
         let from = match range.start_bound() {
             Bound::Included(from) => *from,
             Bound::Excluded(before) => before.saturating_add(1),
@@ -80,14 +86,10 @@ impl RaftLogReader<TypeConfig> for LogStore {
             }
             table.locations(from, end).copied().collect()
         };
-        self.read(locations).await.map_err(|error| StorageIOError::read_logs(&error).into())
+        self.read(locations).await.map_err(io::Error::other)
     }
 
-    async fn limited_get_log_entries(
-        &mut self,
-        start: u64,
-        end: u64,
-    ) -> Result<Vec<Entry<TypeConfig>>, RaftStorageError<u64>> {
+    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
         let limited = self.batch_end(start, end, MAX_READ_BYTES);
         self.try_get_log_entries(start..limited).await
     }

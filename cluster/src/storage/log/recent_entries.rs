@@ -2,9 +2,7 @@
 
 use std::collections::VecDeque;
 
-use openraft::Entry;
-
-use super::super::type_config::TypeConfig;
+use super::super::type_config::Entry;
 
 /// Maximum bytes of the kept records, unless the newest alone has more.
 const MAX_BYTES: usize = 4 << 20;
@@ -12,13 +10,13 @@ const MAX_BYTES: usize = 4 << 20;
 /// All entries from a certain index on, in order.
 #[derive(Debug, Default)]
 pub(super) struct RecentEntries {
-    entries: VecDeque<(Entry<TypeConfig>, usize)>,
+    entries: VecDeque<(Entry, usize)>,
     bytes: usize,
 }
 
 impl RecentEntries {
     /// Adds an entry whose record has `len` bytes.
-    pub(super) fn push(&mut self, entry: Entry<TypeConfig>, len: usize) {
+    pub(super) fn push(&mut self, entry: Entry, len: usize) {
         self.entries.push_back((entry, len));
         self.bytes += len;
         while self.bytes > MAX_BYTES && self.entries.len() > 1 {
@@ -41,7 +39,7 @@ impl RecentEntries {
     }
 
     /// Returns the entries from `from` until before `end`. `None`: some of them are no longer in memory.
-    pub(super) fn get(&self, from: u64, end: u64) -> Option<Vec<Entry<TypeConfig>>> {
+    pub(super) fn get(&self, from: u64, end: u64) -> Option<Vec<Entry>> {
         let first = self.entries.front()?.0.log_id.index;
         if from < first {
             return None;
@@ -54,12 +52,13 @@ impl RecentEntries {
 
 #[cfg(test)]
 mod tests {
-    use openraft::{CommittedLeaderId, EntryPayload, LogId};
+    use openraft::EntryPayload;
 
     use super::*;
+    use crate::storage::raft_types::{LeaderId, LogId};
 
-    fn entry(index: u64) -> Entry<TypeConfig> {
-        Entry { log_id: LogId::new(CommittedLeaderId::new(1, 1), index), payload: EntryPayload::Blank }
+    fn entry(index: u64) -> Entry {
+        Entry { log_id: LogId::new(LeaderId { term: 1, node_id: 1 }, index), payload: EntryPayload::Blank }
     }
 
     fn indices(recent: &RecentEntries, from: u64, end: u64) -> Option<Vec<u64>> {

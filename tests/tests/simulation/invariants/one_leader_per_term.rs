@@ -1,4 +1,4 @@
-//! I1: there is one leader per term (election safety of Raft). In openraft 0.9, a term is a number together with a node
+//! I1: there is one leader per term (election safety of Raft). In openraft, a term is a number together with a node
 //! id (`LeaderId`). A node with a higher id may therefore win another election with the same number, but a node with a
 //! lower id may not. An exception looks the same: the node with the lower id has won first, but notices it later. It
 //! then was in this term before the other node led.
