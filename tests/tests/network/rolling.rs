@@ -119,19 +119,31 @@ fn restarting_all_nodes_in_turn_loses_nothing_and_stops_no_push_for_long() {
     rig.assert_no_panics();
 }
 
+fn transfer_leadership(rig: &Rig, to: usize) {
+    tests::wait_until("a transfer of the leadership", tests::cluster::CLUSTER_TIMEOUT, || {
+        let arguments = ["node", "transfer-leadership", &rig.ids()[to]];
+        tests::cluster::run_shoal(&rig.cluster.nodes[to], &arguments);
+        rig.leader(to) == to
+    });
+}
+
 /// `tests/upgrade` sets `SHOAL_OLD_BIN` to an earlier release. Without it, the nodes are updated to the same release.
 #[test]
 fn an_update_during_which_leaders_are_killed_loses_nothing_and_ends_with_equal_states() {
     let old = std::env::var_os("SHOAL_OLD_BIN").map(std::path::PathBuf::from);
     let mut rig = Rig::start_with(3, 3, |_, options| options.binary.clone_from(&old));
     let pushers = Pushers::start(&rig.clients(), PUSHERS);
-    let (kills, mut index) = (if old.is_some() { 4 } else { 1 }, 0);
-    for node in 0..rig.count() {
-        rig.cluster.nodes[node].options_mut().binary = None;
+    // Two nodes go back before the last one is updated. Without another release, that would show nothing new.
+    let trial = [(0, None), (1, None), (0, old.clone()), (1, old.clone())];
+    let steps = trial.into_iter().filter(|_| old.is_some()).chain([0, 1, 2].map(|node| (node, None)));
+    let (mut kills, mut index) = (0, 0);
+    for (node, binary) in steps {
+        rig.cluster.nodes[node].options_mut().binary = binary;
         rig.cluster.nodes[node].restart();
-        for _ in 0..kills {
+        for leader in if old.is_some() { 0..rig.count() } else { node..node + 1 } {
+            transfer_leadership(&rig, leader);
             pushers.wait_for_progress();
-            let leader = rig.leader(node);
+            kills += 1;
             index = rig.cluster.nodes[leader].metric("shoal_raft_applied_index");
             rig.cluster.nodes[leader].kill();
             pushers.wait_for_progress();
@@ -144,6 +156,6 @@ fn an_update_during_which_leaders_are_killed_loses_nothing_and_ends_with_equal_s
         node.wait_until_verified_after(index);
     }
     let pushed = counts.pushed.load(Ordering::Relaxed);
-    report("update", &format!("{} leaders killed, {pushed} images pushed, none lost", kills * rig.count()));
+    report("update", &format!("{kills} leaders killed, {pushed} images pushed, none lost"));
     rig.assert_no_panics();
 }
