@@ -16,7 +16,7 @@ use crate::raft::transport::{Member, Service, TransportError, TransportHandle};
 use crate::raft::{self, Raft};
 use crate::storage::StateStore;
 
-/// A leader that has not heard from a quorum for this long no longer counts as one.
+/// A leader that has not heard from a quorum for this long is treated as unknown, and is not ready.
 const MAX_QUORUM_SILENCE: Duration = Duration::from_millis(1200);
 
 /// Id of this node, with the handles to Raft, the transport and the state.

@@ -214,7 +214,7 @@ impl MembershipChanger {
         let changed = self.group.raft.change_membership(change, KEEP_AS_LEARNER);
         match tokio::time::timeout(CHANGE_TIMEOUT, changed).await {
             Ok(Ok(written)) => {
-                // The next change starts from Raft's metrics, which follow the reply.
+                // The next change starts from Raft's metrics, which are updated after the reply.
                 let metrics = self.group.raft.wait(Some(CHANGE_TIMEOUT));
                 let _ = metrics.applied_index_at_least(Some(written.log_id.index), "a membership").await;
                 Ok(())

@@ -39,7 +39,7 @@ pub(crate) fn openraft_config(entries_per_snapshot: u64, entries_kept: u64) -> A
         election_timeout_max: millis(LEADER_LEASE),
         enable_elect: false,
         enable_heartbeat: false,
-        // A node that returns with an older disk must not end its leader: it gets the missing entries again.
+        // A node that returns with an older disk must not crash its leader: it gets the missing entries again.
         allow_log_reversion: Some(true),
         snapshot_policy: SnapshotPolicy::LogsSinceLast(entries_per_snapshot),
         max_in_snapshot_log_to_keep: entries_kept,

@@ -153,7 +153,7 @@ impl EdgeLogSender {
         let applied = *self.state.apply_notifier.applied().borrow();
         // A reply makes the edge believe that there is a leader.
         let vote = raft.server_metrics().borrow_watched().vote;
-        // Raft does not respond while the disk hangs.
+        // Raft may not respond while the disk hangs.
         let has_leader =
             tokio::time::timeout(LEARNER_HEARTBEAT_INTERVAL, election::has_leader(raft, self.node)).await;
         if !vote.committed
