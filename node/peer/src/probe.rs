@@ -33,17 +33,22 @@ impl Peers {
     /// Starts a probe of this member in the background, if one is due.
     pub fn probe_if_due(&self, to: &PeerAddress, intervals: ProbeIntervals) {
         let Ok(limits) = self.peer_limits(to, Protocol::Probe) else { return };
-        if !limits.probes.send_if_modified(|history| history.start_if_due(intervals, Instant::now())) {
+        let was_loaded = self.0.shared.is_congested(to.key());
+        if !limits
+            .probes
+            .send_if_modified(|history| history.start_if_due(intervals, was_loaded, Instant::now()))
+        {
             return;
         }
         let (peers, to) = (self.clone(), to.clone());
         self.0.shared.tasks.spawn(async move {
-            let result = peers.0.shared.closing.run_until_cancelled(peers.probe(&to, &limits)).await;
             let shared = &peers.0.shared;
-            let (is_edge_link, is_loaded) = (shared.is_edge_link(to.key()), shared.is_congested(to.key()));
+            let outcome = shared.closing.run_until_cancelled(peers.probe(&to, &limits, was_loaded)).await;
+            let (result, is_loaded) = outcome.flatten().unzip();
+            let is_edge_link = shared.is_edge_link(to.key());
             limits.probes.send_modify(|history| match is_edge_link {
-                true => history.finish_on_edge_link(result.flatten(), is_loaded, Instant::now()),
-                false => history.finish(result.flatten()),
+                true => history.finish_on_edge_link(result, is_loaded == Some(true), Instant::now()),
+                false => history.finish(result),
             });
         });
     }
@@ -53,13 +58,19 @@ impl Peers {
         self.0.shared.stream_limits.of(key, &members).probes.borrow().results()
     }
 
-    /// Returns `None` if the peer refuses, for example because it is stopping.
-    async fn probe(&self, to: &PeerAddress, limits: &PeerLimits) -> Option<Reachability> {
+    /// Returns the result, and whether blobs filled the link at the start or the end. `None` if the peer refuses, for
+    /// example because it is stopping.
+    async fn probe(
+        &self,
+        to: &PeerAddress,
+        limits: &PeerLimits,
+        was_loaded: bool,
+    ) -> Option<(Reachability, bool)> {
         let tcp_bytes = &limits.bytes[ConnectionClass::Bulk as usize];
         let bytes_before = tcp_bytes.get();
         let (udp, tcp) = tokio::join!(
-            self.probe_on(ConnectionClass::Control, to),
-            self.probe_on(ConnectionClass::Bulk, to)
+            self.probe_on(ConnectionClass::Control, to, was_loaded),
+            self.probe_on(ConnectionClass::Bulk, to, was_loaded)
         );
         // A release without probes responds by declining the protocol.
         let needs_both = [udp, tcp].contains(&Err(CallError::Unsupported));
@@ -68,11 +79,13 @@ impl Peers {
             other => other.ok(),
         };
         let (udp, tcp) = (state(udp)?, state(tcp)?);
-        if self.0.shared.is_congested(to.key()) {
-            return Some(verdict_under_load(
-                limits.probes.borrow().latest(),
-                udp,
-                limits.link.is_busy() && self.is_connected(ConnectionClass::Bulk, &to.key()),
+        if was_loaded || self.0.shared.is_congested(to.key()) {
+            let has_tcp = self.is_connected(ConnectionClass::Bulk, &to.key());
+            let carrier = if has_tcp { ConnectionClass::Bulk } else { ConnectionClass::Control };
+            let before = limits.probes.borrow().latest();
+            return Some((
+                verdict_under_load(before, udp, tcp, limits.link.is_busy().then_some(carrier)),
+                true,
             ));
         }
         let is_busy = udp == TransportState::Works && tcp_bytes.get() - bytes_before >= BUSY_BYTES;
@@ -85,7 +98,7 @@ impl Peers {
             }
             other => other,
         };
-        Some(Reachability { udp, tcp, needs_both })
+        Some((Reachability { udp, tcp, needs_both }, false))
     }
 
     /// Whether short packets pass on a new TCP connection. The empty message cannot show this: a TLS handshake has large
@@ -105,11 +118,16 @@ impl Peers {
         join_all(greetings).await.contains(&true)
     }
 
-    async fn probe_on(&self, class: ConnectionClass, to: &PeerAddress) -> Result<TransportState, CallError> {
+    async fn probe_on(
+        &self,
+        class: ConnectionClass,
+        to: &PeerAddress,
+        is_loaded: bool,
+    ) -> Result<TransportState, CallError> {
         let limits = self.peer_limits(to, Protocol::Probe)?;
         for (size, fault) in [(0, TransportState::Silent), (LARGE_SIZE, TransportState::DropsLargePackets)] {
             let shared = &self.0.shared;
-            if shared.is_congested(to.key()) && (size > 0 || class == ConnectionClass::Bulk) {
+            if is_loaded && (size > 0 || class == ConnectionClass::Bulk) {
                 break;
             }
             let is_far = shared.is_edge_link(to.key()) && *limits.link.round_trip.lock() >= FAR_ROUND_TRIP;
@@ -128,19 +146,54 @@ impl Peers {
     }
 }
 
-/// On a full link, only the empty message over UDP says something: the others wait behind blobs.
-fn verdict_under_load(before: Reachability, udp: TransportState, does_tcp_carry: bool) -> Reachability {
+/// On a full link, only the empty message over UDP says something: the others wait behind blobs, or are not sent.
+/// `carrier`: the connection to this peer that moves blobs, if any.
+fn verdict_under_load(
+    before: Reachability,
+    udp: TransportState,
+    tcp: TransportState,
+    carrier: Option<ConnectionClass>,
+) -> Reachability {
     let udp = match (before.udp, udp) {
         (_, TransportState::Silent) => TransportState::Silent,
         (TransportState::DropsLargePackets, _) => TransportState::DropsLargePackets,
         _ => TransportState::Works,
     };
     let tcp = match udp {
-        _ if does_tcp_carry => TransportState::Works,
+        _ if carrier == Some(ConnectionClass::Bulk) => TransportState::Works,
+        // The blobs found no way over TCP either.
+        _ if carrier.is_some() && tcp == TransportState::Silent => TransportState::Silent,
         // The peer may be down, or have just come back.
         TransportState::Silent => TransportState::Silent,
         _ if !before.responds() => TransportState::Works,
         _ => before.tcp,
     };
     Reachability { udp, tcp, ..before }
+}
+
+#[cfg(test)]
+mod tests {
+    use ConnectionClass::{Bulk, Control};
+    use TransportState::{Silent, Works};
+
+    use super::*;
+
+    #[test]
+    fn under_load_silent_tcp_counts_only_if_the_blobs_use_udp() {
+        for (before, seen, carrier, expected) in [
+            (Works, Silent, Some(Control), Silent),
+            (Works, Silent, Some(Bulk), Works),
+            (Works, Silent, None, Works),
+            // A message that was not sent does not end a fault.
+            (Silent, Works, Some(Control), Silent),
+            (Silent, Works, None, Silent),
+        ] {
+            let before = Reachability { tcp: before, ..Reachability::default() };
+            assert_eq!(
+                verdict_under_load(before, Works, seen, carrier).tcp,
+                expected,
+                "{before:?}, {carrier:?}"
+            );
+        }
+    }
 }

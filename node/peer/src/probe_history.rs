@@ -43,6 +43,8 @@ pub(crate) struct ProbeHistory {
     /// Last time at which the peer counted as down.
     down_at: Option<Instant>,
     is_suspected: bool,
+    /// The last probe ran while blobs filled the link, so it may have missed a fault.
+    was_loaded: bool,
 }
 
 impl ProbeHistory {
@@ -52,11 +54,12 @@ impl ProbeHistory {
     }
 
     /// Returns whether a probe is due. If so, it counts as running until [`Self::finish`].
-    pub(crate) fn start_if_due(&mut self, intervals: ProbeIntervals, now: Instant) -> bool {
+    pub(crate) fn start_if_due(&mut self, intervals: ProbeIntervals, is_loaded: bool, now: Instant) -> bool {
         let is_unconfirmed = self.failures.iter().any(|failures| (1..FAILURES_TO_REPORT).contains(failures));
         let is_known_down =
             intervals.healthy.is_none() && self.failures.iter().all(|failures| *failures >= MAX_SLOWDOWN);
-        let interval = if (self.is_suspected && !is_known_down) || is_unconfirmed {
+        let is_in_doubt = self.is_suspected || (self.was_loaded && !is_loaded);
+        let interval = if (is_in_doubt && !is_known_down) || is_unconfirmed {
             Some(intervals.in_doubt)
         } else if self.latest().has_fault() {
             // A node that saves the probes of healthy peers also saves most of those of a lasting fault.
@@ -86,7 +89,7 @@ impl ProbeHistory {
         for (failures, state) in self.failures.iter_mut().zip([now.udp, now.tcp]) {
             *failures = if state == TransportState::Works { 0 } else { failures.saturating_add(1) };
         }
-        (self.latest, self.is_running) = (result, false);
+        (self.latest, self.is_running, self.was_loaded) = (result, false, false);
     }
 
     /// Like [`Self::finish`], on a link to an edge. Under load, and while TCP still backs off after an outage, the failure of
@@ -102,6 +105,7 @@ impl ProbeHistory {
             self.down_at = Some(now);
         }
         self.finish(result);
+        self.was_loaded = is_loaded;
         if self.latest().responds() && (is_loaded || self.down_at.is_some_and(|at| now - at < RECOVERY_TIME))
         {
             self.failures = [0, 1].map(|transport| self.failures[transport].min(before[transport].max(1)));
@@ -161,15 +165,26 @@ mod tests {
     fn without_a_regular_interval_only_trouble_causes_probes() {
         let (mut history, now, second) = (ProbeHistory::default(), Instant::now(), Duration::from_secs(1));
         let intervals = ProbeIntervals { in_doubt: second, degraded: 60 * second, healthy: None };
-        assert!(!history.start_if_due(intervals, now));
+        assert!(!history.start_if_due(intervals, false, now));
         history.suspect();
         for probe in 0..FAILURES_TO_REPORT {
-            assert!(history.start_if_due(intervals, now + probe * second));
-            assert!(!history.start_if_due(intervals, now + 99 * second), "one at a time");
+            assert!(history.start_if_due(intervals, false, now + probe * second));
+            assert!(!history.start_if_due(intervals, false, now + 99 * second), "one at a time");
             history.finish(Some(NO_TCP));
         }
-        assert!(!history.start_if_due(intervals, now + 9 * second));
-        assert!(history.start_if_due(intervals, now + 99 * second));
+        assert!(!history.start_if_due(intervals, false, now + 9 * second));
+        assert!(history.start_if_due(intervals, false, now + 99 * second));
+    }
+
+    #[test]
+    fn a_probe_under_load_is_repeated_once_after_the_load() {
+        let (mut history, now, second) = (ProbeHistory::default(), Instant::now(), Duration::from_secs(1));
+        let intervals = ProbeIntervals { in_doubt: second, degraded: 60 * second, healthy: None };
+        history.finish_on_edge_link(Some(Reachability::default()), true, now);
+        assert!(!history.start_if_due(intervals, true, now + second));
+        assert!(history.start_if_due(intervals, false, now + second));
+        history.finish_on_edge_link(Some(Reachability::default()), false, now + second);
+        assert!(!history.start_if_due(intervals, false, now + 99 * second));
     }
 
     #[test]
