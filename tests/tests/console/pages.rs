@@ -17,8 +17,8 @@ use tests::{Server, ServerOptions};
 
 use crate::console::node;
 
-/// Longest time for the scripts of a folder, on a busy machine.
-const TIMEOUT: Duration = Duration::from_secs(300);
+/// Time after which the browser counts as hung. Four browsers on two slow cores need five minutes.
+const TIMEOUT: Duration = Duration::from_secs(900);
 
 fn folder() -> PathBuf {
     workspace().join("tests/tests/console")
