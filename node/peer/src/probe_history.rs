@@ -43,7 +43,7 @@ pub(crate) struct ProbeHistory {
     /// Last time at which the peer counted as down.
     down_at: Option<Instant>,
     is_suspected: bool,
-    /// The last probe ran while blobs filled the link, so it may have missed a fault.
+    /// The last probe began while blobs filled the link, so it skipped TCP and large messages.
     was_loaded: bool,
 }
 
@@ -75,6 +75,7 @@ impl ProbeHistory {
         let is_due = !self.is_running && interval.is_some_and(has_passed);
         if is_due {
             (self.started, self.is_running, self.is_suspected) = (Some(now), true, false);
+            self.was_loaded = is_loaded;
         }
         is_due
     }
@@ -89,7 +90,7 @@ impl ProbeHistory {
         for (failures, state) in self.failures.iter_mut().zip([now.udp, now.tcp]) {
             *failures = if state == TransportState::Works { 0 } else { failures.saturating_add(1) };
         }
-        (self.latest, self.is_running, self.was_loaded) = (result, false, false);
+        (self.latest, self.is_running) = (result, false);
     }
 
     /// Like [`Self::finish`], on a link to an edge. Under load, and while TCP still backs off after an outage, the failure of
@@ -105,7 +106,6 @@ impl ProbeHistory {
             self.down_at = Some(now);
         }
         self.finish(result);
-        self.was_loaded = is_loaded;
         if self.latest().responds() && (is_loaded || self.down_at.is_some_and(|at| now - at < RECOVERY_TIME))
         {
             self.failures = [0, 1].map(|transport| self.failures[transport].min(before[transport].max(1)));
@@ -180,10 +180,13 @@ mod tests {
     fn a_probe_under_load_is_repeated_once_after_the_load() {
         let (mut history, now, second) = (ProbeHistory::default(), Instant::now(), Duration::from_secs(1));
         let intervals = ProbeIntervals { in_doubt: second, degraded: 60 * second, healthy: None };
+        history.suspect();
+        assert!(history.start_if_due(intervals, true, now));
         history.finish_on_edge_link(Some(Reachability::default()), true, now);
         assert!(!history.start_if_due(intervals, true, now + second));
         assert!(history.start_if_due(intervals, false, now + second));
-        history.finish_on_edge_link(Some(Reachability::default()), false, now + second);
+        // On a slow link, the bytes of the probe itself look like load.
+        history.finish_on_edge_link(Some(Reachability::default()), true, now + second);
         assert!(!history.start_if_due(intervals, false, now + 99 * second));
     }
 
