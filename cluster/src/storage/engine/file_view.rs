@@ -73,7 +73,14 @@ impl View for FileView {
     }
 
     fn scan(&self, from: &[u8], to: &[u8], visit: &mut Visit<'_>) -> Result<(), StorageError> {
-        self.visit(self.range(from, to)?, visit)
+        if self.values.is_empty(from, to) {
+            return Ok(());
+        }
+        let mut pairs = self.range(from, to)?.peekable();
+        if pairs.peek().is_none() {
+            self.values.record_empty(from, to);
+        }
+        self.visit(pairs, visit)
     }
 
     fn scan_keys(&self, from: &[u8], to: &[u8], visit: &mut VisitKey<'_>) -> Result<(), StorageError> {

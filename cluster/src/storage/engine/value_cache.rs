@@ -24,7 +24,19 @@ pub(super) struct ValueCache(RwLock<Entries>);
 #[derive(Default)]
 struct Entries {
     values: HashMap<Vec<u8>, Value>,
+    /// End of a range without keys, by its start. Most registries have no gates, imports or webhooks to find.
+    empty_ranges: HashMap<Vec<u8>, Vec<u8>>,
     bytes: usize,
+}
+
+impl Entries {
+    fn with_room(&mut self, bytes: usize) -> &mut Self {
+        if self.bytes + bytes > MAX_BYTES {
+            *self = Self::default();
+        }
+        self.bytes += bytes;
+        self
+    }
 }
 
 impl ValueCache {
@@ -40,14 +52,19 @@ impl ValueCache {
         let value = read()?;
         let bytes = ENTRY_OVERHEAD + key.len() + value.as_ref().map_or(0, Vec::len);
         if bytes <= MAX_ENTRY_BYTES {
-            let mut entries = self.0.write();
-            if entries.bytes + bytes > MAX_BYTES {
-                *entries = Entries::default();
-            }
-            entries.bytes += bytes;
-            entries.values.insert(key.to_vec(), value.clone());
+            self.0.write().with_room(bytes).values.insert(key.to_vec(), value.clone());
         }
         Ok(value)
+    }
+
+    /// Whether it is known that there is no key from `from` until before `to`.
+    pub(super) fn is_empty(&self, from: &[u8], to: &[u8]) -> bool {
+        self.0.read().empty_ranges.get(from).is_some_and(|end| to <= end.as_slice())
+    }
+
+    pub(super) fn record_empty(&self, from: &[u8], to: &[u8]) {
+        let bytes = ENTRY_OVERHEAD + from.len() + to.len();
+        self.0.write().with_room(bytes).empty_ranges.insert(from.to_vec(), to.to_vec());
     }
 }
 
@@ -74,6 +91,13 @@ mod tests {
         assert_eq!(remembered(&cache, b"a"), Ok(Some(vec![1])));
         assert_eq!(remembered(&cache, b"missing"), Ok(None));
         assert_eq!(remembered(&cache, b"large"), Err(()));
+    }
+
+    #[test]
+    fn an_empty_range_says_nothing_about_a_longer_one() {
+        let cache = ValueCache::default();
+        cache.record_empty(b"b", b"d");
+        assert!(cache.is_empty(b"b", b"d") && !cache.is_empty(b"b", b"e") && !cache.is_empty(b"a", b"d"));
     }
 
     #[test]

@@ -88,6 +88,13 @@ impl PullTimes {
 /// # Errors
 /// The state could not be read.
 pub(super) fn is_excluded<V: View>(view: &V, registry: &RegistryId, caller: &Caller) -> StateResult<bool, V> {
+    // Most registries exclude nobody, which is faster to find out than the caller's id.
+    if state::document::documents(view, registry, RegistryDocument::PullTimeExclusion, None, 1)?
+        .items
+        .is_empty()
+    {
+        return Ok(false);
+    }
     let Some(id) = caller.principal().and_then(|arn| arn.to_string().parse().ok()) else { return Ok(false) };
     let found = state::document::document(view, registry, RegistryDocument::PullTimeExclusion, &id)?;
     Ok(found.is_some())
