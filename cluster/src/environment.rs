@@ -3,7 +3,7 @@
 //! With the feature `simulation`, one thread can replace these, and the metadata files, by a simulated machine. Only
 //! the simulation tests enable that feature.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use proto::identity::NodeId;
 
@@ -48,11 +48,6 @@ pub(crate) fn random_number() -> u64 {
     #[cfg(not(feature = "simulation"))]
     let simulated = None;
     simulated.unwrap_or_else(|| RandomState::new().hash_one(0))
-}
-
-/// Returns a random duration up to the given maximum, different on each node.
-pub(crate) fn random_duration(max: Duration) -> Duration {
-    max.mul_f64(random_number() as f64 / u64::MAX as f64)
 }
 
 /// Simulated machine that replaces the real one for a thread.

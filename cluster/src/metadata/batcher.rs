@@ -2,6 +2,7 @@
 //! node that does not lead sends them to the leader in one request.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use openraft::rt::WatchReceiver as _;
@@ -17,9 +18,6 @@ use super::propose::{MAX_BYTES, MAX_COMMANDS, PROPOSE_TIMEOUT, Proposal, Proposa
 use super::status::Counters;
 use crate::storage::{LogStore, OutgoingSnapshot};
 
-/// Number of entries that the leader writes at once. The other nodes get an entry only when they have the previous one,
-/// so the next entry can collect further commands until then.
-const MAX_CONCURRENT_ENTRIES: usize = 1;
 /// Maximum number of open requests to the leader, which applies the commands of one request while it writes those of
 /// the next. A request that is not answered in time frees its slot.
 const MAX_CONCURRENT_REQUESTS: usize = 2;
@@ -59,14 +57,12 @@ impl Batcher {
     }
 
     async fn run(&mut self, proposals: &mut mpsc::Receiver<Proposal>, writes: &mut JoinSet<()>) {
-        let entries = Arc::new(Semaphore::new(MAX_CONCURRENT_ENTRIES));
+        // An entry keeps this slot until the next one should begin: see `commit::write_entry`.
+        let entries = Arc::new(Semaphore::new(1));
         let requests = Arc::new(Semaphore::new(MAX_CONCURRENT_REQUESTS));
         // Proposal that did not fit into the last entry.
         let mut postponed = None;
         loop {
-            let slots = if self.group.leader() == Leader::ThisNode { &entries } else { &requests };
-            // The semaphores are never closed.
-            let Ok(slot) = Arc::clone(slots).acquire_owned().await else { return };
             while writes.try_join_next().is_some() {}
             let first = match postponed.take() {
                 Some(postponed) => postponed,
@@ -80,6 +76,13 @@ impl Batcher {
                     }
                 },
             };
+            let slots = if self.group.leader() == Leader::ThisNode { &entries } else { &requests };
+            self.group.transport.has_next_entry.store(true, Ordering::Relaxed);
+            // The semaphores are never closed.
+            let Ok(slot) = Arc::clone(slots).acquire_owned().await else { return };
+            // Requests that have arrived, but not run yet, can still join this batch.
+            tokio::task::yield_now().await;
+            self.group.transport.has_next_entry.store(false, Ordering::Relaxed);
             let (batch, next) = collect_batch(first, proposals);
             postponed = next;
             let batch = self.filter_batch(batch);

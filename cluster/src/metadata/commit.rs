@@ -4,6 +4,8 @@
 //! recognizes: see [`super::repeats`]. Apart from that, a command is sent again only if the previous attempt certainly
 //! had no effect: see [`unanswered`].
 
+use std::time::Duration;
+
 use cluster_core::command::{Batch, Command};
 use cluster_core::state::rewind::MIN_REWIND_MS;
 use cluster_core::{format_level, state};
@@ -27,6 +29,9 @@ use crate::{environment, raft};
 
 /// 2020-01-01. An earlier time means that the clock was never set.
 const MIN_CLOCK_MS: u64 = 1_577_836_800_000;
+/// Longest time that commands collect behind an entry that is not committed. So several entries are in flight between
+/// regions and on slow disks. In one data centre, more and smaller entries would only cost processor time.
+const MAX_BATCH_TIME: Duration = Duration::from_millis(20);
 
 const NO_LEADER: ProposeError = ProposeError::Unavailable(Unavailable::NoLeader);
 
@@ -144,7 +149,8 @@ fn command_ids(proposals: &[Proposal]) -> Vec<u64> {
     proposals.iter().filter(|proposal| proposal.command.is_some()).map(|proposal| proposal.id).collect()
 }
 
-/// Writes the commands as one log entry, and waits until it is applied. Drops `slot` when it is committed.
+/// Writes the commands as one log entry, and waits until it is applied. Drops `slot` at the next commit,
+/// or after [`MAX_BATCH_TIME`].
 async fn write_entry(
     group: &RaftContext,
     proposals: &[Proposal],
@@ -152,8 +158,8 @@ async fn write_entry(
     slot: &mut Option<OwnedSemaphorePermit>,
 ) -> Vec<ProposeResult> {
     let all = |error: ProposeError| vec![Err(error); proposals.len()];
-    let time_ms = match entry_time(group, deadline).await {
-        Ok(time_ms) => time_ms,
+    let (time_ms, may_rewind) = match entry_time(group, deadline).await {
+        Ok(time) => time,
         Err(error) => return all(error),
     };
     let level = group.state.reader().ok().and_then(|view| state::node::level(&view).ok());
@@ -166,7 +172,7 @@ async fn write_entry(
     let written = tokio::select! {
         biased;
         written = &mut write => written,
-        _ = apply_starts.changed() => {
+        _ = tokio::time::timeout(MAX_BATCH_TIME, apply_starts.changed()), if !may_rewind => {
             drop(slot.take());
             write.await
         }
@@ -188,11 +194,12 @@ async fn write_entry(
     }
 }
 
-/// Returns the time of the next entry.
-async fn entry_time(group: &RaftContext, deadline: Instant) -> Result<u64, ProposeError> {
+/// Returns the time of the next entry, and whether the log time is so far ahead that the entry may set it back.
+async fn entry_time(group: &RaftContext, deadline: Instant) -> Result<(u64, bool), ProposeError> {
     let mut log_ms = group.log_time();
     let now_ms = majority_clock::now(group, log_ms).ms();
-    if log_ms.saturating_sub(now_ms) >= MIN_REWIND_MS {
+    let may_rewind = log_ms.saturating_sub(now_ms) >= MIN_REWIND_MS;
+    if may_rewind {
         // The last entry may set the log time back. This one must not bring the old time again.
         let _ = tokio::time::timeout_at(deadline, raft::read_index(&group.raft, &group.transport)).await;
         log_ms = group.log_time();
@@ -200,7 +207,7 @@ async fn entry_time(group: &RaftContext, deadline: Instant) -> Result<u64, Propo
     if now_ms < MIN_CLOCK_MS {
         return Err(if clock_ms(group).is_none() { ProposeError::ClockInvalid } else { NO_LEADER });
     }
-    Ok(group.log_clock.next_ms(now_ms, log_ms))
+    Ok((group.log_clock.next_ms(now_ms, log_ms), may_rewind))
 }
 
 /// Returns the request that passes the proposals to the leader of `term`.

@@ -12,8 +12,8 @@ use tokio::time::Instant;
 use super::log_clock::LogClock;
 use super::message::{self, ReplyKind, RequestKind};
 use super::repeats::AcceptedRequests;
+use crate::raft::Raft;
 use crate::raft::transport::{Member, Service, TransportError, TransportHandle};
-use crate::raft::{self, Raft};
 use crate::storage::StateStore;
 
 /// A leader that has not heard from a quorum for this long is treated as unknown, and is not ready.
@@ -82,7 +82,7 @@ impl RaftContext {
     /// Whether this node leads with a quorum, or has heard from a leader in the last seconds. If so, a lost leader is
     /// probably replaced soon.
     pub(super) fn was_led_lately(&self) -> bool {
-        self.leader() == Leader::ThisNode || raft::was_led_lately(&self.transport)
+        self.leader() == Leader::ThisNode || self.transport.was_led_lately()
     }
 
     /// See [`crate::Metadata::extra_time`].
@@ -113,10 +113,8 @@ impl RaftContext {
         Instant::now() < deadline
     }
 
-    /// Waits until another node leads, then a little longer for late replies of `leader`. So a request to a killed
-    /// leader fails before its timeout.
+    /// Waits until another node leads, so that a request to a killed leader fails before its timeout.
     async fn wait_for_successor(&self, leader: &Member) {
-        const LATE_REPLY_TIMEOUT: Duration = Duration::from_millis(200);
         let mut metrics = self.raft.server_metrics();
         let is_relay = self.transport.edge_contact.relay() == Some(leader.node);
         let known = metrics.borrow_watched().current_leader.filter(|_| is_relay);
@@ -125,7 +123,6 @@ impl RaftContext {
             // Raft has stopped. The timeout of the request ends the wait.
             std::future::pending::<()>().await;
         }
-        tokio::time::sleep(LATE_REPLY_TIMEOUT).await;
     }
 
     /// Sends one request to `leader`. Fails early if another node takes over.
@@ -135,11 +132,20 @@ impl RaftContext {
         kind: RequestKind,
         timeout: Duration,
     ) -> Result<ReplyKind, LeaderCallError> {
+        /// Time for which a former leader may still tell the outcome of commands. A read is simply repeated.
+        const LATE_REPLY_TIMEOUT: Duration = Duration::from_millis(200);
+        let has_commands = matches!(kind, RequestKind::Propose(_));
+        let replaced = async {
+            self.wait_for_successor(leader).await;
+            if has_commands {
+                tokio::time::sleep(LATE_REPLY_TIMEOUT).await;
+            }
+        };
         let request = self.transport.call(leader, Service::Metadata, message::encode_request(kind), timeout);
         let reply = tokio::select! {
             biased;
             reply = request => reply,
-            () = self.wait_for_successor(leader) => Err(TransportError::NoReply),
+            () = replaced => Err(TransportError::NoReply),
         };
         if reply.is_err() {
             self.transport.edge_contact.record_failed_call(leader.node);

@@ -7,12 +7,12 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::leader::{Leader, RaftContext};
-use crate::{environment, raft};
+use crate::environment;
 
 /// Time between two checks of the free space.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Longest time between two tries to transfer the leadership. The first ones follow each other quickly: a successor loses
-/// its election if one more entry was written meanwhile, and pushes are refused until the next try.
+/// Longest time between two tries to transfer the leadership. The first ones follow each other quickly, since
+/// pushes are refused until the next try.
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(60);
 
 /// Measures the free space regularly. Transfers the leadership while this node leads and its disk is nearly full: such a
@@ -44,8 +44,7 @@ pub(super) fn has_low_disk(group: &RaftContext) -> bool {
 }
 
 async fn transfer_leadership(group: &RaftContext) -> bool {
-    let is_transferred =
-        raft::transfer_leadership(&group.raft, group.node.get(), None, &group.transport).await;
+    let is_transferred = group.transfer_leadership(None).await;
     if is_transferred {
         tracing::warn!("the disk is nearly full: transferred the leadership to a node with more space");
     } else {

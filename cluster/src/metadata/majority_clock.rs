@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::leader::{Leader, RaftContext};
-use crate::{environment, raft};
+use crate::environment;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Checks in a row that a majority must contradict this node. Clocks that are all set at once differ for a moment.
@@ -64,7 +64,7 @@ async fn transfer_leadership(group: &RaftContext, time_ms: u64, checks: u32) {
     }
     others.retain(|(_, clock_ms)| clock_ms.abs_diff(time_ms) <= MAX_DIFFERENCE_MS);
     for (successor, _) in others {
-        if raft::transfer_leadership(&group.raft, group.node.get(), Some(successor), &group.transport).await {
+        if group.transfer_leadership(Some(successor)).await {
             return;
         }
     }

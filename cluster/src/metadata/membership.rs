@@ -145,7 +145,7 @@ impl MembershipChanger {
         if current.len() == 1 {
             return self.set_voters(voters.into_iter().chain([own]).collect()).await;
         }
-        raft::transfer_leadership(&self.group.raft, own.get(), None, &self.group.transport).await;
+        self.group.transfer_leadership(None).await;
         Err(MembershipError::NotLeader)
     }
 
@@ -153,7 +153,7 @@ impl MembershipChanger {
         let _permit = self.reserve_change()?;
         if node == self.group.node {
             // The next leader then removes this node.
-            raft::transfer_leadership(&self.group.raft, node.get(), None, &self.group.transport).await;
+            self.group.transfer_leadership(None).await;
             return Err(MembershipError::NotLeader);
         }
         self.complete_joint_change().await?;

@@ -87,8 +87,8 @@ struct Inner {
     stop: CancellationToken,
     /// Tasks that end when `stop` is cancelled.
     tasks: Mutex<JoinSet<()>>,
-    /// Heartbeat and election tasks. They end after Raft, since a leader needs them to transfer its leadership.
-    election_tasks: Mutex<JoinSet<()>>,
+    /// Tasks that watch Raft. They end after it.
+    monitors: Mutex<JoinSet<()>>,
 }
 
 impl std::fmt::Debug for Inner {

@@ -26,9 +26,7 @@ use super::state_check::StateCheck;
 use super::{Inner, Metadata, ReadError, SharedError, membership, read, status};
 use crate::environment;
 use crate::raft::transport::{DynTransport, TransportHandle};
-use crate::raft::{
-    self, EdgeLogSender, ElectionTask, IncomingSnapshot, Network, Raft, RaftRequestHandler, RollbackGuard,
-};
+use crate::raft::{self, EdgeLogSender, IncomingSnapshot, Network, Raft, RaftRequestHandler, RollbackGuard};
 use crate::storage::{
     Directory, DirectoryError, Diverged, LogStore, OutgoingSnapshot, RaftRuntime, ReleaseSupport, TypeConfig,
 };
@@ -146,8 +144,7 @@ async fn start_raft(
     }
     let rollback_guard = Arc::new(RollbackGuard { incarnation: config.incarnation, state: state.clone() });
     let transport = TransportHandle::new(transport, Arc::clone(&rollback_guard));
-    let network =
-        Network { transport: transport.clone(), log: log.clone(), outgoing: state.outgoing.clone() };
+    let network = Network { transport: transport.clone(), outgoing: state.outgoing.clone() };
     let settings = raft::openraft_config(entries_per_snapshot, entries_kept);
     let accepted_requests = Arc::new(AcceptedRequests::new(log.vote().map_or(0, |vote| vote.leader_id.term)));
     let raft = Raft::new(node.get(), settings, network, log.clone(), state.clone());
@@ -177,11 +174,10 @@ fn start_tasks(dir: PathBuf, group: RaftContext, raft_handler: RaftRequestHandle
     let RaftContext { node, raft, transport, state, .. } = group.clone();
     let (log, outgoing) = (state.log.clone(), state.outgoing.clone());
     let (incoming, edge_log_sender) = (raft_handler.incoming.clone(), raft_handler.edge_log_sender.clone());
-    let mut election_tasks = JoinSet::new();
-    let elections = ElectionTask { node: node.get(), raft, transport, log: log.clone() };
-    election_tasks.spawn(elections.run());
+    let mut monitors = JoinSet::new();
+    monitors.spawn(raft::monitor(node.get(), raft, transport, log.clone()));
     let (sender, members) = watch::channel(Members::default());
-    election_tasks.spawn(membership::watch_members(group.clone(), sender));
+    monitors.spawn(membership::watch_members(group.clone(), sender));
     let counters = Arc::new(status::Counters::default());
     let stop = CancellationToken::new();
     let mut tasks = JoinSet::new();
@@ -219,7 +215,7 @@ fn start_tasks(dir: PathBuf, group: RaftContext, raft_handler: RaftRequestHandle
         edge_traffic: Default::default(),
         stop,
         tasks: Mutex::new(tasks),
-        election_tasks: Mutex::new(election_tasks),
+        monitors: Mutex::new(monitors),
     };
     Metadata { inner: Arc::new(inner) }
 }
@@ -258,7 +254,6 @@ fn open_directory(dir: PathBuf, node: NodeId, cache_bytes: usize) -> Result<Dire
         Some(owner) if owner == node.get() => {}
         Some(found) => return Err(OpenError::OtherNode { dir, found }),
     }
-    directory.log.step_down(node).map_err(DirectoryError::from)?;
     Ok(directory)
 }
 

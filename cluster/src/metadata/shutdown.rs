@@ -7,8 +7,8 @@ use futures::future::BoxFuture;
 use tokio::sync::Mutex;
 use tokio::task::JoinSet;
 
-use super::{Inner, Metadata, leader};
-use crate::{environment, raft};
+use super::{Inner, Metadata};
+use crate::environment;
 
 impl Metadata {
     /// Stops the Raft node of this process. From now on, commands and reads fail. A leader transfers its leadership
@@ -22,10 +22,9 @@ impl Metadata {
             self.inner.state.space().stop_waiting();
             let stopping = async {
                 join(&self.inner.tasks).await;
-                let leader::RaftContext { node, raft, transport, .. } = &self.inner.group;
-                raft::transfer_leadership(raft, node.get(), None, transport).await;
-                let raft = raft.shutdown().await;
-                self.inner.election_tasks.lock().await.shutdown().await;
+                self.inner.group.transfer_leadership(None).await;
+                let raft = self.inner.group.raft.shutdown().await;
+                self.inner.monitors.lock().await.shutdown().await;
                 let state = self.inner.state.clone();
                 // The log has everything that the state's file lacks. This sync only speeds up the next start.
                 let synced = environment::blocking(move || state.sync()).await;

@@ -20,7 +20,6 @@ use super::leader::{Leader, RaftContext};
 use super::membership::Members;
 use super::message::{self, ReplyKind, RequestKind};
 use super::{Inner, Metadata, node_report};
-use crate::raft;
 use crate::raft::transport::{Member, Service};
 use crate::storage::{Diverged, LogId, StateReader};
 
@@ -227,8 +226,7 @@ pub(super) fn status(inner: &Inner) -> Status {
     let can_write = !inner.state.space().is_exhausted() && !inner.stop.is_cancelled();
     // Raft names the last leader until another one is elected, which needs a quorum.
     let is_alive = |leader: &u64| {
-        metrics.running_state.is_ok()
-            && (*leader == metrics.id || !raft::is_leader_silent(&inner.group.transport))
+        metrics.running_state.is_ok() && (*leader == metrics.id || !inner.group.transport.is_leader_silent())
     };
     Status {
         ready: inner.group.leader() == Leader::ThisNode && can_write,

@@ -4,7 +4,10 @@ use std::time::Duration;
 
 use openraft::errors::{RPCError, StreamingError, Unreachable};
 use openraft::raft::{AppendEntriesRequest, AppendResult};
+use prost::Message as _;
+use proto::wire::raft::RaftReply;
 
+use super::leader_contact::LeaderFault;
 use super::message::{self, ReplyKind, RequestKind};
 use super::transport::{Member, Service, TransportError, TransportHandle};
 use crate::storage::TypeConfig;
@@ -40,12 +43,19 @@ pub(super) async fn call(
     request: RequestKind,
     timeout: Duration,
 ) -> Result<ReplyKind, CallError> {
+    if transport.leader_fault() == Some(LeaderFault::StuckDisk) {
+        return Err(TransportError::Unreachable.into());
+    }
     let guard = &transport.rollback_guard;
     let request = message::encode_request(request, guard.incarnation);
     let reply = transport.call(to, Service::Raft, request, timeout).await?;
-    let (reply, incarnation, clock_ms) = message::decode_reply(&reply).ok_or(CallError::InvalidReply)?;
+    let Ok(RaftReply { kind: Some(reply), incarnation, clock_ms, is_disk_low }) = RaftReply::decode(&*reply)
+    else {
+        return Err(CallError::InvalidReply);
+    };
     guard.check_peer(to.node, incarnation).map_err(CallError::Ignored)?;
     transport.clocks.record(to.node.get(), clock_ms);
+    transport.followers.record_disk(to.node.get(), is_disk_low);
     if let Some(vote) = message::vote_in(&reply) {
         guard.check_vote(vote).map_err(CallError::Ignored)?;
     }
@@ -56,15 +66,15 @@ pub(super) async fn call(
 }
 
 pub(super) async fn append(
-    transport: TransportHandle,
-    to: Member,
-    request: AppendEntriesRequest<TypeConfig>,
+    transport: &TransportHandle,
+    to: &Member,
+    request: &AppendEntriesRequest<TypeConfig>,
     timeout: Duration,
 ) -> Result<AppendResult<TypeConfig>, CallError> {
-    let kind = RequestKind::Append(message::append_to_wire(&request));
-    match call(&transport, &to, kind, timeout).await? {
+    let kind = RequestKind::Append(message::append_to_wire(request));
+    match call(transport, to, kind, timeout).await? {
         ReplyKind::Append(appended) => {
-            message::appended_from_wire(appended, &request).ok_or(CallError::InvalidReply)
+            message::appended_from_wire(appended, request).ok_or(CallError::InvalidReply)
         }
         _ => Err(CallError::InvalidReply),
     }

@@ -27,7 +27,7 @@ use wire::follow_reply::Kind;
 use super::config::{LEARNER_HEARTBEAT_INTERVAL, Raft};
 use super::edge_progress::EdgeProgress;
 use super::transport::TransportHandle;
-use super::{election, message, snapshot_sender};
+use super::{message, monitor, snapshot_sender};
 use crate::environment;
 use crate::storage::{LogId, LogStore, SnapshotFile, SnapshotHeader, StateStore, Vote};
 
@@ -155,9 +155,9 @@ impl EdgeLogSender {
         let vote = raft.server_metrics().borrow_watched().vote;
         // Raft may not respond while the disk hangs.
         let has_leader =
-            tokio::time::timeout(LEARNER_HEARTBEAT_INTERVAL, election::has_leader(raft, self.node)).await;
+            tokio::time::timeout(LEARNER_HEARTBEAT_INTERVAL, monitor::has_leader(raft, self.node)).await;
         if !vote.committed
-            || self.transport.quorum_check.is_silent()
+            || self.transport.leader_fault().is_some()
             || self.state.divergence.get().is_some()
             || has_leader != Ok(true)
         {
@@ -218,10 +218,7 @@ impl EdgeLogSender {
                 .await;
             }
             let is_stuck = self.state.space().is_exhausted() || self.state.divergence.get().is_some();
-            if is_stuck
-                || self.transport.quorum_check.is_silent()
-                || election::is_leader_silent(&self.transport)
-            {
+            if is_stuck || self.transport.leader_fault().is_some() || self.transport.is_leader_silent() {
                 return;
             }
         }

@@ -41,13 +41,14 @@ impl HeartbeatSender {
         let is_recent = self
             .last_success
             .is_some_and(|(last, time)| last == content && time.elapsed() < LEARNER_HEARTBEAT_INTERVAL);
-        if is_recent && !transport.quorum_check.is_voter(to.node.get()) {
+        if is_recent && !transport.followers.is_voter(to.node.get()) {
             // A success would confirm reads if the learner has just become a voter.
             return Err(TransportError::NoReply.into());
         }
         let (start, mut reads) = (Instant::now(), transport.waiting_read.subscribe());
         let may_make_way = !std::mem::take(&mut self.has_made_way);
-        let mut reply = Box::pin(append(transport.clone(), to, request, REQUEST_TIMEOUT));
+        let transport = transport.clone();
+        let mut reply = Box::pin(async move { append(&transport, &to, &request, REQUEST_TIMEOUT).await });
         tokio::select! {
             biased;
             reply = &mut reply => {

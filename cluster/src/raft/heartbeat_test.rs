@@ -19,7 +19,7 @@ struct FarFollower;
 impl Transport for FarFollower {
     async fn call(&self, _: &Member, _: Service, _: Vec<u8>, _: Duration) -> Result<Vec<u8>, TransportError> {
         tokio::time::sleep(ROUND_TRIP).await;
-        Ok(message::encode_reply(ReplyKind::Append(message::appended_to_wire(&Ok(None))), 0, 0))
+        Ok(message::encode_reply(ReplyKind::Append(message::appended_to_wire(&Ok(None))), 0, 0, false))
     }
 }
 
@@ -48,7 +48,7 @@ async fn a_heartbeat_that_a_learner_does_not_get_confirms_nothing() {
 #[tokio::test(start_paused = true)]
 async fn every_second_heartbeat_makes_way_for_a_later_read() {
     let ((_dir, transport), mut sender) = (transport(), HeartbeatSender::default());
-    transport.quorum_check.set_voters([1, 2].into_iter());
+    transport.followers.set_voters([1, 2].into());
     for expected in [false, true, false, true] {
         let read = async {
             tokio::time::sleep(ROUND_TRIP / 2).await;

@@ -32,7 +32,7 @@ impl LeaderLog {
         self.write(self.change(Some(leader)));
     }
 
-    /// Records that the leader was silent until this node began to look for another one.
+    /// Records that the leader was silent for its whole lease.
     pub(super) fn record_silence(&mut self) {
         self.write(self.change(None));
     }

@@ -33,8 +33,8 @@ pub(crate) fn encode_request(kind: RequestKind, incarnation: u64) -> Vec<u8> {
     wire::RaftRequest { version: VERSION, kind: Some(kind), incarnation }.encode_to_vec()
 }
 
-pub(crate) fn encode_reply(kind: ReplyKind, incarnation: u64, clock_ms: u64) -> Vec<u8> {
-    wire::RaftReply { kind: Some(kind), incarnation, clock_ms: Some(clock_ms) }.encode_to_vec()
+pub(crate) fn encode_reply(kind: ReplyKind, incarnation: u64, clock_ms: u64, is_disk_low: bool) -> Vec<u8> {
+    wire::RaftReply { kind: Some(kind), incarnation, clock_ms: Some(clock_ms), is_disk_low }.encode_to_vec()
 }
 
 /// Decodes a request and the incarnation of its sender. `Err`: the reason why it is invalid.
@@ -48,12 +48,6 @@ pub(crate) fn decode_request(bytes: &[u8]) -> Result<(RequestKind, u64), &'stati
     }
     let kind = request.kind.ok_or("the request is of a kind that this release does not know")?;
     Ok((kind, request.incarnation))
-}
-
-/// Decodes a reply, and the incarnation and the clock of its sender. `None`: the bytes are not a valid reply.
-pub(crate) fn decode_reply(bytes: &[u8]) -> Option<(ReplyKind, u64, Option<u64>)> {
-    let reply = wire::RaftReply::decode(bytes).ok()?;
-    Some((reply.kind?, reply.incarnation, reply.clock_ms))
 }
 
 /// Returns the vote of the node that replied, if the reply has a valid one.

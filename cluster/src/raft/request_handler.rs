@@ -6,19 +6,19 @@
 
 use std::sync::Arc;
 
-use openraft::raft::{AppendEntriesRequest, AppendResult, VoteRequest};
+use openraft::raft::{AppendEntriesRequest, AppendResult, TransferLeaderRequest, VoteRequest};
 use openraft::rt::WatchReceiver as _;
 use proto::identity::NodeId;
 use proto::wire::raft as wire;
 
 use super::config::Raft;
 use super::edge_log_sender::EdgeLogSender;
-use super::election;
 use super::message::{self, ReplyKind, RequestKind};
+use super::monitor::has_leader;
 use super::rollback::RollbackGuard;
 use super::snapshot_receiver::IncomingSnapshot;
 use crate::environment;
-use crate::storage::{StateStore, TypeConfig};
+use crate::storage::{StateStore, TypeConfig, Vote};
 
 #[derive(Debug)]
 pub(crate) struct RaftRequestHandler {
@@ -57,7 +57,7 @@ impl RaftRequestHandler {
             ReplyKind::Refused(wire::Refused { reason: reason.to_owned() })
         });
         let clock_ms = NodeId::new(self.node).and_then(environment::clock_ms).unwrap_or(0);
-        message::encode_reply(reply, self.rollback_guard.incarnation, clock_ms)
+        message::encode_reply(reply, self.rollback_guard.incarnation, clock_ms, self.state.space().is_low())
     }
 
     async fn dispatch(&self, raft: &Raft, from: u64, kind: RequestKind) -> ReplyResult {
@@ -73,9 +73,7 @@ impl RaftRequestHandler {
             }
             RequestKind::PreVote(ballot) => {
                 let request = message::ballot_from_wire(ballot, None).ok_or(INVALID_REQUEST)?;
-                check_sender(from, request.vote.leader_id.node_id)?;
-                let would_grant = election::would_grant(raft, self.node, &request).await;
-                Ok(ReplyKind::PreVote(wire::PreVoteReply { would_grant }))
+                self.pre_vote(raft, from, request).await
             }
             RequestKind::SnapshotChunk(chunk) => {
                 let (chunk, data) = message::chunk_from_wire(chunk).ok_or(INVALID_REQUEST)?;
@@ -87,12 +85,7 @@ impl RaftRequestHandler {
             }
             RequestKind::StandForElection(request) => {
                 let vote = request.vote.and_then(message::vote_from_wire).ok_or(INVALID_REQUEST)?;
-                check_sender(from, vote.leader_id.node_id)?;
-                if self.state.space().is_low() {
-                    return Err(LOW_DISK);
-                }
-                election::campaign(raft, self.node, vote).await?;
-                Ok(ReplyKind::StandForElection(wire::StandForElectionReply {}))
+                self.take_over(raft, from, vote).await
             }
         }
     }
@@ -134,6 +127,29 @@ impl RaftRequestHandler {
         Ok(ReplyKind::Vote(message::ballot_reply_to_wire(&response)))
     }
 
+    async fn pre_vote(&self, raft: &Raft, from: u64, mut request: VoteRequest<TypeConfig>) -> ReplyResult {
+        check_sender(from, request.vote.leader_id.node_id)?;
+        // The reply has no term, so a sender that is refused for its old term would never catch up. It does so in the
+        // election.
+        request.vote = Vote::new(self.state.log.vote().map_or(0, |vote| vote.leader_id.term) + 1, from);
+        let would_grant = raft.pre_vote(request).await.map_err(|_| RAFT_STOPPED)?.vote_granted;
+        Ok(ReplyKind::PreVote(wire::PreVoteReply { would_grant }))
+    }
+
+    /// Starts an election because the leader with this vote asks for it.
+    async fn take_over(&self, raft: &Raft, from: u64, vote: Vote) -> ReplyResult {
+        check_sender(from, vote.leader_id.node_id)?;
+        if self.state.space().is_low() {
+            return Err(LOW_DISK);
+        }
+        if !vote.committed || self.state.log.vote() != Some(vote) {
+            return Err("only the leader can transfer its leadership");
+        }
+        let started = raft.handle_transfer_leader(TransferLeaderRequest::new(vote, self.node, None)).await;
+        started.map_err(|_| RAFT_STOPPED)?.map_err(|_| "another election has begun")?;
+        Ok(ReplyKind::StandForElection(wire::StandForElectionReply {}))
+    }
+
     /// Refuses a sender that neither leads nor votes, while another node leads. Without a leader the sender is
     /// accepted, since it may have become a voter while this node was offline.
     async fn check_may_lead(&self, raft: &Raft, from: u64) -> Result<(), &'static str> {
@@ -143,7 +159,7 @@ impl RaftRequestHandler {
             let is_voter = metrics.membership_config.voter_ids().any(|voter| voter == from);
             (metrics.current_leader == Some(from), is_voter)
         };
-        if is_leader || is_voter || !election::has_leader(raft, self.node).await {
+        if is_leader || is_voter || !has_leader(raft, self.node).await {
             return Ok(());
         }
         Err("the sender is not a voter, and another node leads")

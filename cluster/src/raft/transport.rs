@@ -6,16 +6,19 @@
 use std::fmt;
 use std::future::Future;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
 use openraft::BasicNode;
+use parking_lot::Mutex;
 use proto::identity::NodeId;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::check_quorum::QuorumCheck;
 use super::edge_contact::EdgeContact;
+use super::followers::Followers;
+use super::leader_contact::LeaderContact;
 use super::peer_clocks::PeerClocks;
 use super::rollback::RollbackGuard;
 
@@ -110,13 +113,16 @@ impl<T: Transport> DynTransport for T {
     }
 }
 
-/// Handle to any [`Transport`]. Also records which nodes reply.
+/// Handle to any [`Transport`]. Also records what the other nodes reply.
 #[derive(Clone)]
 pub(crate) struct TransportHandle {
     transport: Arc<dyn DynTransport>,
-    pub(super) quorum_check: QuorumCheck,
+    pub(crate) followers: Followers,
+    pub(super) leader_contact: Arc<Mutex<LeaderContact>>,
     /// Start of the last read that had to wait for heartbeats: see [`super::heartbeat`].
     pub(super) waiting_read: watch::Sender<Option<Instant>>,
+    /// Commands wait for their turn to be written: see [`super::replication`].
+    pub(crate) has_next_entry: Arc<AtomicBool>,
     pub(crate) clocks: PeerClocks,
     pub(crate) edge_contact: EdgeContact,
     pub(super) rollback_guard: Arc<RollbackGuard>,
@@ -126,8 +132,10 @@ impl TransportHandle {
     pub(crate) fn new(transport: Arc<dyn DynTransport>, rollback_guard: Arc<RollbackGuard>) -> Self {
         Self {
             transport,
-            quorum_check: QuorumCheck::default(),
+            followers: Followers::default(),
+            leader_contact: Arc::default(),
             waiting_read: watch::Sender::default(),
+            has_next_entry: Arc::default(),
             clocks: PeerClocks::default(),
             edge_contact: EdgeContact::default(),
             rollback_guard,
@@ -147,11 +155,9 @@ impl TransportHandle {
         timeout: Duration,
     ) -> Result<Vec<u8>, TransportError> {
         let call = self.transport.call(to, service, request, timeout);
-        let reply = tokio::time::timeout(timeout + self.extra_time(to.node), call)
+        tokio::time::timeout(timeout + self.extra_time(to.node), call)
             .await
-            .unwrap_or(Err(TransportError::NoReply))?;
-        self.quorum_check.record_reply(to.node.get(), Instant::now());
-        Ok(reply)
+            .unwrap_or(Err(TransportError::NoReply))
     }
 }
 

@@ -11,7 +11,6 @@ mod purged_files;
 mod reader;
 mod recent_entries;
 mod segments;
-mod step_down;
 mod sync_mark;
 
 use std::io;
@@ -20,7 +19,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use openraft::storage::{IOFlushed, RaftLogStorage};
-use openraft::{EntryPayload, LogState, OptionalSend};
+use openraft::{LogState, OptionalSend};
 use parking_lot::Mutex;
 use proto::identity::NodeId;
 use tokio::sync::Notify;
@@ -28,7 +27,7 @@ use tokio::sync::Notify;
 use self::disk_sync::Syncer;
 pub(super) use self::entry_table::LogHead;
 use self::entry_table::{EntryLocation, EntryTable, Record};
-use self::segments::{AppendedRecords, Segments};
+use self::segments::Segments;
 use super::blocking::blocking;
 use super::disk_space::DiskSpace;
 use super::encoding::Storable;
@@ -65,7 +64,7 @@ pub(crate) struct LogStore {
 enum SyncMode {
     /// The record is on disk when the call returns.
     Now,
-    /// The record is on disk soon. [`LogStore::wait_until_on_disk`] waits for it.
+    /// The record is on disk soon.
     Soon,
 }
 
@@ -81,7 +80,7 @@ impl LogStore {
         let mut table = EntryTable::default();
         let segments = Segments::open(dir, state.space.clone(), &mut |path, start, payload| {
             let record = Record::read(path, start.offset, payload)?;
-            let locate = |log_id| EntryLocation { log_id, start, len: payload.len(), end: 0 };
+            let locate = |log_id| EntryLocation { log_id, start, len: payload.len() };
             let damaged = || StorageError::DamagedAt { path: path.to_owned(), offset: start.offset };
             table.apply(&record, locate).then_some(()).ok_or_else(damaged)
         })?;
@@ -91,7 +90,7 @@ impl LogStore {
         Ok(Self {
             segments: Arc::new(segments),
             table: Arc::new(Mutex::new(table)),
-            syncer: Arc::new(Syncer::new()),
+            syncer: Arc::default(),
             state,
             syncs_before_apply: Arc::default(),
             durable_state_end: Arc::default(),
@@ -158,16 +157,14 @@ impl LogStore {
     /// Calls never overlap, since Raft changes the log from one task.
     fn write_blocking(&self, records: &[Record], sync: SyncMode) -> Result<(), StorageError> {
         if self.segments.is_full() {
-            let rotated = self.segments.rotate(&Record::Head(self.head()).encode());
-            // A failed rotation can stop all writes. Callers that wait for a sync must then get an error.
-            rotated.inspect_err(|_| self.syncer.publish(&self.segments.sync()))?;
+            self.segments.rotate(&Record::Head(self.head()).encode())?;
         }
         let payloads: Vec<_> = records.iter().map(Storable::encode).collect();
-        let AppendedRecords { starts, end } = self.segments.append(&payloads)?;
+        let starts = self.segments.append(&payloads)?;
         {
             let mut table = self.table.lock();
             for ((record, payload), start) in records.iter().zip(&payloads).zip(starts) {
-                let locate = |log_id| EntryLocation { log_id, start, len: payload.len(), end };
+                let locate = |log_id| EntryLocation { log_id, start, len: payload.len() };
                 if !table.apply(record, locate) {
                     self.segments.stop_writing();
                     return Err(StorageError::DamagedAt { path: self.path(), offset: start.offset });
@@ -175,9 +172,7 @@ impl LogStore {
             }
         }
         if sync == SyncMode::Now {
-            let synced = self.segments.sync();
-            self.syncer.publish(&synced);
-            synced?;
+            self.segments.sync()?;
         }
         Ok(())
     }
@@ -219,7 +214,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let written = self.write(vec![Record::Committed(committed)], sync).await;
         written.map_err(io::Error::other)?;
         if sync == SyncMode::Soon {
-            self.syncer.request_delayed_sync(&self.segments);
+            self.request_sync(None);
         }
         Ok(())
     }
@@ -228,26 +223,16 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         Ok(self.head().committed)
     }
 
-    /// A leader's own entries count as written before they are on disk: see [`disk_sync`]. A follower does not
-    /// wait here either, so that it answers heartbeats while its disk is slow.
+    /// Does not wait for the disk. Meanwhile a leader sends the entries to the others (Ongaro's thesis, 10.2.1), and a
+    /// follower answers heartbeats.
     async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig>) -> io::Result<()>
     where
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let entries: Vec<_> = entries.into_iter().collect();
-        let are_own = entries.iter().all(|entry| self.table.lock().is_own_entry(entry.log_id));
-        // openraft starts a membership change when the previous one is committed, without waiting until it is applied.
-        // So a membership entry must be on this disk, too.
-        let has_membership = entries.iter().any(|entry| matches!(entry.payload, EntryPayload::Membership(_)));
-        let sync = if are_own && has_membership { SyncMode::Now } else { SyncMode::Soon };
-        self.write(entries.into_iter().map(Record::Entry).collect(), sync).await.map_err(io::Error::other)?;
-        if are_own {
-            callback.io_completed(Ok(()));
-        } else {
-            self.syncer.report_next_sync(callback);
-        }
-        self.syncer.request_sync(&self.segments);
+        let records = entries.into_iter().map(Record::Entry).collect();
+        self.write(records, SyncMode::Soon).await.map_err(io::Error::other)?;
+        self.request_sync(Some(callback));
         Ok(())
     }
 

@@ -1,7 +1,8 @@
 //! Lets openraft apply entries to the [`StateStore`], and create and install its snapshots.
 //!
 //! Writes are synced once per [`WRITES_PER_SYNC`], at each snapshot and before the log is purged. After a crash, the
-//! lost ones are applied again from the log.
+//! lost ones are applied again from the log. The state can also be ahead of the log, since other nodes can commit an entry
+//! before it is on this disk. openraft then treats the state as a snapshot.
 
 use std::io;
 
@@ -33,11 +34,6 @@ impl StateStore {
         } else {
             Durability::Later
         };
-        if let Some(last) = entries.last() {
-            // An entry can be committed before it is on this disk.
-            let on_disk = self.log.wait_until_on_disk(last.log_id.index).await;
-            on_disk.map_err(io::Error::other)?;
-        }
         self.apply_notifier.notify_start();
         let store = self.clone();
         let responses = environment::blocking(move || store.apply_blocking(entries, durability)).await;

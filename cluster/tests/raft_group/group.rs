@@ -1,5 +1,7 @@
 //! Runs several nodes: all of them get each acknowledged write, whichever node fails.
 
+use std::path::Path;
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use cluster::{Metadata, ProposeError, ReadError, Service, Start};
@@ -186,6 +188,62 @@ async fn the_status_of_a_former_leader_names_its_successor_at_once() {
         cluster.wait_for_leader().await;
         cluster.wait_until_caught_up().await;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_successor_that_is_down_or_has_no_space_causes_no_election() {
+    let mut cluster = Cluster::with_voters(3).await;
+    let (leader, successor) = (cluster.leader(), cluster.followers()[0]);
+    let term = leader.status().term;
+    cluster.stop(successor).await;
+    assert!(!leader.transfer_leadership(Some(node(successor))).await);
+    cluster.low_disks.insert(successor);
+    cluster.start(successor, Start::Resume).await;
+    assert!(!leader.transfer_leadership(Some(node(successor))).await);
+    write(&leader, "team/app").await;
+    assert_eq!(leader.status().term, term);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_that_has_lost_its_log_or_only_the_end_of_it_catches_up() {
+    // The second is the result of a power cut after the state was synced, but not the log.
+    for lost in ["", "log"] {
+        let (mut cluster, old) = (Cluster::with_voters(3).await, tempfile::tempdir().unwrap());
+        let (leader, id) = (cluster.leader(), cluster.followers()[0]);
+        let (term, dir) = (leader.status().term, cluster.dir(id).join(lost));
+        let copy = |from: &Path, to: &Path| {
+            std::fs::remove_dir_all(to).unwrap();
+            assert!(Command::new("cp").arg("-aT").args([from, to]).status().unwrap().success());
+        };
+        cluster.stop(id).await;
+        copy(&dir, old.path());
+        cluster.start(id, Start::Resume).await;
+        write(&leader, "team/before").await;
+        cluster.wait_until_caught_up().await;
+        cluster.stop(id).await;
+        copy(old.path(), &dir);
+        cluster.start(id, Start::Resume).await;
+        write(&leader, "team/after").await;
+        cluster.wait_until_caught_up().await;
+        assert!(has_repository(&cluster.nodes[&id], "team/before").await);
+        assert_eq!(leader.status().term, term);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn between_regions_an_entry_does_not_wait_for_the_one_before() {
+    let cluster = Cluster::with_voters(3).await;
+    cluster.net.delay(Duration::from_millis(100));
+    let leader = cluster.leader();
+    let later = async {
+        tokio::time::sleep(Duration::from_millis(50)).await;
+        write(&leader, "team/second").await;
+    };
+    let in_flight = async {
+        tokio::time::sleep(Duration::from_millis(90)).await;
+        leader.status().last_log_index - leader.status().applied_index
+    };
+    assert_eq!(tokio::join!(write(&leader, "team/first"), later, in_flight).2, 2);
 }
 
 #[tokio::test(flavor = "multi_thread")]

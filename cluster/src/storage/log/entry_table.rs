@@ -60,8 +60,6 @@ pub(super) struct EntryLocation {
     pub(super) start: SegmentOffset,
     /// Size of the record, in bytes.
     pub(super) len: usize,
-    /// Number of synced bytes at which the entry is on disk. Counts the bytes appended since the process started.
-    pub(super) end: u64,
 }
 
 #[derive(Debug, Default)]
@@ -153,25 +151,6 @@ impl EntryTable {
 
     pub(super) fn location(&self, index: u64) -> Option<&EntryLocation> {
         self.locations(index, index.saturating_add(1)).next()
-    }
-
-    /// Whether this node leads and wrote the entry in its current term.
-    pub(super) fn is_own_entry(&self, log_id: LogId) -> bool {
-        self.head.vote.is_some_and(|vote| {
-            vote.committed
-                && self.head.owner == Some(vote.leader_id.node_id)
-                && log_id.leader_id.term == vote.leader_id.term
-                && log_id.leader_id.node_id == vote.leader_id.node_id
-        })
-    }
-
-    /// Returns the last entry that is on disk when `synced` bytes are synced, counted as in [`EntryLocation::end`].
-    pub(super) fn last_synced(&self, synced: u64) -> Option<LogId> {
-        let count = self.locations.partition_point(|location| location.end <= synced);
-        match count.checked_sub(1) {
-            Some(last) => self.locations.get(last).map(|location| location.log_id),
-            None => self.head.purged,
-        }
     }
 }
 

@@ -102,42 +102,14 @@ fn a_log_without_its_first_entries_is_refused() {
     assert!(matches!(test.open(), Err(StorageError::Incomplete { .. })));
 }
 
-#[tokio::test]
-async fn what_follows_from_a_leaders_entry_waits_until_it_is_on_disk() {
-    let test = TestLogDir::new();
-    let log = test.open().unwrap();
-    log.write_blocking(&[entry(1, 0, 10)], SyncMode::Now).unwrap();
-    log.write_blocking(&[entry(1, 1, 10)], SyncMode::Soon).unwrap();
-    let committed = Some(log_id(1, 1));
-    assert_eq!(log.committed_on_disk(committed), Some(log_id(1, 0)));
-    assert!(log.wait_until_on_disk(0).now_or_never().is_some_and(|reached| reached.is_ok()));
-    assert!(log.wait_until_on_disk(1).now_or_never().is_none());
-    log.syncer.request_sync(&log.segments);
-    log.wait_until_on_disk(1).await.unwrap();
-    assert_eq!(log.committed_on_disk(committed), committed);
-}
-
-#[tokio::test]
-async fn an_earlier_leaders_entry_is_not_committed_before_one_of_this_leader_is_on_disk() {
-    let test = TestLogDir::new();
-    let log = test.open().unwrap();
-    log.write_blocking(&[entry(2, 0, 10), entry(2, 1, 10)], SyncMode::Now).unwrap();
-    log.write_blocking(&[entry(4, 2, 10)], SyncMode::Soon).unwrap();
-    assert_eq!(log.committed_on_disk(Some(log_id(4, 2))), None);
-    assert_eq!(log.committed_on_disk(Some(log_id(2, 0))), Some(log_id(2, 0)), "an entry on disk");
-    log.syncer.request_sync(&log.segments);
-    log.wait_until_on_disk(2).await.unwrap();
-    assert_eq!(log.committed_on_disk(Some(log_id(4, 2))), Some(log_id(4, 2)));
-}
-
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn what_was_committed_last_is_soon_known_for_good() {
     let test = TestLogDir::new();
     let mut log = test.open().unwrap();
     log.write_blocking(&[entry(1, 0, 10)], SyncMode::Now).unwrap();
     log.write_blocking(&[entry(1, 1, 10)], SyncMode::Soon).unwrap();
     log.save_committed(Some(log_id(1, 0))).await.unwrap();
-    log.wait_until_on_disk(1).await.unwrap();
+    tokio::time::sleep(std::time::Duration::from_secs(2)).await;
     drop(log);
     assert_eq!(test.open().unwrap().head().committed, Some(log_id(1, 0)));
 }
@@ -153,45 +125,14 @@ fn a_snapshot_that_ends_behind_entries_of_a_later_leader_takes_their_place() {
 }
 
 #[tokio::test]
-async fn after_a_failed_sync_nothing_more_counts_as_on_disk() {
-    let test = TestLogDir::new();
-    let log = test.open().unwrap();
-    log.write_blocking(&[entry(1, 0, 10)], SyncMode::Now).unwrap();
-    log.write_blocking(&[entry(1, 1, 10)], SyncMode::Soon).unwrap();
-    log.syncer.publish(&Err(StorageError::Broken { path: log.path() }));
-    log.syncer.publish(&Ok(u64::MAX));
-    assert!(log.wait_until_on_disk(1).await.is_err());
-    assert_eq!(log.committed_on_disk(Some(log_id(1, 1))), None);
-}
-
-#[tokio::test]
-async fn a_change_of_members_is_on_the_leaders_disk_before_it_counts() {
+async fn a_failed_sync_is_reported_to_the_append() {
     let test = TestLogDir::new();
     let mut log = test.open().unwrap();
-    log.set_owner(NodeId::new(1).unwrap()).unwrap();
-    log.write_blocking(&[Record::Vote(Vote { committed: true, ..Vote::new(1, 1) })], SyncMode::Now).unwrap();
-    let members = openraft::Membership::new_with_defaults(vec![[1].into()], []);
-    let entry = Entry { log_id: log_id(1, 0), payload: EntryPayload::Membership(members) };
-    openraft::storage::RaftLogStorageExt::blocking_append(&mut log, [entry]).await.unwrap();
-    assert!(log.wait_until_on_disk(0).now_or_never().is_some_and(|reached| reached.is_ok()));
-}
-
-#[test]
-fn only_the_leader_that_a_node_is_may_go_ahead_of_its_disk() {
-    let test = TestLogDir::new();
-    let log = test.open().unwrap();
-    let is_leading = |id| log.table.lock().is_own_entry(id);
-    assert!(!is_leading(log_id(3, 0)));
-    log.set_owner(NodeId::new(1).unwrap()).unwrap();
-    for (vote, expected) in [
-        (Vote::new(3, 1), false),
-        (Vote { committed: true, ..Vote::new(3, 1) }, true),
-        (Vote { committed: true, ..Vote::new(4, 1) }, false),
-        (Vote { committed: true, ..Vote::new(4, 2) }, false),
-    ] {
-        log.write_blocking(&[Record::Vote(vote)], SyncMode::Now).unwrap();
-        assert_eq!(is_leading(log_id(3, 0)), expected, "{vote:?}");
-    }
+    let (sender, flushed) = <TypeConfig as openraft::type_config::TypeConfigExt>::oneshot();
+    let entry = Entry { log_id: log_id(1, 0), payload: EntryPayload::Blank };
+    log.append([entry], IOFlushed::signal(sender)).now_or_never().unwrap().unwrap();
+    log.segments.stop_writing();
+    assert!(flushed.await.unwrap().is_err());
 }
 
 #[test]
@@ -224,13 +165,14 @@ async fn an_entry_with_a_known_id_and_another_content_is_noticed() {
 }
 
 #[tokio::test]
-async fn a_follower_goes_on_during_a_sync_and_confirms_only_after_it() {
+async fn even_a_leader_goes_on_during_a_sync_and_confirms_only_after_it() {
     let test = TestLogDir::new();
     let mut log = test.open().unwrap();
+    log.write_blocking(&[Record::Owner(1), Record::Vote(Vote::new_committed(1, 1))], SyncMode::Now).unwrap();
     let (sender, mut flushed) = <TypeConfig as openraft::type_config::TypeConfigExt>::oneshot();
     let entry = Entry { log_id: log_id(1, 0), payload: EntryPayload::Blank };
     log.append([entry], IOFlushed::signal(sender)).now_or_never().unwrap().unwrap();
     assert!((&mut flushed).now_or_never().is_none());
     flushed.await.unwrap().unwrap();
-    log.wait_until_on_disk(0).now_or_never().unwrap().unwrap();
+    assert!(!log.segments.needs_sync());
 }

@@ -41,9 +41,7 @@ impl LogStore {
         let last = self.segments.last_number();
         let oldest = self.table.lock().locations.front().map_or(last, |location| location.start.segment);
         // The record of the purge must be on disk before the entries are deleted.
-        let synced = self.segments.sync();
-        self.syncer.publish(&synced);
-        synced?;
+        self.segments.sync()?;
         self.segments.remove_before(oldest)
     }
 }

@@ -68,14 +68,6 @@ struct Segment {
     reserved: u64,
 }
 
-#[derive(Debug)]
-pub(super) struct AppendedRecords {
-    /// One per payload.
-    pub(super) starts: Vec<SegmentOffset>,
-    /// The records are on disk once [`Segments::sync`] returns at least this number.
-    pub(super) end: u64,
-}
-
 impl Segments {
     /// Creates an empty log in the new directory `dir`. After a crash, it is complete or absent. The caller makes the
     /// name durable.
@@ -181,8 +173,8 @@ impl Segments {
         }
     }
 
-    /// Appends records in memory. [`Segments::sync`] writes them to disk. Does not block.
-    pub(super) fn append(&self, payloads: &[Vec<u8>]) -> Result<AppendedRecords, StorageError> {
+    /// Appends records in memory, and returns their starts. [`Segments::sync`] writes them to disk. Does not block.
+    pub(super) fn append(&self, payloads: &[Vec<u8>]) -> Result<Vec<SegmentOffset>, StorageError> {
         let mut tail = self.tail.lock();
         let (number, mut segment) = tail.last_writable(&self.dir)?;
         if payloads.iter().any(|payload| payload.len() > frame::MAX_PAYLOAD) {
@@ -199,20 +191,25 @@ impl Segments {
         }
         tail.appended += segment.len - before;
         tail.segments.insert(number, segment);
-        Ok(AppendedRecords { starts, end: tail.appended })
+        Ok(starts)
     }
 
-    /// Writes everything that was appended before the call, durably. Returns how much is on disk, as in
-    /// [`AppendedRecords::end`]. Parallel calls share one sync.
-    pub(super) fn sync(&self) -> Result<u64, StorageError> {
+    /// Whether a sync would write records.
+    pub(super) fn needs_sync(&self) -> bool {
+        let tail = self.tail.lock();
+        tail.appended_synced < tail.appended && !tail.is_broken
+    }
+
+    /// Writes everything that was appended before the call, durably. Parallel calls share one sync.
+    pub(super) fn sync(&self) -> Result<(), StorageError> {
         let appended = self.tail.lock().appended;
         let _syncing = self.syncing.lock();
         let synced = self.tail.lock().appended_synced;
-        if synced >= appended { Ok(synced) } else { self.sync_last() }
+        if synced >= appended { Ok(()) } else { self.sync_last() }
     }
 
     /// Syncs the last segment. The caller holds `syncing` or has the only reference.
-    fn sync_last(&self) -> Result<u64, StorageError> {
+    fn sync_last(&self) -> Result<(), StorageError> {
         let (number, mut segment, appended, bytes) = {
             let mut tail = self.tail.lock();
             let (number, segment) = tail.last_writable(&self.dir)?;
@@ -235,7 +232,7 @@ impl Segments {
                 last.reserved = segment.reserved;
             }
         }
-        marked.map(|()| appended)
+        marked
     }
 
     /// Reads the record at `start`, whose payload has `len` bytes.

@@ -43,8 +43,8 @@ fn what_was_appended_is_there_again_and_can_be_read_by_start() {
     let (segments, payloads) = open_log(&dir).unwrap();
     assert_eq!(payloads, [HEAD]);
     let appended = segments.append(&[b"one".to_vec(), b"two".to_vec()]).unwrap();
-    assert_eq!(segments.read(appended.starts[1], 3).unwrap(), b"two");
-    assert!(segments.sync().unwrap() >= appended.end);
+    assert_eq!(segments.read(appended[1], 3).unwrap(), b"two");
+    segments.sync().unwrap();
     drop(segments);
     assert_eq!(open_log(&dir).unwrap().1, [HEAD, b"one", b"two"]);
 }
@@ -57,7 +57,7 @@ fn what_a_crash_tore_is_cut_off_and_never_comes_back() {
     segments.sync().unwrap();
     let mark = fs::read(dir.join(MARK_FILE)).unwrap();
     // The crash left the second of two unsynced records complete and damaged the first.
-    let torn = segments.append(&[b"torn".to_vec()]).unwrap().starts[0];
+    let torn = segments.append(&[b"torn".to_vec()]).unwrap()[0];
     segments.append(&[b"whole".to_vec()]).unwrap();
     segments.sync().unwrap();
     drop(segments);
@@ -143,12 +143,12 @@ fn room_behind_the_records_is_reserved_and_given_back() {
 fn a_full_segment_is_followed_by_another_and_goes_when_nobody_needs_it() {
     let (_root, dir) = create_log();
     let (segments, _) = open_log(&dir).unwrap();
-    let start = segments.append(&[vec![7; SEGMENT_BYTES as usize]]).unwrap().starts[0];
+    let start = segments.append(&[vec![7; SEGMENT_BYTES as usize]]).unwrap()[0];
     assert_eq!(segments.read(start, SEGMENT_BYTES as usize).unwrap(), [7; SEGMENT_BYTES as usize]);
     assert!(segments.is_full());
     segments.rotate(HEAD).unwrap();
     assert_eq!(fs::metadata(file(&dir)).unwrap().len(), records(&file(&dir)).len() as u64);
-    let start = segments.append(&[b"later".to_vec()]).unwrap().starts[0];
+    let start = segments.append(&[b"later".to_vec()]).unwrap()[0];
     assert_eq!(start.segment, 2);
     segments.sync().unwrap();
     segments.remove_before(u64::MAX).unwrap();

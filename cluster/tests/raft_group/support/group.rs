@@ -164,6 +164,8 @@ pub(crate) struct Cluster {
     dirs: BTreeMap<u64, TempDir>,
     /// Keeps few log entries, so that nodes need snapshots.
     pub(crate) short_log: bool,
+    /// Nodes whose disks count as nearly full from their next start on.
+    pub(crate) low_disks: BTreeSet<u64>,
     /// Levels that a node supports from its next start on. Without an entry here, those of this release.
     pub(crate) levels: BTreeMap<u64, SupportedLevels>,
 }
@@ -185,7 +187,7 @@ impl Cluster {
         levels: BTreeMap<u64, SupportedLevels>,
     ) -> Self {
         let (net, nodes, dirs) = (TestNetwork::default(), BTreeMap::new(), BTreeMap::new());
-        let mut cluster = Self { net, nodes, dirs, short_log, levels };
+        let mut cluster = Self { net, nodes, dirs, short_log, low_disks: BTreeSet::new(), levels };
         cluster.start(1, Start::Bootstrap).await;
         for id in 2..=voters {
             cluster.join(id).await;
@@ -209,7 +211,7 @@ impl Cluster {
         let config = MetadataConfig::new(dir, node(id));
         let (entries_per_snapshot, entries_kept) = if self.short_log { (50, 10) } else { (1000, 4000) };
         MetadataConfig {
-            reserve_bytes: Some(0),
+            reserve_bytes: Some(if self.low_disks.contains(&id) { u64::MAX } else { 0 }),
             address: format!("node-{id}"),
             entries_per_snapshot,
             entries_kept,
@@ -257,6 +259,10 @@ impl Cluster {
         let metadata = self.nodes.remove(&id).unwrap();
         assert!(metadata.shutdown(Duration::from_secs(10)).await);
         self.net.0.lock().unwrap().nodes.remove(&id);
+    }
+
+    pub(crate) fn dir(&self, id: u64) -> &Path {
+        self.dirs[&id].path()
     }
 
     pub(crate) fn leader_id(&self) -> Option<u64> {
