@@ -189,6 +189,7 @@ impl Node {
                 access_settings: access_settings.clone(),
                 hosts: config.hosts.clone(),
                 metrics: metrics.requests.clone(),
+                repeated_reads: oci::RepeatedReads::default(),
                 forwarder,
             });
             oci::router(api.clone()).merge(ecr::router(api, signed.clone()))

@@ -22,6 +22,7 @@ mod jobs;
 mod links;
 mod logins;
 mod membership;
+mod next_read;
 mod open_files;
 mod operators;
 mod outbox;

@@ -7,6 +7,7 @@ mod change;
 mod complete;
 mod read;
 mod referrers;
+mod repeat;
 
 use std::sync::Arc;
 
@@ -22,6 +23,7 @@ pub use self::change::{Deletion, delete, put};
 pub use self::complete::{CompleteImage, Completion, complete, complete_for_job};
 pub use self::read::{Purpose, Read, ReadImage, read, read_here};
 pub use self::referrers::{ReferrerList, ReferrerQuery, referrers};
+pub(crate) use self::repeat::EarlierRead;
 use crate::auth::actor::{AccessError, Actor};
 use crate::authority::edge::CutOff;
 use crate::registry::gate::GateDecision;

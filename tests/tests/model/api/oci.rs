@@ -40,6 +40,12 @@ pub(super) fn call(
         }
     };
     match operation {
+        // The third pull with one token gets the responses that the node has kept.
+        Operation::Pull(repo @ (Repo::Team | Repo::Prod), ..) if how == Authentication::Token => {
+            let oci = open(repo, "pull")?;
+            (0..2).try_for_each(|_| oci.transfer(content, operation).map(drop))?;
+            oci.transfer(content, operation)
+        }
         Operation::Pull(repo, ..) => open(repo, "pull")?.transfer(content, operation),
         Operation::Push(repo, ..) | Operation::Retag(repo, ..) | Operation::Sign(repo, _) => {
             open(repo, "pull,push")?.transfer(content, operation)

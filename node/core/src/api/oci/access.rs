@@ -44,8 +44,23 @@ pub(super) async fn authorize(request: &OciRequest<'_>, operation: &Operation) -
                 return Err(if is_expired { refusal.routine() } else { refusal });
             }
         };
-    check_access(request, operation, &identity).inspect_err(|_| record_user(&identity.name()))?;
+    // Requests that another node forwarded were counted there.
+    let is_counted = api.forwarder.is_none();
+    check_access(request, operation, &identity, is_counted).inspect_err(|_| record_user(&identity.name()))?;
     Ok(identity)
+}
+
+/// Decides again if entries were applied during a read. A follower learns of some only when it asks the leader for the
+/// tag, and one of them may have taken the access away before the request began.
+pub(super) async fn authorize_again(request: &OciRequest<'_>, operation: &Operation) -> OciResult<()> {
+    let api = request.state;
+    if api.registry.metadata.applied_index() == request.applied_index {
+        return Ok(());
+    }
+    match api.authenticator.check_again(&request.identity).await {
+        Ok(()) => check_access(request, operation, &request.identity, true),
+        Err(_) => Box::pin(authorize(request, operation)).await.map(drop),
+    }
 }
 
 fn is_public(request: &OciRequest<'_>, operation: &Operation) -> OciResult<bool> {
@@ -58,8 +73,13 @@ fn has_bearer_token(headers: &HeaderMap) -> bool {
     value.and_then(|value| value.get(..7)).is_some_and(|scheme| scheme.eq_ignore_ascii_case(b"bearer "))
 }
 
-/// Fails unless `identity` may do `operation` now.
-fn check_access(request: &OciRequest<'_>, operation: &Operation, identity: &Identity) -> OciResult<()> {
+/// Fails unless `identity` may do `operation` now. `is_counted`: the request quota has been charged already.
+fn check_access(
+    request: &OciRequest<'_>,
+    operation: &Operation,
+    identity: &Identity,
+    is_counted: bool,
+) -> OciResult<()> {
     let OciRequest { state: api, registry_id, .. } = request;
     // Clients learn how to log in from this path only. So it requires a login even where anonymous pulls are allowed.
     if *operation == Operation::Base && *identity == Identity::ANONYMOUS {
@@ -75,8 +95,7 @@ fn check_access(request: &OciRequest<'_>, operation: &Operation, identity: &Iden
     match result {
         // Everybody with a login gets a catalog, so a stranger could otherwise use up the registry's request quota.
         AccessResult::Allowed if is_foreign_catalog => Ok(()),
-        // Requests that another node forwarded were counted there.
-        AccessResult::Allowed if api.forwarder.is_some() => {
+        AccessResult::Allowed if !is_counted => {
             Ok(api.registry.count_request(registry_id, &identity.caller)?)
         }
         AccessResult::Allowed => Ok(()),

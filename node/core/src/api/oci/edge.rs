@@ -22,7 +22,7 @@ use crate::authority::edge::{CutOff, Edge, ReadConsistency, RequestKind};
 /// Response header: the response reflects all log entries up to this index.
 const INDEX_HEADER: HeaderName = HeaderName::from_static("shoal-index");
 /// Request header: the largest [`INDEX_HEADER`] that the client has received.
-const MIN_INDEX_HEADER: HeaderName = HeaderName::from_static("shoal-min-index");
+pub(super) const MIN_INDEX_HEADER: HeaderName = HeaderName::from_static("shoal-min-index");
 /// Maximum time for this node to apply the entry of [`MIN_INDEX_HEADER`].
 const APPLY_TIMEOUT: Duration = Duration::from_secs(2);
 /// Number of digits of the largest index.

@@ -8,7 +8,7 @@ use crate::images::{Answer, Deletion, ImageError, Read, ReadImage};
 use crate::registry::upstream::Freshness;
 use crate::registry::{RegistryError, Source};
 use axum::body::Body;
-use axum::http::{HeaderName, HeaderValue, StatusCode, header};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use cluster_core::command::ImageRefusal;
 use cluster_core::command::image::ImageIdentifier;
@@ -21,7 +21,7 @@ use serde_json::json;
 use super::error::{Code, OciError, OciResult};
 use super::manifest_body::read_manifest_body;
 use super::operation::MAX_TAGS_PER_PUSH;
-use super::request::OciRequest;
+use super::request::{OciRequest, OciState};
 use super::upstream;
 use super::{conditions, reply};
 use crate::auth::AuthMethod;
@@ -87,8 +87,7 @@ pub(super) async fn read(
         return Ok(with_content_headers(StatusCode::NOT_MODIFIED.into_response(), &manifest, cache));
     }
     if read.needs_content {
-        let operation = OperationLabels { operation: "ReadManifest" };
-        request.state.metrics.response_bytes.get_or_create(&operation).inc_by(manifest.size);
+        count_sent(request.state, manifest.size);
     }
     let mut response = Response::new(if read.needs_content { Body::from(content) } else { Body::empty() });
     response.headers_mut().reserve(USUAL_HEADERS);
@@ -103,10 +102,16 @@ pub(super) async fn read(
     Ok(with_content_headers(response, &manifest, cache))
 }
 
+pub(super) fn count_sent(api: &OciState, bytes: u64) {
+    api.metrics.response_bytes.get_or_create(&OperationLabels { operation: "ReadManifest" }).inc_by(bytes);
+}
+
+pub(super) fn is_from_export(headers: &HeaderMap) -> bool {
+    headers.get(header::USER_AGENT).is_some_and(|agent| agent == EXPORT_USER_AGENT)
+}
+
 fn purpose(request: &OciRequest<'_>) -> Purpose {
-    let is_export =
-        request.parts.headers.get(header::USER_AGENT).is_some_and(|agent| agent == EXPORT_USER_AGENT);
-    match (is_export, request.is_head()) {
+    match (is_from_export(&request.parts.headers), request.is_head()) {
         _ if request.identity.auth_method == AuthMethod::Scanner => Purpose::Scan,
         (false, false) => Purpose::Pull,
         (false, true) => Purpose::Check,
@@ -260,6 +265,6 @@ pub(super) async fn delete(
     Ok(reply::empty(StatusCode::ACCEPTED))
 }
 
-fn served_digest(response: &Response) -> Option<proto::digest::Digest> {
+pub(super) fn served_digest(response: &Response) -> Option<proto::digest::Digest> {
     response.headers().get("docker-content-digest")?.to_str().ok()?.parse().ok()
 }

@@ -22,8 +22,10 @@ mod outbox;
 mod query;
 mod referrers;
 mod remote_upload;
+mod repeated_read;
 mod reply;
 mod request;
+mod response_cache;
 mod sign_in;
 mod tags;
 mod token;
@@ -33,6 +35,7 @@ mod upstream;
 mod upstream_layer;
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use axum::Router;
 use axum::body::Body;
@@ -45,6 +48,7 @@ use axum::routing::{any, get, post};
 use edge::EdgeRoute;
 use error::{Code, OciError, OciResult};
 use operation::Operation;
+pub use repeated_read::RepeatedReads;
 use request::OciRequest;
 pub use request::OciState;
 
@@ -75,6 +79,17 @@ async fn token_endpoint(State(api): State<Arc<OciState>>, request: Request) -> R
 
 async fn api_endpoint(State(api): State<Arc<OciState>>, request: Request) -> Response {
     let (parts, body) = request.into_parts();
+    if let Some(kept) = repeated_read::find(&api, &parts) {
+        let began = Instant::now();
+        if let Some(result) = kept.repeat(&api, &parts).await.transpose() {
+            return reply::respond_with(&api, &parts, "ReadManifest", result, began).await;
+        }
+    }
+    // Boxed, so that a repeated read does not copy its memory.
+    Box::pin(respond(&api, &parts, body)).await
+}
+
+async fn respond(api: &OciState, parts: &Parts, body: Body) -> Response {
     let target = parts.uri.path_and_query().map_or(0, |target| target.as_str().len());
     let operation = if target > MAX_TARGET {
         let error = OciError::new(Code::NameInvalid, "the request target is too long");
@@ -84,8 +99,8 @@ async fn api_endpoint(State(api): State<Arc<OciState>>, request: Request) -> Res
     };
     let name = operation.as_ref().map_or("None", Operation::name);
     // Boxed, because otherwise each future that awaits it would contain it again.
-    let work = Box::pin(async { handle(&api, &parts, body, operation?).await });
-    reply::respond(&api, &parts, name, parts.uri.path(), work).await
+    let work = Box::pin(async { handle(api, parts, body, operation?).await });
+    reply::respond(api, parts, name, parts.uri.path(), work).await
 }
 
 /// Authenticates, authorizes and answers a request.
@@ -115,7 +130,11 @@ async fn answer(request: &mut OciRequest<'_>, operation: Operation, body: Body) 
     let result = match route.leader {
         Some(leader) => Box::pin(edge::forward(request, leader, route.body)).await,
         None => {
-            let result = execute(request, operation, route.body).await;
+            let pull = is_pull.then(|| operation.clone());
+            let mut result = execute(request, operation, route.body).await;
+            if let Some(pull) = pull.as_ref().filter(|_| result.is_ok()) {
+                result = access::authorize_again(request, pull).await.and(result);
+            }
             if let Err(error) = &result {
                 mirror::note_refusal(
                     request,
@@ -123,7 +142,12 @@ async fn answer(request: &mut OciRequest<'_>, operation: Operation, body: Body) 
                     error,
                 );
             }
-            edge::add_consistency_headers(request, route.consistency, result)
+            match (pull, edge::add_consistency_headers(request, route.consistency, result)) {
+                (Some(Operation::ReadManifest(name, reference)), Ok(response)) => {
+                    repeated_read::keep(request, &name, reference, response).await
+                }
+                (_, result) => result,
+            }
         }
     };
     if result.is_err() {

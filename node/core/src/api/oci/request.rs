@@ -15,6 +15,7 @@ use proto::name::RepositoryName;
 
 use super::error::{Code, OciError, OciResult};
 use super::query::Query;
+use super::repeated_read::RepeatedReads;
 use crate::adapters::request_forwarder::RequestForwarder;
 use crate::api::observe::Refusal;
 use crate::auth::authorizer::{AccessResult, Authorizer};
@@ -35,6 +36,7 @@ pub struct OciState {
     /// Host names under which clients reach the registry.
     pub hosts: Hosts,
     pub metrics: RequestMetrics,
+    pub repeated_reads: RepeatedReads,
     /// Forwards requests to nodes that have the upload or blob. `None` for requests that another node forwarded.
     pub forwarder: Option<RequestForwarder>,
 }

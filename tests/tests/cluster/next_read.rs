@@ -1,0 +1,120 @@
+//! A node reuses its responses to repeated reads of a manifest. Every change must still show at the very next read.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+
+use serde_json::json;
+use tests::cluster::{CLUSTER_TIMEOUT, Cluster};
+use tests::http::Client;
+use tests::principal::{DEFAULT_ACCOUNT, command_output, create_user, put_policy};
+use tests::raw::HttpResponse;
+use tests::wait::{wait_for, wait_until};
+use tests::{Server, ServerOptions, clock};
+
+const REPOSITORY: &str = "team/app";
+const MANIFEST: &str = "/v2/team/app/manifests/v1";
+const REUSED: &str = "shoal_manifest_reads_reused_total";
+
+fn shoal(node: &Server, line: &str) {
+    command_output(node, DEFAULT_ACCOUNT, &line.split(' ').collect::<Vec<_>>());
+}
+
+/// Pushes the image, and returns a client with the token of a user who may pull it.
+fn puller(node: &Server) -> Client {
+    node.root().push_image(REPOSITORY, "v1");
+    let user = create_user(node, DEFAULT_ACCOUNT, "alice");
+    shoal(node, "grant alice pull team/*");
+    Client::bearer(node.host(), &user.token(&["repository:team/app:pull"]))
+}
+
+fn read_until_reused(node: &Server, client: &Client) -> HttpResponse {
+    let before = node.metric(REUSED);
+    wait_for("a reused response", CLUSTER_TIMEOUT, || {
+        let response = client.get(MANIFEST).send();
+        if node.metric(REUSED) > before { Ok(response) } else { Err(response.text()) }
+    })
+}
+
+/// Returns the first read after `change`, while others go on. `node` is paused, so that it is behind at that read.
+fn read_after(node: &Server, client: &Client, change: impl FnOnce() + Send) -> HttpResponse {
+    read_until_reused(node, client);
+    let is_over = AtomicBool::new(false);
+    thread::scope(|scope| {
+        for _ in 0..4 {
+            scope.spawn(|| {
+                while !is_over.load(Ordering::Relaxed) {
+                    client.get(MANIFEST).send();
+                }
+            });
+        }
+        node.pause();
+        let changed = scope.spawn(change).join();
+        let read = scope.spawn(|| client.get(MANIFEST).send_until_available());
+        node.resume();
+        let read = read.join();
+        is_over.store(true, Ordering::Relaxed);
+        changed.and(read).expect("no panic")
+    })
+}
+
+#[test]
+fn a_moved_tag_a_revoked_permission_and_a_new_gate_apply_to_the_next_read_at_a_follower() {
+    let mut cluster = Cluster::start_with(3, |_, options| options.anonymous_pull = false);
+    let place = cluster.leader();
+    let (leader, follower) = (&cluster.nodes[place], &cluster.nodes[(place + 1) % 3]);
+    let (client, next) =
+        (puller(leader).with_host(follower.host()), leader.root().push_image(REPOSITORY, "v2"));
+    let moved =
+        read_after(follower, &client, || _ = leader.root().put_image(REPOSITORY, "v1", &next.manifest));
+    assert_eq!(moved.body, next.manifest);
+    for _ in 0..3 {
+        read_after(follower, &client, || shoal(leader, "revoke alice pull team/*"))
+            .assert_error(403, "DENIED");
+        shoal(leader, "grant alice pull team/*");
+    }
+    let gated = read_after(follower, &client, || shoal(leader, "gate set team/* --severity low"));
+    assert!(gated.assert_error(403, "DENIED").text().contains("gate"), "{}", gated.text());
+}
+
+#[test]
+fn a_response_is_not_reused_for_other_requests_under_a_condition_or_beyond_the_quota() {
+    let node = Server::start(ServerOptions { anonymous_pull: false, ..ServerOptions::default() });
+    let client = puller(&node);
+    let (first, reused) = (client.get(MANIFEST).send(), read_until_reused(&node, &client));
+    assert_eq!((&first.body, first.headers.len()), (&reused.body, reused.headers.len()));
+    node.anonymous().get(MANIFEST).send().assert_status(401);
+    client.head(MANIFEST).send().assert_bodyless(200);
+    client.get(MANIFEST).header("If-None-Match", "*").send().assert_status(304);
+
+    let condition = json!({"IpAddress": {"aws:SourceIp": "127.0.0.2/32"}});
+    let deny = json!({"Effect": "Deny", "Action": "ecr:*", "Resource": "*", "Condition": condition});
+    let policy = json!({"Version": "2012-10-17", "Statement": [deny]});
+    put_policy(&node, DEFAULT_ACCOUNT, "user/alice", "office", &policy.to_string());
+    (0..3).for_each(|_| _ = client.get(MANIFEST).send().assert_status(200));
+    client.from_address([127, 0, 0, 2]).get(MANIFEST).send().assert_status(403);
+
+    let root = Client::bearer(node.host(), &node.root().token(&["repository:team/app:pull"]));
+    shoal(&node, "quota set requests-per-second 3");
+    wait_until("the quota is used up", CLUSTER_TIMEOUT, || root.get(MANIFEST).send().status == 429);
+}
+
+#[test]
+fn a_token_expires_although_nothing_is_written() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let file = directory.path().join("clock");
+    clock::set(&file, "+0");
+    let mut cluster = Cluster::start_with(2, |_, options| clock::use_cached_clock_file(options, &file));
+    cluster.wait_for_voters(2);
+    let client = puller(&cluster.nodes[0]);
+    let target = format!(
+        "/v2/{REPOSITORY}/manifests/{}",
+        tests::content::sha256(&client.get(MANIFEST).send_until_available().body)
+    );
+    cluster.nodes[1].kill();
+    wait_until("a reused response", CLUSTER_TIMEOUT, || {
+        client.get(&target).send().assert_status(200);
+        cluster.nodes[0].metric(REUSED) > 0
+    });
+    clock::set(&file, "+3600");
+    wait_until("the token has expired", CLUSTER_TIMEOUT, || client.get(&target).send().status == 401);
+}
