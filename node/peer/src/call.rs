@@ -74,7 +74,7 @@ impl Peers {
         let idle =
             swarm.table.newest(&to.key()).and_then(|(connection, _)| limits.idle_streams.take(connection));
         let is_reused = idle.is_some();
-        let (stream, mut origin) = match idle {
+        let (stream, origin) = match idle {
             Some(idle) => idle,
             None => swarm.open(to, protocol, deadline).await?,
         };
@@ -82,8 +82,8 @@ impl Peers {
         // Pings would cost an edge more bytes than its calls.
         let may_ping = !self.0.shared.is_edge_link(to.key());
         // Without new streams, both nodes would count the connection as unused, and close it when this stream ends.
-        if may_ping && origin.pinged.unwrap_or(origin.opened).elapsed() >= reuse_timeout && self.ping(to) {
-            origin.pinged = Some(Instant::now());
+        if may_ping && origin.opened.elapsed() >= reuse_timeout {
+            peer_limits.ping_pace.ping_if_due(reuse_timeout, || self.ping(to));
         }
         let mut stream = ByteStream::new(stream, protocol, self.0.shared.metrics.clone(), None, slots)
             .with_peer_limits(peer_limits.clone(), class);
@@ -91,7 +91,7 @@ impl Peers {
             timeout_at(deadline, send_and_receive(&mut stream, is_reused, protocol, limits, message));
         let response = match protocol {
             Protocol::Raft | Protocol::Metadata if may_ping && class == ConnectionClass::Control => {
-                loss_probe::ping_while_waiting(exchange, &peer_limits.ping_pace, || _ = self.ping(to)).await
+                loss_probe::ping_while_waiting(exchange, &peer_limits.ping_pace, || self.ping(to)).await
             }
             // Other requests may take long because the peer is still working on them.
             _ => exchange.await,

@@ -24,13 +24,11 @@ const MAX_STREAMS: usize = 4;
 /// [`crate::Limits::streams`], which all peers share.
 pub(crate) const MAX_OFFERS: usize = 2 * MAX_STREAMS;
 
-/// Connection of a stream, and the times at which the stream has kept it from counting as unused.
+/// Connection of a stream, and the time at which it was opened.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct StreamOrigin {
     pub(crate) connection: ConnectionId,
     pub(crate) opened: Instant,
-    /// When this stream last caused a ping.
-    pub(crate) pinged: Option<Instant>,
 }
 
 struct IdleStream<S> {
@@ -127,7 +125,7 @@ mod tests {
 
     fn put_without_offer(streams: &IdleStreams<Compat<DuplexStream>>) -> DuplexStream {
         let (ours, theirs) = duplex(16);
-        let origin = StreamOrigin { connection: connection(1), opened: Instant::now(), pinged: None };
+        let origin = StreamOrigin { connection: connection(1), opened: Instant::now() };
         streams.put(ours.compat(), origin, TIMEOUT);
         theirs
     }

@@ -27,14 +27,12 @@ const MAX_PINGS_PER_CALL: usize = 40;
 pub(crate) struct PingPace(Mutex<Option<Instant>>);
 
 impl PingPace {
-    /// Whether a ping is due. If so, records it, so that only this caller sends one.
-    fn is_due(&self, now: Instant) -> bool {
+    /// Calls `ping` if none was sent within `interval`. It returns whether it has sent one.
+    pub(crate) fn ping_if_due(&self, interval: Duration, ping: impl FnOnce() -> bool) {
         let mut last = self.0.lock();
-        let is_due = last.is_none_or(|last| now.saturating_duration_since(last) >= PING_INTERVAL);
-        if is_due {
-            *last = Some(now);
+        if last.is_none_or(|last| last.elapsed() >= interval) && ping() {
+            *last = Some(Instant::now());
         }
-        is_due
     }
 }
 
@@ -42,16 +40,14 @@ impl PingPace {
 pub(crate) async fn ping_while_waiting<T>(
     call: impl Future<Output = T>,
     pace: &PingPace,
-    ping: impl Fn(),
+    ping: impl Fn() -> bool,
 ) -> T {
     let mut call = pin!(call);
     for _ in 0..MAX_PINGS_PER_CALL {
         if let Ok(response) = timeout(PING_INTERVAL, call.as_mut()).await {
             return response;
         }
-        if pace.is_due(Instant::now()) {
-            ping();
-        }
+        pace.ping_if_due(PING_INTERVAL, &ping);
     }
     call.await
 }
@@ -65,7 +61,10 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn calls_to_one_peer_share_its_nudges_and_each_has_a_bound() {
         let (pace, nudges) = (PingPace::default(), Cell::new(0));
-        let nudge = || nudges.set(nudges.get() + 1);
+        let nudge = || {
+            nudges.set(nudges.get() + 1);
+            true
+        };
         ping_while_waiting(async {}, &pace, nudge).await;
         assert_eq!(nudges.get(), 0, "a call with a quick response needs no ping");
         let longer = tokio::time::sleep(PING_INTERVAL * (MAX_PINGS_PER_CALL as u32 + 10));

@@ -1,4 +1,5 @@
-//! Probes a member over UDP and TCP, each with an empty message and with one that fills packets.
+//! Probes a member over UDP and TCP, each with an empty message and with one that fills packets. While
+//! everything works, only a transport that nothing else has used is probed, with one message.
 
 use std::time::Duration;
 
@@ -17,8 +18,9 @@ use crate::{multiaddress, transport};
 
 /// Size of the large message in bytes. It fills a jumbo frame.
 const LARGE_SIZE: usize = 9 * 1024;
-/// Size of that message on a link to an edge with at least this round trip, which has no jumbo frames and may be slow.
-const FAR_LARGE_SIZE: usize = 1600;
+/// Size of a message that fills an ordinary frame, in bytes.
+const FRAME_SIZE: usize = 1600;
+/// A link to an edge with at least this round trip has no jumbo frames, and may be slow.
 const FAR_ROUND_TRIP: Duration = Duration::from_millis(20);
 /// Time limit for each message, including a handshake.
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -46,9 +48,12 @@ impl Peers {
             let outcome = shared.closing.run_until_cancelled(peers.probe(&to, &limits, was_loaded)).await;
             let (result, is_loaded) = outcome.flatten().unzip();
             let is_edge_link = shared.is_edge_link(to.key());
-            limits.probes.send_modify(|history| match is_edge_link {
-                true => history.finish_on_edge_link(result, is_loaded == Some(true), Instant::now()),
-                false => history.finish(result),
+            limits.probes.send_modify(|history| {
+                history.bytes_moved = limits.bytes.each_ref().map(|bytes| bytes.get());
+                match is_edge_link {
+                    true => history.finish_on_edge_link(result, is_loaded == Some(true), Instant::now()),
+                    false => history.finish(result),
+                }
             });
         });
     }
@@ -125,13 +130,20 @@ impl Peers {
         is_loaded: bool,
     ) -> Result<TransportState, CallError> {
         let limits = self.peer_limits(to, Protocol::Probe)?;
-        for (size, fault) in [(0, TransportState::Silent), (LARGE_SIZE, TransportState::DropsLargePackets)] {
+        let messages = {
+            let history = limits.probes.borrow();
+            messages(
+                history.is_routine(),
+                limits.bytes[class as usize].get() - history.bytes_moved[class as usize],
+            )
+        };
+        for &(size, fault) in messages {
             let shared = &self.0.shared;
             if is_loaded && (size > 0 || class == ConnectionClass::Bulk) {
                 break;
             }
             let is_far = shared.is_edge_link(to.key()) && *limits.link.round_trip.lock() >= FAR_ROUND_TRIP;
-            let size = if is_far { size.min(FAR_LARGE_SIZE) } else { size };
+            let size = if is_far { size.min(FRAME_SIZE) } else { size };
             let transfer_time =
                 if size > 0 && shared.is_edge_link(to.key()) { EDGE_TRANSFER_TIME } else { Duration::ZERO };
             let (message, deadline) =
@@ -143,6 +155,17 @@ impl Peers {
             }
         }
         Ok(TransportState::Works)
+    }
+}
+
+/// Returns the size of each message for one transport, and what its loss means. `moved`: its bytes since the last probe.
+fn messages(is_routine: bool, moved: u64) -> &'static [(usize, TransportState)] {
+    match is_routine {
+        // That includes a probe by the peer. A failed request would have ended the routine.
+        true if moved >= 2 * FRAME_SIZE as u64 => &[],
+        // After a loss, full probes find out which fault it is.
+        true => &[(FRAME_SIZE, TransportState::Silent)],
+        false => &[(0, TransportState::Silent), (LARGE_SIZE, TransportState::DropsLargePackets)],
     }
 }
 
@@ -177,6 +200,15 @@ mod tests {
     use TransportState::{Silent, Works};
 
     use super::*;
+
+    #[test]
+    fn a_transport_in_use_is_probed_only_in_doubt() {
+        let sizes =
+            |is_routine, moved| messages(is_routine, moved).iter().map(|(size, _)| *size).collect::<Vec<_>>();
+        assert!(sizes(true, 10_000).is_empty());
+        assert_eq!(sizes(true, 100), [FRAME_SIZE]);
+        assert_eq!(sizes(false, 10_000), [0, LARGE_SIZE]);
+    }
 
     #[test]
     fn under_load_silent_tcp_counts_only_if_the_blobs_use_udp() {

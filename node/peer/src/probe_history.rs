@@ -13,6 +13,8 @@ const FAILURES_TO_REPORT: u32 = 3;
 const RECOVERY_TIME: Duration = Duration::from_secs(30);
 /// Largest factor by which [`ProbeIntervals::degraded`] grows.
 const MAX_SLOWDOWN: u32 = 30;
+/// Time after which a peer without faults gets a full probe again, which also tries jumbo frames.
+const FULL_PROBE_INTERVAL: Duration = Duration::from_secs(600);
 
 /// Times between the starts of two probes of a peer.
 #[derive(Clone, Copy, Debug)]
@@ -45,6 +47,9 @@ pub(crate) struct ProbeHistory {
     is_suspected: bool,
     /// The last probe began while blobs filled the link, so it skipped TCP and large messages.
     was_loaded: bool,
+    full_probe_started: Option<Instant>,
+    /// Bytes that each kind of connection had moved at the end of the last probe.
+    pub(crate) bytes_moved: [u64; 2],
 }
 
 impl ProbeHistory {
@@ -74,10 +79,21 @@ impl ProbeHistory {
         let has_passed = |interval| self.started.is_none_or(|started| now - started >= interval);
         let is_due = !self.is_running && interval.is_some_and(has_passed);
         if is_due {
+            let is_healthy = !is_in_doubt && self.latest == Some(Reachability::default());
+            if !is_healthy
+                || self.full_probe_started.is_none_or(|started| now - started >= FULL_PROBE_INTERVAL)
+            {
+                self.full_probe_started = Some(now);
+            }
             (self.started, self.is_running, self.is_suspected) = (Some(now), true, false);
             self.was_loaded = is_loaded;
         }
         is_due
+    }
+
+    /// Whether the running probe only has to confirm that everything still works.
+    pub(crate) fn is_routine(&self) -> bool {
+        self.full_probe_started != self.started
     }
 
     /// Records a result. `None`: the peer refused the probe, which says nothing about the network.
@@ -174,6 +190,27 @@ mod tests {
         }
         assert!(!history.start_if_due(intervals, false, now + 9 * second));
         assert!(history.start_if_due(intervals, false, now + 99 * second));
+    }
+
+    #[test]
+    fn a_full_probe_is_sent_first_in_doubt_after_a_fault_and_now_and_then() {
+        let (mut history, start, second) = (ProbeHistory::default(), Instant::now(), Duration::from_secs(1));
+        let intervals = ProbeIntervals { in_doubt: second, degraded: second, healthy: Some(second) };
+        let works = Reachability::default();
+        for (time, is_suspected, is_routine, result) in [
+            (0, false, false, works),
+            (1, false, true, works),
+            (2, true, false, works),
+            (3, false, true, NO_TCP),
+            (4, false, false, works),
+            (603, false, true, works),
+            (604, false, false, works),
+        ] {
+            history.is_suspected = is_suspected;
+            assert!(history.start_if_due(intervals, false, start + time * second));
+            assert_eq!(history.is_routine(), is_routine, "at {time} s");
+            history.finish(Some(result));
+        }
     }
 
     #[test]

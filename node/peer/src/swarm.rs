@@ -129,7 +129,7 @@ impl SwarmHandle {
                 // The connection broke before anything was sent, so another one can be tried.
                 Ok(Err(CallError::Unreachable)) | Err(_) => {}
                 Ok(stream) => {
-                    return Ok((stream?, StreamOrigin { connection, opened: Instant::now(), pinged: None }));
+                    return Ok((stream?, StreamOrigin { connection, opened: Instant::now() }));
                 }
             }
         }

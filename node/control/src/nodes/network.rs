@@ -44,13 +44,13 @@ impl PeriodicTask for NetworkProbe {
         let Self { registry, holders, known } = self;
         let in_doubt = registry.metadata.poll_interval(MIN_PROBE_INTERVAL);
         for (node, address) in other_full_nodes(registry) {
-            // A probe moves 36 KiB. Between regions, bytes cost money or count against a budget, and edges are many.
+            // Between regions, bytes cost money or count against a budget, and edges are many.
             let (degraded, healthy) = if registry.edge.is_some() {
                 (30 * in_doubt, None)
             } else if holders.locality(node) == PeerLocality::OtherRegion {
                 (5 * in_doubt, Some(150 * in_doubt))
             } else {
-                (in_doubt, Some(5 * in_doubt))
+                (in_doubt, Some(10 * in_doubt))
             };
             holders.peers.probe_if_due(&address, ProbeIntervals { in_doubt, degraded, healthy });
         }
