@@ -7,8 +7,8 @@ use std::path::PathBuf;
 use anyhow::Context;
 use benches::cluster::table::table;
 use benches::cluster::{
-    Bench, Scale, SwarmSize, collection, deltas, edges, failover, far, fleet, growth, idle_edge, lists,
-    machines, operations, report_progress, slow_links, swarm, swarms, transfer, writes,
+    Bench, Scale, SwarmSize, at_rest, collection, deltas, edges, failover, far, fleet, growth, idle_edge,
+    lists, machines, operations, report_progress, slow_links, small_images, swarm, swarms, transfer, writes,
 };
 use benches::size::parse_size;
 use clap::{Parser, ValueEnum};
@@ -48,6 +48,10 @@ struct Options {
 enum Section {
     /// Metadata writes on three nodes, compared with etcd
     Writes,
+    /// Small images pushed to three nodes, compared with distribution and zot
+    Images,
+    /// Bytes between three idle nodes (needs root)
+    Rest,
     /// Time without writes when the leader is killed or stopped, compared with etcd
     Failover,
     /// Push of a large blob to three nodes, compared with one node
@@ -133,6 +137,8 @@ async fn run(options: Options) -> anyhow::Result<()> {
         report_progress(&format!("{section:?} …"))?;
         let measured = match section {
             Section::Writes => writes::measure(&bench).await,
+            Section::Images => small_images::measure(&bench).await,
+            Section::Rest => at_rest::measure(&bench).await,
             Section::Failover => failover::measure(&bench).await,
             Section::Push => transfer::measure_push(&bench).await,
             Section::Fetch => transfer::measure_fetch(&bench).await,

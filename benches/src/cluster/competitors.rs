@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use http_body_util::BodyExt;
+use tests::cluster::free_port;
 use tokio::io::AsyncWriteExt;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -29,7 +30,6 @@ const SIZE_DIVISOR: u64 = 50;
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// distribution, as Debian packages it.
 pub(super) const REGISTRY: &str = "docker-registry";
-const REGISTRY_PORT: u16 = 5555;
 /// Program in `benches/kraken`.
 const KRAKEN: &str = "kraken-peer";
 const KRAKEN_PORT: u16 = 5552;
@@ -128,14 +128,14 @@ async fn start_distribution(
     settings: &str,
 ) -> anyhow::Result<(Process, Client)> {
     std::fs::create_dir_all(dir)?;
-    let config = dir.join("config.yml");
+    let (config, port) = (dir.join("config.yml"), free_port());
     let storage = format!("storage: {{filesystem: {{rootdirectory: {}}}}}", dir.display());
-    let http = format!("http: {{addr: \"{}:{REGISTRY_PORT}\"}}", place.address);
+    let http = format!("http: {{addr: \"{}:{port}\"}}", place.address);
     std::fs::write(&config, format!("version: 0.1\nlog: {{level: error}}\n{storage}\n{http}\n{settings}"))?;
     let (program, mut arguments) = place.command_prefix(REGISTRY);
     arguments.extend(["serve".to_owned(), config.display().to_string()]);
     let server = Process::start(&program, arguments, dir.join("log"))?;
-    let client = Client { place: place.clone(), url: format!("http://{}:{REGISTRY_PORT}", place.address) };
+    let client = Client { place: place.clone(), url: format!("http://{}:{port}", place.address) };
     wait_for_reply(&client, "/").await?;
     Ok((server, client))
 }
@@ -191,7 +191,7 @@ async fn write(blob: &Blob, path: &Path) -> anyhow::Result<()> {
 }
 
 /// Waits until the server replies to `path`.
-async fn wait_for_reply(client: &Client, path: &str) -> anyhow::Result<()> {
+pub(super) async fn wait_for_reply(client: &Client, path: &str) -> anyhow::Result<()> {
     let url = format!("{}{path}", client.url);
     wait_for(&url, START_TIMEOUT, async || {
         let mut curl = curl(&client.place, &["-sf", "-m", "2", "-o", "/dev/null", &url]);

@@ -178,14 +178,14 @@ async fn shoal(bench: &Bench) -> anyhow::Result<Outages> {
 async fn etcd(bench: &Bench) -> anyhow::Result<Outages> {
     let mut etcds = EtcdCluster::start(&bench.disk.join("failover-etcd")).await?;
     let mut seen = Outages::default();
-    for turn in 0..bench.scale.stops * 2 {
+    for turn in 0..bench.scale.kills + bench.scale.stops {
         sleep(Duration::from_millis(turn * 37 % 200)).await;
         let leader = etcds.leader().await?;
         let mut survivors = etcds.authorities.clone();
         survivors.remove(leader);
         let survivors: Vec<_> = survivors.into_iter().map(Survivor::Etcd).collect();
         let process = &mut etcds.processes[leader];
-        if turn < bench.scale.stops {
+        if turn < bench.scale.kills {
             process.kill();
             seen.kills.push(seconds_until_pushed(survivors).await);
         } else {
@@ -204,28 +204,27 @@ pub async fn measure(bench: &Bench) -> anyhow::Result<(Vec<Row>, Vec<String>)> {
     let ours = shoal(bench).await?;
     let theirs = if is_installed("etcd") { etcd(bench).await? } else { Outages::default() };
     let mut rows = Vec::new();
-    let mut add = |what: String, figure, ours: &[f64], theirs: &[f64], percent, target: Option<f64>| {
+    let mut add = |what: String, figure, ours: &[f64], theirs: &[f64], percent, target: Option<Target>| {
         let mut row = Row::new(what, figure, percentile(ours, percent));
         if !theirs.is_empty() {
             row = row.compared_with("etcd", percentile(theirs, percent));
         }
         rows.push(match target {
-            Some(most) => row.target(Target::Max(most)),
+            Some(target) => row.target(target),
             None => row,
         });
     };
     let what = format!("leader killed, {} times: until a push succeeds", ours.kills.len());
     add(what.clone(), "p50 s", &ours.kills, &theirs.kills, 50.0, None);
-    add(what.clone(), "p99 s", &ours.kills, &theirs.kills, 99.0, Some(2.0));
+    add(what.clone(), "p99 s", &ours.kills, &theirs.kills, 99.0, Some(Target::MaxRatio(0.6)));
     add(what, "max s", &ours.kills, &theirs.kills, 100.0, None);
     let what = format!("leader stopped, {} times: gap in writes", ours.stops.len());
     add(what.clone(), "p50 ms", &ours.stops, &theirs.stops, 50.0, None);
-    add(what, "max ms", &ours.stops, &theirs.stops, 100.0, Some(200.0));
+    add(what, "max ms", &ours.stops, &theirs.stops, 100.0, Some(Target::Max(200.0)));
     let note = format!(
-        "Failover: a push is two blobs and a manifest, etcd's a put; etcd killed and stopped {} times each, \
+        "Failover: a push is two blobs and a manifest, etcd's a put; etcd is killed and stopped as often, \
          with its default timeouts. Gap: the longest time in which none of {} writers at the survivors was \
          answered.",
-        theirs.kills.len(),
         2 * WRITERS
     );
     Ok((rows, vec![note]))

@@ -3,6 +3,7 @@
 //! Every process, directory and network namespace is removed when its value is dropped. Nodes are used only as clients
 //! and operators do. A missed target is shown in the table, but is not an error.
 
+pub mod at_rest;
 pub mod clients;
 pub mod collection;
 mod competitors;
@@ -23,6 +24,7 @@ pub mod process;
 pub mod shoal;
 pub mod simulated_links;
 pub mod slow_links;
+pub mod small_images;
 pub mod swarm;
 pub mod swarms;
 pub mod table;

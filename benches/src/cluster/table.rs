@@ -14,6 +14,8 @@ pub struct Row {
     pub shoal: f64,
     /// Name and figure of the compared program.
     pub compared: Option<(&'static str, f64)>,
+    /// Smallest and largest ratio of single rounds.
+    spread: Option<(f64, f64)>,
     pub target: Option<Target>,
 }
 
@@ -33,7 +35,21 @@ pub enum Target {
 impl Row {
     /// Creates a row without a comparison and a target.
     pub fn new(what: impl Into<String>, figure: &'static str, ours: f64) -> Self {
-        Self { what: what.into(), figure, shoal: ours, compared: None, target: None }
+        Self { what: what.into(), figure, shoal: ours, compared: None, spread: None, target: None }
+    }
+
+    /// Creates a row with the medians of rounds that were measured in turn. `theirs` is empty if `name` is missing.
+    pub fn of_rounds(
+        what: &str,
+        figure: &'static str,
+        ours: &[f64],
+        name: &'static str,
+        theirs: &[f64],
+    ) -> Self {
+        let row = Self::new(what, figure, median(ours));
+        let ratios: Vec<_> = ours.iter().zip(theirs).map(|(ours, theirs)| ours / theirs).collect();
+        let spread = (ratios.len() > 1).then(|| (percentile(&ratios, 0.0), percentile(&ratios, 100.0)));
+        Self { spread, compared: (!theirs.is_empty()).then(|| (name, median(theirs))), ..row }
     }
 
     /// Adds the figure of a compared program.
@@ -55,7 +71,10 @@ impl Row {
     pub fn line(&self) -> String {
         let peer =
             self.compared.map_or("–".into(), |(name, figure)| format!("{name} {}", format_figure(figure)));
-        let ratio = self.ratio().map_or("–".into(), format_figure);
+        let mut ratio = self.ratio().map_or("–".into(), format_figure);
+        if let Some((least, most)) = self.spread {
+            ratio = format!("{ratio} ({} to {})", format_figure(least), format_figure(most));
+        }
         let (target, met) = match self.target {
             None => ("–".into(), "–"),
             Some(Target::MinRatio(least)) => {
@@ -141,6 +160,8 @@ mod tests {
         assert_eq!(row.line(), "| writes | per s | 900 | etcd 1000 | 0.90 | ratio ≥ 1 | NO |");
         let row = Row::new("gap", "s", 1.5).target(Target::Max(2.0));
         assert_eq!(row.line(), "| gap | s | 1.50 | – | – | ≤ 2 | yes |");
+        let row = Row::of_rounds("gap", "s", &[1.0, 2.0, 6.0], "etcd", &[2.0, 2.0, 3.0]);
+        assert_eq!(row.line(), "| gap | s | 2.00 | etcd 2.00 | 1.00 (0.50 to 2.00) | – | – |");
     }
 
     #[test]

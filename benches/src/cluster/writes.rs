@@ -17,7 +17,7 @@ use super::etcd::EtcdCluster;
 use super::grpc::Etcd;
 use super::process::is_installed;
 use super::shoal::{Cluster, REPOSITORY};
-use super::table::{Row, Target, median, percentile};
+use super::table::{Row, Target, percentile};
 use crate::LoadError;
 use crate::client::{self, Connection};
 use crate::content::{BlobSource, MANIFEST_TYPE};
@@ -201,14 +201,13 @@ impl ComparedClusters {
         }
         let place = if at_leader { "at the leader" } else { "over three nodes" };
         let what = format!("writes, {clients} clients {place}");
-        let rate = |runs: &[RunResult]| median(&runs.iter().map(|run| run.per_second).collect::<Vec<_>>());
-        let p99 = |runs: &[RunResult]| median(&runs.iter().map(|run| run.p99_ms).collect::<Vec<_>>());
-        let mut rate_row = Row::new(&what, "per s", rate(&ours)).target(Target::MinRatio(1.0));
-        let mut p99_row = Row::new(&what, "p99 ms", p99(&ours));
-        if !theirs.is_empty() {
-            rate_row = rate_row.compared_with("etcd", rate(&theirs));
-            p99_row = p99_row.compared_with("etcd", p99(&theirs));
-        }
-        Ok(vec![rate_row, p99_row])
+        let row = |figure, of: fn(&RunResult) -> f64| {
+            let [ours, theirs] = [&ours, &theirs].map(|runs| runs.iter().map(of).collect::<Vec<_>>());
+            Row::of_rounds(&what, figure, &ours, "etcd", &theirs)
+        };
+        Ok(vec![
+            row("per s", |run| run.per_second).target(Target::MinRatio(1.0)),
+            row("p99 ms", |run| run.p99_ms).target(Target::MaxRatio(1.0)),
+        ])
     }
 }
