@@ -12,8 +12,8 @@ use tokio::time::Instant;
 use super::log_clock::LogClock;
 use super::message::{self, ReplyKind, RequestKind};
 use super::repeats::AcceptedRequests;
-use crate::raft::Raft;
 use crate::raft::transport::{Member, Service, TransportError, TransportHandle};
+use crate::raft::{LEADER_LEASE, Raft};
 use crate::storage::StateStore;
 
 /// A leader that has not heard from a quorum for this long is treated as unknown, and is not ready.
@@ -132,12 +132,13 @@ impl RaftContext {
         kind: RequestKind,
         timeout: Duration,
     ) -> Result<ReplyKind, LeaderCallError> {
-        /// Time for which a former leader may still tell the outcome of commands. A read is simply repeated.
+        /// Time for which a former leader may still tell the outcome of commands. A read is simply repeated,
+        /// and a leader that was silent for its whole lease is gone.
         const LATE_REPLY_TIMEOUT: Duration = Duration::from_millis(200);
-        let has_commands = matches!(kind, RequestKind::Propose(_));
+        let (start, has_commands) = (Instant::now(), matches!(kind, RequestKind::Propose(_)));
         let replaced = async {
             self.wait_for_successor(leader).await;
-            if has_commands {
+            if has_commands && start.elapsed() < LEADER_LEASE {
                 tokio::time::sleep(LATE_REPLY_TIMEOUT).await;
             }
         };

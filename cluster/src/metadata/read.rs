@@ -30,7 +30,7 @@ const MAX_WAITING_READERS: usize = 4096;
 /// Longest wait of a reader, and longest time for a round. Without a quorum, readers get an error within 2 s.
 const READ_TIMEOUT: Duration = Duration::from_millis(1800);
 /// Longest wait for a read index from the leader, before it is requested again or from a new leader.
-const READ_INDEX_TIMEOUT: Duration = Duration::from_millis(700);
+const READ_INDEX_TIMEOUT: Duration = Duration::from_millis(900);
 
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum ReadError {

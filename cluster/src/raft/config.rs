@@ -41,8 +41,9 @@ pub(crate) fn openraft_config(entries_per_snapshot: u64, entries_kept: u64) -> A
         enable_pre_vote: Some(true),
         // A former leader would do so after its restart, since this election has no pre-vote.
         enable_leader_restore: Some(false),
-        // A leader that is heard, but hears no quorum, pauses for long enough that the others elect a new one.
-        quorum_loss_probe_interval: Some(millis(2 * LEADER_LEASE)),
+        // A leader that is heard, but hears no quorum, pauses for long enough that the others elect a new one: two
+        // leases, after a heartbeat that waited for the timeout of the one before.
+        quorum_loss_probe_interval: Some(millis(2 * LEADER_LEASE + REQUEST_TIMEOUT + HEARTBEAT_INTERVAL)),
         snapshot_policy: SnapshotPolicy::LogsSinceLast(entries_per_snapshot),
         max_in_snapshot_log_to_keep: entries_kept,
         // A log that keeps few entries is purged in smaller steps.

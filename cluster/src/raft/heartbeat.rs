@@ -7,7 +7,7 @@ use openraft::raft::{AppendEntriesRequest, AppendResult};
 use tokio::time::Instant;
 
 use super::call::{CallError, append};
-use super::config::{LEARNER_HEARTBEAT_INTERVAL, REQUEST_TIMEOUT};
+use super::config::{LEADER_LEASE, LEARNER_HEARTBEAT_INTERVAL, REQUEST_TIMEOUT};
 use super::transport::{Member, TransportError, TransportHandle};
 use crate::storage::{LogId, TypeConfig, Vote};
 
@@ -16,6 +16,8 @@ pub(super) struct HeartbeatSender {
     last_success: Option<(HeartbeatContent, Instant)>,
     /// The last heartbeat made way for a read. The next one does not, or the farthest member would never be heard.
     has_made_way: bool,
+    /// The last round trip was so long that the lease could end if a reply is given up.
+    is_far: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,13 +48,14 @@ impl HeartbeatSender {
             return Err(TransportError::NoReply.into());
         }
         let (start, mut reads) = (Instant::now(), transport.waiting_read.subscribe());
-        let may_make_way = !std::mem::take(&mut self.has_made_way);
+        let may_make_way = !std::mem::take(&mut self.has_made_way) && !self.is_far;
         let transport = transport.clone();
         let mut reply = Box::pin(async move { append(&transport, &to, &request, REQUEST_TIMEOUT).await });
         tokio::select! {
             biased;
             reply = &mut reply => {
                 self.last_success = matches!(reply, Ok(Ok(_))).then(|| (content, Instant::now()));
+                self.is_far = start.elapsed() > LEADER_LEASE / 4;
                 return reply;
             }
             _ = reads.wait_for(|read| *read > Some(start)), if may_make_way => self.has_made_way = true,

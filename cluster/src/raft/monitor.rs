@@ -86,7 +86,9 @@ pub(crate) async fn monitor(node: u64, raft: Raft, transport: TransportHandle, l
         *transport.leader_contact.lock() =
             LeaderContact { heard_at: state.voted_at.filter(|_| !is_leader), fault };
 
-        if state.has_leader(node) {
+        // After a restart, the stored leader gets a lease although nothing was heard from it.
+        let is_heard = raft.server_metrics().borrow_watched().last_leader_contact.is_some();
+        if is_leader || (is_heard && state.has_leader(node)) {
             leader_log.record_leader(leader.node_id, leader.term);
         } else if state.voters.contains(&node) && !state.is_recent(node) && !is_stuck {
             leader_log.record_silence();

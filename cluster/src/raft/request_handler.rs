@@ -35,7 +35,8 @@ const INVALID_REQUEST: &str = "the request is invalid";
 const WRONG_SENDER: &str = "the request names another node as its sender";
 const SENDER_IS_EDGE: &str = "an edge neither leads nor votes";
 const UNSUPPORTED_ENTRY: &str = "the release of this node does not support an entry";
-const LOW_DISK: &str = "the disk of this node is nearly full";
+/// Leaders compare this text, also from older releases.
+pub(super) const LOW_DISK: &str = "the disk of this node is nearly full";
 const STUCK_DISK: &str = "the disk of this node is full or does not respond";
 const RAFT_STOPPED: &str = "this node is stopping or its storage failed";
 

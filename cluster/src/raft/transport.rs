@@ -16,9 +16,10 @@ use proto::identity::NodeId;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use super::config::LEARNER_LEASE;
 use super::edge_contact::EdgeContact;
 use super::followers::Followers;
-use super::leader_contact::LeaderContact;
+use super::leader_contact::{LeaderContact, LeaderFault};
 use super::peer_clocks::PeerClocks;
 use super::rollback::RollbackGuard;
 
@@ -144,6 +145,27 @@ impl TransportHandle {
 
     pub(crate) fn extra_time(&self, to: NodeId) -> Duration {
         self.transport.extra_time(to)
+    }
+
+    /// Whether another node led or was elected in the last seconds.
+    pub(crate) fn was_led_lately(&self) -> bool {
+        /// Five times as long as most elections take.
+        const RECENT: Duration = Duration::from_secs(5);
+        self.last_leader_contact().is_some_and(|time| time.elapsed() <= RECENT)
+    }
+
+    /// Whether the node that Raft names as the leader has been silent for longer than the longest lease. A node that led
+    /// until a moment ago has recorded no contact yet.
+    pub(crate) fn is_leader_silent(&self) -> bool {
+        self.last_leader_contact().is_some_and(|time| time.elapsed() > LEARNER_LEASE)
+    }
+
+    pub(super) fn leader_fault(&self) -> Option<LeaderFault> {
+        self.leader_contact.lock().fault
+    }
+
+    fn last_leader_contact(&self) -> Option<Instant> {
+        self.leader_contact.lock().heard_at.max(self.edge_contact.followed_at())
     }
 
     /// Like [`Transport::call`], but enforces the timeout for every implementation.

@@ -334,3 +334,16 @@ async fn a_leader_that_is_heard_but_hears_nobody_makes_room_for_another_one() {
     assert_eq!((cluster.leader_id(), cluster.leader().status().term), (Some(leader), term));
     assert!(has_repository(&cluster.nodes[&deaf], "team/meanwhile").await);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_stays_and_confirms_reads_with_a_round_trip_of_250_ms() {
+    let cluster = Cluster::with_voters(3).await;
+    let term = cluster.leader().status().term;
+    cluster.net.delay(Duration::from_millis(125));
+    write(&cluster.leader(), "team/app").await;
+    for round in 0..60 {
+        tokio::time::sleep(Duration::from_millis(7 * round)).await;
+        assert!(has_repository(&cluster.nodes[&(round % 3 + 1)], "team/app").await);
+    }
+    assert_eq!(cluster.leader().status().term, term);
+}
