@@ -36,7 +36,7 @@ fn read_until_reused(node: &Server, client: &Client) -> HttpResponse {
 }
 
 /// Returns the first read after `change`, while others go on. `node` is paused, so that it is behind at that read.
-fn read_after(node: &Server, client: &Client, change: impl FnOnce() + Send) -> HttpResponse {
+fn read_after(node: &mut Server, client: &Client, change: impl FnOnce() + Send) -> HttpResponse {
     read_until_reused(node, client);
     let is_over = AtomicBool::new(false);
     thread::scope(|scope| {
@@ -61,7 +61,7 @@ fn read_after(node: &Server, client: &Client, change: impl FnOnce() + Send) -> H
 fn a_moved_tag_a_revoked_permission_and_a_new_gate_apply_to_the_next_read_at_a_follower() {
     let mut cluster = Cluster::start_with(3, |_, options| options.anonymous_pull = false);
     let place = cluster.leader();
-    let (leader, follower) = (&cluster.nodes[place], &cluster.nodes[(place + 1) % 3]);
+    let [leader, follower] = cluster.nodes.get_disjoint_mut([place, (place + 1) % 3]).expect("two nodes");
     let (client, next) =
         (puller(leader).with_host(follower.host()), leader.root().push_image(REPOSITORY, "v2"));
     let moved =

@@ -20,6 +20,11 @@ pub(crate) struct EarlierRead {
 }
 
 impl EarlierRead {
+    /// At an edge, a read also depends on its contact with the cluster, and on its outbox.
+    pub(crate) fn is_repeatable_at(registry: &Registry) -> bool {
+        registry.edge.is_none()
+    }
+
     /// Counts and records one more pull. `false`: the result may be another now, and nothing was counted.
     pub(crate) async fn repeat(
         &self,

@@ -20,6 +20,20 @@ use crate::http::registry_host::RequestOrigin;
 
 /// Returns the identity of the caller if it may do `operation`.
 pub(super) async fn authorize(request: &OciRequest<'_>, operation: &Operation) -> OciResult<Identity> {
+    // Requests that another node forwarded were counted there.
+    decide(request, operation, request.state.forwarder.is_none()).await
+}
+
+/// Decides again if entries were applied during a read. A follower learns of some only when it asks the leader for the
+/// tag, and one of them may have taken the access away before the request began.
+pub(super) async fn authorize_again(request: &OciRequest<'_>, operation: &Operation) -> OciResult<()> {
+    if request.state.registry.metadata.applied_index() != request.applied_index {
+        Box::pin(decide(request, operation, true)).await?;
+    }
+    Ok(())
+}
+
+async fn decide(request: &OciRequest<'_>, operation: &Operation, is_counted: bool) -> OciResult<Identity> {
     let OciRequest { state: api, parts, connection, registry_id, .. } = request;
     let identity =
         match api.authenticator.authenticate(&parts.headers, (*connection).into(), registry_id).await {
@@ -44,23 +58,8 @@ pub(super) async fn authorize(request: &OciRequest<'_>, operation: &Operation) -
                 return Err(if is_expired { refusal.routine() } else { refusal });
             }
         };
-    // Requests that another node forwarded were counted there.
-    let is_counted = api.forwarder.is_none();
     check_access(request, operation, &identity, is_counted).inspect_err(|_| record_user(&identity.name()))?;
     Ok(identity)
-}
-
-/// Decides again if entries were applied during a read. A follower learns of some only when it asks the leader for the
-/// tag, and one of them may have taken the access away before the request began.
-pub(super) async fn authorize_again(request: &OciRequest<'_>, operation: &Operation) -> OciResult<()> {
-    let api = request.state;
-    if api.registry.metadata.applied_index() == request.applied_index {
-        return Ok(());
-    }
-    match api.authenticator.check_again(&request.identity).await {
-        Ok(()) => check_access(request, operation, &request.identity, true),
-        Err(_) => Box::pin(authorize(request, operation)).await.map(drop),
-    }
 }
 
 fn is_public(request: &OciRequest<'_>, operation: &Operation) -> OciResult<bool> {

@@ -48,9 +48,9 @@ use axum::routing::{any, get, post};
 use edge::EdgeRoute;
 use error::{Code, OciError, OciResult};
 use operation::Operation;
-pub use repeated_read::RepeatedReads;
 use request::OciRequest;
 pub use request::OciState;
+pub use response_cache::RepeatedReads;
 
 use super::observe::record_user;
 
@@ -132,7 +132,7 @@ async fn answer(request: &mut OciRequest<'_>, operation: Operation, body: Body) 
         None => {
             let pull = is_pull.then(|| operation.clone());
             let mut result = execute(request, operation, route.body).await;
-            if let Some(pull) = pull.as_ref().filter(|_| result.is_ok()) {
+            if let Some(pull) = &pull {
                 result = access::authorize_again(request, pull).await.and(result);
             }
             if let Err(error) = &result {

@@ -1,15 +1,14 @@
 //! Answers a repeated read of a manifest with the earlier response, as long as no log entry was applied.
 //!
-//! What can change without an entry is checked each time: the login's expiry, the leader, the gate and the request
+//! These can change without an entry, and are always checked: the login's expiry, the leader, the gate and the request
 //! quota. Nothing is kept for passwords, for policies with conditions, for caches, or at edges.
 
 use std::sync::Arc;
 
 use axum::body::{Body, HttpBody as _};
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, Method, StatusCode, header};
+use axum::http::{Method, StatusCode, header};
 use axum::response::Response;
-use bytes::Bytes;
 use cluster::ReadError;
 use cluster_core::access::{Action, Permission};
 use proto::import::IMPORT_HEADER;
@@ -17,7 +16,7 @@ use proto::name::{Reference, RepositoryName};
 
 use super::error::{OciError, OciResult};
 use super::request::{OciRequest, OciState};
-use super::response_cache::ResponseCache;
+use super::response_cache::KeptResponse;
 use super::{edge, manifest, metering};
 use crate::auth::{AuthMethod, Identity};
 use crate::http::registry_host::request_host;
@@ -29,15 +28,6 @@ const MAX_CONTENT_BYTES: usize = 64 << 10;
 /// Memory of a kept response without its content and the scopes of its token, in bytes.
 const RESPONSE_OVERHEAD: usize = 4 << 10;
 
-#[derive(Default)]
-pub struct RepeatedReads(ResponseCache<KeptResponse>);
-
-pub(super) struct KeptResponse {
-    read: EarlierRead,
-    headers: HeaderMap,
-    content: Bytes,
-}
-
 /// Returns all of the request that a response depends on. `None`: its response is not kept.
 fn key(api: &OciState, parts: &Parts) -> Option<Vec<u8>> {
     let Parts { method, uri, headers, .. } = parts;
@@ -46,7 +36,7 @@ fn key(api: &OciState, parts: &Parts) -> Option<Vec<u8>> {
     let is_plain = matches!(*method, Method::GET | Method::HEAD)
         && uri.path().contains("/manifests/")
         && uri.query().is_none()
-        && api.registry.edge.is_none()
+        && EarlierRead::is_repeatable_at(&api.registry)
         && api.forwarder.is_some()
         && login.is_none_or(|login| login.starts_with(b"Bearer "))
         && logins.next().is_none()

@@ -15,7 +15,7 @@ use proto::name::RepositoryName;
 
 use super::error::{Code, OciError, OciResult};
 use super::query::Query;
-use super::repeated_read::RepeatedReads;
+use super::response_cache::RepeatedReads;
 use crate::adapters::request_forwarder::RequestForwarder;
 use crate::api::observe::Refusal;
 use crate::auth::authorizer::{AccessResult, Authorizer};

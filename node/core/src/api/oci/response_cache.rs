@@ -1,14 +1,27 @@
-//! Keeps values that hold only for one applied log index, in bounded memory.
+//! Keeps responses that hold only for one applied log index, in bounded memory.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use axum::http::HeaderMap;
+use bytes::Bytes;
 use parking_lot::Mutex;
+
+use crate::images::EarlierRead;
 
 /// Memory for all entries, in bytes. A full cache is emptied.
 const MAX_BYTES: usize = 4 << 20;
 /// Memory of an entry without its key and value, in bytes.
 const ENTRY_OVERHEAD: usize = 96;
+
+#[derive(Default)]
+pub struct RepeatedReads(pub(super) ResponseCache<KeptResponse>);
+
+pub(super) struct KeptResponse {
+    pub(super) read: EarlierRead,
+    pub(super) headers: HeaderMap,
+    pub(super) content: Bytes,
+}
 
 pub(super) struct ResponseCache<V>(Mutex<Entries<V>>);
 
