@@ -2,6 +2,7 @@
 //! do this.
 
 use cluster_core::access::Action;
+use cluster_core::record::NodeKind;
 use cluster_core::state;
 use macros::boxed;
 use node_core::auth::actor::Actor;
@@ -37,7 +38,9 @@ impl Transfer {
         };
         let reader = control.metadata.read_local()?;
         let node = find_node(&reader, &text)?;
-        state::node::node(&reader, node)?.ok_or(NO_NODE)?;
+        if state::node::node(&reader, node)?.ok_or(NO_NODE)?.kind == NodeKind::Edge {
+            return Err(Error::conflict("an edge never leads: name a voter from `shoal node list`"));
+        }
         if !voters.contains(&node.get()) {
             return Err(Error::Conflict(format!(
                 "only a voter can lead: `shoal node pin {node}` makes the node a voter"
