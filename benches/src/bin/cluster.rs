@@ -5,7 +5,7 @@ use std::io::Write;
 use std::path::PathBuf;
 
 use anyhow::Context;
-use benches::cluster::table::table;
+use benches::cluster::table::{Row, table};
 use benches::cluster::{
     Bench, Scale, SwarmSize, at_rest, collection, deltas, edges, failover, far, fleet, growth, idle_edge,
     lists, machines, operations, report_progress, slow_links, small_images, swarm, swarms, transfer, writes,
@@ -135,30 +135,7 @@ async fn run(options: Options) -> anyhow::Result<()> {
             scale,
         };
         report_progress(&format!("{section:?} …"))?;
-        let measured = match section {
-            Section::Writes => writes::measure(&bench).await,
-            Section::Images => small_images::measure(&bench).await,
-            Section::Rest => at_rest::measure(&bench).await,
-            Section::Failover => failover::measure(&bench).await,
-            Section::Push => transfer::measure_push(&bench).await,
-            Section::Fetch => transfer::measure_fetch(&bench).await,
-            Section::Collection => collection::measure(&bench).await,
-            Section::Backup => operations::measure_backup(&bench).await,
-            Section::Replace => operations::measure_replace(&bench).await,
-            Section::Forming => operations::measure_forming(&bench).await,
-            Section::Machines => machines::measure(&bench).await,
-            Section::Growth => growth::measure(&bench).await,
-            Section::Lists => lists::measure(&bench).await,
-            Section::Edges => edges::measure(&bench).await,
-            Section::Swarm => swarm::measure_swarm(&bench).await,
-            Section::Swarms => swarms::measure(&bench).await,
-            Section::Regions => swarm::measure_regions(&bench).await,
-            Section::Far => far::measure(&bench).await,
-            Section::Links => slow_links::measure(&bench).await,
-            Section::Idle => idle_edge::measure(&bench).await,
-            Section::Fleet => fleet::measure(&bench),
-            Section::Deltas => deltas::measure(&bench).await,
-        };
+        let measured = measure(section, &bench).await;
         match measured {
             Ok((measured, said)) => {
                 for row in &measured {
@@ -176,4 +153,31 @@ async fn run(options: Options) -> anyhow::Result<()> {
     }
     std::io::stdout().write_all(table(&rows, &notes).as_bytes())?;
     Ok(())
+}
+
+async fn measure(section: Section, bench: &Bench) -> anyhow::Result<(Vec<Row>, Vec<String>)> {
+    match section {
+        Section::Writes => writes::measure(bench).await,
+        Section::Images => small_images::measure(bench).await,
+        Section::Rest => at_rest::measure(bench).await,
+        Section::Failover => failover::measure(bench).await,
+        Section::Push => transfer::measure_push(bench).await,
+        Section::Fetch => transfer::measure_fetch(bench).await,
+        Section::Collection => collection::measure(bench).await,
+        Section::Backup => operations::measure_backup(bench).await,
+        Section::Replace => operations::measure_replace(bench).await,
+        Section::Forming => operations::measure_forming(bench).await,
+        Section::Machines => machines::measure(bench).await,
+        Section::Growth => growth::measure(bench).await,
+        Section::Lists => lists::measure(bench).await,
+        Section::Edges => edges::measure(bench).await,
+        Section::Swarm => swarm::measure_swarm(bench).await,
+        Section::Swarms => swarms::measure(bench).await,
+        Section::Regions => swarm::measure_regions(bench).await,
+        Section::Far => far::measure(bench).await,
+        Section::Links => slow_links::measure(bench).await,
+        Section::Idle => idle_edge::measure(bench).await,
+        Section::Fleet => fleet::measure(bench),
+        Section::Deltas => deltas::measure(bench).await,
+    }
 }
