@@ -312,7 +312,7 @@ fn the_leadership_is_transferred_to_another_voter() {
     let edge = cluster.join_edge(&[]);
     assert_refused(&run_shoal(&edge, &["node", "transfer-leadership"]), "edge");
     let edge = node_id(&edge).expect("an id");
-    assert_refused(&cluster.run_shoal(&["node", "transfer-leadership", &edge]), "only a voter");
+    assert_refused(&cluster.run_shoal(&["node", "transfer-leadership", &edge]), "never leads");
 }
 
 #[test]
