@@ -7,7 +7,7 @@ use serde_json::json;
 use tests::cluster::{CLUSTER_TIMEOUT, Cluster};
 use tests::http::Client;
 use tests::principal::{DEFAULT_ACCOUNT, command_output, create_user, put_policy};
-use tests::raw::HttpResponse;
+use tests::raw::{Connection, HttpResponse};
 use tests::wait::{wait_for, wait_until};
 use tests::{Server, ServerOptions, clock};
 
@@ -74,6 +74,32 @@ fn a_moved_tag_a_revoked_permission_and_a_new_gate_apply_to_the_next_read_at_a_f
     }
     let gated = read_after(follower, &client, || shoal(leader, "gate set team/* --severity low"));
     assert!(gated.assert_error(403, "DENIED").text().contains("gate"), "{}", gated.text());
+}
+
+#[test]
+fn a_read_that_a_follower_denies_after_catching_up_is_not_a_pull() {
+    let mut cluster = Cluster::start_with(3, |_, options| options.anonymous_pull = false);
+    let place = cluster.leader();
+    let [leader, follower] = cluster.nodes.get_disjoint_mut([place, (place + 1) % 3]).expect("two nodes");
+    let client = puller(leader).with_host(follower.host());
+    // The read and the entry race once the follower resumes.
+    for _ in 0..3 {
+        follower.root().get(MANIFEST).send_until_available().assert_status(200);
+        let mut connection = Connection::open(follower.host()).expect("a connection");
+        follower.pause();
+        shoal(leader, "revoke alice pull team/*");
+        connection.send(&client.get(MANIFEST).bytes()).expect("the kernel takes the request");
+        follower.resume();
+        assert_ne!(connection.read_response("GET").expect("a response").status, 200);
+        shoal(leader, "grant alice pull team/*");
+    }
+    // The trail is written in order, so nothing of the earlier reads comes after this one.
+    follower.root().from_address([127, 0, 0, 2]).get(MANIFEST).send_until_available().assert_status(200);
+    let pulls = wait_for("the last pull in the trail", CLUSTER_TIMEOUT, || {
+        let pulls = follower.root().get("/api/v1/audit/pulls?image=team/app:v1").send().text();
+        if pulls.contains("127.0.0.2") { Ok(pulls) } else { Err(pulls) }
+    });
+    assert!(!pulls.contains("alice"), "{pulls}");
 }
 
 #[test]

@@ -5,6 +5,7 @@
 
 mod change;
 mod complete;
+mod pull;
 mod read;
 mod referrers;
 mod repeat;
@@ -21,7 +22,10 @@ use proto::upstream::Upstream;
 
 pub use self::change::{Deletion, delete, put};
 pub use self::complete::{CompleteImage, Completion, complete, complete_for_job};
-pub use self::read::{Purpose, Read, ReadImage, read, read_here};
+pub(crate) use self::pull::Pull;
+pub use self::pull::Purpose;
+pub(crate) use self::read::read;
+pub use self::read::{Read, ReadImage, read_here};
 pub use self::referrers::{ReferrerList, ReferrerQuery, referrers};
 pub(crate) use self::repeat::EarlierRead;
 use crate::auth::actor::{AccessError, Actor};

@@ -1,9 +1,8 @@
-//! Reads an image for a caller: authorizes, asks upstream, resolves the tag, applies the gate and records the pull.
+//! Reads an image for a caller: authorizes, asks upstream, resolves the tag and applies the gate.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_core::access::Action;
 use cluster_core::key::RepositoryId;
 use macros::boxed;
 use proto::digest::Digest;
@@ -11,7 +10,9 @@ use proto::ecr::OperationName;
 use proto::name::Reference;
 use proto::upstream::Upstream;
 
-use super::{Answer, Checked, Fetcher, Forward, ImageError, Intent, Route, fetcher, may_fetch};
+use super::{
+    Answer, Checked, Fetcher, Forward, ImageError, Intent, Pull, Purpose, Route, fetcher, may_fetch,
+};
 use crate::auth::actor::{AccessError, Actor};
 use crate::registry::gate::GateDecision;
 use crate::registry::upstream::{CachedContent, Freshness, ReadOptions, Resolved};
@@ -23,74 +24,6 @@ const MISSING_SIGNATURES_TTL: Duration = Duration::from_secs(30);
 /// Number of times that one read fetches an image which is evicted at once.
 const MAX_FETCHES: u32 = 3;
 
-/// Why an image is read. Replication and this cluster's exports read the state directly: they are exempt from all of
-/// this.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Purpose {
-    /// An OCI client reads the manifest.
-    Pull,
-    /// An OCI client asks for the digest only. If it has the image already, that is its whole pull.
-    Check,
-    /// ECR's `BatchGetImage`.
-    BatchGet,
-    Copy,
-    /// A copy that deletes its source.
-    Move,
-    /// A third-party scanner reads the image.
-    Scan,
-    /// [`Self::Pull`] by an export or a mirror of another cluster, which compares its images with those here.
-    ExportPull,
-    /// [`Self::Check`] by such an export.
-    ExportCheck,
-}
-
-impl Purpose {
-    /// The OCI API authorizes its requests itself, because its denials tell the client how to log in.
-    fn is_authorized(self) -> bool {
-        !matches!(self, Self::BatchGet | Self::Copy | Self::Move)
-    }
-
-    /// A move that is repeated after its end would fetch the image again.
-    fn asks_upstream(self) -> bool {
-        self != Self::Move
-    }
-
-    /// Whether retention counts the read as a use of the image.
-    fn is_use(self) -> bool {
-        !matches!(self, Self::Move | Self::Scan | Self::ExportPull | Self::ExportCheck)
-    }
-
-    /// Whether the audit trail counts the read as a pull. A mirror passes the image on.
-    pub(crate) fn is_audited(self) -> bool {
-        self.is_use() || self == Self::ExportPull
-    }
-
-    /// Whether the manifest is served although the gate refuses the image. Its layers never are, so nobody can run it.
-    fn is_exempt(
-        self,
-        actor: &Actor,
-        repository: &RepositoryId,
-        decision: &GateDecision,
-    ) -> Result<bool, AccessError> {
-        // A client that adds a signature first reads the manifest, with a token for pulls only.
-        let signs =
-            || Ok(decision.lacks_signatures() && actor.without_scope().may(Action::PutManifest, repository)?);
-        // A client that pushes first checks whether its tag exists, with a token for pushes.
-        let pushes = || {
-            Ok::<_, AccessError>(
-                actor.identity().grants.is_some() && actor.may(Action::PutManifest, repository)?,
-            )
-        };
-        match self {
-            Self::Check | Self::ExportCheck if pushes()? => Ok(true),
-            Self::Pull | Self::Check | Self::ExportPull | Self::ExportCheck => signs(),
-            // Gates depend on the findings of scanners.
-            Self::Scan => Ok(true),
-            Self::BatchGet | Self::Copy | Self::Move => Ok(false),
-        }
-    }
-}
-
 #[derive(Clone, Copy, Debug)]
 pub struct Read {
     pub purpose: Purpose,
@@ -99,8 +32,6 @@ pub struct Read {
     /// The client wants only an image that upstream confirms now.
     pub wants_newest: bool,
     pub route: Route,
-    /// Another node has passed the request on. That one records the pull, under its own site.
-    pub is_forwarded: bool,
 }
 
 pub struct ReadImage {
@@ -112,9 +43,9 @@ pub struct ReadImage {
     pub violation: Option<Arc<GateDecision>>,
 }
 
-/// Returns a manifest, or the node that has to return it.
+/// Returns a manifest, or the node that has to return it. The caller [records](Pull::record) the pull.
 #[boxed]
-pub async fn read(
+pub(crate) async fn read(
     registry: &Registry,
     actor: &Actor,
     repository: &RepositoryId,
@@ -134,13 +65,13 @@ pub async fn read(
         Some(upstream) => Box::pin(reader.read_under_quota(&upstream, reference)).await,
         None => {
             let (manifest, content) = reader.find(reference).await?;
-            let violation = reader.admit(reference, &manifest.digest).await?;
+            let violation = reader.pull(reference).admit(&manifest.digest).await?;
             Ok(Answer::Here(ReadImage { manifest, content, freshness: Freshness::Current, violation }))
         }
     }
 }
 
-/// Calls [`read`] for an API that forwards no requests.
+/// Reads an image and records the pull, for an API that forwards no requests.
 #[boxed]
 pub async fn read_here(
     registry: &Registry,
@@ -149,10 +80,12 @@ pub async fn read_here(
     reference: &Reference,
     purpose: Purpose,
 ) -> Result<ReadImage, ImageError> {
-    let here =
-        Read { purpose, needs_content: true, wants_newest: false, route: Route::Here, is_forwarded: false };
+    let here = Read { purpose, needs_content: true, wants_newest: false, route: Route::Here };
     match read(registry, actor, repository, reference, here).await {
-        Ok(Answer::Here(image)) => Ok(image),
+        Ok(Answer::Here(image)) => {
+            Pull { registry, actor, repository, reference, purpose }.record(&image.manifest.digest)?;
+            Ok(image)
+        }
         Ok(Answer::Forward(_)) | Err(ImageError::MayNotFetch) => Err(ImageError::NotFound),
         Err(ImageError::Upstream { source, .. }) if source.is_missing() => Err(ImageError::NotFound),
         Err(error) => Err(error),
@@ -270,7 +203,7 @@ impl Reader<'_> {
                 }
             }
         }
-        let admitted = self.admit(reference, &digest).await;
+        let admitted = self.pull(reference).admit(&digest).await;
         // An image that is refused because it has no scan is scanned once its layers are here.
         if (fetches && read.needs_content)
             || (admitted.is_err() && (fetches || (may_fetch && read.purpose == Purpose::Copy)))
@@ -294,42 +227,8 @@ impl Reader<'_> {
         Ok(is_needed.then_some(CachedContent { exists: true, is_fresh, age, may_precede_push: false }))
     }
 
-    /// Applies the gate, and records the use of the image. Requests a scan if the gate needs one. Returns the decision if
-    /// the image is served although it does not pass.
-    async fn admit(
-        &self,
-        reference: &Reference,
-        digest: &Digest,
-    ) -> Result<Option<Arc<GateDecision>>, ImageError> {
+    fn pull<'a>(&'a self, reference: &'a Reference) -> Pull<'a> {
         let Self { registry, actor, repository, read: Read { purpose, .. } } = *self;
-        let mut violation = None;
-        if purpose != Purpose::Scan
-            && let Some(decision) = registry.check_image(repository, digest).await?
-        {
-            registry.scan_for_gate(repository, &decision).await;
-            if decision.reasons.is_empty() {
-                registry.remember_passed_blobs(repository, digest, &decision)?;
-            } else {
-                let is_served = decision.is_allowed() || purpose.is_exempt(actor, repository, &decision)?;
-                registry.gates.record_violation(repository, digest, &decision, is_served);
-                if !is_served {
-                    if purpose.is_audited() {
-                        actor.record_pull(repository, reference, digest, Some(decision.to_string()));
-                    }
-                    return Err(ImageError::Gate(decision));
-                }
-                violation = Some(decision);
-            }
-        }
-        if purpose.is_audited() && !self.read.is_forwarded {
-            actor.record_pull(repository, reference, digest, None);
-        }
-        if purpose.is_use() {
-            registry.record_pull(actor.caller(), repository, digest)?;
-            if registry.edge.is_some() {
-                registry.served.add(repository, *digest);
-            }
-        }
-        Ok(violation)
+        Pull { registry, actor, repository, reference, purpose }
     }
 }

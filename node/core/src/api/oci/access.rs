@@ -26,9 +26,14 @@ pub(super) async fn authorize(request: &OciRequest<'_>, operation: &Operation) -
 
 /// Decides again if entries were applied during a read. A follower learns of some only when it asks the leader for the
 /// tag, and one of them may have taken the access away before the request began.
-pub(super) async fn authorize_again(request: &OciRequest<'_>, operation: &Operation) -> OciResult<()> {
+pub(super) async fn authorize_again(
+    request: &OciRequest<'_>,
+    name: &RepositoryName,
+    reference: &Reference,
+) -> OciResult<()> {
     if request.state.registry.metadata.applied_index() != request.applied_index {
-        Box::pin(decide(request, operation, true)).await?;
+        let operation = Operation::ReadManifest(name.clone(), reference.clone());
+        Box::pin(decide(request, &operation, true)).await?;
     }
     Ok(())
 }

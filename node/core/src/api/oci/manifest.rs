@@ -3,7 +3,7 @@
 use super::image_error;
 use super::request::host;
 use super::upstream::Forwarded;
-use crate::images::{self, Purpose};
+use crate::images::{self, Pull, Purpose};
 use crate::images::{Answer, Deletion, ImageError, Read, ReadImage};
 use crate::registry::upstream::Freshness;
 use crate::registry::{RegistryError, Source};
@@ -23,7 +23,7 @@ use super::manifest_body::read_manifest_body;
 use super::operation::MAX_TAGS_PER_PUSH;
 use super::request::{OciRequest, OciState};
 use super::upstream;
-use super::{conditions, reply};
+use super::{access, conditions, reply};
 use crate::auth::AuthMethod;
 use crate::registry::{FoundManifest, ManifestPut, ManifestRefusal};
 use crate::telemetry::metrics::OperationLabels;
@@ -57,28 +57,30 @@ pub(super) async fn read(
         needs_content: !request.is_head(),
         wants_newest: upstream::wants_newest(request),
         route: upstream::first_route(request),
-        is_forwarded: request.state.forwarder.is_none(),
     };
+    let pull = Pull { registry, actor: &actor, repository: &repository, reference, purpose: read.purpose };
     let ReadImage { manifest, content, freshness, violation } = loop {
-        let forward =
-            match images::read(registry, &actor, &repository, reference, read).await.map_err(failed)? {
-                Answer::Here(image) => break image,
-                Answer::Forward(forward) => forward,
-            };
+        let answer = images::read(registry, &actor, &repository, reference, read).await;
+        access::authorize_again(request, name, reference).await?;
+        let forward = match answer.map_err(failed)? {
+            Answer::Here(image) => break image,
+            Answer::Forward(forward) => forward,
+        };
         // Boxed, so that its memory is not part of every read.
-        match Box::pin(upstream::forward(request, &repository, Some(reference), forward))
-            .await
-            .map_err(failed)?
-        {
+        let forwarded = Box::pin(upstream::forward(request, &repository, Some(reference), forward)).await;
+        access::authorize_again(request, name, reference).await?;
+        match forwarded.map_err(failed)? {
             Forwarded::Answered(response) => {
-                if let Some(digest) = served_digest(&response).filter(|_| read.purpose.is_audited()) {
-                    actor.record_pull(&repository, reference, &digest, None);
+                if let Some(digest) = served_digest(&response) {
+                    pull.audit(&digest);
                 }
                 return Ok(response);
             }
             Forwarded::Failed(route) => read.route = route,
         }
     };
+    let is_forwarded = request.state.forwarder.is_none();
+    if is_forwarded { pull.record_use(&manifest.digest) } else { pull.record(&manifest.digest) }?;
     let cache = match reference {
         Reference::Tag(_) => "no-cache",
         Reference::Digest(_) => "private, max-age=31536000, immutable",
@@ -110,7 +112,7 @@ pub(super) fn is_from_export(headers: &HeaderMap) -> bool {
     headers.get(header::USER_AGENT).is_some_and(|agent| agent == EXPORT_USER_AGENT)
 }
 
-fn purpose(request: &OciRequest<'_>) -> Purpose {
+pub(super) fn purpose(request: &OciRequest<'_>) -> Purpose {
     match (is_from_export(&request.parts.headers), request.is_head()) {
         _ if request.identity.auth_method == AuthMethod::Scanner => Purpose::Scan,
         (false, false) => Purpose::Pull,

@@ -131,10 +131,7 @@ async fn answer(request: &mut OciRequest<'_>, operation: Operation, body: Body) 
         Some(leader) => Box::pin(edge::forward(request, leader, route.body)).await,
         None => {
             let pull = is_pull.then(|| operation.clone());
-            let mut result = execute(request, operation, route.body).await;
-            if let Some(pull) = &pull {
-                result = access::authorize_again(request, pull).await.and(result);
-            }
+            let result = execute(request, operation, route.body).await;
             if let Err(error) = &result {
                 mirror::note_refusal(
                     request,

@@ -60,8 +60,9 @@ impl KeptResponse {
     /// `None`: the request has to be answered anew.
     pub(super) async fn repeat(&self, api: &OciState, parts: &Parts) -> OciResult<Option<Response>> {
         let Some(connection) = parts.extensions.get::<RequestContext>() else { return Ok(None) };
-        if api.authenticator.check_again(&self.read.identity).await.is_err()
-            || !self.read.repeat(&api.registry, &api.authorizer, connection.into()).await?
+        let actor = api.actor(self.identity.clone(), connection);
+        if api.authenticator.check_again(&self.identity).await.is_err()
+            || !self.read.repeat(&api.registry, &actor).await?
         {
             return Ok(None);
         }
@@ -95,9 +96,9 @@ pub(super) async fn keep(
         return Ok(response);
     }
     let (repository, metadata) = (request.repository(name), &api.registry.metadata);
-    let tag = if let Reference::Tag(tag) = reference { Some(tag) } else { None };
+    let tag = if let Reference::Tag(tag) = &reference { Some(tag.clone()) } else { None };
     let permission = request.permission(Action::ReadManifest, Some(name));
-    let permission = tag.clone().into_iter().fold(permission, Permission::with_tag);
+    let permission = tag.into_iter().fold(permission, Permission::with_tag);
     let is_lasting = api.registry.upstream_of(&repository)?.is_none()
         && api
             .authorizer
@@ -108,12 +109,18 @@ pub(super) async fn keep(
     let (head, body) = response.into_parts();
     let content = axum::body::to_bytes(body, MAX_CONTENT_BYTES).await;
     let content = content.map_err(|error| OciError::unavailable(error.to_string()))?;
-    let read = EarlierRead { index: *index, identity: identity.clone(), repository, tag, digest };
+    let read =
+        EarlierRead { index: *index, repository, reference, purpose: manifest::purpose(request), digest };
     let size = RESPONSE_OVERHEAD + key.len() + content.len();
     cache.insert(
         *index,
         key,
-        Some(KeptResponse { read, headers: head.headers.clone(), content: content.clone() }),
+        Some(KeptResponse {
+            read,
+            identity: identity.clone(),
+            headers: head.headers.clone(),
+            content: content.clone(),
+        }),
         size,
     );
     Ok(Response::from_parts(head, Body::from(content)))

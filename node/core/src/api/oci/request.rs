@@ -41,6 +41,12 @@ pub struct OciState {
     pub forwarder: Option<RequestForwarder>,
 }
 
+impl OciState {
+    pub(super) fn actor(&self, identity: Identity, connection: &RequestContext) -> Actor {
+        Actor::new(identity, connection.into(), self.authorizer.clone(), self.registry.metadata.clone())
+    }
+}
+
 /// A request with its caller and registry.
 pub(super) struct OciRequest<'a> {
     pub(super) state: &'a OciState,
@@ -87,13 +93,7 @@ impl<'a> OciRequest<'a> {
 
 impl OciRequest<'_> {
     pub(super) fn actor(&self) -> Actor {
-        let OciState { authorizer, registry, .. } = self.state;
-        Actor::new(
-            self.identity.clone(),
-            self.connection.into(),
-            authorizer.clone(),
-            registry.metadata.clone(),
-        )
+        self.state.actor(self.identity.clone(), self.connection)
     }
 
     /// Returns the author of the changes that this request makes.

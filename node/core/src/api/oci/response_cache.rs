@@ -7,6 +7,7 @@ use axum::http::HeaderMap;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
+use crate::auth::Identity;
 use crate::images::EarlierRead;
 
 /// Memory for all entries, in bytes. A full cache is emptied.
@@ -19,6 +20,7 @@ pub struct RepeatedReads(pub(super) ResponseCache<KeptResponse>);
 
 pub(super) struct KeptResponse {
     pub(super) read: EarlierRead,
+    pub(super) identity: Identity,
     pub(super) headers: HeaderMap,
     pub(super) content: Bytes,
 }

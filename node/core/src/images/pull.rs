@@ -1,0 +1,151 @@
+//! Decides whether a caller gets an image that was found, and records that it did.
+
+use std::sync::Arc;
+
+use cluster_core::access::Action;
+use cluster_core::key::RepositoryId;
+use proto::digest::Digest;
+use proto::name::Reference;
+
+use super::ImageError;
+use crate::auth::actor::{AccessError, Actor};
+use crate::registry::gate::GateDecision;
+use crate::registry::{Registry, RegistryError};
+
+/// Why an image is read. Replication and this cluster's exports read the state directly: they are exempt from all of
+/// this.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Purpose {
+    /// An OCI client reads the manifest.
+    Pull,
+    /// An OCI client asks for the digest only. If it has the image already, that is its whole pull.
+    Check,
+    /// ECR's `BatchGetImage`.
+    BatchGet,
+    Copy,
+    /// A copy that deletes its source.
+    Move,
+    /// A third-party scanner reads the image.
+    Scan,
+    /// [`Self::Pull`] by an export or a mirror of another cluster, which compares its images with those here.
+    ExportPull,
+    /// [`Self::Check`] by such an export.
+    ExportCheck,
+}
+
+impl Purpose {
+    /// The OCI API authorizes its requests itself, because its denials tell the client how to log in.
+    pub(super) fn is_authorized(self) -> bool {
+        !matches!(self, Self::BatchGet | Self::Copy | Self::Move)
+    }
+
+    /// A move that is repeated after its end would fetch the image again.
+    pub(super) fn asks_upstream(self) -> bool {
+        self != Self::Move
+    }
+
+    /// Whether retention counts the read as a use of the image.
+    fn is_use(self) -> bool {
+        !matches!(self, Self::Move | Self::Scan | Self::ExportPull | Self::ExportCheck)
+    }
+
+    /// Whether the audit trail counts the read as a pull. A mirror passes the image on.
+    fn is_audited(self) -> bool {
+        self.is_use() || self == Self::ExportPull
+    }
+
+    /// Whether the manifest is served although the gate refuses the image. Its layers never are, so nobody can run it.
+    fn is_exempt(
+        self,
+        actor: &Actor,
+        repository: &RepositoryId,
+        decision: &GateDecision,
+    ) -> Result<bool, AccessError> {
+        // A client that adds a signature first reads the manifest, with a token for pulls only.
+        let signs =
+            || Ok(decision.lacks_signatures() && actor.without_scope().may(Action::PutManifest, repository)?);
+        // A client that pushes first checks whether its tag exists, with a token for pushes.
+        let pushes = || {
+            Ok::<_, AccessError>(
+                actor.identity().grants.is_some() && actor.may(Action::PutManifest, repository)?,
+            )
+        };
+        match self {
+            Self::Check | Self::ExportCheck if pushes()? => Ok(true),
+            Self::Pull | Self::Check | Self::ExportPull | Self::ExportCheck => signs(),
+            // Gates depend on the findings of scanners.
+            Self::Scan => Ok(true),
+            Self::BatchGet | Self::Copy | Self::Move => Ok(false),
+        }
+    }
+}
+
+/// One caller's read of one image.
+#[derive(Clone, Copy)]
+pub(crate) struct Pull<'a> {
+    pub(crate) registry: &'a Registry,
+    pub(crate) actor: &'a Actor,
+    pub(crate) repository: &'a RepositoryId,
+    pub(crate) reference: &'a Reference,
+    pub(crate) purpose: Purpose,
+}
+
+impl Pull<'_> {
+    /// Returns the gate's decision if the image does not pass. Requests a scan if the gate needs one.
+    pub(super) async fn violation(
+        &self,
+        digest: &Digest,
+    ) -> Result<Option<Arc<GateDecision>>, RegistryError> {
+        let Self { registry, repository, purpose, .. } = *self;
+        if purpose != Purpose::Scan
+            && let Some(decision) = registry.check_image(repository, digest).await?
+        {
+            registry.scan_for_gate(repository, &decision).await;
+            if !decision.reasons.is_empty() {
+                return Ok(Some(decision));
+            }
+            registry.remember_passed_blobs(repository, digest, &decision)?;
+        }
+        Ok(None)
+    }
+
+    /// Applies the gate. Returns its decision if the image is served although it does not pass.
+    pub(super) async fn admit(&self, digest: &Digest) -> Result<Option<Arc<GateDecision>>, ImageError> {
+        let Self { registry, actor, repository, reference, purpose } = *self;
+        let Some(decision) = self.violation(digest).await? else { return Ok(None) };
+        let is_served = decision.is_allowed() || purpose.is_exempt(actor, repository, &decision)?;
+        registry.gates.record_violation(repository, digest, &decision, is_served);
+        if is_served {
+            return Ok(Some(decision));
+        }
+        if purpose.is_audited() {
+            actor.record_pull(repository, reference, digest, Some(decision.to_string()));
+        }
+        Err(ImageError::Gate(decision))
+    }
+
+    /// Records a pull that nothing can refuse any more.
+    pub(crate) fn record(&self, digest: &Digest) -> Result<(), RegistryError> {
+        self.audit(digest);
+        self.record_use(digest)
+    }
+
+    /// The part of [`Self::record`] for the node that the client asked, since the audit trail names its site.
+    pub(crate) fn audit(&self, digest: &Digest) {
+        if self.purpose.is_audited() {
+            self.actor.record_pull(self.repository, self.reference, digest, None);
+        }
+    }
+
+    /// The part of [`Self::record`] for the node that found the image.
+    pub(crate) fn record_use(&self, digest: &Digest) -> Result<(), RegistryError> {
+        let Self { registry, actor, repository, purpose, .. } = *self;
+        if purpose.is_use() {
+            registry.record_pull(actor.caller(), repository, digest)?;
+            if registry.edge.is_some() {
+                registry.served.add(repository, *digest);
+            }
+        }
+        Ok(())
+    }
+}
