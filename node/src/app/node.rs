@@ -35,6 +35,7 @@ use crate::api::admin::{self, AdminState};
 use crate::api::console::{self, ConsoleState};
 use crate::api::ecr::{self, EcrServices};
 use crate::config::Config;
+use control::access::key_exchange::KeyExchange;
 use control::access::providers::key_refresh::ProviderKeyRefresh;
 use control::access::providers::password_expiry::PasswordExpiryStart;
 use control::caches::pending_tags::PendingTags;
@@ -235,7 +236,8 @@ impl Node {
         let context = JobContext { registry: registry.clone(), authorizer, authenticator, holdings };
         runner.start(Worker::new(node, context, readiness.clone(), metrics.jobs.clone()));
         runner.start(JobScheduler::new(metadata.clone(), problems.clone()));
-        runner.start(Membership::new(metadata.clone()));
+        runner.start(Membership::new(metadata.clone(), parts.secrets.clone()));
+        runner.start(KeyExchange(parts.secrets.clone()));
         runner.start(WebhookUrlEncryption { registry: registry.clone() });
         runner.start(ProviderKeyRefresh::new(control.clone()));
         runner.start(PasswordExpiryStart::new(control.clone()));

@@ -26,6 +26,23 @@ fn wait_until_accepted(client: &SigningClient, node: &Server) {
     });
 }
 
+fn key_file(node: &Server) -> String {
+    std::fs::read_to_string(node.data_dir().join("secrets.keys")).unwrap_or_default()
+}
+
+#[test]
+fn an_access_key_outlives_the_node_that_was_alone_when_it_was_made() {
+    let mut cluster = Cluster::start(1);
+    let (_, client) = create_access_key(&cluster.nodes[0]);
+    cluster.join();
+    cluster.wait_for_voters(2);
+    assert!(key_file(&cluster.nodes[1]) == key_file(&cluster.nodes[0]), "a voter lacks the key");
+    cluster.join();
+    cluster.wait_for_voters(3);
+    cluster.nodes[0].kill();
+    wait_until_accepted(&client, &cluster.nodes[2]);
+}
+
 #[test]
 fn a_key_made_at_one_node_signs_at_all_and_its_passwords_log_in_everywhere() {
     let mut cluster = Cluster::start(3);
@@ -152,8 +169,9 @@ fn the_key_of_secrets_is_rotated_while_access_keys_go_on() {
     assert_eq!((&rotated["is_new"], &rotated["access_keys"]), (&json!(true), &json!(2)));
     let new = rotated["key"].as_str().expect("a key").to_owned();
     assert_eq!(listed(&cluster.nodes[0]), [(new.clone(), 2), (old.clone(), 0)]);
-    // The stopped node gets the new encryption key when it needs it, and encrypts new secrets with it.
+    // The stopped node gets the new encryption key without a request, and encrypts new secrets with it.
     cluster.nodes[2].restart();
+    wait_until("the new key", CLUSTER_TIMEOUT, || key_file(&cluster.nodes[2]).contains(&new));
     for node in &cluster.nodes {
         for (_, client) in &clients {
             wait_until_accepted(client, node);

@@ -5,6 +5,7 @@ pub mod accounts;
 pub mod audit;
 pub mod delegation;
 pub mod iam;
+pub mod key_exchange;
 pub mod providers;
 pub mod resource_policies;
 pub mod secrets;

@@ -16,6 +16,7 @@ use cluster_core::state;
 use macros::boxed;
 use proto::identity::NodeId;
 
+use node_core::adapters::secrets::{SecretStore, SecretsError};
 use node_core::registry::RegistryError;
 use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
 use node_core::telemetry::log::error_chain;
@@ -40,6 +41,7 @@ const SIZE_BATCH_SIZE: u32 = 1000;
 
 pub struct Membership {
     metadata: Metadata,
+    secrets: SecretStore,
     /// Last matching index of each follower, and the time at which it last changed. The time is that of this process:
     /// it only delays decisions, which are checked when they are applied.
     progress: BTreeMap<NodeId, (Option<u64>, Instant)>,
@@ -59,6 +61,7 @@ impl PeriodicTask for Membership {
         match self.maintain().await {
             Ok(()) => Ok(()),
             Err(MaintenanceError::Registry(error)) => Err(error.into()),
+            Err(MaintenanceError::Secrets(error)) => Err(error.into()),
             Err(MaintenanceError::Membership(error)) => {
                 tracing::debug!(reason = %error_chain(&error), "cannot change the members of the cluster yet");
                 Ok(())
@@ -72,8 +75,8 @@ impl PeriodicTask for Membership {
 }
 
 impl Membership {
-    pub fn new(metadata: Metadata) -> Self {
-        Self { metadata, progress: BTreeMap::new(), last_removal: None }
+    pub fn new(metadata: Metadata, secrets: SecretStore) -> Self {
+        Self { metadata, secrets, progress: BTreeMap::new(), last_removal: None }
     }
 
     async fn maintain(&mut self) -> Result<(), MaintenanceError> {
@@ -227,6 +230,10 @@ impl Membership {
         let voters = statuses.iter().filter(|status| status.voter_status == VoterStatus::Voter);
         let voters = voters.map(|status| status.node).filter(|node| Some(*node) != demoted);
         let voters: BTreeSet<NodeId> = voters.chain(promoted).collect();
+        if !self.secrets.share_with(&voters).await? {
+            tracing::debug!(?voters, "too few of the next voters have the encryption keys yet");
+            return Ok(());
+        }
         tracing::info!(?voters, %reason, "voters changed");
         Ok(self.metadata.apply_voters(voters).await?)
     }
@@ -265,6 +272,8 @@ fn is_replaced(record: &NodeRecord, nodes: &[(NodeId, NodeRecord)]) -> bool {
 enum MaintenanceError {
     #[error(transparent)]
     Registry(#[from] RegistryError),
+    #[error(transparent)]
+    Secrets(#[from] SecretsError),
     /// Failed change of the members, which often succeeds later.
     #[error(transparent)]
     Membership(#[from] MembershipError),

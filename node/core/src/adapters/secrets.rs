@@ -1,9 +1,11 @@
 //! Exchanges the encryption keys for stored secrets between full nodes, so that each can decrypt every secret in the
 //! state.
 //!
-//! A new key is used only once most voters have it on disk: secrets must be readable as long as the state is. Edges get
-//! no keys, because they may run in places that are not secure.
+//! A new key is used only once most voters have it on disk: secrets must be readable as long as the state is. For the same
+//! reason, the voters change only once most of the new ones have the keys. Edges get no keys, because they may run in
+//! places that are not secure.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
@@ -16,6 +18,7 @@ use cluster_core::record::{EncryptedSecret, NodeKind};
 use cluster_core::state;
 use futures::future::join_all;
 use macros::boxed;
+use parking_lot::Mutex;
 use peer::{PeerKey, Peers, Protocol};
 use prost::Message as _;
 use proto::identity::NodeId;
@@ -64,6 +67,8 @@ pub struct SecretStore {
     keyring: Arc<Keyring>,
     /// Newest key that most voters have confirmed. 0: none.
     confirmed_key: Arc<AtomicU32>,
+    /// Number of keys in each node's last reply. This node has them all, so an equal number means equal keys.
+    key_counts: Arc<Mutex<BTreeMap<NodeId, usize>>>,
     /// Time of the last exchange that a client caused by naming an unknown key, in seconds since 1970.
     last_lookup_s: Arc<AtomicU64>,
 }
@@ -76,6 +81,7 @@ impl SecretStore {
             address_book,
             keyring: Arc::new(keyring),
             confirmed_key: Arc::default(),
+            key_counts: Arc::default(),
             last_lookup_s: Arc::default(),
         }
     }
@@ -87,7 +93,7 @@ impl SecretStore {
             let this = this.clone();
             async move {
                 match this.handle(key, &message).await {
-                    Ok(reply) => Some(reply),
+                    Ok(reply) => reply,
                     Err(reason) => {
                         tracing::warn!(peer = %key, reason, "did not exchange encryption keys with another node");
                         None
@@ -97,11 +103,14 @@ impl SecretStore {
         });
     }
 
-    async fn handle(&self, from: PeerKey, message: &[u8]) -> Result<Vec<u8>, &'static str> {
+    /// `None`: this node has not applied the join of one of the two yet. The other tries again.
+    async fn handle(&self, from: PeerKey, message: &[u8]) -> Result<Option<Vec<u8>>, &'static str> {
         let node = derive_node_id(from.as_bytes()).ok_or("the key cannot be a node's")?;
         for node in [node, self.address_book.this_node()] {
-            if !self.is_full(node).map_err(|_| "the metadata cannot be read")? {
-                return Err("only full nodes exchange encryption keys");
+            match self.kind(node).map_err(|_| "the metadata cannot be read")? {
+                Some(NodeKind::Full) => {}
+                Some(NodeKind::Edge) => return Err("only full nodes exchange encryption keys"),
+                None => return Ok(None),
             }
         }
         let keys = decode_keys(message).ok_or("the message cannot be read")?;
@@ -109,12 +118,11 @@ impl SecretStore {
             tracing::error!(%error, "cannot store encryption keys of another node");
             "the encryption keys cannot be stored"
         })?;
-        Ok(self.encode_keys())
+        Ok(Some(self.encode_keys()))
     }
 
-    fn is_full(&self, node: NodeId) -> Result<bool, ReadError> {
-        let record = state::node::node(&self.metadata.read_local()?, node)?;
-        Ok(record.is_some_and(|record| record.kind == NodeKind::Full))
+    fn kind(&self, node: NodeId) -> Result<Option<NodeKind>, ReadError> {
+        Ok(state::node::node(&self.metadata.read_local()?, node)?.map(|record| record.kind))
     }
 
     fn encode_keys(&self) -> Vec<u8> {
@@ -130,13 +138,17 @@ impl SecretStore {
 
     /// Sends this node's keys to all full nodes and adds theirs. Returns the nodes that replied, this one included.
     async fn exchange(&self) -> Result<Vec<NodeId>, SecretsError> {
+        self.exchange_with(|_| true).await
+    }
+
+    async fn exchange_with(&self, is_wanted: impl Fn(NodeId) -> bool) -> Result<Vec<NodeId>, SecretsError> {
         let this_node = self.address_book.this_node();
-        if !self.is_full(this_node)? {
+        if self.kind(this_node)? != Some(NodeKind::Full) {
             return Err(SecretsError::Edge);
         }
         let mut others = Vec::new();
         for node in self.address_book.nodes() {
-            if node != this_node && self.is_full(node)? {
+            if node != this_node && is_wanted(node) && self.kind(node)? == Some(NodeKind::Full) {
                 others.extend(self.address_book.address(node).map(|address| (node, address)));
             }
         }
@@ -151,10 +163,44 @@ impl SecretStore {
         });
         let mut replied = vec![this_node];
         for (node, keys) in join_all(replies).await.into_iter().flatten() {
+            let count = keys.len();
             self.store_keys(keys).await?;
+            self.key_counts.lock().insert(node, count);
             replied.push(node);
         }
         Ok(replied)
+    }
+
+    fn has_same_keys(&self, node: NodeId) -> bool {
+        let count = self.keyring.keys().len();
+        node == self.address_book.this_node() || self.key_counts.lock().get(&node) == Some(&count)
+    }
+
+    /// Exchanges keys with the full nodes that are not known to have the same ones. Cancel safe.
+    ///
+    /// # Errors
+    /// This node cannot store the keys of others. A node that does not reply is no error.
+    #[boxed]
+    pub async fn synchronize(&self) -> Result<(), SecretsError> {
+        let edges = self.metadata.members().borrow().edges.clone();
+        match self.exchange_with(|node| !edges.contains(&node) && !self.has_same_keys(node)).await {
+            // A node that was removed has no record.
+            Ok(_) | Err(SecretsError::Edge) => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Gives this node's keys to future voters. Returns whether most of them have the keys now. Cancel safe.
+    ///
+    /// # Errors
+    /// This node cannot store the keys of others.
+    #[boxed]
+    pub async fn share_with(&self, voters: &BTreeSet<NodeId>) -> Result<bool, SecretsError> {
+        if self.keyring.keys().is_empty() {
+            return Ok(true);
+        }
+        self.exchange_with(|node| voters.contains(&node) && !self.has_same_keys(node)).await?;
+        Ok(2 * voters.iter().filter(|voter| self.has_same_keys(**voter)).count() > voters.len())
     }
 
     /// Makes sure that there is a key and that most voters have the newest one. Once they have confirmed it, further
