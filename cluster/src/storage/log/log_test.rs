@@ -176,3 +176,18 @@ async fn even_a_leader_goes_on_during_a_sync_and_confirms_only_after_it() {
     flushed.await.unwrap().unwrap();
     assert!(!log.segments.needs_sync());
 }
+
+#[tokio::test]
+async fn committed_entries_are_applied_only_if_none_is_missing() {
+    use futures::TryStreamExt;
+    use openraft::RaftLogReader;
+
+    let test = TestLogDir::new();
+    let mut log = test.open().unwrap();
+    let records = [entry(1, 0, 1), entry(1, 1, 1), entry(1, 2, 1), Record::Committed(log_id(1, 2))];
+    log.write_blocking(&records, SyncMode::Now).unwrap();
+    assert_eq!(log.entries_stream(1..3).await.try_collect::<Vec<_>>().await.unwrap().len(), 2);
+    log.truncate_after(Some(log_id(1, 1))).await.unwrap();
+    let error = log.entries_stream(1..3).await.try_collect::<Vec<_>>().await.unwrap_err();
+    assert!(error.to_string().contains("lacks committed entries from 1 to 2"), "{error}");
+}

@@ -4,6 +4,7 @@ use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
 
+use futures::Stream;
 use openraft::{OptionalSend, RaftLogReader};
 
 use super::super::blocking::blocking;
@@ -69,16 +70,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
         &mut self,
         range: RB,
     ) -> io::Result<Vec<Entry>> {
-        let from = match range.start_bound() {
-            Bound::Included(from) => *from,
-            Bound::Excluded(before) => before.saturating_add(1),
-            Bound::Unbounded => 0,
-        };
-        let end = match range.end_bound() {
-            Bound::Included(last) => last.saturating_add(1),
-            Bound::Excluded(end) => *end,
-            Bound::Unbounded => u64::MAX,
-        };
+        let (from, end) = bounds(&range);
         let locations: Vec<_> = {
             let table = self.table.lock();
             if let Some(entries) = table.recent_entries.get(from, end) {
@@ -89,8 +81,43 @@ impl RaftLogReader<TypeConfig> for LogStore {
         self.read(locations).await.map_err(io::Error::other)
     }
 
+    /// Reads the entries that are applied next. openraft counts the whole range as applied, so a missing entry must stop it.
+    async fn entries_stream<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
+        &mut self,
+        range: RB,
+    ) -> impl Stream<Item = io::Result<Entry>> + OptionalSend {
+        let (from, end) = bounds(&range);
+        let committed_end = end.min(self.head().committed.map_or(0, |last| last.index + 1));
+        futures::stream::iter(match self.try_get_log_entries(range).await {
+            Ok(entries) if from + (entries.len() as u64) < committed_end => {
+                vec![Err(io::Error::other(format!(
+                    "the log lacks committed entries from {from} to {}: keep a copy of this node's data directory, and \
+                 replace the node",
+                    committed_end - 1
+                )))]
+            }
+            Ok(entries) => entries.into_iter().map(Ok).collect(),
+            Err(error) => vec![Err(error)],
+        })
+    }
+
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
         let limited = self.batch_end(start, end, MAX_READ_BYTES);
         self.try_get_log_entries(start..limited).await
     }
+}
+
+/// Returns the first index of the range, and the one after its last.
+fn bounds(range: &impl RangeBounds<u64>) -> (u64, u64) {
+    let from = match range.start_bound() {
+        Bound::Included(from) => *from,
+        Bound::Excluded(before) => before.saturating_add(1),
+        Bound::Unbounded => 0,
+    };
+    let end = match range.end_bound() {
+        Bound::Included(last) => last.saturating_add(1),
+        Bound::Excluded(end) => *end,
+        Bound::Unbounded => u64::MAX,
+    };
+    (from, end)
 }
