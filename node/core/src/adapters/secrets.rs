@@ -2,8 +2,8 @@
 //! state.
 //!
 //! A new key is used only once most voters have it on disk: secrets must be readable as long as the state is. For the same
-//! reason, the voters change only once most of the new ones have the keys. Edges get no keys, because they may run in
-//! places that are not secure.
+//! reason, a planned change of the voters waits until most of the new ones have the keys. Edges get no keys, because they
+//! may run in places that are not secure.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
