@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use openraft::raft::{AppendEntriesRequest, AppendResult, TransferLeaderRequest, VoteRequest};
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult, TransferLeaderRequest, VoteRequest};
 use openraft::rt::WatchReceiver as _;
 use proto::identity::NodeId;
 use proto::wire::raft as wire;
@@ -102,7 +102,10 @@ impl RaftRequestHandler {
             return Err(STUCK_DISK);
         }
         self.rollback_guard.check_append(&request).await?;
-        let response = self.append_to_log(raft, request).await?;
+        let response = match self.rollback_guard.later_vote(request.vote) {
+            Some(later) => Err(AppendError::HigherVote(later)),
+            None => self.append_to_log(raft, request).await?,
+        };
         Ok(ReplyKind::Append(message::appended_to_wire(&response)))
     }
 
@@ -170,3 +173,7 @@ impl RaftRequestHandler {
 fn check_sender(from: u64, sender: u64) -> Result<(), &'static str> {
     if from == sender { Ok(()) } else { Err(WRONG_SENDER) }
 }
+
+#[cfg(test)]
+#[path = "request_handler_test.rs"]
+mod tests;

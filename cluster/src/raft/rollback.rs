@@ -61,6 +61,14 @@ impl RollbackGuard {
         rewritten.map_or(Ok(()), |index| self.refuse_conflict(request.vote, index))
     }
 
+    /// Returns this node's vote if it is later than that of `leader`. Then Raft must not get the request: it would refuse
+    /// it, but still take its commit index, and apply entries that a later leader may lack.
+    ///
+    /// A vote that a crash can undo must not be told: see [`Self::check_vote`].
+    pub(super) fn later_vote(&self, leader: Vote) -> Option<Vote> {
+        self.state.log.synced_vote().filter(|own| *own > leader)
+    }
+
     /// Checks ids from the log of the leader with this vote.
     pub(super) fn check_log_ids(
         &self,

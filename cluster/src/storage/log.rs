@@ -48,6 +48,7 @@ pub(crate) struct LogStore {
     segments: Arc<Segments>,
     table: Arc<Mutex<EntryTable>>,
     syncer: Arc<Syncer>,
+    synced_vote: Arc<Mutex<Option<Vote>>>,
     /// File of the state. Synced before the log entries that it has applied are purged.
     state: Arc<Engine>,
     /// Whether the index of the last committed entry is synced to disk before the entry is applied.
@@ -91,6 +92,7 @@ impl LogStore {
             segments: Arc::new(segments),
             table: Arc::new(Mutex::new(table)),
             syncer: Arc::default(),
+            synced_vote: Arc::default(),
             state,
             syncs_before_apply: Arc::default(),
             durable_state_end: Arc::default(),
@@ -112,6 +114,11 @@ impl LogStore {
     /// Newest vote that this node has given or accepted.
     pub(crate) fn vote(&self) -> Option<Vote> {
         self.head().vote
+    }
+
+    /// Newest vote that has reached the disk since the log was opened.
+    pub(crate) fn synced_vote(&self) -> Option<Vote> {
+        *self.synced_vote.lock()
     }
 
     /// Id of the node that the log belongs to; `None` in a new log.
@@ -202,7 +209,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         let written = self.write(vec![Record::Vote(*vote)], SyncMode::Now).await;
-        written.map_err(io::Error::other)
+        written.map_err(io::Error::other)?;
+        *self.synced_vote.lock() = Some(*vote);
+        Ok(())
     }
 
     /// Synced soon, or at once after [`LogStore::sync_before_apply`]. So after a crash, the stored index may be

@@ -149,7 +149,9 @@ fn check_seeds(scenario: Scenario, regressions: &[(u64, &str)]) -> (usize, BTree
 
 #[test]
 fn no_rollback_leaves_ready_nodes_with_different_states() {
-    let (count, counts) = check_seeds(Scenario::Rollback, &[]);
+    let regressions = [(32, "a new leader took the commit index of a former one, while it saved its vote")];
+    let (count, counts) = check_seeds(Scenario::Rollback, &regressions);
+    assert_eq!(counts.get("nodes whose Raft crashed").unwrap_or(&0), &0, "nodes whose Raft crashed");
     let events = [
         "copies known to be old",
         "nodes stopped by the leader's log",

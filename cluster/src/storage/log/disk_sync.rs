@@ -46,6 +46,14 @@ impl LogStore {
         }
     }
 
+    /// Leaves it to the caller to report syncs. Must be called before the first append.
+    #[cfg(test)]
+    pub(crate) fn hold_syncs(&self) -> mpsc::UnboundedReceiver<Callback> {
+        let (queue, callbacks) = mpsc::unbounded_channel();
+        self.syncer.task.set((queue, AbortOnDropHandle::new(tokio::spawn(async {})))).unwrap();
+        callbacks
+    }
+
     /// Whether the current sync has taken [`DISK_TIMEOUT`].
     pub(crate) fn is_stuck(&self) -> bool {
         self.syncer.sync_start.lock().is_some_and(|start| start.elapsed() >= DISK_TIMEOUT)
