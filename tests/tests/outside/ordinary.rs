@@ -105,6 +105,22 @@ fn a_tag_is_stored_last_and_serves_its_last_complete_image_in_an_outage() {
     assert_pulls(&root, "lan/app", &new[1].digest, &new[1]);
 }
 
+/// Tags are stored one after the other, so many of them leave time for a pull after the last layer.
+#[test]
+fn tags_exist_after_a_pull_that_the_background_fetch_has_overtaken() {
+    let (contents, image, ground) = (Contents::default(), Image::new("app"), Fixture::new(1, &[]));
+    ground.rule("lan", &upstream(&contents).0, None);
+    let (root, tags) = (ground.root(0), Vec::from_iter((10..70).map(|number| format!("v{number}"))));
+    for tag in &tags {
+        contents.add_image(tag, &image);
+        root.head(format!("/v2/lan/app/manifests/{tag}")).send().assert_status(200);
+    }
+    root.get("/v2/lan/app/manifests/v10").send().assert_status(200);
+    wait_until("the first tag", CLUSTER_TIMEOUT, || !stored_tags(&ground, "lan/app").is_empty());
+    assert_pulls(&root, "lan/app", "v10", &image);
+    assert_eq!(stored_tags(&ground, "lan/app"), tags);
+}
+
 #[test]
 fn an_edge_keeps_what_it_served_or_prefetched_from_a_cache() {
     let (contents, mut ground) = (Contents::default(), Fixture::new(1, &[]));

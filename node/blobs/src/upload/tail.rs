@@ -31,6 +31,11 @@ impl Tail {
         Ok(Self { disk: Arc::clone(disk), session: Arc::clone(session), file })
     }
 
+    /// Whether the upload was finished or cancelled, so that no more bytes will follow.
+    pub fn has_ended(&self) -> bool {
+        self.session.has_ended()
+    }
+
     /// Waits for bytes after `at` and returns them, up to the given length; empty if the upload ended before `at`.
     /// Dropping the future is safe.
     ///

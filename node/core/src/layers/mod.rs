@@ -86,6 +86,11 @@ pub async fn open(
         found = registry.find_blob(repository, &digest).await?;
     }
     let (copy, record) = found.ok_or(ImageError::NotFound)?;
+    // A cache stores a tag after its last layer. A pull that comes in between must not end before the tag exists.
+    if !is_check && let Some(import) = registry.upstreams.finishing_import(repository, digest) {
+        // The layer is stored, however the fetch ends.
+        _ = import.done().await;
+    }
     // A client that pushes and gets 404 sends the blob again, which replaces a damaged copy. So the file is checked for
     // callers that may push, and after damage was found.
     let needs_check = pushes || (is_check && registry.blobs.is_damaged(&digest));

@@ -207,6 +207,11 @@ impl PullThroughCache {
         self.0.imports.lock().get(&(repository.clone(), digest)).cloned()
     }
 
+    /// Returns a fetch that has all bytes of its layer, but may still have to make room for it and store its tags.
+    pub fn finishing_import(&self, repository: &RepositoryId, digest: Digest) -> Option<Arc<LayerImport>> {
+        self.running_import(repository, digest).filter(|import| import.tail.has_ended())
+    }
+
     /// Returns the size of a layer, if it is known, and its bytes directly from upstream. Stores nothing.
     #[boxed]
     pub async fn pass_on(
