@@ -11,6 +11,7 @@ use tests::blob_files::blob_file;
 use tests::cluster::{CLUSTER_TIMEOUT, Cluster, run_shoal};
 use tests::content::unique_bytes;
 use tests::journal::random;
+use tests::registry::with_query;
 use tests::wait::{wait_for, wait_until};
 
 const REPOSITORY: &str = "damaged/blobs";
@@ -177,6 +178,43 @@ fn a_blob_without_a_good_copy_is_listed_until_a_push_heals_it() {
         if after["blobs"].as_array().is_some_and(Vec::is_empty) { Ok(()) } else { Err(after.to_string()) }
     });
     println!("    all copies of {count} blobs harmed: 0 wrong bytes, listed, healed by a push");
+}
+
+/// Starts a node in each of `zones`. The last loses its copy of a blob, and for a while cannot make a new one.
+fn assert_second_push_waits_for_last_node(zones: &[&str]) {
+    let mut cluster = Cluster::start_with(zones.len(), |place, options| {
+        let flag = options.arguments.iter().position(|argument| argument == "--zone").expect("a zone");
+        options.arguments[flag + 1] = zones[place].to_owned();
+    });
+    let blob = Blob::push(&cluster.nodes[0], 700_000);
+    wait_for_copies(&mut cluster);
+    let (root, last) = (cluster.nodes[0].root(), &cluster.nodes[zones.len() - 1]);
+    let file = blob.file(last).expect("a copy");
+    let name = file.file_name().expect("a name").display();
+    let obstacle = last.data_dir().join(format!("blobs/uploads/sha256-{name}.incoming"));
+    fs::create_dir(&obstacle).expect("a directory in the place of the new copy");
+    blob.damage(last, Damage::Remove, 0);
+    last.root().get(blob.path()).send();
+    wait_until("the loss to be known", CLUSTER_TIMEOUT, || last.status()["blobs_under_copied"] == 1);
+
+    let location = with_query(&root.start_upload(REPOSITORY), &format!("digest={}", blob.digest));
+    let put = root.put(location).body(blob.content.clone());
+    assert_eq!([put.send().status, put.send().status], [503, 503], "the push and its repetition");
+    cluster.nodes[0].restart();
+    put.send_until_available().assert_error(404, "BLOB_UPLOAD_UNKNOWN");
+    fs::remove_dir(obstacle).expect("removed");
+    root.push_blob(REPOSITORY, &blob.content);
+    assert!(blob.is_whole_at(&cluster.nodes[zones.len() - 1]));
+}
+
+#[test]
+fn a_push_of_a_known_blob_waits_for_a_second_copy() {
+    assert_second_push_waits_for_last_node(&["a", "a"]);
+}
+
+#[test]
+fn a_push_of_a_known_blob_waits_for_a_second_zone() {
+    assert_second_push_waits_for_last_node(&["a", "a", "b"]);
 }
 
 /// Scrubs all copies of a node and waits for the end. Returns the number of bytes checked and of damaged copies found.

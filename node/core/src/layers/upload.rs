@@ -80,7 +80,12 @@ pub async fn commit_again(
         // This node does not know the upload any more, as after a restart.
         (None, _) => {
             let Some((copy, record)) = find().await? else { return Ok(false) };
+            // The commit of a new blob has checked its copies, and an outbox promises only one.
+            let is_durable = record.generation == id
+                || registry.outbox.is_some()
+                || registry.has_copies_for_push(&record)?;
             Ok((record.generation == id || may_read)
+                && is_durable
                 && registry.has_bytes(&copy, &record).await
                 && registry.keep_for_push(repository, digest, &record).await?)
         }

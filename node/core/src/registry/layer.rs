@@ -5,10 +5,11 @@ use std::time::{Duration, Instant};
 use blobs::{BlobCopy, BlobError, Upload};
 use cluster::ProposeError;
 use cluster_core::command::image::{ImageCommand, PushRules};
-use cluster_core::command::{Author, Command, CommitBlob, ConfirmCopies, Response};
+use cluster_core::command::{Author, Command, CommitBlob, ConfirmCopies, Receipt, Response};
 use cluster_core::key::RepositoryId;
-use cluster_core::record::{BlobRecord, NodeState};
+use cluster_core::record::{BlobRecord, LayoutRecord, NodeState};
 use cluster_core::state;
+use cluster_core::state::copies::{CopyCount, count_copies};
 use macros::boxed;
 use proto::digest::Digest;
 use proto::settings::Quota;
@@ -35,6 +36,11 @@ const PUSHED_COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time between two attempts to commit a layer.
 const COMMIT_RETRY_DELAY: Duration = Duration::from_millis(500);
 
+/// Whether a blob with these copies may be acknowledged.
+fn is_durable(count: CopyCount, layout: &LayoutRecord) -> bool {
+    count.copies >= COPIES_AT_PUSH.min(layout.homes) && count.zones >= COPIES_AT_PUSH.min(layout.zones)
+}
+
 /// Returns how long the commit of a layer is retried after this error.
 fn retry_time(error: &RegistryError, rules: PushRules) -> Duration {
     match (error, rules) {
@@ -44,6 +50,25 @@ fn retry_time(error: &RegistryError, rules: PushRules) -> Duration {
         ) => FETCHED_COMMIT_TIMEOUT,
         (RegistryError::TooFewCopies { .. }, _) => PUSHED_COMMIT_TIMEOUT,
         _ => Duration::ZERO,
+    }
+}
+
+/// Repeats `attempt` after errors that pass soon.
+async fn with_retries<T, F: Future<Output = Result<T>>>(
+    rules: PushRules,
+    attempt: impl Fn() -> F,
+) -> Result<T> {
+    // The time for retries begins with the first failure: one attempt can take longer than all of it.
+    let mut first_failure = None;
+    loop {
+        let error = match attempt().await {
+            Ok(done) => return Ok(done),
+            Err(error) => error,
+        };
+        if first_failure.get_or_insert_with(Instant::now).elapsed() >= retry_time(&error, rules) {
+            return Err(error);
+        }
+        tokio::time::sleep(COMMIT_RETRY_DELAY).await;
     }
 }
 
@@ -74,13 +99,14 @@ impl Registry {
                 self.staging.end(upload.id());
             }
         })?;
-        let mut committed = self.commit_with_retries(repository, &copy, staging_deadline_ms, rules, by).await;
+        let mut committed =
+            with_retries(rules, || self.commit(repository, &copy, staging_deadline_ms, rules, by)).await;
         // The log time jumps when the leader's clock is set, or its machine wakes up.
         if matches!(committed, Err(RegistryError::StagingExpired)) {
             // The old generation keeps its deadline, so that no parallel request can commit it any more.
             let deadline_ms;
             (copy, deadline_ms) = self.stage_again(&copy).await?;
-            committed = self.commit_with_retries(repository, &copy, deadline_ms, rules, by).await;
+            committed = with_retries(rules, || self.commit(repository, &copy, deadline_ms, rules, by)).await;
         }
         let generation = committed?;
         self.staging.end(copy.generation);
@@ -90,14 +116,14 @@ impl Registry {
         if generation == copy.generation {
             return Ok(());
         }
-        match self.confirm_adopted(&digest, generation).await {
-            // The layer is committed and stored here. The repair reports the copy later.
-            Err(error) if rules == PushRules::Upstream => {
-                tracing::debug!(%digest, reason = %error_chain(&error), "could not confirm a copy yet");
-                Ok(())
-            }
-            confirmed => confirmed,
+        if rules != PushRules::Upstream {
+            return with_retries(rules, || self.confirm_adopted(&digest, generation)).await;
         }
+        // The layer is committed and stored here. The repair reports the copy later.
+        if let Err(error) = self.confirm_adopted(&digest, generation).await {
+            tracing::debug!(%digest, reason = %error_chain(&error), "could not confirm a copy yet");
+        }
+        Ok(())
     }
 
     /// Renames a copy whose deadline has passed to a new generation, for which the janitor counts the time anew.
@@ -114,29 +140,6 @@ impl Registry {
             // The janitor was first.
             Err(BlobError::Missing) => Err(RegistryError::StagingExpired),
             renamed => Ok((renamed?, deadline_ms)),
-        }
-    }
-
-    /// Like [`Self::commit`], but repeats it after errors that pass soon.
-    async fn commit_with_retries(
-        &self,
-        repository: &RepositoryId,
-        copy: &BlobCopy,
-        staging_deadline_ms: u64,
-        rules: PushRules,
-        by: &Author,
-    ) -> Result<UploadId> {
-        // The time for retries begins with the first failure: one attempt can take longer than all of it.
-        let mut first_failure = None;
-        loop {
-            let error = match self.commit(repository, copy, staging_deadline_ms, rules, by).await {
-                Ok(generation) => return Ok(generation),
-                Err(error) => error,
-            };
-            if first_failure.get_or_insert_with(Instant::now).elapsed() >= retry_time(&error, rules) {
-                return Err(error);
-            }
-            tokio::time::sleep(COMMIT_RETRY_DELAY).await;
         }
     }
 
@@ -222,56 +225,67 @@ impl Registry {
             found = self.find_blob(repository, &staged.digest).await?;
         }
         let Some((recorded, _)) = found else { return Ok(false) };
-        if self.blobs.open_copy(&recorded).await.is_ok() {
-            return Ok(true);
-        }
-        match self.blobs.adopt(staged, recorded.generation).await {
-            Ok(_) if staged.generation != recorded.generation => {
-                self.confirm_adopted(&staged.digest, recorded.generation).await?;
-                Ok(true)
+        let is_adopted = staged.generation != recorded.generation;
+        if self.blobs.open_copy(&recorded).await.is_err() {
+            match self.blobs.adopt(staged, recorded.generation).await {
+                Ok(_) if is_adopted => {}
+                Ok(_) => return Err(BlobError::Damaged.into()),
+                Err(BlobError::Missing) => return Ok(false),
+                Err(error) => return Err(error.into()),
             }
-            Ok(_) => Err(BlobError::Damaged.into()),
-            Err(BlobError::Missing) => Ok(false),
-            Err(error) => Err(error.into()),
         }
+        if is_adopted {
+            self.confirm_adopted(&staged.digest, recorded.generation).await?;
+        }
+        Ok(true)
     }
 
-    /// Adds this node's adopted copy to the blob's record, if the blob has too few other copies. Without this, other
-    /// nodes could not find the bytes until the repair job reports the copy.
+    /// Whether the record names the copies that a push needs.
+    pub(crate) fn has_copies_for_push(&self, record: &BlobRecord) -> Result<bool> {
+        let reader = self.metadata.read_local()?;
+        let layout = state::node::layout(&reader)?.unwrap_or_default();
+        Ok(is_durable(count_copies(&reader, &record.copies)?, &layout))
+    }
+
+    /// Makes sure that a blob which was pushed again has the copies that a first push needs: the commit checks them only
+    /// for a new blob. Adds this node's adopted copy to the record, unless the blob has enough others.
     async fn confirm_adopted(&self, digest: &Digest, generation: UploadId) -> Result<()> {
         let own = self.copies.own_receipt();
-        let (record, others, layout, is_drained) = {
+        let (record, mut count, layout, is_drained) = {
             let reader = self.metadata.read().await?;
             let record = state::blob::blob(&reader, digest)?;
-            let is_reported =
-                |record: &BlobRecord| record.generation != generation || record.copies.contains(&own.node);
-            let Some(record) = record.filter(|record| !is_reported(record)) else { return Ok(()) };
-            let others = state::copies::count_copies(&reader, &record.copies)?.copies;
+            let Some(record) = record.filter(|record| record.generation == generation) else { return Ok(()) };
+            let count = count_copies(&reader, &record.copies)?;
             let is_drained =
                 state::node::node(&reader, own.node)?.is_some_and(|node| node.state == NodeState::Draining);
-            (record, others, state::node::layout(&reader)?.unwrap_or_default(), is_drained)
+            (record, count, state::node::layout(&reader)?.unwrap_or_default(), is_drained)
         };
-        let needed = COPIES_AT_PUSH.min(layout.homes);
+        let (copy, needed) = (to_blob_copy(*digest, &record), COPIES_AT_PUSH.min(layout.homes));
         // A node that is being drained gets new copies only of blobs that other nodes have lost.
         let enough = if is_drained { needed.max(1) } else { layout.wanted_copies() };
-        if others >= enough {
-            return Ok(());
+        // The repair job or an earlier attempt may have reported the copy.
+        if (count.copies < enough || !is_durable(count, &layout)) && !record.copies.contains(&own.node) {
+            count = self.add_copies(&copy, vec![own]).await?;
         }
-        let confirm = |added| {
-            let (lost, released) = (Vec::new(), Vec::new());
-            Command::ConfirmCopies(ConfirmCopies { digest: *digest, generation, added, lost, released })
+        if !is_durable(count, &layout) {
+            // The deadline makes the other nodes read a state that already names this copy.
+            let deadline_ms = self.metadata.applied_log_time()?.saturating_add(STAGING_MS);
+            let added = self.copies.collect_receipts(&copy, needed as usize, deadline_ms).await;
+            count = self.add_copies(&copy, added).await?;
+        }
+        let CopyCount { copies, zones, .. } = count;
+        if is_durable(count, &layout) { Ok(()) } else { Err(RegistryError::TooFewCopies { copies, zones }) }
+    }
+
+    /// Adds copies to a blob's record, and counts all that it has then.
+    async fn add_copies(&self, copy: &BlobCopy, added: Vec<Receipt>) -> Result<CopyCount> {
+        let BlobCopy { digest, generation, .. } = *copy;
+        let confirm = ConfirmCopies { digest, generation, added, lost: Vec::new(), released: Vec::new() };
+        let copies = match self.propose(Command::ConfirmCopies(confirm)).await? {
+            Response::CopiesConfirmed { copies } => copies,
+            // The blob was dropped meanwhile.
+            _ => Vec::new(),
         };
-        self.propose(confirm(vec![own])).await?;
-        if others + 1 >= needed {
-            return Ok(());
-        }
-        // Too few other nodes have the blob, so this push must also copy it to further nodes. The deadline makes these
-        // nodes read a state that already names this copy.
-        let deadline_ms = self.metadata.applied_log_time()?.saturating_add(STAGING_MS);
-        let added =
-            self.copies.collect_receipts(&to_blob_copy(*digest, &record), needed as usize, deadline_ms).await;
-        let copies = others + u32::try_from(added.len()).unwrap_or(u32::MAX);
-        self.propose(confirm(added)).await?;
-        if copies < needed { Err(RegistryError::TooFewCopies { copies, zones: 0 }) } else { Ok(()) }
+        Ok(count_copies(&self.metadata.read_local()?, &copies)?)
     }
 }
