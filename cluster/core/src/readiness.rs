@@ -4,11 +4,7 @@
 //! and `shoal status`. To add a condition, add an [`Obstacle`], and a field to [`NodeFacts`] whose default describes a
 //! healthy node.
 
-use std::collections::BTreeSet;
-
 use derive_more::Display;
-
-use crate::record::LayoutRecord;
 
 /// Free space below which a disk counts as full, in bytes. Enough for the smallest images.
 pub const MIN_FREE_BYTES: u64 = 1 << 20;
@@ -132,13 +128,6 @@ impl NodeFacts {
     pub fn lacks_room(&self) -> bool {
         self.free_bytes.is_some_and(|free| free < MIN_FREE_BYTES)
     }
-}
-
-/// Whether some nodes are enough for a push that needs `copies` copies in as many zones. `zones` has the zone of each
-/// node. A smaller cluster needs fewer, as when the blob is committed.
-pub fn can_store_copies<Z: Ord>(zones: &[Z], copies: u32, layout: &LayoutRecord) -> bool {
-    zones.len() >= copies.min(layout.homes) as usize
-        && BTreeSet::from_iter(zones).len() >= copies.min(layout.zones) as usize
 }
 
 /// Returns why the node is not ready for clients. A full node must be able to take pushes. An edge must only be able to

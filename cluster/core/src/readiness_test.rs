@@ -68,16 +68,6 @@ fn each_fact_stops_what_it_must_and_nothing_else() {
 }
 
 #[test]
-fn a_push_needs_two_nodes_in_two_zones_if_the_cluster_has_them() {
-    let layout = |homes, zones| LayoutRecord { homes, zones, ..LayoutRecord::default() };
-    assert!(can_store_copies(&["a"], 2, &layout(1, 1)));
-    assert!(!can_store_copies(&["a"], 2, &layout(3, 1)));
-    assert!(can_store_copies(&["a", "a"], 2, &layout(3, 1)));
-    assert!(!can_store_copies(&["a", "a"], 2, &layout(3, 2)));
-    assert!(can_store_copies(&["a", "c"], 2, &layout(3, 3)));
-}
-
-#[test]
 fn all_obstacles_are_listed() {
     let facts =
         NodeFacts { is_removed: true, metadata: MetadataState::NoQuorum, free_bytes: Some(0), ..FULL };

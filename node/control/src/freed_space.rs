@@ -94,7 +94,7 @@ impl FreedSpace {
         let is_freed = match scope {
             Scope::Repository => true,
             Scope::Cluster => blob.links == 1,
-            Scope::Node(node) => blob.links == 1 && blob.copies.contains(&node),
+            Scope::Node(node) => blob.links == 1 && blob.copies.is_on(node),
         };
         if is_freed {
             self.bytes = self.bytes.saturating_add(blob.size);
@@ -121,6 +121,7 @@ impl FreedSpace {
 
 #[cfg(test)]
 mod tests {
+    use cluster_core::record::Copies;
     use proto::upload::UploadId;
 
     use super::*;
@@ -135,7 +136,7 @@ mod tests {
             links: 1,
             lease_until_ms: 0,
             created_ms: 0,
-            copies: vec![first],
+            copies: Copies::on([first]),
             regions: BTreeMap::new(),
             region_loss_links: 0,
         };

@@ -281,7 +281,7 @@ impl Jobs {
         let Ok(record) = state::blob::blob(&reader, &digest) else { return };
         let own = node_id(self.id);
         let is_named =
-            record.is_some_and(|record| record.generation == generation && record.copies.contains(&own));
+            record.is_some_and(|record| record.generation == generation && record.copies.is_on(own));
         if is_applied && !is_named && self.world.lives(self.here()) {
             self.world.count("copies released", 1);
             self.world.unlink(self.id, copy);

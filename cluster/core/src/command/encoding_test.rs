@@ -17,7 +17,7 @@ use crate::command::{
     Receipt, Response, TokenRefusal, image_encoding, job_encoding, principal_encoding, repository_encoding,
 };
 use crate::key::RepositoryId;
-use crate::record::{Job, ManifestOrigin, NodeKind, NodeState, VoterPin};
+use crate::record::{Copies, Job, ManifestOrigin, NodeKind, NodeState, VoterPin};
 use proto::identity::{NodeId, PeerKey, RegistryId};
 
 pub(in crate::command) fn any_repository() -> impl Strategy<Value = RepositoryId> {
@@ -309,7 +309,7 @@ fn responses_can_be_decoded_by_another_node() {
         Response::NodeRemoved,
         Response::StillNeeded { example: None },
         Response::StillNeeded { example: Some(digest) },
-        Response::CopiesConfirmed { copies: vec![node] },
+        Response::CopiesConfirmed { copies: Copies::on([node]) },
         Response::TooFewCopies { copies: 1, zones: 1 },
         Response::InvalidReceipts(vec![node]),
         Response::StaleLayout { version: 8 },

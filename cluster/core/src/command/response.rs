@@ -9,6 +9,7 @@ use super::image::ImageRefusal;
 use super::job::JobRefusal;
 use super::refusal::PrincipalRefusal;
 use super::repository::RepositoryRefusal;
+use crate::record::Copies;
 
 /// Response to one command. A batch has them in the order of its commands.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -77,7 +78,7 @@ pub enum Response {
     /// blobs.
     StillNeeded { example: Option<Digest> },
     /// The blob's record was updated, and names these nodes.
-    CopiesConfirmed { copies: Vec<NodeId> },
+    CopiesConfirmed { copies: Copies },
     /// The valid receipts come from only `copies` nodes in `zones` zones, which is too few.
     TooFewCopies { copies: u32, zones: u32 },
     /// No receipt is valid. Each of these nodes is unknown, an edge or lost, or has got a new disk since.

@@ -91,14 +91,14 @@ pub fn keep_reason(
     let Some(record) = record.filter(|record| record.generation == generation) else {
         return Some(Reason::Staged);
     };
-    if record.copies.contains(&node) {
+    if record.copies.is_on(node) {
         return Some(Reason::Recorded);
     }
-    let homes = placement.primary_homes(digest);
-    if homes.contains(&node) || placement.homes_in_other_regions(digest, record).contains(&node) {
+    let needed = placement.needed_copies(digest, record);
+    if needed.homes().contains(&node) {
         return Some(Reason::Home);
     }
-    (placement.primary_copies(record) < homes.len().max(1)).then_some(Reason::TooFewCopies)
+    needed.has_too_few().then_some(Reason::TooFewCopies)
 }
 
 /// Chooses the copies to evict.
@@ -133,6 +133,7 @@ mod tests {
 
     use super::super::placement::Candidate;
     use super::*;
+    use crate::record::Copies;
 
     fn node(id: u64) -> NodeId {
         NodeId::new(id).unwrap()
@@ -152,7 +153,7 @@ mod tests {
                 links: 1,
                 lease_until_ms: 0,
                 created_ms: 0,
-                copies: copies.iter().map(|id| node(*id)).collect(),
+                copies: Copies::on(copies.iter().map(|id| node(*id))),
                 regions: BTreeMap::new(),
                 region_loss_links: 0,
             }),
@@ -187,8 +188,8 @@ mod tests {
             for (index, copy) in copies.iter().enumerate() {
                 let record = copy.record.as_ref().unwrap();
                 let homes = placement.primary_homes(&copy.digest);
-                let is_needed = record.generation != copy.generation || record.copies.contains(&node(5))
-                    || homes.contains(&node(5)) || record.copies.len() < 3;
+                let is_needed = record.generation != copy.generation || record.copies.is_on(node(5))
+                    || homes.contains(&node(5)) || record.copies.nodes().count() < 3;
                 prop_assert!(!(is_needed && evicted.contains(&index)), "a needed copy was evicted");
                 if !is_needed && !evicted.contains(&index) {
                     remaining_bytes += copy.bytes;

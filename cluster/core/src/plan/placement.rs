@@ -45,6 +45,36 @@ pub struct PlacementNodes {
     pub other_regions: BTreeMap<Region, Vec<Candidate>>,
 }
 
+/// The copies that a blob should have. Repair makes them, and eviction spares them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NeededCopies {
+    /// Nodes that must keep a copy: first those of [`PlacementNodes::primary_region`], best first.
+    homes: Vec<NodeId>,
+    /// Number of `homes` in the primary region.
+    primary_homes: usize,
+    /// Number of recorded copies in the primary region, also on nodes that are no homes.
+    primary_copies: usize,
+}
+
+impl NeededCopies {
+    pub fn homes(&self) -> &[NodeId] {
+        &self.homes
+    }
+
+    pub(super) fn primary_homes(&self) -> &[NodeId] {
+        &self.homes[..self.primary_homes]
+    }
+
+    /// Whether the primary region has too few copies, so that those on other nodes than the homes are needed too.
+    pub(super) fn has_too_few(&self) -> bool {
+        self.primary_copies < self.primary_homes.max(1)
+    }
+
+    pub(super) fn has_primary_copy(&self) -> bool {
+        self.primary_copies > 0
+    }
+}
+
 impl PlacementNodes {
     /// Reads the current nodes from the state.
     ///
@@ -57,6 +87,14 @@ impl PlacementNodes {
             other_regions.entry(record.region.clone()).or_default().push(candidate(node, &record));
         }
         Ok(Self { primary_region: candidates(&primary_homes), other_regions })
+    }
+
+    pub fn needed_copies(&self, digest: &Digest, record: &BlobRecord) -> NeededCopies {
+        let mut homes = self.primary_homes(digest);
+        let primary_homes = homes.len();
+        homes.extend(self.homes_in_other_regions(digest, record));
+        let holders = self.primary_region.iter().filter(|candidate| record.copies.is_on(candidate.node));
+        NeededCopies { homes, primary_homes, primary_copies: holders.count() }
     }
 
     /// Returns the homes among the nodes of `primary_region`, best first.
@@ -72,7 +110,7 @@ impl PlacementNodes {
 
     /// Returns the homes in all other regions whose registries link the blob, and the result of
     /// [`Self::second_region_home`].
-    pub fn homes_in_other_regions(&self, digest: &Digest, record: &BlobRecord) -> Vec<NodeId> {
+    pub(super) fn homes_in_other_regions(&self, digest: &Digest, record: &BlobRecord) -> Vec<NodeId> {
         let linked = record.regions.keys().flat_map(|region| self.homes_in_region(region, digest));
         linked.chain(self.second_region_home(digest, record)).collect()
     }
@@ -108,13 +146,6 @@ impl PlacementNodes {
     /// Returns whether blobs are placed on the node. `false` for edges and for nodes that are drained or lost.
     pub(super) fn contains(&self, node: NodeId) -> bool {
         self.candidates().any(|candidate| candidate.node == node)
-    }
-
-    /// Returns the number of copies on nodes of `primary_region`.
-    pub(super) fn primary_copies(&self, record: &BlobRecord) -> usize {
-        let is_primary =
-            |node: &&NodeId| self.primary_region.iter().any(|candidate| candidate.node == **node);
-        record.copies.iter().filter(is_primary).count()
     }
 }
 

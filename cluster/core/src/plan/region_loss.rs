@@ -26,7 +26,7 @@ pub fn lost_blobs(
 ) -> BTreeMap<Region, LostBlobs> {
     let mut lost: BTreeMap<Region, LostBlobs> = BTreeMap::new();
     for (_, record) in sample.items.iter().filter(|(_, record)| record.links > 0) {
-        let mut holders = record.copies.iter().filter_map(|node| regions.get(node));
+        let mut holders = record.copies.nodes().filter_map(|node| regions.get(&node));
         let Some(region) = holders.next() else { continue };
         if holders.all(|other| other == region) {
             let total = lost.entry(region.clone()).or_default();
@@ -59,6 +59,7 @@ mod tests {
     use proto::upload::UploadId;
 
     use super::*;
+    use crate::record::Copies;
 
     fn node(id: u64) -> NodeId {
         NodeId::new(id).unwrap()
@@ -74,7 +75,7 @@ mod tests {
                 links: 1,
                 lease_until_ms: 0,
                 created_ms: 0,
-                copies: vec![node(1), node(if number.is_multiple_of(4) { 3 } else { 2 })],
+                copies: Copies::on([node(1), node(if number.is_multiple_of(4) { 3 } else { 2 })]),
                 regions: BTreeMap::new(),
                 region_loss_links: 0,
             };

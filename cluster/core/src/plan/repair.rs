@@ -12,7 +12,7 @@ use proto::digest::Digest;
 use proto::identity::NodeId;
 use proto::upload::UploadId;
 
-use super::placement::PlacementNodes;
+use super::placement::{NeededCopies, PlacementNodes};
 use crate::record::BlobRecord;
 
 #[derive(Clone, Debug)]
@@ -109,9 +109,9 @@ pub fn plan_repair(input: &RepairInput<'_>, limits: Limits) -> Plan {
         if record.is_unused(input.now_ms) {
             continue;
         }
-        let homes = input.placement.primary_homes(digest);
-        let Some((action, reason)) = plan_blob(input, digest, record, &homes) else { continue };
-        let copies = homes.iter().filter(|home| record.copies.contains(home)).count();
+        let needed = input.placement.needed_copies(digest, record);
+        let Some((action, reason)) = plan_blob(input, digest, record, &needed) else { continue };
+        let copies = needed.primary_homes().iter().filter(|home| record.copies.is_on(**home)).count();
         let step = Step { digest: *digest, generation: record.generation, action, reason };
         match &step.action {
             Action::Fetch { from, .. } if from.is_empty() => plan.without_source.push(*digest),
@@ -144,31 +144,32 @@ fn plan_blob(
     input: &RepairInput<'_>,
     digest: &Digest,
     record: &BlobRecord,
-    primary_homes: &[NodeId],
+    needed: &NeededCopies,
 ) -> Option<(Action, Reason)> {
-    let homes = [primary_homes, &input.placement.homes_in_other_regions(digest, record)].concat();
+    let homes = needed.homes();
     let is_home = homes.contains(&input.node);
-    let is_recorded = record.copies.contains(&input.node);
+    let is_recorded = record.copies.is_on(input.node);
     let has_file = input.files.contains(&(*digest, record.generation));
-    let primary_copies = input.placement.primary_copies(record);
-    let has_too_few_copies = primary_copies < primary_homes.len().max(1);
     // A node that is being drained confirms a copy only if no node of `primary_region` has one. Otherwise it would never
     // become empty.
-    let may_add_copy = primary_copies == 0 || input.placement.contains(input.node);
+    let may_add_copy = !needed.has_primary_copy() || input.placement.contains(input.node);
     match (is_recorded, has_file) {
         // Reported before anything is fetched, because others rely on this copy.
         (true, false) => Some((Action::ReportLost, Reason::FileMissing)),
-        (true, true) if !is_home && homes.iter().all(|home| record.copies.contains(home)) => {
+        (true, true) if !is_home && homes.iter().all(|home| record.copies.is_on(*home)) => {
             // Without any home, no other node would keep the blob.
-            (!primary_homes.is_empty()).then_some((Action::Release { to: homes }, Reason::NotAHome))
+            (!needed.primary_homes().is_empty())
+                .then(|| (Action::Release { to: homes.to_vec() }, Reason::NotAHome))
         }
         (true, true) => None,
         (false, true) if is_home => Some((Action::Confirm, Reason::HomeUnconfirmed)),
-        (false, true) if has_too_few_copies && may_add_copy => Some((Action::Confirm, Reason::TooFewCopies)),
+        (false, true) if needed.has_too_few() && may_add_copy => {
+            Some((Action::Confirm, Reason::TooFewCopies))
+        }
         (false, true) => None,
         (false, false) if is_home => {
-            let is_source = |node: &NodeId| *node != input.node && input.reachable.contains(node);
-            let from = record.copies.iter().copied().filter(is_source).collect();
+            let senders = record.copies.senders_to(input.node);
+            let from = senders.filter(|node| input.reachable.contains(node)).collect();
             let action = Action::Fetch { size: record.size, pieces_root: record.pieces_root, from };
             let is_second_region = input.placement.second_region_home(digest, record) == Some(input.node);
             let reason = if is_second_region { Reason::SecondRegionHome } else { Reason::HomeWithoutCopy };

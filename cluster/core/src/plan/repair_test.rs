@@ -8,6 +8,7 @@ use proto::identity::Region;
 
 use super::super::placement::Candidate;
 use super::*;
+use crate::record::Copies;
 
 const NO_LIMITS: Limits = Limits { fetches: usize::MAX, bytes: u64::MAX, commands: usize::MAX };
 
@@ -38,7 +39,7 @@ fn record(copies: &[u64]) -> BlobRecord {
         links: 1,
         lease_until_ms: 0,
         created_ms: 0,
-        copies: copies.iter().map(|id| node(*id)).collect(),
+        copies: Copies::on(copies.iter().map(|id| node(*id))),
         regions: BTreeMap::new(),
         region_loss_links: 0,
     }
@@ -203,7 +204,7 @@ proptest! {
                 let input = RepairInput {
                     node: *id, placement: &placement, reachable: &everyone, now_ms: 1, blobs: &blobs, files: &own,
                 };
-                let mut copies: BTreeSet<NodeId> = blob.copies.iter().copied().collect();
+                let mut copies: BTreeSet<NodeId> = blob.copies.nodes().collect();
                 for step in plan_repair(&input, NO_LIMITS).steps {
                     match step.action {
                         Action::Fetch { from, .. } if from.iter().any(|from| files[from]) => {
@@ -221,12 +222,12 @@ proptest! {
                     }
                     prop_assert!(files.values().any(|file| *file), "the last copy was deleted");
                 }
-                blob.copies = copies.into_iter().collect();
+                blob.copies = Copies::on(copies);
             }
         }
         let mut expected = placement.primary_homes(&digest(1));
         expected.sort();
-        prop_assert_eq!(blob.copies, expected);
+        prop_assert_eq!(blob.copies, Copies::on(expected));
     }
 }
 

@@ -17,6 +17,7 @@ use super::super::{
 };
 use super::*;
 use crate::format_level::SupportedLevels;
+use crate::record::Copies;
 
 fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
@@ -85,14 +86,15 @@ fn records_of_version_1_keep_their_bytes() {
         links: 1,
         lease_until_ms: 5,
         created_ms: 6,
-        copies: Vec::new(),
+        copies: Copies::default(),
         regions: BTreeMap::new(),
         region_loss_links: 0,
     };
     let stored = "01080212180000000000000001000000000000000000000000000000021a200303030303030303030303030303030303030303030303030303030303030303200128053006";
     assert_eq!(BlobRecord::decode(&bytes(stored)).unwrap(), blob, "a blob written by release 0.1");
     // Version 2 adds the copies. Release 0.1 must refuse to read it, since it would drop them.
-    let blob = BlobRecord { copies: vec![NodeId::new(1).unwrap(), NodeId::new(300).unwrap()], ..blob };
+    let blob =
+        BlobRecord { copies: Copies::on([NodeId::new(1).unwrap(), NodeId::new(300).unwrap()]), ..blob };
     check(&blob, &format!("02{}3a0301ac02", &stored[2..]));
     let blob = BlobRecord { regions: BTreeMap::from([("us".parse().unwrap(), 2)]), ..blob };
     check(&blob, &format!("03{}3a0301ac0242060a0275731002", &stored[2..]));

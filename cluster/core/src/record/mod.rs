@@ -4,6 +4,7 @@
 //! decoded, this node's storage is damaged or was written by a newer release. The value is never treated as missing.
 //! All times are log time in milliseconds since 1970.
 
+mod blob;
 mod credential;
 mod document;
 mod encoding;
@@ -23,11 +24,11 @@ use std::collections::BTreeMap;
 
 use prost::Message;
 use proto::digest::Digest;
-use proto::identity::{NodeId, Region, RegistryId};
+use proto::identity::RegistryId;
 use proto::platform::Platform;
-use proto::upload::UploadId;
 
 use crate::codec::{WireError, WireField};
+pub use blob::{BlobRecord, Copies};
 pub(crate) use credential::RevokedCountRecord;
 pub use credential::{AccessKeyRecord, EncryptedSecret, KeyState, RevokedRecord, RobotTokenRecord};
 pub use document::{DocumentRecord, RegistryDocument};
@@ -236,42 +237,6 @@ pub struct ManifestOrigin {
     /// From the configuration of a container image. `None` for indexes, for other artifacts, and if the configuration
     /// could not be read.
     pub platform: Option<Platform>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct BlobRecord {
-    /// In bytes.
-    pub size: u64,
-    /// Upload from which all confirmed copies come.
-    pub generation: UploadId,
-    /// Root of the hash tree over the blob's pieces.
-    pub pieces_root: [u8; 32],
-    /// Number of repositories that link the blob.
-    pub links: u64,
-    /// The blob is not dropped before this time.
-    pub lease_until_ms: u64,
-    /// Commit time of the generation.
-    pub created_ms: u64,
-    /// Nodes that have confirmed a synced copy of the generation: sorted, without duplicates. Some copies may no longer
-    /// count, see [`crate::state::copies`].
-    pub copies: Vec<NodeId>,
-    /// Number of links by the region of the linking registry, except the region of the cluster's default registry. The
-    /// blob has homes in these regions, too.
-    pub regions: BTreeMap<Region, u64>,
-    /// Number of links with [`LinkRecord::survives_region_loss`]. With one or more, the blob has homes in two regions.
-    pub region_loss_links: u64,
-}
-
-impl BlobRecord {
-    /// Returns whether the blob can be dropped: no repository links it, and its lease is over.
-    pub fn is_unused(&self, now_ms: u64) -> bool {
-        self.links == 0 && self.lease_until_ms < now_ms
-    }
-
-    /// Returns whether a repository links the blob, but no copy is known to be left.
-    pub fn is_lost(&self) -> bool {
-        self.links > 0 && self.copies.is_empty()
-    }
 }
 
 /// Link by which a repository may read a blob.

@@ -115,6 +115,10 @@ impl NodeRecord {
     pub fn can_keep_copies(&self) -> bool {
         self.kind == NodeKind::Full && self.state != NodeState::Lost
     }
+
+    pub fn location(&self) -> (&Region, &Zone) {
+        (&self.region, &self.zone)
+    }
 }
 
 /// Only the `levels` of a [`NodeRecord`]. Unlike the whole record, they are decoded without allocating memory.

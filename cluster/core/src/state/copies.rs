@@ -13,28 +13,28 @@
 //! The copies of a node that was removed, or that came back with an empty disk, are invalid at once. [`recount`] then
 //! deletes them from the records. Until that is done, no new copies can be confirmed for the node.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use proto::digest::Digest;
-use proto::identity::{NodeId, Region, Zone};
+use proto::identity::NodeId;
 
 use super::page::{Page, filtered_page, first_page, has_at_least, page};
 use super::records::{StateError, StateResult, inconsistent, write};
 use super::{blob, layout};
 use crate::command::node::{ConfirmCopies, Receipt};
 use crate::command::{CommitBlob, Response};
+use crate::durability::{CopyCount, Required};
 use crate::key;
-use crate::record::{BlobRecord, LayoutRecord, NodeState};
+use crate::record::{BlobRecord, Copies, LayoutRecord, NodeRecord};
 use crate::view::{View, ViewMut};
 
 /// Maximum number of blobs that one log entry counts again.
 pub const MAX_RECOUNT: usize = 4096;
 
-/// Nodes with valid receipts, the zones of these nodes, and nodes with invalid receipts.
+/// Nodes with valid receipts, and nodes with invalid receipts.
 #[derive(Default)]
 struct CheckedReceipts {
-    nodes: BTreeSet<NodeId>,
-    zones: BTreeSet<(Region, Zone)>,
+    valid: BTreeMap<NodeId, NodeRecord>,
     invalid: Vec<NodeId>,
 }
 
@@ -48,8 +48,7 @@ fn check_receipts<V: View>(view: &V, receipts: &[Receipt]) -> StateResult<Checke
         });
         match record {
             Some(record) if !has_invalid_copies(view, receipt.node)? => {
-                checked.zones.insert((record.region, record.zone));
-                checked.nodes.insert(receipt.node);
+                checked.valid.insert(receipt.node, record);
             }
             _ => checked.invalid.push(receipt.node),
         }
@@ -64,16 +63,17 @@ pub(super) fn check_commit<V: View>(
 ) -> StateResult<Result<BTreeSet<NodeId>, Response>, V> {
     let layout = layout::layout(view)?.unwrap_or_default();
     let receipts = check_receipts(view, &commit.copies)?;
-    if receipts.nodes.is_empty() {
+    if receipts.valid.is_empty() {
         return Ok(Err(Response::InvalidReceipts(receipts.invalid)));
     }
-    let copies = u32::try_from(receipts.nodes.len()).unwrap_or(u32::MAX);
-    let zones = u32::try_from(receipts.zones.len()).unwrap_or(u32::MAX);
+    let count = CopyCount::of(receipts.valid.values().map(NodeRecord::location));
     // The layout may have shrunk since the commit was proposed. Requiring more than it has now would refuse the commit
     // forever.
-    let is_enough = copies >= commit.required_copies.min(layout.homes)
-        && zones >= commit.required_zones.min(layout.zones);
-    Ok(if is_enough { Ok(receipts.nodes) } else { Err(Response::TooFewCopies { copies, zones }) })
+    let required = Required { copies: commit.required_copies, zones: commit.required_zones }.within(&layout);
+    if !count.meets(required) {
+        return Ok(Err(Response::TooFewCopies { copies: count.copies, zones: count.zones }));
+    }
+    Ok(Ok(receipts.valid.into_keys().collect()))
 }
 
 pub(super) fn confirm<V: ViewMut>(view: &mut V, confirm: &ConfirmCopies) -> StateResult<Response, V> {
@@ -81,20 +81,20 @@ pub(super) fn confirm<V: ViewMut>(view: &mut V, confirm: &ConfirmCopies) -> Stat
     let Some(mut record) = record.filter(|record| record.generation == confirm.generation) else {
         return Ok(Response::Unchanged);
     };
-    let mut copies: BTreeSet<NodeId> = record.copies.iter().copied().collect();
-    copies.retain(|node| !confirm.lost.contains(node));
-    copies.extend(check_receipts(view, &confirm.added)?.nodes);
+    let added = check_receipts(view, &confirm.added)?.valid.into_keys();
+    let mut copies = record.copies.without(&confirm.lost).with(added);
     let layout = layout::layout(view)?.unwrap_or_default();
+    let wanted = Required { copies: layout.wanted_copies(), zones: layout.wanted_zones() };
     for node in &confirm.released {
-        let remaining: BTreeSet<NodeId> = copies.iter().copied().filter(|other| other != node).collect();
+        let remaining = copies.without(&[*node]);
         let count = count_copies(view, &remaining)?;
         let loses_region =
             record.region_loss_links > 0 && count.regions < count_copies(view, &copies)?.regions.min(2);
-        if count.copies >= layout.wanted_copies() && count.zones >= layout.wanted_zones() && !loses_region {
+        if count.meets(wanted) && !loses_region {
             copies = remaining;
         }
     }
-    set_copies(view, &confirm.digest, &mut record, &copies)?;
+    set_copies(view, &confirm.digest, &mut record, copies)?;
     write(view, key::blob(&confirm.digest), &record);
     Ok(Response::CopiesConfirmed { copies: record.copies })
 }
@@ -104,17 +104,16 @@ pub(super) fn set_copies<V: ViewMut>(
     view: &mut V,
     digest: &Digest,
     record: &mut BlobRecord,
-    copies: &BTreeSet<NodeId>,
+    copies: Copies,
 ) -> StateResult<(), V> {
-    for removed in record.copies.iter().filter(|node| !copies.contains(node)) {
-        view.delete(key::copy(*removed, digest));
+    for removed in record.copies.nodes().filter(|node| !copies.is_on(*node)) {
+        view.delete(key::copy(removed, digest));
     }
-    for added in copies.iter().filter(|node| !record.copies.contains(node)) {
-        view.put(key::copy(*added, digest), Vec::new());
+    for added in copies.nodes().filter(|node| !record.copies.is_on(*node)) {
+        view.put(key::copy(added, digest), Vec::new());
     }
-    record.copies = copies.iter().copied().collect();
-    let layout = layout::layout(view)?.unwrap_or_default();
-    let has_too_few = count_copies(view, copies)?.copies < layout.wanted_copies();
+    record.copies = copies;
+    let has_too_few = has_too_few(view, &record.copies)?;
     set_listed(view, key::too_few_copies(digest), has_too_few)?;
     update_region_index(view, digest, record)
 }
@@ -142,37 +141,33 @@ fn set_listed<V: ViewMut>(view: &mut V, key: Vec<u8>, should_be_listed: bool) ->
 
 /// Deletes a blob's rows from the indexes. Called before its record is deleted.
 pub(super) fn delete_index_rows(view: &mut impl ViewMut, digest: &Digest, record: &BlobRecord) {
-    record.copies.iter().for_each(|node| view.delete(key::copy(*node, digest)));
+    record.copies.nodes().for_each(|node| view.delete(key::copy(node, digest)));
     view.delete(key::too_few_copies(digest));
     view.delete(key::in_one_region(digest));
 }
 
-/// Number of copies that count, and of their zones and regions.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct CopyCount {
-    pub copies: u32,
-    pub zones: u32,
-    pub regions: u32,
+/// Whether a push of a blob with these copies may be acknowledged.
+pub fn is_safe<V: View>(view: &V, copies: &Copies) -> StateResult<bool, V> {
+    let required = Required::at_push(&layout::layout(view)?.unwrap_or_default());
+    Ok(count_copies(view, copies)?.meets(required))
+}
+
+/// Whether a blob with these copies belongs into the index of [`too_few_copies`].
+pub fn has_too_few<V: View>(view: &V, copies: &Copies) -> StateResult<bool, V> {
+    Ok(count_copies(view, copies)?.copies < layout::layout(view)?.unwrap_or_default().wanted_copies())
 }
 
 /// Counts the copies on active full nodes, except invalid ones.
-pub fn count_copies<'a, V: View>(
-    view: &V,
-    copies: impl IntoIterator<Item = &'a NodeId>,
-) -> StateResult<CopyCount, V> {
-    let mut zones = BTreeSet::new();
-    let mut copy_count = 0u32;
-    for node in copies {
-        let Some(record) = layout::node(view, *node)? else { continue };
-        let is_active = record.can_keep_copies() && record.state == NodeState::Active;
-        if is_active && !has_invalid_copies(view, *node)? {
-            copy_count = copy_count.saturating_add(1);
-            zones.insert((record.region, record.zone));
+pub fn count_copies<V: View>(view: &V, copies: &Copies) -> StateResult<CopyCount, V> {
+    let mut counted = Vec::new();
+    for node in copies.nodes() {
+        if let Some(record) = layout::node(view, node)?.filter(layout::may_be_home)
+            && !has_invalid_copies(view, node)?
+        {
+            counted.push(record);
         }
     }
-    let regions: BTreeSet<&Region> = zones.iter().map(|(region, _)| region).collect();
-    let count = |length: usize| u32::try_from(length).unwrap_or(u32::MAX);
-    Ok(CopyCount { copies: copy_count, zones: count(zones.len()), regions: count(regions.len()) })
+    Ok(CopyCount::of(counted.iter().map(NodeRecord::location)))
 }
 
 fn has_invalid_copies<V: View>(view: &V, node: NodeId) -> StateResult<bool, V> {
@@ -210,8 +205,8 @@ fn delete_invalid_copies<V: ViewMut>(view: &mut V, node: NodeId, limit: usize) -
         let Some(mut record) = blob::blob(view, digest)? else {
             return Err(inconsistent(key::copy(node, digest), "a copied blob has no record"));
         };
-        let copies = record.copies.iter().copied().filter(|copy| *copy != node).collect();
-        set_copies(view, digest, &mut record, &copies)?;
+        let copies = record.copies.without(&[node]);
+        set_copies(view, digest, &mut record, copies)?;
         write(view, key::blob(digest), &record);
     }
     if !digests.more {
@@ -225,8 +220,8 @@ fn recount_blobs<V: ViewMut>(view: &mut V, from: &[u8], limit: usize) -> StateRe
     let blobs = blob::blobs(view, Digest::from_bytes(from).as_ref(), limit)?;
     let last = blobs.items.last().map(|(digest, _)| digest.to_bytes());
     for (digest, mut record) in blobs.items {
-        let copies = record.copies.iter().copied().collect();
-        set_copies(view, &digest, &mut record, &copies)?;
+        let copies = record.copies.clone();
+        set_copies(view, &digest, &mut record, copies)?;
     }
     Ok(last.filter(|_| blobs.more))
 }

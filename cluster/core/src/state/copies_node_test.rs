@@ -95,7 +95,10 @@ fn a_dead_node_is_removed_once_no_blob_needs_its_copies() {
         assert_eq!(apply_entry(&mut view.clone(), 1, 8, batch).unwrap(), [needed]);
         assert_eq!(run_node(&mut view, remove()), Response::NodeRemoved);
         finish_recount(&mut view);
-        assert_eq!(blob::blob(&view, &digest_of("x")).unwrap().unwrap().copies, [id(1), id(2), id(4)]);
+        assert_eq!(
+            blob::blob(&view, &digest_of("x")).unwrap().unwrap().copies,
+            Copies::on([id(1), id(2), id(4)])
+        );
     }
 }
 
@@ -150,7 +153,7 @@ fn copies_of_a_node_that_is_gone_or_emptied_are_void_at_once_and_taken_out_step_
             run_node(&mut view, new_token(9, NodeKind::Full));
             run_node(&mut view, add(3, "c", by_token(9)));
         }
-        assert_eq!(count_copies(&view, &[id(3)]).unwrap().copies, 0);
+        assert_eq!(count_copies(&view, &Copies::on([id(3)])).unwrap().copies, 0);
         assert_eq!(run(&mut view, confirmed("x", &[3], &[3], &[])), copies_are(&[1, 2]), "still invalid");
         finish_recount(&mut view);
         assert_eq!(super::copies_on_node(&view, id(3), None, 9).unwrap().items, []);
@@ -167,7 +170,7 @@ fn copies_of_a_node_that_is_gone_or_emptied_are_void_at_once_and_taken_out_step_
         };
         assert_eq!(run(&mut view, Command::ConfirmCopies(confirm)), copies_are(&[1, 2, 3]));
         run_node(&mut view, update(3, now.incarnation, DiskState::Empty));
-        assert_eq!(count_copies(&view, &[id(3)]).unwrap().copies, 1);
+        assert_eq!(count_copies(&view, &Copies::on([id(3)])).unwrap().copies, 1);
     }
 }
 

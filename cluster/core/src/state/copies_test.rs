@@ -12,7 +12,7 @@ use crate::command::node::{
 use crate::command::{Batch, Command, ImageCommand, InitCluster, RepositoryCommand};
 use crate::format_level::SupportedLevels;
 use crate::key::RepositoryId;
-use crate::record::NodeKind;
+use crate::record::{NodeKind, NodeState};
 use crate::state::state_test::create_repository;
 use crate::state::{apply, node};
 use crate::view::MemoryView;
@@ -127,7 +127,7 @@ fn run_node(view: &mut MemoryView, command: NodeCommand) -> Response {
 }
 
 fn copies_are(nodes: &[u64]) -> Response {
-    Response::CopiesConfirmed { copies: nodes.iter().map(|node| id(*node)).collect() }
+    Response::CopiesConfirmed { copies: Copies::on(nodes.iter().map(|node| id(*node))) }
 }
 
 /// Creates nodes 1 to 5 in zones a, b, c, a and b, with nothing left to recount.
@@ -173,12 +173,12 @@ fn check(view: &MemoryView) {
     let marked = too_few_copies(view, None, usize::MAX).unwrap().items;
     let exposed = in_one_region(view, None, usize::MAX).unwrap().items;
     for (digest, record) in &blobs {
-        assert!(record.copies.is_sorted());
-        rows.extend(record.copies.iter().map(|node| key::copy(*node, digest)));
+        assert!(record.copies.nodes().is_sorted());
+        rows.extend(record.copies.nodes().map(|node| key::copy(node, digest)));
         let Some(layout) = &layout else { continue };
         let bytes = digest.to_bytes();
         let is_counted = layout.recount_from.as_ref().is_none_or(|from| bytes <= *from);
-        let has_invalid = record.copies.iter().any(|node| has_invalid_copies(view, *node).unwrap());
+        let has_invalid = record.copies.nodes().any(|node| has_invalid_copies(view, node).unwrap());
         if is_counted && !has_invalid {
             let is_under = count_copies(view, &record.copies).unwrap().copies < layout.wanted_copies();
             assert_eq!(marked.contains(digest), is_under, "{digest} {record:?} {layout:?}");
@@ -208,7 +208,7 @@ fn a_commit_needs_receipts_from_enough_nodes_and_zones() {
     assert_eq!(try_commit(&[1, 4]), Response::TooFewCopies { copies: 2, zones: 1 });
     assert_eq!(try_commit(&[1, 2]), Response::BlobLinked { generation: generation(1) });
     let record = blob::blob(&view, &digest_of("x")).unwrap().unwrap();
-    assert_eq!(record.copies, [id(1), id(2)]);
+    assert_eq!(record.copies, Copies::on([id(1), id(2)]));
     assert_eq!(blobs_with_too_few_copies(&view), [digest_of("x")], "the blob should have three copies");
     // Receipts for another generation say nothing about the recorded one.
     let other = run(&mut view, Command::from(ImageCommand::CommitBlob(commit("x", 2, &[3, 4]))));

@@ -12,7 +12,7 @@ use super::records::{ApplyContext, StateResult, inconsistent, last_rewind, write
 use super::{cluster, copies, repository, usage};
 use crate::command::{CommitBlob, MountBlob, RepositoryRefusal, Response};
 use crate::key::{self, RepositoryId};
-use crate::record::{BlobRecord, LinkRecord, RewindRecord};
+use crate::record::{BlobRecord, Copies, LinkRecord, RewindRecord};
 use crate::view::{View, ViewMut};
 
 pub(super) fn commit<V: ViewMut>(
@@ -44,14 +44,14 @@ pub(super) fn commit<V: ViewMut>(
         links: 0,
         lease_until_ms: 0,
         created_ms: context.now_ms,
-        copies: Vec::new(),
+        copies: Copies::default(),
         regions: BTreeMap::new(),
         region_loss_links: 0,
     });
     let generation = record.generation;
     if generation == commit.generation {
-        let copies = record.copies.iter().copied().chain(nodes).collect();
-        copies::set_copies(view, &commit.digest, &mut record, &copies)?;
+        let copies = record.copies.with(nodes);
+        copies::set_copies(view, &commit.digest, &mut record, copies)?;
     }
     write_link(view, context, &commit.repository, &commit.digest, record)?;
     Ok(Response::BlobLinked { generation })

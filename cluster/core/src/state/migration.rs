@@ -9,7 +9,7 @@ use proto::digest::Digest;
 use proto::identity::NodeId;
 
 use crate::key;
-use crate::record::{BlobRecord, ClusterRecord, Job, JobRecord, Record, RecordError};
+use crate::record::{BlobRecord, ClusterRecord, Copies, Job, JobRecord, Record, RecordError};
 use crate::view::Pair;
 
 /// First bytes of the keys whose values stay the same, in the order of the table in [`key`]. They include the current
@@ -57,7 +57,7 @@ pub fn migrate_value(
         }
         [b'b', ..] => {
             let record = BlobRecord::decode(&value).map_err(damaged)?;
-            Ok(Some(BlobRecord { copies: Vec::new(), ..record }.encode()))
+            Ok(Some(BlobRecord { copies: Copies::default(), ..record }.encode()))
         }
         key::LOG_TIME | key::PASSWORD_EXPIRY => Ok(Some(value)),
         // It guards uploads to the old nodes.
@@ -89,7 +89,7 @@ pub fn add_copy((key, value): Pair, node: NodeId) -> Result<[Pair; 2], Migration
     let Some(digest) = digest_of_blob(&key) else { return Err(MigrationError::Unknown(key)) };
     match BlobRecord::decode(&value) {
         Ok(record) => {
-            let record = BlobRecord { copies: vec![node], ..record };
+            let record = BlobRecord { copies: Copies::on([node]), ..record };
             Ok([(key, record.encode()), (key::copy(node, &digest), Vec::new())])
         }
         Err(source) => Err(MigrationError::Damaged { key, source }),
@@ -122,7 +122,7 @@ mod tests {
             links: 1,
             lease_until_ms: 0,
             created_ms: 0,
-            copies: vec![old],
+            copies: Copies::on([old]),
             regions: BTreeMap::new(),
             region_loss_links: 0,
         };
@@ -132,7 +132,7 @@ mod tests {
             view.put(key, value);
         }
         let found = crate::state::blob::blob(&view, &digest).unwrap().unwrap();
-        assert_eq!(found, BlobRecord { copies: vec![new], ..record });
+        assert_eq!(found, BlobRecord { copies: Copies::on([new]), ..record });
         assert_eq!(copies_on_node(&view, new, None, 9).unwrap().items, [digest]);
     }
 

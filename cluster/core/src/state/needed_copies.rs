@@ -31,7 +31,7 @@ pub fn needed_copies<V: View>(
     filtered_page(view, key::TOO_FEW_COPIES, after.map(Digest::to_bytes), limit, |row| {
         let digest = row.digest()?;
         let record: Option<BlobRecord> = blob::blob(view, &digest)?;
-        let is_needed = |record: &BlobRecord| record.copies.contains(&node) && !record.is_unused(now_ms);
+        let is_needed = |record: &BlobRecord| record.copies.is_on(node) && !record.is_unused(now_ms);
         Ok(record.filter(is_needed).map(|_| digest))
     })
 }

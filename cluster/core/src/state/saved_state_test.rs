@@ -5,7 +5,7 @@ use proto::identity::NodeId;
 use proto::upload::UploadId;
 
 use super::*;
-use crate::record::{BlobRecord, LinkRecord};
+use crate::record::{BlobRecord, Copies, LinkRecord};
 use crate::view::Pair;
 
 fn digest(content: &str) -> Digest {
@@ -26,7 +26,7 @@ fn state(names: &[&str]) -> Vec<Pair> {
         links: names.len() as u64,
         lease_until_ms: 0,
         created_ms: 0,
-        copies: Vec::new(),
+        copies: Copies::default(),
         regions: std::collections::BTreeMap::new(),
         region_loss_links: 0,
     };

@@ -103,6 +103,6 @@ fn needed_blob(digest: &Digest, record: &BlobRecord) -> ReferencedBlob {
         size: record.size,
         generation: record.generation.to_string(),
         pieces_root: hex(&record.pieces_root),
-        copies: record.copies.iter().map(ToString::to_string).collect(),
+        copies: record.copies.nodes().map(|node| node.to_string()).collect(),
     }
 }

@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use cluster_core::durability::{CopyCount, Required};
 use cluster_core::node_report::NetworkReport;
-use cluster_core::record::NodeState;
-use cluster_core::{readiness, state};
+use cluster_core::record::{NodeRecord, NodeState};
+use cluster_core::state;
 use macros::boxed;
 use node_core::adapters::exchange::Holders;
-use node_core::registry::{COPIES_AT_PUSH, Registry, RegistryError};
+use node_core::registry::{Registry, RegistryError};
 use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
 use peer::exchange::PeerLocality;
 use peer::{PeerAddress, ProbeIntervals};
@@ -101,10 +102,9 @@ pub(crate) fn lacks_peers(registry: &Registry) -> Result<bool, RegistryError> {
     let own = state::node::node(&reader, this)?.filter(|own| own.state == NodeState::Active);
     let homes = state::node::home_candidates(&reader)?.into_iter();
     let others = homes.filter(|(node, _)| *node != this && !unusable.contains_key(node));
-    let zones: Vec<_> =
-        others.map(|(_, home)| home).chain(own).map(|node| (node.region, node.zone)).collect();
+    let reachable: Vec<_> = others.map(|(_, home)| home).chain(own).collect();
     let layout = state::node::layout(&reader)?.unwrap_or_default();
-    Ok(!readiness::can_store_copies(&zones, COPIES_AT_PUSH, &layout))
+    Ok(!CopyCount::of(reachable.iter().map(NodeRecord::location)).meets(Required::at_push(&layout)))
 }
 
 fn other_full_nodes(registry: &Registry) -> Vec<(NodeId, PeerAddress)> {

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use cluster::{ReadError, Role};
+use cluster_core::durability::Required;
 use cluster_core::readiness::{self, EdgeFacts, MetadataState, NodeFacts, Obstacle, VolumeState};
 use cluster_core::state;
 use futures::future::join_all;
@@ -16,7 +17,7 @@ use parking_lot::Mutex;
 use crate::nodes::network;
 use node_core::adapters::request_forwarder::RequestForwarder;
 use node_core::data_dir::DataDirPresence;
-use node_core::registry::{COPIES_AT_PUSH, Registry};
+use node_core::registry::Registry;
 use node_core::tasks::{PeriodicTask, RunsOn, TaskResult, TaskRunner};
 
 /// Time between two observations. Longer in large clusters, since each of them asks the leader.
@@ -159,7 +160,7 @@ impl ReadinessMonitor {
     /// say that they have room.
     async fn has_room_elsewhere(&self) -> bool {
         let layout = || state::node::layout(&self.registry.metadata.read_local().ok()?).ok()?;
-        let needed = COPIES_AT_PUSH.min(layout().unwrap_or_default().homes).max(1);
+        let needed = Required::at_push(&layout().unwrap_or_default()).copies.max(1);
         let replies = self.registry.upload_nodes().into_iter().map(|node| async move {
             tokio::time::timeout(ROOM_TIMEOUT, self.forwarder.takes_uploads(node)).await.unwrap_or(false)
         });

@@ -1,5 +1,6 @@
 //! Whether writes work, how many nodes may fail, and which copies are missing.
 
+use cluster_core::durability::Required;
 use cluster_core::plan::voters::group_size;
 use cluster_core::record::{NodeKind, NodeState, VoterPin};
 use macros::boxed;
@@ -21,7 +22,6 @@ use crate::nodes::readiness::{ReadinessMonitor, lines};
 use crate::repositories::regions;
 use crate::{Control, Freshness, Result};
 use node_core::auth::actor::Actor;
-use node_core::registry::COPIES_AT_PUSH;
 use node_core::registry::host_names::HostNames;
 
 /// Longest time that a page of the console waits for the leader, so that it appears within a second.
@@ -81,7 +81,7 @@ pub async fn show(control: &Control, actor: &Actor, monitors: Monitors) -> Resul
         voters_spare: voters.saturating_sub(status.quorum),
         voters_wanted: group_size(may_vote.count()) as u64,
         zones: u64::from(layout.zones),
-        copies_at_push: u64::from(COPIES_AT_PUSH.min(layout.homes)),
+        copies_at_push: u64::from(Required::at_push(&layout).copies),
         copies_wanted: u64::from(layout.wanted_copies()),
         blobs_with_too_few_copies: counts.blobs.all,
         region_losses: regions::losses(reader, &nodes, stops_writes)?,

@@ -109,7 +109,7 @@ fn sizes_to_copy(
             let Some(record) = state::blob::blob(reader, digest)? else { continue };
             let record = BlobRecord { region_loss_links: 1, ..record };
             let home = nodes.second_region_home(digest, &record);
-            sizes.extend(home.filter(|home| !record.copies.contains(home)).map(|_| record.size));
+            sizes.extend(home.filter(|home| !record.copies.is_on(*home)).map(|_| record.size));
         }
         if !page.more {
             return Ok(sizes);

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use cluster_core::access::Action;
+use cluster_core::record::Copies;
 use cluster_core::state;
 use cluster_core::state::image::{Extent, whole};
 use macros::boxed;
@@ -51,7 +52,7 @@ pub async fn blob_holders(control: &Control, actor: &Actor, query: HolderQuery) 
         region: record.region.to_string(),
         zone: record.zone.to_string(),
         locality: locality(control, *node),
-        is_counted: blob.copies.contains(node),
+        is_counted: blob.copies.is_on(*node),
         held_bytes: held_bytes.get(node).and_then(|held_bytes| held_bytes.first()).copied(),
     };
     let mut nodes: Vec<BlobHolder> = nodes.iter().map(holder).collect();
@@ -89,7 +90,7 @@ pub async fn image_sources(control: &Control, actor: &Actor, query: ScanRequest)
             held_bytes,
             came_from: if held_bytes > 0 { origins.iter().map(source).collect() } else { Vec::new() },
             comes_from: if held_bytes < copy.size {
-                possible_sources(control, copy, holders).await
+                possible_sources(control, copy, &holders).await
             } else {
                 Vec::new()
             },
@@ -99,11 +100,11 @@ pub async fn image_sources(control: &Control, actor: &Actor, query: ScanRequest)
 }
 
 /// Returns the holders that a fetch would ask: first the sender of a delta, then the nearest.
-async fn possible_sources(control: &Control, copy: &BlobCopy, mut holders: Vec<NodeId>) -> Vec<SourceNode> {
+async fn possible_sources(control: &Control, copy: &BlobCopy, copies: &Copies) -> Vec<SourceNode> {
     let choice = control.node.holdings.holders.choose_delta(copy).await;
     let delta = choice.and_then(|choice| Some((choice.senders.first()?.node, choice.bases.first()?.digest)));
     let base_at = |node: NodeId| delta.filter(|(sender, _)| *sender == node).map(|(_, base)| base);
-    holders.retain(|node| *node != control.this_node());
+    let mut holders: Vec<NodeId> = copies.senders_to(control.this_node()).collect();
     holders.sort_by_key(|node| (base_at(*node).is_none(), locality(control, *node)));
     let source = |node: NodeId| SourceNode {
         id: node.to_string(),

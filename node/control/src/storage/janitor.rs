@@ -110,7 +110,7 @@ impl Janitor {
             let record = state::blob::blob(&self.metadata.read_local()?, &digest)?;
             let is_needed = |record: &BlobRecord| {
                 record.generation == generation
-                    && (record.copies.is_empty() || record.copies.contains(&self.node))
+                    && (record.copies.are_all_lost() || record.copies.is_on(self.node))
             };
             if !record.as_ref().is_some_and(is_needed) {
                 // A good copy may have replaced the damaged one since the record was read.

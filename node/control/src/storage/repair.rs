@@ -195,7 +195,7 @@ impl Repair {
         };
         let confirm = ConfirmCopies { digest, generation, added, lost, released: Vec::new() };
         match self.metadata.propose(Command::ConfirmCopies(confirm)).await {
-            Ok(Response::CopiesConfirmed { copies }) if copies.is_empty() => {
+            Ok(Response::CopiesConfirmed { copies }) if copies.are_all_lost() => {
                 tracing::error!(
                     %digest,
                     "no good copy of the blob is left: pulls of it return 503 until it is pushed again"
@@ -224,7 +224,7 @@ impl Repair {
         }
         let is_current = self.metadata.read().await.is_ok();
         let is_still_holder =
-            |record: &BlobRecord| record.generation == generation && record.copies.contains(&own);
+            |record: &BlobRecord| record.generation == generation && record.copies.is_on(own);
         match self.record(&digest) {
             Ok(record) if is_current && !record.as_ref().is_some_and(is_still_holder) => {
                 self.copies.blobs.remove(&digest, generation).await.is_ok()

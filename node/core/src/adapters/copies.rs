@@ -232,8 +232,7 @@ impl CopyService {
         let this = self.address_book.this_node();
         let is_nowhere = || {
             let record = state::blob::blob(&self.metadata.read_local().ok()?, &copy.digest).ok()??;
-            let others = record.copies.iter().any(|node| *node != this);
-            Some(record.generation == copy.generation && !others)
+            Some(record.generation == copy.generation && !record.copies.has_source_for(this))
         };
         // Usually the bytes arrive first, and this check never runs.
         tokio::time::sleep(HOLDER_POLL_INTERVAL).await;

@@ -75,8 +75,7 @@ impl Holders {
     pub(super) fn recorded_holders(&self, digest: &Digest) -> Vec<NodeId> {
         let record =
             self.metadata.read_local().ok().and_then(|reader| state::blob::blob(&reader, digest).ok()?);
-        let holders = record.into_iter().flat_map(|record| record.copies);
-        holders.filter(|node| *node != self.address_book.this_node()).collect()
+        record.iter().flat_map(|record| record.copies.senders_to(self.address_book.this_node())).collect()
     }
 
     /// Whether this node would ask for a delta over links of this kind.

@@ -96,12 +96,12 @@ impl Connect for Holders {
         let uploader = blob.generation.node();
         let requesters = self.server.recent_requesters(blob);
         let others = named.into_iter().chain(requesters).chain([uploader]);
-        let others = others.filter(|node| !recorded.contains(node));
+        let others = others.filter(|node| !recorded.is_on(*node));
         let unknown = others.map(|node| (node, ExpectedContent::Unknown));
-        let complete = recorded.iter().map(|node| (*node, ExpectedContent::Complete));
+        let this = self.address_book.this_node();
+        let complete = recorded.senders_to(this).map(|node| (node, ExpectedContent::Complete));
         let trackers = self.trackers(&blob.digest).into_iter().map(|node| (node, ExpectedContent::Nothing));
-        let is_reachable =
-            |node: NodeId| node != self.address_book.this_node() && self.address_book.address(node).is_some();
+        let is_reachable = |node: NodeId| node != this && self.address_book.address(node).is_some();
         complete
             .chain(unknown)
             .chain(trackers)

@@ -81,9 +81,8 @@ pub async fn commit_again(
         (None, _) => {
             let Some((copy, record)) = find().await? else { return Ok(false) };
             // The commit of a new blob has checked its copies, and an outbox promises only one.
-            let is_durable = record.generation == id
-                || registry.outbox.is_some()
-                || registry.has_copies_for_push(&record)?;
+            let is_durable =
+                record.generation == id || registry.outbox.is_some() || registry.is_safe(&record.copies)?;
             Ok((record.generation == id || may_read)
                 && is_durable
                 && registry.has_bytes(&copy, &record).await

@@ -83,7 +83,7 @@ impl Registry {
     /// fetch, and it leaves a copy here.
     #[boxed]
     pub async fn open_blob(&self, copy: &BlobCopy, record: &BlobRecord) -> Result<OpenBlob> {
-        let is_recorded = record.copies.contains(&self.copies.own_receipt().node);
+        let is_recorded = record.copies.is_on(self.copies.own_receipt().node);
         let opened = match is_recorded || !self.has_other_holders(record) {
             // If the copy should be here but is missing, this reports it as damaged, so that it is repaired.
             true => self.blobs.open_copy(copy).await.map(Some),
@@ -125,8 +125,7 @@ impl Registry {
     }
 
     fn has_other_holders(&self, record: &BlobRecord) -> bool {
-        let this = self.copies.own_receipt().node;
-        record.copies.iter().any(|node| *node != this)
+        record.copies.has_source_for(self.copies.own_receipt().node)
     }
 
     /// Whether another node has the blob, according to `record` or to the current record, which a push may have

@@ -6,10 +6,11 @@ use blobs::{BlobCopy, BlobError, Upload};
 use cluster::ProposeError;
 use cluster_core::command::image::{ImageCommand, PushRules};
 use cluster_core::command::{Author, Command, CommitBlob, ConfirmCopies, Receipt, Response};
+use cluster_core::durability::{COPIES_AT_PUSH, CopyCount};
 use cluster_core::key::RepositoryId;
-use cluster_core::record::{BlobRecord, LayoutRecord, NodeState};
+use cluster_core::record::{Copies, NodeState};
 use cluster_core::state;
-use cluster_core::state::copies::{CopyCount, count_copies};
+use cluster_core::state::copies::{count_copies, has_too_few};
 use macros::boxed;
 use proto::digest::Digest;
 use proto::settings::Quota;
@@ -21,9 +22,6 @@ use super::fetch::to_blob_copy;
 use super::quota::ExceededQuota;
 use crate::telemetry::log::error_chain;
 
-/// Number of nodes, in different zones, that must have synced a blob before the push is acknowledged. A cluster with
-/// fewer nodes or zones requires fewer.
-pub const COPIES_AT_PUSH: u32 = 2;
 /// Maximum time from staging a copy to its commit, in milliseconds of log time.
 pub const STAGING_MS: u64 = state::blob::STAGING_MS;
 
@@ -35,11 +33,6 @@ const FETCHED_COMMIT_TIMEOUT: Duration = Duration::from_secs(15);
 const PUSHED_COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time between two attempts to commit a layer.
 const COMMIT_RETRY_DELAY: Duration = Duration::from_millis(500);
-
-/// Whether a blob with these copies may be acknowledged.
-fn is_durable(count: CopyCount, layout: &LayoutRecord) -> bool {
-    count.copies >= COPIES_AT_PUSH.min(layout.homes) && count.zones >= COPIES_AT_PUSH.min(layout.zones)
-}
 
 /// Returns how long the commit of a layer is retried after this error.
 fn retry_time(error: &RegistryError, rules: PushRules) -> Duration {
@@ -240,52 +233,54 @@ impl Registry {
         Ok(true)
     }
 
-    /// Whether the record names the copies that a push needs.
-    pub(crate) fn has_copies_for_push(&self, record: &BlobRecord) -> Result<bool> {
-        let reader = self.metadata.read_local()?;
-        let layout = state::node::layout(&reader)?.unwrap_or_default();
-        Ok(is_durable(count_copies(&reader, &record.copies)?, &layout))
+    /// Whether a push of a blob with these copies may be acknowledged.
+    pub(crate) fn is_safe(&self, copies: &Copies) -> Result<bool> {
+        Ok(state::copies::is_safe(&self.metadata.read_local()?, copies)?)
     }
 
     /// Makes sure that a blob which was pushed again has the copies that a first push needs: the commit checks them only
     /// for a new blob. Adds this node's adopted copy to the record, unless the blob has enough others.
     async fn confirm_adopted(&self, digest: &Digest, generation: UploadId) -> Result<()> {
         let own = self.copies.own_receipt();
-        let (record, mut count, layout, is_drained) = {
+        let (copy, mut copies, is_wanted) = {
             let reader = self.metadata.read().await?;
             let record = state::blob::blob(&reader, digest)?;
             let Some(record) = record.filter(|record| record.generation == generation) else { return Ok(()) };
-            let count = count_copies(&reader, &record.copies)?;
             let is_drained =
                 state::node::node(&reader, own.node)?.is_some_and(|node| node.state == NodeState::Draining);
-            (record, count, state::node::layout(&reader)?.unwrap_or_default(), is_drained)
+            // A node that is being drained gets new copies only of blobs that other nodes have lost.
+            let is_wanted = match is_drained {
+                true => count_copies(&reader, &record.copies)?.copies == 0,
+                false => has_too_few(&reader, &record.copies)?,
+            };
+            (to_blob_copy(*digest, &record), record.copies, is_wanted)
         };
-        let (copy, needed) = (to_blob_copy(*digest, &record), COPIES_AT_PUSH.min(layout.homes));
-        // A node that is being drained gets new copies only of blobs that other nodes have lost.
-        let enough = if is_drained { needed.max(1) } else { layout.wanted_copies() };
         // The repair job or an earlier attempt may have reported the copy.
-        if (count.copies < enough || !is_durable(count, &layout)) && !record.copies.contains(&own.node) {
-            count = self.add_copies(&copy, vec![own]).await?;
+        if (is_wanted || !self.is_safe(&copies)?) && !copies.is_on(own.node) {
+            copies = self.add_copies(&copy, vec![own]).await?;
         }
-        if !is_durable(count, &layout) {
-            // The deadline makes the other nodes read a state that already names this copy.
-            let deadline_ms = self.metadata.applied_log_time()?.saturating_add(STAGING_MS);
-            let added = self.copies.collect_receipts(&copy, needed as usize, deadline_ms).await;
-            count = self.add_copies(&copy, added).await?;
+        if self.is_safe(&copies)? {
+            return Ok(());
         }
-        let CopyCount { copies, zones, .. } = count;
-        if is_durable(count, &layout) { Ok(()) } else { Err(RegistryError::TooFewCopies { copies, zones }) }
+        // The deadline makes the other nodes read a state that already names this copy.
+        let deadline_ms = self.metadata.applied_log_time()?.saturating_add(STAGING_MS);
+        let added = self.copies.collect_receipts(&copy, COPIES_AT_PUSH as usize, deadline_ms).await;
+        let copies = self.add_copies(&copy, added).await?;
+        if self.is_safe(&copies)? {
+            return Ok(());
+        }
+        let CopyCount { copies, zones, .. } = count_copies(&self.metadata.read_local()?, &copies)?;
+        Err(RegistryError::TooFewCopies { copies, zones })
     }
 
-    /// Adds copies to a blob's record, and counts all that it has then.
-    async fn add_copies(&self, copy: &BlobCopy, added: Vec<Receipt>) -> Result<CopyCount> {
+    /// Adds copies to a blob's record, and returns all that it has then.
+    async fn add_copies(&self, copy: &BlobCopy, added: Vec<Receipt>) -> Result<Copies> {
         let BlobCopy { digest, generation, .. } = *copy;
         let confirm = ConfirmCopies { digest, generation, added, lost: Vec::new(), released: Vec::new() };
-        let copies = match self.propose(Command::ConfirmCopies(confirm)).await? {
+        Ok(match self.propose(Command::ConfirmCopies(confirm)).await? {
             Response::CopiesConfirmed { copies } => copies,
             // The blob was dropped meanwhile.
-            _ => Vec::new(),
-        };
-        Ok(count_copies(&self.metadata.read_local()?, &copies)?)
+            _ => Copies::default(),
+        })
     }
 }

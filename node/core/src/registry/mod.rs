@@ -58,7 +58,7 @@ pub use delete::BlobDeletion;
 use error::Result;
 pub use error::{RefusableResult, RegistryError, Result as RegistryResult};
 pub use fetch::OpenBlob;
-pub use layer::{COPIES_AT_PUSH, STAGING_MS};
+pub use layer::STAGING_MS;
 pub use meter::{SourceBytes, TrafficMeter};
 use outbound::OutboundClient;
 pub use propose::{BATCH_SIZE, propose_all};

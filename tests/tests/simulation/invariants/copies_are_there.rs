@@ -16,7 +16,7 @@ pub(crate) fn check(world: &SimulatedCluster, reader: &StateReader) {
         let is_there = |node: &u64| {
             nodes.get(node).is_some_and(|node| node.blobs.files.contains_key(&(*digest, record.generation)))
         };
-        let named: Vec<u64> = record.copies.iter().map(|node| node.get()).collect();
+        let named: Vec<u64> = record.copies.nodes().map(|node| node.get()).collect();
         let absent =
             named.iter().find(|node| !is_there(node) && !lost.contains(node) && nodes.contains_key(node));
         if let Some(absent) = absent {
@@ -38,7 +38,7 @@ pub(crate) fn too_few_copies(world: &SimulatedCluster, reader: &StateReader) -> 
     let wanted = homes.len().min(REPLICAS as usize);
     let short = page.items.iter().filter(|(_, record)| record.links > 0).find(|(digest, record)| {
         let is_there = |node: u64| world.has(node, (*digest, record.generation));
-        let there = homes.iter().filter(|(node, _)| is_there(node.get()) && record.copies.contains(node));
+        let there = homes.iter().filter(|(node, _)| is_there(node.get()) && record.copies.is_on(*node));
         there.count() < wanted
     });
     let (digest, record) = short?;

@@ -18,7 +18,7 @@ pub(crate) fn check(world: &SimulatedCluster, node: u64, (digest, generation): (
             continue;
         }
         let Ok(Some(record)) = state::blob::blob(&reader, &digest) else { continue };
-        if record.generation == generation && record.copies.contains(&node_id(node)) {
+        if record.generation == generation && record.copies.is_on(node_id(node)) {
             world.violated("I16", format!("node {node} removed {digest}, for which it is named"));
         }
     }

@@ -235,7 +235,7 @@ pub fn has_blob_on<V: View>(
     node: NodeId,
 ) -> StateResult<bool, V> {
     for digest in whole(view, id, digest, Extent::Parts)?.unwrap_or_default().blobs {
-        if blob::blob(view, &digest)?.is_some_and(|record| record.copies.contains(&node)) {
+        if blob::blob(view, &digest)?.is_some_and(|record| record.copies.is_on(node)) {
             return Ok(true);
         }
     }

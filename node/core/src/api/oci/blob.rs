@@ -121,8 +121,8 @@ fn with_location(request: &OciRequest<'_>, mut response: Response) -> Response {
 /// Returns the response of a node that has the blob, so that pulls work even without room for a copy on this node.
 async fn forward_to_holder(request: &OciRequest<'_>, record: &BlobRecord) -> Option<Response> {
     let forwarder = request.state.forwarder.as_ref()?;
-    for node in record.copies.iter().filter(|node| forwarder.is_other_node(**node)) {
-        match forwarder.forward(*node, request.parts, request.connection, Body::empty()).await {
+    for node in record.copies.senders_to(request.state.registry.copies.own_receipt().node) {
+        match forwarder.forward(node, request.parts, request.connection, Body::empty()).await {
             Ok(response) if !response.status().is_server_error() => return Some(response),
             Ok(_) => {}
             Err(error) => {

@@ -74,7 +74,7 @@ impl Registry {
             if is_in_region(&homes, &record) {
                 return Ok(Ok(()));
             }
-            if record.copies.is_empty() {
+            if record.copies.are_all_lost() {
                 return Ok(Err(*digest));
             }
             if attempts == MAX_COPY_ATTEMPTS {
@@ -96,5 +96,5 @@ impl Registry {
 
 /// Returns whether one of the region's `homes` for a blob has it, or the region has no nodes.
 fn is_in_region(homes: &[NodeId], record: &BlobRecord) -> bool {
-    homes.is_empty() || homes.iter().any(|home| record.copies.contains(home))
+    homes.is_empty() || homes.iter().any(|home| record.copies.is_on(*home))
 }

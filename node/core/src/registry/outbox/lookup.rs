@@ -9,7 +9,7 @@ use std::io::ErrorKind;
 use blobs::BlobCopy;
 use cluster::Metadata;
 use cluster_core::key::RepositoryId;
-use cluster_core::record::BlobRecord;
+use cluster_core::record::{BlobRecord, Copies};
 use cluster_core::state;
 use proto::digest::Digest;
 use proto::identity::NodeId;
@@ -99,7 +99,7 @@ impl Outbox {
             // No lease applies: the outbox keeps the blob while a push needs it, and otherwise for a day.
             lease_until_ms: u64::MAX,
             created_ms: 0,
-            copies: vec![node],
+            copies: Copies::on([node]),
             regions: BTreeMap::new(),
             region_loss_links: 0,
         };
