@@ -1,4 +1,5 @@
-//! A node stops while another one fetches a blob from it; a whole zone fails, and then all nodes but one.
+//! A node stops while another one fetches a blob from it; a whole zone fails, and then all nodes but one; the only
+//! other zone is slow.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -22,8 +23,9 @@ const ZONES: [&str; 5] = ["a", "a", "b", "b", "c"];
 const BLOB_SIZE: usize = 24 << 20;
 const KBITS: u32 = 64_000;
 
-fn rig() -> Rig {
-    Rig::start_with(5, 5, |node, options: &mut ServerOptions| {
+/// Starts the first `count` nodes of [`ZONES`].
+fn rig(count: usize) -> Rig {
+    Rig::start_with(count, count as u64, |node, options: &mut ServerOptions| {
         for (name, value) in options.arguments.clone().iter().zip(1..) {
             if name == "--zone" {
                 options.arguments[value] = ZONES[node].to_owned();
@@ -34,10 +36,23 @@ fn rig() -> Rig {
 
 #[test]
 fn pulls_go_on_without_a_zone_and_with_one_node_and_from_holders_that_stop() {
-    let mut rig = rig();
+    let mut rig = rig(5);
     stalled_holders(&mut rig);
     zone_down(&mut rig);
     rig.assert_no_panics();
+}
+
+#[test]
+fn a_push_waits_for_a_slow_second_zone_although_its_own_zone_is_fast() {
+    let rig = rig(3);
+    rig.client(0).push_blob("team/slow", b"creates the repository");
+    rig.network.limit_speed(2, 900);
+    // The copy takes 7 s, which is longer than a refused commit is repeated.
+    let bytes = unique_bytes(800_000);
+    let digest = sha256(&bytes);
+    let path = format!("/v2/team/slow/blobs/uploads/?digest={digest}");
+    rig.client(0).post(path).body(bytes).send().assert_status(201);
+    assert!(blob_file(&rig.cluster.nodes[2].data_dir(), &digest).is_some());
 }
 
 fn stalled_holders(rig: &mut Rig) {

@@ -5,6 +5,7 @@
 //! when it is applied.
 
 pub mod cache;
+pub mod copy_requests;
 pub mod forming;
 pub mod jobs;
 pub mod layout;

@@ -155,7 +155,7 @@ pub fn candidates(homes: &[(NodeId, NodeRecord)]) -> Vec<Candidate> {
     homes.iter().map(|(node, record)| candidate(*node, record)).collect()
 }
 
-fn candidate(node: NodeId, record: &NodeRecord) -> Candidate {
+pub fn candidate(node: NodeId, record: &NodeRecord) -> Candidate {
     let capacity = match record.weight_bytes() {
         0 => DEFAULT_CAPACITY,
         bytes => bytes,

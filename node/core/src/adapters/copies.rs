@@ -10,8 +10,9 @@ use blobs::{BlobCopy, BlobError, BlobStore};
 use bytes::Bytes;
 use cluster::Metadata;
 use cluster_core::command::Receipt;
-use cluster_core::plan::placement;
-use cluster_core::record::{NodeKind, NodeState};
+use cluster_core::plan::copy_requests::CopyRequests;
+use cluster_core::plan::placement::{self, Candidate};
+use cluster_core::record::{LayoutRecord, NodeKind, NodeState};
 use cluster_core::state;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
@@ -19,7 +20,7 @@ use macros::boxed;
 use peer::{Peers, Protocol};
 use prost::Message as _;
 use proto::digest::Digest;
-use proto::identity::{NodeId, Zone};
+use proto::identity::NodeId;
 use proto::wire::peer::{CopyReply, CopyRequest, copy_reply::Outcome};
 use tokio::time::Instant;
 
@@ -45,6 +46,15 @@ const MIN_BYTES_PER_SECOND: u64 = 4 << 20;
 /// Value of the staging deadline in requests for a committed blob, which has no deadline.
 pub(super) const NO_STAGING_DEADLINE: u64 = u64::MAX;
 
+/// Nodes that may store a pushed blob.
+pub(super) struct Candidates {
+    layout: LayoutRecord,
+    /// This node, if it is one of them.
+    pub own: Option<Candidate>,
+    /// The blob's homes come first.
+    pub others: Vec<Candidate>,
+}
+
 /// Requests copies from other nodes, and makes the copies that they request from this node. Clones share its state.
 #[derive(Clone)]
 pub struct CopyService {
@@ -68,48 +78,38 @@ impl CopyService {
         Receipt { node: self.address_book.this_node(), incarnation: self.incarnation }
     }
 
-    /// Collects `wanted` receipts for `copy`, which is staged here.
+    /// Collects the receipts that make `copy` safe. It is staged here.
     ///
-    /// The first receipt is this node's own, unless it stores no copies because it is an edge or being drained. The
-    /// others come from different zones, as far as possible. Returns fewer receipts if no more arrive in time. Cancel
-    /// safe: the other nodes may still finish their copies.
+    /// The first receipt is this node's own, unless it stores no copies because it is an edge or being drained. Returns
+    /// too few receipts if no more arrive in time. Cancel safe: the other nodes may still finish their copies.
     #[boxed]
-    pub async fn collect_receipts(
-        &self,
-        copy: &BlobCopy,
-        wanted: usize,
-        staging_deadline_ms: u64,
-    ) -> Vec<Receipt> {
-        let (own_zone, mut waiting) = self.candidates(&copy.digest);
-        let mut receipts: Vec<Receipt> = own_zone.iter().map(|_| self.own_receipt()).collect();
-        let mut zones: Vec<Zone> = own_zone.into_iter().collect();
+    pub async fn collect_receipts(&self, copy: &BlobCopy, staging_deadline_ms: u64) -> Vec<Receipt> {
+        let Some(Candidates { layout, own, mut others }) = self.candidates(&copy.digest) else {
+            return Vec::new();
+        };
+        let mut receipts: Vec<Receipt> = own.iter().map(|_| self.own_receipt()).collect();
         // The target of the speculative copy has most of the bytes already, so it gets the first request.
         if let Some(ahead) = self.speculative_target(copy.generation, copy.size) {
-            waiting.retain(|other| *other != ahead);
-            waiting.insert(0, ahead);
+            others.sort_by_key(|other| other.node != ahead);
         }
-        let mut requests = FuturesUnordered::new();
+        let (mut plan, mut requests) = (CopyRequests::new(&layout, own, others), FuturesUnordered::new());
         let limit = Instant::now() + timeout_for(copy.size);
-        let mut hedges = 0;
-        while receipts.len() < wanted {
-            // Zones without a copy come first. Within each group the order is that of placement, so homes come first.
-            while receipts.len() + requests.len() < wanted + hedges && !waiting.is_empty() {
-                let place = waiting.iter().position(|(_, zone)| !zones.contains(zone)).unwrap_or(0);
-                let (node, zone) = waiting.remove(place);
-                zones.push(zone.clone());
+        let hedge_delay = HEDGE_DELAY + Duration::from_secs(copy.size / EXPECTED_BYTES_PER_SECOND);
+        while !plan.is_done() {
+            while let Some(node) = plan.next_node() {
                 requests
-                    .push(async move { (zone, self.request_copy(node, copy, staging_deadline_ms).await) });
+                    .push(async move { (node, self.request_copy(node, copy, staging_deadline_ms).await) });
             }
-            let soon =
-                Instant::now() + HEDGE_DELAY + Duration::from_secs(copy.size / EXPECTED_BYTES_PER_SECOND);
-            let hedge = if waiting.is_empty() { limit } else { limit.min(soon) };
+            let hedge = limit.min(Instant::now() + hedge_delay);
             match tokio::time::timeout_at(hedge, requests.next()).await {
-                Ok(Some((_, Some(receipt)))) => receipts.push(receipt),
-                Ok(Some((zone, None))) => remove_one(&mut zones, &zone),
+                Ok(Some((node, Some(receipt)))) => {
+                    plan.stored(node);
+                    receipts.push(receipt);
+                }
+                Ok(Some((node, None))) => plan.failed(node),
                 Ok(None) => break,
                 Err(_) if hedge == limit => break,
-                // Requests one copy more than needed. An extra copy does no harm.
-                Err(_) => hedges += 1,
+                Err(_) => plan.hedge(),
             }
         }
         receipts
@@ -135,23 +135,20 @@ impl CopyService {
         Some(reader.piece_list())
     }
 
-    /// Returns this node's zone if this node may store the blob, and the other nodes that may, its homes first.
-    pub(super) fn candidates(&self, digest: &Digest) -> (Option<Zone>, Vec<(NodeId, Zone)>) {
-        let read = || {
-            let reader = self.metadata.read_local().ok()?;
-            let own = state::node::node(&reader, self.address_book.this_node()).ok()??;
-            let homes = state::node::home_candidates(&reader).ok()?;
-            // A node that is being drained gets no new copies. Otherwise it would never become empty.
-            let is_drained = own.state == NodeState::Draining && !homes.is_empty();
-            let counts = own.can_keep_copies() && own.incarnation == self.incarnation && !is_drained;
-            Some((counts.then_some(own.zone), homes))
-        };
-        let Some((own_zone, homes)) = read() else { return (None, Vec::new()) };
-        let order = placement::homes(digest, &placement::candidates(&homes), homes.len());
-        let others = order.into_iter().filter(|node| *node != self.address_book.this_node());
-        let zone =
-            |node: NodeId| homes.iter().find(|(home, _)| *home == node).map(|(_, home)| home.zone.clone());
-        (own_zone, others.filter_map(|node| Some((node, zone(node)?))).collect())
+    /// `None`: the state cannot be read, or does not have this node yet.
+    pub(super) fn candidates(&self, digest: &Digest) -> Option<Candidates> {
+        let (reader, this) = (self.metadata.read_local().ok()?, self.address_book.this_node());
+        let own = state::node::node(&reader, this).ok()??;
+        let homes = placement::candidates(&state::node::home_candidates(&reader).ok()?);
+        // A node that is being drained gets no new copies. Otherwise it would never become empty.
+        let is_drained = own.state == NodeState::Draining && !homes.is_empty();
+        let counts = own.can_keep_copies() && own.incarnation == self.incarnation && !is_drained;
+        let others = placement::homes(digest, &homes, homes.len()).into_iter().filter(|node| *node != this);
+        Some(Candidates {
+            layout: state::node::layout(&reader).ok()?.unwrap_or_default(),
+            own: counts.then(|| placement::candidate(this, &own)),
+            others: others.filter_map(|node| homes.iter().find(|home| home.node == node).cloned()).collect(),
+        })
     }
 
     async fn request_copy(&self, node: NodeId, copy: &BlobCopy, staging_deadline_ms: u64) -> Option<Receipt> {
@@ -252,30 +249,6 @@ pub enum CopyError {
     Fetch(#[from] peer::exchange::FetchError),
 }
 
-/// Removes one entry for `zone`. Further ones stay, because they are for other copies in that zone.
-fn remove_one(zones: &mut Vec<Zone>, zone: &Zone) {
-    if let Some(index) = zones.iter().position(|known| known == zone) {
-        zones.swap_remove(index);
-    }
-}
-
 fn timeout_for(size: u64) -> Duration {
     BASE_TIMEOUT + Duration::from_secs(size / MIN_BYTES_PER_SECOND)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_failed_copy_does_not_hide_other_copies_in_its_zone() {
-        let [a, b]: [Zone; 2] = ["a", "b"].map(|zone| zone.parse().unwrap());
-        let mut zones = vec![a.clone(), b.clone(), a.clone()];
-        remove_one(&mut zones, &a);
-        assert_eq!(zones.iter().filter(|zone| **zone == a).count(), 1);
-        remove_one(&mut zones, &a);
-        assert_eq!(zones.len(), 1);
-        remove_one(&mut zones, &a);
-        assert_eq!(zones, [b]);
-    }
 }

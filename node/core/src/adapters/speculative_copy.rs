@@ -12,13 +12,13 @@ use futures::{Stream, StreamExt as _, stream};
 use peer::{ByteStream, Protocol, frame};
 use prost::Message as _;
 use proto::digest::{Algorithm, Digest};
-use proto::identity::{NodeId, Zone};
+use proto::identity::NodeId;
 use proto::upload::UploadId;
 use proto::wire::peer::Ahead;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
 
-use super::copies::CopyService;
+use super::copies::{Candidates, CopyService};
 use crate::auth::node_key::derive_node_id;
 
 /// Version of the messages that this release sends and accepts.
@@ -81,19 +81,20 @@ impl CopyService {
 
     /// Returns the node that gets the bytes of `upload` early: the first candidate in another zone. `None` if the
     /// upload's `size` is at most [`SKIPPED_BYTES`].
-    pub(super) fn speculative_target(&self, upload: UploadId, size: u64) -> Option<(NodeId, Zone)> {
+    pub(super) fn speculative_target(&self, upload: UploadId, size: u64) -> Option<NodeId> {
         // An edge accepts uploads itself only while it cannot reach other nodes.
         if size <= SKIPPED_BYTES || self.is_edge(self.address_book.this_node()) {
             return None;
         }
         let name = Digest::of(Algorithm::Sha256, &upload.to_bytes());
-        let (own_zone, others) = self.candidates(&name);
-        others.into_iter().find(|(_, zone)| Some(zone) != own_zone.as_ref())
+        let Candidates { own, others, .. } = self.candidates(&name)?;
+        let target = others.iter().find(|other| own.as_ref().is_none_or(|own| own.zone != other.zone));
+        target.map(|target| target.node)
     }
 
     /// Opens a stream for the bytes of `upload` from `at` on. `None` if no node takes them.
     async fn open_speculative(&self, upload: UploadId, at: u64) -> Option<ByteStream> {
-        let (node, _) = self.speculative_target(upload, at.saturating_add(1))?;
+        let node = self.speculative_target(upload, at.saturating_add(1))?;
         let address = self.address_book.address(node)?;
         let mut stream = self.peers.open(&address, Protocol::SpeculativeCopy, SEND_TIMEOUT).await.ok()?;
         let head = Ahead { version: VERSION, upload: upload.to_bytes().to_vec(), offset: at };

@@ -152,7 +152,7 @@ impl Registry {
             // The blob exists already and keeps the copies in its record, so this upload is not copied to other nodes.
             Some(record) if record.generation != copy.generation => vec![self.copies.own_receipt()],
             // `Some`: this upload was committed, but the response was lost. The state checks the receipts again.
-            _ => self.copies.collect_receipts(copy, COPIES_AT_PUSH as usize, staging_deadline_ms).await,
+            _ => self.copies.collect_receipts(copy, staging_deadline_ms).await,
         };
         let command = Command::from(ImageCommand::CommitBlob(CommitBlob {
             repository: repository.clone(),
@@ -264,7 +264,7 @@ impl Registry {
         }
         // The deadline makes the other nodes read a state that already names this copy.
         let deadline_ms = self.metadata.applied_log_time()?.saturating_add(STAGING_MS);
-        let added = self.copies.collect_receipts(&copy, COPIES_AT_PUSH as usize, deadline_ms).await;
+        let added = self.copies.collect_receipts(&copy, deadline_ms).await;
         let copies = self.add_copies(&copy, added).await?;
         if self.is_safe(&copies)? {
             return Ok(());
