@@ -12,7 +12,7 @@ use tests::{Server, wait_until};
 /// more.
 const UPDATE_TIMEOUT: Duration = Duration::from_secs(20);
 
-fn create_access_key(node: &Server) -> (String, SigningClient) {
+pub(super) fn create_access_key(node: &Server) -> (String, SigningClient) {
     let made = run_shoal(node, &["key", "create", "--output", "json"]);
     assert!(made.status.success(), "{}", String::from_utf8_lossy(&made.stderr));
     let key: Value = serde_json::from_slice(&made.stdout).expect("a document");

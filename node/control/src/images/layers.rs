@@ -43,8 +43,7 @@ pub async fn available(
     for digest in digests {
         if !layers.contains_key(&digest)
             && let Some((copy, record)) = registry.find_blob(repository, &digest).await?
-            && registry.has_bytes(&copy, &record).await
-            && registry.keep_for_push(repository, digest, &record).await?
+            && registry.may_skip_upload(repository, &copy, &record).await?
         {
             layers
                 .insert(digest, AvailableLayer { size_bytes: copy.size, media_type: types.remove(&digest) });

@@ -15,7 +15,7 @@ use proto::digest::Digest;
 use proto::upstream::Upstream;
 
 pub use self::upload::{
-    append, check_start, commit, commit_again, find_ecr_upload, is_usable, room, start_ecr_upload,
+    append, check_start, commit, commit_again, find_ecr_upload, is_safely_stored, room, start_ecr_upload,
     was_committed, was_completed,
 };
 use crate::auth::actor::Actor;
@@ -93,10 +93,12 @@ pub async fn open(
     }
     // A client that pushes and gets 404 sends the blob again, which replaces a damaged copy. So the file is checked for
     // callers that may push, and after damage was found.
-    let needs_check = pushes || (is_check && registry.blobs.is_damaged(&digest));
-    if (needs_check && !registry.has_bytes(&copy, &record).await)
-        || (pushes && !registry.keep_for_push(repository, digest, &record).await?)
-    {
+    let exists = match pushes {
+        true => registry.may_skip_upload(repository, &copy, &record).await?,
+        false if is_check && registry.blobs.is_damaged(&digest) => registry.has_bytes(&copy, &record).await,
+        false => true,
+    };
+    if !exists {
         return Err(ImageError::NotFound);
     }
     Ok(Answer::Here(Layer::Stored(copy, record)))

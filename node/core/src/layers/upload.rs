@@ -85,8 +85,7 @@ pub async fn commit_again(
                 record.generation == id || registry.outbox.is_some() || registry.is_safe(&record.copies)?;
             Ok((record.generation == id || may_read)
                 && is_durable
-                && registry.has_bytes(&copy, &record).await
-                && registry.keep_for_push(repository, digest, &record).await?)
+                && registry.may_skip_upload(repository, &copy, &record).await?)
         }
     }
 }
@@ -131,16 +130,16 @@ pub async fn append(
     Ok(upload.append(Some(offset), Some(length), body).await?)
 }
 
-/// Whether a push need not send the layer: the repository has it, and a node can read it. Keeps it for that push.
+/// Whether an upload of the layer can be discarded: the repository has it, with the copies that a push needs. Keeps it
+/// for that push.
 #[boxed]
-pub async fn is_usable(
+pub async fn is_safely_stored(
     registry: &Registry,
     repository: &RepositoryId,
     digest: Digest,
 ) -> RegistryResult<bool> {
     let Some((copy, record)) = registry.find_blob(repository, &digest).await? else { return Ok(false) };
-    Ok(registry.has_bytes(&copy, &record).await
-        && registry.keep_for_push(repository, digest, &record).await?)
+    Ok(registry.is_safe(&record.copies)? && registry.may_skip_upload(repository, &copy, &record).await?)
 }
 
 /// Whether an upload of ECR's API has already created this layer, so that the client repeats a request whose response

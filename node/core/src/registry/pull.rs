@@ -96,13 +96,25 @@ impl Registry {
         Ok(found.map(|(_, record)| (to_blob_copy(*digest, &record), record)))
     }
 
+    /// Whether a client that pushes need not send a blob of the repository. If so, the blob is kept for that push.
+    ///
+    /// One readable copy is enough: clients that pull ask the same question, and must not hear that the blob is missing.
+    #[boxed]
+    pub async fn may_skip_upload(
+        &self,
+        repository: &RepositoryId,
+        copy: &BlobCopy,
+        record: &BlobRecord,
+    ) -> Result<bool> {
+        Ok(self.has_bytes(copy, record).await && self.keep_for_push(repository, copy.digest, record).await?)
+    }
+
     /// Makes sure that a blob is not deleted before a client that pushes can link it. Returns false if it was just
     /// deleted.
     ///
     /// Proposes a command only if less than half of the lease is left, or if no manifest needs the blob. In the latter
     /// case the renewal tells an urgent collection that a push is running.
-    #[boxed]
-    pub async fn keep_for_push(
+    async fn keep_for_push(
         &self,
         repository: &RepositoryId,
         digest: Digest,

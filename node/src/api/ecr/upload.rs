@@ -211,8 +211,8 @@ pub(super) async fn complete(call: &EcrRequest<'_>) -> EcrResult<Output> {
         let text = format!("Layer parts other than the last one must have at least {MIN_PART_SIZE} bytes");
         return Err(Failure::new(Exception::LayerPartTooSmall, text));
     }
-    // If no node can read the existing layer, the new bytes replace it.
-    if layers::is_usable(registry, &repository, digest).await.map_err(server_failure)? {
+    // If the existing layer has lost too many copies, the new bytes replace them.
+    if layers::is_safely_stored(registry, &repository, digest).await.map_err(server_failure)? {
         // The repository has the layer, so the session is not needed any more.
         upload.cancel();
         let text = format!(
