@@ -29,8 +29,12 @@ impl CopyRequests {
     pub fn new(layout: &LayoutRecord, own: Option<Candidate>, others: Vec<Candidate>) -> Self {
         let own = own.into_iter().map(|node| (node, Progress::Stored));
         let nodes = own.chain(others.into_iter().map(|node| (node, Progress::NotAsked))).collect();
-        // With a single home, one copy is enough for the commit. A node of another region still asks that home.
-        Self { goal: Required { copies: COPIES_AT_PUSH, ..Required::at_push(layout) }, nodes }
+        Self { goal: goal(layout), nodes }
+    }
+
+    /// Follows a change of the layout: operators drain a zone that is too slow.
+    pub fn set_layout(&mut self, layout: &LayoutRecord) {
+        self.goal = goal(layout);
     }
 
     pub fn is_done(&self) -> bool {
@@ -80,6 +84,11 @@ impl CopyRequests {
         let nodes = self.nodes.iter().filter(|(_, progress)| *progress >= least).map(|(node, _)| node);
         CopyCount::of(nodes.chain(extra).map(|node| (&node.region, &node.zone)))
     }
+}
+
+/// With a single home, one copy is enough for the commit. A node of another region still asks that home.
+fn goal(layout: &LayoutRecord) -> Required {
+    Required { copies: COPIES_AT_PUSH, ..Required::at_push(layout) }
 }
 
 #[cfg(test)]
@@ -132,6 +141,17 @@ mod tests {
             requests.stored(node(3));
             assert!(requests.is_done());
         }
+    }
+
+    #[test]
+    fn a_slow_zone_is_replaced_once_it_is_drained() {
+        let mut requests = push_to_first(&["eu/a", "eu/a", "eu/b"]);
+        assert_eq!(ask(&mut requests), [3]);
+        requests.hedge();
+        requests.set_layout(&layout(&["eu/a", "eu/a"]));
+        assert_eq!(ask(&mut requests), [2]);
+        requests.stored(node(2));
+        assert!(requests.is_done());
     }
 
     #[test]

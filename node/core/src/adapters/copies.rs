@@ -109,7 +109,14 @@ impl CopyService {
                 Ok(Some((node, None))) => plan.failed(node),
                 Ok(None) => break,
                 Err(_) if hedge == limit => break,
-                Err(_) => plan.hedge(),
+                Err(_) => {
+                    plan.hedge();
+                    if let Ok(reader) = self.metadata.read_local()
+                        && let Ok(Some(layout)) = state::node::layout(&reader)
+                    {
+                        plan.set_layout(&layout);
+                    }
+                }
             }
         }
         receipts
