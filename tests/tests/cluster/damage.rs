@@ -14,6 +14,7 @@ use tests::blob_files::blob_file;
 use tests::cluster::{CLUSTER_TIMEOUT, Cluster, run_shoal};
 use tests::content::unique_bytes;
 use tests::journal::random;
+use tests::raw::HttpResponse;
 use tests::registry::with_query;
 use tests::signing_client::error_type;
 use tests::wait::{wait_for, wait_until};
@@ -74,8 +75,8 @@ impl Blob {
         self.file(node).and_then(|file| fs::read(file).ok()).is_some_and(|content| content == self.content)
     }
 
-    /// Uploads the blob with ECR's API, and returns the error of the last step.
-    fn ecr_upload_error(&self, node: &Server) -> String {
+    /// Uploads the blob with ECR's API, and returns the response to the last step.
+    fn upload_with_ecr(&self, node: &Server) -> HttpResponse {
         let ((_, client), host) = (create_access_key(node), node.host());
         let upload = client.call(host, "InitiateLayerUpload", &json!({"repositoryName": REPOSITORY})).json();
         let part = json!({
@@ -84,7 +85,7 @@ impl Blob {
         });
         client.call(host, "UploadLayerPart", &part).assert_status(200);
         let end = json!({"repositoryName": REPOSITORY, "uploadId": upload["uploadId"], "layerDigests": [self.digest]});
-        error_type(&client.call_with(host, "CompleteLayerUpload", end.to_string().as_bytes(), |_| {}))
+        client.call_with(host, "CompleteLayerUpload", end.to_string().as_bytes(), |_| {})
     }
 
     fn assert_served_by(&self, node: &Server) {
@@ -219,14 +220,15 @@ fn assert_second_push_waits_for_last_node(zones: &[&str]) {
     let location = with_query(&root.start_upload(REPOSITORY), &format!("digest={}", blob.digest));
     let put = root.put(location).body(blob.content.clone());
     assert_eq!([put.send().status, put.send().status], [503, 503], "the push and its repetition");
-    assert_eq!(blob.ecr_upload_error(&cluster.nodes[0]), "500 ServerException");
+    let refusal = blob.upload_with_ecr(&cluster.nodes[0]).assert_status(500).text();
+    assert!(refusal.contains("Too few nodes"), "{refusal}");
     root.head(blob.path()).send().assert_bodyless(200);
     cluster.nodes[0].restart();
     put.send_until_available().assert_error(404, "BLOB_UPLOAD_UNKNOWN");
     fs::remove_dir(obstacle).expect("removed");
     root.push_blob(REPOSITORY, &blob.content);
     assert!(blob.is_whole_at(&cluster.nodes[zones.len() - 1]));
-    assert_eq!(blob.ecr_upload_error(&cluster.nodes[0]), "400 LayerAlreadyExistsException");
+    assert_eq!(error_type(&blob.upload_with_ecr(&cluster.nodes[0])), "400 LayerAlreadyExistsException");
 }
 
 #[test]

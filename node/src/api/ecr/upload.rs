@@ -92,6 +92,10 @@ pub(super) async fn initiate_elsewhere(call: &EcrRequest<'_>, body: &Bytes) -> E
 fn upload_failure(call: &EcrRequest<'_>, name: &RepositoryName, error: RegistryError) -> Failure {
     match error {
         RegistryError::Blob(error) => blob_failure(call, name, error),
+        RegistryError::TooFewCopies { copies, zones } => {
+            tracing::warn!(copies, zones, "too few copies to accept a blob");
+            Failure::new(Exception::Server, "Too few nodes could store a copy of the layer. Try again.")
+        }
         error => server_failure(error),
     }
 }
@@ -187,9 +191,14 @@ pub(super) async fn complete(call: &EcrRequest<'_>) -> EcrResult<Output> {
         .with("layerDigest", digest.to_string());
     let id = UploadId::from_uuid(uuid);
     let was_completed = async || match id {
-        Some(id) => layers::was_completed(registry, &call.actor, &repository, id, digest)
-            .await
-            .map_err(server_failure),
+        Some(id) => {
+            layers::was_completed(registry, &call.actor, &repository, id, digest).await.map_err(|error| {
+                match error {
+                    RegistryError::TooFewCopies { .. } => upload_failure(call, &name, error),
+                    error => server_failure(error),
+                }
+            })
+        }
         None => Ok(false),
     };
     if was_completed().await? {
