@@ -82,7 +82,7 @@ groups:
           description: "It hears no majority of the voters. `shoal status` tells which of them do not answer."
 
       - alert: ShoalProblem
-        expr: max by (kind) (shoal_problems{kind=~"different-metadata|network-blocked|too-many-open-files|no-spare-voter|certificate-incomplete|failed-job|paused-by-restore|incomplete-export|incomplete-import|incomplete-replication|robot-expires|gate-without-data|gate-passes-unrated|gate-passes-unsigned-json|failed-source|old-advisories|different-releases"}) > 0
+        expr: max by (kind) (shoal_problems{kind=~"different-metadata|network-blocked|too-many-open-files|no-spare-voter|certificate-incomplete|failed-job|paused-by-restore|bucket-read-only|incomplete-export|incomplete-import|incomplete-replication|robot-expires|gate-without-data|gate-passes-unrated|gate-passes-unsigned-json|failed-source|old-advisories|different-releases"}) > 0
         for: 30m
         labels: { severity: warning }
         annotations:
@@ -176,6 +176,23 @@ groups:
         annotations:
           summary: "Old backups or their blobs could not be deleted, so the target keeps growing"
           description: "`shoal backup status` shows the reason."
+
+      - alert: ShoalBucketFails
+        expr: shoal_bucket_failing == 1
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} cannot use the bucket, so pulls of blobs that no disk has may fail"
+          description: "`shoal bucket status` shows the cause. Pushes go on until the disks are full."
+
+      # Each full node reports the same backup.
+      - alert: ShoalBucketBackupOld
+        expr: min(shoal_bucket_backup_age_seconds) > 3600
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The metadata was not saved in the bucket for {{ $value | humanizeDuration }}"
+          description: "A backup appears only after its blobs. `shoal bucket status` shows whether they wait, and `shoal job logs bucket-backup` other reasons."
 
       - alert: ShoalWrongBytes
         expr: shoal_exchange_quarantined_nodes > 0
