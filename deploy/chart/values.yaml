@@ -34,6 +34,22 @@ persistence:
   # Default: the default class.
   storageClass: ""
 
+# A bucket as the home of blobs, with the role of the pods. These values only make the notes print the command
+# `shoal bucket set`. You run it yourself, because it shows the recovery key, which no pod's log may keep.
+bucket:
+  # Such as s3://acme-images/shoal, also with gs:// and az://.
+  url: ""
+  # Needed for az://. One with a private address also needs config.outgoing_networks.
+  endpoint: ""
+  # Only for s3://. Default: AWS_REGION of the pods, or us-east-1.
+  region: ""
+
+# An account for the nodes and the restore job, to which a cloud can give a role. It is named like the StatefulSet.
+serviceAccount:
+  create: false
+  # Such as eks.amazonaws.com/role-arn. A change restarts the nodes one by one.
+  annotations: {}
+
 # HTTPS at the nodes: choose at most one of secretName, issuerRef and private. Default: plain HTTP.
 tls:
   # A Secret of the type kubernetes.io/tls.
@@ -106,6 +122,7 @@ restore:
   # For a bucket: the flags of `shoal backup restore` with these names.
   endpoint: ""
   bucketRegion: ""
+  virtualHosted: false
   backup: ""
   # For a bucket: a Secret with the variables of the login, such as AWS_ACCESS_KEY_ID. Default: the role of the pod.
   loginSecret: ""
@@ -133,6 +150,7 @@ affinity: {}
 # Default: over zones and machines, as far as possible.
 topologySpreadConstraints: []
 priorityClassName: ""
+# An account that exists, instead of serviceAccount.create.
 serviceAccountName: ""
 podAnnotations: {}
 podLabels: {}

@@ -22,6 +22,21 @@
 {{- if and .Values.edge.loginSecret (not .Values.edge.containerd.configure) }}
 {{- fail "edge.loginSecret needs edge.containerd.configure; for k3s and RKE2, the login belongs in registries.yaml" }}
 {{- end }}
+{{- with .Values.serviceAccount }}
+{{- if and .create $.Values.serviceAccountName }}{{ fail "choose only one of serviceAccount.create and serviceAccountName" }}{{ end }}
+{{- if and .annotations (not .create) }}{{ fail "serviceAccount.annotations needs serviceAccount.create" }}{{ end }}
+{{- $labels := include "shoal.labels" (list $ "node" $.Values.podLabels) | fromYaml }}
+{{- if and (hasKey .annotations "azure.workload.identity/client-id") (ne (get $labels "azure.workload.identity/use") "true") }}
+{{- fail "Azure's workload identity needs podLabels: {azure.workload.identity/use: \"true\"}" }}
+{{- end }}
+{{- end }}
+{{- with .Values.bucket }}
+{{- if and .endpoint (not .url) }}{{ fail "bucket.endpoint needs bucket.url" }}{{ end }}
+{{- if and .region (not (hasPrefix "s3://" .url)) }}{{ fail "bucket.region needs a bucket.url with s3://" }}{{ end }}
+{{- if and (hasPrefix "az://" .url) (not .endpoint) }}
+{{- fail "az:// needs bucket.endpoint, such as https://ACCOUNT.blob.core.windows.net" }}
+{{- end }}
+{{- end }}
 {{- range $name, $config := dict "config" .Values.config "edge.config" .Values.edge.config }}
 {{- if hasKey $config "host_names" }}{{ fail (printf "%s.host_names: set hostNames instead" $name) }}{{ end }}
 {{- range list "cluster_key_file" "data_dir" "join" "listen" "name" "peer_addresses" "peer_listen" "peers" "tls_cert" "tls_key" }}

@@ -29,6 +29,9 @@ spec:
       labels: {{- include "shoal.labels" (list . "restore" .Values.podLabels) | nindent 8 }}
     spec:
       {{- include "shoal.pod" (list . .Values) | nindent 6 }}
+      {{- if .Values.serviceAccount.create }}
+      serviceAccountName: {{ $name }}
+      {{- end }}
       restartPolicy: Never
       {{- with .Values.affinity }}
       affinity: {{- toYaml . | nindent 8 }}
@@ -44,6 +47,9 @@ spec:
             {{- if $value }}
             - {{ printf "--%s=%s" $flag $value | quote }}
             {{- end }}
+            {{- end }}
+            {{- if .virtualHosted }}
+            - --virtual-hosted
             {{- end }}
             {{- if not .loginSecret }}
             - --machine-role

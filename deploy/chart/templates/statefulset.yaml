@@ -28,11 +28,18 @@ spec:
       annotations:
         # A node reads its settings only when it starts.
         checksum/settings: {{ include "shoal.settings" . | sha256sum }}
+        {{- with .Values.serviceAccount.annotations }}
+        # A pod gets its role only when it is created.
+        checksum/role: {{ toJson . | sha256sum }}
+        {{- end }}
         {{- with .Values.podAnnotations }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
     spec:
       {{- include "shoal.pod" (list . .Values) | nindent 6 }}
+      {{- if .Values.serviceAccount.create }}
+      serviceAccountName: {{ $name }}
+      {{- end }}
       terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds }}
       {{- with .Values.affinity }}
       affinity: {{- toYaml . | nindent 8 }}
