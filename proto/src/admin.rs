@@ -8,6 +8,7 @@ pub mod audit;
 pub mod audit_trail;
 pub mod backup;
 pub mod bandwidth;
+pub mod bucket;
 pub mod caches;
 pub mod caller;
 pub mod certificate;
@@ -203,6 +204,9 @@ pub struct Status {
     /// Blobs without any intact copy.
     #[serde(default)]
     pub blobs_damaged: u64,
+    /// Absent: the cluster has no bucket, or the node is an edge.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bucket: Option<bucket::BucketSummary>,
     /// Whether copies are being counted again after a change of the nodes. Until then,
     /// `blobs_with_too_few_copies` can be too low.
     #[serde(default)]

@@ -39,6 +39,9 @@ pub struct BackupHeader {
     pub time_ms: u64,
     /// Version of Shoal that wrote the backup.
     pub release: String,
+    /// Whether the backup was written to the home of its blobs, so that a restore can leave them there.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_in_home_bucket: bool,
 }
 
 /// Blob that the saved state refers to. The backup does not contain its bytes.

@@ -3,8 +3,14 @@
 use super::*;
 
 fn sample() -> (Vec<Frame>, Vec<u8>) {
-    let head =
-        BackupHeader { cluster_id: "ab".into(), index: 7, term: 2, time_ms: 5, release: "1.2.3".into() };
+    let head = BackupHeader {
+        cluster_id: "ab".into(),
+        index: 7,
+        term: 2,
+        time_ms: 5,
+        release: "1.2.3".into(),
+        is_in_home_bucket: false,
+    };
     let blob = ReferencedBlob {
         digest: "sha256:00".into(),
         size: 3,

@@ -1,5 +1,7 @@
 //! Addresses of buckets in S3, Google Cloud Storage and Azure Blob Storage.
 
+pub mod layout;
+
 use std::fmt;
 use std::str::FromStr;
 

@@ -12,7 +12,7 @@ use crate::codec::{WireError, WireField};
 /// Oldest level that this release supports: that of the first release.
 pub const OLDEST: u32 = 6;
 /// Newest level that this release supports.
-pub const NEWEST: u32 = 16;
+pub const NEWEST: u32 = 17;
 /// First level at which a manifest's record has its platform and who pushed it.
 pub const MANIFEST_ORIGINS: u32 = 7;
 /// First level at which blobs can be freed before their leases end.
@@ -85,6 +85,8 @@ pub const TIME_REWIND: u32 = 16;
 pub const PASSWORD_EXPIRY: u32 = 16;
 /// First level at which teams own robot tokens and webhooks.
 pub const TEAMS: u32 = 16;
+/// First level at which a bucket can be the home of blobs, and can be named in the host of a request.
+pub const HOME_BUCKET: u32 = 17;
 /// Oldest level that the first release supports. That release encodes it as 0, so 0 in a message means this level.
 const UNSPECIFIED: u32 = 2;
 

@@ -39,6 +39,8 @@ pub struct NodeReport {
     pub differs_from_leader: bool,
     /// See [`crate::readiness::NodeFacts::can_store`].
     pub cannot_store: bool,
+    /// Why the node cannot use the cluster's bucket.
+    pub bucket_failure: Option<String>,
 }
 
 /// Results of the probes that a node sends to full nodes.

@@ -35,6 +35,7 @@ pub(super) fn to_wire(report: NodeReport) -> wire::NodeReport {
         exhausted_file_limit,
         differs_from_leader,
         cannot_store,
+        bucket_failure,
     } = report;
     let usage = |DiskUsage { used_bytes, available_bytes }| wire::DiskUsage { used_bytes, available_bytes };
     let fetch = |fetch: RunningFetch| wire::RunningFetch {
@@ -63,6 +64,7 @@ pub(super) fn to_wire(report: NodeReport) -> wire::NodeReport {
         exhausted_file_limit,
         differs_from_leader,
         cannot_store,
+        bucket_failure,
     }
 }
 
@@ -81,6 +83,7 @@ pub(super) fn from_wire(report: wire::NodeReport) -> NodeReport {
         exhausted_file_limit,
         differs_from_leader,
         cannot_store,
+        bucket_failure,
     } = report;
     let usage = |wire::DiskUsage { used_bytes, available_bytes }| DiskUsage { used_bytes, available_bytes };
     let fetch = |fetch: wire::RunningFetch| {
@@ -115,6 +118,7 @@ pub(super) fn from_wire(report: wire::NodeReport) -> NodeReport {
         exhausted_file_limit,
         differs_from_leader,
         cannot_store,
+        bucket_failure,
     }
 }
 
@@ -153,6 +157,7 @@ mod tests {
         };
         let report = NodeReport {
             cannot_store: true,
+            bucket_failure: Some("denied".to_owned()),
             network: NetworkReport { reached: [other].into(), faults: [(other, fault)].into() },
             exhausted_file_limit: Some(8),
             deltas: DeltaSavings {

@@ -109,7 +109,7 @@ impl Tree {
 }
 
 /// A piece list that was proven by its root.
-pub(crate) struct PieceList {
+pub struct PieceList {
     size: u64,
     root: [u8; 32],
     entries: Vec<ChainingValue>,
@@ -118,7 +118,7 @@ pub(crate) struct PieceList {
 impl PieceList {
     /// Proves `list` against the root of a blob of `size` bytes. The list is empty for a blob of one leaf. Returns
     /// `None` if the list does not belong to this blob.
-    pub(crate) fn prove(size: u64, root: [u8; 32], list: &[u8]) -> Option<Self> {
+    pub fn prove(size: u64, root: [u8; 32], list: &[u8]) -> Option<Self> {
         let (entries, rest) = list.as_chunks::<32>();
         if !has_list(size) {
             return list.is_empty().then_some(Self { size, root, entries: Vec::new() });
@@ -133,7 +133,7 @@ impl PieceList {
     }
 
     /// Returns the list in the form that [`PieceList::prove`] takes.
-    pub(crate) fn to_bytes(&self) -> Vec<u8> {
+    pub fn to_bytes(&self) -> Vec<u8> {
         self.entries.as_flattened().to_vec()
     }
 
@@ -143,7 +143,7 @@ impl PieceList {
     }
 
     /// Whether `content` is leaf `index` of the blob.
-    pub(crate) fn matches(&self, index: u64, content: &[u8]) -> bool {
+    pub fn matches(&self, index: u64, content: &[u8]) -> bool {
         if self.entries.is_empty() {
             return index == 0 && blake3::hash(content) == self.root;
         }

@@ -141,6 +141,20 @@ impl Reader {
         Ok(bytes)
     }
 
+    /// Like [`Reader::read`], for all bytes of a range inside the blob.
+    pub async fn read_all(&self, mut range: Range<u64>) -> Result<Vec<Bytes>, BlobError> {
+        let mut pieces = Vec::new();
+        while !range.is_empty() {
+            let piece = self.read(range.start, to_usize(range.end - range.start)).await?;
+            if piece.is_empty() {
+                return Err(BlobError::Damaged);
+            }
+            range.start += piece.len() as u64;
+            pieces.push(piece);
+        }
+        Ok(pieces)
+    }
+
     /// Reads `range`, which lies inside one block.
     fn read_in_block(&self, block: usize, range: Range<u64>) -> Result<Bytes, BlobError> {
         if self.is_fresh(range.clone()) {

@@ -270,6 +270,11 @@ impl BlobStore {
         self.disk.volume.received_copies.set_counted();
     }
 
+    /// Sets the size of the copies that will soon belong to the cache. A write that does not fit waits for them too.
+    pub fn set_leaving_bytes(&self, bytes: u64) {
+        self.disk.volume.leaving_bytes.store(bytes, Ordering::Relaxed);
+    }
+
     /// Opens a copy that this node may have evicted. A missing copy is `None` and is not marked as damaged.
     ///
     /// # Errors

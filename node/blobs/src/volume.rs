@@ -6,7 +6,7 @@
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 #[cfg(test)]
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
@@ -43,6 +43,8 @@ pub(crate) struct Volume {
     space: Mutex<SpaceEstimate>,
     pub(crate) metrics: Metrics,
     pub(crate) received_copies: ReceivedCopies,
+    /// See [`crate::BlobStore::set_leaving_bytes`].
+    pub(crate) leaving_bytes: AtomicU64,
     /// Notified when space is claimed or lacking, and when a copy is received.
     pub(crate) space_use: Notify,
     #[cfg(test)]
@@ -100,6 +102,7 @@ impl Volume {
             space: Mutex::new(SpaceEstimate { left: 0, measured: Instant::now() }),
             metrics: Metrics::default(),
             received_copies: ReceivedCopies::default(),
+            leaving_bytes: AtomicU64::new(0),
             space_use: Notify::new(),
             #[cfg(test)]
             full: Default::default(),
@@ -171,8 +174,9 @@ impl Volume {
 
     fn can_evict(&self, began: Instant) -> bool {
         // In this order, because a copy is added to the size before it leaves the uncounted ones.
-        let may_have_cache =
-            self.received_copies.has_uncounted() || self.metrics.cache_bytes.load(Ordering::Relaxed) > 0;
+        let may_have_cache = self.received_copies.has_uncounted()
+            || self.leaving_bytes.load(Ordering::Relaxed) > 0
+            || self.metrics.cache_bytes.load(Ordering::Relaxed) > 0;
         may_have_cache && began.elapsed() < EVICTION_TIMEOUT
     }
 

@@ -27,7 +27,7 @@ const GROUPS: [(&str, &str); 6] = [
     ("Other registries and sites", "credential import export bundle prefetch edge host-name webhook scanner"),
     (
         "Cluster",
-        "cluster node join-token certificate layout job blob upload scrub bandwidth time encryption-key support-bundle",
+        "cluster node join-token certificate layout bucket job blob upload scrub bandwidth time encryption-key support-bundle",
     ),
     ("Backup", "backup recover root-password"),
 ];

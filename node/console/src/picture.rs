@@ -84,6 +84,21 @@ impl Region {
 pub struct Picture {
     /// The regions with full nodes are above the line that joins all boxes, the others below it.
     pub rows: [Vec<RegionBox>; 2],
+    /// Drawn above them.
+    pub bucket: Option<BucketBox>,
+}
+
+#[derive(Debug)]
+pub struct BucketBox {
+    pub url: String,
+    pub state: State,
+    pub texts: [String; 2],
+}
+
+impl BucketBox {
+    pub fn title(&self) -> String {
+        cut(&self.url, 26)
+    }
 }
 
 #[derive(Debug)]
@@ -142,7 +157,7 @@ impl Picture {
             .into_iter()
             .map(|region| RegionBox::new(region, is_large, most_bytes))
             .partition(|drawn| !drawn.region.nodes.is_empty());
-        Self { rows: [above, below] }
+        Self { rows: [above, below], bucket: None }
     }
 }
 

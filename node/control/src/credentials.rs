@@ -2,6 +2,7 @@
 //! cache rules. No request returns a password.
 
 use crate::documents::{Document, Fields, Format, Stored, field, stored_as_json};
+use cluster_core::access::Action;
 use cluster_core::record::RegistryDocument;
 use macros::boxed;
 use outgoing::{Login, Url};
@@ -15,6 +16,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::{Control, Error, Result};
+use node_core::adapters::bucket::CurrentBucket;
 use node_core::auth::actor::Actor;
 use node_core::registry::credential::{self, StoredCredential};
 use proto::ecr::OperationName as Ecr;
@@ -61,6 +63,9 @@ pub async fn list(control: &Control, actor: &Actor, query: CredentialQuery) -> R
 pub async fn set(control: &Control, actor: &Actor, request: NewCredential) -> Result<Changed<Credentials>> {
     let registry = control.authorize_registry(actor, request.registry.as_deref(), WRITE_ACTION)?;
     let (id, sealed) = seal(control, &registry, request).await?;
+    if is_of_bucket(control, &registry, &id)? {
+        actor.require_on_cluster(Action::ManageCluster)?;
+    }
     let difference = control.documents(actor, &registry).put(&id, sealed).await?.difference;
     Ok(Changed { result: list_credentials(control, actor, &registry).await?, difference })
 }
@@ -109,10 +114,23 @@ pub(crate) async fn seal_login(
 pub async fn remove(control: &Control, actor: &Actor, query: CredentialQuery) -> Result<Credentials> {
     let registry = control.authorize_registry(actor, query.registry.as_deref(), WRITE_ACTION)?;
     let id = query.name.as_deref().unwrap_or_default().parse().map_err(Error::invalid)?;
+    if is_of_bucket(control, &registry, &id)? {
+        return Err(Error::conflict(
+            "the cluster reads its blobs with this credential: first name another one in `shoal bucket set`",
+        ));
+    }
     if !control.documents(actor, &registry).delete::<StoredCredential>(&id).await? {
         return Err(Error::NotFound("there is no such credential"));
     }
     list_credentials(control, actor, &registry).await
+}
+
+/// Whether the nodes log in to the home of blobs with this credential.
+fn is_of_bucket(control: &Control, registry: &RegistryId, id: &DocumentId) -> Result<bool> {
+    let bucket =
+        CurrentBucket::read(&control.metadata.read_local()?)?.filter(|bucket| bucket.registry == *registry);
+    Ok(bucket
+        .is_some_and(|bucket| bucket.stored.settings.location.credential.as_deref() == Some(id.as_str())))
 }
 
 async fn list_credentials(control: &Control, actor: &Actor, registry: &RegistryId) -> Result<Credentials> {

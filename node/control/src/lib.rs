@@ -10,6 +10,7 @@
 pub mod access;
 pub mod audit_trail;
 pub mod backup;
+pub mod bucket;
 pub mod caches;
 pub mod certificates;
 pub mod credentials;

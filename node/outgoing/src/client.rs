@@ -79,6 +79,7 @@ pub struct Client {
     /// Value of [`IMPORT_HEADER`] in all requests.
     import_mark: Option<HeaderValue>,
     has_export_agent: bool,
+    put_timeout: Duration,
 }
 
 impl Client {
@@ -128,6 +129,11 @@ impl Client {
         Self { has_export_agent, ..self }
     }
 
+    /// Gives up a `PUT` after this time, and a second more for each 64 KiB.
+    pub fn with_put_timeout(self, put_timeout: Duration) -> Self {
+        Self { put_timeout, ..self }
+    }
+
     fn build(
         networks: AllowedNetworks,
         authorities: &[Certificate],
@@ -161,6 +167,7 @@ impl Client {
             tag_locks: TagLocks::default(),
             import_mark: None,
             has_export_agent: false,
+            put_timeout: UPLOAD_TIMEOUT,
         })
     }
 
@@ -221,7 +228,8 @@ impl Client {
         body: impl Into<Body>,
     ) -> Result<HttpResponse, OutgoingError> {
         let length = headers.get(header::CONTENT_LENGTH).and_then(|value| value.to_str().ok()?.parse().ok());
-        let timeout = UPLOAD_TIMEOUT + Duration::from_secs(length.unwrap_or(0) / MIN_UPLOAD_RATE);
+        let base = if method == Method::PUT { self.put_timeout } else { UPLOAD_TIMEOUT };
+        let timeout = base + Duration::from_secs(length.unwrap_or(0) / MIN_UPLOAD_RATE);
         let request = self.uploads.request(method, url.clone()).headers(headers).body(body).timeout(timeout);
         self.send_once(url, request).await
     }
@@ -293,6 +301,10 @@ pub struct HttpResponse {
 impl HttpResponse {
     pub(crate) fn new(response: reqwest::Response) -> Self {
         Self { response, started: Instant::now(), received: 0, skipped: 0 }
+    }
+
+    pub(crate) fn into_http(self) -> http::Response<Body> {
+        self.response.into()
     }
 
     pub fn status(&self) -> StatusCode {

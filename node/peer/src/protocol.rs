@@ -77,6 +77,8 @@ pub enum Protocol {
     Certificate,
     /// Carries reports and audit entries of edges to full nodes, and between these.
     Report,
+    /// Asks a full node to download a blob from the cluster's bucket, or to test a bucket.
+    Bucket,
 }
 
 const KIB: usize = 1024;
@@ -100,7 +102,7 @@ const fn streams(name: &'static str, max_concurrent: usize) -> Properties {
 
 impl Protocol {
     /// All protocols, in the order of their declaration.
-    pub const ALL: [Self; 17] = [
+    pub const ALL: [Self; 18] = [
         Self::Raft,
         Self::Metadata,
         Self::EdgeLog,
@@ -118,6 +120,7 @@ impl Protocol {
         Self::Probe,
         Self::Certificate,
         Self::Report,
+        Self::Bucket,
     ];
 
     const fn properties(self) -> Properties {
@@ -145,6 +148,7 @@ impl Protocol {
             Self::Certificate => calls("/shoal/certificate/1", 64 * KIB, 1),
             // Contains the reports of some hundred edges.
             Self::Report => calls("/shoal/report/1", 4 * MIB, 8),
+            Self::Bucket => calls("/shoal/bucket/1", 16 * KIB, 64),
         }
     }
 

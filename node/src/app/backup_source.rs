@@ -11,15 +11,18 @@ use anyhow::{Context, Result, anyhow, bail};
 use blobs::BlobCopy;
 use bytes::Bytes;
 use cli::{BucketServerArgs, read_recovery_key, warn};
-use control::backup::bucket::{BucketBackupError, StoredBackup, StoredBlobs, blob_object, list_backups};
+use control::backup::bucket::{BucketBackupError, StoredBackup, StoredBlobs, list_backups};
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
 use outgoing::{Bucket, BucketAddress, BucketLogin, Client};
+use proto::admin::bucket::BucketLocation;
 use proto::backup::blob_path;
+use proto::bucket::layout::blob_object;
 use proto::bucket::{BucketKind, BucketUrl};
 use proto::encrypted_backup::{DecryptError, RecoveryKey, SavedKey};
 use tempfile::TempPath;
 use tokio::io::AsyncReadExt as _;
+use tokio::sync::OnceCell;
 
 /// Bytes of a file that are read at once.
 const CHUNK_SIZE: usize = 1 << 20;
@@ -46,6 +49,8 @@ pub(super) struct BackupSource {
     pub(super) name: String,
     pub(super) file: PathBuf,
     pub(super) blobs: Option<BlobSource>,
+    /// Bucket as the command names it.
+    pub(super) location: Option<BucketLocation>,
     /// Keys of the saved cluster's secrets. Only backups in a bucket have them.
     pub(super) keys: Vec<SavedKey>,
     /// Deletes `file` if it was downloaded.
@@ -54,7 +59,8 @@ pub(super) struct BackupSource {
 
 pub(super) enum BlobSource {
     Directory(PathBuf),
-    Bucket(Bucket, StoredBlobs),
+    /// The objects are listed when the first one is read.
+    Bucket(Bucket, OnceCell<StoredBlobs>),
 }
 
 impl BackupSource {
@@ -74,6 +80,7 @@ impl BackupSource {
                 name: source.display().to_string(),
                 file: source.to_owned(),
                 blobs: blobs.map(|dir| BlobSource::Directory(dir.to_owned())),
+                location: None,
                 keys: Vec::new(),
                 _download: None,
             }),
@@ -83,28 +90,32 @@ impl BackupSource {
     async fn download(url: &BucketUrl, args: &BucketArgs) -> Result<Self> {
         let key_file = args.recovery_key_file.as_deref();
         let key_file = key_file
-            .context("give --recovery-key-file, with the key that `shoal backup schedule` printed")?;
+            .context("give --recovery-key-file, with the key that `shoal backup schedule` or `shoal bucket set` printed")?;
         let key = read_recovery_key(key_file).map_err(|reason| anyhow!(reason))?;
-        let BucketServerArgs { endpoint, bucket_region, machine_role } = &args.server;
-        let address = BucketAddress::new(url.clone(), endpoint.as_deref(), bucket_region.as_deref())?;
-        let login =
-            if *machine_role { BucketLogin::MachineRole } else { BucketLogin::from_environment(url.kind())? };
+        let location = args.server.location(url.to_string());
+        let address = BucketAddress::of(&location)?;
+        let login = if location.machine_role {
+            BucketLogin::MachineRole
+        } else {
+            BucketLogin::from_environment(url.kind())?
+        };
         let bucket = Bucket::new(&Client::new(ALL_NETWORKS.parse()?)?, &address, login)?;
         let backups = list_backups(&bucket).await?;
         let backup = choose(&backups, args.backup.as_deref())?;
         warn(&format!("downloading the backup {}, one of {} in the bucket", backup.name, backups.len()));
-        let (download, keys) = decrypt(&bucket, backup, &key).await.map_err(|error| match error.downcast_ref() {
-            Some(BucketBackupError::Decrypt { reason: DecryptError::WrongKey, .. }) => {
-                anyhow!("{error}: give the key that `shoal backup schedule` printed for this bucket and prefix")
-            }
-            Some(BucketBackupError::Decrypt { .. }) => anyhow!("{error}: {}", choices(&backups)),
-            _ => error,
-        })?;
-        let stored = StoredBlobs::list(&bucket).await?;
+        let (download, keys) =
+            decrypt(&bucket, backup, &key).await.map_err(|error| match error.downcast_ref() {
+                Some(BucketBackupError::Decrypt { reason: DecryptError::WrongKey, .. }) => {
+                    anyhow!("{error}: give the key that was printed for this bucket and prefix")
+                }
+                Some(BucketBackupError::Decrypt { .. }) => anyhow!("{error}: {}", choices(&backups)),
+                _ => error,
+            })?;
         Ok(Self {
             name: format!("the backup {}", backup.name),
             file: download.to_path_buf(),
-            blobs: Some(BlobSource::Bucket(bucket, stored)),
+            blobs: Some(BlobSource::Bucket(bucket, OnceCell::new())),
+            location: Some(location),
             keys,
             _download: Some(download),
         })
@@ -113,8 +124,9 @@ impl BackupSource {
 
 /// Returns the backup with this name, or else the newest one.
 fn choose<'a>(backups: &'a [StoredBackup], name: Option<&str>) -> Result<&'a StoredBackup> {
-    let newest =
-        backups.last().context("there are no backups: give the bucket and the prefix of the schedule")?;
+    let newest = backups
+        .last()
+        .context("there are no backups: give the bucket and the prefix that the cluster used")?;
     let Some(name) = name else { return Ok(newest) };
     let backup = backups.iter().find(|backup| backup.name == name);
     backup.with_context(|| format!("there is no backup {name}: {}", choices(backups)))
@@ -153,14 +165,19 @@ impl BlobSource {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
                 file => Ok(Some(read_file(file?))),
             },
-            Self::Bucket(bucket, stored) => Ok(stored.size(copy).map(|size| {
-                // One more byte is enough to show that a longer object is wrong.
-                let range = 0..size.min(copy.size.saturating_add(1));
-                bucket
-                    .read(&blob_object(&(copy.digest, copy.generation)), range)
-                    .map_err(io::Error::other)
-                    .boxed()
-            })),
+            Self::Bucket(bucket, stored) => Ok(stored
+                .get_or_try_init(|| StoredBlobs::list(bucket))
+                .await
+                .map_err(io::Error::other)?
+                .size(copy)
+                .map(|size| {
+                    // One more byte is enough to show that a longer object is wrong.
+                    let range = 0..size.min(copy.size.saturating_add(1));
+                    bucket
+                        .read(&blob_object(&(copy.digest, copy.generation)), range)
+                        .map_err(io::Error::other)
+                        .boxed()
+                })),
         }
     }
 

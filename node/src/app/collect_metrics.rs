@@ -11,6 +11,7 @@ use cluster_core::state;
 use peer::exchange::PeerLocality;
 use peer::{ConnectionClass, Peers, Protocol};
 
+use super::bucket_metrics::bucket_metrics;
 use super::parts::NodeParts;
 use control::backup::CurrentSchedule;
 use control::certificates::NodeCertificate;
@@ -90,6 +91,10 @@ pub(super) fn metrics_reader(
             raft_metrics(&metadata, &facts),
             event_lag_metrics(&metadata),
             backup_metrics(&metadata).unwrap_or_default(),
+            edge.is_none()
+                .then(|| bucket_metrics(&metadata, &fetches.connect().bucket))
+                .flatten()
+                .unwrap_or_default(),
             vulndb_metrics(&metadata).unwrap_or_default(),
             import_metrics(&metadata).unwrap_or_default(),
             peer_metrics(&peers),

@@ -3,10 +3,12 @@
 mod backup_source;
 mod blob_import;
 mod bootstrap;
+mod bucket_metrics;
 pub(crate) mod cluster_key;
 mod collect_metrics;
 mod fleet;
 mod forming;
+mod home_restore;
 mod https;
 mod membership;
 mod node;

@@ -7,7 +7,7 @@ use std::sync::atomic::AtomicU64;
 
 use anyhow::Result;
 use cluster_core::access::AccessSettings;
-use cluster_core::record::ClusterRecord;
+use cluster_core::record::{ClusterRecord, UploadQueue};
 use node_core::adapters::address_gossip::AddressGossip;
 use node_core::adapters::request_forwarder::{self, RequestForwarder};
 use node_core::api::oci::{self, OciState};
@@ -38,6 +38,8 @@ use crate::config::Config;
 use control::access::key_exchange::KeyExchange;
 use control::access::providers::key_refresh::ProviderKeyRefresh;
 use control::access::providers::password_expiry::PasswordExpiryStart;
+use control::bucket::uploader::Uploader;
+use control::bucket::watch::BucketWatch;
 use control::caches::pending_tags::PendingTags;
 use control::caches::prefetch::UpstreamPrefetch;
 use control::caches::upstream_images::UpstreamImageEviction;
@@ -104,9 +106,10 @@ impl Node {
         let node = key.node();
         let edge = Edge::of(metadata, node, config.edge.limits)?;
         let scrub = Arc::new(ScrubState::default());
-        let holders = parts.holders(config);
+        let outbound = parts.outbound(config);
+        let holders = parts.holders(config, &outbound);
         let copies = parts.copies(holders.clone());
-        let registry = parts.registry(config, &copies, &edge, tasks);
+        let registry = parts.registry(config, &copies, &edge, tasks, outbound);
         let forwarder = RequestForwarder::new(peers.clone(), address_book.clone(), tasks.clone());
         let authority = Authority::new(metadata.clone(), node, edge.clone(), parts.removed.clone());
         let readiness = Arc::new(ReadinessMonitor::new(
@@ -242,7 +245,18 @@ impl Node {
         runner.start(ProviderKeyRefresh::new(control.clone()));
         runner.start(PasswordExpiryStart::new(control.clone()));
         runner.start(AdvisoryLoader(registry.clone()));
-        runner.start(ProblemCheck(problems));
+        runner.start(ProblemCheck(problems.clone()));
+        runner.start(BucketWatch::new(registry.clone()));
+        if edge.is_none() {
+            let hindered = Arc::new(move || problems.hindered_uploaders());
+            for (name, queue) in
+                [("bucket_uploads", UploadQueue::New), ("bucket_move", UploadQueue::Existing)]
+            {
+                runner.supervise(name, |stop| {
+                    Uploader::new(registry.clone(), queue, hindered.clone()).run(stop)
+                });
+            }
+        }
         runner.start(ReadinessCheck::new(readiness.clone()));
         runner.start(NetworkProbe::new(registry.clone(), holders.clone()));
         runner.start(ClusterClockUpdater::new(metadata.clone(), cluster_clock.clone(), edge.clone()));
@@ -257,9 +271,8 @@ impl Node {
         runner.start(Janitor::new(node, metadata.clone(), blobs.clone(), parts.outbox.clone()));
         runner.start(CacheEviction::new(
             node,
-            metadata.clone(),
+            holders.clone(),
             blobs.clone(),
-            holders.deltas.clone(),
             config.cache_size,
             pins.clone(),
         ));

@@ -8,6 +8,7 @@ use blobs::BlobStore;
 use cluster::Metadata;
 use node_core::adapters::address_book::AddressBook;
 use node_core::adapters::address_gossip::AddressGossip;
+use node_core::adapters::bucket_fetch::BucketProducer;
 use node_core::adapters::copies::CopyService;
 use node_core::adapters::deltas::Deltas;
 use node_core::adapters::exchange::{self, Fetches, Holders};
@@ -56,8 +57,17 @@ pub(super) struct NodeParts {
 }
 
 impl NodeParts {
-    pub(super) fn holders(&self, config: &Config) -> Holders {
+    pub(super) fn outbound(&self, config: &Config) -> OutboundClient {
+        let client = Client::new(config.outgoing.networks.clone());
+        if let Err(error) = &client {
+            tracing::warn!(reason = %error_chain(error), "requests to other registries are disabled");
+        }
+        OutboundClient { client: client.ok(), secrets: self.secrets.clone() }
+    }
+
+    pub(super) fn holders(&self, config: &Config, outbound: &OutboundClient) -> Holders {
         Holders {
+            bucket: outbound.home_bucket(self.metadata.clone()),
             peers: self.peers.clone(),
             address_book: self.address_book.clone(),
             metadata: self.metadata.clone(),
@@ -75,6 +85,7 @@ impl NodeParts {
         let holdings = HoldingsService { holders: holders.clone(), blobs: self.blobs.clone() };
         join::serve(&self.peers, &self.metadata);
         copies.serve();
+        copies.serve_bucket();
         holdings.serve();
         exchange_server::serve(holders.clone(), copies.clone());
         hole_punching::serve(holders.clone());
@@ -93,7 +104,8 @@ impl NodeParts {
                 address_book.this_node(),
                 holders.clone(),
                 holders.server.bandwidth_limits().clone(),
-            ),
+            )
+            .with_producer(BucketProducer::new(holders)),
             incarnation: *incarnation,
         }
     }
@@ -104,12 +116,8 @@ impl NodeParts {
         copies: &CopyService,
         edge: &Option<Edge>,
         tasks: &TaskTracker,
+        outbound: OutboundClient,
     ) -> Registry {
-        let client = Client::new(config.outgoing.networks.clone());
-        if let Err(error) = &client {
-            tracing::warn!(reason = %error_chain(error), "requests to other registries are disabled");
-        }
-        let outbound = OutboundClient { client: client.ok(), secrets: self.secrets.clone() };
         let metadata = self.metadata.clone();
         Registry {
             clock: Arc::new(ClusterClock::new(move || metadata.applied_log_time().unwrap_or_default())),

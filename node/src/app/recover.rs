@@ -3,6 +3,7 @@
 //!
 //! The new metadata replaces the old metadata in one step. The old metadata is kept beside it.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -13,11 +14,14 @@ use cli::{Format, pairs, render, warn};
 use cluster::{BootstrapConfig, OfflineState};
 use cluster_core::record::{ClusterRecord, NodeKind, format_cluster_id};
 use cluster_core::state;
+use proto::digest::Digest;
 use rustix::fs::{CWD, RenameFlags};
 use serde::Serialize;
 
 use super::process::print;
-use super::restore::{NewCluster, PAUSED_JOBS, UNFINISHED_METADATA, indented_lines, new_cluster_id};
+use super::restore::{
+    NewCluster, PAUSED_JOBS, READ_ONLY_BUCKET, UNFINISHED_METADATA, indented_lines, new_cluster_id,
+};
 use node_core::auth::node_key::NodeKey;
 use node_core::data_dir::DataDir;
 
@@ -56,7 +60,7 @@ struct Report {
     /// Edges of the old cluster. They get no more changes until they join the new one as new nodes.
     orphaned_edges: Vec<OrphanedEdge>,
     blobs: u64,
-    /// Blobs without a copy on this node. Pulls of them return 503 until they are pushed again.
+    /// Blobs without a copy on this node or in the bucket. Pulls of them return 503 until they are pushed again.
     lost_blobs: Vec<String>,
 }
 
@@ -92,7 +96,8 @@ impl Recover {
             bail!("this node is its whole cluster: nothing is lost, start it with shoal serve");
         }
         let address = members.iter().find(|(node, _)| own(node)).map(|(_, address)| address.clone());
-        let (blobs, lost_blobs) = lost_blobs(&data, &key, &offline).await?;
+        let (blobs, missing, lost_blobs) = missing_blobs(&data, &key, &offline).await?;
+        let has_bucket = state::bucket::bucket(&offline)?.is_some();
         let position = offline.position();
         let mut report = Report {
             cluster_id: None,
@@ -111,7 +116,6 @@ impl Recover {
         let cluster_id = new_cluster_id()?;
         let config = BootstrapConfig { node: key.node(), address: address.unwrap_or_default(), position };
         let unfinished = data.path().join(UNFINISHED_METADATA);
-        let missing = report.lost_blobs.iter().filter_map(|digest| digest.parse().ok()).collect();
         let target = NewCluster { id: cluster_id, node: key.node(), missing };
         cluster::bootstrap(&unfinished, config, target.convert(offline.into_pairs())).await?;
         // Exchanges the directories atomically, so that the node has metadata at every moment.
@@ -122,6 +126,9 @@ impl Recover {
         fs::File::open(data.path())?.sync_all()?;
         report.cluster_id = Some(format_cluster_id(cluster_id));
         warn(PAUSED_JOBS);
+        if has_bucket {
+            warn(READ_ONLY_BUCKET);
+        }
         print(&self.show(&report))
     }
 
@@ -167,14 +174,18 @@ fn show_edges(edges: &[OrphanedEdge]) -> String {
     )
 }
 
-/// Returns the number of blobs, and the digests of those without a copy on this node.
-async fn lost_blobs(data: &DataDir, key: &NodeKey, offline: &OfflineState) -> Result<(u64, Vec<String>)> {
+/// Returns the number of blobs, those without a copy on this node, and those of them that no bucket has either.
+async fn missing_blobs(
+    data: &DataDir,
+    key: &NodeKey,
+    offline: &OfflineState,
+) -> Result<(u64, BTreeSet<Digest>, Vec<String>)> {
     // Opening a missing store would create its directory, and hide from the next start that the blobs are gone.
     let store = match data.has_blobs()? {
         true => Some(BlobStore::open(&data.blobs(), blobs::Settings::new(key.node())).await?),
         false => None,
     };
-    let (mut after, mut count, mut lost) = (None, 0, Vec::new());
+    let (mut after, mut count, mut missing, mut lost) = (None, 0, BTreeSet::new(), Vec::new());
     loop {
         let page = state::blob::blobs(offline, after.as_ref(), PAGE_SIZE)?;
         for (digest, record) in &page.items {
@@ -184,7 +195,8 @@ async fn lost_blobs(data: &DataDir, key: &NodeKey, offline: &OfflineState) -> Re
                 None => false,
             };
             if !is_here {
-                lost.push(digest.to_string());
+                missing.insert(*digest);
+                lost.extend((!record.copies.is_in_bucket()).then(|| digest.to_string()));
             }
         }
         match page.items.last() {
@@ -195,5 +207,5 @@ async fn lost_blobs(data: &DataDir, key: &NodeKey, offline: &OfflineState) -> Re
     if let Some(store) = store {
         store.shutdown(SHUTDOWN_TIMEOUT).await;
     }
-    Ok((count, lost))
+    Ok((count, missing, lost))
 }

@@ -24,6 +24,7 @@ use serde::Serialize;
 
 use super::backup_source::{BackupSource, BlobSource, BucketArgs};
 use super::blob_import::import_blobs;
+use super::home_restore;
 use super::process::print;
 use super::saved_backup::{self, CheckedBackup};
 use node_core::auth::keyring::{Key, Keyring};
@@ -34,6 +35,8 @@ use node_core::data_dir::DataDir;
 pub(super) const UNFINISHED_METADATA: &str = "metadata.new";
 pub(super) const PAUSED_JOBS: &str = "exports, imports, webhooks, scanners and backups wait. If this cluster replaces \
     the old one, start it and run: shoal backup resume";
+pub(super) const READ_ONLY_BUCKET: &str = "this cluster only reads its bucket. If it replaces the old one, start it and \
+    run: shoal bucket take-over";
 /// Time limit for closing the storage.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -70,7 +73,7 @@ struct Report {
     blob_bytes: u64,
     /// Access keys that cannot be used, because the data directory lacks the keys that encrypt their secrets.
     locked_access_keys: u64,
-    /// Blobs without a copy on this node. Pulls of them return 503 until they are pushed again.
+    /// Blobs without a copy on this node or in its bucket. Pulls of them return 503 until they are pushed again.
     missing: Vec<String>,
 }
 
@@ -98,7 +101,9 @@ impl Restore {
             bail!("{} is a node already: choose an empty --data-dir", self.data_dir.display());
         }
         let key = NodeKey::open_or_create(data.path())?;
-        let missing = Self::import_blobs(&source, &data, key.node(), backup.counts).await?;
+        let (elsewhere, missing) = Self::find_blobs(&source, &data, key.node(), &backup).await?;
+        let home = source.location.clone().filter(|_| backup.head.is_in_home_bucket);
+        let has_bucket = home.is_some() || !backup.in_bucket.is_empty();
         if !source.keys.is_empty() {
             let keys: Vec<_> =
                 source.keys.iter().map(|key| Key { number: key.number, bytes: key.bytes }).collect();
@@ -112,12 +117,24 @@ impl Restore {
         let config = BootstrapConfig { node: key.node(), address: address.to_string(), position };
         let unfinished = data.path().join(UNFINISHED_METADATA);
         let cluster_id = new_cluster_id()?;
-        let target = NewCluster { id: cluster_id, node: key.node(), missing: missing.clone() };
-        cluster::bootstrap(&unfinished, config, target.convert(saved_backup::pairs(&source.file)?)).await?;
+        let target = NewCluster { id: cluster_id, node: key.node(), missing: elsewhere };
+        let pairs = saved_backup::pairs(&source.file)?
+            .map(move |pair| home.iter().try_fold(pair?, home_restore::convert));
+        cluster::bootstrap(&unfinished, config, target.convert(pairs)).await?;
         fs::rename(&unfinished, data.metadata())?;
         fs::File::open(data.path())?.sync_all()?;
         self.report(&head, counts, cluster_id, missing.iter().map(ToString::to_string).collect())?;
         warn(PAUSED_JOBS);
+        if has_bucket {
+            warn(READ_ONLY_BUCKET);
+        }
+        if head.is_in_home_bucket && !missing.is_empty() {
+            bail!(
+                "the restore is incomplete: the bucket does not give {} blobs of a sample. The node can be started, and \
+                 `shoal bucket check` then finds all of them",
+                missing.len()
+            );
+        }
         // Without a source of blobs, the operator has asked for the metadata alone.
         if source.blobs.is_some() && !missing.is_empty() {
             bail!(
@@ -128,6 +145,28 @@ impl Restore {
             );
         }
         Ok(())
+    }
+
+    /// Returns the blobs that the node lacks, and those of them that are not in a bucket either.
+    async fn find_blobs(
+        source: &BackupSource,
+        data: &DataDir,
+        node: NodeId,
+        backup: &CheckedBackup,
+    ) -> Result<(BTreeSet<Digest>, BTreeSet<Digest>)> {
+        if let Some(BlobSource::Bucket(bucket, _)) =
+            source.blobs.as_ref().filter(|_| backup.head.is_in_home_bucket)
+        {
+            warn(&format!("the blobs stay in {}", bucket.url()));
+            let blobs = saved_backup::blobs(&source.file)?;
+            let missing = home_restore::missing_in_sample(bucket, &blobs).await?;
+            // Without its directory, the node would take its disk for lost.
+            BlobStore::open(&data.blobs(), blobs::Settings::new(node)).await?;
+            return Ok((blobs.iter().map(|copy| copy.digest).collect(), missing));
+        }
+        let elsewhere = Self::import_blobs(source, data, node, backup.counts).await?;
+        let missing = &elsewhere - &backup.in_bucket;
+        Ok((elsewhere, missing))
     }
 
     /// Imports the blobs that the backup needs. Returns those that are missing or damaged.

@@ -1,16 +1,19 @@
 //! Reads backup files for the commands that work without a running node: checks a whole file, and returns its blobs and
 //! its key-value pairs. All functions block.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::path::Path;
 
 use anyhow::{Context, Result};
 use blobs::BlobCopy;
 use cluster::StorageError;
+use cluster_core::state::migration::blob_in_bucket;
 use cluster_core::state::saved_state::{Contradictions, SavedStateCheck, default_registry};
 use cluster_core::view::Pair;
 use proto::backup::{BackupHeader, Frame, ReferencedBlob};
 use proto::backup_file::{BackupCounts, BackupFileError, BackupReader};
+use proto::digest::Digest;
 use proto::identity::RegistryId;
 
 /// Content of a complete and undamaged backup file.
@@ -20,12 +23,14 @@ pub(super) struct CheckedBackup {
     pub(super) contradictions: Contradictions,
     /// Default registry of the saved cluster.
     pub(super) registry: Option<RegistryId>,
+    /// Blobs that the saved cluster had in the bucket that was their home.
+    pub(super) in_bucket: BTreeSet<Digest>,
 }
 
 impl CheckedBackup {
     /// Reads the whole file.
     pub(super) fn read(file: &Path) -> Result<Self, BackupFileError> {
-        let (mut check, mut registry) = (SavedStateCheck::default(), None);
+        let (mut check, mut registry, mut in_bucket) = (SavedStateCheck::default(), None, BTreeSet::new());
         let (head, counts) = BackupReader::open(file, File::open)?.verify_with(|frame| match frame {
             Frame::Head(_) => {}
             // A blob with an invalid digest is skipped, so the check reports that the backup's list of blobs lacks it.
@@ -36,10 +41,11 @@ impl CheckedBackup {
             }
             Frame::Pair(key, value) => {
                 check.add_pair(key, value);
+                in_bucket.extend(blob_in_bucket(key, value));
                 registry = registry.take().or_else(|| default_registry(key, value));
             }
         })?;
-        Ok(Self { head, counts, contradictions: check.finish(), registry })
+        Ok(Self { head, counts, contradictions: check.finish(), registry, in_bucket })
     }
 }
 

@@ -91,6 +91,9 @@ impl Verify {
         }
         match source.blobs {
             _ if missing.is_empty() && damaged.is_empty() => Ok(()),
+            _ if head.is_in_home_bucket => bail!(
+                "blobs are missing or damaged: `shoal bucket check --read` replaces those that a disk still has"
+            ),
             Some(BlobSource::Bucket(..)) => bail!(
                 "blobs are missing or damaged: delete the objects of the damaged ones in blobs/, then `shoal job run \
                  backup` copies those again that the cluster still has"

@@ -6,6 +6,7 @@ use std::str::FromStr;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::bucket::BucketLocation;
 use crate::bucket::{BucketKind, BucketUrl, BucketUrlError};
 use crate::name::RepositoryName;
 use crate::size;
@@ -36,9 +37,19 @@ pub struct BackupSchedule {
     /// Whether nodes log in to the bucket with the role that the cloud gives to their machine or pod.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub machine_role: bool,
+    /// Whether requests to S3 name the bucket in the host, and not in the path.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub virtual_hosted: bool,
 }
 
 impl BackupSchedule {
+    /// Only meaningful if the target is a bucket.
+    pub fn bucket(&self) -> BucketLocation {
+        let Self { target: url, endpoint, bucket_region, virtual_hosted, credential, machine_role, .. } =
+            self.clone();
+        BucketLocation { url, endpoint, bucket_region, virtual_hosted, credential, machine_role }
+    }
+
     /// Returns whether both schedules write to the same place.
     pub fn has_same_target(&self, other: &Self) -> bool {
         (&self.target, &self.endpoint) == (&other.target, &other.endpoint)

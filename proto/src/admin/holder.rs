@@ -27,6 +27,9 @@ pub struct BlobHolders {
     pub size_bytes: u64,
     /// All nodes, the nearest to the responding node first.
     pub nodes: Vec<BlobHolder>,
+    /// Whether the cluster's bucket has the blob.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_in_bucket: bool,
 }
 
 /// State of a blob's copy on one node.
@@ -67,6 +70,12 @@ pub struct BlobSources {
     pub came_from: Vec<SourceNode>,
     /// Nodes from which the rest would be fetched, the nearest first.
     pub comes_from: Vec<SourceNode>,
+    /// Whether the cluster's bucket has the blob.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_in_bucket: bool,
+    /// Bytes that the responding node has read from the bucket, under the conditions of `came_from`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bucket_bytes: Option<u64>,
 }
 
 /// Node that sends a blob.

@@ -27,6 +27,9 @@ pub struct Usage {
     pub peer_bytes: u64,
     /// Bytes sent between nodes of different regions.
     pub other_region_bytes: u64,
+    /// Size of the objects in the cluster's bucket now. Absent without a bucket, and in the report of a part.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bucket_bytes: Option<u64>,
     /// Present: the caller is a lead, and only the repositories of these teams are included.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub teams: Vec<GrantPattern>,

@@ -132,6 +132,7 @@ oneof!(Command = Kind {
     DropBlob { digest, generation } = DropBlob(wire::DropBlob { digest, generation }),
     ConfirmCopies(confirm) = ConfirmCopies(confirm),
     RecountCopies { limit } = RecountCopies(wire::RecountCopies { limit }),
+    Bucket(command) = Bucket(command),
     Principal(command) = Principal(command),
     Image(command) = Image(command),
     Repository(command) = Repository(command),

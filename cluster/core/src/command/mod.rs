@@ -5,6 +5,7 @@
 //! number of tags.
 
 mod author;
+mod bucket;
 pub mod encoding;
 pub mod image;
 mod image_encoding;
@@ -30,6 +31,7 @@ use crate::key::RepositoryId;
 use crate::record::RepositoryDocument;
 use crate::record::{Job, RegistryDocument};
 pub use author::Author;
+pub use bucket::{BucketCommand, BucketCopy};
 pub use image::{ImageCommand, ImageRefusal};
 pub use job::{JobChange, JobCommand, JobRefusal};
 pub use node::{ConfirmCopies, NodeCommand, Receipt};
@@ -68,6 +70,8 @@ pub enum Command {
     Node(Box<NodeCommand>),
     /// Updates the list of nodes with a copy of a blob.
     ConfirmCopies(ConfirmCopies),
+    /// Changes the use of the bucket, or says whether it has a blob.
+    Bucket(BucketCommand),
     /// Recounts the copies of the next `limit` blobs at most. Needed after the nodes have changed.
     RecountCopies { limit: u32 },
     /// Changes accounts, users, groups, roles or their credentials.
@@ -109,6 +113,10 @@ impl Command {
                 }
                 _ => format_level::OLDEST,
             },
+            Self::Bucket(_) => format_level::HOME_BUCKET,
+            Self::Job(command) if matches!(command.job, Job::BucketBackup | Job::BucketSweep) => {
+                format_level::HOME_BUCKET
+            }
             Self::Job(command) if matches!(command.job, Job::Import(..)) => format_level::IMPORTS,
             Self::Job(command) if command.job == Job::Vulndb => format_level::ADVISORY_UPDATES,
             Self::Job(command) if command.job == Job::Backup => format_level::SCHEDULED_BACKUPS,

@@ -31,6 +31,8 @@ impl Response {
     }
 }
 
+crate::codec::pair!(crate::record::Copies = ConfirmedCopies { nodes, is_in_bucket });
+
 oneof!(Response = Kind {
     ClusterInitialized = ClusterInitialized(Nothing {}),
     BlobLinked { generation } = BlobLinked(generation),
@@ -60,7 +62,7 @@ oneof!(Response = Kind {
     NotSupportedYet { needed, level } = NotSupportedYet(wire::NotSupportedYet { needed, level }),
     IncompatibleRelease { level } = IncompatibleRelease(level),
     StillNeeded { example } = StillNeeded(wire::StillNeeded { example }),
-    CopiesConfirmed { copies } = CopiesConfirmed(wire::Copies { nodes: copies }),
+    CopiesConfirmed { copies } = CopiesConfirmed(copies),
     TooFewCopies { copies, zones } = TooFewCopies(wire::TooFewCopies { copies, zones }),
     InvalidReceipts(nodes) = InvalidReceipts(wire::Copies { nodes }),
     Recounted { is_done } = Recounted(wire::Recounted { done: is_done }),

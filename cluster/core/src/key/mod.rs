@@ -6,6 +6,7 @@
 //! c           "time"                                                record LogTime
 //! c           "rewind"                                              record Rewind
 //! c           "passwords"                                           record PasswordExpiry
+//! c           "bucket"                                              record Bucket
 //! p           account                                               record Root
 //! k           node, 8 bytes big endian                              record NodeKey
 //! n           node                                                  record Node
@@ -16,6 +17,7 @@
 //! v           node                                                  empty: all copies on the node are invalid
 //! u           digest                                                empty: the blob has fewer copies than wanted
 //! 1           digest                                                empty: the blob needs a copy in a second region
+//! 5           queue, 1 byte, digest                                 size, 8 bytes big endian: the bucket lacks the blob
 //! r           account 0 region 0 name                               record Repository
 //! t           account 0 region 0 name 0 tag                         record Tag
 //! m           account 0 region 0 name 0 digest                      record Manifest

@@ -3,10 +3,13 @@
 use proto::digest::Digest;
 use proto::identity::NodeId;
 
+use crate::record::UploadQueue;
+
 pub(crate) const CLUSTER: &[u8] = b"c";
 pub(crate) const LOG_TIME: &[u8] = b"ctime";
 pub(crate) const REWIND: &[u8] = b"crewind";
 pub(crate) const PASSWORD_EXPIRY: &[u8] = b"cpasswords";
+pub(crate) const BUCKET: &[u8] = b"cbucket";
 
 /// Prefix of every [`node_key`] key. Its value is the public key of a node.
 pub(crate) const NODE_KEYS: &[u8] = b"k";
@@ -69,4 +72,15 @@ pub(crate) const IN_ONE_REGION: &[u8] = b"1";
 
 pub(crate) fn in_one_region(digest: &Digest) -> Vec<u8> {
     [IN_ONE_REGION, digest.to_bytes().as_slice()].concat()
+}
+
+/// Prefix of every [`waiting_blob`] key.
+pub(crate) const WAITING_BLOBS: &[u8] = b"5";
+
+pub(crate) fn waiting_blobs(queue: UploadQueue) -> Vec<u8> {
+    [WAITING_BLOBS, &[queue as u8]].concat()
+}
+
+pub(crate) fn waiting_blob(queue: UploadQueue, digest: &Digest) -> Vec<u8> {
+    [waiting_blobs(queue), digest.to_bytes()].concat()
 }

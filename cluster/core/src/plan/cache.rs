@@ -5,13 +5,16 @@
 //! the blob, and the blob has enough copies without it. Other copies are never evicted, whatever the limit: the janitor
 //! removes uncommitted uploads, and repair handles copies that this node must keep. Copies pinned by a prefetch rule
 //! count towards the limit. They are evicted last, and only to make room for a push.
+//!
+//! Of a blob in the bucket, a recorded copy belongs to the cache too, once the remaining homes have theirs. The node must
+//! release it before it deletes the file.
 
 use derive_more::Display;
 use proto::digest::Digest;
 use proto::identity::NodeId;
 use proto::upload::UploadId;
 
-use super::placement::PlacementNodes;
+use super::placement::{PlacementNodes, position};
 use crate::record::BlobRecord;
 
 /// A cache above its limit shrinks to 98 % of the limit, which is 1/50 less. Otherwise each new copy would need another
@@ -30,12 +33,20 @@ pub struct LocalCopy {
     pub record: Option<BlobRecord>,
     /// Whether a prefetch rule keeps the copy on this node. It is then evicted only to make room for a push.
     pub is_pinned: bool,
+    /// Whether the bucket has the blob by its record, but may not give it back now.
+    pub is_bucket_in_doubt: bool,
 }
 
 impl LocalCopy {
     /// Returns the result of [`keep_reason`] for this copy on `node`.
     pub fn keep_reason(&self, node: NodeId, placement: &PlacementNodes) -> Option<Reason> {
         keep_reason(node, placement, &self.digest, self.generation, self.record.as_ref())
+    }
+
+    /// Whether another node keeps its copy while the bucket is in doubt. All nodes choose the same one.
+    fn is_kept_elsewhere(&self, node: NodeId) -> bool {
+        let holders = self.record.iter().flat_map(|record| record.copies.nodes());
+        holders.min_by_key(|holder| position(&self.digest, *holder)).is_some_and(|keeper| keeper != node)
     }
 }
 
@@ -64,6 +75,8 @@ pub enum Reason {
     Home,
     #[display("the blob has too few copies")]
     TooFewCopies,
+    #[display("the bucket does not have the blob yet")]
+    WaitsForBucket,
     #[display("the cache exceeds its limit")]
     OverLimit,
     #[display("the disk is nearly full")]
@@ -89,16 +102,29 @@ pub fn keep_reason(
     record: Option<&BlobRecord>,
 ) -> Option<Reason> {
     let Some(record) = record.filter(|record| record.generation == generation) else {
-        return Some(Reason::Staged);
+        return Some(if placement.has_active_bucket() { Reason::WaitsForBucket } else { Reason::Staged });
     };
-    if record.copies.is_on(node) {
+    let is_recorded = record.copies.is_on(node);
+    if is_recorded && !placement.has_active_bucket() {
         return Some(Reason::Recorded);
     }
     let needed = placement.needed_copies(digest, record);
-    if needed.homes().contains(&node) {
+    let is_home = needed.homes().contains(&node);
+    if (is_recorded || is_home) && placement.has_active_bucket() && !needed.relies_on_bucket() {
+        return Some(Reason::WaitsForBucket);
+    }
+    if is_home {
         return Some(Reason::Home);
     }
-    needed.has_too_few().then_some(Reason::TooFewCopies)
+    let stands_in = is_recorded && needed.homes().iter().any(|home| !record.copies.is_on(*home));
+    (stands_in || needed.has_too_few()).then_some(Reason::TooFewCopies)
+}
+
+/// Returns the limit of a cache for which the operator has set none: a tenth of the volume. The cache of a bucket grows
+/// until a fifth of the volume is free.
+pub fn default_limit(volume_bytes: u64, free_bytes: u64, cache_bytes: u64, is_of_bucket: bool) -> u64 {
+    let spare_bytes = cache_bytes.saturating_add(free_bytes).saturating_sub(volume_bytes / 5);
+    (volume_bytes / 10).max(if is_of_bucket { spare_bytes } else { 0 })
 }
 
 /// Chooses the copies to evict.
@@ -111,13 +137,18 @@ pub fn plan_eviction(input: &EvictionInput<'_>) -> Plan {
     let slack_bytes = if cache_bytes > input.limit_bytes { input.limit_bytes / SLACK_DIVISOR } else { 0 };
     let target_bytes = input.limit_bytes - slack_bytes;
     for (index, copy) in cached {
-        let reason = if !copy.is_pinned && cache_bytes - plan.evicted_bytes > target_bytes {
-            Reason::OverLimit
-        } else if plan.evicted_bytes < input.needed_bytes {
-            Reason::DiskFull
-        } else {
-            break;
-        };
+        if copy.is_bucket_in_doubt && !copy.is_kept_elsewhere(input.node) {
+            continue;
+        }
+        let reason =
+            if !copy.is_pinned && !copy.is_bucket_in_doubt && cache_bytes - plan.evicted_bytes > target_bytes
+            {
+                Reason::OverLimit
+            } else if plan.evicted_bytes < input.needed_bytes {
+                Reason::DiskFull
+            } else {
+                continue;
+            };
         plan.evictions.push((index, reason));
         plan.evicted_bytes += copy.bytes;
     }
@@ -158,6 +189,7 @@ mod tests {
                 region_loss_links: 0,
             }),
             is_pinned: false,
+            is_bucket_in_doubt: false,
         }
     }
 
@@ -166,7 +198,7 @@ mod tests {
     }
 
     fn placement() -> PlacementNodes {
-        PlacementNodes { primary_region: (1..=5).map(candidate).collect(), other_regions: BTreeMap::new() }
+        PlacementNodes { primary_region: (1..=5).map(candidate).collect(), ..PlacementNodes::default() }
     }
 
     proptest! {

@@ -4,6 +4,7 @@
 //! each can be shown before it is carried out. The facts may be outdated, so every proposed command is checked again
 //! when it is applied.
 
+pub mod bucket;
 pub mod cache;
 pub mod copy_requests;
 pub mod forming;

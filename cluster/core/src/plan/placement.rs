@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use proto::digest::Digest;
 use proto::identity::{NodeId, Region, Zone};
 
-use crate::record::{BlobRecord, NodeRecord, REPLICAS};
+use crate::record::{BlobRecord, BucketRecord, NodeRecord, REPLICAS};
 use crate::state::{self, StateResult};
 use crate::view::View;
 
@@ -43,6 +43,8 @@ pub struct PlacementNodes {
     /// Nodes in other regions. They are homes only of blobs that a registry of their region links, or that must survive
     /// the loss of a region.
     pub other_regions: BTreeMap<Region, Vec<Candidate>>,
+    /// Takes the place of homes in the primary region, for the blobs that it has.
+    pub bucket: Option<BucketRecord>,
 }
 
 /// The copies that a blob should have. Repair makes them, and eviction spares them.
@@ -54,6 +56,7 @@ pub struct NeededCopies {
     primary_homes: usize,
     /// Number of recorded copies in the primary region, also on nodes that are no homes.
     primary_copies: usize,
+    relies_on_bucket: bool,
 }
 
 impl NeededCopies {
@@ -67,11 +70,16 @@ impl NeededCopies {
 
     /// Whether the primary region has too few copies, so that those on other nodes than the homes are needed too.
     pub(super) fn has_too_few(&self) -> bool {
-        self.primary_copies < self.primary_homes.max(1)
+        self.primary_copies < self.primary_homes.max(usize::from(!self.relies_on_bucket))
     }
 
     pub(super) fn has_primary_copy(&self) -> bool {
-        self.primary_copies > 0
+        self.primary_copies > 0 || self.relies_on_bucket
+    }
+
+    /// Whether the bucket has taken the place of homes. Copies on other nodes are then a cache, even recorded ones.
+    pub(super) fn relies_on_bucket(&self) -> bool {
+        self.relies_on_bucket
     }
 }
 
@@ -86,15 +94,29 @@ impl PlacementNodes {
         for (node, record) in state::node::homes_in_other_regions(view, &primary_homes)? {
             other_regions.entry(record.region.clone()).or_default().push(candidate(node, &record));
         }
-        Ok(Self { primary_region: candidates(&primary_homes), other_regions })
+        Ok(Self {
+            primary_region: candidates(&primary_homes),
+            other_regions,
+            bucket: state::bucket::bucket(view)?,
+        })
     }
 
     pub fn needed_copies(&self, digest: &Digest, record: &BlobRecord) -> NeededCopies {
         let mut homes = self.primary_homes(digest);
+        let disk_copies = self.bucket.and_then(|bucket| bucket.disk_copies_for(&record.copies));
+        if let Some(disk_copies) = disk_copies {
+            // The region of the bucket is unknown, so it cannot be one of two.
+            homes.truncate((disk_copies as usize).max(usize::from(record.region_loss_links > 0)));
+        }
         let primary_homes = homes.len();
         homes.extend(self.homes_in_other_regions(digest, record));
         let holders = self.primary_region.iter().filter(|candidate| record.copies.is_on(candidate.node));
-        NeededCopies { homes, primary_homes, primary_copies: holders.count() }
+        NeededCopies {
+            homes,
+            primary_homes,
+            primary_copies: holders.count(),
+            relies_on_bucket: disk_copies.is_some(),
+        }
     }
 
     /// Returns the homes among the nodes of `primary_region`, best first.
@@ -131,6 +153,10 @@ impl PlacementNodes {
             return None;
         }
         homes(digest, &outside, 1).pop()
+    }
+
+    pub fn has_active_bucket(&self) -> bool {
+        self.bucket.is_some_and(|bucket| bucket.is_active())
     }
 
     pub fn has_second_region(&self) -> bool {
@@ -197,6 +223,11 @@ impl Ranked<'_> {
         let order = product(self, other).cmp(&product(other, self));
         order.then_with(|| self.candidate.node.cmp(&other.candidate.node))
     }
+}
+
+/// Orders nodes for a blob, without regard to weights and zones. Any two nodes keep their order if others come or go.
+pub(super) fn position(digest: &Digest, node: NodeId) -> u64 {
+    mix(mix(node.get()) ^ hash_prefix(digest).0)
 }
 
 /// Returns the first 16 bytes of the hash. They are as well distributed as the whole hash.

@@ -3,6 +3,7 @@
 //! `GET /api/v1/status`, `shoal status` and the web console show them. To add a kind of problem, add a field to
 //! [`ClusterFacts`], a [`ProblemKind`], and a function that returns the [`Problem`].
 
+mod bucket;
 mod certificate;
 mod cluster;
 mod edges;
@@ -18,6 +19,7 @@ mod time;
 
 use proto::admin::Health;
 
+pub use bucket::bucket_failures;
 pub use edges::{EDGE_PROBLEMS, absence_problem, first_names, reported_problems};
 pub use facts::{
     ClusterFacts, FailedJob, IncompleteExport, IncompleteImport, ObservedNode, ScheduledBackups,
@@ -36,6 +38,7 @@ pub fn health(problems: &[Problem]) -> Health {
 pub fn find_problems(facts: &ClusterFacts) -> Vec<Problem> {
     let of_nodes = facts.nodes.iter().flat_map(|node| node::node_problems(node, facts));
     let mut problems: Vec<Problem> = cluster::cluster_problems(facts).into_iter().chain(of_nodes).collect();
+    problems.extend(bucket::bucket_problems(facts));
     problems.extend(certificate::renewal_problems(&facts.nodes));
     problems.extend(network::network_problems(facts));
     problems.extend(robot::robot_problems(&facts.expiring_robots, facts.now_ms));

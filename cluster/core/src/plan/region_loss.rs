@@ -1,4 +1,5 @@
-//! Estimates how many blobs would be lost with a region, because all their copies are there.
+//! Estimates how many blobs would be lost with a region, because all their copies are there. A bucket is taken to
+//! survive.
 
 use std::collections::BTreeMap;
 
@@ -25,7 +26,9 @@ pub fn lost_blobs(
     regions: &BTreeMap<NodeId, Region>,
 ) -> BTreeMap<Region, LostBlobs> {
     let mut lost: BTreeMap<Region, LostBlobs> = BTreeMap::new();
-    for (_, record) in sample.items.iter().filter(|(_, record)| record.links > 0) {
+    for (_, record) in
+        sample.items.iter().filter(|(_, record)| record.links > 0 && !record.copies.is_in_bucket())
+    {
         let mut holders = record.copies.nodes().filter_map(|node| regions.get(&node));
         let Some(region) = holders.next() else { continue };
         if holders.all(|other| other == region) {

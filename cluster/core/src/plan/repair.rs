@@ -58,7 +58,7 @@ pub enum Action {
         size: u64,
         /// Root of the hash tree over the blob's pieces.
         pieces_root: [u8; 32],
-        /// Reachable nodes with a confirmed copy.
+        /// Reachable nodes with a confirmed copy. Empty: only the bucket has one.
         from: Vec<NodeId>,
     },
     /// Verify the file on the disk, and confirm the copy (`ConfirmCopies::added`).
@@ -114,7 +114,9 @@ pub fn plan_repair(input: &RepairInput<'_>, limits: Limits) -> Plan {
         let copies = needed.primary_homes().iter().filter(|home| record.copies.is_on(**home)).count();
         let step = Step { digest: *digest, generation: record.generation, action, reason };
         match &step.action {
-            Action::Fetch { from, .. } if from.is_empty() => plan.without_source.push(*digest),
+            Action::Fetch { from, .. } if from.is_empty() && !record.copies.is_in_bucket() => {
+                plan.without_source.push(*digest)
+            }
             Action::Fetch { .. } => fetches.push((copies, step)),
             _ if plan.steps.len() < limits.commands => plan.steps.push(step),
             _ => plan.is_truncated = true,
@@ -156,9 +158,11 @@ fn plan_blob(
     match (is_recorded, has_file) {
         // Reported before anything is fetched, because others rely on this copy.
         (true, false) => Some((Action::ReportLost, Reason::FileMissing)),
+        // Eviction releases this copy when it needs the space.
+        (true, true) if needed.relies_on_bucket() && input.placement.contains(input.node) => None,
         (true, true) if !is_home && homes.iter().all(|home| record.copies.is_on(*home)) => {
             // Without any home, no other node would keep the blob.
-            (!needed.primary_homes().is_empty())
+            (needed.relies_on_bucket() || !needed.primary_homes().is_empty())
                 .then(|| (Action::Release { to: homes.to_vec() }, Reason::NotAHome))
         }
         (true, true) => None,

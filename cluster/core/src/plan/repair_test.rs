@@ -24,7 +24,7 @@ fn placement(nodes: &[u64]) -> PlacementNodes {
     let zone = |id: u64| ["a", "b", "c", "d"][id as usize % 4].parse().unwrap();
     let region = || "home".parse().unwrap();
     let candidate = |id: &u64| Candidate { node: node(*id), region: region(), zone: zone(*id), weight: 1 };
-    PlacementNodes { primary_region: nodes.iter().map(candidate).collect(), other_regions: BTreeMap::new() }
+    PlacementNodes { primary_region: nodes.iter().map(candidate).collect(), ..PlacementNodes::default() }
 }
 
 fn generation() -> UploadId {

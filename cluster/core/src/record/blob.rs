@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use proto::blob::BlobCopy;
+use proto::digest::Digest;
 use proto::identity::{NodeId, Region};
 use proto::upload::UploadId;
 
@@ -31,6 +33,12 @@ pub struct BlobRecord {
 }
 
 impl BlobRecord {
+    /// Returns what identifies the copies of this blob.
+    pub fn to_copy(&self, digest: Digest) -> BlobCopy {
+        let Self { size, generation, pieces_root, .. } = *self;
+        BlobCopy { digest, size, generation, pieces_root }
+    }
+
     /// Returns whether the blob can be dropped: no repository links it, and its lease is over.
     pub fn is_unused(&self, now_ms: u64) -> bool {
         self.links == 0 && self.lease_until_ms < now_ms
@@ -50,34 +58,44 @@ impl BlobRecord {
 pub struct Copies {
     /// Sorted, without duplicates.
     nodes: Vec<NodeId>,
+    is_in_bucket: bool,
 }
 
 impl Copies {
     pub fn on(nodes: impl IntoIterator<Item = NodeId>) -> Self {
-        Self { nodes: BTreeSet::from_iter(nodes).into_iter().collect() }
+        Self { nodes: BTreeSet::from_iter(nodes).into_iter().collect(), is_in_bucket: false }
     }
 
     pub(crate) fn with(&self, added: impl IntoIterator<Item = NodeId>) -> Self {
-        Self::on(self.nodes().chain(added))
+        Self::on(self.nodes().chain(added)).with_bucket(self.is_in_bucket)
     }
 
     pub(crate) fn without(&self, removed: &[NodeId]) -> Self {
-        Self::on(self.nodes().filter(|node| !removed.contains(node)))
+        Self::on(self.nodes().filter(|node| !removed.contains(node))).with_bucket(self.is_in_bucket)
+    }
+
+    pub(crate) fn with_bucket(self, is_in_bucket: bool) -> Self {
+        Self { is_in_bucket, ..self }
+    }
+
+    /// Whether the blob can be read from the bucket. [`super::BucketRecord::disk_copies_for`] says whether that counts.
+    pub fn is_in_bucket(&self) -> bool {
+        self.is_in_bucket
     }
 
     /// Whether no copy is known to be left anywhere.
     pub fn are_all_lost(&self) -> bool {
-        self.nodes.is_empty()
+        self.nodes.is_empty() && !self.is_in_bucket
     }
 
-    /// Whether the cluster relies on a copy on the disk of `node`. Cached copies are not recorded.
+    /// Whether the cluster knows of a copy on the disk of `node`. Those fetched for clients are not recorded.
     pub fn is_on(&self, node: NodeId) -> bool {
         self.nodes.contains(&node)
     }
 
     /// Whether `receiver` can get the blob from anywhere but its own disk.
     pub fn has_source_for(&self, receiver: NodeId) -> bool {
-        self.senders_to(receiver).next().is_some()
+        self.is_in_bucket || self.senders_to(receiver).next().is_some()
     }
 
     /// Returns the nodes that `receiver` can ask for the blob. They may be down.
@@ -91,13 +109,13 @@ impl Copies {
     }
 }
 
-impl WireField<Vec<u64>> for Copies {
-    fn to_wire(&self) -> Vec<u64> {
-        self.nodes.to_wire()
+impl WireField<(Vec<u64>, bool)> for Copies {
+    fn to_wire(&self) -> (Vec<u64>, bool) {
+        (self.nodes.to_wire(), self.is_in_bucket)
     }
 
-    fn from_wire(nodes: Vec<u64>, name: &'static str) -> Result<Self, WireError> {
-        Ok(Self { nodes: WireField::from_wire(nodes, name)? })
+    fn from_wire((nodes, is_in_bucket): (Vec<u64>, bool), name: &'static str) -> Result<Self, WireError> {
+        Ok(Self { nodes: WireField::from_wire(nodes, name)?, is_in_bucket })
     }
 }
 

@@ -86,10 +86,13 @@ pub enum RegistryDocument {
     Import,
     /// Record of an import's work: see [`crate::state::import`].
     Imported,
+    /// Address of the bucket that is the home of blobs. Only in the cluster's default registry, since
+    /// [`crate::format_level::HOME_BUCKET`].
+    Bucket,
 }
 
 impl RegistryDocument {
-    pub const ALL: [Self; 27] = [
+    pub const ALL: [Self; 28] = [
         Self::Policy,
         Self::Replication,
         Self::Scanning,
@@ -117,6 +120,7 @@ impl RegistryDocument {
         Self::Provider,
         Self::Import,
         Self::Imported,
+        Self::Bucket,
     ];
 
     /// Returns the number of the kind in keys and messages.
@@ -134,6 +138,7 @@ impl RegistryDocument {
             Self::Certificate => format_level::CERTIFICATES,
             Self::Provider => format_level::SIGN_ON,
             Self::Import | Self::Imported => format_level::IMPORTS,
+            Self::Bucket => format_level::HOME_BUCKET,
             _ => format_level::OLDEST,
         }
     }

@@ -39,8 +39,8 @@ message!(LinkRecord = Link { references, survives_region_loss });
 record!(ReferrerRecord = Referrer { media_type, size, artifact_type, annotations });
 message! {
     BlobRecord = Blob {
-        size, generation, pieces_root, links, lease_until_ms, created_ms, copies, regions, region_loss_links
-    }
+        size, generation, pieces_root, links, lease_until_ms, created_ms, regions, region_loss_links
+    } split { copies = (copies, is_in_bucket) }
 }
 
 impl Record for ManifestRecord {
@@ -56,13 +56,14 @@ impl Record for ManifestRecord {
 impl Record for BlobRecord {
     type Wire = wire::Blob;
 
-    const VERSION: u8 = 4;
+    const VERSION: u8 = 5;
 
     fn version(&self) -> u8 {
         match (self.region_loss_links, self.regions.is_empty()) {
+            _ if self.copies.is_in_bucket() => Self::VERSION,
             (0, true) => 2,
             (0, false) => 3,
-            _ => Self::VERSION,
+            _ => 4,
         }
     }
 }

@@ -54,6 +54,12 @@ pub enum Job {
     /// Updates the advisories from their sources.
     #[display("vulndb")]
     Vulndb,
+    /// Saves the metadata in the bucket that is the home of blobs.
+    #[display("bucket-backup")]
+    BucketBackup,
+    /// Deletes the objects of that bucket which nothing needs, and finds missing and damaged ones.
+    #[display("bucket-sweep")]
+    BucketSweep,
 }
 
 /// The text is not the name of a job.
@@ -96,7 +102,7 @@ impl JobClass {
 
 impl Job {
     /// All results of [`Job::kind`].
-    pub const KINDS: [&str; 13] = [
+    pub const KINDS: [&str; 15] = [
         "collection",
         "lifecycle",
         "replication",
@@ -110,6 +116,8 @@ impl Job {
         "scanner",
         "backup",
         "vulndb",
+        "bucket-backup",
+        "bucket-sweep",
     ];
 
     /// Kinds that a restored cluster does not run until it is told to, because the old one may still use their servers.
@@ -131,6 +139,8 @@ impl Job {
             Self::Scanner(..) => "scanner",
             Self::Backup => "backup",
             Self::Vulndb => "vulndb",
+            Self::BucketBackup => "bucket-backup",
+            Self::BucketSweep => "bucket-sweep",
         }
     }
 
@@ -146,7 +156,12 @@ impl Job {
     /// Returns the account that the job works for; `None` for the cluster.
     pub fn account(&self) -> Option<&AccountId> {
         match self {
-            Self::Collection | Self::Matching | Self::Backup | Self::Vulndb => None,
+            Self::Collection
+            | Self::Matching
+            | Self::Backup
+            | Self::Vulndb
+            | Self::BucketBackup
+            | Self::BucketSweep => None,
             Self::Lifecycle(repository) | Self::Scan(repository, _) => Some(&repository.registry.account),
             Self::Replication(registry, _)
             | Self::Backfill(registry, _)
@@ -163,6 +178,8 @@ impl Job {
         match self {
             Self::Collection => Some(HOUR_MS),
             Self::Lifecycle(_) => Some(12 * HOUR_MS),
+            Self::BucketBackup => Some(5 * 60 * 1000),
+            Self::BucketSweep => Some(24 * HOUR_MS),
             _ => None,
         }
     }
@@ -172,6 +189,7 @@ impl Job {
         match self {
             Self::Backup => kind == RegistryDocument::Backup,
             Self::Vulndb => kind == RegistryDocument::Vulndb,
+            Self::BucketBackup | Self::BucketSweep => kind == RegistryDocument::Bucket,
             _ => self.document().is_some_and(|own| own.kind == kind && own.id == *id),
         }
     }
@@ -185,7 +203,9 @@ impl Job {
             | Self::Matching
             | Self::Scan(..)
             | Self::Backup
-            | Self::Vulndb => None,
+            | Self::Vulndb
+            | Self::BucketBackup
+            | Self::BucketSweep => None,
             Self::Replication(registry, _) => {
                 document(registry, RegistryDocument::Replication, DocumentId::singleton())
             }
@@ -213,7 +233,9 @@ impl Job {
             | Self::Matching
             | Self::Scan(..)
             | Self::Backup
-            | Self::Vulndb => None,
+            | Self::Vulndb
+            | Self::BucketBackup
+            | Self::BucketSweep => None,
         }
     }
 }
@@ -227,6 +249,8 @@ impl FromStr for Job {
             None if text == "matching" => Some(Self::Matching),
             None if text == "backup" => Some(Self::Backup),
             None if text == "vulndb" => Some(Self::Vulndb),
+            None if text == "bucket-backup" => Some(Self::BucketBackup),
+            None if text == "bucket-sweep" => Some(Self::BucketSweep),
             Some(("lifecycle", repository)) => repository.parse().ok().map(Self::Lifecycle),
             Some(("replication", both)) => split_registry(both).map(|(from, to)| Self::Replication(from, to)),
             Some(("backfill", named)) => {

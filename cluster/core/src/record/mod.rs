@@ -5,6 +5,7 @@
 //! All times are log time in milliseconds since 1970.
 
 mod blob;
+mod bucket;
 mod credential;
 mod document;
 mod encoding;
@@ -29,6 +30,7 @@ use proto::platform::Platform;
 
 use crate::codec::{WireError, WireField};
 pub use blob::{BlobRecord, Copies};
+pub use bucket::{BucketRecord, BucketState, UploadQueue};
 pub(crate) use credential::RevokedCountRecord;
 pub use credential::{AccessKeyRecord, EncryptedSecret, KeyState, RevokedRecord, RobotTokenRecord};
 pub use document::{DocumentRecord, RegistryDocument};

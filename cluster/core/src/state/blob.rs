@@ -6,7 +6,7 @@ use proto::digest::Digest;
 use proto::identity::RegistryId;
 use proto::name::RepositoryName;
 
-use super::page::{Page, first_keys, first_page, page};
+use super::page::{Page, filtered_page, first_keys, first_page, page};
 use super::records::{StateResult, inconsistent, read};
 use crate::key::{self, RepositoryId};
 use crate::record::{BlobRecord, LinkRecord};
@@ -89,4 +89,15 @@ pub fn blobs<V: View>(
     limit: usize,
 ) -> StateResult<Page<(Digest, BlobRecord)>, V> {
     page(view, key::BLOBS, after.map(Digest::to_bytes), limit, |row| Ok((row.digest()?, row.record()?)))
+}
+
+/// Reads all blobs of the cluster, and returns what `select` makes of them.
+pub fn select<T, V: View>(
+    view: &V,
+    mut select: impl FnMut(Digest, BlobRecord) -> Option<T>,
+) -> StateResult<Vec<T>, V> {
+    let all = filtered_page(view, key::BLOBS, None::<&[u8]>, usize::MAX, |row| {
+        Ok(select(row.digest()?, row.record()?))
+    })?;
+    Ok(all.items)
 }

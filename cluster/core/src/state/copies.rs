@@ -10,6 +10,8 @@
 //!
 //! A second index lists the blobs that must survive the loss of a region, but have no copies in a second one.
 //!
+//! A blob in an active bucket needs only [`BucketRecord::disk_copies`]. A third index lists those that the bucket lacks.
+//!
 //! The copies of a node that was removed, or that came back with an empty disk, are invalid at once. [`recount`] then
 //! deletes them from the records. Until that is done, no new copies can be confirmed for the node.
 
@@ -25,7 +27,7 @@ use crate::command::node::{ConfirmCopies, Receipt};
 use crate::command::{CommitBlob, Response};
 use crate::durability::{CopyCount, Required};
 use crate::key;
-use crate::record::{BlobRecord, Copies, LayoutRecord, NodeRecord};
+use crate::record::{BlobRecord, BucketRecord, BucketState, Copies, LayoutRecord, NodeRecord, UploadQueue};
 use crate::view::{View, ViewMut};
 
 /// Maximum number of blobs that one log entry counts again.
@@ -83,8 +85,7 @@ pub(super) fn confirm<V: ViewMut>(view: &mut V, confirm: &ConfirmCopies) -> Stat
     };
     let added = check_receipts(view, &confirm.added)?.valid.into_keys();
     let mut copies = record.copies.without(&confirm.lost).with(added);
-    let layout = layout::layout(view)?.unwrap_or_default();
-    let wanted = Required { copies: layout.wanted_copies(), zones: layout.wanted_zones() };
+    let wanted = wanted_on_disks(view, &copies)?;
     for node in &confirm.released {
         let remaining = copies.without(&[*node]);
         let count = count_copies(view, &remaining)?;
@@ -112,10 +113,37 @@ pub(super) fn set_copies<V: ViewMut>(
     for added in copies.nodes().filter(|node| !record.copies.is_on(*node)) {
         view.put(key::copy(added, digest), Vec::new());
     }
+    let is_new = record.copies.are_all_lost() || record.copies.is_in_bucket();
+    let has_too_few = has_too_few(view, &copies)?;
     record.copies = copies;
-    let has_too_few = has_too_few(view, &record.copies)?;
+    if let Some(BucketRecord { state, .. }) = layout::bucket(view)? {
+        if state == BucketState::Lost || state == BucketState::Draining && !has_too_few {
+            record.copies = record.copies.clone().with_bucket(false);
+        }
+        let waits = state == BucketState::Active && !record.copies.is_in_bucket();
+        let queue = if is_new { UploadQueue::New } else { UploadQueue::Existing };
+        set_waiting(view, digest, record.size, waits.then_some(queue))?;
+    }
     set_listed(view, key::too_few_copies(digest), has_too_few)?;
     update_region_index(view, digest, record)
+}
+
+/// Adds a blob to `queue` unless it is in one already. `None`: takes it from its queue.
+fn set_waiting<V: ViewMut>(
+    view: &mut V,
+    digest: &Digest,
+    size: u64,
+    queue: Option<UploadQueue>,
+) -> StateResult<(), V> {
+    for key in UploadQueue::ALL.map(|queue| key::waiting_blob(queue, digest)) {
+        if view.get(&key).map_err(StateError::View)?.is_some() {
+            return set_listed(view, key, queue.is_some());
+        }
+    }
+    if let Some(queue) = queue {
+        view.put(key::waiting_blob(queue, digest), size.to_be_bytes().to_vec());
+    }
+    Ok(())
 }
 
 /// Updates the index of the blobs that need a copy in a second region.
@@ -144,17 +172,32 @@ pub(super) fn delete_index_rows(view: &mut impl ViewMut, digest: &Digest, record
     record.copies.nodes().for_each(|node| view.delete(key::copy(node, digest)));
     view.delete(key::too_few_copies(digest));
     view.delete(key::in_one_region(digest));
+    UploadQueue::ALL.into_iter().for_each(|queue| view.delete(key::waiting_blob(queue, digest)));
+}
+
+/// See [`BucketRecord::disk_copies_for`].
+fn beside_bucket<V: View>(view: &V, copies: &Copies) -> StateResult<Option<u32>, V> {
+    if !copies.is_in_bucket() {
+        return Ok(None);
+    }
+    Ok(layout::bucket(view)?.and_then(|bucket| bucket.disk_copies_for(copies)))
+}
+
+fn wanted_on_disks<V: View>(view: &V, copies: &Copies) -> StateResult<Required, V> {
+    let layout = layout::layout(view)?.unwrap_or_default();
+    let most = beside_bucket(view, copies)?.unwrap_or(u32::MAX);
+    Ok(Required { copies: layout.wanted_copies().min(most), zones: layout.wanted_zones().min(most) })
 }
 
 /// Whether a push of a blob with these copies may be acknowledged.
 pub fn is_safe<V: View>(view: &V, copies: &Copies) -> StateResult<bool, V> {
     let required = Required::at_push(&layout::layout(view)?.unwrap_or_default());
-    Ok(count_copies(view, copies)?.meets(required))
+    Ok(beside_bucket(view, copies)?.is_some() || count_copies(view, copies)?.meets(required))
 }
 
 /// Whether a blob with these copies belongs into the index of [`too_few_copies`].
 pub fn has_too_few<V: View>(view: &V, copies: &Copies) -> StateResult<bool, V> {
-    Ok(count_copies(view, copies)?.copies < layout::layout(view)?.unwrap_or_default().wanted_copies())
+    Ok(count_copies(view, copies)?.copies < wanted_on_disks(view, copies)?.copies)
 }
 
 /// Counts the copies on active full nodes, except invalid ones.
@@ -221,7 +264,10 @@ fn recount_blobs<V: ViewMut>(view: &mut V, from: &[u8], limit: usize) -> StateRe
     let last = blobs.items.last().map(|(digest, _)| digest.to_bytes());
     for (digest, mut record) in blobs.items {
         let copies = record.copies.clone();
-        set_copies(view, &digest, &mut record, copies)?;
+        set_copies(view, &digest, &mut record, copies.clone())?;
+        if record.copies != copies {
+            write(view, key::blob(&digest), &record);
+        }
     }
     Ok(last.filter(|_| blobs.more))
 }

@@ -21,6 +21,8 @@ use crate::view::MemoryView;
 mod nodes;
 #[path = "copies_property_test.rs"]
 mod properties;
+#[path = "copies_bucket_test.rs"]
+mod with_bucket;
 
 fn id(number: u64) -> NodeId {
     NodeId::new(number).unwrap()
@@ -180,7 +182,15 @@ fn check(view: &MemoryView) {
         let is_counted = layout.recount_from.as_ref().is_none_or(|from| bytes <= *from);
         let has_invalid = record.copies.nodes().any(|node| has_invalid_copies(view, node).unwrap());
         if is_counted && !has_invalid {
-            let is_under = count_copies(view, &record.copies).unwrap().copies < layout.wanted_copies();
+            let active = layout::bucket(view).unwrap().filter(BucketRecord::is_active);
+            let wanted =
+                active.filter(|_| record.copies.is_in_bucket()).map_or(u32::MAX, |bucket| bucket.disk_copies);
+            let is_under =
+                count_copies(view, &record.copies).unwrap().copies < layout.wanted_copies().min(wanted);
+            let queues = UploadQueue::ALL
+                .into_iter()
+                .filter(|queue| view.get(&key::waiting_blob(*queue, digest)).unwrap().is_some());
+            assert_eq!(queues.count(), usize::from(active.is_some() && !record.copies.is_in_bucket()));
             assert_eq!(marked.contains(digest), is_under, "{digest} {record:?} {layout:?}");
             let regions = count_copies(view, &record.copies).unwrap().regions;
             let is_exposed = record.region_loss_links > 0 && regions < 2;

@@ -12,7 +12,7 @@ use super::page::all_rows;
 use super::records::{StateResult, read, write};
 use crate::command::Response;
 use crate::command::node::{ChangeLayout, PlacementChange};
-use crate::record::{LayoutRecord, NodeKind, NodeLevels, NodeRecord, NodeState};
+use crate::record::{BucketRecord, LayoutRecord, NodeKind, NodeLevels, NodeRecord, NodeState};
 use crate::view::{View, ViewMut};
 use crate::{format_level, key};
 
@@ -132,6 +132,11 @@ fn homes_among<V: View>(
 /// Returns the layout; `None` before the first node has a record.
 pub fn layout<V: View>(view: &V) -> StateResult<Option<LayoutRecord>, V> {
     read(view, key::LAYOUT)
+}
+
+/// Returns the record of the bucket that is the home of blobs, if the cluster has one.
+pub fn bucket<V: View>(view: &V) -> StateResult<Option<BucketRecord>, V> {
+    read(view, key::BUCKET)
 }
 
 pub fn node<V: View>(view: &V, node: NodeId) -> StateResult<Option<NodeRecord>, V> {

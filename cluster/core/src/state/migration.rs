@@ -2,21 +2,24 @@
 //! repositories, tags, manifests, links, documents and principals. Everything that belongs to the old nodes is dropped.
 //!
 //! The new cluster has an id of its own, so nodes, join tokens and bearer tokens of the old one are invalid in it. Of
-//! the copies of blobs, only those on the new cluster's node are kept ([`add_copy`]). Jobs that work with other servers are
-//! paused.
+//! the copies of blobs, only those on the new cluster's node ([`add_copy`]) and in the bucket are kept. Jobs that work with
+//! other servers are paused.
 
 use proto::digest::Digest;
 use proto::identity::NodeId;
+use proto::settings::DocumentId;
 
 use crate::key;
-use crate::record::{BlobRecord, ClusterRecord, Copies, Job, JobRecord, Record, RecordError};
+use crate::record::{
+    BlobRecord, ClusterRecord, Copies, DocumentRecord, Job, JobRecord, Record, RecordError, RegistryDocument,
+};
 use crate::view::Pair;
 
 /// First bytes of the keys whose values stay the same, in the order of the table in [`key`]. They include the current
 /// runs of jobs, which will end as lost.
 const KEPT_KINDS: &[u8] = b"prtmMTflLiosqICZzNBHQwdDaUGRPgKASOJeWVEY324FxX";
 /// First bytes of the keys that belong to Raft or to the old nodes, such as join tokens and copies.
-const DROPPED_KINDS: &[u8] = b"\0knjyhvu1";
+const DROPPED_KINDS: &[u8] = b"\0knjyhvu15";
 
 /// Why a key cannot be converted.
 #[derive(Debug, thiserror::Error)]
@@ -57,9 +60,10 @@ pub fn migrate_value(
         }
         [b'b', ..] => {
             let record = BlobRecord::decode(&value).map_err(damaged)?;
-            Ok(Some(BlobRecord { copies: Copies::default(), ..record }.encode()))
+            let copies = Copies::default().with_bucket(record.copies.is_in_bucket());
+            Ok(Some(BlobRecord { copies, ..record }.encode()))
         }
-        key::LOG_TIME | key::PASSWORD_EXPIRY => Ok(Some(value)),
+        key::LOG_TIME | key::PASSWORD_EXPIRY | key::BUCKET => Ok(Some(value)),
         // It guards uploads to the old nodes.
         key::REWIND => Ok(None),
         [kind, ..] if KEPT_KINDS.contains(kind) => Ok(Some(value)),
@@ -83,6 +87,8 @@ fn paused(record: JobRecord) -> JobRecord {
 /// Adds the copy on `node` to a converted blob record. The copy must be complete and synced. Without it, the blob would
 /// count as lost until the node confirms the copy. Returns the record, and the row that lists the copy.
 ///
+/// The blob loses its mark: the bucket may have been lost as well, so its object counts only after a new check.
+///
 /// # Errors
 /// See [`MigrationError`].
 pub fn add_copy((key, value): Pair, node: NodeId) -> Result<[Pair; 2], MigrationError> {
@@ -94,6 +100,38 @@ pub fn add_copy((key, value): Pair, node: NodeId) -> Result<[Pair; 2], Migration
         }
         Err(source) => Err(MigrationError::Damaged { key, source }),
     }
+}
+
+/// Prepares a value of a backup in the home bucket for [`migrate_value`]. Such a backup appears only after all its blobs,
+/// also those that were still waiting when it began. `relocate` changes the bucket's document, whose address may be new.
+///
+/// # Errors
+/// See [`MigrationError`].
+pub fn from_home_bucket(
+    key: &[u8],
+    value: Vec<u8>,
+    relocate: impl FnOnce(String) -> String,
+) -> Result<Vec<u8>, MigrationError> {
+    let damaged = |source| MigrationError::Damaged { key: key.to_vec(), source };
+    if key.starts_with(key::BLOBS) {
+        let record = BlobRecord::decode(&value).map_err(damaged)?;
+        let copies = Copies::default().with_bucket(!record.copies.are_all_lost());
+        return Ok(BlobRecord { copies, ..record }.encode());
+    }
+    let of_bucket =
+        |registry| key::registry_document(&registry, RegistryDocument::Bucket, &DocumentId::singleton());
+    if key.starts_with(key::REGISTRY_DOCUMENTS)
+        && key::parse_document_registry(key).map(of_bucket).as_deref() == Some(key)
+    {
+        let record = DocumentRecord::decode(&value).map_err(damaged)?;
+        return Ok(DocumentRecord { text: relocate(record.text), ..record }.encode());
+    }
+    Ok(value)
+}
+
+/// Returns the digest of the blob whose record this is, if the bucket has it.
+pub fn blob_in_bucket(key: &[u8], value: &[u8]) -> Option<Digest> {
+    digest_of_blob(key).filter(|_| BlobRecord::decode(value).is_ok_and(|record| record.copies.is_in_bucket()))
 }
 
 /// Returns the digest of the blob whose record has this key, or `None` for other keys.

@@ -8,6 +8,7 @@
 
 mod authored;
 pub mod blob;
+pub mod bucket;
 mod change_index;
 pub mod cluster;
 pub mod collection;
@@ -106,6 +107,7 @@ fn may_change_context(command: &Command) -> bool {
         | Command::UnlinkBlob { .. }
         | Command::DropBlob { .. }
         | Command::ConfirmCopies(_)
+        | Command::Bucket(_)
         | Command::RecountCopies { .. }
         | Command::Principal(_)
         | Command::Image(_)
@@ -127,6 +129,7 @@ fn apply_one<V: ViewMut>(view: &mut V, context: ApplyContext, command: Command) 
         Command::DropBlob { digest, generation } => collection::drop_blob(view, context, &digest, generation),
         Command::Node(command) => node::apply(view, context, *command),
         Command::ConfirmCopies(confirm) => copies::confirm(view, &confirm),
+        Command::Bucket(command) => bucket::apply(view, context, command),
         Command::RecountCopies { limit } => copies::recount(view, limit),
         Command::Principal(command) => principal::apply(view, context, *command),
         Command::Image(command) => apply_to_images(view, context, *command),

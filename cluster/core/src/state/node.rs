@@ -148,6 +148,9 @@ fn update<V: ViewMut>(view: &mut V, update: UpdateNode) -> StateResult<Response,
     if let Some(refusal) = check_release(update.info.levels, update.node, &nodes, NodeStart::Restart) {
         return Ok(refusal);
     }
+    if update.info.levels.newest < format_level::HOME_BUCKET && super::layout::bucket(view)?.is_some() {
+        return Ok(Response::IncompatibleRelease { level: format_level::HOME_BUCKET });
+    }
     let info = truncated(update.info);
     let changes_layout = info.zone != record.zone || info.capacity_bytes != record.capacity_bytes;
     record.incarnation = update.incarnation;

@@ -32,7 +32,7 @@ impl<T> Page<T> {
 pub(super) struct Row<'a> {
     pub(super) key: &'a [u8],
     pub(super) id: &'a [u8],
-    value: &'a [u8],
+    pub(super) value: &'a [u8],
 }
 
 impl<'a> Row<'a> {

@@ -274,7 +274,7 @@ fn put_in_registry<V: ViewMut>(
 }
 
 /// Deletes a document of a registry.
-fn delete_in_registry<V: ViewMut>(
+pub(super) fn delete_in_registry<V: ViewMut>(
     view: &mut V,
     context: ApplyContext,
     registry: &RegistryId,

@@ -8,21 +8,28 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::ops::ControlFlow;
 
+use proto::admin::bucket::BlobCount;
 use proto::digest::Digest;
 use proto::identity::NodeId;
 
 use super::migration::digest_of_blob;
 use super::page::{Row, try_scan};
 use super::records::{StateError, StateResult};
-use super::{blob, job};
+use super::{blob, job, layout};
 use crate::key;
-use crate::record::JobRecord;
+use crate::record::{BlobRecord, JobRecord};
 use crate::view::{StagedView, View};
 
 /// Maximum length of [`Totals::failed_jobs`].
 const MAX_FAILED_JOBS: usize = 20;
 /// Prefixes of the keys that are counted.
 const PREFIXES: [&[u8]; 4] = [key::COPIES, key::TOO_FEW_COPIES, key::IN_ONE_REGION, key::JOBS];
+/// Prefixes that are counted only while the cluster has a bucket. Without one, their rows add nothing.
+const BUCKET_PREFIXES: [&[u8]; 2] = [key::BLOBS, key::WAITING_BLOBS];
+
+fn prefixes(has_bucket: bool) -> impl Iterator<Item = &'static [u8]> {
+    PREFIXES.into_iter().chain(BUCKET_PREFIXES.into_iter().filter(move |_| has_bucket))
+}
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Totals {
@@ -33,6 +40,8 @@ pub struct Totals {
     pub blobs_in_one_region: u64,
     /// Linked blobs of which no copy is known to be left.
     pub lost_blobs: u64,
+    pub in_bucket: BlobCount,
+    pub waiting_for_bucket: BlobCount,
     /// Number of jobs by kind.
     pub jobs: BTreeMap<&'static str, u64>,
     /// Names of the first jobs whose last run failed.
@@ -45,6 +54,10 @@ enum SubtotalKey {
     BlobsWithTooFewCopies,
     BlobsInOneRegion,
     LostBlobs,
+    BlobsInBucket,
+    BytesInBucket,
+    WaitingBlobs,
+    WaitingBytes,
     Jobs(&'static str),
     /// 1 while the job with this name fails. Sorted last, because there can be many.
     FailedJob(String),
@@ -58,7 +71,7 @@ impl Subtotals {
     /// Computes the subtotals of a whole state. Reads all copies and jobs, and the blobs with too few copies.
     pub fn of_state<V: View>(view: &V) -> StateResult<Self, V> {
         let mut subtotals = Self::default();
-        for prefix in PREFIXES {
+        for prefix in prefixes(layout::bucket(view)?.is_some()) {
             try_scan(
                 |visit| view.scan(prefix, &key::prefix_end(prefix), visit),
                 |key, value| {
@@ -81,8 +94,10 @@ impl Subtotals {
             difference.add_if_lost(staged.base(), &digest, -1)?;
             difference.add_if_lost(staged, &digest, 1)?;
         }
+        let has_bucket =
+            staged.changes().contains_key(key::BUCKET) || layout::bucket(staged.base())?.is_some();
         for (key, new) in staged.changes() {
-            let Some(prefix) = PREFIXES.into_iter().find(|prefix| key.starts_with(prefix)) else { continue };
+            let Some(prefix) = prefixes(has_bucket).find(|prefix| key.starts_with(prefix)) else { continue };
             if let Some(old) = staged.base().get(key).map_err(StateError::View)? {
                 difference.add_row(Row::new(prefix, key, &old), -1)?;
             }
@@ -107,6 +122,10 @@ impl Subtotals {
                 SubtotalKey::BlobsWithTooFewCopies => totals.blobs_with_too_few_copies = count,
                 SubtotalKey::BlobsInOneRegion => totals.blobs_in_one_region = count,
                 SubtotalKey::LostBlobs => totals.lost_blobs = count,
+                SubtotalKey::BlobsInBucket => totals.in_bucket.blobs = count,
+                SubtotalKey::BytesInBucket => totals.in_bucket.bytes = count,
+                SubtotalKey::WaitingBlobs => totals.waiting_for_bucket.blobs = count,
+                SubtotalKey::WaitingBytes => totals.waiting_for_bucket.bytes = count,
                 SubtotalKey::Jobs(kind) => _ = totals.jobs.insert(*kind, count),
                 SubtotalKey::FailedJob(_) if totals.failed_jobs.len() == MAX_FAILED_JOBS => break,
                 SubtotalKey::FailedJob(name) => totals.failed_jobs.push(name.clone()),
@@ -124,6 +143,18 @@ impl Subtotals {
             }
             key::TOO_FEW_COPIES => self.add_to(SubtotalKey::BlobsWithTooFewCopies, amount),
             key::IN_ONE_REGION => self.add_to(SubtotalKey::BlobsInOneRegion, amount),
+            key::BLOBS => {
+                let record: BlobRecord = row.record()?;
+                if record.copies.is_in_bucket() {
+                    self.add_to(SubtotalKey::BlobsInBucket, amount);
+                    self.add_to(SubtotalKey::BytesInBucket, amount * record.size.cast_signed());
+                }
+            }
+            key::WAITING_BLOBS => {
+                let size = row.check(row.value.try_into().ok().map(i64::from_be_bytes))?;
+                self.add_to(SubtotalKey::WaitingBlobs, amount);
+                self.add_to(SubtotalKey::WaitingBytes, amount * size);
+            }
             key::JOBS => {
                 let job = job::parse(row.id)?;
                 self.add_to(SubtotalKey::Jobs(job.kind()), amount);
@@ -147,6 +178,7 @@ impl Subtotals {
 
     fn add_to(&mut self, subtotal: SubtotalKey, amount: i64) {
         match self.0.entry(subtotal) {
+            _ if amount == 0 => {}
             Entry::Vacant(entry) => _ = entry.insert(amount),
             Entry::Occupied(entry) if entry.get() + amount == 0 => _ = entry.remove(),
             Entry::Occupied(mut entry) => *entry.get_mut() += amount,

@@ -82,8 +82,16 @@ impl IncomingCopy {
     /// As [`IncomingCopy::put_list`]; [`BlobError::Incomplete`] before the piece list arrived; [`BlobError::Missing`]
     /// after a pushed copy took the place of this one. Dropping the future is safe: the work continues.
     pub async fn put_leaf(&self, index: u64, content: Bytes) -> Result<(), BlobError> {
-        let (copies, transfer) = (Arc::clone(&self.copies), Arc::clone(&self.transfer));
-        self.copies.disk.blocking(move || transfer.put_leaf(&copies.disk, index, &content)).await
+        // Space is not reserved, so other writes may have taken it.
+        let began = Instant::now();
+        loop {
+            let (copies, transfer, content) =
+                (Arc::clone(&self.copies), Arc::clone(&self.transfer), content.clone());
+            match self.copies.disk.blocking(move || transfer.put_leaf(&copies.disk, index, &content)).await {
+                Err(BlobError::Full) if self.copies.disk.volume.wait_for_eviction(began).await => {}
+                done => return done,
+            }
+        }
     }
 
     /// Reads leaf `index` and checks it again, for sending it to another node; `None` if the copy does not have it.

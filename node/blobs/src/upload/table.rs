@@ -166,7 +166,8 @@ impl Uploads {
     /// Blocks.
     pub(crate) fn available_bytes(&self) -> Result<u64, BlobError> {
         let volume = &self.disk.volume;
-        let cached = volume.metrics.cache_bytes.load(Ordering::Relaxed);
+        let cached =
+            volume.metrics.cache_bytes.load(Ordering::Relaxed) + volume.leaving_bytes.load(Ordering::Relaxed);
         volume.free_after_removal(cached.saturating_add(total_bytes(&self.abandoned(None))))
     }
 

@@ -47,6 +47,7 @@ fn holders_table(holders: &BlobHolders) -> String {
         vec![id.clone(), region.clone(), zone.clone(), locality_name(*locality), what]
     };
     columns(&["NODE", "REGION", "ZONE", "LINK", "HAS"], holders.nodes.iter().map(row))
+        + if holders.is_in_bucket { "The bucket has the blob.\n" } else { "" }
 }
 
 /// Returns the distance of a node as text, such as `wide area`.

@@ -178,7 +178,7 @@ fn sbom(target: TargetArgs, format: &str, attach: bool) -> Result<String, Client
 
 fn explain_pull(target: TargetArgs) -> Result<String, ClientError> {
     let TargetArgs { target: image, args } = target;
-    let sources = |sources: &[SourceNode]| {
+    let sources = |sources: &[SourceNode], bucket: Option<String>| {
         let one = |source: &SourceNode| {
             let node = format!("{} ({})", source.id, locality_name(source.locality));
             match (source.bytes, &source.delta) {
@@ -195,15 +195,20 @@ fn explain_pull(target: TargetArgs) -> Result<String, ClientError> {
                 }
             }
         };
-        sources.iter().map(one).collect::<Vec<_>>().join(", ")
+        sources.iter().map(one).chain(bucket).collect::<Vec<_>>().join(", ")
     };
     let row = |blob: &BlobSources| {
-        let came = match (blob.held_bytes, sources(&blob.came_from)) {
+        let downloaded = blob.bucket_bytes.map(|count| format!("{} from the bucket", bytes(count)));
+        let came = match (blob.held_bytes, sources(&blob.came_from, downloaded)) {
             (0, _) => "not on this node".to_owned(),
             (_, from) if from.is_empty() => "copied long ago, or pushed to this node".to_owned(),
             (_, from) => from,
         };
-        let next = if blob.comes_from.is_empty() { "-".to_owned() } else { sources(&blob.comes_from) };
+        let bucket = (blob.is_in_bucket && blob.held_bytes < blob.size_bytes)
+            .then(|| "the bucket, unless a node has it".to_owned());
+        let next = Some(sources(&blob.comes_from, bucket))
+            .filter(|next| !next.is_empty())
+            .unwrap_or_else(|| "-".to_owned());
         vec![blob.digest.clone(), bytes(blob.size_bytes), came, next]
     };
     args.options.get(&args.path("pulls", &[("image", &image)]), |pull: &PullSources| {

@@ -6,6 +6,7 @@ pub(crate) mod audit;
 pub(crate) mod backup;
 pub(crate) mod bandwidth;
 pub(crate) mod blob;
+pub(crate) mod bucket;
 pub(crate) mod bundle;
 pub(crate) mod cache;
 pub(crate) mod certificate;
@@ -95,6 +96,9 @@ pub enum Command {
     /// Show which nodes have a blob, and which blobs are damaged
     #[command(subcommand)]
     Blob(blob::Command),
+    /// Keep the blobs in S3, Google Cloud Storage or Azure, with the disks as a cache
+    #[command(subcommand)]
+    Bucket(bucket::Command),
     /// Show who uploads layers, and end uploads
     #[command(subcommand)]
     Upload(upload::Command),
@@ -240,6 +244,7 @@ pub(crate) fn run(command: Command) -> Result<String, ClientError> {
         Command::Status(args) => args.run(),
         Command::Node(command) => node::run(command),
         Command::Blob(command) => blob::run(command),
+        Command::Bucket(command) => bucket::run(command),
         Command::Upload(command) => upload::run(command),
         Command::Prefetch(command) => prefetch::run(command),
         Command::Scrub(command) => scrub::run(command),

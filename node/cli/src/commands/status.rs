@@ -2,6 +2,7 @@
 
 use std::time::Instant;
 
+use proto::admin::bucket::BucketMode;
 use proto::admin::{ClusterProblem, NodeHealth, NodeKind, RegionLoss, Status};
 
 use crate::WatchArgs;
@@ -89,10 +90,7 @@ fn table(status: &Status, time_left: &str) -> String {
         ("log", format!("{} entries, {} applied", status.last_log_index, status.applied_index)),
         ("voters", format!("{}, of which {} answer; {spare}{zone}", status.voters, status.voters_responding)),
         ("zones", status.zones.to_string()),
-        (
-            "copies",
-            format!("{} of each blob; a push waits for {}", status.copies_wanted, status.copies_at_push),
-        ),
+        ("copies", copies(status)),
         ("copies missing", missing),
         ("blobs damaged", damaged),
         ("level", level(status)),
@@ -106,9 +104,24 @@ fn table(status: &Status, time_left: &str) -> String {
     });
     let health = status.health.map(|health| ("health", health.as_str().to_owned()));
     let rows = health.into_iter().chain(rows).chain(status.edges.map(|edges| ("edges", edges.to_string())));
-    let rows = pairs(rows.chain(names).chain(in_one_region(status)).chain(contact).chain(clock));
+    let bucket = status.bucket.as_ref().map(|bucket| ("bucket", super::bucket::one_line(bucket)));
+    let rows =
+        pairs(rows.chain(bucket).chain(names).chain(in_one_region(status)).chain(contact).chain(clock));
     let problems: String = status.problems.iter().map(describe).collect();
     format!("{rows}\n{problems}{nodes}{}", region_losses(&status.region_losses))
+}
+
+fn copies(status: &Status) -> String {
+    let bucket = status.bucket.as_ref().filter(|bucket| bucket.mode != BucketMode::Removing);
+    let later = bucket.map(|bucket| {
+        format!(", {} once the bucket has it", status.copies_wanted.min(bucket.disk_copies.into()))
+    });
+    format!(
+        "{} of each blob{}; a push waits for {}",
+        status.copies_wanted,
+        later.unwrap_or_default(),
+        status.copies_at_push
+    )
 }
 
 /// Describes a problem in a paragraph, with the command that helps on a line of its own.

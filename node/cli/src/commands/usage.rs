@@ -10,7 +10,7 @@ use serde_json::json;
 
 use crate::CommonArgs;
 use crate::client::ClientError;
-use crate::output::{bytes, columns, render, warn_if_limited};
+use crate::output::{bytes, columns, printable, render, warn_if_limited};
 use crate::query::with_query;
 use crate::text_file::read_json;
 
@@ -32,7 +32,7 @@ pub struct Command {
     #[arg(long, value_enum, default_value_t = Grouping::Repository)]
     by: Grouping,
     /// File with prices, as JSON: {"currency": "EUR", "gib_month": 0.1, "near_gib": 0, "outside_gib": 0.09,
-    /// "million_requests": 1}
+    /// "million_requests": 1, "bucket_gib_month": 0.023}
     #[arg(long, value_name = "FILE")]
     prices: Option<PathBuf>,
     /// Print comma-separated values, with sizes in bytes
@@ -58,6 +58,8 @@ struct Prices {
     near_gib: f64,
     outside_gib: f64,
     million_requests: f64,
+    /// For the bucket as a whole, in which repositories share layers.
+    bucket_gib_month: Option<f64>,
 }
 
 impl Prices {
@@ -96,11 +98,12 @@ pub(crate) fn run(command: Command) -> Result<String, ClientError> {
         UsageLine { stored_bytes: used.byte_days / days, used, amount }
     };
     let lines: Vec<UsageLine> = grouped(&usage, by).into_iter().map(line).collect();
+    let bucket = usage.bucket_bytes.map(|size| bucket_line(size, prices.as_ref())).unwrap_or_default();
     let currency = prices.map(|prices| prices.currency);
     Ok(match (csv, options.output) {
         (true, _) => as_csv(&lines),
         (false, format) => {
-            render(format, &lines, |lines| as_table(lines, currency.as_deref()) + &summary(&usage))
+            render(format, &lines, |lines| as_table(lines, currency.as_deref()) + &summary(&usage) + &bucket)
         }
     })
 }
@@ -158,6 +161,15 @@ fn as_table(lines: &[UsageLine], currency: Option<&str>) -> String {
         row
     };
     columns(&titles, lines.iter().map(row))
+}
+
+fn bucket_line(size: u64, prices: Option<&Prices>) -> String {
+    let cost = prices.and_then(|prices| {
+        let amount =
+            format!("{:.2} {}", size as f64 / GIB * prices.bucket_gib_month?, printable(&prices.currency));
+        Some(format!(": {} a month", amount.trim_end()))
+    });
+    format!("the bucket has {} now, with its backups{}\n", bytes(size), cost.unwrap_or_default())
 }
 
 fn summary(usage: &Usage) -> String {

@@ -30,7 +30,9 @@ impl<'a> Download<'a> {
     /// Requests the rest of the blob.
     fn open(&self) -> Result<BodyReader<'static>, ClientError> {
         let range = format!("bytes={}-", self.at);
-        let headers = if self.at > 0 { vec![("range", range.as_str())] } else { Vec::new() };
+        // A bundle or a backup reads each blob once, and must not displace the node's cache of a bucket.
+        let mut headers = vec![("cache-control", "no-store")];
+        headers.extend((self.at > 0).then_some(("range", range.as_str())));
         let response = self.registry.request(&Method::GET, &self.target, &headers, &[])?;
         if self.at > 0 && response.status() != StatusCode::PARTIAL_CONTENT {
             let problem = "the whole blob instead of the requested range";

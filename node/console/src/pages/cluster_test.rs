@@ -51,6 +51,7 @@ fn status(nodes: Vec<NodeHealth>) -> Status {
         copies_at_push: 2,
         copies_wanted: 3,
         blobs_with_too_few_copies: 0,
+        bucket: None,
         blobs_damaged: 0,
         is_recounting: false,
         voters_responding: 3,

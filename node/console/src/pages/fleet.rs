@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use proto::admin::bucket::{BucketMode, BucketSummary};
 use proto::admin::edge_report::ByteCounts;
 use proto::admin::edges::{EdgeInfo, EdgeState, FleetTraffic};
 use proto::admin::{NodeKind, Status};
@@ -9,7 +10,7 @@ use proto::day::Day;
 
 use crate::columns::Columns;
 use crate::frame::Frame;
-use crate::picture::{Picture, Place, Region, State};
+use crate::picture::{BucketBox, Picture, Place, Region, State};
 use crate::text::size;
 
 const DAYS: usize = 30;
@@ -62,7 +63,7 @@ impl FleetView {
         };
         let used_days = days.iter().rev().filter(|(_, counts)| *counts != ByteCounts::default());
         Self {
-            picture: picture(frame, status, edges, traffic),
+            picture: Picture { bucket: bucket(status), ..picture(frame, status, edges, traffic) },
             drawing: Columns::stacked(
                 "Bytes of each day, by their source".to_owned(),
                 days.iter().map(stack).collect(),
@@ -80,6 +81,20 @@ impl FleetView {
             saved_by_deltas: size(sum.saved_by_deltas),
         }
     }
+}
+
+fn bucket(status: &Status) -> Option<BucketBox> {
+    let BucketSummary { url, mode, stored, waiting, .. } = status.bucket.as_ref()?;
+    let has_problem = status.problems.iter().any(|problem| problem.kind.starts_with("bucket-"));
+    let texts = match mode {
+        BucketMode::Removing => ["The bucket is being removed".to_owned(), format!("To copy back: {stored}")],
+        _ => [format!("In the bucket: {stored}"), format!("Waiting for it: {waiting}")],
+    };
+    Some(BucketBox {
+        url: url.clone(),
+        state: if has_problem { State::Problem } else { State::Works },
+        texts,
+    })
 }
 
 fn edge_state(edge: &EdgeInfo) -> State {

@@ -3,10 +3,9 @@
 
 use std::io;
 
-use blobs::{BlobCopy, Reader};
+use blobs::Reader;
 use bytes::Bytes;
 use cluster_core::access::Action;
-use cluster_core::record::BlobRecord;
 use cluster_core::state;
 use futures::stream::{self, BoxStream, StreamExt as _};
 use macros::boxed;
@@ -61,10 +60,10 @@ pub async fn blob(control: &Control, actor: &Actor, digest: &str) -> Result<Blob
     let digest: Digest = digest.parse().map_err(|_| Error::invalid("this is not a digest"))?;
     let record = state::blob::blob(&control.metadata.read_local()?, &digest)?;
     let record = record.ok_or(Error::NotFound("there is no such blob"))?;
-    let BlobRecord { size, generation, pieces_root, .. } = record;
-    let copy = BlobCopy { digest, size, generation, pieces_root };
-    let bytes = match control.registry.open_blob(&copy, &record).await {
+    let (copy, size) = (record.to_copy(digest), record.size);
+    let bytes = match control.registry.open_blob_once(&copy, &record).await {
         Ok(OpenBlob::Local(reader)) => verified_bytes(reader).boxed(),
+        Ok(OpenBlob::Passing(passing)) => passing.bytes(0..size),
         Ok(OpenBlob::Fetching(fetch)) => control.registry.fetched_bytes(&fetch, &copy, 0..size).boxed(),
         Err(error) => {
             tracing::warn!(%digest, reason = %error_chain(&error), "cannot send a blob for a backup");

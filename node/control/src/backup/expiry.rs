@@ -41,10 +41,8 @@ async fn count_backups(control: &Control, target: &BackupTarget, schedule: &Back
                 names.extend(entry.file_name().to_string_lossy().strip_suffix(".backup").map(str::to_owned));
             }
         }
-        BackupTarget::Bucket(url) => {
-            let opened = bucket::open(&control.registry, control.default_registry(), schedule, url.clone())
-                .await
-                .ok()?;
+        BackupTarget::Bucket(_) => {
+            let opened = bucket::open(&control.registry, &schedule.bucket()).await.ok()?;
             names.extend(bucket::list_backups(&opened).await.ok()?.into_iter().map(|backup| backup.name));
         }
         BackupTarget::Registry { .. } => {}

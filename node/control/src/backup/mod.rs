@@ -8,7 +8,7 @@ pub mod download;
 mod expiry;
 mod remote;
 pub mod resume;
-mod retention;
+pub(crate) mod retention;
 mod schedule;
 pub mod schedule_changes;
 mod state_export;
@@ -18,13 +18,12 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use blobs::{BlobCopy, BlobError, Reader};
-use bytes::Bytes;
-use cluster::{StateReader, StorageError};
 use cluster_core::command::repository::{DocumentCondition, PutRegistryDocument, RepositoryCommand};
 use cluster_core::command::{Command, Response};
 use cluster_core::record::{Job, RegistryDocument};
-use cluster_core::state::{self, StateError};
+use cluster_core::state;
 use futures::StreamExt as _;
+use peer::exchange::FetchError;
 use proto::admin::backup::{BackupSchedule, LastBackup, StoredBackupSchedule};
 use proto::bundle::SizedDigest;
 use proto::settings::DocumentId;
@@ -99,7 +98,7 @@ async fn attempt(
     }
     let run_number = state::job::job(&reader, &Job::Backup)?.and_then(|job| job.run).map(|run| run.number);
     let begin = move || {
-        let blobs = needed_blobs(&reader)?;
+        let blobs = state::blob::select(&reader, |digest, record| Some(record.to_copy(digest)))?;
         StateExport::new(reader).map(|(header, export)| (blobs, header, export))
     };
     let (blobs, header, export) =
@@ -150,23 +149,6 @@ async fn attempt(
     Ok(Some(JobResult::complete(summary)))
 }
 
-fn needed_blobs(reader: &StateReader) -> Result<Vec<BlobCopy>, StateError<StorageError>> {
-    let (mut blobs, mut after) = (Vec::new(), None);
-    loop {
-        let page = state::blob::blobs(reader, after.as_ref(), PAGE_SIZE)?;
-        after = page.items.last().map(|(digest, _)| *digest);
-        blobs.extend(page.items.into_iter().map(|(digest, record)| BlobCopy {
-            digest,
-            size: record.size,
-            generation: record.generation,
-            pieces_root: record.pieces_root,
-        }));
-        if !page.more {
-            return Ok(blobs);
-        }
-    }
-}
-
 async fn copy_blob(
     registry: &Registry,
     target: &Target,
@@ -187,9 +169,13 @@ async fn copy_blob(
 /// Opens a blob, after fetching it to this node's disk if necessary. `None`: no node can send it now.
 async fn open_blob(registry: &Registry, copy: &BlobCopy) -> Result<Option<Reader>, JobError> {
     let timeout = FETCH_TIMEOUT + Duration::from_secs(copy.size / MIN_FETCH_RATE);
-    let fetched = tokio::time::timeout(timeout, registry.copies.fetch(copy, Bytes::new())).await;
+    let fetched = tokio::time::timeout(timeout, registry.copies.fetch_and_open(copy, true)).await;
     let reason = match fetched {
-        Ok(Ok(())) => return Ok(registry.blobs.open_cached(copy).await.map_err(RegistryError::from)?),
+        Ok(Ok(reader)) => return Ok(Some(reader)),
+        // After an outage of the bucket, backups without most blobs would have displaced the good ones.
+        Ok(Err(CopyError::Fetch(error @ FetchError::Source(_)))) if registry.copies.bucket().has(copy) => {
+            return Err(RegistryError::from(error).into());
+        }
         Ok(Err(error @ (CopyError::Fetch(_) | CopyError::Blob(BlobError::Missing | BlobError::Damaged)))) => {
             error_chain(&error)
         }

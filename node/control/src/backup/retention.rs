@@ -24,14 +24,14 @@ pub(super) const UNFINISHED_PREFIX: &str = ".unfinished-";
 const MIN_AGE: Duration = Duration::from_secs(24 * 3600);
 
 /// Returns the name of a backup that was made at this time.
-pub(super) fn backup_name(time_ms: u64) -> String {
+pub(crate) fn backup_name(time_ms: u64) -> String {
     let time = SystemTime::UNIX_EPOCH + Duration::from_millis(time_ms);
     // Colons are not allowed in tags.
     humantime::format_rfc3339_seconds(time).to_string().replace(':', "-")
 }
 
 /// Returns whether a name has the form of [`backup_name`]. Backups with other names never expire.
-pub(super) fn is_scheduled_name(name: &str) -> bool {
+pub(crate) fn is_scheduled_name(name: &str) -> bool {
     name.replace(|character: char| character.is_ascii_digit(), "0") == NAME_FORM
 }
 
@@ -129,8 +129,14 @@ mod tests {
     }
 
     fn write_backup(path: &Path, blobs: &[&str]) {
-        let header =
-            BackupHeader { cluster_id: "a".into(), index: 1, term: 1, time_ms: 1, release: "1".into() };
+        let header = BackupHeader {
+            cluster_id: "a".into(),
+            index: 1,
+            term: 1,
+            time_ms: 1,
+            release: "1".into(),
+            is_in_home_bucket: false,
+        };
         let mut encoder = Encoder::new(&header);
         for blob in blobs {
             encoder.blob(&ReferencedBlob {

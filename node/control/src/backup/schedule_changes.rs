@@ -11,17 +11,15 @@ use cluster_core::record::{
 };
 use cluster_core::state;
 use macros::boxed;
-use outgoing::BucketAddress;
 use proto::admin::backup::{
     BackupSchedule, BackupScheduleRequest, BackupScheduleResponse, BackupStatus, BackupTarget,
     MIN_INTERVAL_SECONDS, StoredBackupSchedule,
 };
 use proto::admin::setting::{Changed, SettingUpdate, ShownSetting};
-use proto::bucket::BucketUrl;
 use proto::identity::RegistryId;
 use proto::settings::DocumentId;
 
-use crate::backup::bucket::setup;
+use crate::backup::bucket::setup::{self, Setup};
 use crate::backup::{CurrentSchedule, RESTORED_SCHEDULE};
 use crate::integrations::check_credential;
 use crate::names::find_node;
@@ -118,7 +116,16 @@ async fn store(
         request.schedule.target = url.to_string();
         // This writes to the bucket.
         if mode == Mode::Store {
-            bucket = Some(setup::prepare(control, &request, url.clone(), before).await?);
+            let stored_key = before.and_then(|before| {
+                Some((
+                    before.encrypted_recovery_key.as_deref()?,
+                    before.schedule.has_same_target(&request.schedule),
+                ))
+            });
+            let (location, given_key) = (&request.schedule.bucket(), request.recovery_key.as_deref());
+            let setup =
+                Setup { location, is_home: false, take_over: request.take_over, given_key, stored_key };
+            bucket = Some(setup::prepare(control, &setup).await?);
         }
     }
     let schedule = request.schedule;
@@ -210,10 +217,11 @@ fn check(control: &Control, reader: &StateReader, request: &BackupScheduleReques
     let has_bucket_options = schedule.endpoint.is_some()
         || schedule.bucket_region.is_some()
         || schedule.machine_role
+        || schedule.virtual_hosted
         || request.take_over
         || request.recovery_key.is_some();
     match &target {
-        BackupTarget::Bucket(url) => check_bucket(control, reader, schedule, url)?,
+        BackupTarget::Bucket(_) => check_bucket(control, reader, schedule)?,
         _ if has_bucket_options => {
             return Err(Error::invalid(
                 "the target is no bucket such as s3://acme-backups/shoal: correct it, or leave out the options for \
@@ -231,34 +239,18 @@ fn check(control: &Control, reader: &StateReader, request: &BackupScheduleReques
     Ok(target)
 }
 
-fn check_bucket(
-    control: &Control,
-    reader: &StateReader,
-    schedule: &BackupSchedule,
-    url: &BucketUrl,
-) -> Result<()> {
+fn check_bucket(control: &Control, reader: &StateReader, schedule: &BackupSchedule) -> Result<()> {
     if control.is_edge() {
         return Err(Error::at_edge());
     }
-    if state::node::level(reader)? < format_level::BUCKET_BACKUPS {
+    let needed =
+        if schedule.virtual_hosted { format_level::HOME_BUCKET } else { format_level::BUCKET_BACKUPS };
+    if state::node::level(reader)? < needed {
         return Err(Error::conflict(
             "backups to a bucket work once all nodes run this release: `shoal status` shows their releases",
         ));
     }
-    let address =
-        BucketAddress::new(url.clone(), schedule.endpoint.as_deref(), schedule.bucket_region.as_deref());
-    let server = address.map_err(Error::invalid)?.server().origin().ascii_serialization();
-    if schedule.credential.is_some() == schedule.machine_role {
-        return Err(Error::Invalid(format!(
-            "a bucket needs either --machine-role or --credential: `shoal credential set NAME {server}` stores a key"
-        )));
-    }
-    match check_credential(reader, control.default_registry(), schedule.credential.as_deref(), &server) {
-        Err(Error::Invalid(reason)) => {
-            Err(Error::Invalid(format!("{reason}; the bucket's server is {server}")))
-        }
-        checked => checked,
-    }
+    setup::check_location(control, reader, &schedule.bucket())
 }
 
 /// Returns whether the schedule names an active full node, or no node at all.
@@ -321,6 +313,7 @@ impl Document for StoredBackupSchedule {
         field("endpoint", "/endpoint"),
         field("bucket-region", "/bucket_region"),
         field("machine-role", "/machine_role"),
+        field("virtual-hosted", "/virtual_hosted"),
     ]];
 
     fn compared(&self, _: &DocumentId) -> serde_json::Value {

@@ -38,6 +38,20 @@ enum Step {
 impl StateExport {
     /// Starts a backup of the state in `reader`. Also returns the header of the backup.
     pub fn new(reader: StateReader) -> Result<(BackupHeader, Self), StateError<StorageError>> {
+        Self::begin(reader, false)
+    }
+
+    /// Like [`Self::new`], for the bucket that is the home of blobs.
+    pub(crate) fn for_home_bucket(
+        reader: StateReader,
+    ) -> Result<(BackupHeader, Self), StateError<StorageError>> {
+        Self::begin(reader, true)
+    }
+
+    fn begin(
+        reader: StateReader,
+        is_in_home_bucket: bool,
+    ) -> Result<(BackupHeader, Self), StateError<StorageError>> {
         let position = cluster::position(&reader).map_err(StateError::View)?;
         let cluster_id = state::cluster::cluster(&reader)?.map_or([0; 16], |cluster| cluster.cluster_id);
         let header = BackupHeader {
@@ -46,6 +60,7 @@ impl StateExport {
             term: position.term,
             time_ms: state::log_time(&reader)?,
             release: env!("CARGO_PKG_VERSION").to_owned(),
+            is_in_home_bucket,
         };
         let encoder = Encoder::new(&header);
         Ok((header, Self { reader, encoder, step: Step::Blobs(None) }))

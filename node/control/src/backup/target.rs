@@ -44,8 +44,8 @@ impl Target {
                 let (client, _) = remote.await?;
                 Ok(Self::Registry(Box::new(BackupRepository::start(client, repository, export).await?)))
             }
-            BackupTarget::Bucket(url) => {
-                let backup = BucketBackup::start(registry, current, run_number, url, name, export).await?;
+            BackupTarget::Bucket(_) => {
+                let backup = BucketBackup::start(registry, current, run_number, name, export).await?;
                 Ok(Self::Bucket(Box::new(backup)))
             }
         }

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use cluster::{ProposeError, ReadError, StorageError};
 use cluster_core::state::StateError;
+use node_core::adapters::bucket::ObjectError;
 use node_core::adapters::secrets::SecretsError;
 use node_core::auth::token::TokenError;
 use node_core::registry::RegistryError;
@@ -75,6 +76,8 @@ pub(crate) enum JobError {
     Remote(#[from] RemoteError),
     #[error(transparent)]
     Bucket(#[from] BucketError),
+    #[error(transparent)]
+    Object(#[from] ObjectError),
     #[error("the keys of the cluster's secrets cannot be added to the backup")]
     Secrets(#[from] SecretsError),
 }

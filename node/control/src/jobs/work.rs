@@ -23,6 +23,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::backup;
+use crate::bucket;
 use crate::imports;
 use crate::integrations::export;
 use crate::integrations::external_scan;
@@ -224,7 +225,7 @@ impl Run {
     async fn run_job(&self) -> Result<JobResult, JobError> {
         let (is_requested, progress) = (self.record.is_requested, &self.progress);
         // Lifecycle jobs need no check of the clocks: they use the earlier of this node's time and the log time.
-        if !is_requested && self.job == Job::Collection && !self.clocks_agree()? {
+        if !is_requested && matches!(self.job, Job::Collection | Job::BucketSweep) && !self.clocks_agree()? {
             return Err(JobError::ClockMismatch);
         }
         let JobContext { registry, holdings, .. } = &self.context;
@@ -249,6 +250,8 @@ impl Run {
             Job::Matching => matching::match_all(registry, progress).await,
             Job::Vulndb => vulndb::job::run(registry, is_requested, progress).await,
             Job::Backup => backup::run(registry, progress).await,
+            Job::BucketBackup => bucket::backup::run(registry, is_requested, progress).await,
+            Job::BucketSweep => bucket::sweep::run(registry, progress).await,
             Job::Scan(repository, digest) => scan::scan(registry, repository, digest).await,
             Job::Scanner(from, name) => {
                 external_scan::run(&self.context, (from, name), is_requested, progress).await

@@ -62,6 +62,7 @@ impl PeriodicTask for NodeReporter {
             exhausted_file_limit: open_files::exhausted_limit(),
             differs_from_leader: self.registry.metadata.differs_from_leader(),
             cannot_store: !self.readiness.latest().can_store(),
+            bucket_failure: self.registry.copies.bucket().failure(),
         });
         Ok(())
     }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cluster::{PeerStatus, Role, StateReader};
+use cluster_core::plan::bucket::Hindrance;
 use cluster_core::plan::jobs::Availability;
 use cluster_core::plan::problems::{
     ClusterFacts, ObservedNode, Problem, ProblemChanges, ProblemHistory, ProblemKind, ScheduledBackups,
@@ -50,6 +51,7 @@ pub struct ProblemMonitor {
     health: Mutex<Option<Health>>,
     /// Nodes that are not ready for jobs, as of the last check.
     unready: Mutex<BTreeMap<NodeId, Availability>>,
+    hindered_uploaders: Mutex<BTreeMap<NodeId, Hindrance>>,
     /// Linked passwords, and until when they are used.
     passwords: Mutex<Option<(Vec<LinkedPassword>, Instant)>>,
 }
@@ -72,6 +74,7 @@ impl ProblemMonitor {
             history: Mutex::default(),
             health: Mutex::default(),
             unready: Mutex::default(),
+            hindered_uploaders: Mutex::default(),
             passwords: Mutex::default(),
         };
         // An edge does not check regularly, so it has no metrics.
@@ -163,6 +166,8 @@ impl ProblemMonitor {
         let nodes: Vec<ObservedNode> = nodes.into_iter().map(observe).collect();
         *self.unready.lock() =
             nodes.iter().filter_map(|node| Some((node.node, unreadiness(node, now_ms)?))).collect();
+        *self.hindered_uploaders.lock() =
+            nodes.iter().filter_map(|node| Some((node.node, hindrance(node, now_ms)?))).collect();
         Ok(ClusterFacts {
             now_ms,
             has_quorum,
@@ -181,12 +186,18 @@ impl ProblemMonitor {
             expiring_robots: counts.expiring_robots.clone(),
             scanning: scanning_facts(&self.registry, &reader)?,
             backups: scheduled_backups(&reader)?,
+            bucket: counts.bucket.clone().filter(|_| self.registry.edge.is_none()),
         })
     }
 
     /// Returns the nodes that were not ready for jobs at the last check.
     pub(crate) fn unready_nodes(&self) -> BTreeMap<NodeId, Availability> {
         self.unready.lock().clone()
+    }
+
+    /// Returns the nodes that could not upload to the bucket at the last check.
+    pub fn hindered_uploaders(&self) -> BTreeMap<NodeId, Hindrance> {
+        self.hindered_uploaders.lock().clone()
     }
 
     /// Asks all nodes, and returns by how much the cluster's time is ahead of the clocks of most voters, if it is.
@@ -237,6 +248,11 @@ fn unreadiness(node: &ObservedNode, now_ms: u64) -> Option<Availability> {
         Some(_) => Some(Availability::Doubtful),
         None => (is_full || node.report.cannot_store).then_some(Availability::CannotStore),
     }
+}
+
+fn hindrance(node: &ObservedNode, now_ms: u64) -> Option<Hindrance> {
+    let fails = node.report.bucket_failure.is_some().then_some(Hindrance::BucketFails);
+    node.is_away(now_ms).then_some(Hindrance::Away).or(fails)
 }
 
 /// Keeps the history and the metrics of a monitor current.

@@ -2,13 +2,14 @@
 //! first read after a start or a snapshot counts the totals, so only its duration grows with the number of images.
 
 use crate::backup::resume::waiting_jobs;
-use crate::{dead_letter, imports};
+use crate::{bucket, dead_letter, imports};
 use cluster::Metadata;
 use cluster_core::plan::problems::{ExpiringRobot, FailedJob, IncompleteExport, IncompleteImport};
 use cluster_core::record::{Job, JobRecord, Outcome};
 use cluster_core::state;
 use cluster_core::state::incomplete_blobs::{self, IncompleteBlobs};
 use node_core::registry::RegistryError;
+use proto::admin::bucket::BucketSummary;
 use proto::admin::integration::DeadLetter;
 
 #[derive(Clone, Debug)]
@@ -22,6 +23,8 @@ pub(crate) struct StateCounts {
     pub(crate) incomplete_imports: Vec<IncompleteImport>,
     pub(crate) paused_by_restore: Vec<String>,
     pub(crate) expiring_robots: Vec<ExpiringRobot>,
+    /// With the time at which it was first set.
+    pub(crate) bucket: Option<(BucketSummary, u64)>,
 }
 
 impl StateCounts {
@@ -51,6 +54,7 @@ impl StateCounts {
         Ok(Self {
             expiring_robots,
             blobs,
+            bucket: bucket::status::summary(metadata)?,
             blobs_in_one_region: totals.blobs_in_one_region,
             failed_jobs,
             incomplete_exports,

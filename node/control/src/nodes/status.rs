@@ -97,6 +97,7 @@ pub async fn show(control: &Control, actor: &Actor, monitors: Monitors) -> Resul
         peer_bytes_today: traffic.near_bytes,
         other_region_bytes_today: traffic.far_bytes,
         blobs_damaged: counts.blobs.lost,
+        bucket: counts.bucket.map(|(bucket, _)| bucket).filter(|_| !control.is_edge()),
         edges: Some(EdgeCounts::of(&monitors.problems.fleet.edges(&nodes)))
             .filter(|counts| *counts != EdgeCounts::default()),
         health: Some(health(&problems)),

@@ -52,7 +52,7 @@ pub(crate) async fn report(
         );
         return Err(Error::Invalid(message));
     }
-    let actor = actor.clone();
+    let (actor, metadata) = (actor.clone(), control.metadata.clone());
     let compute = move || {
         let mut report = usage::report(
             &reader,
@@ -69,6 +69,8 @@ pub(crate) async fn report(
             let RegistryBytesRecord { bytes, unique_bytes } = usage::registry_bytes(&reader, registry)?;
             registries.push(RegistryBytes { registry: registry.to_string(), bytes, unique_bytes });
         }
+        let bucket = crate::bucket::status::summary(&metadata)?
+            .filter(|_| matches!(scope, ReportScope::All) && registry.is_none());
         let more = report.repositories.len() > MAX_REPOSITORIES;
         let repositories = report.repositories.into_iter().take(MAX_REPOSITORIES);
         Ok(Usage {
@@ -80,6 +82,7 @@ pub(crate) async fn report(
             registries,
             peer_bytes: report.between_nodes.near_bytes,
             other_region_bytes: report.between_nodes.far_bytes,
+            bucket_bytes: bucket.map(|(bucket, _)| bucket.total_bytes()),
             teams: scope.teams(),
         })
     };

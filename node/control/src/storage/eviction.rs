@@ -8,6 +8,7 @@
 //! on a copy at the same moment, it finds the file missing and reports that.
 
 mod index;
+mod release;
 mod schedule;
 
 use std::collections::BTreeSet;
@@ -21,13 +22,17 @@ use cluster_core::plan::cache::{self, EvictionInput, LocalCopy};
 use cluster_core::plan::placement::PlacementNodes;
 use cluster_core::record::BlobRecord;
 use cluster_core::state;
+use futures::{StreamExt as _, stream};
 use macros::boxed;
 use proto::digest::Digest;
 use proto::identity::NodeId;
 use tokio::sync::broadcast::Receiver;
 
 use self::index::{CacheIndex, CopyKey};
+use self::release::Releases;
+use node_core::adapters::bucket::HomeBucket;
 use node_core::adapters::deltas::Deltas;
+use node_core::adapters::exchange::Holders;
 use node_core::registry::RegistryError;
 use node_core::registry::prefetch::PinnedBlobsCache;
 use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
@@ -39,8 +44,12 @@ const MIN_INTERVAL: Duration = Duration::from_millis(250);
 const MAX_IDLE_TIME: Duration = Duration::from_secs(2);
 /// Delay after a failure, such as one without contact to the cluster.
 const RETRY_DELAY: Duration = Duration::from_secs(10);
-/// Default limit of the cache: the volume's size divided by this.
-const DEFAULT_LIMIT_DIVISOR: u64 = 10;
+/// Time after which a cache that the bucket has kept above its limit is tried again.
+const BUCKET_RETRY_DELAY: Duration = Duration::from_secs(2);
+/// Copies whose objects in the bucket are checked at the same time.
+const MAX_CONCURRENT_RELEASES: usize = 16;
+/// Time without use after which a partial copy gives way. Each read of a range from the bucket leaves one.
+const PARTIAL_COPY_IDLE_TIME: Duration = Duration::from_secs(5);
 
 pub struct CacheEviction {
     node: NodeId,
@@ -48,7 +57,9 @@ pub struct CacheEviction {
     changes: StateChanges,
     blobs: BlobStore,
     deltas: Deltas,
-    /// Maximum size in bytes, by default a tenth of the volume.
+    bucket: Arc<HomeBucket>,
+    releases: Releases,
+    /// Maximum size in bytes, by default [`cache::default_limit`].
     limit: Option<u64>,
     pins: PinnedBlobsCache,
     drops: Receiver<Arc<DroppedBlob>>,
@@ -127,14 +138,15 @@ impl PeriodicTask for CacheEviction {
 impl CacheEviction {
     pub fn new(
         node: NodeId,
-        metadata: Metadata,
+        holders: Holders,
         blobs: BlobStore,
-        deltas: Deltas,
         limit: Option<u64>,
         pins: PinnedBlobsCache,
     ) -> Self {
+        let Holders { metadata, deltas, bucket, .. } = holders;
+        let releases = Releases::new(node, metadata.clone(), bucket.clone());
         let (changes, drops) = (metadata.changes(), metadata.dropped_blobs());
-        Self { node, metadata, changes, blobs, deltas, limit, pins, drops, cache: None }
+        Self { node, metadata, changes, blobs, deltas, bucket, releases, limit, pins, drops, cache: None }
     }
 
     /// Updates the size of the cache, and deletes copies if necessary.
@@ -148,6 +160,11 @@ impl CacheEviction {
             cache.index.remove(&blob);
         }
         self.add_new_copies(cache).await?;
+        self.blobs.set_leaving_bytes(if self.bucket.is_trusted() && self.bucket.failure().is_none() {
+            cache.index.leaving_bytes()
+        } else {
+            0
+        });
         self.blobs.set_cache_bytes(cache.index.bytes() + self.deltas.cached_bytes());
         self.evict_if_needed(cache).await?;
         self.blobs.set_cache_bytes(cache.index.bytes() + self.deltas.cached_bytes());
@@ -207,6 +224,10 @@ impl CacheEviction {
         if self.deltas.cached_bytes() > 0 && (is_short || self.blobs.volume_space().await?.is_nearly_full()) {
             self.deltas.evict_all();
         }
+        let is_of_bucket = cache.placement.has_active_bucket() && !self.releases.is_edge();
+        if is_of_bucket && is_short {
+            self.blobs.expire_incoming(PARTIAL_COPY_IDLE_TIME).await?;
+        }
         // The prefetch job has not run yet, so the copies that must stay are unknown.
         let Some(pinned) = self.pins.get().map(|pinned| pinned.digests.clone()) else { return Ok(()) };
         let cache_bytes = cache.index.bytes();
@@ -217,10 +238,12 @@ impl CacheEviction {
             return Ok(());
         }
         let space = self.blobs.volume_space().await?;
-        let limit_bytes = self.limit.unwrap_or(space.size / DEFAULT_LIMIT_DIVISOR);
+        let limit_bytes =
+            self.limit.unwrap_or(cache::default_limit(space.size, space.free, cache_bytes, is_of_bucket));
         let needed_bytes = |cache_bytes| schedule::needed_bytes(&space, shortage, cache_bytes);
         let may_shrink = |last: &LastEviction| {
-            last.run.is_due(last.remaining_bytes != cache_bytes || last.pinned != pinned)
+            let may_have_waited = is_of_bucket && last.run.started.elapsed() >= BUCKET_RETRY_DELAY;
+            last.run.is_due(may_have_waited || last.remaining_bytes != cache_bytes || last.pinned != pinned)
         };
         if needed_bytes(cache_bytes) > 0
             || (cache_bytes > limit_bytes && cache.eviction.as_ref().is_none_or(may_shrink))
@@ -249,13 +272,15 @@ impl CacheEviction {
         keys.iter().for_each(|key| index.remove(key));
         let mut copies = Vec::with_capacity(files.len());
         for file in &files {
+            let (record, uses) = (self.record(&file.digest).await?, &self.bucket.uses);
             let copy = LocalCopy {
                 digest: file.digest,
                 generation: file.generation,
                 bytes: file.size,
-                last_use_ms: file.last_use_ms,
-                record: self.record(&file.digest).await?,
-                is_pinned: pinned.contains(&file.digest),
+                last_use_ms: if uses.download(&file.digest).is_for_job { 0 } else { file.last_use_ms },
+                is_pinned: pinned.contains(&file.digest) || uses.is_held(&file.digest),
+                is_bucket_in_doubt: self.releases.is_in_doubt(&file.digest, record.as_ref()),
+                record,
             };
             index.insert((file.digest, file.generation), file.size, copy.keep_reason(self.node, &placement));
             copies.push(copy);
@@ -267,10 +292,22 @@ impl CacheEviction {
             limit_bytes,
             needed_bytes: needed_bytes(index.bytes()),
         };
-        for (position, reason) in cache::plan_eviction(&input).evictions {
-            let Some(file) = files.get(position) else { continue };
-            if self.blobs.evict(file).await? {
+        let copies = &copies;
+        let releases =
+            stream::iter(cache::plan_eviction(&input).evictions).map(|(position, reason)| async move {
+                (position, reason, self.releases.release(&copies[position]).await)
+            });
+        let (mut releases, mut refusals) = (releases.buffer_unordered(MAX_CONCURRENT_RELEASES), 0);
+        // Many refusals are an outage, for which the next plan allows.
+        while refusals < MAX_CONCURRENT_RELEASES
+            && let Some((position, reason, is_released)) = releases.next().await
+        {
+            let file = &files[position];
+            if !is_released? {
+                refusals += 1;
+            } else if self.blobs.evict(file).await? {
                 index.remove(&(file.digest, file.generation));
+                self.bucket.uses.evicted(&file.digest);
                 tracing::debug!(digest = %file.digest, size_bytes = file.size, %reason, "cached copy removed");
             }
         }

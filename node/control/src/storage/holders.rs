@@ -4,6 +4,8 @@
 use std::collections::BTreeMap;
 
 use cluster_core::access::Action;
+use cluster_core::plan::cache::keep_reason;
+use cluster_core::plan::placement::PlacementNodes;
 use cluster_core::record::Copies;
 use cluster_core::state;
 use cluster_core::state::image::{Extent, whole};
@@ -22,7 +24,7 @@ use serde::Deserialize;
 use crate::names::{AuthorizedImage, find_image, kind_document};
 use crate::{Control, Error, Result};
 use node_core::auth::actor::Actor;
-use node_core::registry::prefetch::{add_copies, to_blob_copy};
+use node_core::registry::prefetch::add_copies;
 use proto::ecr::OperationName as Ecr;
 
 /// Maximum number of possible sources in the response.
@@ -39,25 +41,35 @@ pub struct HolderQuery {
 pub async fn blob_holders(control: &Control, actor: &Actor, query: HolderQuery) -> Result<BlobHolders> {
     actor.require_on_cluster(Action::ReadMetrics)?;
     let digest: Digest = query.digest.parse().map_err(Error::invalid)?;
-    let (blob, nodes) = {
+    let (blob, nodes, placement) = {
         let reader = control.metadata.read_local()?;
         let blob = state::blob::blob(&reader, &digest)?;
-        (blob.ok_or(Error::NotFound("there is no such blob"))?, state::node::nodes(&reader)?)
+        (
+            blob.ok_or(Error::NotFound("there is no such blob"))?,
+            state::node::nodes(&reader)?,
+            PlacementNodes::read(&reader)?,
+        )
     };
     let ids: Vec<NodeId> = nodes.iter().map(|(node, _)| *node).collect();
-    let held_bytes = control.node.holdings.held_bytes(&ids, &[to_blob_copy(digest, &blob)]).await;
+    let held_bytes = control.node.holdings.held_bytes(&ids, &[blob.to_copy(digest)]).await;
     let holder = |(node, record): &(NodeId, cluster_core::record::NodeRecord)| BlobHolder {
         id: node.to_string(),
         kind: kind_document(record.kind),
         region: record.region.to_string(),
         zone: record.zone.to_string(),
         locality: locality(control, *node),
-        is_counted: blob.copies.is_on(*node),
+        is_counted: blob.copies.is_on(*node)
+            && keep_reason(*node, &placement, &digest, blob.generation, Some(&blob)).is_some(),
         held_bytes: held_bytes.get(node).and_then(|held_bytes| held_bytes.first()).copied(),
     };
     let mut nodes: Vec<BlobHolder> = nodes.iter().map(holder).collect();
     nodes.sort_by(|a, b| (a.locality, &a.id).cmp(&(b.locality, &b.id)));
-    Ok(BlobHolders { digest: digest.to_string(), size_bytes: blob.size, nodes })
+    Ok(BlobHolders {
+        digest: digest.to_string(),
+        size_bytes: blob.size,
+        nodes,
+        is_in_bucket: blob.copies.is_in_bucket(),
+    })
 }
 
 /// Sources of an image's blobs for this node.
@@ -88,6 +100,11 @@ pub async fn image_sources(control: &Control, actor: &Actor, query: ScanRequest)
             digest: copy.digest.to_string(),
             size_bytes: copy.size,
             held_bytes,
+            is_in_bucket: holders.is_in_bucket(),
+            bucket_bytes: Some(
+                control.registry.copies.bucket().uses.download(&copy.digest).bytes.min(held_bytes),
+            )
+            .filter(|bytes| *bytes > 0),
             came_from: if held_bytes > 0 { origins.iter().map(source).collect() } else { Vec::new() },
             comes_from: if held_bytes < copy.size {
                 possible_sources(control, copy, &holders).await

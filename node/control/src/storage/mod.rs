@@ -1,6 +1,7 @@
 //! Blobs on the disks of the nodes: where they are, their collection, repair, scrub and eviction, and their traffic.
 
 pub mod bandwidth;
+mod bucket_copy;
 pub(crate) mod collection;
 pub mod damaged;
 pub mod dropped_files;

@@ -17,7 +17,7 @@ use cluster::Metadata;
 use cluster_core::command::{Command, ConfirmCopies, Response};
 use cluster_core::plan::placement::PlacementNodes;
 use cluster_core::plan::repair::{self, Action, Limits, Reason, RepairInput, Step};
-use cluster_core::record::{BlobRecord, NodeKind, NodeState};
+use cluster_core::record::{BlobRecord, NodeKind, NodeState, REPLICAS};
 use cluster_core::state::{self, Page};
 use futures::StreamExt as _;
 use macros::boxed;
@@ -27,6 +27,7 @@ use proto::upload::UploadId;
 use tokio_util::sync::CancellationToken;
 
 use self::schedule::{BlobSet, CheckResult, Role, Schedule};
+use super::bucket_copy::check_object;
 use node_core::adapters::copies::CopyService;
 use node_core::registry::RegistryError;
 use node_core::telemetry::log::error_chain;
@@ -124,7 +125,10 @@ impl Repair {
             BlobSet::TooFewCopies => state::copies::too_few_copies(&reader, after, PAGE_SIZE)?,
             BlobSet::InOneRegion => {
                 let (node, nodes) = (self.copies.own_receipt().node, PlacementNodes::read(&reader)?);
-                if !nodes.other_regions.values().flatten().any(|candidate| candidate.node == node) {
+                // With a bucket, the missing copy may also be that in the primary region.
+                if !nodes.has_active_bucket()
+                    && !nodes.other_regions.values().flatten().any(|candidate| candidate.node == node)
+                {
                     return Ok((Vec::new(), None));
                 }
                 state::copies::in_one_region(&reader, after, PAGE_SIZE)?
@@ -210,7 +214,17 @@ impl Repair {
     /// show that a disk was lost. Deletes the file only after this node has applied the entry that releases the copy.
     async fn release_copy(&self, digest: Digest, generation: UploadId, homes: &[NodeId]) -> bool {
         let Ok(Some(record)) = self.record(&digest) else { return false };
-        let copy = BlobCopy { digest, size: record.size, generation, pieces_root: record.pieces_root };
+        let (copy, bucket) = (BlobCopy { generation, ..record.to_copy(digest) }, self.copies.bucket());
+        // Another node would begin the running upload anew.
+        if bucket.uses.is_held(&digest) {
+            return false;
+        }
+        if record.copies.is_in_bucket()
+            && homes.len() < REPLICAS as usize
+            && check_object(bucket, copy).await.is_err()
+        {
+            return false;
+        }
         for home in homes {
             if self.copies.ensure_copy(*home, &copy).await.is_none() {
                 return false;

@@ -4,9 +4,10 @@
 //! each leaf (the bytes under one hash of the piece list), syncs file and directory, and replies with a receipt. If the
 //! blob is never committed, the janitor (a job of each node) removes the copy like any other staged file.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use blobs::{BlobCopy, BlobError, BlobStore};
+use blobs::{BlobCopy, BlobError, BlobStore, IncomingCopy, Reader};
 use bytes::Bytes;
 use cluster::Metadata;
 use cluster_core::command::Receipt;
@@ -25,6 +26,7 @@ use proto::wire::peer::{CopyReply, CopyRequest, copy_reply::Outcome};
 use tokio::time::Instant;
 
 use super::address_book::AddressBook;
+use super::bucket::HomeBucket;
 use super::exchange::{Fetches, StoreSink};
 
 /// Version of the requests that this release sends and accepts.
@@ -71,6 +73,10 @@ impl CopyService {
     /// Returns a clone whose fetches have priority, because a client waits for them.
     pub fn with_priority(&self) -> Self {
         Self { fetches: self.fetches.with_priority(), ..self.clone() }
+    }
+
+    pub fn bucket(&self) -> &Arc<HomeBucket> {
+        &self.fetches.connect().bucket
     }
 
     /// Returns this node's receipt for a copy that is synced here.
@@ -211,11 +217,7 @@ impl CopyService {
         if self.blobs.open_cached(copy).await?.is_some() {
             return Ok(());
         }
-        let incoming = self.blobs.receive(*copy).await?;
-        // An earlier fetch may have ended since the first check.
-        if self.blobs.open_cached(copy).await?.is_some() {
-            return Ok(());
-        }
+        let Some(incoming) = self.receive_if_missing(copy).await? else { return Ok(()) };
         if !pieces.is_empty() {
             match incoming.put_list(pieces).await {
                 Err(BlobError::WrongPiece) | Ok(()) => {}
@@ -229,7 +231,33 @@ impl CopyService {
         }
     }
 
-    /// Waits until the record of `copy` names no other node; forever if there is no record. Without this check, nodes
+    /// Begins to receive a copy that this node has just lacked. `None`: an earlier fetch has ended since.
+    pub(super) async fn receive_if_missing(
+        &self,
+        copy: &BlobCopy,
+    ) -> Result<Option<IncomingCopy>, BlobError> {
+        let incoming = self.blobs.receive(*copy).await?;
+        Ok(self.blobs.open_cached(copy).await?.is_none().then_some(incoming))
+    }
+
+    /// Opens a blob, after fetching it to this node's disk if necessary. With `is_read_once`, a blob of the bucket that
+    /// was not here is the first to be evicted.
+    #[boxed]
+    pub async fn fetch_and_open(&self, copy: &BlobCopy, is_read_once: bool) -> Result<Reader, CopyError> {
+        if let Some(reader) = self.blobs.open_cached(copy).await? {
+            return Ok(reader);
+        }
+        let bucket = self.bucket();
+        let _hold = bucket.uses.hold(copy.digest);
+        if is_read_once && bucket.has(copy) {
+            bucket.uses.update(copy.digest, |download| download.is_for_job = true);
+        }
+        self.fetch(copy, Bytes::new()).await?;
+        // Only a full disk evicts a held copy.
+        Ok(self.blobs.open_cached(copy).await?.ok_or(BlobError::Full)?)
+    }
+
+    /// Waits until the record of `copy` names no other source; forever if there is no record. Without this check, nodes
     /// that have lost their copies and fetch from each other would wait forever.
     #[boxed]
     pub async fn wait_until_unavailable(&self, copy: &BlobCopy) {

@@ -31,7 +31,10 @@ impl Holders {
         if !(MIN_LAYER_SIZE..=delta::MAX_BLOB_SIZE).contains(&blob.size) {
             return None;
         }
-        let holders = self.recorded_holders(&blob.digest);
+        let mut holders = self.recorded_holders(&blob.digest);
+        if holders.is_empty() && self.bucket.has(blob) {
+            holders.extend(self.bucket.downloaders(&blob.digest).first());
+        }
         let far = self.far_locality(holders.iter().map(|node| self.locality(*node)).min()?)?;
         let bases = find_bases((&self.metadata, &self.deltas.blobs), blob.digest, None).await;
         let with_base = self.recorded_holders(&bases.first()?.digest);

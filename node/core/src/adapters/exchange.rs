@@ -22,6 +22,7 @@ use proto::digest::Digest;
 use proto::identity::NodeId;
 
 use super::address_book::AddressBook;
+use super::bucket::HomeBucket;
 use super::deltas::Deltas;
 
 /// Number of nodes per region that know which nodes are fetching a blob. A BitTorrent tracker does the same.
@@ -43,6 +44,7 @@ pub struct Holders {
     /// Knows which nodes have requested a blob from this one.
     pub server: Arc<BlobServer>,
     pub deltas: Deltas,
+    pub bucket: Arc<HomeBucket>,
 }
 
 impl Holders {
@@ -63,6 +65,16 @@ impl Holders {
             (Some((here, _)), Some((there, _))) if here == there => PeerLocality::Region,
             _ => PeerLocality::OtherRegion,
         }
+    }
+
+    /// Returns the nodes that probably have a blob of the bucket in their cache. During an outage, all are worth asking.
+    fn caches_of_bucket(&self, digest: &Digest) -> Vec<NodeId> {
+        if self.bucket.failure().is_none() {
+            return self.bucket.downloaders(digest);
+        }
+        let homes =
+            self.metadata.read_local().ok().and_then(|reader| state::node::home_candidates(&reader).ok());
+        homes.into_iter().flatten().map(|(node, _)| node).collect()
     }
 
     /// Returns the nodes of this region that know which nodes are fetching this blob.
@@ -95,7 +107,9 @@ impl Connect for Holders {
         // requested it from this node.
         let uploader = blob.generation.node();
         let requesters = self.server.recent_requesters(blob);
-        let others = named.into_iter().chain(requesters).chain([uploader]);
+        let unrecorded =
+            if recorded.is_in_bucket() { self.caches_of_bucket(&blob.digest) } else { vec![uploader] };
+        let others = named.into_iter().chain(requesters).chain(unrecorded);
         let others = others.filter(|node| !recorded.is_on(*node));
         let unknown = others.map(|node| (node, ExpectedContent::Unknown));
         let this = self.address_book.this_node();

@@ -3,8 +3,6 @@
 use std::sync::Arc;
 
 use blobs::{BlobCopy, Reader};
-use bytes::Bytes;
-use cluster_core::record::BlobRecord;
 use cluster_core::state;
 use futures::FutureExt as _;
 use peer::exchange::{CodecError, DeltaOffer, DeltaRequest, PeerLocality};
@@ -76,25 +74,27 @@ impl ExchangeServer {
 
     fn recorded_copy(&self, digest: Digest) -> Option<BlobCopy> {
         let record = state::blob::blob(&self.holders.metadata.read_local().ok()?, &digest).ok()??;
-        let BlobRecord { size, generation, pieces_root, .. } = record;
-        Some(BlobCopy { digest, size, generation, pieces_root })
+        Some(record.to_copy(digest))
     }
 
     /// Opens the blobs for a delta. In a large cluster, other nodes may have the most likely base: a home of the target
-    /// then fetches it from its own region.
+    /// then fetches it from its own region. Either blob may be only in the bucket.
     async fn open(self: Arc<Self>, target: BlobCopy, bases: Vec<BlobCopy>) -> Option<(Reader, Vec<Reader>)> {
         let Self { holders, copies } = &*self;
-        let target = copies.blobs.open_cached(&target).await.ok()??;
-        let first = bases.first()?;
+        let is_full_node = !copies.is_edge(copies.own_receipt().node);
+        let target = match is_full_node && holders.bucket.has(&target) {
+            true => copies.fetch_and_open(&target, false).await.ok()?,
+            false => copies.blobs.open_cached(&target).await.ok()??,
+        };
+        let (first, mut readers) = (bases.first()?, Vec::new());
         let is_near = |node: &NodeId| holders.locality(*node) != PeerLocality::OtherRegion;
-        if !copies.is_edge(copies.own_receipt().node)
-            && holders.recorded_holders(&first.digest).iter().any(is_near)
+        if is_full_node
+            && (holders.recorded_holders(&first.digest).iter().any(is_near) || holders.bucket.has(first))
         {
             // After a failure, the other bases may do.
-            _ = copies.fetch(first, Bytes::new()).await;
+            readers.extend(copies.fetch_and_open(first, false).await.ok());
         }
-        let mut readers = Vec::new();
-        for base in &bases {
+        for base in &bases[readers.len()..] {
             readers.extend(copies.blobs.open_cached(base).await.ok().flatten());
         }
         (!readers.is_empty()).then_some((target, readers))

@@ -3,6 +3,9 @@
 
 pub mod address_book;
 pub mod address_gossip;
+pub mod bucket;
+pub mod bucket_fetch;
+pub mod bucket_server;
 pub mod copies;
 mod copies_server;
 pub mod delta_plan;

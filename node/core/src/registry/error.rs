@@ -45,7 +45,7 @@ pub enum RegistryError {
     /// Too few nodes could store a copy in time. Nothing became visible.
     #[error("too few copies of the blob: {copies} copies in {zones} zones")]
     TooFewCopies { copies: u32, zones: u32 },
-    #[error("the blob could not be fetched from other nodes")]
+    #[error("the blob could not be fetched")]
     Fetch(#[from] FetchError),
     /// In this registry, pushes create repositories only if a template allows it.
     #[error("the repository does not exist, and no creation template allows a push to create it")]

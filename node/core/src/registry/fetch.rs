@@ -1,31 +1,38 @@
-//! Opens blobs: from this node's disk or, while they arrive, from other nodes.
+//! Opens blobs: from this node's disk or, while they arrive, from other nodes and the bucket.
 
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 
 use blobs::{BlobCopy, BlobError, IncomingCopy, Reader};
 use bytes::Bytes;
 use cluster_core::record::BlobRecord;
 use cluster_core::state;
+use futures::stream::{BoxStream, StreamExt as _, TryStreamExt as _};
 use macros::boxed;
-use proto::digest::Digest;
 
 use super::Registry;
 use super::error::{RegistryError, Result};
+use crate::adapters::bucket::{Connection, Object};
 use crate::adapters::exchange::{Fetch, StoreSink};
 use crate::authority::edge::CutOff;
-
-/// Returns the copy that a record describes.
-pub fn to_blob_copy(digest: Digest, record: &BlobRecord) -> BlobCopy {
-    let BlobRecord { size, generation, pieces_root, .. } = *record;
-    BlobCopy { digest, size, generation, pieces_root }
-}
 
 pub enum OpenBlob {
     /// The whole blob is on this node's disk.
     Local(Reader),
-    /// The blob is being fetched from other nodes.
+    /// The blob is being fetched to this node's disk.
     Fetching(Fetch),
+    Passing(PassingBlob),
+}
+
+/// A blob that is read from the bucket without being stored.
+pub struct PassingBlob(Connection, Arc<Object>);
+
+impl PassingBlob {
+    /// Returns the checked bytes of `range` in order.
+    pub fn bytes(&self, range: Range<u64>) -> BoxStream<'static, Result<Bytes>> {
+        self.0.pass_on(&self.1, range).map_err(|error| RegistryError::Fetch(error.into())).boxed()
+    }
 }
 
 impl Registry {
@@ -80,10 +87,46 @@ impl Registry {
     }
 
     /// Opens this node's copy of a blob if it is good, or else fetches one from other nodes. All readers share the
-    /// fetch, and it leaves a copy here.
+    /// fetch, and it leaves a copy here. A blob of the bucket that this node cannot store passes through.
     #[boxed]
     pub async fn open_blob(&self, copy: &BlobCopy, record: &BlobRecord) -> Result<OpenBlob> {
-        let is_recorded = record.copies.is_on(self.copies.own_receipt().node);
+        if record.copies.is_in_bucket() {
+            self.copies.bucket().uses.wanted_by_client(&copy.digest);
+        }
+        match self.open_or_fetch(copy, record).await {
+            Err(error @ RegistryError::Blob(_)) => self.pass_through(copy).await.ok_or(error),
+            opened => opened,
+        }
+    }
+
+    /// Like [`Self::open_blob`], for a reader of many blobs, which must not displace the cache of the bucket.
+    #[boxed]
+    pub async fn open_blob_once(&self, copy: &BlobCopy, record: &BlobRecord) -> Result<OpenBlob> {
+        if record.copies.is_in_bucket()
+            && !self.blobs.has_copy(&copy.digest, copy.generation).await?
+            && let Some(passing) = self.pass_through(copy).await
+        {
+            return Ok(passing);
+        }
+        self.open_or_fetch(copy, record).await
+    }
+
+    /// `None`: this node cannot read the blob from the bucket.
+    #[boxed]
+    pub async fn pass_through(&self, copy: &BlobCopy) -> Option<OpenBlob> {
+        let bucket = self.copies.bucket();
+        if self.edge.is_some() || !bucket.has(copy) || bucket.is_down() {
+            return None;
+        }
+        let connection = bucket.clone().connect().await.ok()?;
+        let object = connection.object(*copy);
+        Some(OpenBlob::Passing(PassingBlob(connection, object)))
+    }
+
+    async fn open_or_fetch(&self, copy: &BlobCopy, record: &BlobRecord) -> Result<OpenBlob> {
+        // A recorded copy of a blob in the bucket may have been evicted since.
+        let is_in_bucket = record.copies.is_in_bucket();
+        let is_recorded = record.copies.is_on(self.copies.own_receipt().node) && !is_in_bucket;
         let opened = match is_recorded || !self.has_other_holders(record) {
             // If the copy should be here but is missing, this reports it as damaged, so that it is repaired.
             true => self.blobs.open_copy(copy).await.map(Some),
@@ -92,6 +135,14 @@ impl Registry {
         match opened {
             Ok(Some(reader)) => Ok(OpenBlob::Local(reader)),
             Ok(None) => {
+                // Spares the client the wait for an eviction that cannot help.
+                if is_in_bucket
+                    && self.edge.is_none()
+                    && self.blobs.incoming(&copy.digest, copy.generation).is_none()
+                    && self.blobs.available_bytes().await? < copy.size
+                {
+                    return Err(BlobError::Full.into());
+                }
                 let incoming = self.blobs.receive(*copy).await?;
                 // An earlier fetch may have ended since the first check.
                 match self.blobs.open_cached(copy).await? {

@@ -18,7 +18,6 @@ use proto::upload::UploadId;
 
 use super::Registry;
 use super::error::{RegistryError, Result};
-use super::fetch::to_blob_copy;
 use super::quota::ExceededQuota;
 use crate::telemetry::log::error_chain;
 
@@ -105,7 +104,11 @@ impl Registry {
         self.staging.end(copy.generation);
         // If the blob has an older record, that record stays. This node's old copy may be damaged, so the new copy
         // replaces it.
-        self.blobs.adopt(&copy, generation).await?;
+        let adopted = self.blobs.adopt(&copy, generation).await?;
+        if self.copies.bucket().exists() {
+            // It belongs to the cache once the bucket has the blob.
+            self.blobs.add_received_copy(adopted);
+        }
         if generation == copy.generation {
             return Ok(());
         }
@@ -219,6 +222,10 @@ impl Registry {
         }
         let Some((recorded, _)) = found else { return Ok(false) };
         let is_adopted = staged.generation != recorded.generation;
+        // The copy may have been evicted since.
+        if self.copies.bucket().has(&recorded) {
+            return Ok(true);
+        }
         if self.blobs.open_copy(&recorded).await.is_err() {
             match self.blobs.adopt(staged, recorded.generation).await {
                 Ok(_) if is_adopted => {}
@@ -253,7 +260,7 @@ impl Registry {
                 true => count_copies(&reader, &record.copies)?.copies == 0,
                 false => has_too_few(&reader, &record.copies)?,
             };
-            (to_blob_copy(*digest, &record), record.copies, is_wanted)
+            (record.to_copy(*digest), record.copies, is_wanted)
         };
         // The repair job or an earlier attempt may have reported the copy.
         if (is_wanted || !self.is_safe(&copies)?) && !copies.is_on(own.node) {

@@ -57,7 +57,7 @@ use crate::cluster_clock::ClusterClock;
 pub use delete::BlobDeletion;
 use error::Result;
 pub use error::{RefusableResult, RegistryError, Result as RegistryResult};
-pub use fetch::OpenBlob;
+pub use fetch::{OpenBlob, PassingBlob};
 pub use layer::STAGING_MS;
 pub use meter::{SourceBytes, TrafficMeter};
 use outbound::OutboundClient;

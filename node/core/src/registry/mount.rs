@@ -10,7 +10,6 @@ use proto::name::RepositoryName;
 
 use super::Registry;
 use super::error::{RegistryError, Result};
-use super::fetch::to_blob_copy;
 
 impl Registry {
     /// Links `digest` to `repository` if one of `from` has it. The caller must be allowed to read `from`. Damaged and
@@ -28,7 +27,7 @@ impl Registry {
         }
         let record = state::blob::blob(&self.metadata.read_local()?, &digest)?;
         if let Some(record) = record
-            && !self.has_bytes(&to_blob_copy(digest, &record), &record).await
+            && !self.has_bytes(&record.to_copy(digest), &record).await
         {
             return Ok(false);
         }

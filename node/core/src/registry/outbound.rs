@@ -1,16 +1,27 @@
 //! HTTP client for servers outside the cluster, with the credentials for them.
 
+use std::sync::Arc;
+use std::time::Duration;
+
 use blobs::Reader;
 use bytes::Bytes;
+use cluster::Metadata;
 use cluster_core::record::RegistryDocument;
+use cluster_core::state;
+use futures::FutureExt as _;
 use macros::boxed;
-use outgoing::{Client, LayerSource, Login, RegistryClient, RemoteError, Url};
+use outgoing::{
+    Bucket, BucketAddress, BucketError, BucketLogin, Client, LayerSource, Login, RegistryClient, RemoteError,
+    Url,
+};
+use proto::admin::bucket::BucketLocation;
 use proto::identity::RegistryId;
 use proto::settings::DocumentId;
 
 use super::Registry;
 use super::credential::{self, CredentialError, StoredCredential};
 use super::error::RegistryError;
+use crate::adapters::bucket::{HomeBucket, ObjectError};
 use crate::adapters::secrets::SecretStore;
 
 /// Bytes that are read from a layer at a time.
@@ -37,6 +48,8 @@ pub enum OutboundError {
     /// The stored settings are invalid for this release, although an older release accepted them.
     #[error("the stored settings cannot be used: set them again")]
     Settings,
+    #[error(transparent)]
+    Bucket(#[from] BucketError),
 }
 
 impl From<RegistryError> for OutboundError {
@@ -65,6 +78,49 @@ impl OutboundClient {
         let Some(id) = credential else { return Ok((RegistryClient::new(client, base, None), None)) };
         let (login, version) = self.login(registry, registry_id, &base, id).await?;
         Ok((RegistryClient::new(client, base, Some(login)), Some(version)))
+    }
+
+    /// Returns the client of a bucket. Its credential belongs to the cluster's default registry.
+    #[boxed]
+    pub async fn bucket(
+        &self,
+        metadata: &Metadata,
+        location: &BucketLocation,
+    ) -> Result<Bucket, OutboundError> {
+        let address = BucketAddress::of(location)?;
+        let login = match (&location.credential, location.machine_role) {
+            (Some(name), false) => {
+                let id = name.parse().map_err(|_| OutboundError::Settings)?;
+                let read = || {
+                    let reader = metadata.read_local()?;
+                    let registry =
+                        state::cluster::cluster(&reader)?.ok_or(RegistryError::Unexpected)?.registry;
+                    Ok::<_, RegistryError>((credential::find(&reader, &registry, &id)?, registry))
+                };
+                let (stored, registry) = read()?;
+                let stored = stored.ok_or(CredentialError::Missing)?;
+                stored.check(address.server())?;
+                let login = credential::login(&self.secrets, &registry, &id, stored).await?;
+                BucketLogin::Key { id: login.user, secret: login.password, session_token: None }
+            }
+            (None, true) => BucketLogin::MachineRole,
+            _ => return Err(OutboundError::Settings),
+        };
+        Ok(Bucket::new(self.client()?, &address, login)?)
+    }
+
+    /// Returns this node's access to the bucket that is the home of blobs.
+    pub fn home_bucket(&self, metadata: Metadata) -> Arc<HomeBucket> {
+        /// The disks fill while an upload hangs.
+        const PUT_TIMEOUT: Duration = Duration::from_secs(10);
+        let client = self.client.clone().map(|client| client.with_put_timeout(PUT_TIMEOUT));
+        let shared = (Self { client, ..self.clone() }, metadata.clone());
+        let log_in = move |location| {
+            let (outbound, metadata) = shared.clone();
+            async move { outbound.bucket(&metadata, &location).await.map_err(ObjectError::unavailable) }
+                .boxed()
+        };
+        HomeBucket::new(metadata, Box::new(log_in))
     }
 
     /// Decrypts a credential of the registry `registry_id` for `server`. Also returns the log index of its last change.

@@ -13,7 +13,6 @@ use parking_lot::Mutex;
 use proto::digest::Digest;
 use proto::prefetch::{ImageSelector, MAX_RULES, Prefetch};
 
-pub use super::fetch::to_blob_copy;
 use super::tagged_images::{TaggedImage, images};
 
 /// A stored rule.
@@ -124,7 +123,7 @@ pub fn add_copies(
     found: &mut BTreeMap<Digest, BlobCopy>,
 ) -> StateResult<(), StateReader> {
     for blob in blobs {
-        found.extend(state::blob::blob(reader, &blob)?.map(|record| (blob, to_blob_copy(blob, &record))));
+        found.extend(state::blob::blob(reader, &blob)?.map(|record| (blob, record.to_copy(blob))));
     }
     Ok(())
 }

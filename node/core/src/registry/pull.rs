@@ -13,7 +13,6 @@ use proto::name::{Reference, RepositoryName, Tag};
 
 use super::Registry;
 use super::error::{RegistryError, Result};
-use super::fetch::to_blob_copy;
 
 #[derive(Clone, Debug)]
 pub struct FoundManifest {
@@ -93,7 +92,7 @@ impl Registry {
             return Ok(Some(queued));
         }
         let found = self.local_first(|reader| state::blob::linked_blob(reader, repository, digest)).await?;
-        Ok(found.map(|(_, record)| (to_blob_copy(*digest, &record), record)))
+        Ok(found.map(|(_, record)| (record.to_copy(*digest), record)))
     }
 
     /// Whether a client that pushes need not send a blob of the repository. If so, the blob is kept for that push.

@@ -248,11 +248,11 @@ impl Registry {
     #[boxed]
     pub async fn open_local(&self, repository: &RepositoryId, digest: &Digest) -> Result<Option<Reader>> {
         let Some((copy, _)) = self.find_blob(repository, digest).await? else { return Ok(None) };
-        self.copies.with_priority().fetch(&copy, Bytes::new()).await.map_err(|error| match error {
-            CopyError::Blob(error) => RegistryError::Blob(error),
-            CopyError::Fetch(error) => RegistryError::Fetch(error),
-        })?;
-        Ok(self.blobs.open_cached(&copy).await?)
+        match self.copies.with_priority().fetch_and_open(&copy, !repository.registry.is_system()).await {
+            Ok(reader) => Ok(Some(reader)),
+            Err(CopyError::Blob(error)) => Err(error.into()),
+            Err(CopyError::Fetch(error)) => Err(error.into()),
+        }
     }
 }
 

@@ -17,6 +17,9 @@ use reqwest::Method;
 
 use super::connector::Connector;
 
+/// Objects with this ending are sent with a wrong checksum, to find out whether the server checks it.
+pub(super) const WRONG_CHECKSUM_SUFFIX: &str = ".wrong-checksum";
+
 #[derive(Clone, Debug)]
 pub(super) struct ChecksumConnector {
     pub(super) inner: Connector,
@@ -33,6 +36,9 @@ impl ChecksumConnector {
         let (mut body, mut hasher) = (request.body().clone(), Md5::new());
         while let Some(frame) = body.frame().await {
             hasher.update(frame?.into_data().unwrap_or_default());
+        }
+        if request.uri().path().ends_with(WRONG_CHECKSUM_SUFFIX) {
+            hasher.update(b"wrong");
         }
         request.headers_mut().insert("content-md5", STANDARD.encode(hasher.finalize()).parse()?);
         let credential = self.credentials.get_credential().await?;

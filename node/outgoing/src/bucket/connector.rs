@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
+use http_body_util::BodyExt as _;
 use object_store::ClientOptions;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse as StoreResponse,
-    HttpService,
+    HttpResponseBody, HttpService,
 };
 use reqwest::redirect::Policy;
 use reqwest::{Body, Method, StatusCode, Url};
@@ -65,6 +66,10 @@ impl ErrorResponse {
     }
 }
 
+/// Extension of a request whose response is passed on while it arrives. The caller limits its size.
+#[derive(Clone, Copy)]
+pub(super) struct Streamed;
+
 #[derive(Clone, Debug)]
 pub(super) struct Connector {
     client: Client,
@@ -107,7 +112,15 @@ impl Connector {
 
     async fn exchange(&self, request: HttpRequest) -> Result<StoreResponse, FailureCause> {
         let is_list = is_list_query(request.uri().query().unwrap_or_default());
+        let is_streamed = request.extensions().get::<Streamed>().is_some();
         let mut response = self.send(request).await.map_err(FailureCause::Connection)?;
+        if is_streamed && response.status().is_success() {
+            let broken = |error: reqwest::Error| {
+                let cause = FailureCause::Connection(error.into());
+                HttpError::new(HttpErrorKind::Unknown, RequestFailure { is_for_role: false, cause })
+            };
+            return Ok(response.into_http().map(|body| HttpResponseBody::new(body.map_err(broken))));
+        }
         let body = read_body(&mut response).await.map_err(FailureCause::Connection)?;
         if !response.status().is_success() {
             let body = String::from_utf8_lossy(&body);

@@ -19,12 +19,20 @@ pub enum BucketError {
     NoBucket,
     #[error("the bucket has no object {0}")]
     NoObject(String),
+    #[error("the object {0} has another size than its blob")]
+    WrongSize(String),
+    #[error(
+        "the object {0} is archived: restore the archived objects, and remove the lifecycle rule of the bucket"
+    )]
+    Archived(String),
     #[error("the bucket is in the region {0}: give --bucket-region {0}")]
     OtherRegion(String),
     #[error("the bucket refuses the login, which is wrong or has expired ({0}): replace its key")]
     WrongLogin(String),
     #[error("the bucket refuses the time of this machine: set its clock")]
     WrongClock,
+    #[error("the bucket received other bytes than were sent: check the network and the proxy")]
+    WrongChecksum,
     /// Has the names of the missing permissions.
     #[error("the bucket denies access: check the login, and allow it {}{}", .0.join(", "), .1)]
     Denied(Vec<&'static str>, ServerReason),
@@ -104,6 +112,11 @@ impl Operation {
             // A 404 without one of these codes may come from a proxy, and says nothing about the object.
             (404, "NoSuchKey" | "BlobNotFound") => BucketError::NoObject(object.to_owned()),
             (404, "NoSuchUpload") if self == Self::AbortUpload => BucketError::NoObject(object.to_owned()),
+            (416, "InvalidRange") => BucketError::WrongSize(object.to_owned()),
+            (_, "InvalidObjectState" | "BlobArchived" | "BlobBeingRehydrated") => {
+                BucketError::Archived(object.to_owned())
+            }
+            (400, "BadDigest") => BucketError::WrongChecksum,
             (_, "RequestTimeTooSkewed") => BucketError::WrongClock,
             (
                 _,

@@ -15,12 +15,14 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::stream::BoxStream;
 use futures::{Stream, StreamExt as _, stream};
 use macros::boxed;
-use object_store::ObjectStoreExt as _;
 use object_store::list::PaginatedListOptions;
 use object_store::path::Path;
+use object_store::{GetOptions, ObjectStoreExt as _};
 use proto::bucket::BucketUrl;
+use proto::bucket::layout::{OWNER, Owner};
 use tokio::sync::Semaphore;
 
 use crate::client::Client;
@@ -68,6 +70,13 @@ impl Bucket {
         &self.url
     }
 
+    /// Returns a client whose uploads share their memory with those of `other`, or else with none.
+    #[must_use]
+    pub fn with_memory_of(self, other: Option<&Self>) -> Self {
+        let own = || Arc::new(Semaphore::new(upload::MAX_MEMORY_MIB as usize));
+        Self { memory: other.map_or_else(own, |other| other.memory.clone()), ..self }
+    }
+
     fn path(&self, name: &str) -> Path {
         Path::from(format!("{}{name}", self.url.prefix()))
     }
@@ -108,6 +117,56 @@ impl Bucket {
         match content.await.map_err(self.failed(Operation::Read, name)) {
             Err(BucketError::NoObject(_)) => Ok(None),
             content => content.map(Some),
+        }
+    }
+
+    /// Returns the cluster that owns the prefix. `None`: the bucket names none.
+    #[boxed]
+    pub async fn owner(&self) -> Result<Option<Owner>, BucketError> {
+        Ok(self.get_listed(OWNER).await?.map(|content| Owner::parse(&content)))
+    }
+
+    /// Like [`Self::get`]. S3 may respond with 403 for a missing object, if the login may list only a prefix.
+    #[boxed]
+    pub async fn get_listed(&self, name: &str) -> Result<Option<Bytes>, BucketError> {
+        match self.get(name).await {
+            Err(BucketError::Denied(..)) if self.is_unlisted(name).await? => Ok(None),
+            content => content,
+        }
+    }
+
+    async fn is_unlisted(&self, name: &str) -> Result<bool, BucketError> {
+        let mut exists = self.url.kind() != proto::bucket::BucketKind::S3;
+        self.list(name, |object| exists |= object.name == name).await?;
+        Ok(!exists)
+    }
+
+    /// Requests a range of an object of `size` bytes, and returns its bytes as they arrive. The caller limits their
+    /// number and the pauses between them.
+    #[boxed]
+    pub async fn open_range(
+        &self,
+        name: &str,
+        size: u64,
+        range: Range<u64>,
+    ) -> Result<BoxStream<'static, Result<Bytes, BucketError>>, BucketError> {
+        // An empty object has no range.
+        let mut options = GetOptions { range: (size > 0).then(|| range.into()), ..GetOptions::default() };
+        options.extensions.insert(connector::Streamed);
+        match self.store.get_opts(&self.path(name), options).await.map_err(self.failed(Operation::Read, name))
+        {
+            Ok(response) if response.meta.size == size => {
+                let (kind, name) = (self.url.kind(), name.to_owned());
+                Ok(response
+                    .into_stream()
+                    .map(move |bytes| bytes.map_err(|error| Operation::Read.error(kind, &name, &error)))
+                    .boxed())
+            }
+            Ok(_) => Err(BucketError::WrongSize(name.to_owned())),
+            Err(BucketError::Denied(..)) if self.is_unlisted(name).await == Ok(true) => {
+                Err(BucketError::NoObject(name.to_owned()))
+            }
+            Err(error) => Err(error),
         }
     }
 

@@ -7,6 +7,7 @@ use object_store::ObjectStoreExt as _;
 use proto::bucket::BucketKind;
 
 use super::Bucket;
+use super::checksum::WRONG_CHECKSUM_SUFFIX;
 use super::error::{BucketError, Operation};
 use crate::reason::ServerReason;
 
@@ -22,29 +23,31 @@ pub struct BucketFeatures {
 }
 
 impl Bucket {
-    /// Lists, writes, reads a range, writes a part, aborts an upload, and deletes.
+    /// Lists, writes, reads a range, writes a part, aborts an upload, and deletes. Probes that run at the same time need
+    /// different suffixes.
     ///
     /// # Errors
     /// [`BucketError::Denied`] names all missing permissions. Any other error ends the probe at once.
     #[boxed]
-    pub async fn probe(&self) -> Result<BucketFeatures, BucketError> {
+    pub async fn probe(&self, suffix: &str) -> Result<BucketFeatures, BucketError> {
+        let name = &format!("{NAME}{suffix}");
         let mut missing = Denials::default();
-        allowed(self.list(NAME, drop).await, &mut missing)?;
-        let stored = self.store.put(&self.path(NAME), CONTENT.into()).await;
-        let stored = allowed(stored.map_err(self.failed(Operation::Write, NAME)), &mut missing)?;
+        allowed(self.list(name, drop).await, &mut missing)?;
+        let stored = self.store.put(&self.path(name), CONTENT.into()).await;
+        let stored = allowed(stored.map_err(self.failed(Operation::Write, name)), &mut missing)?;
         if stored.is_some() {
-            let pieces = allowed(self.read(NAME, 1..9).try_collect::<Vec<_>>().await, &mut missing)?;
+            let pieces = allowed(self.read(name, 1..9).try_collect::<Vec<_>>().await, &mut missing)?;
             if pieces.is_some_and(|pieces| pieces.concat() != CONTENT[1..9]) {
-                return Err(Operation::Read.failed(NAME, "the server sent other bytes than were written"));
+                return Err(Operation::Read.failed(name, "the server sent other bytes than were written"));
             }
         } else {
-            allowed(self.get(NAME).await, &mut missing)?;
+            allowed(self.get(name).await, &mut missing)?;
         }
-        if let Some(upload) = allowed(self.create_upload(NAME).await, &mut missing)? {
+        if let Some(upload) = allowed(self.create_upload(name).await, &mut missing)? {
             allowed(self.put_part(&upload, 0, CONTENT.into()).await, &mut missing)?;
             allowed(self.abort_upload(&upload).await, &mut missing)?;
         }
-        allowed(self.delete(NAME).await, &mut missing)?;
+        allowed(self.delete(name).await, &mut missing)?;
         let Denials { mut permissions, first_reason } = missing;
         if !permissions.is_empty() {
             permissions.sort_unstable();
@@ -53,6 +56,23 @@ impl Bucket {
         }
         let version = stored.and_then(|stored| stored.version).filter(|version| version != "null");
         Ok(BucketFeatures { has_versions: version.is_some() && self.url.kind() != BucketKind::Google })
+    }
+
+    /// Whether the server refuses an object and a part that have a wrong checksum. Only S3 gets checksums.
+    #[boxed]
+    pub async fn checks_uploads(&self) -> Result<bool, BucketError> {
+        if self.url.kind() != BucketKind::S3 {
+            return Ok(false);
+        }
+        let name = format!("{NAME}{WRONG_CHECKSUM_SUFFIX}");
+        let whole = self.put(&name, CONTENT).await;
+        if whole.is_ok() {
+            self.delete(&name).await?;
+        }
+        let upload = self.create_upload(&name).await?;
+        let part = self.put_part(&upload, 0, CONTENT.into()).await.map(drop);
+        self.abort_upload(&upload).await?;
+        Ok([whole, part].iter().all(|sent| *sent == Err(BucketError::WrongChecksum)))
     }
 }
 

@@ -12,6 +12,7 @@ use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::list::PaginatedListStore;
 use object_store::multipart::MultipartStore;
 use object_store::{ObjectStore, RetryConfig, StaticCredentialProvider};
+use proto::admin::bucket::BucketLocation;
 use proto::bucket::{BucketKind, BucketUrl};
 use reqwest::Url;
 
@@ -57,6 +58,8 @@ pub struct BucketAddress {
     server: Url,
     /// Region for which requests to S3 are signed.
     region: String,
+    /// Whether requests name the bucket in the host.
+    is_virtual_hosted: bool,
 }
 
 pub enum BucketLogin {
@@ -72,7 +75,7 @@ impl BucketAddress {
     ///
     /// # Errors
     /// [`BucketError::Settings`].
-    pub fn new(url: BucketUrl, endpoint: Option<&str>, region: Option<&str>) -> Result<Self, BucketError> {
+    fn new(url: BucketUrl, endpoint: Option<&str>, region: Option<&str>) -> Result<Self, BucketError> {
         if region.is_some() && url.kind() != BucketKind::S3 {
             return Err(BucketError::Settings("only s3:// has a region: leave out --bucket-region"));
         }
@@ -102,7 +105,23 @@ impl BucketAddress {
         let server = server.parse().ok().filter(is_valid).ok_or(BucketError::Settings(
             "the endpoint is a URL such as https://s3.example, without a login and without a query",
         ))?;
-        Ok(Self { url, server, region })
+        Ok(Self { url, server, region, is_virtual_hosted: false })
+    }
+
+    /// # Errors
+    /// [`BucketError::Settings`].
+    pub fn of(location: &BucketLocation) -> Result<Self, BucketError> {
+        let url =
+            location.url.parse().map_err(|_| BucketError::Settings("the URL of the bucket is not valid"))?;
+        let address = Self::new(url, location.endpoint.as_deref(), location.bucket_region.as_deref())?;
+        if location.virtual_hosted
+            && (address.url.kind() != BucketKind::S3 || address.server.domain().is_none())
+        {
+            return Err(BucketError::Settings(
+                "--virtual-hosted needs s3://, and an endpoint with a host name",
+            ));
+        }
+        Ok(Self { is_virtual_hosted: location.virtual_hosted, ..address })
     }
 
     pub fn url(&self) -> &BucketUrl {
@@ -114,7 +133,12 @@ impl BucketAddress {
     }
 
     fn endpoint(&self) -> String {
-        self.server.as_str().trim_end_matches('/').to_owned()
+        let server = self.server.as_str().trim_end_matches('/');
+        if self.is_virtual_hosted {
+            server.replacen("://", &format!("://{}.", self.url.name()), 1)
+        } else {
+            server.to_owned()
+        }
     }
 
     /// Returns whether the server may see the credentials of the machine's role. Those of Google and Azure are bearer
@@ -200,6 +224,7 @@ fn s3(client: &Client, address: &BucketAddress, login: BucketLogin) -> Option<Ar
     let builder = AmazonS3Builder::new()
         .with_bucket_name(address.url.name())
         .with_endpoint(address.endpoint())
+        .with_virtual_hosted_style_request(address.is_virtual_hosted)
         .with_region(&address.region)
         // Not all servers with this API can delete several objects in one request.
         .with_disable_bulk_delete(true)

@@ -78,8 +78,15 @@ impl Bucket {
             Ok::<_, E>(self.put_part(upload, index, read(range).await?.into_iter().collect()).await?)
         });
         let parts: Vec<_> = parts.collect();
-        let parts = stream::iter(parts).buffered(MAX_CONCURRENT_PARTS).try_collect().await?;
-        Ok(self.complete_upload(upload, parts).await?)
+        let completed = match stream::iter(parts).buffered(MAX_CONCURRENT_PARTS).try_collect().await {
+            Ok(parts) => self.complete_upload(upload, parts).await.map_err(E::from),
+            Err(error) => Err(error),
+        };
+        // If this fails too, the record stays for a later attempt.
+        if completed.is_err() && self.abort_upload(upload).await.is_ok() {
+            _ = self.delete_record(upload).await;
+        }
+        completed
     }
 
     /// Starts an object whose size is not known yet.
@@ -91,19 +98,32 @@ impl Bucket {
     /// Aborts all uploads that have a record, also those that are still running. Returns their number.
     #[boxed]
     pub async fn abort_unfinished_uploads(&self) -> Result<usize, BucketError> {
-        let mut records = Vec::new();
-        self.list(RECORD_FOLDER, |object| records.push(object.name)).await?;
         let mut count = 0;
-        for record in records.into_iter().filter(|name| name.ends_with(RECORD_SUFFIX)) {
-            let upload =
-                self.get(&record).await?.and_then(|json| serde_json::from_slice::<Upload>(&json).ok());
-            if let Some(upload) = upload.filter(|upload| upload.record_name() == Some(record)) {
-                self.abort_upload(&upload).await?;
-                self.delete_record(&upload).await?;
-                count += 1;
-            }
+        for record in self.unfinished_uploads().await? {
+            count += usize::from(self.abort_unfinished(&record).await?);
         }
         Ok(count)
+    }
+
+    /// Returns the names of the records of uploads, also of those that are still running.
+    #[boxed]
+    pub async fn unfinished_uploads(&self) -> Result<Vec<String>, BucketError> {
+        let mut records = Vec::new();
+        self.list(RECORD_FOLDER, |object| records.push(object.name)).await?;
+        records.retain(|name| name.ends_with(RECORD_SUFFIX));
+        Ok(records)
+    }
+
+    /// Aborts an upload, and deletes its record. Returns false if the object is no such record.
+    #[boxed]
+    pub async fn abort_unfinished(&self, record: &str) -> Result<bool, BucketError> {
+        let upload = self.get(record).await?.and_then(|json| serde_json::from_slice::<Upload>(&json).ok());
+        let Some(upload) = upload.filter(|upload| upload.record_name().as_deref() == Some(record)) else {
+            return Ok(false);
+        };
+        self.abort_upload(&upload).await?;
+        self.delete_record(&upload).await?;
+        Ok(true)
     }
 
     async fn reserve_memory(&self, size: u64) -> Option<SemaphorePermit<'_>> {

@@ -28,7 +28,7 @@ pub const MAX_BLOB_SIZE: u64 = 256 * 1024 * 1024 * 1024;
 pub const MAX_REQUEST_LEAVES: u64 = 32;
 
 /// Blobs below this size, in bytes, are transferred with one request.
-pub(super) const SMALL_BLOB_SIZE: u64 = 1024 * 1024;
+pub const SMALL_BLOB_SIZE: u64 = 1024 * 1024;
 
 /// Sent by the requesting node after the last byte of a response.
 const ACKNOWLEDGEMENT: u8 = 1;

@@ -4,6 +4,7 @@ use axum::http::Method;
 use control::access::{accounts, audit, iam, providers, secrets, sessions};
 use control::audit_trail::{self, Trail};
 use control::backup::{resume, schedule_changes};
+use control::bucket;
 use control::caches::host_names;
 use control::documents::Mode;
 use control::edges::reports::Fleet;
@@ -54,6 +55,7 @@ pub(super) fn by_topic() -> Vec<(&'static str, Vec<Route>)> {
         ("storage", storage_routes()),
         ("edges", edge_routes()),
         ("backups", backup_routes()),
+        ("bucket", bucket_routes()),
         ("webhooks", integration_routes::<Webhook>("/webhooks")),
         ("imports", import_routes()),
         ("exports", export_routes()),
@@ -416,6 +418,33 @@ fn fleet(state: &AdminState) -> Fleet {
 
 fn trail(state: &AdminState) -> Trail {
     state.trail.clone()
+}
+
+fn bucket_routes() -> Vec<Route> {
+    let routes = vec![
+        get("/bucket", "Show what the bucket has, and what waits for it", call(bucket::status::show, ())),
+        get("/bucket/show", "Show the settings of the bucket", call(bucket::changes::show_settings, ())),
+        post(
+            "/bucket/check",
+            "Compare the next objects with their records",
+            call(bucket::check::next_part, Body),
+        ),
+        post(
+            "/bucket/take-over",
+            "Make this cluster the owner of its bucket",
+            call(bucket::changes::take_over, ()),
+        ),
+        post(
+            "/bucket/remove",
+            "Begin to copy all blobs back to the disks",
+            call(bucket::changes::remove, Body),
+        ),
+    ];
+    let changes = [
+        change("/bucket", "Make a bucket the home of blobs", bucket::changes::set),
+        change("/bucket/update", "Change some settings of the bucket", bucket::changes::update),
+    ];
+    with_changes(routes, changes)
 }
 
 fn backup_routes() -> Vec<Route> {

@@ -1,5 +1,6 @@
 //! Facts from which the problems of a cluster follow.
 
+use proto::admin::bucket::BucketSummary;
 use proto::admin::edges::EdgeInfo;
 use proto::identity::{HostPort, NodeId};
 
@@ -41,6 +42,8 @@ pub struct ClusterFacts {
     pub scanning: ScanningFacts,
     /// `None`: no backups are scheduled.
     pub backups: Option<ScheduledBackups>,
+    /// The home of blobs, and the time at which it was first set.
+    pub bucket: Option<(BucketSummary, u64)>,
 }
 
 /// Node, as the observing node knows it.

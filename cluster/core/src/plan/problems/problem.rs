@@ -14,6 +14,7 @@ pub enum ProblemKind {
     TimeAhead,
     NodeAway,
     NetworkBlocked,
+    BucketFails,
     TooManyOpenFiles,
     NoSpareVoter,
     DiskFilling,
@@ -29,6 +30,7 @@ pub enum ProblemKind {
     EdgeBudgets,
     EdgeClocks,
     PausedByRestore,
+    BucketReadOnly,
     OldBackup,
     FailedJob,
     IncompleteExport,
@@ -45,13 +47,14 @@ pub enum ProblemKind {
 }
 
 impl ProblemKind {
-    pub const ALL: [Self; 34] = [
+    pub const ALL: [Self; 36] = [
         Self::NoQuorum,
         Self::DifferentMetadata,
         Self::DamagedBlobs,
         Self::TimeAhead,
         Self::NodeAway,
         Self::NetworkBlocked,
+        Self::BucketFails,
         Self::TooManyOpenFiles,
         Self::NoSpareVoter,
         Self::DiskFilling,
@@ -67,6 +70,7 @@ impl ProblemKind {
         Self::EdgeBudgets,
         Self::EdgeClocks,
         Self::PausedByRestore,
+        Self::BucketReadOnly,
         Self::OldBackup,
         Self::FailedJob,
         Self::IncompleteExport,
@@ -120,6 +124,8 @@ impl ProblemKind {
             Self::EdgeBudgets => "edge-budgets",
             Self::EdgeClocks => "edge-clocks",
             Self::PausedByRestore => "paused-by-restore",
+            Self::BucketFails => "bucket-fails",
+            Self::BucketReadOnly => "bucket-read-only",
             Self::OldBackup => "old-backup",
             Self::FailedJob => "failed-job",
             Self::IncompleteExport => "incomplete-export",

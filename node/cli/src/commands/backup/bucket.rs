@@ -1,12 +1,13 @@
-//! Arguments that all commands for backups in a bucket share.
+//! Arguments that all commands for buckets share.
 
 use std::path::Path;
 
+use proto::admin::bucket::BucketLocation;
 use proto::encrypted_backup::RecoveryKey;
 
 use crate::text_file::read_file;
 
-#[derive(Debug, Default, PartialEq, Eq, clap::Args)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, clap::Args)]
 pub struct BucketServerArgs {
     /// Server of the bucket, such as `https://s3.example` or `https://ACCOUNT.blob.core.windows.net` [default: Amazon's
     /// for s3://, Google's for gs://]
@@ -18,6 +19,17 @@ pub struct BucketServerArgs {
     /// Log in to the bucket with the role that the cloud gives to the machine or pod
     #[arg(long)]
     pub machine_role: bool,
+    /// Name the bucket in the host of requests to S3, not in the path, as Alibaba and Huawei require
+    #[arg(long)]
+    pub virtual_hosted: bool,
+}
+
+impl BucketServerArgs {
+    /// The result names no credential.
+    pub fn location(&self, url: String) -> BucketLocation {
+        let Self { endpoint, bucket_region, machine_role, virtual_hosted } = self.clone();
+        BucketLocation { url, endpoint, bucket_region, virtual_hosted, credential: None, machine_role }
+    }
 }
 
 /// Reads the file of `--recovery-key-file`.

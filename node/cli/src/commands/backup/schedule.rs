@@ -65,6 +65,7 @@ fn options(args: &ScheduleArgs) -> Result<Value, ClientError> {
         "endpoint": args.server.endpoint,
         "bucket_region": args.server.bucket_region,
         "machine_role": args.server.machine_role,
+        "virtual_hosted": args.server.virtual_hosted,
         "take_over": args.take_over,
         "recovery_key": key.map(|key| key.reveal()),
     }))
@@ -85,7 +86,7 @@ fn describe_change(response: &BackupScheduleResponse) -> String {
     std::iter::once(table(&response.status)).chain(notes).chain(key).collect()
 }
 
-pub(super) fn describe_key(key: &str) -> String {
+pub(crate) fn describe_key(key: &str) -> String {
     format!(
         "\nThis recovery key is shown only once. Keep it outside the cluster and the bucket: without it, no backup can \
          be restored.\n\n{key}\n"

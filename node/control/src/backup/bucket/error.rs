@@ -20,6 +20,10 @@ pub enum BucketBackupError {
     )]
     OtherOwner(String),
     #[error(
+        "the prefix is the home of a cluster's blobs, which has backups of its own: choose another prefix"
+    )]
+    HomeOfBlobs,
+    #[error(
         "the object OWNER is missing in the bucket, so nothing is written or deleted there: was it emptied, or does a \
          lifecycle rule delete objects? To continue, run `shoal backup schedule` with --take-over"
     )]

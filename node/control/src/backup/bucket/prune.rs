@@ -10,11 +10,11 @@ use cluster_core::state;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use node_core::registry::Registry;
 use outgoing::Bucket;
+use proto::bucket::layout::{backup_object, blob_object};
 use proto::encrypted_backup::RecoveryKey;
 
 use super::error::BucketBackupError;
-use super::layout::{backup_object, blob_object};
-use super::stored::{StoredBackup, StoredBlobs, read_owner};
+use super::stored::{StoredBackup, StoredBlobs};
 use crate::backup::retention;
 use crate::backup::schedule::CurrentSchedule;
 use crate::job_run::error::JobError;
@@ -44,10 +44,11 @@ impl WriteGuard {
 
     /// Fails if another cluster owns the bucket, or if the cluster has started another run.
     pub(super) async fn check(&self, registry: &Registry, bucket: &Bucket) -> Result<(), JobError> {
-        match read_owner(bucket).await? {
+        match bucket.owner().await? {
             None => return Err(BucketBackupError::NoOwner.into()),
-            Some(owner) if owner != self.cluster_id => {
-                return Err(BucketBackupError::OtherOwner(owner).into());
+            Some(owner) if owner.is_home => return Err(BucketBackupError::HomeOfBlobs.into()),
+            Some(owner) if owner.cluster_id != self.cluster_id => {
+                return Err(BucketBackupError::OtherOwner(owner.cluster_id).into());
             }
             Some(_) => {}
         }

@@ -1,24 +1,29 @@
-//! Prepares a bucket for a schedule: tests the permissions, chooses the recovery key, and makes this cluster the owner.
+//! Prepares a bucket for its use: tests the permissions, chooses the recovery key, and makes this cluster the owner.
 
 use std::time::Duration;
 
+use cluster::StateReader;
 use cluster_core::record::format_cluster_id;
+use cluster_core::state;
 use node_core::telemetry::log::error_chain;
-use outgoing::{Bucket, BucketError, BucketFeatures};
-use proto::admin::backup::{BackupScheduleRequest, StoredBackupSchedule};
-use proto::bucket::{BucketKind, BucketUrl};
+use outgoing::{Bucket, BucketAddress, BucketError, BucketFeatures};
+use proto::admin::bucket::BucketLocation;
+use proto::bucket::BucketKind;
+use proto::bucket::layout::{OWNER, Owner};
 use proto::encrypted_backup::{DecryptError, RecoveryKey};
 
-use super::layout::OWNER;
-use super::stored::{list_backups, read_owner};
+use super::error::BucketBackupError;
+use super::stored::list_backups;
+use crate::integrations::check_credential;
+use crate::job_run::error::JobError;
 use crate::{Control, Error, Result};
 
 /// Time limit for all requests to the bucket. The command waits 30 s for its response.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-const VERSIONS_NOTE: &str = "the bucket keeps versions, so deleting old backups frees no space: add a lifecycle rule \
+const VERSIONS_NOTE: &str = "the bucket keeps versions, so deleting objects frees no space: add a lifecycle rule \
     that deletes noncurrent versions";
-const UPLOADS_NOTE: &str = "if the cluster is lost during a backup, unfinished uploads stay in the bucket. This \
+const UPLOADS_NOTE: &str = "if the cluster is lost while it writes, unfinished uploads stay in the bucket. This \
     lifecycle rule removes them:";
 const S3_UPLOADS_RULE: &str =
     r#"{"Status":"Enabled","Filter":{},"AbortIncompleteMultipartUpload":{"DaysAfterInitiation":7}}"#;
@@ -27,18 +32,34 @@ const GOOGLE_UPLOADS_RULE: &str =
 const SAME_KEY_NOTE: &str = "the recovery key stays the same. If you do not have it, choose another prefix, which \
     gets a new key";
 
-pub(in crate::backup) struct PreparedBucket {
-    /// Recovery key for the stored schedule.
-    pub(in crate::backup) encrypted_key: String,
+/// A bucket that is about to be used.
+pub(crate) struct Setup<'a> {
+    pub(crate) location: &'a BucketLocation,
+    /// Whether it becomes the home of blobs, and not the target of a schedule.
+    pub(crate) is_home: bool,
+    pub(crate) take_over: bool,
+    /// Recovery key that the operator has given.
+    pub(crate) given_key: Option<&'a str>,
+    /// Encrypted recovery key that the cluster has, and whether it was chosen for this bucket.
+    pub(crate) stored_key: Option<(&'a str, bool)>,
+}
+
+pub(crate) struct PreparedBucket {
+    /// Recovery key for the stored settings.
+    pub(crate) encrypted_key: String,
     /// Recovery key that the operator does not have yet.
-    pub(in crate::backup) new_key: Option<RecoveryKey>,
-    pub(in crate::backup) notes: Vec<String>,
+    pub(crate) new_key: Option<RecoveryKey>,
+    pub(crate) notes: Vec<String>,
+    /// Whether the scheduled backups of this cluster have gone there so far.
+    pub(crate) had_own_backups: bool,
+    /// See [`Bucket::checks_uploads`]. Tested only for the home of blobs.
+    pub(crate) checks_uploads: bool,
 }
 
 /// Owner and backups that a bucket has before the schedule is set.
 #[derive(Default)]
 struct BucketContent {
-    owner: Option<String>,
+    owner: Option<Owner>,
     /// First bytes of the newest backup.
     newest_header: Option<Vec<u8>>,
 }
@@ -51,6 +72,10 @@ enum Refusal {
     )]
     OtherOwner(String),
     #[error(
+        "it belongs to {0}: choose another prefix. If that cluster is lost, see `shoal backup restore --help`"
+    )]
+    NotShared(String),
+    #[error(
         "the backups there need a recovery key that this cluster lacks: give it with --recovery-key-file, or choose \
          another prefix"
     )]
@@ -62,7 +87,9 @@ enum Refusal {
 /// Fails if this cluster may not write to the bucket.
 fn check_owner(content: &BucketContent, cluster_id: &str) -> Result<(), Refusal> {
     match (&content.owner, &content.newest_header) {
-        (Some(owner), _) if owner != cluster_id => Err(Refusal::OtherOwner(format!("the cluster {owner}"))),
+        (Some(Owner { cluster_id: owner, .. }), _) if owner != cluster_id => {
+            Err(Refusal::OtherOwner(format!("the cluster {owner}")))
+        }
         (None, Some(_)) => Err(Refusal::OtherOwner("an unknown cluster".to_owned())),
         _ => Ok(()),
     }
@@ -84,46 +111,73 @@ fn choose_key<'a>(
     }
 }
 
-/// Prepares the bucket of `request`. `previous` is the present schedule.
-pub(in crate::backup) async fn prepare(
+/// Fails if the location could never work.
+pub(crate) fn check_location(
     control: &Control,
-    request: &BackupScheduleRequest,
-    url: BucketUrl,
-    previous: Option<&StoredBackupSchedule>,
-) -> Result<PreparedBucket> {
-    let name = url.to_string();
-    let prepared = tokio::time::timeout(TIMEOUT, try_prepare(control, request, url, previous)).await;
-    prepared.unwrap_or_else(|_| {
-        let seconds = TIMEOUT.as_secs();
+    reader: &StateReader,
+    location: &BucketLocation,
+) -> Result<()> {
+    let server = BucketAddress::of(location).map_err(Error::invalid)?.server().origin().ascii_serialization();
+    if location.credential.is_some() == location.machine_role {
+        return Err(Error::Invalid(format!(
+            "a bucket needs either --machine-role or --credential: `shoal credential set NAME {server}` stores a key"
+        )));
+    }
+    match check_credential(reader, control.default_registry(), location.credential.as_deref(), &server) {
+        Err(Error::Invalid(reason)) => {
+            Err(Error::Invalid(format!("{reason}; the bucket's server is {server}")))
+        }
+        checked => checked,
+    }
+}
+
+pub(crate) async fn prepare(control: &Control, setup: &Setup<'_>) -> Result<PreparedBucket> {
+    in_time(setup.location, try_prepare(control, setup)).await
+}
+
+/// Returns the owner of a bucket. Writes nothing.
+pub(crate) async fn owner(control: &Control, location: &BucketLocation) -> Result<Option<Owner>> {
+    let read = async { Ok::<_, JobError>(super::open(&control.registry, location).await?.owner().await?) };
+    in_time(location, async { read.await.map_err(|error| refusal(location, &error)) }).await
+}
+
+async fn in_time<T>(location: &BucketLocation, requests: impl Future<Output = Result<T>>) -> Result<T> {
+    tokio::time::timeout(TIMEOUT, requests).await.unwrap_or_else(|_| {
+        let (name, seconds) = (&location.url, TIMEOUT.as_secs());
         Err(Error::Conflict(format!(
             "{name} did not respond in {seconds} s: check --endpoint, the proxy and the firewall"
         )))
     })
 }
 
-async fn try_prepare(
-    control: &Control,
-    request: &BackupScheduleRequest,
-    url: BucketUrl,
-    previous: Option<&StoredBackupSchedule>,
-) -> Result<PreparedBucket> {
-    let (registry, cluster_id) = (&control.registry, format_cluster_id(control.node.cluster_id));
-    let refused = |error: &dyn std::error::Error| Error::Conflict(format!("{url}: {}", error_chain(error)));
-    let given = request.recovery_key.as_deref().map(str::parse::<RecoveryKey>).transpose();
-    let given = given.map_err(Error::invalid)?;
-    let bucket = super::open(registry, control.default_registry(), &request.schedule, url.clone()).await;
-    let bucket = bucket.map_err(|error| refused(&error))?;
+fn refusal(location: &BucketLocation, error: &dyn std::error::Error) -> Error {
+    Error::Conflict(format!("{}: {}", location.url, error_chain(error)))
+}
+
+async fn try_prepare(control: &Control, setup: &Setup<'_>) -> Result<PreparedBucket> {
+    let (registry, Setup { location, is_home, .. }) = (&control.registry, setup);
+    let own = Owner { cluster_id: format_cluster_id(control.node.cluster_id), is_home: *is_home };
+    let refused = |error: &dyn std::error::Error| refusal(location, error);
+    let given = setup.given_key.map(str::parse::<RecoveryKey>).transpose().map_err(Error::invalid)?;
+    let bucket = super::open(registry, location).await.map_err(|error| refused(&error))?;
     let content = read_content(&bucket).await.map_err(|error| refused(&error))?;
-    if !request.take_over {
-        check_owner(&content, &cluster_id).map_err(|error| refused(&error))?;
+    if !is_home && content.owner.as_ref().is_some_and(|owner| owner.is_home) {
+        return Err(refused(&BucketBackupError::HomeOfBlobs));
     }
-    let encrypted = previous.and_then(|previous| previous.encrypted_recovery_key.as_deref());
+    match check_owner(&content, &own.cluster_id) {
+        _ if setup.take_over => {}
+        Err(Refusal::OtherOwner(owner)) if *is_home => return Err(refused(&Refusal::NotShared(owner))),
+        checked => checked.map_err(|error| refused(&error))?,
+    }
+    let (encrypted, is_same_target) = setup.stored_key.unzip();
     let stored = super::decrypt_recovery_key(registry, encrypted).await;
-    let is_same_target =
-        previous.is_some_and(|previous| previous.schedule.has_same_target(&request.schedule));
-    let chosen = choose_key(&content, given.as_ref(), (stored.as_ref(), is_same_target));
+    let chosen = choose_key(&content, given.as_ref(), (stored.as_ref(), is_same_target == Some(true)));
     let chosen = chosen.map_err(|error| refused(&error))?;
-    let mut notes = notes(url.kind(), bucket.probe().await.map_err(|error| refused(&error))?);
+    let mut notes = notes(bucket.url().kind(), bucket.probe("").await.map_err(|error| refused(&error))?);
+    if *is_home {
+        notes.extend(probe_at_other_nodes(control, location).await?);
+    }
+    let checks_uploads = *is_home && bucket.checks_uploads().await.map_err(|error| refused(&error))?;
     let key = chosen.cloned().map_or_else(random_key, Ok)?;
     let encrypted_key = match encrypted.filter(|_| stored.as_ref() == Some(&key)) {
         // A running backup ends if this text changes.
@@ -132,14 +186,47 @@ async fn try_prepare(
             registry.outbound.secrets.seal_as_text(super::ENCRYPTION_OWNER, key.reveal().as_bytes()).await?
         }
     };
-    if content.owner.as_ref() != Some(&cluster_id) {
-        bucket.put(OWNER, format!("{cluster_id}\n").into()).await.map_err(|error| refused(&error))?;
-        tracing::info!(bucket = %url, previous_owner = content.owner, "this cluster now owns the backups in a bucket");
+    let had_own_backups = content.owner == Some(Owner { is_home: false, ..own.clone() });
+    if content.owner.as_ref() != Some(&own) {
+        bucket.put(OWNER, own.to_text().into()).await.map_err(|error| refused(&error))?;
+        let previous_owner = content.owner.map(|owner| owner.cluster_id);
+        tracing::info!(
+            bucket = location.url,
+            previous_owner,
+            "this cluster now owns the backups in a bucket"
+        );
     }
     if chosen.is_some() && given.is_none() {
         notes.push(SAME_KEY_NOTE.to_owned());
     }
-    Ok(PreparedBucket { encrypted_key, new_key: chosen.is_none().then_some(key), notes })
+    Ok(PreparedBucket {
+        encrypted_key,
+        new_key: chosen.is_none().then_some(key),
+        notes,
+        had_own_backups,
+        checks_uploads,
+    })
+}
+
+/// Fails if a full node cannot use the bucket. Returns a note for each one that does not reply.
+async fn probe_at_other_nodes(control: &Control, location: &BucketLocation) -> Result<Vec<String>> {
+    let mut nodes = state::node::nodes(&control.metadata.read_local()?)?;
+    nodes.retain(|(node, record)| record.can_keep_copies() && *node != control.this_node());
+    let probes: Vec<_> =
+        nodes.iter().map(|(node, _)| control.registry.copies.probe_bucket_at(*node, location)).collect();
+    let mut notes = Vec::new();
+    for (result, (node, _)) in futures::future::join_all(probes).await.into_iter().zip(&nodes) {
+        match result {
+            Some(Ok(())) => {}
+            Some(Err(reason)) => {
+                return Err(Error::Conflict(format!("{}, at the node {node}: {reason}", location.url)));
+            }
+            None => notes.push(format!(
+                "the node {node} does not respond, so its access to the bucket was not tested"
+            )),
+        }
+    }
+    Ok(notes)
 }
 
 async fn read_content(bucket: &Bucket) -> Result<BucketContent, BucketError> {
@@ -148,11 +235,11 @@ async fn read_content(bucket: &Bucket) -> Result<BucketContent, BucketError> {
             Some(newest) => Some(newest.header(bucket).await?),
             None => None,
         };
-        Ok(BucketContent { owner: read_owner(bucket).await?, newest_header })
+        Ok(BucketContent { owner: bucket.owner().await?, newest_header })
     };
     match read.await {
         // The probe names all missing permissions, not only the first.
-        Err(denied @ BucketError::Denied(..)) => Err(bucket.probe().await.err().unwrap_or(denied)),
+        Err(denied @ BucketError::Denied(..)) => Err(bucket.probe("").await.err().unwrap_or(denied)),
         content => content,
     }
 }
@@ -162,6 +249,11 @@ fn random_key() -> Result<RecoveryKey> {
     getrandom::fill(&mut random)
         .map_err(|_| Error::Unavailable("the operating system returned no random bytes"))?;
     Ok(RecoveryKey::new(random))
+}
+
+/// Whether a note says the same at each change of the settings.
+pub(crate) fn is_advice(note: &str) -> bool {
+    note == SAME_KEY_NOTE || note.starts_with(UPLOADS_NOTE)
 }
 
 fn notes(kind: BucketKind, features: BucketFeatures) -> Vec<String> {
@@ -182,7 +274,7 @@ mod tests {
 
     fn content(owner: Option<&str>, key: Option<&RecoveryKey>) -> BucketContent {
         let header = |key| Encryptor::new(key, [0; 32], &[]).finish()[..HEADER_SIZE].to_vec();
-        BucketContent { owner: owner.map(str::to_owned), newest_header: key.map(header) }
+        BucketContent { owner: owner.map(|id| Owner::parse(id.as_bytes())), newest_header: key.map(header) }
     }
 
     #[test]

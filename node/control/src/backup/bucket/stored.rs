@@ -1,47 +1,26 @@
-//! Reads what a bucket has: its owner, its backups and its blobs. Changes nothing.
+//! Reads what a bucket has: its backups and its blobs. Changes nothing.
 
 use std::collections::HashMap;
 use std::ops::ControlFlow;
 use std::pin::pin;
 
-use bytes::Bytes;
 use futures::TryStreamExt as _;
 use macros::boxed;
 use outgoing::{Bucket, BucketError};
 use proto::backup::{BackupError, Decoder, Frame};
 use proto::blob::BlobCopy;
+use proto::bucket::layout::{BACKUPS, BLOBS, BlobKey, backup_object, parse_backup_object, parse_blob_object};
 use proto::encrypted_backup::{DecryptError, Decryptor, HEADER_SIZE, RecoveryKey, SavedKey};
 use tokio::task::block_in_place;
 
 use super::error::BucketBackupError;
-use super::layout::{BACKUPS, BLOBS, BlobKey, OWNER, backup_object, parse_backup_object, parse_blob_object};
 use crate::backup::retention::is_scheduled_name;
-
-/// Characters of the object `OWNER` that are used. A cluster id has 32.
-const MAX_OWNER_LENGTH: usize = 64;
-
-/// Returns the id of the cluster that owns the backups. `None`: the bucket names none.
-pub(super) async fn read_owner(bucket: &Bucket) -> Result<Option<String>, BucketError> {
-    let id = |text: Bytes| {
-        let characters = text.iter().filter(|byte| byte.is_ascii_graphic()).map(|byte| char::from(*byte));
-        characters.take(MAX_OWNER_LENGTH).collect()
-    };
-    match bucket.get(OWNER).await {
-        // S3 may respond with 403 for a missing object, if the login may list only a prefix.
-        Err(denied @ BucketError::Denied(..)) => {
-            let mut exists = false;
-            bucket.list(OWNER, |object| exists |= object.name == OWNER).await?;
-            if exists { Err(denied) } else { Ok(None) }
-        }
-        content => Ok(content?.map(id)),
-    }
-}
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredBackup {
     /// Time of a scheduled backup, or the name of a copy that an operator made.
     pub name: String,
-    pub(super) size: u64,
+    pub(crate) size: u64,
 }
 
 /// Returns all backups: first the copies with other names, then the scheduled ones, the newest last.
@@ -87,7 +66,7 @@ impl StoredBackup {
     }
 
     /// Calls `visit` for each blob that the backup needs. Reads only the beginning of the file, where they are listed.
-    pub(super) async fn for_each_blob(
+    pub(crate) async fn for_each_blob(
         &self,
         bucket: &Bucket,
         key: &RecoveryKey,

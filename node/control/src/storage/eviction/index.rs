@@ -9,6 +9,8 @@ use proto::upload::UploadId;
 
 /// Number of undecided copies that are checked again at a time. While a node is down, the whole cache may be undecided.
 const CHECKS_PER_ROUND: usize = 64;
+/// The same for those that wait for the bucket, as each pushed copy does.
+const LEAVING_CHECKS_PER_ROUND: usize = 512;
 
 /// Digest and generation.
 pub(super) type CopyKey = (Digest, UploadId);
@@ -21,6 +23,9 @@ pub(super) struct CacheIndex {
     bytes: u64,
     /// Copies that must stay for now, but may belong to the cache soon, with their sizes.
     undecided: VecDeque<(CopyKey, u64)>,
+    /// The same for those that wait for the bucket, and the sum of their sizes.
+    leaving: VecDeque<(CopyKey, u64)>,
+    leaving_bytes: u64,
 }
 
 impl CacheIndex {
@@ -33,6 +38,10 @@ impl CacheIndex {
                 self.bytes += size;
             }
             Some(Reason::TooFewCopies) => self.undecided.push_back((key, size)),
+            Some(Reason::WaitsForBucket) => {
+                self.leaving.push_back((key, size));
+                self.leaving_bytes += size;
+            }
             Some(_) => {}
         }
     }
@@ -44,7 +53,13 @@ impl CacheIndex {
 
     /// Removes and returns the undecided copies that have waited longest for a check.
     pub(super) fn take_undecided(&mut self) -> Vec<(CopyKey, u64)> {
-        self.undecided.drain(..self.undecided.len().min(CHECKS_PER_ROUND)).collect()
+        let leaving = self.leaving.drain(..self.leaving.len().min(LEAVING_CHECKS_PER_ROUND));
+        let leaving = leaving.inspect(|(_, size)| self.leaving_bytes -= size);
+        self.undecided.drain(..self.undecided.len().min(CHECKS_PER_ROUND)).chain(leaving).collect()
+    }
+
+    pub(super) fn leaving_bytes(&self) -> u64 {
+        self.leaving_bytes
     }
 
     pub(super) fn cached_copies(&self) -> Vec<CopyKey> {

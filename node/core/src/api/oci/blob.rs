@@ -102,7 +102,8 @@ async fn respond(request: &OciRequest<'_>, copy: BlobCopy, record: &BlobRecord, 
     let selection = blob_body::selected_ranges(request, &digest, copy.size)?;
     let mut response = match send(request, &copy, record, selection, head).await {
         Err(error) if error.is_out_of_space() => {
-            return forward_to_holder(request, record).await.ok_or(error);
+            let error = if record.copies.is_in_bucket() { OciError::bucket_unavailable() } else { error };
+            return forward_to_holder(request, &digest, record).await.ok_or(error);
         }
         sent => sent?,
     };
@@ -119,9 +120,17 @@ fn with_location(request: &OciRequest<'_>, mut response: Response) -> Response {
 }
 
 /// Returns the response of a node that has the blob, so that pulls work even without room for a copy on this node.
-async fn forward_to_holder(request: &OciRequest<'_>, record: &BlobRecord) -> Option<Response> {
+async fn forward_to_holder(
+    request: &OciRequest<'_>,
+    digest: &Digest,
+    record: &BlobRecord,
+) -> Option<Response> {
     let forwarder = request.state.forwarder.as_ref()?;
-    for node in record.copies.senders_to(request.state.registry.copies.own_receipt().node) {
+    let copies = &request.state.registry.copies;
+    let this = copies.own_receipt().node;
+    let downloaders =
+        record.copies.is_in_bucket().then(|| copies.bucket().downloaders(digest)).into_iter().flatten();
+    for node in record.copies.senders_to(this).chain(downloaders.filter(|node| *node != this)) {
         match forwarder.forward(node, request.parts, request.connection, Body::empty()).await {
             Ok(response) if !response.status().is_server_error() => return Some(response),
             Ok(_) => {}
@@ -188,7 +197,13 @@ async fn open(
     segments: Vec<Segment>,
 ) -> OciResult<Body> {
     let registry = request.state.registry.clone();
-    let opened = registry.open_blob(copy, record).await?;
+    let opened =
+        match request.parts.headers.get(header::CACHE_CONTROL).is_some_and(|value| value == "no-store")
+            || request.identity.auth_method == AuthMethod::Scanner
+        {
+            true => registry.open_blob_once(copy, record).await?,
+            false => registry.open_blob(copy, record).await?,
+        };
     if matches!(opened, OpenBlob::Local(_)) {
         registry.source_bytes.disk.fetch_add(segments.iter().map(Segment::len).sum(), Ordering::Relaxed);
     }

@@ -10,6 +10,7 @@ use blobs::{BlobCopy, BlobError, Reader};
 use bytes::Bytes;
 use cluster_core::record::BlobRecord;
 use futures::stream::{self, BoxStream, Stream, StreamExt as _, TryStreamExt as _};
+use peer::exchange::FetchError;
 use proto::digest::Digest;
 use proto::range::{ByteRange, RangeSelection};
 
@@ -134,6 +135,7 @@ impl BodyState {
                 OpenBlob::Fetching(fetch) => {
                     registry.fetched_bytes(fetch, copy, range.start..range.end).boxed()
                 }
+                OpenBlob::Passing(passing) => passing.bytes(range.start..range.end),
                 OpenBlob::Local(reader) => local_bytes(reader, frames.clone(), range.start..range.end),
             });
             self.remaining = Some(range);
@@ -154,6 +156,9 @@ impl BodyState {
                 Ok(Some(reader)) => {
                     self.has_fetch_failed = true;
                     OpenBlob::Local(reader)
+                }
+                _ if matches!(error, RegistryError::Fetch(FetchError::Sink(_))) => {
+                    registry.pass_through(copy).await.ok_or(error)?
                 }
                 _ => return Err(error),
             },

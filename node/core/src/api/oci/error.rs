@@ -166,6 +166,12 @@ impl OciError {
         Self::new(Code::Unavailable, message).header(header::RETRY_AFTER, RETRY_AFTER_SECONDS)
     }
 
+    pub(super) fn bucket_unavailable() -> Self {
+        Self::unavailable(
+            "the blob cannot be read from the cluster's bucket at the moment: `shoal status` shows why",
+        )
+    }
+
     /// 404 for an upload session that does not exist, is closed or belongs to another caller.
     pub(super) fn no_such_upload() -> Self {
         Self::new(Code::BlobUploadUnknown, "no such upload session").remedy("push the image again")

@@ -140,6 +140,11 @@ impl From<RegistryError> for OciError {
                 tracing::warn!(copies, zones, "too few copies to accept a blob");
                 Self::unavailable("too few nodes could store a copy of the blob: push it again")
             }
+            RegistryError::Fetch(FetchError::NoRoom) => Self::out_of_space(),
+            RegistryError::Fetch(FetchError::Source(reason)) => {
+                tracing::warn!(%reason, "cannot read a blob from the bucket");
+                Self::bucket_unavailable()
+            }
             RegistryError::Fetch(error) => {
                 tracing::warn!(reason = %error_chain(&error), "cannot fetch a blob from other nodes");
                 let is_far = matches!(error, FetchError::Budget);

@@ -10,7 +10,6 @@ use proto::identity::{NodeId, Region};
 
 use crate::registry::Registry;
 use crate::registry::error::{RefusableResult, RegistryError};
-use crate::registry::fetch::to_blob_copy;
 use crate::registry::propose::{BATCH_SIZE, propose_all};
 
 /// Number of times that a region's nodes are requested to copy a blob. Each attempt continues where the last one ended.
@@ -80,7 +79,7 @@ impl Registry {
             if attempts == MAX_COPY_ATTEMPTS {
                 break;
             }
-            let copy = to_blob_copy(*digest, &record);
+            let copy = record.to_copy(*digest);
             for home in homes {
                 let Some(receipt) = self.copies.ensure_copy(home, &copy).await else { continue };
                 let (generation, added) = (record.generation, vec![receipt]);

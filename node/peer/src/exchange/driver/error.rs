@@ -18,6 +18,12 @@ pub enum FetchError {
     /// This node cannot store the blob.
     #[error("cannot store the fetched blob")]
     Sink(#[from] SinkError),
+    /// No node has the blob, and the source of the [`super::Producer`] did not send it.
+    #[error("{0}")]
+    Source(Arc<str>),
+    /// The nodes that can read that source have no room for the blob.
+    #[error("no disk has room for the blob")]
+    NoRoom,
     /// Like [`FetchError::Failed`], while other regions must not be asked ([`crate::exchange::CrossRegionPolicy`]).
     #[error("no node in this region sent the blob, and the traffic budget for other regions is used up")]
     Budget,

@@ -7,6 +7,7 @@
 
 mod delta_task;
 mod error;
+mod feed;
 mod fetch;
 mod interface;
 mod memory_gauge;
@@ -33,10 +34,10 @@ use tokio_util::task::TaskTracker;
 
 use super::bandwidth_limits::BandwidthLimits;
 use super::quarantine::Quarantine;
-use super::random::mix;
 use super::session::PeerLocality;
 
 pub use error::{FetchError, SinkError};
+pub use feed::{Feed, Producer};
 pub use fetch::{Fetch, FetchProgress};
 use fetch::{FetchGuard, FetchManager, FetchState};
 pub use interface::{Connect, PieceCheck, Sink};
@@ -44,12 +45,14 @@ pub use origins::Origin;
 use origins::Origins;
 pub use reader::Reader;
 use readers::MAX_WAITING_LEAVES;
+pub use run::Patience;
 use streams::Streams;
 
 /// All fetches of this node. Clones share them.
 #[derive(Clone)]
 pub struct Fetches<C: Connect, S: Sink> {
     manager: Arc<FetchManager<C, S>>,
+    producer: Option<Arc<dyn Producer<C, S>>>,
     is_awaited: bool,
 }
 
@@ -72,13 +75,18 @@ impl<C: Connect, S: Sink> Fetches<C, S> {
             tasks: TaskTracker::new(),
             stop: CancellationToken::new(),
         };
-        Self { manager: Arc::new(manager), is_awaited: false }
+        Self { manager: Arc::new(manager), producer: None, is_awaited: false }
+    }
+
+    #[must_use]
+    pub fn with_producer(self, producer: Arc<dyn Producer<C, S>>) -> Self {
+        Self { producer: Some(producer), ..self }
     }
 
     /// Returns a handle for blobs that a client waits for. Such blobs may be fetched from other regions even while
     /// other blobs may not ([`super::CrossRegionPolicy`]).
     pub fn with_priority(&self) -> Self {
-        Self { manager: Arc::clone(&self.manager), is_awaited: true }
+        Self { manager: Arc::clone(&self.manager), producer: self.producer.clone(), is_awaited: true }
     }
 
     /// Fetches `blob` into `sink`, or joins a running fetch of it and drops `sink` unused. Needs a tokio runtime and
@@ -99,10 +107,8 @@ impl<C: Connect, S: Sink> Fetches<C, S> {
         let guard = Arc::new(FetchGuard { state: Arc::clone(&state), _stop });
         running.insert(key, Arc::downgrade(&guard));
         drop(running);
-        let node = self.manager.node;
-        let seed = blob.digest.hash().iter().fold(node.get(), |seed, byte| mix(seed ^ u64::from(*byte)));
         self.manager.tasks.spawn(Arc::clone(&state).free_unread_leaves());
-        self.manager.tasks.spawn(run::run(state, Arc::clone(&self.manager), seed));
+        self.manager.tasks.spawn(feed::run(state, Arc::clone(&self.manager), self.producer.clone()));
         Fetch { guard }
     }
 

@@ -1,8 +1,8 @@
-//! The task of one fetch: passes events to the session and executes its decisions.
+//! Fetches from other nodes: passes events to the session and executes its decisions.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use proto::identity::NodeId;
@@ -12,12 +12,13 @@ use tokio::time::{Instant, MissedTickBehavior};
 
 use super::delta_task::DeltaTask;
 use super::error::FetchError;
-use super::fetch::{FetchGuard, FetchManager, FetchState};
+use super::fetch::{FetchManager, FetchState};
 use super::interface::{Connect, Sink};
 use super::request_task::{RequestEvent, RequestTask};
-use crate::exchange::codec::{MAX_BLOB_SIZE, PieceRequest};
+use crate::exchange::codec::PieceRequest;
+use crate::exchange::random::mix;
 use crate::exchange::session::{
-    DropReason, FetchAction, FetchEvent, FetchRequestId, HolderCandidate, PeerLocality, Session,
+    DropReason, FetchAction, FetchEvent, FetchFailure, FetchRequestId, HolderCandidate, Session,
 };
 
 /// Time between two [`FetchEvent::Tick`] events.
@@ -26,48 +27,24 @@ const TICK_INTERVAL: Duration = Duration::from_millis(50);
 /// Maximum number of queued events. Requests wait when the queue is full.
 const EVENT_QUEUE_SIZE: usize = 256;
 
-/// Runs a fetch to its end and publishes the outcome. Dropping the future stops it; the sink keeps its leaves.
-pub(super) async fn run<C: Connect, S: Sink>(
-    state: Arc<FetchState<S>>,
-    manager: Arc<FetchManager<C, S>>,
-    seed: u64,
-) {
-    let outcome = receive_and_finish(&state, &manager, seed).await;
-    let outcome = outcome.map_err(|error| match error {
-        FetchError::Failed(_)
-            if !manager.bandwidth.may_request_from(PeerLocality::OtherRegion, state.is_awaited()) =>
-        {
-            FetchError::Budget
-        }
-        error => error,
-    });
-    if let Err(error) = &outcome {
-        tracing::debug!(digest = %state.blob.digest, %error, "fetching a blob failed");
-    }
-    state.outcome.send_replace(Some(outcome));
-    let is_running = |guard: Arc<FetchGuard<S>>| guard.state.is_running();
-    if !manager.running.lock().values().filter_map(Weak::upgrade).any(is_running) {
-        // Idle streams would keep unused connections open.
-        manager.streams.close_all();
-    }
+/// When a fetch from other nodes gives up.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Patience {
+    /// When no holder is left, or nothing has arrived for half a minute.
+    Full,
+    /// Also as soon as no holder has the whole blob.
+    WhileComplete,
 }
 
-async fn receive_and_finish<C: Connect, S: Sink>(
+/// Fetches the missing leaves from other nodes. Dropping the future stops that; the sink keeps its leaves.
+pub(super) async fn receive<C: Connect, S: Sink>(
     state: &Arc<FetchState<S>>,
     manager: &Arc<FetchManager<C, S>>,
-    seed: u64,
+    patience: Patience,
 ) -> Result<(), FetchError> {
-    if state.blob.size > MAX_BLOB_SIZE {
-        return Err(FetchError::TooLarge);
-    }
-    let receiving = Run::new(state, Arc::clone(manager), seed).until_done();
-    match state.stop.run_until_cancelled(receiving).await {
-        Some(received) => received?,
-        // A reader can get the last leaf and drop its handle before the session learns of that leaf.
-        None if state.stored.lock().is_full() => {}
-        None => return Err(FetchError::Stopped),
-    }
-    Ok(state.sink.finish().await?)
+    let seed =
+        state.blob.digest.hash().iter().fold(manager.node.get(), |seed, byte| mix(seed ^ u64::from(*byte)));
+    Run::new(state, Arc::clone(manager), seed).until_done(patience).await
 }
 
 struct Run<'a, C: Connect, S: Sink> {
@@ -107,7 +84,7 @@ impl<'a, C: Connect, S: Sink> Run<'a, C, S> {
         }
     }
 
-    async fn until_done(mut self) -> Result<(), FetchError> {
+    async fn until_done(mut self, patience: Patience) -> Result<(), FetchError> {
         self.plan_delta().await;
         self.measure_links();
         let mut tick = tokio::time::interval(TICK_INTERVAL);
@@ -127,7 +104,11 @@ impl<'a, C: Connect, S: Sink> Run<'a, C, S> {
                     FetchEvent::Tick
                 }
             };
-            for action in self.session.handle(self.started.elapsed(), event) {
+            let actions = self.session.handle(self.started.elapsed(), event);
+            if patience == Patience::WhileComplete && self.session.lacks_complete_holder() {
+                return Err(FetchFailure::NoHolder { last: None }.into());
+            }
+            for action in actions {
                 match action {
                     FetchAction::Done => return Ok(()),
                     FetchAction::Failed(failure) => return Err(failure.into()),

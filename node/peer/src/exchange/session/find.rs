@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::holder::Holder;
 use super::leaf_map::KnownLeaves;
+use super::region::MEETING_TIME;
 use super::{ExpectedContent, FetchAction, HolderCandidate, PeerLocality, Session};
 use crate::exchange::random::mix;
 
@@ -26,6 +27,21 @@ impl Session {
     /// Returns how many usable holders are known.
     pub(super) fn count_active_holders(&self) -> usize {
         self.holders.values().filter(|holder| holder.is_active() && !holder.is_meeting_point()).count()
+    }
+
+    /// Whether the nodes of this region have answered, and no usable holder has the whole blob.
+    pub(in crate::exchange) fn lacks_complete_holder(&self) -> bool {
+        let mut active = self.holders.values().filter(|holder| holder.is_active());
+        // Meeting points are not asked for a small blob.
+        let is_awaited = |holder: &Holder| {
+            holder.locality != PeerLocality::OtherRegion
+                && holder.known == KnownLeaves::Nothing
+                && holder.paused_until <= self.now
+                && !(self.is_small() && holder.is_meeting_point())
+        };
+        let is_meeting = self.now < MEETING_TIME && (self.is_searching || active.clone().any(is_awaited));
+        let has_searched = !self.holders.is_empty() && !self.is_over;
+        has_searched && !is_meeting && active.all(|holder| holder.known != KnownLeaves::All)
     }
 
     /// Whether this node should fetch a share of the blob for its region, but has dropped all complete holders, and

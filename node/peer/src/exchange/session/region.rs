@@ -15,7 +15,7 @@ use crate::exchange::random::mix;
 const MAX_SHARES: usize = 4;
 
 /// How long a new fetch waits to learn of other nodes in its region before it requests leaves from other regions.
-const MEETING_TIME: Duration = Duration::from_millis(300);
+pub(super) const MEETING_TIME: Duration = Duration::from_millis(300);
 
 /// How long a node must have fetched from other regions before its own speed is known.
 const MIN_MEASUREMENT: Duration = Duration::from_millis(250);

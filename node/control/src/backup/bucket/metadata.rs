@@ -1,0 +1,61 @@
+//! Writes the encrypted metadata of one backup. It is sent first, but its object appears only after all blobs.
+
+use std::ops::ControlFlow;
+
+use node_core::registry::{Registry, RegistryError};
+use outgoing::{Bucket, ObjectWriter};
+use proto::bucket::layout::backup_object;
+use proto::encrypted_backup::{Encryptor, RecoveryKey, SavedKey};
+
+use super::error::BucketBackupError;
+use super::stored::{StoredBackup, list_backups};
+use crate::backup::state_export::StateExport;
+use crate::job_run::error::JobError;
+
+/// Bytes of the metadata that are read at once.
+const CHUNK_SIZE: usize = 1 << 20;
+
+pub(crate) async fn send(
+    registry: &Registry,
+    bucket: &Bucket,
+    key: &RecoveryKey,
+    name: &str,
+    mut export: StateExport,
+) -> Result<ObjectWriter, JobError> {
+    // The keys are read after the state, so that they include those of all its secrets.
+    let keys = registry.outbound.secrets.all_keys().await?;
+    let keys: Vec<_> =
+        keys.into_iter().map(|key| SavedKey { number: key.number, bytes: key.bytes }).collect();
+    let mut salt = [0; 32];
+    getrandom::fill(&mut salt).map_err(|_| RegistryError::Unexpected)?;
+    let (mut encryptor, mut object) = (Encryptor::new(key, salt, &keys), bucket.writer(&backup_object(name)));
+    loop {
+        let (rest, part) = export.next_part(CHUNK_SIZE).await?;
+        if part.is_empty() {
+            break;
+        }
+        export = rest;
+        object.write(&encryptor.push(&part)).await?;
+    }
+    object.write(&encryptor.finish()).await?;
+    Ok(object)
+}
+
+/// Makes the backup appear, and returns all backups. Deletes it again if the bucket does not return it as it was sent,
+/// because a restore takes the newest.
+pub(crate) async fn publish(
+    bucket: &Bucket,
+    key: &RecoveryKey,
+    name: &str,
+    object: ObjectWriter,
+) -> Result<Vec<StoredBackup>, BucketBackupError> {
+    object.finish().await?;
+    let backups = list_backups(bucket).await?;
+    let new = backups.iter().find(|backup| backup.name == name);
+    let new = new.ok_or_else(|| BucketBackupError::NotListed(name.to_owned()))?;
+    let read = new.decrypt(bucket, key, |_| ControlFlow::<()>::Continue(())).await;
+    if let Err(BucketBackupError::Decrypt { .. }) = read {
+        bucket.delete(&backup_object(name)).await?;
+    }
+    read.map(|_| backups)
+}

@@ -1,0 +1,120 @@
+//! Saves the metadata in the bucket if it has changed. The backup shares the objects of the blobs, so it copies none, and
+//! appears once the nodes have uploaded all that it names.
+
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
+
+use blobs::BlobCopy;
+use cluster_core::plan::bucket::expired_backups;
+use cluster_core::state;
+use cluster_core::state::bucket::MAX_WRITE_MS;
+use node_core::registry::{Registry, RegistryError};
+use proto::admin::bucket::BucketBackup;
+use proto::bucket::layout::backup_object;
+
+use super::job::{BucketJob, NOT_ACTIVE};
+use crate::backup::StateExport;
+use crate::backup::bucket::{list_backups, metadata};
+use crate::backup::retention::{backup_name, is_scheduled_name};
+use crate::job_run::error::JobError;
+use crate::job_run::progress::{JobProgress, JobResult};
+
+/// Shortest time between two backups, as a multiple of the duration of one.
+const IDLE_FACTOR: u64 = 10;
+/// Time after which an unchanged state is saved again, so that old backups expire and their blobs can go.
+const MAX_AGE_MS: u64 = 24 * 60 * 60 * 1000;
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+pub(crate) async fn run(
+    registry: &Registry,
+    is_requested: bool,
+    progress: &JobProgress,
+) -> Result<JobResult, JobError> {
+    let Some(job) = BucketJob::start(registry).await? else { return Ok(JobResult::complete(NOT_ACTIVE)) };
+    let (client, began) = (&job.bucket.client, Instant::now());
+    let (backups, reader) = (list_backups(client).await?, registry.metadata.read().await?);
+    let time_ms = state::log_time(&reader)?;
+    let last = job.bucket.current.stored.backup.as_ref().filter(|last| {
+        !is_requested
+            && time_ms.abs_diff(last.time_ms) < MAX_AGE_MS
+            && backups.iter().any(|backup| backup.name == last.name)
+    });
+    if last.is_some_and(|last| time_ms.abs_diff(last.time_ms) < last.duration_ms * IDLE_FACTOR) {
+        return Ok(JobResult::complete("the last backup took long, so the next one is not due yet"));
+    }
+    let read = move || {
+        let waiting = state::blob::select(&reader, |digest, record| {
+            (!record.copies.is_in_bucket() && !record.copies.are_all_lost()).then(|| record.to_copy(digest))
+        })?;
+        Ok::<_, JobError>((
+            waiting,
+            state::bucket::fingerprint(&reader)?.hex().to_owned(),
+            StateExport::for_home_bucket(reader)?.1,
+        ))
+    };
+    let (waiting, fingerprint, export) =
+        tokio::task::spawn_blocking(read).await.map_err(|_| RegistryError::Unexpected)??;
+    if let Some(last) = last.filter(|last| last.fingerprint == fingerprint) {
+        job.store(|stored| stored.backup = Some(BucketBackup { current_ms: time_ms, ..last.clone() }))
+            .await?;
+        return Ok(JobResult::complete(format!("nothing has changed since {}", last.name)));
+    }
+    let name = backup_name(time_ms);
+    let object = metadata::send(registry, client, &job.key, &name, export).await?;
+    let sending = began.elapsed();
+    if let Some(reason) = wait_for_blobs(&job, waiting, time_ms, progress).await? {
+        return Ok(JobResult {
+            is_complete: false,
+            summary: format!("{reason}, so the backup begins again"),
+        });
+    }
+    job.bucket.check_owner().await?;
+    let began = Instant::now();
+    let backups = metadata::publish(client, &job.key, &name, object).await?;
+    let duration_ms = (sending + began.elapsed()).as_millis() as u64;
+    let new = BucketBackup { name: name.clone(), time_ms, current_ms: time_ms, duration_ms, fingerprint };
+    job.store(|stored| stored.backup = Some(new.clone())).await?;
+    let names = backups.iter().map(|backup| &*backup.name).filter(|name| is_scheduled_name(name)).collect();
+    let expired: Vec<String> = expired_backups(names, &name).into_iter().map(backup_object).collect();
+    job.delete(&expired).await?;
+    Ok(JobResult::complete(format!("saved {name}")))
+}
+
+/// Waits until the bucket has these blobs, or no disk has. Returns a reason if the backup of `time_ms` must not appear.
+async fn wait_for_blobs(
+    job: &BucketJob<'_>,
+    mut waiting: Vec<BlobCopy>,
+    time_ms: u64,
+    progress: &JobProgress,
+) -> Result<Option<&'static str>, JobError> {
+    progress.total.store(waiting.len() as u64, Relaxed);
+    // Nodes upload in the order of the digests.
+    waiting.reverse();
+    loop {
+        let reader = job.registry.metadata.read().await?;
+        if state::bucket::bucket(&reader)? != Some(job.bucket.current.record) {
+            return Ok(Some("the bucket was changed"));
+        }
+        if state::log_time(&reader)?.abs_diff(time_ms) > MAX_WRITE_MS {
+            return Ok(Some("the blobs took over 12 hours"));
+        }
+        while let Some(copy) = waiting.last() {
+            match state::blob::blob(&reader, &copy.digest)?
+                .filter(|record| record.generation == copy.generation)
+            {
+                None => return Ok(Some("a blob was deleted")),
+                Some(record) if record.copies.is_in_bucket() || record.copies.are_all_lost() => {
+                    _ = waiting.pop()
+                }
+                Some(_) => break,
+            }
+            progress.done.fetch_add(1, Relaxed);
+            tokio::task::consume_budget().await;
+        }
+        if waiting.is_empty() {
+            return Ok(None);
+        }
+        drop(reader);
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}

@@ -1,0 +1,79 @@
+//! What the backup and the sweep share: both write only while the cluster owns the bucket, and store their results.
+
+use cluster_core::command::repository::{DocumentCondition, PutRegistryDocument, RepositoryCommand};
+use cluster_core::command::{Command, Response};
+use cluster_core::record::RegistryDocument;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use node_core::adapters::bucket::{Connection, CurrentBucket, ObjectError};
+use node_core::registry::{Registry, RegistryError};
+use proto::admin::bucket::{BucketMode, StoredBucket};
+use proto::encrypted_backup::RecoveryKey;
+use proto::settings::DocumentId;
+
+use super::status::JOBS;
+use crate::backup::bucket::decrypt_recovery_key;
+use crate::job_run::error::JobError;
+
+pub(super) const NOT_ACTIVE: &str = "the cluster writes nothing to the bucket now: see `shoal bucket status`";
+/// Objects that are deleted after one reading of `OWNER`.
+const BATCH_SIZE: usize = 1000;
+pub(super) const MAX_CONCURRENT_REQUESTS: usize = 16;
+/// Attempts to store a result while others change the document.
+const MAX_ATTEMPTS: usize = 5;
+
+pub(super) struct BucketJob<'a> {
+    pub(super) registry: &'a Registry,
+    pub(super) bucket: Connection,
+    pub(super) key: RecoveryKey,
+}
+
+impl<'a> BucketJob<'a> {
+    /// `None`: the cluster only reads the bucket, or removes it.
+    pub(super) async fn start(registry: &'a Registry) -> Result<Option<Self>, JobError> {
+        let current = CurrentBucket::read(&registry.metadata.read().await?)?;
+        if current.is_none_or(|current| current.mode() != BucketMode::Active) {
+            return Ok(None);
+        }
+        let bucket = registry.copies.bucket().clone().connect().await?;
+        bucket.check_owner().await?;
+        let key = decrypt_recovery_key(registry, Some(&bucket.current.stored.encrypted_recovery_key)).await;
+        let advice =
+            "the recovery key cannot be decrypted: run `shoal bucket update --recovery-key-file FILE`";
+        Ok(Some(Self { registry, bucket, key: key.ok_or_else(|| ObjectError::Unavailable(advice.into()))? }))
+    }
+
+    pub(super) async fn delete(&self, objects: &[String]) -> Result<(), JobError> {
+        for batch in objects.chunks(BATCH_SIZE) {
+            self.bucket.check_owner().await?;
+            let deletions: Vec<_> = batch.iter().map(|object| self.bucket.client.delete(object)).collect();
+            stream::iter(deletions).buffer_unordered(MAX_CONCURRENT_REQUESTS).try_collect::<()>().await?;
+        }
+        Ok(())
+    }
+
+    /// Changes the document, unless the bucket was set anew since the start.
+    pub(super) async fn store(&self, change: impl Fn(&mut StoredBucket)) -> Result<(), JobError> {
+        for _ in 0..MAX_ATTEMPTS {
+            let current = CurrentBucket::read(&self.registry.metadata.read().await?)?;
+            let Some(mut current) = current.filter(|current| current.record == self.bucket.current.record)
+            else {
+                return Ok(());
+            };
+            change(&mut current.stored);
+            let put = RepositoryCommand::PutRegistryDocument(PutRegistryDocument {
+                registry: current.registry,
+                kind: RegistryDocument::Bucket,
+                id: DocumentId::singleton(),
+                text: serde_json::to_string(&current.stored).map_err(|_| RegistryError::Unexpected)?,
+                condition: DocumentCondition::Replace(current.changed_index),
+                jobs: JOBS.to_vec(),
+            });
+            if let Response::DocumentStored { .. } =
+                self.registry.metadata.propose(Command::Repository(Box::new(put))).await?
+            {
+                return Ok(());
+            }
+        }
+        Err(RegistryError::Unexpected.into())
+    }
+}

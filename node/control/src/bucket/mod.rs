@@ -1,0 +1,12 @@
+//! The bucket that is the home of blobs: its settings, the uploads of each node, and the jobs that save the metadata
+//! there and delete what nothing needs. Reads are in `node_core::adapters::bucket`.
+
+pub(crate) mod backup;
+pub mod changes;
+pub mod check;
+mod job;
+pub mod status;
+pub(crate) mod sweep;
+mod upload;
+pub mod uploader;
+pub mod watch;

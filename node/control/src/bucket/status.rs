@@ -1,0 +1,67 @@
+//! What the bucket has, what waits for it, and why it fails.
+
+use std::time::Duration;
+
+use cluster::Metadata;
+use cluster_core::access::Action;
+use cluster_core::plan::problems::bucket_failures;
+use cluster_core::record::Job;
+use cluster_core::state;
+use macros::boxed;
+use node_core::adapters::bucket::CurrentBucket;
+use node_core::auth::actor::Actor;
+use node_core::registry::RegistryResult;
+use proto::admin::bucket::{BucketStatus, BucketSummary, StoredBucket};
+
+use crate::{Control, Error, Result};
+
+pub(super) const NO_BUCKET: Error =
+    Error::NotFound("the cluster has no bucket: see `shoal bucket set --help`");
+pub(super) const JOBS: [Job; 2] = [Job::BucketBackup, Job::BucketSweep];
+/// Time limit for the report of a node.
+pub(super) const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Describes the bucket by this node's state. Also returns when it was first set. Blocks.
+pub fn summary(metadata: &Metadata) -> RegistryResult<Option<(BucketSummary, u64)>> {
+    let reader = metadata.read_local()?;
+    let Some(current) = CurrentBucket::read(&reader)? else { return Ok(None) };
+    let (mode, totals) = (current.mode(), metadata.totals()?);
+    let StoredBucket { settings, backup, sweep, .. } = current.stored;
+    let summary = BucketSummary {
+        url: settings.location.url,
+        mode,
+        disk_copies: current.record.disk_copies,
+        stored: totals.in_bucket,
+        waiting: totals.waiting_for_bucket,
+        is_counting: state::copies::is_recounting(&reader)?,
+        backup,
+        sweep,
+    };
+    Ok(Some((summary, current.created_ms)))
+}
+
+#[boxed]
+pub async fn show(control: &Control, actor: &Actor) -> Result<BucketStatus> {
+    actor.require_on_cluster(Action::ReadMetrics)?;
+    control.refuse_on_edge()?;
+    read(control).await
+}
+
+pub(super) async fn read(control: &Control) -> Result<BucketStatus> {
+    let statuses = control.metadata.member_statuses(REPORT_TIMEOUT).await;
+    let mut failures = bucket_failures(statuses.iter().map(|(node, status)| (*node, &status.report)));
+    let reader = control.metadata.read().await?;
+    for job in JOBS {
+        let record = state::job::job(&reader, &job)?.unwrap_or_default();
+        let failed = record.ended.last().filter(|_| record.failures > 0);
+        failures.extend(failed.map(|ended| format!("the job {job} failed: {}", ended.summary)));
+        failures.extend(
+            record.is_paused.then(|| format!("the job {job} is paused: run `shoal job resume {job}`")),
+        );
+    }
+    tokio::task::block_in_place(|| {
+        let bucket = summary(&control.metadata)?.map(|(summary, _)| summary);
+        failures.retain(|_| bucket.is_some());
+        Ok(BucketStatus { bucket, failures, blobs_damaged: control.metadata.totals()?.lost_blobs })
+    })
+}

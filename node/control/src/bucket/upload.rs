@@ -1,0 +1,116 @@
+//! Brings one blob into the bucket, and gives it its mark.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use blobs::{BlobCopy, BlobError, Reader};
+use cluster_core::command::{BucketCommand, Command, Response};
+use node_core::adapters::bucket::{Connection, ObjectError};
+use node_core::registry::{Registry, RegistryError};
+use node_core::telemetry::log::error_chain;
+use parking_lot::Mutex;
+use proto::blob::leaf_count;
+use proto::bucket::layout::{blob_object, pieces_object};
+use tokio::time::{Instant, sleep_until};
+
+use crate::job_run::error::JobError;
+
+pub(super) struct Upload {
+    pub(super) registry: Registry,
+    pub(super) bucket: Connection,
+    pub(super) copy: BlobCopy,
+    /// Bytes per second, and the time at which that allows further bytes.
+    pub(super) rate: Option<(u64, Arc<Mutex<Instant>>)>,
+    /// Whether a backup or an earlier attempt may have written the object.
+    pub(super) may_exist: bool,
+}
+
+impl Upload {
+    /// Returns whether the blob has its mark now. Without a copy here, only looks for its object.
+    pub(super) async fn run(self, is_here: bool) -> bool {
+        let (home, digest) = (&self.bucket.home, self.copy.digest);
+        let _hold = home.uses.hold(digest);
+        let error = match self.store_and_confirm(is_here).await {
+            Ok(is_confirmed) => {
+                home.record_upload(None);
+                tracing::debug!(%digest, size_bytes = self.copy.size, is_confirmed, "the bucket has a blob");
+                return is_confirmed;
+            }
+            Err(_) if !is_here => return false,
+            Err(error) => error,
+        };
+        if home.failure().is_none() {
+            tracing::warn!(%digest, reason = %error_chain(&error), "cannot upload a blob to the bucket: it stays on the disks");
+        }
+        if matches!(error, JobError::Bucket(_) | JobError::Object(_)) {
+            home.record_upload(Some(ObjectError::unavailable(error)));
+        }
+        false
+    }
+
+    async fn store_and_confirm(&self, is_here: bool) -> Result<bool, JobError> {
+        let Registry { metadata, blobs, .. } = &self.registry;
+        let started_ms = metadata.applied_log_time()?;
+        if self.bucket.home.has(&self.copy) {
+            return Ok(true);
+        }
+        if is_here {
+            let reader =
+                blobs.open_cached(&self.copy).await.and_then(|reader| reader.ok_or(BlobError::Missing));
+            self.store(&reader.map_err(RegistryError::from)?).await?;
+        } else {
+            self.read_back().await?;
+        }
+        let confirm = BucketCommand::ConfirmCopy { copy: self.bucket.bucket_copy(&self.copy), started_ms };
+        let response = metadata.propose(Command::Bucket(confirm)).await?;
+        // Otherwise the next pass may find the blob still in the queue.
+        if !self.bucket.home.has(&self.copy) {
+            metadata.wait_until_current().await?;
+        }
+        Ok(matches!(response, Response::CopiesConfirmed { .. }))
+    }
+
+    async fn store(&self, reader: &Reader) -> Result<(), JobError> {
+        let (Connection { client, home, current }, key) =
+            (&self.bucket, (self.copy.digest, self.copy.generation));
+        let list = reader.piece_list();
+        if !list.is_empty() {
+            client.put(&pieces_object(&key), list.into()).await?;
+        }
+        if self.may_exist {
+            match self.read_back().await {
+                Err(ObjectError::Damaged(_) | ObjectError::Archived(_)) => {}
+                result => return Ok(result?),
+            }
+        }
+        let read = |range: Range<u64>| async move {
+            self.pace(range.end - range.start).await;
+            Ok::<_, JobError>(reader.read_all(range).await.map_err(RegistryError::from)?)
+        };
+        client.upload(&blob_object(&key), self.copy.size, read).await?;
+        home.metrics.written_bytes.fetch_add(self.copy.size, Relaxed);
+        // A bucket that has lately returned wrong bytes may do so for this object too.
+        if !current.stored.checks_uploads || home.failure().is_some() {
+            self.read_back().await?;
+        }
+        Ok(())
+    }
+
+    async fn read_back(&self) -> Result<(), ObjectError> {
+        self.bucket.object(self.copy).check(0..leaf_count(self.copy.size)).await
+    }
+
+    /// Waits until the bytes before these are within the rate.
+    async fn pace(&self, bytes: u64) {
+        let Some((rate, paid_until)) = &self.rate else { return };
+        let start = {
+            let mut paid_until = paid_until.lock();
+            let start = Instant::now().max(*paid_until);
+            *paid_until = start + Duration::from_secs_f64(bytes as f64 / *rate as f64);
+            start
+        };
+        sleep_until(start).await;
+    }
+}

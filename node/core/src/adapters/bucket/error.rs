@@ -1,0 +1,46 @@
+//! Reasons why the bucket does not take or give a blob.
+
+use std::sync::Arc;
+
+use outgoing::BucketError;
+use peer::exchange::FetchError;
+
+use crate::telemetry::log::error_chain;
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ObjectError {
+    /// The object is missing, or has the same wrong bytes at each reading.
+    #[error("{0}")]
+    Damaged(Arc<str>),
+    #[error("{0}")]
+    Archived(Arc<str>),
+    /// An outage, which says nothing about the object.
+    #[error("{0}")]
+    Unavailable(Arc<str>),
+}
+
+impl ObjectError {
+    pub fn unavailable(error: impl std::error::Error + 'static) -> Self {
+        Self::Unavailable(error_chain(&error).into())
+    }
+
+    pub(crate) fn no_response() -> Self {
+        Self::Unavailable("the bucket does not respond in time: check its server and the network".into())
+    }
+}
+
+impl From<BucketError> for ObjectError {
+    fn from(error: BucketError) -> Self {
+        match error {
+            BucketError::NoObject(_) | BucketError::WrongSize(_) => Self::Damaged(error.to_string().into()),
+            BucketError::Archived(_) => Self::Archived(error.to_string().into()),
+            error => Self::unavailable(error),
+        }
+    }
+}
+
+impl From<ObjectError> for FetchError {
+    fn from(error: ObjectError) -> Self {
+        Self::Source(error.to_string().into())
+    }
+}
