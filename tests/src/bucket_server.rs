@@ -1,5 +1,7 @@
 //! Servers with a bucket: MinIO for S3, and Azurite for Azure. Tests read and change their objects with rclone.
 
+use std::io::{self, Read as _, Write as _};
+use std::net::TcpStream;
 use std::process::Command;
 use std::time::Duration;
 
@@ -7,8 +9,11 @@ use tempfile::TempDir;
 
 use crate::cluster::free_port;
 use crate::http::Client;
+use crate::mock_server::{MockServer, ReceivedRequest};
+use crate::principal::{DEFAULT_ACCOUNT, command_output, write_file};
 use crate::process::{CommandResult, Daemon, run_command};
 use crate::sandbox::{built_clients, program_path};
+use crate::server::Server;
 use crate::wait::wait_for;
 
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -20,6 +25,7 @@ pub const KEY_ID: &str = "administrator";
 pub const SECRET: &str = "c2VjcmV0IG9mIHRoZSB0ZXN0cw==";
 
 /// Running server. Dropping it stops the process.
+#[derive(Debug)]
 pub struct BucketServer {
     host: String,
     is_azure: bool,
@@ -73,6 +79,26 @@ impl BucketServer {
     /// Returns the value for `--endpoint`.
     pub fn endpoint(&self) -> String {
         if self.is_azure { format!("http://{}/{KEY_ID}", self.host) } else { format!("http://{}", self.host) }
+    }
+
+    /// Returns an endpoint of MinIO for nodes whose clocks are set ahead: a proxy that takes the signatures off.
+    pub fn endpoint_for_any_clock(&self) -> String {
+        self.mc(&["anonymous", "set", "public", &format!("server/{BUCKET}")]);
+        let host = self.host.clone();
+        let proxy = MockServer::start(move |request, stream| {
+            let mut request = request.clone();
+            request.headers.retain(|(name, _)| name != "authorization" && !name.starts_with("x-amz-"));
+            stream.write_all(&forward(&host, &request)?)
+        });
+        format!("http://{}", proxy.host())
+    }
+
+    /// Makes a bucket of MinIO the home of the node's blobs.
+    pub fn make_home(&self, node: &Server, endpoint: &str) {
+        let (url, secret) = (self.url("home"), write_file(node, "secret", SECRET));
+        let run = |arguments: &[&str]| command_output(node, DEFAULT_ACCOUNT, arguments);
+        run(&["credential", "set", "store", endpoint, "--login", KEY_ID, "--secret", &secret]);
+        run(&["bucket", "set", &url, "--endpoint", endpoint, "--credential", "store"]);
     }
 
     /// Returns the URL of a prefix in the bucket.
@@ -145,4 +171,17 @@ impl BucketServer {
 
 fn remote(object: &str) -> String {
     format!("server:{BUCKET}/{object}")
+}
+
+/// Sends a request with all its signed headers to `host`, and returns the whole response.
+pub fn forward(host: &str, request: &ReceivedRequest) -> io::Result<Vec<u8>> {
+    let mut server = TcpStream::connect(host)?;
+    let headers: String =
+        request.headers.iter().map(|(name, value)| format!("{name}: {value}\r\n")).collect();
+    let head =
+        format!("{} {} HTTP/1.1\r\n{headers}connection: close\r\n\r\n", request.method, request.target);
+    server.write_all(&[head.as_bytes(), &request.body].concat())?;
+    let mut response = Vec::new();
+    server.read_to_end(&mut response)?;
+    Ok(response)
 }

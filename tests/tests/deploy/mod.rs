@@ -8,6 +8,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use tests::bucket_server::BucketServer;
 use tests::cluster::run_shoal;
 use tests::content::sha256;
 use tests::process::run_command;
@@ -37,7 +38,9 @@ fn expressions() -> Vec<String> {
 }
 
 /// Metrics that make each alert fire, as series of `promtool test rules` with a value each minute.
-const FIRING: [(&str, &[(&str, &str)]); 26] = [
+const FIRING: [(&str, &[(&str, &str)]); 28] = [
+    ("ShoalBucketFails", &[("shoal_bucket_failing", "1+0x130")]),
+    ("ShoalBucketBackupOld", &[("shoal_bucket_backup_age_seconds", "3601+0x130")]),
     ("ShoalNodeDown", &[(r#"up{job="shoal"}"#, "0+0x130")]),
     ("ShoalNotReady", &[("shoal_ready", "0+0x130")]),
     ("ShoalNodeRemoved", &[("shoal_removed", "1+0x130")]),
@@ -136,8 +139,11 @@ fn metrics_over_https() -> String {
 
 #[test]
 fn alerts_and_dashboard_ask_for_metrics_that_a_node_has() {
-    let server = Server::start(Default::default());
-    // There are no metrics of backups without a schedule.
+    let arguments = vec!["--outgoing-networks=127.0.0.1".to_owned()];
+    let (server, bucket) =
+        (Server::start(tests::ServerOptions { arguments, ..Default::default() }), BucketServer::minio());
+    // There are no metrics of a bucket without one, and none of backups without a schedule.
+    bucket.make_home(&server, &bucket.endpoint());
     let scheduled = run_shoal(&server, &["backup", "schedule", "/nonexistent"]);
     assert!(scheduled.status.success(), "{}", String::from_utf8_lossy(&scheduled.stderr));
     let image = server.root().push_image("team/app", "v1");

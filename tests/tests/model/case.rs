@@ -229,7 +229,7 @@ impl<'a> Case<'a> {
                 let robot = self.robot.as_ref().context("no robot")?;
                 team_robot::works_within_its_team(self.world, (&self.model, &self.content), robot, node)
             }
-            Step::CollectGarbage => self.world.run_job("collection"),
+            Step::CollectGarbage => self.world.collect_garbage(),
             Step::AdvanceClock => self.world.advance_clock(),
             Step::Restart(node) => {
                 // A crash may lose the newest entries.

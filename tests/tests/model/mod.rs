@@ -12,6 +12,7 @@
 //! - `SHOAL_MODEL_MINUTES=30`: run one seed after the other for this long.
 //! - `SHOAL_MODEL_SHRINK_SECONDS=600`: time for shrinking, by default 60.
 //! - `SHOAL_MODEL_WAIT_SECONDS=10`: longest wait for what must happen in the end, by default 60.
+//! - `SHOAL_MODEL_BUCKET=1`, or `0`: whether the blobs are in a bucket. By default, they are while days pass.
 //! - `SHOAL_MODEL_TRACE=1`: print each step with its outcome and its duration.
 #![allow(clippy::print_stderr, reason = "the progress is for the person who runs many seeds")]
 
@@ -53,7 +54,7 @@ fn the_registry_behaves_as_its_model() {
 }
 
 #[test]
-#[ignore = "needs faketime: tests/run"]
+#[ignore = "needs faketime and MinIO: tests/run"]
 fn the_registry_behaves_as_its_model_while_days_pass() {
     run_seeds(Clock::Movable, 21..22);
 }
@@ -69,7 +70,7 @@ fn a_later_gate_for_signatures_passes_a_platform_at_an_edge_that_is_cut_off() {
         Step::Gate(Repo::Team, true),
         Step::CutOffEdge,
     ];
-    let result = run_case(&mut World::start(Clock::Real, CLUSTER_TIMEOUT), &steps);
+    let result = run_case(&mut World::start(Clock::Real, false, CLUSTER_TIMEOUT), &steps);
     assert_eq!(result.map_err(|failure| failure.report), Ok(steps.len()));
 }
 
@@ -79,10 +80,11 @@ fn run_seeds(clock: Clock, usual: std::ops::Range<u64>) {
     let (first, count) = (first.unwrap_or(usual.start), count.unwrap_or(usual.end - usual.start));
     let deadline = minutes.map(|minutes| Instant::now() + Duration::from_secs(60 * minutes));
     let timeout = Duration::from_secs(number("SHOAL_MODEL_WAIT_SECONDS").unwrap_or(60));
-    let mut world = World::start(clock, timeout);
+    let has_bucket = number("SHOAL_MODEL_BUCKET").map_or(clock == Clock::Movable, |flag| flag > 0);
+    let mut world = World::start(clock, has_bucket, timeout);
     for done in (0..count).take_while(|_| deadline.is_none_or(|deadline| Instant::now() < deadline)) {
         if done > 0 && done % CASES_PER_WORLD == 0 {
-            world = World::start(clock, timeout);
+            world = World::start(clock, has_bucket, timeout);
         }
         let (seed, started) = (first + done, Instant::now());
         match run_case(&mut world, &generate(seed)) {
@@ -92,8 +94,9 @@ fn run_seeds(clock: Clock, usual: std::ops::Range<u64>) {
                 let report = shrink(&mut world, failure.steps).map_or(failure.report, |shrunk| shrunk.report);
                 let ignored = if clock == Clock::Movable { " -- --ignored" } else { "" };
                 panic!(
-                    "seed {seed} fails:\n{report}\nTo repeat it: SHOAL_MODEL_SEED={seed} \
-                     cargo test --test binary --test slow model::{ignored}"
+                    "seed {seed} fails:\n{report}\nTo repeat it: SHOAL_MODEL_SEED={seed} SHOAL_MODEL_BUCKET={} \
+                     cargo test --test binary --test slow model::{ignored}",
+                    u8::from(has_bucket)
                 );
             }
         }

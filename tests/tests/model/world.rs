@@ -10,6 +10,7 @@ use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tests::amazon::access_key;
+use tests::bucket_server::BucketServer;
 use tests::cluster::{CLUSTER_TIMEOUT, Cluster};
 use tests::feeds::{FeedServer, advisory};
 use tests::http::Client;
@@ -43,6 +44,8 @@ pub(crate) struct World {
     cluster: Cluster,
     edge: Server,
     outside: Server,
+    /// Home of the blobs. The full nodes then evict each blob as soon as they may.
+    bucket: Option<BucketServer>,
     /// Source of the cluster's advisories.
     pub(crate) feeds: FeedServer,
     root: Login,
@@ -54,7 +57,7 @@ pub(crate) struct World {
 }
 
 impl World {
-    pub(crate) fn start(clock: Clock, timeout: Duration) -> Self {
+    pub(crate) fn start(clock: Clock, has_bucket: bool, timeout: Duration) -> Self {
         let clock_folder = (clock == Clock::Movable).then(|| TempDir::new().expect("a folder"));
         let use_clock = |options: &mut ServerOptions| {
             if let Some(folder) = &clock_folder {
@@ -64,6 +67,7 @@ impl World {
         };
         let mut cluster = Cluster::start_with(FULL_NODES, |_, options| {
             options.arguments.extend(["--outgoing-networks", "127.0.0.0/8"].map(str::to_owned));
+            options.arguments.extend(has_bucket.then(|| "--cache-size=0".to_owned()));
             use_clock(options);
         });
         let mut edge = cluster.join_edge(&["--stale-tags", "--deltas", "always"]);
@@ -79,6 +83,7 @@ impl World {
             cluster,
             edge,
             outside,
+            bucket: has_bucket.then(BucketServer::minio),
             feeds: FeedServer::start(),
             root,
             clock_folder,
@@ -86,6 +91,7 @@ impl World {
             timeout,
         };
         world.configure();
+        world.set_bucket();
         world
     }
 
@@ -114,6 +120,19 @@ impl World {
             ACCOUNT,
             &[&export[..], &["--repository", "prod/*", "--repository", "cache*"]].concat(),
         );
+    }
+
+    fn set_bucket(&self) {
+        let Some(server) = &self.bucket else { return };
+        let endpoint =
+            if self.has_movable_clock() { server.endpoint_for_any_clock() } else { server.endpoint() };
+        server.make_home(&self.cluster.nodes[0], &endpoint);
+    }
+
+    /// With a bucket, also saves the metadata there and sweeps it.
+    pub(crate) fn collect_garbage(&self) -> anyhow::Result<()> {
+        let of_bucket = self.bucket.iter().flat_map(|_| ["bucket-backup", "bucket-sweep"]);
+        ["collection"].into_iter().chain(of_bucket).try_for_each(|job| self.run_job(job))
     }
 
     pub(crate) fn nodes() -> impl Iterator<Item = Node> {
@@ -245,7 +264,7 @@ impl World {
             })?;
         }
         self.wait_until_connected()?;
-        self.run_job("collection")?;
+        self.collect_garbage()?;
         // Tokens go by the cluster's time, which reaches a node up to a second later.
         Self::nodes().try_for_each(|node| {
             let client = Client::bearer(self.root_at(node).client().host(), old_token);

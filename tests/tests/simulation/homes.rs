@@ -13,7 +13,7 @@ use cluster_core::format_level::SupportedLevels;
 use cluster_core::plan::placement::PlacementNodes;
 use cluster_core::plan::repair::{self, Action, Limits, RepairInput, Step};
 use cluster_core::plan::voters::{self, NodeStatus, Plan, VoterStatus};
-use cluster_core::record::BlobRecord;
+use cluster_core::record::{BlobRecord, REPLICAS};
 use cluster_core::state;
 use cluster_core::state::collection::{self, UnusedLink};
 use proto::digest::Digest;
@@ -39,11 +39,11 @@ enum RepairScope {
 
 /// The jobs of one node, from a start until the next crash.
 #[derive(Clone)]
-struct Jobs {
-    world: Arc<SimulatedCluster>,
-    id: u64,
+pub(crate) struct Jobs {
+    pub(crate) world: Arc<SimulatedCluster>,
+    pub(crate) id: u64,
     life: u64,
-    metadata: Metadata,
+    pub(crate) metadata: Metadata,
 }
 
 /// Starts the jobs of a node. They end when `jobs` is dropped.
@@ -59,6 +59,9 @@ pub(crate) fn spawn_jobs(
     jobs.spawn(own.clone().repair());
     jobs.spawn(own.clone().janitor());
     jobs.spawn(own.clone().collect());
+    if world.bucket.lock().exists {
+        own.spawn_for_bucket(jobs);
+    }
     jobs.spawn(own.lead());
 }
 
@@ -146,7 +149,7 @@ impl Jobs {
         self.world.receipt(self.id)
     }
 
-    async fn pause(&self, millis: u64) {
+    pub(crate) async fn pause(&self, millis: u64) {
         tokio::time::sleep(Duration::from_millis(millis) + self.world.random.millis(millis / 4)).await;
     }
 
@@ -241,6 +244,12 @@ impl Jobs {
                     let copy = (digest, generation);
                     is_here = is_here || self.world.fetch(source.get(), self.here(), copy).await;
                 }
+                if !is_here
+                    && self.has_mark(&digest)
+                    && self.check_object((digest, generation)).await.is_some()
+                {
+                    is_here = self.world.store(self.here(), (digest, generation)).await;
+                }
                 if !is_here {
                     return;
                 }
@@ -258,10 +267,22 @@ impl Jobs {
         }
     }
 
+    fn has_mark(&self, digest: &Digest) -> bool {
+        let record =
+            self.metadata.read_local().ok().and_then(|reader| state::blob::blob(&reader, digest).ok()?);
+        record.is_some_and(|record| record.copies.is_in_bucket())
+    }
+
     async fn release(&self, copy: (Digest, UploadId), homes: &[NodeId]) {
         let (digest, generation) = copy;
         if self.world.mutant == Some(Mutant::ReleaseBeforeEntry) {
             self.world.unlink(self.id, copy);
+        }
+        if self.has_mark(&digest)
+            && homes.len() < REPLICAS as usize
+            && self.check_object(copy).await.is_none()
+        {
+            return;
         }
         for home in homes {
             let Some((life, _)) = self.world.life_of(home.get()) else { return };

@@ -16,6 +16,7 @@
 #![allow(unexpected_cfgs, reason = "`tests/simulate` sets tokio_unstable")]
 #![allow(clippy::print_stderr, reason = "the results are for the person who runs the simulation")]
 
+mod bucket;
 mod client;
 mod disk;
 mod faults;
@@ -48,6 +49,8 @@ enum Mutant {
     ReleaseBeforeEntry,
     /// A node sends a receipt before it has synced the file (R7).
     ReceiptBeforeSync,
+    /// A node evicts a blob without asking the bucket for its object.
+    EvictWithoutCheck,
 }
 
 /// Default number of seeds.
@@ -92,6 +95,7 @@ impl RunTotals {
                 Scenario::Faults => "",
                 Scenario::Rollback => "rollback ",
                 Scenario::WrongClocks => "clocks ",
+                Scenario::Bucket => "bucket ",
             };
             eprintln!("repeat with: tests/simulate {word}seed {seed}");
             self.broken.push(seed);
@@ -169,6 +173,15 @@ fn no_minority_of_clocks_moves_the_time() {
 }
 
 #[test]
+fn no_blob_is_lost_with_a_bucket() {
+    let (count, counts) = check_seeds(Scenario::Bucket, &[]);
+    let seldom = ["last disk copies evicted", "objects lost", "objects swept", "buckets removed"];
+    for what in seldom.iter().filter(|_| count >= 100).chain((count > 1).then_some(&"blobs uploaded")) {
+        assert!(counts.get(what) > Some(&0), "no {what} in {count} seeds, so the runs test too little");
+    }
+}
+
+#[test]
 fn no_seed_breaks_an_invariant() {
     let (count, counts) = check_seeds(Scenario::Faults, &REGRESSIONS);
     // The runs must contain both successes and failures, otherwise they would test nothing.
@@ -185,7 +198,8 @@ fn no_seed_breaks_an_invariant() {
 
 /// Each mutant with the number of seeds within which it must be detected, and the invariants that may detect it. The
 /// numbers are large enough that chance cannot fail the test: one in four seeds detects `StaleRead`.
-const MUTANTS: [(Mutant, u64, &[&str]); 5] = [
+const MUTANTS: [(Mutant, u64, &[&str]); 6] = [
+    (Mutant::EvictWithoutCheck, 60, &["I9"]),
     (Mutant::AckBeforeSync, 20, &["I3", "I4", "I5", "I6", "I7", "I9", "I25", "E5"]),
     (Mutant::StaleRead, 100, &["I18"]),
     (Mutant::ReleaseBeforeEntry, 20, &["I9", "I16"]),
@@ -199,7 +213,8 @@ fn each_mutant_is_caught_by_its_invariant() {
     let mutants = if tests::registry::is_full_run() { MUTANTS.len() } else { MUTANTS.len() - 1 };
     for (mutant, most, invariants) in MUTANTS.into_iter().take(mutants) {
         let caught = Mutex::new(None);
-        run_all(&(0..most).collect::<Vec<_>>(), Scenario::Faults, Some(mutant), |seed, ended| {
+        let scenario = if mutant == Mutant::EvictWithoutCheck { Scenario::Bucket } else { Scenario::Faults };
+        run_all(&(0..most).collect::<Vec<_>>(), scenario, Some(mutant), |seed, ended| {
             // Other invariants may detect the mutant too, but this test is about the given ones.
             let is_named = |violation: &String| {
                 let names = violation.split(" at ").next().unwrap_or_default();

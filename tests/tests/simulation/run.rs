@@ -35,6 +35,8 @@ pub(crate) enum Scenario {
     Rollback,
     /// Like `Faults`, but a majority of the clocks is always right.
     WrongClocks,
+    /// Like `Faults`, with a bucket as the home of blobs.
+    Bucket,
 }
 
 /// Result of a run.
@@ -99,10 +101,13 @@ impl Driver {
 
     async fn drive(mut self, scenario: Scenario) {
         let nodes = self.world.random.pick(&[3, 3, 3, 4, 5]);
+        self.world.bucket.lock().exists = matches!(scenario, Scenario::Bucket);
         if self.bootstrap(nodes).await {
             match scenario {
-                Scenario::Faults => {
+                Scenario::Faults | Scenario::Bucket => {
+                    self.world.bucket.lock().has_faults = true;
                     self.faults(FAULTS_MS).await;
+                    self.world.bucket.lock().has_faults = false;
                     if self.has_no_violation() {
                         self.heal().await;
                     }

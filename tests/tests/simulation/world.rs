@@ -79,6 +79,7 @@ pub(crate) struct SimulatedCluster {
     pub(crate) may_diverge: Mutex<bool>,
     /// Nodes that have lost their blobs.
     pub(crate) lost_disks: Mutex<BTreeSet<u64>>,
+    pub(crate) bucket: Mutex<super::bucket::SimulatedBucket>,
     /// Nodes with a staged copy while the upload pauses, by client.
     pub(crate) staged: Mutex<BTreeMap<u64, Vec<u64>>>,
     /// Highest index that any node had applied when something was last acknowledged or deleted.
@@ -149,6 +150,7 @@ impl SimulatedCluster {
             slowness: Mutex::new(1),
             may_diverge: Mutex::default(),
             lost_disks: Mutex::default(),
+            bucket: Mutex::default(),
             dropped: Mutex::default(),
             staged: Mutex::default(),
             reached: Mutex::default(),

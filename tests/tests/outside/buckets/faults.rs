@@ -1,15 +1,14 @@
 //! Tests backups through a proxy that makes MinIO fail, and against servers that respond wrongly.
 
-use std::io::{self, Read as _, Write as _};
-use std::net::TcpStream;
+use std::io::{Read as _, Write as _};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use parking_lot::Mutex;
-use tests::bucket_server::{BUCKET, BucketServer, KEY_ID, SECRET};
+use tests::bucket_server::{BUCKET, BucketServer, KEY_ID, SECRET, forward};
 use tests::cluster::CLUSTER_TIMEOUT;
 use tests::content::unique_bytes;
-use tests::mock_server::{MockServer, ReceivedRequest, respond};
+use tests::mock_server::{MockServer, respond};
 use tests::{Server, wait_until};
 
 use super::{PREFIX, Target, assert_contains, back_up, blob_objects, node_options, run, wait_for_failure};
@@ -58,19 +57,6 @@ fn proxy(server: &BucketServer) -> (Target, Arc<Mutex<Fault>>) {
         stream.write_all(&response)
     });
     (Target { url: server.url(PREFIX), endpoint: format!("http://{}", proxy.host()) }, fault)
-}
-
-/// Sends a request with all its signed headers to `host`, and returns the whole response.
-fn forward(host: &str, request: &ReceivedRequest) -> io::Result<Vec<u8>> {
-    let mut server = TcpStream::connect(host)?;
-    let headers: String =
-        request.headers.iter().map(|(name, value)| format!("{name}: {value}\r\n")).collect();
-    let head =
-        format!("{} {} HTTP/1.1\r\n{headers}connection: close\r\n\r\n", request.method, request.target);
-    server.write_all(&[head.as_bytes(), &request.body].concat())?;
-    let mut response = Vec::new();
-    server.read_to_end(&mut response)?;
-    Ok(response)
 }
 
 #[test]

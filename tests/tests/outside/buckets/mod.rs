@@ -1,6 +1,7 @@
-//! Tests backups in a bucket, against MinIO and Azurite.
+//! Tests backups in a bucket, and a bucket as the home of blobs, against MinIO and Azurite.
 
 mod faults;
+mod home;
 mod logins;
 mod pruning;
 mod restore;

@@ -1,8 +1,8 @@
 //! I9: each linked blob has the copies that its record names. At the end, it has the wanted number of copies, or one on
-//! each home if there are fewer homes.
+//! each home if there are fewer homes. An active bucket has it then, in place of all but its disk copies.
 
 use cluster::StateReader;
-use cluster_core::record::REPLICAS;
+use cluster_core::record::{BucketRecord, REPLICAS};
 use cluster_core::state;
 
 use crate::simulation::world::SimulatedCluster;
@@ -17,15 +17,26 @@ pub(crate) fn check(world: &SimulatedCluster, reader: &StateReader) {
             nodes.get(node).is_some_and(|node| node.blobs.files.contains_key(&(*digest, record.generation)))
         };
         let named: Vec<u64> = record.copies.nodes().map(|node| node.get()).collect();
-        let absent =
-            named.iter().find(|node| !is_there(node) && !lost.contains(node) && nodes.contains_key(node));
+        let (bucket, key) = (world.bucket.lock(), (*digest, record.generation));
+        let absent = named.iter().find(|node| {
+            !is_there(node)
+                && !lost.contains(node)
+                && !bucket.evicted.contains(&(**node, key))
+                && nodes.contains_key(node)
+        });
         if let Some(absent) = absent {
             world.violated("I9", format!("node {absent} is named for {digest} and does not have it"));
         }
-        if !nodes.keys().any(is_there) {
+        // The nodes look for the object of a blob that has lost its mark.
+        let is_read = record.copies.is_in_bucket() || active_bucket(reader).is_some();
+        if !(nodes.keys().any(is_there) || is_read && bucket.objects.contains(&key)) {
             world.violated("I9", format!("nobody has the linked blob {digest}"));
         }
     }
+}
+
+fn active_bucket(reader: &StateReader) -> Option<BucketRecord> {
+    state::bucket::bucket(reader).ok()?.filter(BucketRecord::is_active)
 }
 
 /// Returns a linked blob that has too few copies at the end.
@@ -35,11 +46,12 @@ pub(crate) fn too_few_copies(world: &SimulatedCluster, reader: &StateReader) -> 
     else {
         return Some("the state cannot be read".to_owned());
     };
-    let wanted = homes.len().min(REPLICAS as usize);
+    let bucket = active_bucket(reader);
+    let wanted = homes.len().min(bucket.map_or(REPLICAS, |bucket| bucket.disk_copies) as usize);
     let short = page.items.iter().filter(|(_, record)| record.links > 0).find(|(digest, record)| {
         let is_there = |node: u64| world.has(node, (*digest, record.generation));
         let there = homes.iter().filter(|(node, _)| is_there(node.get()) && record.copies.is_on(*node));
-        there.count() < wanted
+        there.count() < wanted || record.copies.is_in_bucket() != bucket.is_some()
     });
     let (digest, record) = short?;
     let files = |node: u64| world.files(node).into_iter().filter(|file| file.0 == *digest);

@@ -1,0 +1,123 @@
+//! Tests the disks as a cache that the nodes share.
+
+use tests::blob_files::blob_file;
+use tests::bucket_server::BucketServer;
+use tests::cluster::{CLUSTER_TIMEOUT, Cluster};
+use tests::content::sha256;
+use tests::principal::{DEFAULT_ACCOUNT, command_output, write_file};
+use tests::registry::is_full_run;
+use tests::update::Application;
+use tests::volume::{FileSystem, Volume};
+use tests::wait_until;
+
+use super::{NO_CACHE, REPOSITORY, assert_pulls, path, push, total, wait_for_disk_copies, wait_for_uploads};
+use crate::outside::Fixture;
+use crate::outside::buckets::{Target, assert_contains, node_options};
+
+const READ_BYTES: &str = "shoal_bucket_read_bytes_total";
+
+#[test]
+fn small_disks_store_and_serve_more_than_they_hold_with_s3() {
+    outgrow_disks(&BucketServer::minio());
+}
+
+#[test]
+fn small_disks_store_and_serve_more_than_they_hold_with_azure() {
+    outgrow_disks(&BucketServer::azurite());
+}
+
+fn outgrow_disks(server: &BucketServer) {
+    // With one byte more than a part, 128 blobs are 2 GiB.
+    let (size, count) = ((16 << 20) + 1, if is_full_run() { 128 } else { 20 });
+    let volumes = [(); 3].map(|()| Volume::new(FileSystem::Ext4, 200));
+    let mut cluster = Cluster::start_with(3, |place, options| {
+        options.arguments.extend(node_options().arguments);
+        options.data = Some(volumes[place].path().join("data"));
+    });
+    let (edge, nodes) = (cluster.join_edge(&[]), &cluster.nodes);
+    Target::new(server).make_home(&nodes[0]);
+    let mut blobs = Vec::new();
+    for number in 0..count {
+        blobs.push(push(&nodes[number % 3], size));
+        // On a busy machine, the bucket may fall further behind than a push waits.
+        wait_until("the bucket to keep up", CLUSTER_TIMEOUT, || {
+            nodes[0].metric("shoal_bucket_waiting_blobs") < 3
+        });
+    }
+    assert_eq!(wait_for_uploads(&nodes[0])["bucket"]["stored"]["bytes"], size * count);
+
+    wait_for_disk_copies(nodes, &blobs[0], 0);
+    let before = total(nodes, READ_BYTES);
+    std::thread::scope(|scope| {
+        for node in nodes.iter().chain([&edge]).cycle().take(10) {
+            scope.spawn(|| assert_pulls(node, &blobs[0]));
+        }
+    });
+    // The rest are piece lists, and the checks before evictions.
+    let read = (total(nodes, READ_BYTES) - before) as usize;
+    assert!((size..size + size / 20).contains(&read), "{read} bytes for {size}");
+    let step = if is_full_run() { 1 } else { 4 };
+    blobs.iter().step_by(step).zip(nodes.iter().cycle()).for_each(|(blob, node)| assert_pulls(node, blob));
+}
+
+#[test]
+fn a_blob_passes_through_if_it_does_not_fit_or_should_not_be_stored() {
+    let (server, volume) = (BucketServer::minio(), Volume::new(FileSystem::Ext4, 200));
+    let mut cluster = Cluster::start_with(1, |_, options| {
+        options.arguments.extend(node_options().arguments.into_iter().chain([NO_CACHE.to_owned()]));
+        options.data = Some(volume.path().join("data"));
+    });
+    let (edge, node) = (cluster.join_edge(&[]), &cluster.nodes[0]);
+    Target::new(&server).make_home(node);
+    let blob = push(node, 30 << 20);
+    wait_for_disk_copies(&cluster.nodes, &blob, 0);
+
+    let root = node.root();
+    let part = root
+        .get(path(&blob))
+        .header("Range", "bytes=262000-600000")
+        .header("Cache-Control", "no-store")
+        .send();
+    assert!(part.assert_status(206).body == blob[262_000..=600_000]);
+    volume.fill(30 << 20);
+    assert_pulls(node, &blob);
+    assert_pulls(&edge, &blob);
+    assert!(blob_file(&node.data_dir(), &sha256(&blob)).is_none());
+    assert!(node.metric(READ_BYTES) < 62 << 20);
+}
+
+#[test]
+fn blobs_that_no_disk_has_reach_an_edge_as_deltas_and_survive_their_downloader() {
+    let (server, Fixture { mut cluster, .. }) = (BucketServer::minio(), Fixture::new(3, &[NO_CACHE]));
+    let (edge, node) = (cluster.join_edge(&["--deltas", "always"]), &cluster.nodes[0]);
+    Target::new(&server).make_home(node);
+    let mut update = Application::new(4);
+    let old = update.push(&node.root(), REPOSITORY);
+    edge.root().assert_pulls(&old);
+    let new = update.change().push(&node.root(), REPOSITORY);
+    let small: Vec<_> = (0..8).map(|number| push(node, number * 200_000)).collect();
+    small
+        .iter()
+        .chain([&old.layer, &new.layer])
+        .for_each(|blob| wait_for_disk_copies(&cluster.nodes, blob, 0));
+
+    let explain = |node| {
+        command_output(
+            node,
+            DEFAULT_ACCOUNT,
+            &["image", "explain-pull", &format!("{REPOSITORY}@{}", new.digest)],
+        )
+    };
+    assert_contains(&explain(node), "the bucket, unless a node has it");
+    edge.root().assert_pulls(&new);
+    assert_contains(&explain(&edge), "as a delta");
+    let prices = write_file(node, "prices", r#"{"currency": "EUR", "bucket_gib_month": 0.023}"#);
+    assert_contains(
+        &command_output(node, DEFAULT_ACCOUNT, &["usage", "--prices", &prices]),
+        "0.00 EUR a month",
+    );
+
+    let leader = cluster.leader();
+    cluster.nodes[(leader + 1) % 3].kill();
+    small.iter().for_each(|blob| assert_pulls(&cluster.nodes[leader], blob));
+}
