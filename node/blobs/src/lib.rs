@@ -36,7 +36,7 @@ pub use error::BlobError;
 pub use incoming::{IncomingCopy, SpeculativeCopy};
 pub use metrics::{Counter, Metrics};
 pub use path::Shard;
-pub use pieces::PieceList;
+pub use pieces::{PieceHasher, PieceList};
 pub use proto::blob::{BlobCopy, LEAF_SIZE};
 pub use reader::Reader;
 pub use scrub::Scrub;

@@ -24,11 +24,17 @@ pub(crate) fn has_list(size: u64) -> bool {
 
 /// Computes the piece list and the root of content that arrives in parts of any length. Uses constant memory.
 #[derive(Clone)]
-pub(crate) struct PieceHasher {
+pub struct PieceHasher {
     /// Boxed, because each future of an upload would otherwise hold several copies of its 2 KiB.
     leaf: Box<blake3::Hasher>,
     leaf_bytes: u64,
     tree: Tree,
+}
+
+impl Default for PieceHasher {
+    fn default() -> Self {
+        Self::new()
+    }
 }
 
 impl PieceHasher {
@@ -43,7 +49,7 @@ impl PieceHasher {
 
     /// Adds content, and appends the entries of completed leaves to `list`. A leaf is complete only when more content
     /// follows, because the only leaf of a blob is hashed as a root.
-    pub(crate) fn update(&mut self, mut part: &[u8], list: &mut Vec<u8>) {
+    pub fn update(&mut self, mut part: &[u8], list: &mut Vec<u8>) {
         while !part.is_empty() {
             if self.leaf_bytes == LEAF_SIZE {
                 self.complete_leaf(list);
@@ -57,7 +63,7 @@ impl PieceHasher {
     }
 
     /// Appends the last entry, if the blob has a list, and returns the root.
-    pub(crate) fn finish(mut self, list: &mut Vec<u8>) -> [u8; 32] {
+    pub fn finish(mut self, list: &mut Vec<u8>) -> [u8; 32] {
         if self.tree.leaves == 0 {
             return *self.leaf.finalize().as_bytes();
         }

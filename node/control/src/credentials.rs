@@ -1,6 +1,8 @@
 //! User names and passwords for other registries. Only for callers that may create pull-through
 //! cache rules. No request returns a password.
 
+mod bucket;
+
 use crate::documents::{Document, Fields, Format, Stored, field, stored_as_json};
 use cluster_core::access::Action;
 use cluster_core::record::RegistryDocument;
@@ -16,7 +18,6 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::{Control, Error, Result};
-use node_core::adapters::bucket::CurrentBucket;
 use node_core::auth::actor::Actor;
 use node_core::registry::credential::{self, StoredCredential};
 use proto::ecr::OperationName as Ecr;
@@ -62,9 +63,11 @@ pub async fn list(control: &Control, actor: &Actor, query: CredentialQuery) -> R
 #[boxed]
 pub async fn set(control: &Control, actor: &Actor, request: NewCredential) -> Result<Changed<Credentials>> {
     let registry = control.authorize_registry(actor, request.registry.as_deref(), WRITE_ACTION)?;
+    let secret = request.password.clone();
     let (id, sealed) = seal(control, &registry, request).await?;
-    if is_of_bucket(control, &registry, &id)? {
+    if let Some(location) = bucket::location_with(control, &registry, &id)? {
         actor.require_on_cluster(Action::ManageCluster)?;
+        bucket::test_key(control, &location, &sealed, secret).await?;
     }
     let difference = control.documents(actor, &registry).put(&id, sealed).await?.difference;
     Ok(Changed { result: list_credentials(control, actor, &registry).await?, difference })
@@ -114,23 +117,15 @@ pub(crate) async fn seal_login(
 pub async fn remove(control: &Control, actor: &Actor, query: CredentialQuery) -> Result<Credentials> {
     let registry = control.authorize_registry(actor, query.registry.as_deref(), WRITE_ACTION)?;
     let id = query.name.as_deref().unwrap_or_default().parse().map_err(Error::invalid)?;
-    if is_of_bucket(control, &registry, &id)? {
+    if bucket::location_with(control, &registry, &id)?.is_some() {
         return Err(Error::conflict(
-            "the cluster reads its blobs with this credential: first name another one in `shoal bucket set`",
+            "the cluster reads its blobs with this credential: first name another one with `shoal bucket update --credential`",
         ));
     }
     if !control.documents(actor, &registry).delete::<StoredCredential>(&id).await? {
         return Err(Error::NotFound("there is no such credential"));
     }
     list_credentials(control, actor, &registry).await
-}
-
-/// Whether the nodes log in to the home of blobs with this credential.
-fn is_of_bucket(control: &Control, registry: &RegistryId, id: &DocumentId) -> Result<bool> {
-    let bucket =
-        CurrentBucket::read(&control.metadata.read_local()?)?.filter(|bucket| bucket.registry == *registry);
-    Ok(bucket
-        .is_some_and(|bucket| bucket.stored.settings.location.credential.as_deref() == Some(id.as_str())))
 }
 
 async fn list_credentials(control: &Control, actor: &Actor, registry: &RegistryId) -> Result<Credentials> {

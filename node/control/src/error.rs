@@ -179,6 +179,12 @@ impl From<RegistryError> for Error {
             RegistryError::NotCreated => Self::conflict(error),
             RegistryError::OverQuota(_) => Self::OverQuota(error.to_string()),
             RegistryError::Read(error) => error.into(),
+            RegistryError::Fetch(error) => {
+                tracing::warn!(reason = %error_chain(&error), "cannot fetch a blob");
+                Self::Unavailable(
+                    "neither a node nor a bucket sends a blob that this needs: `shoal status` shows why",
+                )
+            }
             error => {
                 tracing::warn!(reason = %error_chain(&error), "request failed");
                 Self::Unavailable("the change may not have been committed: is a majority of the voters up?")

@@ -7,32 +7,14 @@ use blobs::BlobCopy;
 use cluster::StorageError;
 use cluster_core::state::migration::from_home_bucket;
 use cluster_core::view::Pair;
-use futures::{StreamExt as _, stream};
-use outgoing::{Bucket, BucketError};
+use control::bucket::sample::missing_objects;
+use outgoing::Bucket;
 use proto::admin::bucket::{BucketLocation, StoredBucket};
-use proto::bucket::layout::blob_object;
 use proto::digest::Digest;
-
-/// Blobs whose objects are looked for. A list of all objects would take longer than the rest of the restore.
-const SAMPLE_SIZE: usize = 256;
-const MAX_CONCURRENT_REQUESTS: usize = 16;
 
 /// Returns the blobs of a sample that the bucket lacks. Fails if it has none of them, or does not give them.
 pub(super) async fn missing_in_sample(bucket: &Bucket, blobs: &[BlobCopy]) -> Result<BTreeSet<Digest>> {
-    let sample = blobs.iter().step_by(blobs.len().div_ceil(SAMPLE_SIZE).max(1));
-    let (count, mut missing) = (sample.len(), BTreeSet::new());
-    let requests = stream::iter(sample).map(|copy| async move {
-        (copy.digest, bucket.open_range(&blob_object(&(copy.digest, copy.generation)), copy.size, 0..1).await)
-    });
-    let mut requests = requests.buffer_unordered(MAX_CONCURRENT_REQUESTS);
-    while let Some((digest, response)) = requests.next().await {
-        match response {
-            Err(BucketError::NoObject(_) | BucketError::WrongSize(_) | BucketError::Archived(_)) => {
-                _ = missing.insert(digest)
-            }
-            response => drop(response?),
-        }
-    }
+    let (count, missing) = missing_objects(bucket, blobs).await?;
     if count > 0 && missing.len() == count {
         bail!(
             "{} gives none of {count} blobs of the backup, so nothing was restored: bring back its folder blobs/",

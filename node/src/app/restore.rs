@@ -147,7 +147,7 @@ impl Restore {
         Ok(())
     }
 
-    /// Returns the blobs that the node lacks, and those of them that are not in a bucket either.
+    /// Returns the blobs that the node lacks, and those of them that count as missing.
     async fn find_blobs(
         source: &BackupSource,
         data: &DataDir,
@@ -165,7 +165,14 @@ impl Restore {
             return Ok((blobs.iter().map(|copy| copy.digest).collect(), missing));
         }
         let elsewhere = Self::import_blobs(source, data, node, backup.counts).await?;
-        let missing = &elsewhere - &backup.in_bucket;
+        let only_at_home = elsewhere.intersection(&backup.in_bucket).count();
+        if only_at_home > 0 {
+            warn(&format!(
+                "only the cluster's bucket may have {only_at_home} blobs: run `shoal bucket check` after the start"
+            ));
+        }
+        // A backup with its own blobs is for the case that this bucket is lost.
+        let missing = if source.blobs.is_some() { elsewhere.clone() } else { &elsewhere - &backup.in_bucket };
         Ok((elsewhere, missing))
     }
 

@@ -77,7 +77,7 @@ pub(crate) struct Config {
     pub(crate) discover: bool,
     /// Bytes of stored copies that are checked each second. 0: only on request.
     pub(crate) scrub_rate: u64,
-    /// Maximum size of cached copies in bytes. `None`: a tenth of the volume.
+    /// Maximum size of cached copies in bytes. `None`: it depends on the volume.
     pub(crate) cache_size: Option<u64>,
     /// Maximum size of the audit log in bytes.
     pub(crate) audit_size: u64,

@@ -159,7 +159,8 @@ pub(crate) struct Flags {
     /// [default: 16MiB]
     #[arg(long, value_name = "SIZE")]
     scrub_rate: Option<String>,
-    /// Maximum size of the blob cache, such as 10GiB [env: SHOAL_CACHE_SIZE] [default: a tenth of the volume]
+    /// Maximum size of the blob cache, such as 10GiB [env: SHOAL_CACHE_SIZE] [default: a tenth of the volume; with a
+    /// bucket, until a fifth is free]
     #[arg(long, value_name = "SIZE")]
     cache_size: Option<String>,
     /// Maximum size of the audit log, such as 256MiB; the oldest entries are deleted first [env: SHOAL_AUDIT_SIZE]

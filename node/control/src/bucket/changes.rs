@@ -4,8 +4,6 @@
 
 use cluster_core::access::Action;
 use cluster_core::command::{BucketCommand, Command, JobChange, JobCommand, Response};
-use cluster_core::plan::bucket::bytes_to_take_back;
-use cluster_core::plan::placement::PlacementNodes;
 use cluster_core::record::{Job, REPLICAS, RegistryDocument, format_cluster_id};
 use cluster_core::{format_level, state};
 use macros::boxed;
@@ -21,7 +19,8 @@ use proto::identity::RegistryId;
 use proto::settings::DocumentId;
 use proto::size;
 
-use super::status::{self, JOBS, NO_BUCKET, REPORT_TIMEOUT};
+use super::guards::{check_same_objects, check_space};
+use super::status::{self, JOBS, NO_BUCKET};
 use crate::backup::CurrentSchedule;
 use crate::backup::bucket::setup::{self, PreparedBucket, Setup};
 use crate::documents::{Document, Edit, Fields, Mode, field, retry, stored_as_json, take_input};
@@ -122,6 +121,10 @@ async fn change(
     });
     difference.needs_confirmation |= replaces_schedule;
     difference.notes.extend(replaces_schedule.then(|| SCHEDULE_NOTE.to_owned()));
+    if state::bucket::bucket(&control.metadata.read_local()?)?.is_some_and(|record| !record.is_active()) {
+        difference.notes.push("this calls the removal of the bucket off".to_owned());
+    }
+    let is_tested = prepared.is_some();
     let finish = async {
         if replaces_schedule {
             documents.delete::<StoredBackupSchedule>(&id).await?;
@@ -139,6 +142,8 @@ async fn change(
             failures: vec![format!("{error}: run the command again")],
             ..BucketStatus::default()
         },
+        // The reports of the nodes are older than the test.
+        Ok(status) if is_tested => BucketStatus { failures: Vec::new(), ..status },
         status => status?,
     };
     Ok(Changed {
@@ -169,7 +174,7 @@ fn checked(control: &Control, mut request: SetBucket) -> Result<SetBucket> {
     Ok(request)
 }
 
-/// Tests the bucket, and makes this cluster its owner. `None`: the cluster was restored, and goes on only reading.
+/// Tests the bucket, and makes this cluster its owner. `None`: that is not needed, or the cluster goes on only reading.
 async fn prepare(
     control: &Control,
     request: &SetBucket,
@@ -179,17 +184,15 @@ async fn prepare(
     let (current, location) =
         (CurrentBucket::read(&control.metadata.read_local()?)?, &request.settings.location);
     if let Some(current) = current.as_ref().filter(|_| !take_over) {
-        // The marks must stay true, so another address has to lead to the same objects.
-        let owner = setup::owner(control, location).await?;
-        if owner.is_none_or(|owner| {
-            !owner.is_home || current.is_own && owner.cluster_id != current.stored.cluster_id
-        }) {
-            return Err(Error::Conflict(format!(
-                "the blobs of this cluster are in {}, and the given place lacks their OWNER. To move them, copy all objects \
-                 first, or run `shoal bucket remove`. If OWNER was lost or replaced, see `shoal bucket take-over --help`",
-                current.stored.settings.location.url
-            )));
+        let present = &current.stored.settings;
+        if request.settings.disk_copies > present.disk_copies && current.record.is_active() {
+            check_space(control, current.record, request.settings.disk_copies).await?;
         }
+        // These settings can be changed while the bucket fails.
+        if present.location == *location && *present != request.settings && request.recovery_key.is_none() {
+            return Ok(None);
+        }
+        check_same_objects(control, current, location).await?;
         if !current.is_own {
             return Ok(None);
         }
@@ -221,7 +224,7 @@ pub async fn remove(control: &Control, actor: &Actor, request: RemoveBucket) -> 
     control.refuse_on_edge()?;
     let current = CurrentBucket::read(&control.metadata.read().await?)?.ok_or(NO_BUCKET)?;
     if current.record.is_active() && !request.accept_data_loss {
-        check_space(control).await?;
+        check_space(control, current.record, REPLICAS).await?;
     }
     if current.record.is_active() || request.accept_data_loss {
         control.propose(Command::Bucket(BucketCommand::Drain { is_lost: request.accept_data_loss })).await?;
@@ -229,29 +232,6 @@ pub async fn remove(control: &Control, actor: &Actor, request: RemoveBucket) -> 
         tracing::info!(bucket, by, request.accept_data_loss, "the removal of the bucket has begun");
     }
     status::read(control).await
-}
-
-async fn check_space(control: &Control) -> Result<()> {
-    let statuses = control.metadata.member_statuses(REPORT_TIMEOUT).await;
-    let totals = tokio::task::block_in_place(|| control.metadata.totals())?;
-    let placement = PlacementNodes::read(&control.metadata.read_local()?)?;
-    // The free space of a node includes its copies of both kinds.
-    for (node, needed) in
-        bytes_to_take_back(&placement, totals.in_bucket.bytes + totals.waiting_for_bucket.bytes)
-    {
-        let Some(disk) = statuses.get(&node).and_then(|status| status.report.disk) else {
-            return Err(Error::Conflict(format!(
-                "the node {node} does not report its free space: start it, or remove it"
-            )));
-        };
-        if disk.free_bytes < needed {
-            let (needed, free) = (size::format(needed), size::format(disk.free_bytes));
-            return Err(Error::Conflict(format!(
-                "the node {node} would have to take {needed} back, and has room for {free}: add disks or nodes, or delete images"
-            )));
-        }
-    }
-    Ok(())
 }
 
 impl Document for StoredBucket {

@@ -4,7 +4,9 @@
 pub(crate) mod backup;
 pub mod changes;
 pub mod check;
+mod guards;
 mod job;
+pub mod sample;
 pub mod status;
 pub(crate) mod sweep;
 mod upload;

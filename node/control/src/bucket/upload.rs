@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use blobs::{BlobCopy, BlobError, Reader};
+use blobs::{BlobCopy, BlobError, PieceHasher, Reader};
 use cluster_core::command::{BucketCommand, Command, Response};
+use futures::StreamExt as _;
 use node_core::adapters::bucket::{Connection, ObjectError};
 use node_core::registry::{Registry, RegistryError};
 use node_core::telemetry::log::error_chain;
@@ -61,6 +62,11 @@ impl Upload {
                 blobs.open_cached(&self.copy).await.and_then(|reader| reader.ok_or(BlobError::Missing));
             self.store(&reader.map_err(RegistryError::from)?).await?;
         } else {
+            if self.bucket.current.is_own
+                && matches!(self.bucket.object(self.copy).list().await, Err(ObjectError::Damaged(_)))
+            {
+                self.rebuild_list().await?;
+            }
             self.read_back().await?;
         }
         let confirm = BucketCommand::ConfirmCopy { copy: self.bucket.bucket_copy(&self.copy), started_ms };
@@ -94,6 +100,20 @@ impl Upload {
         // A bucket that has lately returned wrong bytes may do so for this object too.
         if !current.stored.checks_uploads || home.failure().is_some() {
             self.read_back().await?;
+        }
+        Ok(())
+    }
+
+    /// Computes a lost piece list from the object, and stores it if the record's root proves it.
+    async fn rebuild_list(&self) -> Result<(), JobError> {
+        let (client, key) = (&self.bucket.client, (self.copy.digest, self.copy.generation));
+        let (mut hasher, mut list) = (PieceHasher::default(), Vec::new());
+        let mut parts = client.read(&blob_object(&key), 0..self.copy.size).boxed();
+        while let Some(part) = parts.next().await.transpose()? {
+            tokio::task::block_in_place(|| hasher.update(&part, &mut list));
+        }
+        if hasher.finish(&mut list) == self.copy.pieces_root {
+            client.put(&pieces_object(&key), list.into()).await?;
         }
         Ok(())
     }

@@ -17,7 +17,6 @@ use node_core::registry::Registry;
 use node_core::telemetry::log::error_chain;
 use outgoing::Bucket;
 use parking_lot::Mutex;
-use proto::admin::bucket::BucketMode;
 use proto::digest::Digest;
 use proto::identity::NodeId;
 use tokio::task::JoinSet;
@@ -90,9 +89,9 @@ impl Uploader {
     /// Starts the uploads of one pass over the queue, and returns the pause after it.
     async fn pass(&mut self) -> Result<Duration, JobError> {
         let current = CurrentBucket::read(&self.registry.metadata.read_local()?)?;
-        let version = current
-            .filter(|current| current.mode() == BucketMode::Active)
-            .map_or(0, |current| current.record.version);
+        let may_write = current.as_ref().is_some_and(|current| current.is_own);
+        let version =
+            current.filter(|current| current.record.is_active()).map_or(0, |current| current.record.version);
         if version != self.version {
             // The confirmations of running uploads would be ignored.
             *self = Self { version, ..Self::new(self.registry.clone(), self.queue, self.hindered.clone()) };
@@ -109,7 +108,9 @@ impl Uploader {
                 after.as_ref(),
                 PAGE_SIZE,
             )?;
-            let own = self.own_blobs(&page.items)?;
+            let mut own = self.own_blobs(&page.items)?;
+            // A restored cluster only looks for the objects of lost blobs.
+            own.retain(|(_, is_here)| may_write || !is_here);
             pause += PAUSE_PER_SKIPPED_BLOB * (page.items.len() - own.len()) as u32;
             for (copy, is_here) in own {
                 if !self.finish_uploads(MAX_CONCURRENT_UPLOADS - 1).await

@@ -65,7 +65,11 @@ impl UpstreamImageEviction {
 
     /// Deletes images if the disk is nearly full. Returns their number.
     async fn evict(&self) -> Result<u64, RegistryError> {
-        let space = self.registry.blobs.volume_space().await?;
+        let mut space = self.registry.blobs.volume_space().await?;
+        // The cache of a bucket fills the disk on purpose, and gives way without any image being deleted.
+        if self.registry.copies.bucket().is_trusted() {
+            space.free = self.registry.blobs.available_bytes().await?;
+        }
         let needed = needed_bytes(space);
         let level = state::node::level(&self.registry.metadata.read_local()?)?;
         if needed == 0 || level < format_level::EARLY_COLLECTION {

@@ -2,6 +2,7 @@
 //! schema of the kind, so a new one fails here until it has a name and an example.
 
 use proto::admin::backup::{BackupSchedule, StoredBackupSchedule};
+use proto::admin::bucket::{BucketSettings, StoredBucket};
 use proto::admin::caches::CacheInfo;
 use proto::admin::setting::SettingUpdate;
 use proto::gate::Gate;
@@ -96,9 +97,19 @@ fn set_names_each_field_that_it_drops_and_update_keeps_all_others() {
     check::<CacheRule, CacheInfo>(&cache, &["/prefix", "/created_ms"]);
     let schedule = json!({
         "target": "s3://b", "interval_seconds": 60, "keep": 1, "node": "n", "credential": "c", "endpoint": url,
-        "bucket_region": "r", "machine_role": true,
+        "bucket_region": "r", "machine_role": true, "virtual_hosted": true,
     });
     check::<StoredBackupSchedule, BackupSchedule>(&json!({"cluster_id": "1", "schedule": schedule}), &[]);
+}
+
+#[test]
+fn each_setting_of_the_bucket_is_a_field() {
+    let settings = json!({
+        "url": "s3://b", "credential": "c", "endpoint": "e", "bucket_region": "r", "machine_role": true,
+        "virtual_hosted": true, "disk_copies": 1, "rate": 1,
+    });
+    let stored = json!({"cluster_id": "1", "settings": settings, "checks_uploads": true, "encrypted_recovery_key": "k"});
+    check::<StoredBucket, BucketSettings>(&stored, &[]);
 }
 
 #[test]

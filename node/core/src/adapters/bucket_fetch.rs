@@ -28,8 +28,8 @@ const RANGE_LEAVES: u64 = 32;
 /// Requests that a download runs beside its first one, and the same for all downloads of a node together.
 const MORE_RANGES: usize = 5;
 const MORE_RANGES_OF_NODE: usize = 40;
-/// Time limit for the reply of a downloader, which waits up to a second for the leaf.
-const REPLY_TIMEOUT: Duration = Duration::from_millis(2500);
+/// Time limit for the reply of a downloader, which waits up to two seconds for space and for the leaf.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(4);
 /// Time for which a downloader that did not reply is asked last.
 const AVOID_TIME: Duration = Duration::from_secs(15);
 /// Pause between two requests to a downloader that is ahead: of a full node, and of an edge.
@@ -75,10 +75,6 @@ impl BucketProducer {
         Arc::new(Self { holders, more_ranges: Semaphore::new(MORE_RANGES_OF_NODE), silent: Mutex::default() })
     }
 
-    fn is_edge(&self) -> bool {
-        self.holders.metadata.members().borrow().edges.contains(&self.holders.address_book.this_node())
-    }
-
     async fn fetch(&self, feed: &Feed) -> Result<(), FetchError> {
         let (bucket, blob) = (&self.holders.bucket, feed.blob());
         let is_only_in_bucket = async {
@@ -94,7 +90,7 @@ impl BucketProducer {
             },
             () = is_only_in_bucket, if !has_mark => {}
         }
-        if self.is_edge() || !bucket.uses.is_held(&blob.digest) {
+        if self.holders.is_edge() || !bucket.uses.is_held(&blob.digest) {
             let ready = Notify::new();
             let from_nodes = async {
                 _ = timeout(HEAD_START, ready.notified()).await;
@@ -102,7 +98,7 @@ impl BucketProducer {
             };
             tokio::select! {
                 result = from_nodes => match result {
-                    Err(FetchError::Failed(_)) if !self.is_edge() => {}
+                    Err(FetchError::Failed(_)) if !self.holders.is_edge() => {}
                     result => return result,
                 },
                 result = self.follow_downloaders(feed, &ready) => result?,
@@ -115,7 +111,7 @@ impl BucketProducer {
     async fn follow_downloaders(&self, feed: &Feed, ready: &Notify) -> Result<(), FetchError> {
         let this = self.holders.address_book.this_node();
         loop {
-            let (mut nodes, mut failure) = (self.holders.bucket.downloaders(&feed.blob().digest), None);
+            let (mut nodes, mut failure) = (self.holders.downloaders(&feed.blob().digest), None);
             nodes.sort_by_cached_key(|node| {
                 self.silent.lock().get(node).is_some_and(|at| at.elapsed() < AVOID_TIME)
             });
@@ -132,7 +128,7 @@ impl BucketProducer {
                 }
             }
             match failure {
-                _ if !self.is_edge() => return Ok(()),
+                _ if !self.holders.is_edge() => return Ok(()),
                 Some(error) => return Err(error),
                 // The edge is cut off. Its neighbours may still have the blob.
                 None => sleep(REPLY_TIMEOUT).await,
@@ -159,7 +155,8 @@ impl BucketProducer {
                 // On a slow link, the leaves may keep a reply from arriving in time.
                 _ => {
                     ready.notify_one();
-                    sleep(if self.is_edge() { EDGE_REMINDER_INTERVAL } else { REMINDER_INTERVAL }).await;
+                    sleep(if self.holders.is_edge() { EDGE_REMINDER_INTERVAL } else { REMINDER_INTERVAL })
+                        .await;
                     deadline = Instant::now() + LATER_LEAF_TIMEOUT;
                 }
             }

@@ -33,7 +33,7 @@ impl Holders {
         }
         let mut holders = self.recorded_holders(&blob.digest);
         if holders.is_empty() && self.bucket.has(blob) {
-            holders.extend(self.bucket.downloaders(&blob.digest).first());
+            holders.extend(self.downloaders(&blob.digest).first());
         }
         let far = self.far_locality(holders.iter().map(|node| self.locality(*node)).min()?)?;
         let bases = find_bases((&self.metadata, &self.deltas.blobs), blob.digest, None).await;
@@ -84,9 +84,8 @@ impl Holders {
     /// Whether this node would ask for a delta over links of this kind.
     pub fn wants_delta(&self, link: PeerLocality) -> bool {
         let is_wide_area = link == PeerLocality::OtherRegion;
-        let is_edge = || self.metadata.members().borrow().edges.contains(&self.address_book.this_node());
         let rate = self.server.bandwidth_limits().expected_rate(link);
-        (is_wide_area || is_edge())
+        (is_wide_area || self.is_edge())
             && self.deltas.mode.wants_delta(rate, is_wide_area && self.deltas.has_budget)
     }
 

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use blobs::{BlobCopy, BlobError, BlobStore, IncomingCopy, Reader};
 use bytes::Bytes;
 use cluster::Metadata;
+use cluster_core::plan::placement::PlacementNodes;
 use cluster_core::record::NodeKind;
 use cluster_core::state;
 use cluster_core::state::filtered::FilteredState;
@@ -67,10 +68,29 @@ impl Holders {
         }
     }
 
+    pub(super) fn is_edge(&self) -> bool {
+        self.metadata.members().borrow().edges.contains(&self.address_book.this_node())
+    }
+
+    /// Returns the nodes that download a blob from the bucket for this one, in the order in which they are asked. An edge
+    /// cannot do it itself, so it also has one in each other region.
+    pub fn downloaders(&self, digest: &Digest) -> Vec<NodeId> {
+        let placement = self
+            .metadata
+            .read_local()
+            .ok()
+            .and_then(|reader| PlacementNodes::read(&reader).ok())
+            .unwrap_or_default();
+        let regions = placement.other_regions.keys().filter(|_| self.is_edge());
+        let elsewhere =
+            regions.filter_map(|region| placement.homes_in_region(region, digest).first().copied());
+        placement.primary_homes(digest).into_iter().chain(elsewhere).collect()
+    }
+
     /// Returns the nodes that probably have a blob of the bucket in their cache. During an outage, all are worth asking.
     fn caches_of_bucket(&self, digest: &Digest) -> Vec<NodeId> {
         if self.bucket.failure().is_none() {
-            return self.bucket.downloaders(digest);
+            return self.downloaders(digest);
         }
         let homes =
             self.metadata.read_local().ok().and_then(|reader| state::node::home_candidates(&reader).ok());

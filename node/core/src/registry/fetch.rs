@@ -193,6 +193,18 @@ impl Registry {
     /// Whether the blob can be read. A client that pushes sends it again if not.
     #[boxed]
     pub async fn has_bytes(&self, copy: &BlobCopy, record: &BlobRecord) -> bool {
+        /// Time for the bucket to show that it has the blob.
+        const BUCKET_TIMEOUT: Duration = Duration::from_secs(3);
+        let (bucket, this) = (self.copies.bucket(), self.copies.own_receipt().node);
+        // The client may have the only other copy, so the mark alone is not enough.
+        if record.copies.is_in_bucket()
+            && record.copies.senders_to(this).next().is_none()
+            && self.edge.is_none()
+        {
+            let check = async { bucket.clone().connect().await?.check(*copy, None).await };
+            return matches!(self.blobs.open_cached(copy).await, Ok(Some(_)))
+                || !bucket.is_down() && tokio::time::timeout(BUCKET_TIMEOUT, check).await == Ok(Ok(()));
+        }
         self.has_other_holders(record)
             || self.blobs.open_copy(copy).await.is_ok()
             || self.is_on_other_node(copy, record).await

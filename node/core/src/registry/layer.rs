@@ -223,7 +223,7 @@ impl Registry {
         let Some((recorded, _)) = found else { return Ok(false) };
         let is_adopted = staged.generation != recorded.generation;
         // The copy may have been evicted since.
-        if self.copies.bucket().has(&recorded) {
+        if self.copies.bucket().has(&recorded) && self.copies.bucket().failure().is_none() {
             return Ok(true);
         }
         if self.blobs.open_copy(&recorded).await.is_err() {
@@ -240,9 +240,10 @@ impl Registry {
         Ok(true)
     }
 
-    /// Whether a push of a blob with these copies may be acknowledged.
+    /// Whether a push of a blob with these copies may be acknowledged. A failing bucket does not count.
     pub(crate) fn is_safe(&self, copies: &Copies) -> Result<bool> {
-        Ok(state::copies::is_safe(&self.metadata.read_local()?, copies)?)
+        let on_disks = self.copies.bucket().failure().map(|_| Copies::on(copies.nodes()));
+        Ok(state::copies::is_safe(&self.metadata.read_local()?, on_disks.as_ref().unwrap_or(copies))?)
     }
 
     /// Makes sure that a blob which was pushed again has the copies that a first push needs: the commit checks them only

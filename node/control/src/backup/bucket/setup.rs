@@ -161,7 +161,13 @@ async fn try_prepare(control: &Control, setup: &Setup<'_>) -> Result<PreparedBuc
     let given = setup.given_key.map(str::parse::<RecoveryKey>).transpose().map_err(Error::invalid)?;
     let bucket = super::open(registry, location).await.map_err(|error| refused(&error))?;
     let content = read_content(&bucket).await.map_err(|error| refused(&error))?;
-    if !is_home && content.owner.as_ref().is_some_and(|owner| owner.is_home) {
+    let has_bucket = registry.copies.bucket().exists();
+    if !is_home
+        && content
+            .owner
+            .as_ref()
+            .is_some_and(|owner| owner.is_home && (has_bucket || owner.cluster_id != own.cluster_id))
+    {
         return Err(refused(&BucketBackupError::HomeOfBlobs));
     }
     match check_owner(&content, &own.cluster_id) {

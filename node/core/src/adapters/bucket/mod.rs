@@ -18,7 +18,6 @@ use blobs::{BlobCopy, LEAF_SIZE};
 use bytes::Bytes;
 use cluster::Metadata;
 use cluster_core::command::{BucketCommand, BucketCopy, Command, Response};
-use cluster_core::plan::placement::PlacementNodes;
 use cluster_core::record::RegistryDocument;
 use cluster_core::state;
 use futures::future::BoxFuture;
@@ -27,8 +26,6 @@ use macros::boxed;
 use outgoing::Bucket;
 use parking_lot::Mutex;
 use proto::admin::bucket::BucketLocation;
-use proto::digest::Digest;
-use proto::identity::NodeId;
 use tokio::time::{Instant, timeout};
 
 pub use current::CurrentBucket;
@@ -80,12 +77,6 @@ impl HomeBucket {
             .ok()
             .and_then(|reader| state::blob::blob(&reader, &copy.digest).ok()?);
         record.is_some_and(|record| record.generation == copy.generation && record.copies.is_in_bucket())
-    }
-
-    /// Returns the nodes that download a blob for the others, in the order in which they are asked.
-    pub fn downloaders(&self, digest: &Digest) -> Vec<NodeId> {
-        let placement = self.metadata.read_local().ok().and_then(|reader| PlacementNodes::read(&reader).ok());
-        placement.unwrap_or_default().primary_homes(digest)
     }
 
     /// Returns why this node could not use the bucket lately.

@@ -128,8 +128,12 @@ async fn forward_to_holder(
     let forwarder = request.state.forwarder.as_ref()?;
     let copies = &request.state.registry.copies;
     let this = copies.own_receipt().node;
-    let downloaders =
-        record.copies.is_in_bucket().then(|| copies.bucket().downloaders(digest)).into_iter().flatten();
+    let downloaders = record
+        .copies
+        .is_in_bucket()
+        .then(|| copies.fetches.connect().downloaders(digest))
+        .into_iter()
+        .flatten();
     for node in record.copies.senders_to(this).chain(downloaders.filter(|node| *node != this)) {
         match forwarder.forward(node, request.parts, request.connection, Body::empty()).await {
             Ok(response) if !response.status().is_server_error() => return Some(response),

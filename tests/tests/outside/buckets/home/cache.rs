@@ -4,7 +4,7 @@ use tests::blob_files::blob_file;
 use tests::bucket_server::BucketServer;
 use tests::cluster::{CLUSTER_TIMEOUT, Cluster};
 use tests::content::sha256;
-use tests::principal::{DEFAULT_ACCOUNT, command_output, write_file};
+use tests::principal::{DEFAULT_ACCOUNT, command_error, command_output, write_file};
 use tests::registry::is_full_run;
 use tests::update::Application;
 use tests::volume::{FileSystem, Volume};
@@ -18,20 +18,22 @@ const READ_BYTES: &str = "shoal_bucket_read_bytes_total";
 
 #[test]
 fn small_disks_store_and_serve_more_than_they_hold_with_s3() {
-    outgrow_disks(&BucketServer::minio());
+    outgrow_disks(&BucketServer::minio(), 20, &[]);
 }
 
 #[test]
 fn small_disks_store_and_serve_more_than_they_hold_with_azure() {
-    outgrow_disks(&BucketServer::azurite());
+    outgrow_disks(&BucketServer::azurite(), 9, &["--cache-size=40MiB"]);
 }
 
-fn outgrow_disks(server: &BucketServer) {
+/// `count` and `arguments` are for the short run.
+fn outgrow_disks(server: &BucketServer, count: usize, arguments: &[&str]) {
     // With one byte more than a part, 128 blobs are 2 GiB.
-    let (size, count) = ((16 << 20) + 1, if is_full_run() { 128 } else { 20 });
+    let (size, count) = ((16 << 20) + 1, if is_full_run() { 128 } else { count });
     let volumes = [(); 3].map(|()| Volume::new(FileSystem::Ext4, 200));
     let mut cluster = Cluster::start_with(3, |place, options| {
         options.arguments.extend(node_options().arguments);
+        options.arguments.extend(arguments.iter().filter(|_| !is_full_run()).map(ToString::to_string));
         options.data = Some(volumes[place].path().join("data"));
     });
     let (edge, nodes) = (cluster.join_edge(&[]), &cluster.nodes);
@@ -84,6 +86,17 @@ fn a_blob_passes_through_if_it_does_not_fit_or_should_not_be_stored() {
     assert_pulls(&edge, &blob);
     assert!(blob_file(&node.data_dir(), &sha256(&blob)).is_none());
     assert!(node.metric(READ_BYTES) < 62 << 20);
+    wait_until("the report of the full disk", CLUSTER_TIMEOUT, || {
+        let status = node.status();
+        status["nodes"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .any(|node| node["free_bytes"].as_u64().is_some_and(|free| free < 30 << 20))
+    });
+    for change in [&["bucket", "remove"][..], &["bucket", "update", "--disk-copies", "1"]] {
+        assert_contains(&command_error(node, DEFAULT_ACCOUNT, change), "add disks or nodes");
+    }
 }
 
 #[test]
@@ -120,4 +133,21 @@ fn blobs_that_no_disk_has_reach_an_edge_as_deltas_and_survive_their_downloader()
     let leader = cluster.leader();
     cluster.nodes[(leader + 1) % 3].kill();
     small.iter().for_each(|blob| assert_pulls(&cluster.nodes[leader], blob));
+}
+
+#[test]
+fn an_edge_pulls_while_the_primary_region_is_down() {
+    let mut cluster = Cluster::start_with(3, |place, options| {
+        options.arguments.extend(node_options().arguments.into_iter().chain([NO_CACHE.to_owned()]));
+        options.environment.extend((place > 0).then(|| ("SHOAL_REGION".to_owned(), format!("far-{place}"))));
+    });
+    let (server, edge) = (BucketServer::minio(), cluster.join_edge(&[]));
+    Target::new(&server).make_home(&cluster.nodes[0]);
+    let blob = push(&cluster.nodes[0], 2 << 20);
+    wait_for_disk_copies(&cluster.nodes, &blob, 0);
+    assert_eq!(cluster.nodes[0].status()["copies_wanted"], 1);
+    cluster.nodes[0].kill();
+    wait_until("the blob", CLUSTER_TIMEOUT, || {
+        edge.root().get(path(&blob)).try_send().is_ok_and(|response| response.body == blob)
+    });
 }

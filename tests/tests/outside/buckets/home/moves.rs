@@ -9,14 +9,14 @@ use tests::bucket_server::{BucketServer, KEY_ID, SECRET};
 use tests::cluster::Cluster;
 use tests::http::Client;
 use tests::mock_server::{MockServer, respond};
-use tests::principal::{DEFAULT_ACCOUNT, command_error, create_user};
+use tests::principal::{DEFAULT_ACCOUNT, command_error, create_user, write_file};
 use tests::signing_client::SigningClient;
 
 use super::{
     NO_CACHE, REPOSITORY, assert_pulls, push, total, wait_for_disk_copies, wait_for_problem, wait_for_uploads,
 };
 use crate::outside::Fixture;
-use crate::outside::buckets::{Target, assert_contains, node_options, run};
+use crate::outside::buckets::{PREFIX, Target, assert_contains, blob_objects, node_options, run};
 
 fn restore(server: &BucketServer, key: &str) -> Server {
     let mut node = Server::start(node_options());
@@ -100,6 +100,11 @@ fn a_cluster_moves_in_with_the_objects_of_its_backups_and_out_again() {
     assert_contains(&refusal(node, &["bucket", "update", &server.url("other")]), "copy all objects first");
     assert_contains(&refusal(node, &["bucket", "update", "--disk-copies", "4"]), "0 to 3");
     assert_contains(&refusal(node, &["credential", "remove", "store"]), "reads its blobs with");
+    server.write("other/OWNER", &server.read(&format!("{PREFIX}/OWNER")));
+    assert_contains(&refusal(node, &["bucket", "update", &server.url("other")]), "lacks 2 in a sample of 2");
+    let wrong = write_file(node, "wrong", "wrong");
+    let replace_key = ["credential", "set", "store", &target.endpoint, "--login", KEY_ID, "--secret", &wrong];
+    assert_contains(&refusal(node, &replace_key), "refuses the login");
     let stranger = Server::start(node_options());
     target.set_key(&stranger, KEY_ID, SECRET);
     assert_contains(&refusal(&stranger, &target.home_arguments()), "it belongs to the cluster");
@@ -144,4 +149,18 @@ fn the_bucket_can_be_named_in_the_host() {
     );
     assert_contains(&refusal, "the bucket does not exist");
     assert_contains(&proxy.requests()[0].target, "http://images.s3.invalid/?");
+}
+
+#[test]
+fn a_backup_in_another_place_has_its_own_blobs() {
+    let (server, fixture) = (BucketServer::minio(), Fixture::new(1, &[NO_CACHE]));
+    let (target, node) = (Target::new(&server), fixture.node());
+    server.make_home(node, &server.endpoint());
+    let blobs = [600_000, 100].map(|size| push(node, size));
+    blobs.iter().for_each(|blob| wait_for_disk_copies(&fixture.cluster.nodes, blob, 0));
+    let key = target.start(node, &[]);
+    server.delete(&blob_objects(&server, &blobs[1])[0]);
+    let data = node.file("restored");
+    let restored = target.offline(&server, "restore", &key, &["--data-dir", data.to_str().expect("a path")]);
+    assert_contains(&restored.assert_failure().stderr, "1 of 2 blobs are missing");
 }
