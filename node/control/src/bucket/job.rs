@@ -1,4 +1,4 @@
-//! What the backup and the sweep share: both write only while the cluster owns the bucket, and store their results.
+//! Shared steps of the backup and the sweep: both write only while the cluster owns the bucket, and store their results.
 
 use cluster_core::command::repository::{DocumentCondition, PutRegistryDocument, RepositoryCommand};
 use cluster_core::command::{Command, Response};

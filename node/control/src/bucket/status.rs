@@ -1,4 +1,4 @@
-//! What the bucket has, what waits for it, and why it fails.
+//! The status of the bucket: stored and waiting blobs, the newest backup, and failures.
 
 use std::time::Duration;
 

@@ -23,7 +23,7 @@ pub(crate) struct StateCounts {
     pub(crate) incomplete_imports: Vec<IncompleteImport>,
     pub(crate) paused_by_restore: Vec<String>,
     pub(crate) expiring_robots: Vec<ExpiringRobot>,
-    /// With the time at which it was first set.
+    /// The bucket, and the time at which it was first set.
     pub(crate) bucket: Option<(BucketSummary, u64)>,
 }
 

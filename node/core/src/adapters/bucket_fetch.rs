@@ -13,7 +13,7 @@ use futures::FutureExt as _;
 use futures::future::{BoxFuture, try_join_all};
 use parking_lot::Mutex;
 use peer::Protocol;
-use peer::exchange::{FetchError, LeafSet, Patience, PieceCheck, Producer, Sink as _, SinkError};
+use peer::exchange::{FetchError, GiveUp, LeafSet, PieceCheck, Producer, Sink as _, SinkError};
 use prost::Message as _;
 use proto::identity::NodeId;
 use proto::wire::peer::{BucketDownload, BucketReply, BucketRequest, HeldBlob, bucket_request::Kind};
@@ -56,7 +56,7 @@ impl Producer<Holders, StoreSink> for BucketProducer {
         if self.holders.bucket.exists() {
             self.fetch(feed).boxed()
         } else {
-            feed.ask_nodes(Patience::Full).boxed()
+            feed.ask_nodes(GiveUp::WhenStarved).boxed()
         }
     }
 }
@@ -84,7 +84,7 @@ impl BucketProducer {
         };
         let has_mark = bucket.has(blob);
         tokio::select! {
-            result = feed.ask_nodes(if has_mark { Patience::WhileComplete } else { Patience::Full }) => match result {
+            result = feed.ask_nodes(if has_mark { GiveUp::WithoutWholeCopy } else { GiveUp::WhenStarved }) => match result {
                 Err(FetchError::Failed(_)) if bucket.has(blob) => {}
                 result => return result,
             },
@@ -94,7 +94,7 @@ impl BucketProducer {
             let ready = Notify::new();
             let from_nodes = async {
                 _ = timeout(HEAD_START, ready.notified()).await;
-                feed.ask_nodes(Patience::Full).await
+                feed.ask_nodes(GiveUp::WhenStarved).await
             };
             tokio::select! {
                 result = from_nodes => match result {

@@ -17,7 +17,6 @@ use super::copies::CopyService;
 use super::copies_server::parse_copy;
 use super::exchange::{Fetch, StoreSink, may_have};
 use crate::auth::node_key::derive_node_id;
-use crate::telemetry::log::error_chain;
 
 /// Longest wait for the requested leaf before the reply.
 const MAX_WAIT: Duration = Duration::from_secs(1);
@@ -73,7 +72,7 @@ impl CopyService {
             // Eviction takes long, or the leaves of an earlier attempt are being checked.
             Err(_) if self.blobs.check_space(copy.size).await.is_err() => return Some(no_room()),
             Err(_) => return Some(BucketReply::default()),
-            Ok(Err(error)) => return Some(failed(error_chain(&error))),
+            Ok(Err(error)) => return Some(failed(error.to_string())),
         };
         // Other nodes request a small blob as a whole.
         let offset = if copy.size < SMALL_BLOB_SIZE { None } else { Some(leaf.saturating_mul(LEAF_SIZE)) };
@@ -90,7 +89,7 @@ impl CopyService {
         });
         Some(match arrived {
             Ok(Err(FetchError::Sink(_))) => no_room(),
-            Ok(Err(error)) => failed(error_chain(&error)),
+            Ok(Err(error)) => failed(error.to_string()),
             arrived => BucketReply { is_ready: arrived.is_ok(), ..BucketReply::default() },
         })
     }

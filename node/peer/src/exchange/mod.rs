@@ -33,7 +33,7 @@ pub use bandwidth_limits::{BandwidthLimits, CrossRegionPolicy, Rates};
 pub use codec::{CodecError, DeltaRequest, HolderStatus, MAX_BLOB_SIZE, MAX_REQUEST_LEAVES, SMALL_BLOB_SIZE};
 pub use delta::{DeltaFailure, DeltaOffer, DeltaPlan, DeltaSegment, Rebuilder, UnreadSegment};
 pub use driver::{
-    Connect, Feed, Fetch, FetchError, FetchProgress, Fetches, Origin, Patience, PieceCheck, Producer, Reader,
+    Connect, Feed, Fetch, FetchError, FetchProgress, Fetches, GiveUp, Origin, PieceCheck, Producer, Reader,
     Sink, SinkError,
 };
 pub use piece_layout::{LEAF_SIZE, LeafSet, MAX_PIECE_SIZE, PieceLayout};

@@ -9,7 +9,7 @@ use proto::upload::UploadId;
 
 /// Number of undecided copies that are checked again at a time. While a node is down, the whole cache may be undecided.
 const CHECKS_PER_ROUND: usize = 64;
-/// The same for those that wait for the bucket, as each pushed copy does.
+/// That number for the copies that wait for the bucket, as each pushed copy does.
 const LEAVING_CHECKS_PER_ROUND: usize = 512;
 
 /// Digest and generation.
@@ -23,7 +23,7 @@ pub(super) struct CacheIndex {
     bytes: u64,
     /// Copies that must stay for now, but may belong to the cache soon, with their sizes.
     undecided: VecDeque<(CopyKey, u64)>,
-    /// The same for those that wait for the bucket, and the sum of their sizes.
+    /// Copies that wait for the bucket, and the sum of their sizes.
     leaving: VecDeque<(CopyKey, u64)>,
     leaving_bytes: u64,
 }

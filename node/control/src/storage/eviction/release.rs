@@ -1,4 +1,4 @@
-//! What a full node does before it evicts a blob of the bucket, whose last copy on a disk this may be.
+//! Checks the object and releases the copy, before a full node evicts a blob of the bucket. It may be the last on a disk.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -5,8 +5,6 @@ use std::sync::Arc;
 use outgoing::BucketError;
 use peer::exchange::FetchError;
 
-use crate::telemetry::log::error_chain;
-
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ObjectError {
     /// The object is missing, or has the same wrong bytes at each reading.
@@ -20,8 +18,8 @@ pub enum ObjectError {
 }
 
 impl ObjectError {
-    pub fn unavailable(error: impl std::error::Error + 'static) -> Self {
-        Self::Unavailable(error_chain(&error).into())
+    pub fn unavailable(error: impl std::error::Error + Send + Sync + 'static) -> Self {
+        Self::Unavailable(format!("{:#}", anyhow::Error::new(error)).into())
     }
 
     pub(crate) fn no_response() -> Self {

@@ -1,4 +1,4 @@
-//! What this node has lately seen of the bucket.
+//! Recent failures of the bucket at this node, and its counters.
 
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;

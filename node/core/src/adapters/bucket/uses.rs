@@ -1,4 +1,4 @@
-//! What this node does with blobs of the bucket, so that eviction takes the right copies. Lost at a restart.
+//! Tracks how this node uses blobs of the bucket, so that eviction takes the right copies. Lost at a restart.
 
 use std::collections::HashMap;
 use std::num::NonZeroUsize;

@@ -9,7 +9,7 @@ use proto::blob::BlobCopy;
 use super::error::{FetchError, SinkError};
 use super::fetch::{FetchGuard, FetchManager, FetchState};
 use super::interface::{Connect, PieceCheck, Sink};
-use super::run::{Patience, receive};
+use super::run::{GiveUp, receive};
 use crate::exchange::codec::MAX_BLOB_SIZE;
 use crate::exchange::piece_layout::LeafSet;
 use crate::exchange::session::PeerLocality;
@@ -45,12 +45,12 @@ impl<C: Connect, S: Sink> Feed<C, S> {
     }
 
     /// Fetches the missing leaves from other nodes. Cancel safe.
-    pub async fn ask_nodes(&self, patience: Patience) -> Result<(), FetchError> {
+    pub async fn ask_nodes(&self, give_up: GiveUp) -> Result<(), FetchError> {
         // An earlier session may have taken the notification.
         if !self.state.readers.lock().needed().is_empty() {
             self.state.readers_moved.notify_one();
         }
-        receive(&self.state, &self.manager, patience).await
+        receive(&self.state, &self.manager, give_up).await
     }
 
     /// Passes a leaf to the sink and, if it is correct, to the readers.
@@ -98,7 +98,7 @@ async fn receive_and_finish<C: Connect, S: Sink>(
             Some(producer) => {
                 producer.produce(&Feed { state: Arc::clone(state), manager: Arc::clone(manager) }).await
             }
-            None => receive(state, manager, Patience::Full).await,
+            None => receive(state, manager, GiveUp::WhenStarved).await,
         }
     };
     match state.stop.run_until_cancelled(receiving).await {

@@ -45,7 +45,7 @@ pub use origins::Origin;
 use origins::Origins;
 pub use reader::Reader;
 use readers::MAX_WAITING_LEAVES;
-pub use run::Patience;
+pub use run::GiveUp;
 use streams::Streams;
 
 /// All fetches of this node. Clones share them.

@@ -29,22 +29,22 @@ const EVENT_QUEUE_SIZE: usize = 256;
 
 /// When a fetch from other nodes gives up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Patience {
+pub enum GiveUp {
     /// When no holder is left, or nothing has arrived for half a minute.
-    Full,
+    WhenStarved,
     /// Also as soon as no holder has the whole blob.
-    WhileComplete,
+    WithoutWholeCopy,
 }
 
 /// Fetches the missing leaves from other nodes. Dropping the future stops that; the sink keeps its leaves.
 pub(super) async fn receive<C: Connect, S: Sink>(
     state: &Arc<FetchState<S>>,
     manager: &Arc<FetchManager<C, S>>,
-    patience: Patience,
+    give_up: GiveUp,
 ) -> Result<(), FetchError> {
     let seed =
         state.blob.digest.hash().iter().fold(manager.node.get(), |seed, byte| mix(seed ^ u64::from(*byte)));
-    Run::new(state, Arc::clone(manager), seed).until_done(patience).await
+    Run::new(state, Arc::clone(manager), seed).until_done(give_up).await
 }
 
 struct Run<'a, C: Connect, S: Sink> {
@@ -84,7 +84,7 @@ impl<'a, C: Connect, S: Sink> Run<'a, C, S> {
         }
     }
 
-    async fn until_done(mut self, patience: Patience) -> Result<(), FetchError> {
+    async fn until_done(mut self, give_up: GiveUp) -> Result<(), FetchError> {
         self.plan_delta().await;
         self.measure_links();
         let mut tick = tokio::time::interval(TICK_INTERVAL);
@@ -105,7 +105,7 @@ impl<'a, C: Connect, S: Sink> Run<'a, C, S> {
                 }
             };
             let actions = self.session.handle(self.started.elapsed(), event);
-            if patience == Patience::WhileComplete && self.session.lacks_complete_holder() {
+            if give_up == GiveUp::WithoutWholeCopy && self.session.lacks_complete_holder() {
                 return Err(FetchFailure::NoHolder { last: None }.into());
             }
             for action in actions {

@@ -103,10 +103,10 @@ fn a_blob_passes_through_if_it_does_not_fit_or_should_not_be_stored() {
 fn blobs_that_no_disk_has_reach_an_edge_as_deltas_and_survive_their_downloader() {
     let (server, Fixture { mut cluster, .. }) = (BucketServer::minio(), Fixture::new(3, &[NO_CACHE]));
     let (edge, node) = (cluster.join_edge(&["--deltas", "always"]), &cluster.nodes[0]);
-    Target::new(&server).make_home(node);
     let mut update = Application::new(4);
     let old = update.push(&node.root(), REPOSITORY);
     edge.root().assert_pulls(&old);
+    Target::new(&server).make_home(node);
     let new = update.change().push(&node.root(), REPOSITORY);
     let small: Vec<_> = (0..8).map(|number| push(node, number * 200_000)).collect();
     small

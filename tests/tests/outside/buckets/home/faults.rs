@@ -165,7 +165,7 @@ fn damaged_objects_are_replaced_from_a_disk_or_reported() {
     server.delete(&object(&missing));
     run(node, &["bucket", "update", "--disk-copies", "0"]);
     wait_for_disk_copies(nodes, &missing, 0);
-    assert_pulls(node, &missing);
+    assert_eq!(node.root().get(path(&missing)).header("Cache-Control", "no-store").send().body, missing);
 
     [&wrong, &missing].into_iter().for_each(|blob| wait_for_disk_copies(nodes, blob, 0));
     drop(server);
