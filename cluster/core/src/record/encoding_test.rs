@@ -100,7 +100,7 @@ fn records_of_version_1_keep_their_bytes() {
     check(&blob, &format!("03{}3a0301ac0242060a0275731002", &stored[2..]));
     let blob = BlobRecord { region_loss_links: 1, ..blob };
     check(&blob, &format!("04{}3a0301ac0242060a02757310024801", &stored[2..]));
-    assert!(matches!(BlobRecord::decode(&[5, 8, 1]), Err(RecordError::UnknownVersion(5))));
+    assert!(matches!(BlobRecord::decode(&[6, 8, 1]), Err(RecordError::UnknownVersion(6))));
     check(&LinkRecord { references: 1, survives_region_loss: false }, "010801");
     check(&LinkRecord { references: 1, survives_region_loss: true }, "0208011001");
     let annotations = BTreeMap::from([("k".into(), "v".into())]);

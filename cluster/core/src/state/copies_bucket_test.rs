@@ -4,6 +4,7 @@ use super::*;
 use crate::command::{BucketCommand, BucketCopy};
 use crate::state::bucket::{self, MAX_WRITE_MS};
 use crate::state::totals::Subtotals;
+use crate::view::StagedView;
 
 fn change(view: &mut MemoryView, command: BucketCommand) -> Response {
     let batch = Batch { time_ms: 1000, commands: vec![Command::Bucket(command)] };
@@ -86,4 +87,16 @@ fn the_fingerprint_ignores_time_and_copies() {
     assert_eq!(bucket::fingerprint(&view).unwrap(), before);
     push(&mut view, "b");
     assert_ne!(bucket::fingerprint(&view).unwrap(), before);
+}
+
+#[test]
+fn the_totals_follow_each_change() {
+    let view = evicted(0);
+    let (mut subtotals, mut staged) = (Subtotals::of_state(&view).unwrap(), StagedView::new(&view));
+    assert_eq!(subtotals.totals().in_bucket.blobs, 1);
+    let commands = vec![Command::Bucket(BucketCommand::ReportLost(object("a")))];
+    apply(&mut staged, 2, Batch { time_ms: 1000, commands }).unwrap();
+    subtotals.add(Subtotals::of_changes(&staged).unwrap());
+    assert_eq!(subtotals, Subtotals::of_state(&staged).unwrap());
+    assert_eq!((subtotals.totals().in_bucket.blobs, subtotals.totals().waiting_for_bucket.blobs), (0, 1));
 }

@@ -94,8 +94,9 @@ impl Subtotals {
             difference.add_if_lost(staged.base(), &digest, -1)?;
             difference.add_if_lost(staged, &digest, 1)?;
         }
-        let has_bucket =
-            staged.changes().contains_key(key::BUCKET) || layout::bucket(staged.base())?.is_some();
+        let changes = |prefix: &&[u8]| staged.changes().keys().any(|key| key.starts_with(prefix));
+        let has_bucket = BUCKET_PREFIXES.iter().any(changes)
+            && (changes(&key::BUCKET) || layout::bucket(staged.base())?.is_some());
         for (key, new) in staged.changes() {
             let Some(prefix) = prefixes(has_bucket).find(|prefix| key.starts_with(prefix)) else { continue };
             if let Some(old) = staged.base().get(key).map_err(StateError::View)? {

@@ -181,8 +181,8 @@ mod tests {
         assert_eq!(read(400, "ExpiredToken"), Some(BucketError::WrongLogin("ExpiredToken".to_owned())));
         assert_eq!(read(301, "PermanentRedirect"), Some(BucketError::OtherRegion("eu-west-1".to_owned())));
         assert_eq!(read(403, "RequestTimeTooSkewed"), Some(BucketError::WrongClock));
-        // The last one is an archived object, which no permission makes readable.
-        for (status, code) in [(404, ""), (503, "SlowDown"), (403, "InvalidObjectState")] {
+        assert_eq!(read(403, "InvalidObjectState"), Some(BucketError::Archived("OWNER".to_owned())));
+        for (status, code) in [(404, ""), (503, "SlowDown")] {
             assert_eq!(read(status, code), None, "{status} {code}");
         }
     }
