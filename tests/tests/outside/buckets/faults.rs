@@ -70,18 +70,19 @@ fn a_failed_backup_never_appears_and_leaves_no_parts() {
 
     *fault.lock() = Fault::ChangesParts;
     node.root().push_blob("team/app", &large);
-    wait_for_failure(&node, "BadDigest");
+    wait_for_failure(&node, "received other bytes than were sent");
     assert!(backups() == first && blob_objects(&server, &large).is_empty());
     let unfinished = || server.mc(&["ls", "--incomplete", "--recursive", &format!("server/{BUCKET}")]);
-    assert_contains(&unfinished(), "blobs/sha256");
+    wait_until("the upload to be aborted", CLUSTER_TIMEOUT, || unfinished().trim().is_empty());
 
-    // The next run aborts that upload, and is killed during its own.
+    // The next run is killed during its upload, which a later one aborts.
     let records = || server.objects(&format!("{PREFIX}/uploads/"));
     let failed = records();
     *fault.lock() = Fault::StallsParts;
     run(&node, &["job", "run", "backup"]);
     wait_until("another upload", CLUSTER_TIMEOUT, || records().iter().any(|record| !failed.contains(record)));
     node.kill();
+    assert_contains(&unfinished(), "blobs/sha256");
     assert_eq!(backups(), first);
 
     *fault.lock() = Fault::ChangesBackups;
