@@ -221,7 +221,8 @@ fn each_alert_fires_and_names_a_command() {
     let file = dir.path().join("tests.yaml");
     fs::write(&file, tests.to_string()).expect("written");
     let mut check = Command::new("promtool");
-    run_command(check.args(["test", "rules"]).arg(&file), b"", COMMAND_TIMEOUT)
+    // Each case evaluates all rules: 9 s of processor time, which a busy machine spreads over more than a minute.
+    run_command(check.args(["test", "rules"]).arg(&file), b"", 3 * COMMAND_TIMEOUT)
         .expect("promtool runs")
         .assert_success();
 }
