@@ -1,5 +1,5 @@
-//! Decisions about the bucket that is the home of blobs: who uploads a blob, which objects and backups are deleted, and
-//! whether the disks can take everything back.
+//! Decisions about the bucket that is the home of blobs: the uploader of a blob, the objects and backups to delete, and
+//! the disk space that its removal needs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -66,7 +66,7 @@ pub fn plan_sweep(unused: impl IntoIterator<Item = String>, earlier: &UnusedSinc
 }
 
 /// Returns the backups that are neither among the newest, nor the last of one of the days before. Names begin with their
-/// day and a `T`. Days without a backup do not count, so a jump of the time expires nothing. Backups with later names than
+/// day and a `T`. Days without a backup are skipped, so a jump of the time expires nothing. Backups with later names than
 /// `new` got them from a wrong time, and count as the oldest.
 pub fn expired_backups<'a>(mut names: Vec<&'a str>, new: &str) -> Vec<&'a str> {
     names.sort_unstable_by_key(|name| std::cmp::Reverse((*name <= new, *name)));

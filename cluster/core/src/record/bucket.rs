@@ -19,7 +19,7 @@ pub struct BucketRecord {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BucketState {
     Active,
-    /// Its copies can be read, but do not count. Each is forgotten once the disks have enough.
+    /// Its copies can be read, but replace no disk copy. Each is forgotten once the disks have enough.
     Draining,
     /// Its copies are forgotten at once.
     Lost,

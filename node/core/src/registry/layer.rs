@@ -240,7 +240,7 @@ impl Registry {
         Ok(true)
     }
 
-    /// Whether a push of a blob with these copies may be acknowledged. A failing bucket does not count.
+    /// Whether a push of a blob with these copies may be acknowledged. While the bucket fails, it needs disk copies.
     pub(crate) fn is_safe(&self, copies: &Copies) -> Result<bool> {
         let on_disks = self.copies.bucket().failure().map(|_| Copies::on(copies.nodes()));
         Ok(state::copies::is_safe(&self.metadata.read_local()?, on_disks.as_ref().unwrap_or(copies))?)

@@ -42,6 +42,7 @@ fn every_kept_backup_verifies_and_no_orphan_stays() {
         node.root().push(&image, "v1");
         node.root().push_blob(REPOSITORY, &unique_bytes((16 << 20) + 1));
         run(&node, &["job", "run", "bucket-sweep"]);
+        // Chooses a random moment for the kill. The test must pass at each.
         std::thread::sleep(Duration::from_millis(2 * u64::from(unique_bytes(64)[63])));
         node.kill();
         node.restart();
