@@ -1,9 +1,10 @@
 //! Chooses the source of a fetch in a cluster with a bucket: other nodes if one has the whole blob, or else the bucket.
 //!
-//! The first reachable home downloads the blob, and the others fetch it from that node meanwhile. They keep telling it
-//! which leaf they need next (`bucket_server`).
+//! One home downloads the blob, and the others fetch it from that node meanwhile. They keep telling it which leaf they need
+//! next (`bucket_server`). The first reachable home decides which one it is (`bucket::claims`).
 
 use std::collections::HashMap;
+use std::convert::Infallible;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,14 +14,14 @@ use futures::FutureExt as _;
 use futures::future::{BoxFuture, try_join_all};
 use parking_lot::Mutex;
 use peer::Protocol;
-use peer::exchange::{FetchError, GiveUp, LeafSet, PieceCheck, Producer, Sink as _, SinkError};
+use peer::exchange::{FetchError, GiveUp, LeafSet, PeerLocality, PieceCheck, Producer, Sink as _, SinkError};
 use prost::Message as _;
 use proto::identity::NodeId;
 use proto::wire::peer::{BucketDownload, BucketReply, BucketRequest, HeldBlob, bucket_request::Kind};
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::bucket::{FIRST_LEAF_TIMEOUT, LATER_LEAF_TIMEOUT, Object, ObjectError};
+use super::bucket::{FIRST_LEAF_TIMEOUT, LATER_LEAF_TIMEOUT, Object, ObjectError, RENEWAL_INTERVAL};
 use super::exchange::{Holders, StoreSink};
 
 /// Leaves in one request to the bucket: 8 MiB.
@@ -61,6 +62,14 @@ impl Producer<Holders, StoreSink> for BucketProducer {
     }
 }
 
+/// Why a node does not download a blob for this one.
+enum Refusal {
+    Silent,
+    Failed(FetchError),
+    /// This other node does.
+    Named(NodeId),
+}
+
 /// Why a download ended early.
 #[derive(Debug, thiserror::Error)]
 enum DownloadError {
@@ -90,45 +99,69 @@ impl BucketProducer {
             },
             () = is_only_in_bucket, if !has_mark => {}
         }
-        if self.holders.is_edge() || !bucket.uses.is_held(&blob.digest) {
-            let ready = Notify::new();
-            let from_nodes = async {
-                _ = timeout(HEAD_START, ready.notified()).await;
-                feed.ask_nodes(GiveUp::WhenStarved).await
-            };
-            tokio::select! {
-                result = from_nodes => match result {
-                    Err(FetchError::Failed(_)) if !self.holders.is_edge() => {}
-                    result => return result,
-                },
-                result = self.follow_downloaders(feed, &ready) => result?,
-            }
+        let ready = Notify::new();
+        let from_nodes = async {
+            _ = timeout(HEAD_START, ready.notified()).await;
+            feed.ask_nodes(GiveUp::WhenStarved).await
+        };
+        let chooser = tokio::select! {
+            result = from_nodes => match result {
+                Err(FetchError::Failed(_)) if !self.holders.is_edge() => self.holders.address_book.this_node(),
+                result => return result,
+            },
+            result = self.follow_downloaders(feed, &ready) => result?,
+        };
+        // The bucket is taken to be near the homes.
+        let is_far = |home: &NodeId| self.holders.locality(*home) == PeerLocality::OtherRegion;
+        if !feed.may_ask_other_regions() && self.holders.downloaders(&blob.digest).iter().all(is_far) {
+            return Err(FetchError::Budget);
         }
-        self.download(feed).await
+        tokio::select! {
+            result = self.download(feed) => result,
+            never = self.keep_claim(chooser, blob) => match never {},
+        }
     }
 
-    /// Keeps another node downloading. `Ok`: this node has to do it.
-    async fn follow_downloaders(&self, feed: &Feed, ready: &Notify) -> Result<(), FetchError> {
-        let this = self.holders.address_book.this_node();
+    /// Keeps another node downloading. `Ok`: this node has to do it, as the returned one has decided.
+    async fn follow_downloaders(&self, feed: &Feed, ready: &Notify) -> Result<NodeId, FetchError> {
+        let (this, digest) = (self.holders.address_book.this_node(), feed.blob().digest);
+        let (bucket, is_edge) = (&self.holders.bucket, self.holders.is_edge());
         loop {
-            let (mut nodes, mut failure) = (self.holders.downloaders(&feed.blob().digest), None);
-            nodes.sort_by_cached_key(|node| {
-                self.silent.lock().get(node).is_some_and(|at| at.elapsed() < AVOID_TIME)
-            });
-            for node in nodes.into_iter().take_while(|node| *node != this) {
+            let (mut homes, mut named, mut failure) = (self.holders.downloaders(&digest), None, None);
+            if !is_edge && bucket.uses.is_held(&digest) {
+                homes.clear();
+            }
+            // A node for which the bucket fails leaves the download to others, if it can.
+            let is_offer = homes.contains(&this) && bucket.failure().is_none();
+            homes.sort_by_cached_key(|node| self.is_silent(*node));
+            for home in homes.into_iter().chain((!is_edge).then_some(this)) {
+                if named == Some(home) {
+                    continue;
+                }
                 let (began, before) = (Instant::now(), feed.stored().count());
-                match self.follow(node, feed, ready).await {
-                    None => _ = self.silent.lock().insert(node, Instant::now()),
-                    Some(error @ FetchError::Source(_))
+                let mut refusal = match home == this {
+                    true => Refusal::Named(bucket.claims.offer(digest, this, began)),
+                    false => self.follow(home, is_offer, feed, ready).await,
+                };
+                match refusal {
+                    Refusal::Named(node) if node == this => return Ok(home),
+                    Refusal::Named(node) => {
+                        (named, refusal) = (Some(node), self.follow(node, false, feed, ready).await)
+                    }
+                    _ => {}
+                }
+                match refusal {
+                    Refusal::Failed(error @ FetchError::Source(_))
                         if began.elapsed() > QUICK_FAILURE && feed.stored().count() == before =>
                     {
                         return Err(error);
                     }
-                    error => failure = error,
+                    _ if home == this => return Ok(this),
+                    Refusal::Failed(error) => failure = Some(error),
+                    _ => {}
                 }
             }
             match failure {
-                _ if !self.holders.is_edge() => return Ok(()),
                 Some(error) => return Err(error),
                 // The edge is cut off. Its neighbours may still have the blob.
                 None => sleep(REPLY_TIMEOUT).await,
@@ -136,20 +169,30 @@ impl BucketProducer {
         }
     }
 
-    /// Returns why `node` cannot send the blob. `None`: it does not reply.
-    async fn follow(&self, node: NodeId, feed: &Feed, ready: &Notify) -> Option<FetchError> {
+    fn is_silent(&self, node: NodeId) -> bool {
+        self.silent.lock().get(&node).is_some_and(|at| at.elapsed() < AVOID_TIME)
+    }
+
+    /// Keeps `node` downloading. `is_offer`: at first, it may name another node.
+    async fn follow(&self, node: NodeId, mut is_offer: bool, feed: &Feed, ready: &Notify) -> Refusal {
         let mut deadline = Instant::now() + FIRST_LEAF_TIMEOUT;
         loop {
             let stored = feed.stored();
             let leaf = next_leaf(&stored, &feed.reader_positions()).unwrap_or(0);
-            match self.request(node, feed.blob(), leaf).await {
-                None if feed.stored().count() == stored.count() => return None,
-                Some(BucketReply { failure: Some(reason), .. }) => {
-                    return Some(FetchError::Source(reason.into()));
+            match self.request(node, feed.blob(), leaf, std::mem::take(&mut is_offer)).await {
+                None if feed.stored().count() == stored.count() => {
+                    self.silent.lock().insert(node, Instant::now());
+                    return Refusal::Silent;
                 }
-                Some(BucketReply { lacks_space: true, .. }) => return Some(FetchError::NoRoom),
+                Some(BucketReply { downloader: Some(other), .. }) => {
+                    return NodeId::new(other).map_or(Refusal::Silent, Refusal::Named);
+                }
+                Some(BucketReply { failure: Some(reason), .. }) => {
+                    return Refusal::Failed(FetchError::Source(reason.into()));
+                }
+                Some(BucketReply { lacks_space: true, .. }) => return Refusal::Failed(FetchError::NoRoom),
                 Some(BucketReply { is_ready: false, .. }) if Instant::now() > deadline => {
-                    return Some(ObjectError::no_response().into());
+                    return Refusal::Failed(ObjectError::no_response().into());
                 }
                 Some(BucketReply { is_ready: false, .. }) => {}
                 // On a slow link, the leaves may keep a reply from arriving in time.
@@ -163,7 +206,20 @@ impl BucketProducer {
         }
     }
 
-    async fn request(&self, node: NodeId, blob: &BlobCopy, leaf: u64) -> Option<BucketReply> {
+    /// Keeps telling `chooser` that this node downloads the blob.
+    async fn keep_claim(&self, chooser: NodeId, blob: &BlobCopy) -> Infallible {
+        let this = self.holders.address_book.this_node();
+        loop {
+            // Nodes that cannot reach the chooser may ask this one.
+            self.holders.bucket.claims.offer(blob.digest, this, Instant::now());
+            sleep(RENEWAL_INTERVAL).await;
+            if chooser != this {
+                self.request(chooser, blob, 0, true).await;
+            }
+        }
+    }
+
+    async fn request(&self, node: NodeId, blob: &BlobCopy, leaf: u64, is_offer: bool) -> Option<BucketReply> {
         let Holders { peers, address_book, .. } = &self.holders;
         let blob = Some(HeldBlob {
             digest: blob.digest.to_bytes(),
@@ -171,8 +227,8 @@ impl BucketProducer {
             size: blob.size,
             pieces_root: blob.pieces_root.to_vec(),
         });
-        let request =
-            BucketRequest { kind: Some(Kind::Download(BucketDownload { blob, leaf })) }.encode_to_vec();
+        let request = BucketRequest { kind: Some(Kind::Download(BucketDownload { blob, leaf, is_offer })) }
+            .encode_to_vec();
         let address = address_book.address(node)?;
         let limit = REPLY_TIMEOUT + peers.link_state(address.key()).extra_time;
         BucketReply::decode(peers.call(&address, Protocol::Bucket, request, limit).await.ok()?.as_slice())

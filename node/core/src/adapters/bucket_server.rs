@@ -10,7 +10,7 @@ use prost::Message as _;
 use proto::admin::bucket::BucketLocation;
 use proto::identity::NodeId;
 use proto::wire::peer::{BucketDownload, BucketReply, BucketRequest, bucket_request::Kind};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::bucket::ObjectError;
 use super::copies::CopyService;
@@ -47,7 +47,7 @@ impl CopyService {
     async fn download_for(
         &self,
         from: NodeId,
-        BucketDownload { blob, leaf }: BucketDownload,
+        BucketDownload { blob, leaf, is_offer }: BucketDownload,
     ) -> Option<BucketReply> {
         let (blob, bucket) = (blob?, self.bucket());
         let copy = parse_copy(&blob.digest, blob.size, &blob.generation, &blob.pieces_root)?;
@@ -57,6 +57,13 @@ impl CopyService {
         if !bucket.has(&copy) || !may_have(&self.metadata, &copy, from) {
             return Some(failed("the bucket does not have the blob".to_owned()));
         }
+        if is_offer && !self.is_edge(from) && !matches!(self.blobs.open_cached(&copy).await, Ok(Some(_))) {
+            let downloader = bucket.claims.offer(copy.digest, from, Instant::now());
+            if downloader != self.own_receipt().node {
+                return Some(BucketReply { downloader: Some(downloader.get()), ..BucketReply::default() });
+            }
+        }
+        bucket.claims.withdraw(&copy.digest, from);
         let hold = bucket.uses.hold(copy.digest);
         bucket.uses.wanted_by_client(&copy.digest);
         let start = async {

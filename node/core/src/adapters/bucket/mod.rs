@@ -3,6 +3,7 @@
 //! An object loses its mark only if the bucket says that it is missing or wrong, and `OWNER` is in place. Everything else
 //! is an outage.
 
+mod claims;
 mod current;
 mod error;
 mod health;
@@ -28,6 +29,8 @@ use parking_lot::Mutex;
 use proto::admin::bucket::BucketLocation;
 use tokio::time::{Instant, timeout};
 
+use claims::Claims;
+pub(super) use claims::RENEWAL_INTERVAL;
 pub use current::CurrentBucket;
 pub use error::ObjectError;
 pub use health::BucketMetrics;
@@ -56,12 +59,13 @@ pub struct HomeBucket {
     health: Mutex<Health>,
     pub metrics: Arc<BucketMetrics>,
     pub uses: BlobUses,
+    pub(super) claims: Claims,
 }
 
 impl HomeBucket {
     pub fn new(metadata: Metadata, log_in: LogIn) -> Arc<Self> {
-        let (client, owner_lock, health, metrics, uses) = Default::default();
-        Arc::new(Self { metadata, log_in, client, owner_lock, health, metrics, uses })
+        let (client, owner_lock, health, metrics, uses, claims) = Default::default();
+        Arc::new(Self { metadata, log_in, client, owner_lock, health, metrics, uses, claims })
     }
 
     /// Whether the cluster has a bucket, by this node's state.

@@ -30,7 +30,7 @@ impl Default for BlobUses {
     }
 }
 
-/// While it exists, the node keeps its copy unless the disk is full, and leaves no download of the blob to another node.
+/// While it exists, the node keeps its copy unless the disk is full, and asks no other node to begin its download.
 pub struct Hold(Arc<Mutex<HashMap<Digest, usize>>>, Digest);
 
 impl Drop for Hold {

@@ -44,6 +44,11 @@ impl<C: Connect, S: Sink> Feed<C, S> {
         self.state.readers.lock().needed().values().rev().map(|needed| needed.start).collect()
     }
 
+    /// Whether the traffic budget allows it for this fetch.
+    pub fn may_ask_other_regions(&self) -> bool {
+        self.manager.bandwidth.may_request_from(PeerLocality::OtherRegion, self.state.is_awaited())
+    }
+
     /// Fetches the missing leaves from other nodes. Cancel safe.
     pub async fn ask_nodes(&self, give_up: GiveUp) -> Result<(), FetchError> {
         // An earlier session may have taken the notification.

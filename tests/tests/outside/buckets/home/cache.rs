@@ -10,9 +10,11 @@ use tests::update::Application;
 use tests::volume::{FileSystem, Volume};
 use tests::wait_until;
 
-use super::{NO_CACHE, REPOSITORY, assert_pulls, path, push, total, wait_for_disk_copies, wait_for_uploads};
+use super::{
+    NO_CACHE, REPOSITORY, assert_pulls, path, pull, push, total, wait_for_disk_copies, wait_for_uploads,
+};
 use crate::outside::Fixture;
-use crate::outside::buckets::{Target, assert_contains, node_options};
+use crate::outside::buckets::{Target, assert_contains, node_options, run};
 
 const READ_BYTES: &str = "shoal_bucket_read_bytes_total";
 
@@ -130,6 +132,14 @@ fn blobs_that_no_disk_has_reach_an_edge_as_deltas_and_survive_their_downloader()
         "0.00 EUR a month",
     );
 
+    // A home downloads for its own client, whichever home is the first.
+    for (blob, node) in small[1..].iter().zip(cluster.nodes.iter().cycle()) {
+        let before = node.metric(READ_BYTES);
+        assert_pulls(node, blob);
+        assert!(node.metric(READ_BYTES) - before >= blob.len() as u64);
+    }
+    small.iter().for_each(|blob| wait_for_disk_copies(&cluster.nodes, blob, 0));
+
     let leader = cluster.leader();
     cluster.nodes[(leader + 1) % 3].kill();
     small.iter().for_each(|blob| assert_pulls(&cluster.nodes[leader], blob));
@@ -150,4 +160,23 @@ fn an_edge_pulls_while_the_primary_region_is_down() {
     wait_until("the blob", CLUSTER_TIMEOUT, || {
         edge.root().get(path(&blob)).try_send().is_ok_and(|response| response.body == blob)
     });
+}
+
+#[test]
+fn a_node_without_budget_does_not_turn_to_the_bucket() {
+    let cluster = Cluster::start_with(2, |place, options| {
+        options.arguments.extend(node_options().arguments.into_iter().chain([NO_CACHE.to_owned()]));
+        let metered = ["--region=far", "--wide-area-budget=1MiB/month"].map(str::to_owned);
+        options.arguments.extend(metered.into_iter().filter(|_| place == 1));
+    });
+    let (server, far) = (BucketServer::minio(), &cluster.nodes[1]);
+    Target::new(&server).make_home(&cluster.nodes[0]);
+    let blobs = [(); 2].map(|()| push(&cluster.nodes[0], 2 << 20));
+    // The budget ends within this blob.
+    drop(far.root().get(path(&blobs[0])).try_send());
+    wait_until("the end of the budget", CLUSTER_TIMEOUT, || {
+        run(far, &["bandwidth"])["budget"]["open"] == "for_nobody"
+    });
+    wait_for_disk_copies(&cluster.nodes, &blobs[1], 0);
+    assert_contains(&pull(far, &blobs[1]).assert_status(503).text(), "budget");
 }
