@@ -4,6 +4,7 @@
 mod upload;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use blobs::BlobCopy;
 
@@ -22,6 +23,9 @@ use crate::auth::actor::Actor;
 use crate::images::{Answer, Checked, Fetcher, Forward, ImageError, Intent, Route, fetcher, may_fetch};
 use crate::registry::Registry;
 use crate::registry::upstream::{HELD_BACK_SIZE, LayerImport, PassedLayer};
+
+/// Time limit for the response of upstream in [`pass_on_instead`].
+const FALLBACK_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose {
@@ -102,6 +106,26 @@ pub async fn open(
         return Err(ImageError::NotFound);
     }
     Ok(Answer::Here(Layer::Stored(copy, record)))
+}
+
+/// Returns a cached layer from upstream, after the cluster's bucket has not given it. `None`: that fails too.
+#[boxed]
+pub async fn pass_on_instead(
+    registry: &Registry,
+    actor: &Actor,
+    repository: &RepositoryId,
+    digest: Digest,
+) -> Option<PassedLayer> {
+    let upstream = registry.upstream_of(repository).ok()??;
+    if registry.edge.is_some()
+        || !registry.copies.bucket().exists()
+        || !may_fetch(actor, repository, &upstream).ok()?
+    {
+        return None;
+    }
+    // The client has already waited for the bucket.
+    let passed = registry.upstreams.pass_on(registry, repository, &upstream, digest);
+    tokio::time::timeout(FALLBACK_TIMEOUT, passed).await.ok()?.ok()
 }
 
 /// Refuses a layer that only images contain which the gate refuses.

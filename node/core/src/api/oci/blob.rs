@@ -61,7 +61,14 @@ async fn answer(
     let mut open = Open { purpose, route: upstream::first_route(request), streams: true };
     loop {
         let response = match layers::open(registry, &actor, repository, digest, open).await.map_err(failed)? {
-            Answer::Here(Layer::Stored(copy, record)) => return respond(request, copy, &record, head).await,
+            Answer::Here(Layer::Stored(copy, record)) => match respond(request, copy, &record, head).await {
+                Err(error) if purpose == Purpose::Pull && error.http_status().is_server_error() => {
+                    let (size, bytes) =
+                        layers::pass_on_instead(registry, &actor, repository, digest).await.ok_or(error)?;
+                    upstream_layer::response(&digest, size, Body::from_stream(bytes))
+                }
+                result => return result,
+            },
             Answer::Here(Layer::PassedOn((size, bytes))) => upstream_layer::response(
                 &digest,
                 size,

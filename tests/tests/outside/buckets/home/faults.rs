@@ -10,7 +10,7 @@ use tests::cluster::CLUSTER_TIMEOUT;
 use tests::content::sha256;
 use tests::mock_server::{MockServer, respond};
 use tests::principal::{DEFAULT_ACCOUNT, command_error};
-use tests::wait_until;
+use tests::{Server, ServerOptions, wait_until};
 
 use super::{
     NO_CACHE, REPOSITORY, assert_pulls, path, pull, push, total, wait_for_disk_copies, wait_for_problem,
@@ -171,4 +171,30 @@ fn damaged_objects_are_replaced_from_a_disk_or_reported() {
     drop(server);
     run(node, &["bucket", "remove", "--accept-data-loss", "--yes"]);
     wait_for_status(node, "the losses", |status| status["blobs_damaged"] == 2);
+}
+
+#[test]
+fn a_cache_turns_to_its_upstream_if_the_bucket_fails() {
+    let (server, fixture) = (BucketServer::minio(), Fixture::new(1, &[NO_CACHE]));
+    let upstream = Server::start(ServerOptions {
+        arguments: vec!["--anonymous-pull".into()],
+        ..ServerOptions::default()
+    });
+    let ((target, fault), node) = (proxy(&server), fixture.node());
+    let blob = push(&upstream, 600_000);
+    fixture.rule("hub", &upstream.url(), None);
+    target.make_home(node);
+    let pull = || node.root().get(path(&blob).replace("/v2/", "/v2/hub/")).send();
+    pull().assert_status(200);
+    wait_for_status(node, "the upload", |status| status["bucket"]["stored"]["blobs"] == 1);
+    wait_for_disk_copies(&fixture.cluster.nodes, &blob, 0);
+
+    *fault.lock() = Fault::Refuses("GET", "/blobs/", "403 Forbidden", "AccessDenied");
+    assert!(pull().assert_status(200).body == blob);
+    *fault.lock() = Fault::None;
+    server.delete(&blob_objects(&server, &blob)[0]);
+    // The first pull finds the loss, and the second knows of it.
+    (0..2).for_each(|_| assert!(pull().assert_status(200).body == blob));
+    drop(upstream);
+    pull().assert_status(503);
 }
