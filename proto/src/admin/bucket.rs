@@ -41,6 +41,9 @@ pub struct SetBucket {
     pub settings: BucketSettings,
     /// Key that encrypts the backups in the bucket. Absent: the present one, or a new one.
     pub recovery_key: Option<String>,
+    /// Whether to replace the present key. The bucket must have no backups.
+    #[serde(default)]
+    pub new_recovery_key: bool,
 }
 
 #[derive(Clone, Serialize, Deserialize, JsonSchema)]

@@ -75,6 +75,9 @@ pub struct SetArgs {
     /// File with the recovery key of the backups that the bucket has already [default: the present key, or a new one]
     #[arg(long, value_name = "FILE")]
     recovery_key_file: Option<PathBuf>,
+    /// Replace a lost or leaked recovery key, and print the new one. First move the old backups out of the prefix
+    #[arg(long, conflicts_with = "recovery_key_file")]
+    new_recovery_key: bool,
     #[command(flatten)]
     change: ChangeArgs,
     #[command(flatten)]
@@ -136,6 +139,7 @@ impl SetArgs {
             "disk_copies": self.disk_copies,
             "rate": self.rate,
             "recovery_key": key.map(|key| key.reveal()),
+            "new_recovery_key": self.new_recovery_key,
         }))
     }
 }

@@ -123,8 +123,14 @@ async fn store(
                 ))
             });
             let (location, given_key) = (&request.schedule.bucket(), request.recovery_key.as_deref());
-            let setup =
-                Setup { location, is_home: false, take_over: request.take_over, given_key, stored_key };
+            let setup = Setup {
+                location,
+                is_home: false,
+                take_over: request.take_over,
+                given_key,
+                stored_key,
+                replaces_key: false,
+            };
             bucket = Some(setup::prepare(control, &setup).await?);
         }
     }

@@ -50,7 +50,7 @@ pub async fn set(
     change(control, actor, mode, false, &|_| Ok(request.clone())).await
 }
 
-/// Like [`set`]. The changes may also have `recovery_key`.
+/// Like [`set`]. The changes may also have `recovery_key` or `new_recovery_key`.
 #[boxed]
 pub async fn update(
     control: &Control,
@@ -63,6 +63,7 @@ pub async fn update(
         let mut update = update.clone();
         Ok(SetBucket {
             recovery_key: take_input(&mut update, "recovery_key")?,
+            new_recovery_key: take_input(&mut update, "new_recovery_key")?.unwrap_or(false),
             settings: edit.patched(&update)?,
         })
     };
@@ -76,6 +77,7 @@ pub async fn take_over(control: &Control, actor: &Actor) -> Result<SetBucketResp
         Ok(SetBucket {
             settings: edit.present.as_ref().ok_or(NO_BUCKET)?.settings.clone(),
             recovery_key: None,
+            new_recovery_key: false,
         })
     };
     Ok(change(control, actor, Mode::Store, true, &request).await?.result)
@@ -160,6 +162,9 @@ fn checked(control: &Control, mut request: SetBucket) -> Result<SetBucket> {
             "a bucket works once all nodes run this release: `shoal status` shows their releases",
         ));
     }
+    if request.new_recovery_key && request.recovery_key.is_some() {
+        return Err(Error::invalid("give either --new-recovery-key or --recovery-key-file"));
+    }
     if settings.disk_copies > REPLICAS {
         return Err(Error::Invalid(format!("disks keep 0 to {REPLICAS} copies: correct --disk-copies")));
     }
@@ -188,8 +193,14 @@ async fn prepare(
         if request.settings.disk_copies > present.disk_copies && current.record.is_active() {
             check_space(control, current.record, request.settings.disk_copies).await?;
         }
+        let changes_key = request.recovery_key.is_some() || request.new_recovery_key;
+        if request.new_recovery_key && !current.is_own {
+            return Err(Error::conflict(
+                "this cluster only reads the bucket: first run `shoal bucket take-over`",
+            ));
+        }
         // These settings can be changed while the bucket fails.
-        if present.location == *location && *present != request.settings && request.recovery_key.is_none() {
+        if present.location == *location && *present != request.settings && !changes_key {
             return Ok(None);
         }
         check_same_objects(control, current, location).await?;
@@ -201,8 +212,14 @@ async fn prepare(
         Some(current) => Some((&*current.stored.encrypted_recovery_key, true)),
         None => schedule.and_then(|schedule| Some((schedule.encrypted_recovery_key.as_deref()?, false))),
     };
-    let setup =
-        Setup { location, is_home: true, take_over, given_key: request.recovery_key.as_deref(), stored_key };
+    let setup = Setup {
+        location,
+        is_home: true,
+        take_over,
+        given_key: request.recovery_key.as_deref(),
+        stored_key,
+        replaces_key: request.new_recovery_key,
+    };
     setup::prepare(control, &setup).await.map(Some)
 }
 

@@ -31,6 +31,8 @@ const GOOGLE_UPLOADS_RULE: &str =
     r#"{"action":{"type":"AbortIncompleteMultipartUpload"},"condition":{"age":7}}"#;
 const SAME_KEY_NOTE: &str = "the recovery key stays the same. If you do not have it, choose another prefix, which \
     gets a new key";
+const SAME_HOME_KEY_NOTE: &str =
+    "the recovery key stays the same. If you do not have it, run `shoal bucket update --new-recovery-key`";
 
 /// A bucket that is about to be used.
 pub(crate) struct Setup<'a> {
@@ -42,6 +44,8 @@ pub(crate) struct Setup<'a> {
     pub(crate) given_key: Option<&'a str>,
     /// Encrypted recovery key that the cluster has, and whether it was chosen for this bucket.
     pub(crate) stored_key: Option<(&'a str, bool)>,
+    /// Whether the operator has asked for a new recovery key.
+    pub(crate) replaces_key: bool,
 }
 
 pub(crate) struct PreparedBucket {
@@ -80,6 +84,10 @@ enum Refusal {
          another prefix"
     )]
     UnknownKey,
+    #[error(
+        "all backups there must have the same recovery key: first move the objects in backups/ out of the prefix, or delete them"
+    )]
+    KeyInUse,
     #[error("the newest backup there cannot be read, because {0}: correct that, or choose another prefix")]
     Unreadable(DecryptError),
 }
@@ -177,7 +185,11 @@ async fn try_prepare(control: &Control, setup: &Setup<'_>) -> Result<PreparedBuc
     }
     let (encrypted, is_same_target) = setup.stored_key.unzip();
     let stored = super::decrypt_recovery_key(registry, encrypted).await;
-    let chosen = choose_key(&content, given.as_ref(), (stored.as_ref(), is_same_target == Some(true)));
+    let chosen = match (setup.replaces_key, &content.newest_header) {
+        (true, Some(_)) => Err(Refusal::KeyInUse),
+        (true, None) => Ok(None),
+        (false, _) => choose_key(&content, given.as_ref(), (stored.as_ref(), is_same_target == Some(true))),
+    };
     let chosen = chosen.map_err(|error| refused(&error))?;
     let mut notes = notes(bucket.url().kind(), bucket.probe("").await.map_err(|error| refused(&error))?);
     if *is_home {
@@ -203,7 +215,7 @@ async fn try_prepare(control: &Control, setup: &Setup<'_>) -> Result<PreparedBuc
         );
     }
     if chosen.is_some() && given.is_none() {
-        notes.push(SAME_KEY_NOTE.to_owned());
+        notes.push(if *is_home { SAME_HOME_KEY_NOTE } else { SAME_KEY_NOTE }.to_owned());
     }
     Ok(PreparedBucket {
         encrypted_key,
@@ -259,7 +271,7 @@ fn random_key() -> Result<RecoveryKey> {
 
 /// Whether a note says the same at each change of the settings.
 pub(crate) fn is_advice(note: &str) -> bool {
-    note == SAME_KEY_NOTE || note.starts_with(UPLOADS_NOTE)
+    note == SAME_HOME_KEY_NOTE || note.starts_with(UPLOADS_NOTE)
 }
 
 fn notes(kind: BucketKind, features: BucketFeatures) -> Vec<String> {

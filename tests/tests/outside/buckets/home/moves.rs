@@ -164,3 +164,18 @@ fn a_backup_in_another_place_has_its_own_blobs() {
     let restored = target.offline(&server, "restore", &key, &["--data-dir", data.to_str().expect("a path")]);
     assert_contains(&restored.assert_failure().stderr, "1 of 2 blobs are missing");
 }
+
+#[test]
+fn the_recovery_key_is_replaced_once_the_old_backups_are_gone() {
+    let (server, node) = (BucketServer::minio(), Server::start(node_options()));
+    let (target, replace) = (Target::new(&server), ["bucket", "update", "--new-recovery-key"]);
+    let (old, blob) = (target.make_home(&node), push(&node, 100));
+    let back_up = || run(&node, &["job", "run", "bucket-backup", "--wait", "--fail"]);
+    back_up();
+    assert_contains(&command_error(&node, DEFAULT_ACCOUNT, &replace), "first move the objects in backups/");
+    server.objects(&format!("{PREFIX}/backups/")).iter().for_each(|backup| server.delete(backup));
+    let new = run(&node, &replace);
+    back_up();
+    target.offline(&server, "verify", &old, &[]).assert_failure();
+    assert_pulls(&restore(&server, new["recovery_key"].as_str().expect("a key")), &blob);
+}
