@@ -84,6 +84,7 @@ fn run_seeds(clock: Clock, usual: std::ops::Range<u64>) {
     let mut world = World::start(clock, has_bucket, timeout);
     for done in (0..count).take_while(|_| deadline.is_none_or(|deadline| Instant::now() < deadline)) {
         if done > 0 && done % CASES_PER_WORLD == 0 {
+            world.check_bucket();
             world = World::start(clock, has_bucket, timeout);
         }
         let (seed, started) = (first + done, Instant::now());
@@ -101,6 +102,7 @@ fn run_seeds(clock: Clock, usual: std::ops::Range<u64>) {
             }
         }
     }
+    world.check_bucket();
 }
 
 fn generate(seed: u64) -> Vec<Step> {

@@ -18,7 +18,7 @@ use tests::mock_server::{MockServer, respond};
 use tests::principal::{command_output, write_file};
 use tests::signing_client::SigningClient;
 use tests::wait::try_wait_for;
-use tests::{Server, ServerOptions, clock};
+use tests::{Server, ServerOptions, clock, wait_until};
 
 use crate::model::api::admin::Admin;
 use crate::model::api::{
@@ -127,6 +127,15 @@ impl World {
         let endpoint =
             if self.has_movable_clock() { server.endpoint_for_any_clock() } else { server.endpoint() };
         server.make_home(&self.cluster.nodes[0], &endpoint);
+    }
+
+    /// Asserts that the bucket, if there is one, gets every blob and gives back all its bytes.
+    pub(crate) fn check_bucket(&self) {
+        if self.bucket.is_some() {
+            let node = &self.cluster.nodes[0];
+            wait_until("all uploads", self.timeout, || node.metric("shoal_bucket_waiting_blobs") == 0);
+            eprint!("{}", command_output(node, ACCOUNT, &["bucket", "check", "--read"]));
+        }
     }
 
     /// With a bucket, also saves the metadata there and sweeps it.

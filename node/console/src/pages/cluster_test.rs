@@ -1,4 +1,5 @@
 use proto::admin::Health;
+use proto::admin::bucket::{BlobCount, BucketMode, BucketSummary};
 use proto::admin::{ClusterProblem, NodeReport, RunningFetch};
 
 use super::*;
@@ -124,4 +125,40 @@ fn without_a_quorum_the_page_says_so_and_gives_the_command() {
     assert!(html.contains("Failing. Nobody can push") && html.contains("shoal node list"), "{html}");
     assert!(!html.contains("<script>"), "{html}");
     assert_eq!(html.matches("/nodes/id0\"").count(), 2, "in the problem and in the table: {html}");
+}
+
+#[test]
+fn the_picture_shows_the_bucket_with_its_state() {
+    let picture = |status: &Status| {
+        let fleet = Some(FleetView::new(&Frame::default(), status, &[], &FleetTraffic::default(), 0));
+        ClusterPage { fleet, ..ClusterPage::new(Frame::default(), status, None, 0) }.render().expect("a page")
+    };
+    let mut status = status((0..3).map(node).collect());
+    assert!(!picture(&status).contains("bucket"));
+    status.bucket = Some(BucketSummary {
+        url: "s3://images/shoal".to_owned(),
+        mode: BucketMode::Active,
+        disk_copies: 0,
+        stored: BlobCount { blobs: 7, bytes: 3 << 30 },
+        waiting: BlobCount::default(),
+        is_counting: false,
+        backup: None,
+        sweep: None,
+    });
+    for text in ["s3://images/shoal: working", "In the bucket: 7 blobs, 3.0 GiB", "Waiting for it: no blobs"]
+    {
+        assert!(picture(&status).contains(text), "{text}");
+    }
+    let (summary, effect, remedy, command) = Default::default();
+    let kind = "bucket-fails".to_owned();
+    status.problems.push(ClusterProblem {
+        kind,
+        subject: None,
+        since_ms: None,
+        summary,
+        effect,
+        remedy,
+        command,
+    });
+    assert!(picture(&status).contains("s3://images/shoal: with a problem"));
 }

@@ -139,6 +139,12 @@ fn only_a_machine_role_asks_the_metadata_service() {
     node.stop();
     node.restart();
     back_up(&node);
+
+    // The role also serves a bucket that is the home of blobs.
+    node.root().push_blob("team/app", b"a layer");
+    run(&node, &["bucket", "set", &server.url("home"), "--endpoint", &target.endpoint, "--machine-role"]);
+    run(&node, &["job", "run", "bucket-backup", "--wait", "--fail"]);
+    assert_eq!(run(&node, &["bucket", "check", "--read"])["good"]["blobs"], 1);
 }
 
 #[test]
