@@ -135,7 +135,12 @@ impl Transfer for Oci<'_> {
     }
 
     fn blob(&self, digest: &str, range: Option<Range<usize>>) -> Result<Vec<u8>, Refusal> {
-        Ok(self.send(&with_range(self.request("GET", "blobs", digest), range))?.body)
+        let response = self.send(&with_range(self.request("GET", "blobs", digest), range.clone()))?;
+        // A layer for which a cache has no room passes through whole. The model knows when that may happen.
+        if range.is_some() && response.status == 200 && sha256(&response.body) == digest {
+            return Err(Refusal::Quota);
+        }
+        Ok(response.body)
     }
 
     fn put_blob(&self, bytes: &[u8]) -> Result<(), Refusal> {
