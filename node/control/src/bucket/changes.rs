@@ -29,6 +29,7 @@ use crate::{Control, Error, Result};
 
 /// Lowest limit for uploads, in bytes per second.
 const MIN_RATE: u64 = 64 << 10;
+const NEW_KEY_NOTE: &str = "this replaces the recovery key, if the prefix has no backups";
 const SCHEDULE_NOTE: &str = "the bucket's own backups replace the scheduled ones in this prefix: of all backups there, \
     the newest 12 stay, and one for each of 7 days";
 
@@ -97,7 +98,7 @@ async fn change(
     let (documents, id) =
         (control.documents(actor, control.default_registry()).in_mode(mode), DocumentId::singleton());
     let schedule = CurrentSchedule::read(&control.metadata.read().await?)?.map(|current| current.stored);
-    let (stored, prepared) = retry(|| async {
+    let (stored, prepared, replaces_key) = retry(|| async {
         let edit = documents.edit(&id).await?;
         let request = checked(control, request(&edit)?)?;
         let prepared = match mode {
@@ -111,16 +112,14 @@ async fn change(
             (stored.encrypted_recovery_key, stored.checks_uploads) =
                 (prepared.encrypted_key.clone(), prepared.checks_uploads);
         }
-        Ok((edit.store(stored).await?, prepared))
+        stored.backup.take_if(|_| request.new_recovery_key);
+        Ok((edit.store(stored).await?, prepared, request.new_recovery_key))
     })
     .await?;
     let (settings, mut difference) = (stored.value.settings, stored.difference);
-    let replaces_schedule = schedule.is_some_and(|stored| {
-        let BucketLocation { url, endpoint, .. } = stored.schedule.bucket();
-        let is_same_server = endpoint == settings.location.endpoint
-            || prepared.as_ref().is_some_and(|bucket| bucket.had_own_backups);
-        url == settings.location.url && is_same_server
-    });
+    let replaces_schedule =
+        schedule.is_some_and(|stored| is_target_of(&stored, &settings.location, prepared.as_ref()));
+    difference.notes.extend((replaces_key && mode == Mode::DryRun).then(|| NEW_KEY_NOTE.to_owned()));
     difference.needs_confirmation |= replaces_schedule;
     difference.notes.extend(replaces_schedule.then(|| SCHEDULE_NOTE.to_owned()));
     if state::bucket::bucket(&control.metadata.read_local()?)?.is_some_and(|record| !record.is_active()) {
@@ -152,6 +151,17 @@ async fn change(
         result: SetBucketResponse { status, recovery_key: new_key.map(|key| key.reveal()), notes },
         difference,
     })
+}
+
+fn is_target_of(
+    stored: &StoredBackupSchedule,
+    location: &BucketLocation,
+    prepared: Option<&PreparedBucket>,
+) -> bool {
+    let BucketLocation { url, endpoint, .. } = stored.schedule.bucket();
+    let is_same_server =
+        endpoint == location.endpoint || prepared.is_some_and(|bucket| bucket.had_own_backups);
+    url == location.url && is_same_server
 }
 
 /// Fails if the settings could never work.

@@ -174,6 +174,10 @@ fn the_recovery_key_is_replaced_once_the_old_backups_are_gone() {
     back_up();
     assert_contains(&command_error(&node, DEFAULT_ACCOUNT, &replace), "first move the objects in backups/");
     server.objects(&format!("{PREFIX}/backups/")).iter().for_each(|backup| server.delete(backup));
+    assert_contains(
+        &run(&node, &[&replace[..], &["--dry-run"]].concat()).to_string(),
+        "replaces the recovery key",
+    );
     let new = run(&node, &replace);
     back_up();
     target.offline(&server, "verify", &old, &[]).assert_failure();
