@@ -3,7 +3,7 @@
 //! One home downloads the blob, and the others fetch it from that node meanwhile. They keep telling it which leaf they need
 //! next (`bucket_server`). The first reachable home decides which one it is (`bucket::claims`).
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::convert::Infallible;
 use std::ops::Range;
 use std::sync::Arc;
@@ -127,17 +127,16 @@ impl BucketProducer {
         let (this, digest) = (self.holders.address_book.this_node(), feed.blob().digest);
         let (bucket, is_edge) = (&self.holders.bucket, self.holders.is_edge());
         loop {
-            let (mut homes, mut named, mut failure) = (self.holders.downloaders(&digest), None, None);
+            let (mut homes, mut failure) = (self.holders.downloaders(&digest), None);
             if !is_edge && bucket.uses.is_held(&digest) {
                 homes.clear();
             }
             // A node for which the bucket fails leaves the download to others, if it can.
             let is_offer = homes.contains(&this) && bucket.failure().is_none();
             homes.sort_by_cached_key(|node| self.is_silent(*node));
-            for home in homes.into_iter().chain((!is_edge).then_some(this)) {
-                if named == Some(home) {
-                    continue;
-                }
+            let homes = homes.into_iter().chain((!is_edge).then_some(this));
+            let mut queue: VecDeque<_> = homes.map(|home| (home, is_offer)).collect();
+            while let Some((home, is_offer)) = queue.pop_front() {
                 let (began, before) = (Instant::now(), feed.stored().count());
                 let mut refusal = match home == this {
                     true => Refusal::Named(bucket.claims.offer(digest, this, began)),
@@ -145,8 +144,11 @@ impl BucketProducer {
                 };
                 match refusal {
                     Refusal::Named(node) if node == this => return Ok(home),
-                    Refusal::Named(node) => {
-                        (named, refusal) = (Some(node), self.follow(node, false, feed, ready).await)
+                    Refusal::Named(node) if is_offer || home == this => {
+                        refusal = self.follow(node, false, feed, ready).await;
+                        // All that have followed it now turn to the same home.
+                        queue.retain(|(other, _)| *other != node);
+                        queue.push_front((home, false));
                     }
                     _ => {}
                 }
@@ -179,7 +181,8 @@ impl BucketProducer {
         loop {
             let stored = feed.stored();
             let leaf = next_leaf(&stored, &feed.reader_positions()).unwrap_or(0);
-            match self.request(node, feed.blob(), leaf, std::mem::take(&mut is_offer)).await {
+            match self.holders.request_download(node, feed.blob(), leaf, std::mem::take(&mut is_offer)).await
+            {
                 None if feed.stored().count() == stored.count() => {
                     self.silent.lock().insert(node, Instant::now());
                     return Refusal::Silent;
@@ -214,25 +217,9 @@ impl BucketProducer {
             self.holders.bucket.claims.offer(blob.digest, this, Instant::now());
             sleep(RENEWAL_INTERVAL).await;
             if chooser != this {
-                self.request(chooser, blob, 0, true).await;
+                self.holders.request_download(chooser, blob, 0, true).await;
             }
         }
-    }
-
-    async fn request(&self, node: NodeId, blob: &BlobCopy, leaf: u64, is_offer: bool) -> Option<BucketReply> {
-        let Holders { peers, address_book, .. } = &self.holders;
-        let blob = Some(HeldBlob {
-            digest: blob.digest.to_bytes(),
-            generation: blob.generation.to_bytes().to_vec(),
-            size: blob.size,
-            pieces_root: blob.pieces_root.to_vec(),
-        });
-        let request = BucketRequest { kind: Some(Kind::Download(BucketDownload { blob, leaf, is_offer })) }
-            .encode_to_vec();
-        let address = address_book.address(node)?;
-        let limit = REPLY_TIMEOUT + peers.link_state(address.key()).extra_time;
-        BucketReply::decode(peers.call(&address, Protocol::Bucket, request, limit).await.ok()?.as_slice())
-            .ok()
     }
 
     /// Reads the missing leaves from the bucket, several ranges at once.
@@ -281,6 +268,31 @@ impl BucketProducer {
                 }
             }
         }
+    }
+}
+
+impl Holders {
+    /// `None`: the node does not reply.
+    pub(super) async fn request_download(
+        &self,
+        node: NodeId,
+        blob: &BlobCopy,
+        leaf: u64,
+        is_offer: bool,
+    ) -> Option<BucketReply> {
+        let Self { peers, address_book, .. } = self;
+        let blob = Some(HeldBlob {
+            digest: blob.digest.to_bytes(),
+            generation: blob.generation.to_bytes().to_vec(),
+            size: blob.size,
+            pieces_root: blob.pieces_root.to_vec(),
+        });
+        let request = BucketRequest { kind: Some(Kind::Download(BucketDownload { blob, leaf, is_offer })) }
+            .encode_to_vec();
+        let address = address_book.address(node)?;
+        let limit = REPLY_TIMEOUT + peers.link_state(address.key()).extra_time;
+        BucketReply::decode(peers.call(&address, Protocol::Bucket, request, limit).await.ok()?.as_slice())
+            .ok()
     }
 }
 

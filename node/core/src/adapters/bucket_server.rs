@@ -1,8 +1,9 @@
-//! Uses the bucket for other nodes: downloads a blob that they then fetch from here, or tests this node's permissions.
+//! Uses the bucket for other nodes: downloads a blob that they then fetch from here, checks an object, or tests this
+//! node's permissions.
 
 use std::time::Duration;
 
-use blobs::{BlobError, LEAF_SIZE};
+use blobs::{BlobCopy, BlobError, LEAF_SIZE};
 use macros::boxed;
 use peer::Protocol;
 use peer::exchange::{FetchError, SMALL_BLOB_SIZE};
@@ -24,6 +25,10 @@ const MAX_WAIT: Duration = Duration::from_secs(1);
 const LINGER_TIME: Duration = Duration::from_secs(3);
 const EDGE_LINGER_TIME: Duration = Duration::from_secs(60);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(8);
+/// Time for the bucket to show that it has a blob.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(3);
+/// A request for this leaf only asks whether the blob can be read.
+const NO_LEAF: u64 = u64::MAX;
 
 impl CopyService {
     /// Answers such requests from now on.
@@ -56,6 +61,12 @@ impl CopyService {
         }
         if !bucket.has(&copy) || !may_have(&self.metadata, &copy, from) {
             return Some(failed("the bucket does not have the blob".to_owned()));
+        }
+        if leaf == NO_LEAF {
+            return Some(match self.bucket_gives(&copy).await {
+                true => BucketReply { is_ready: true, ..BucketReply::default() },
+                false => failed("the bucket does not give the blob".to_owned()),
+            });
         }
         if is_offer && !self.is_edge(from) && !matches!(self.blobs.open_cached(&copy).await, Ok(Some(_))) {
             let downloader = bucket.claims.offer(copy.digest, from, Instant::now());
@@ -99,6 +110,20 @@ impl CopyService {
             Ok(Err(error)) => failed(error.to_string()),
             arrived => BucketReply { is_ready: arrived.is_ok(), ..BucketReply::default() },
         })
+    }
+
+    /// Whether a blob with a mark can be read. An edge asks a full node, and believes the mark if that does not reply.
+    #[boxed]
+    pub async fn bucket_gives(&self, copy: &BlobCopy) -> bool {
+        let (holders, bucket) = (self.fetches.connect(), self.bucket());
+        if holders.is_edge() {
+            let Some(node) = self.metadata.followed_node() else { return true };
+            let reply = holders.request_download(node, copy, NO_LEAF, false).await;
+            return reply.is_none_or(|reply| reply.failure.is_none());
+        }
+        let check = async { bucket.clone().connect().await?.check(*copy, None).await };
+        matches!(self.blobs.open_cached(copy).await, Ok(Some(_)))
+            || !bucket.is_down() && timeout(CHECK_TIMEOUT, check).await == Ok(Ok(()))
     }
 
     /// Lets another full node try each kind of request. `None`: it does not reply.

@@ -89,7 +89,19 @@ pub async fn open(
         }
         found = registry.find_blob(repository, &digest).await?;
     }
-    let (copy, record) = found.ok_or(ImageError::NotFound)?;
+    let (mut copy, mut record) = found.ok_or(ImageError::NotFound)?;
+    if open.purpose == Purpose::Pull
+        && registry.has_bucket_lost(&record)
+        && let Some(upstream) = registry.upstream_of(repository)?
+        && !registry.blobs.has_copy(&digest, copy.generation).await.unwrap_or(false)
+    {
+        match Box::pin(fetch(registry, actor, (repository, &upstream), digest, open)).await {
+            Ok(Some(answer)) => return Ok(answer),
+            _ => {
+                (copy, record) = registry.find_blob(repository, &digest).await?.ok_or(ImageError::NotFound)?
+            }
+        }
+    }
     // A cache stores a tag after its last layer. A pull that comes in between must not end before the tag exists.
     if !is_check && let Some(import) = registry.upstreams.finishing_import(repository, digest) {
         // The layer is stored, however the fetch ends.
@@ -117,10 +129,7 @@ pub async fn pass_on_instead(
     digest: Digest,
 ) -> Option<PassedLayer> {
     let upstream = registry.upstream_of(repository).ok()??;
-    if registry.edge.is_some()
-        || !registry.copies.bucket().exists()
-        || !may_fetch(actor, repository, &upstream).ok()?
-    {
+    if registry.edge.is_some() || !may_fetch(actor, repository, &upstream).ok()? {
         return None;
     }
     // The client has already waited for the bucket.

@@ -15,7 +15,7 @@ use super::Registry;
 use super::error::{RegistryError, Result};
 use crate::adapters::bucket::{Connection, Object};
 use crate::adapters::exchange::{Fetch, StoreSink};
-use crate::authority::edge::CutOff;
+use crate::authority::edge::{CutOff, Edge};
 
 pub enum OpenBlob {
     /// The whole blob is on this node's disk.
@@ -175,6 +175,11 @@ impl Registry {
         self.copies.fetches.with_priority().fetch(*copy, StoreSink(incoming))
     }
 
+    /// Whether the cluster has a bucket, and neither that nor a full node has the blob. A cache then fetches it again.
+    pub(crate) fn has_bucket_lost(&self, record: &BlobRecord) -> bool {
+        record.copies.are_all_lost() && self.copies.bucket().exists()
+    }
+
     fn has_other_holders(&self, record: &BlobRecord) -> bool {
         record.copies.has_source_for(self.copies.own_receipt().node)
     }
@@ -193,17 +198,13 @@ impl Registry {
     /// Whether the blob can be read. A client that pushes sends it again if not.
     #[boxed]
     pub async fn has_bytes(&self, copy: &BlobCopy, record: &BlobRecord) -> bool {
-        /// Time for the bucket to show that it has the blob.
-        const BUCKET_TIMEOUT: Duration = Duration::from_secs(3);
-        let (bucket, this) = (self.copies.bucket(), self.copies.own_receipt().node);
+        let this = self.copies.own_receipt().node;
         // The client may have the only other copy, so the mark alone is not enough.
         if record.copies.is_in_bucket()
             && record.copies.senders_to(this).next().is_none()
-            && self.edge.is_none()
+            && !self.edge.as_ref().is_some_and(Edge::is_cut_off)
         {
-            let check = async { bucket.clone().connect().await?.check(*copy, None).await };
-            return matches!(self.blobs.open_cached(copy).await, Ok(Some(_)))
-                || !bucket.is_down() && tokio::time::timeout(BUCKET_TIMEOUT, check).await == Ok(Ok(()));
+            return self.copies.bucket_gives(copy).await;
         }
         self.has_other_holders(record)
             || self.blobs.open_copy(copy).await.is_ok()

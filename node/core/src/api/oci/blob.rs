@@ -62,7 +62,11 @@ async fn answer(
     loop {
         let response = match layers::open(registry, &actor, repository, digest, open).await.map_err(failed)? {
             Answer::Here(Layer::Stored(copy, record)) => match respond(request, copy, &record, head).await {
-                Err(error) if purpose == Purpose::Pull && error.http_status().is_server_error() => {
+                Err(error)
+                    if purpose == Purpose::Pull
+                        && record.copies.is_in_bucket()
+                        && error.http_status().is_server_error() =>
+                {
                     let (size, bytes) =
                         layers::pass_on_instead(registry, &actor, repository, digest).await.ok_or(error)?;
                     upstream_layer::response(&digest, size, Body::from_stream(bytes))

@@ -308,7 +308,8 @@ impl PullThroughCache {
 }
 
 fn is_stored(registry: &Registry, repository: &RepositoryId, layer: &Digest) -> Result<bool, RegistryError> {
-    Ok(state::blob::linked_blob(&registry.metadata.read_local()?, repository, layer)?.is_some())
+    let found = state::blob::linked_blob(&registry.metadata.read_local()?, repository, layer)?;
+    Ok(found.is_some_and(|(_, record)| !registry.has_bucket_lost(&record)))
 }
 
 impl LayerFetch {

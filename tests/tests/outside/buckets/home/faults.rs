@@ -193,8 +193,29 @@ fn a_cache_turns_to_its_upstream_if_the_bucket_fails() {
     assert!(pull().assert_status(200).body == blob);
     *fault.lock() = Fault::None;
     server.delete(&blob_objects(&server, &blob)[0]);
-    // The first pull finds the loss, and the second knows of it.
-    (0..2).for_each(|_| assert!(pull().assert_status(200).body == blob));
+    // The first pull finds the loss, and the second repairs it.
+    assert!(pull().assert_status(200).body == blob);
+    wait_for_status(node, "the loss", |status| status["blobs_damaged"] == 1);
+    assert!(pull().assert_status(200).body == blob);
+    wait_for_uploads(node);
+    wait_for_disk_copies(&fixture.cluster.nodes, &blob, 0);
     drop(upstream);
-    pull().assert_status(503);
+    assert!(pull().assert_status(200).body == blob);
+}
+
+#[test]
+fn a_push_at_an_edge_skips_only_layers_that_the_bucket_gives() {
+    let (server, Fixture { mut cluster, .. }) = (BucketServer::minio(), Fixture::new(1, &[NO_CACHE]));
+    let (edge, node) = (cluster.join_edge(&[]), &cluster.nodes[0]);
+    Target::new(&server).make_home(node);
+    let [good, lost] = [2 << 20, 100].map(|size| push(node, size));
+    [&good, &lost].into_iter().for_each(|blob| wait_for_disk_copies(&cluster.nodes, blob, 0));
+    server.delete(&blob_objects(&server, &lost)[0]);
+    let latest = node.root().get(format!("/v2/{REPOSITORY}/tags/list")).send();
+    let index = latest.header("shoal-index").expect("an index");
+    let check =
+        |blob| edge.root().head(path(blob)).header("shoal-min-index", index).send_until_available().status;
+    assert_eq!([check(&good), check(&lost)], [200, 404]);
+    edge.root().push_blob(REPOSITORY, &lost);
+    assert_pulls(node, &lost);
 }
