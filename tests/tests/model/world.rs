@@ -129,9 +129,13 @@ impl World {
         server.make_home(&self.cluster.nodes[0], &endpoint);
     }
 
+    pub(crate) fn has_bucket(&self) -> bool {
+        self.bucket.is_some()
+    }
+
     /// Asserts that the bucket, if there is one, gets every blob and gives back all its bytes.
     pub(crate) fn check_bucket(&self) {
-        if self.bucket.is_some() {
+        if self.has_bucket() {
             let node = &self.cluster.nodes[0];
             wait_until("all uploads", self.timeout, || node.metric("shoal_bucket_waiting_blobs") == 0);
             eprint!("{}", command_output(node, ACCOUNT, &["bucket", "check", "--read"]));
