@@ -125,7 +125,9 @@ impl ClusterPage {
 
 fn summary(status: &Status) -> String {
     let nodes = count(status.nodes.len() as u64, "node");
-    let copies = format!("{} of each blob; a push waits for {}", status.copies_wanted, status.copies_at_push);
+    let until = if status.bucket.is_some() { " that the bucket lacks" } else { "" };
+    let copies =
+        format!("{} of each blob{until}; a push waits for {}", status.copies_wanted, status.copies_at_push);
     format!("{nodes}, {} of {} voters respond, copies: {copies}", status.voters_responding, status.voters)
 }
 

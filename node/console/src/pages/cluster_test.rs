@@ -145,8 +145,12 @@ fn the_picture_shows_the_bucket_with_its_state() {
         backup: None,
         sweep: None,
     });
-    for text in ["s3://images/shoal: working", "In the bucket: 7 blobs, 3.0 GiB", "Waiting for it: no blobs"]
-    {
+    for text in [
+        "3 of each blob that the bucket lacks",
+        "s3://images/shoal: working",
+        "In the bucket: 7 blobs, 3.0 GiB",
+        "Waiting for it: no blobs",
+    ] {
         assert!(picture(&status).contains(text), "{text}");
     }
     let (summary, effect, remedy, command) = Default::default();
