@@ -168,6 +168,7 @@ impl Jobs {
                 .is_none()
             {
                 self.world.print_trace(format_args!("node {node} evicts {digest}"));
+                self.world.record_applied();
                 self.world.bucket.lock().evicted.insert((self.id, key));
                 self.world.nodes().get_mut(&self.id)?.blobs.files.remove(&key);
                 let is_last = !self.world.all().into_iter().any(|node| self.world.has(node, key));
