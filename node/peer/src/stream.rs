@@ -29,6 +29,8 @@ pub struct ByteStream {
     peer_limits: Option<(Arc<PeerLimits>, ConnectionClass)>,
     idle_timeout: Option<IdleTimeout>,
     slots: Slots,
+    /// The first read may end the negotiation of the protocol. If that fails, libp2p panics at each further use.
+    read_failure: Option<io::ErrorKind>,
 }
 
 /// Slots that are released when the stream ends: first in the protocol's limit, then in the limit of all incoming
@@ -50,6 +52,7 @@ impl ByteStream {
             peer_limits: None,
             idle_timeout: idle.map(IdleTimeout::new),
             slots,
+            read_failure: None,
         }
     }
 
@@ -97,7 +100,13 @@ impl ByteStream {
         cx: &mut Context<'_>,
         poll: impl FnOnce(Pin<&mut Compat<libp2p::Stream>>, &mut Context<'_>) -> Poll<io::Result<T>>,
     ) -> Poll<io::Result<T>> {
+        if let Some(kind) = self.read_failure {
+            return Poll::Ready(Err(kind.into()));
+        }
         let result = poll(Pin::new(&mut self.inner), cx);
+        if let (Direction::Read, Poll::Ready(Err(error))) = (direction, &result) {
+            self.read_failure = Some(error.kind());
+        }
         match &mut self.idle_timeout {
             None => result,
             Some(timeout) if result.is_ready() => {

@@ -3,6 +3,7 @@
 use std::sync::mpsc;
 use std::time::Duration;
 
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinSet;
 
@@ -77,8 +78,21 @@ async fn a_protocol_that_is_not_served_is_told_from_a_refusal() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_stream_keeps_failing_after_its_negotiation_has_failed() {
+    let (a, b) = (Node::new(1), Node::new(2));
+    a.knows(&[&b]);
+    b.knows(&[&a]);
+    let stream = a.peers.open_on(ConnectionClass::Control, &b.address(), Protocol::Blob, LONG).await;
+    let mut stream = stream.expect("negotiated only with the first read");
+    assert!(stream.read_u8().await.is_err());
+    assert!(stream.flush().await.is_err());
+    assert!(stream.write_u8(1).await.is_err());
+    assert!(stream.read_u8().await.is_err());
+    assert!(stream.shutdown().await.is_err());
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_announced_length_over_the_limit_is_refused_before_its_bytes() {
-    use tokio::io::AsyncWriteExt;
     use tokio_util::compat::FuturesAsyncReadCompatExt;
 
     let (a, b) = pair();
