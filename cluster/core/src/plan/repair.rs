@@ -105,8 +105,9 @@ pub fn plan_repair(input: &RepairInput<'_>, limits: Limits) -> Plan {
     let mut plan = Plan::default();
     let mut fetches: Vec<(usize, Step)> = Vec::new();
     for (digest, record) in input.blobs {
-        // The blob will be dropped.
-        if record.is_unused(input.now_ms) {
+        // An unused blob will be dropped. Until then a push can link it again, so it must not go with the bucket.
+        let leaves_bucket = record.copies.is_in_bucket() && !input.placement.has_active_bucket();
+        if record.is_unused(input.now_ms) && !leaves_bucket {
             continue;
         }
         let needed = input.placement.needed_copies(digest, record);

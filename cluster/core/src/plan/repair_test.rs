@@ -8,7 +8,7 @@ use proto::identity::Region;
 
 use super::super::placement::Candidate;
 use super::*;
-use crate::record::Copies;
+use crate::record::{BucketRecord, BucketState, Copies};
 
 const NO_LIMITS: Limits = Limits { fetches: usize::MAX, bytes: u64::MAX, commands: usize::MAX };
 
@@ -156,6 +156,24 @@ fn what_will_be_dropped_and_other_generations_are_let_alone() {
     assert_eq!(plan.steps.len(), 1);
     assert_eq!(plan.steps[0].digest, digest(2));
     assert!(matches!(plan.steps[0].action, Action::Fetch { .. }));
+}
+
+#[test]
+fn an_unused_blob_is_fetched_only_from_a_bucket_that_is_being_removed() {
+    let unused = BlobRecord { links: 0, copies: Copies::default().with_bucket(true), ..record(&[]) };
+    let steps = |state| {
+        let bucket = Some(BucketRecord { version: 1, disk_copies: 1, state });
+        let input = RepairInput {
+            node: node(1),
+            placement: &PlacementNodes { bucket, ..placement(&[1]) },
+            reachable: &BTreeSet::new(),
+            now_ms: 1,
+            blobs: &[(digest(1), unused.clone())],
+            files: &BTreeSet::new(),
+        };
+        plan_repair(&input, NO_LIMITS).steps.len()
+    };
+    assert_eq!([BucketState::Active, BucketState::Draining].map(steps), [0, 1]);
 }
 
 #[test]

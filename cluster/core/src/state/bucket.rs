@@ -102,9 +102,10 @@ fn remove<V: ViewMut>(view: &mut V, context: ApplyContext) -> StateResult<Respon
     Ok(Response::Deleted)
 }
 
-/// Whether [`BucketCommand::Remove`] would succeed.
+/// Whether to propose [`BucketCommand::Remove`]. The command itself does not wait for unused blobs, whose records would
+/// stay without any bytes.
 pub fn is_drained<V: View>(view: &V, now_ms: u64) -> StateResult<bool, V> {
-    Ok(last_marks(view, now_ms)?.is_some())
+    Ok(last_marks(view, now_ms)?.is_some_and(|unused| unused.is_empty()))
 }
 
 /// Returns the blobs that still have a mark, if all of them are about to be dropped.

@@ -80,6 +80,18 @@ fn a_bucket_is_removed_only_when_the_disks_have_its_blobs_or_it_is_lost() {
 }
 
 #[test]
+fn a_removal_waits_for_an_unused_blob_which_a_push_could_link_again() {
+    let (mut view, later_ms) = (evicted(0), 2 * blob::LEASE_MS);
+    change(&mut view, BucketCommand::Drain { is_lost: false });
+    let CommitBlob { repository, digest, .. } = commit("a", 1, &[]);
+    let unlink = ImageCommand::UnlinkUnused { repository, digest };
+    assert_eq!(run_at(&mut view, later_ms, unlink.into()), Response::Unlinked);
+    assert!(!bucket::is_drained(&view, later_ms).unwrap());
+    run_at(&mut view, later_ms, confirmed("a", &[1, 2, 3], &[], &[]));
+    assert!(bucket::is_drained(&view, later_ms).unwrap());
+}
+
+#[test]
 fn the_fingerprint_ignores_time_and_copies() {
     let mut view = evicted(0);
     let before = bucket::fingerprint(&view).unwrap();

@@ -75,7 +75,7 @@ pub(super) async fn check_space(control: &Control, record: BucketRecord, disk_co
         let needed = all.saturating_sub(spared.get(&node).copied().unwrap_or(0));
         let Some(disk) = statuses.get(&node).and_then(|status| status.report.disk) else {
             return Err(Error::Conflict(format!(
-                "the node {node} does not report its free space: start it, or remove it"
+                "the node {node} does not report its free space: start it and wait a few seconds, or remove it"
             )));
         };
         if disk.free_bytes < needed {

@@ -3,14 +3,14 @@
 use std::fs;
 
 use serde_json::json;
-use tests::Server;
 use tests::amazon::access_key;
 use tests::bucket_server::{BucketServer, KEY_ID, SECRET};
-use tests::cluster::Cluster;
+use tests::cluster::{CLUSTER_TIMEOUT, Cluster, run_shoal};
 use tests::http::Client;
 use tests::mock_server::{MockServer, respond};
 use tests::principal::{DEFAULT_ACCOUNT, command_error, create_user, write_file};
 use tests::signing_client::SigningClient;
+use tests::{Server, clock, wait_until};
 
 use super::{
     NO_CACHE, REPOSITORY, assert_pulls, push, total, wait_for_disk_copies, wait_for_problem, wait_for_uploads,
@@ -182,4 +182,26 @@ fn the_recovery_key_is_replaced_once_the_old_backups_are_gone() {
     back_up();
     target.offline(&server, "verify", &old, &[]).assert_failure();
     assert_pulls(&restore(&server, new["recovery_key"].as_str().expect("a key")), &blob);
+}
+
+#[test]
+fn a_removal_also_takes_back_a_blob_that_waits_for_garbage_collection() {
+    let (server, dir, mut options) =
+        (BucketServer::minio(), tempfile::tempdir().expect("a directory"), node_options());
+    let clock_file = dir.path().join("clock");
+    clock::set(&clock_file, "+0");
+    clock::use_clock_file(&mut options, &clock_file);
+    options.arguments.push(NO_CACHE.to_owned());
+    let nodes @ [node] = &[Server::start(options)];
+    Target { url: server.url(PREFIX), endpoint: server.endpoint_for_any_clock() }.make_home(node);
+    run(node, &["job", "pause", "collection"]);
+    let blob = push(node, 100);
+    wait_for_disk_copies(nodes, &blob, 0);
+    run(node, &["repo", "delete", REPOSITORY, "--yes"]);
+    clock::advance(node, &clock_file, "+25h");
+    // A node that has just started has not reported its free space.
+    wait_until("the removal", CLUSTER_TIMEOUT, || {
+        run_shoal(node, &["bucket", "remove", "--yes"]).status.success()
+    });
+    wait_for_disk_copies(nodes, &blob, 1);
 }
