@@ -269,13 +269,7 @@ impl Node {
             certificate.as_ref().and_then(|own| own.of_files().cloned()),
         ));
         runner.start(Janitor::new(node, metadata.clone(), blobs.clone(), parts.outbox.clone()));
-        runner.start(CacheEviction::new(
-            node,
-            holders.clone(),
-            blobs.clone(),
-            config.cache_size,
-            pins.clone(),
-        ));
+        runner.start(CacheEviction::new(node, registry.copies.clone(), config.cache_size, pins.clone()));
         runner.start(Prefetch::new(node, registry.clone(), pins, rollouts));
         runner.start(UpstreamPrefetch::new(registry.clone()));
         runner.start(PendingTags::new(registry.clone()));

@@ -43,10 +43,11 @@ impl LocalCopy {
         keep_reason(node, placement, &self.digest, self.generation, self.record.as_ref())
     }
 
-    /// Whether another node keeps its copy while the bucket is in doubt. All nodes choose the same one.
-    fn is_kept_elsewhere(&self, node: NodeId) -> bool {
-        let holders = self.record.iter().flat_map(|record| record.copies.nodes());
-        holders.min_by_key(|holder| position(&self.digest, *holder)).is_some_and(|keeper| keeper != node)
+    /// Returns the node that keeps its copy while the bucket is in doubt. All nodes choose the same one. The record does
+    /// not show that a file is gone, so the others ask that node before they evict.
+    pub fn keeper(&self) -> Option<NodeId> {
+        let holders = self.record.as_ref().filter(|_| self.is_bucket_in_doubt)?.copies.nodes();
+        holders.min_by_key(|holder| position(&self.digest, *holder))
     }
 }
 
@@ -137,7 +138,7 @@ pub fn plan_eviction(input: &EvictionInput<'_>) -> Plan {
     let slack_bytes = if cache_bytes > input.limit_bytes { input.limit_bytes / SLACK_DIVISOR } else { 0 };
     let target_bytes = input.limit_bytes - slack_bytes;
     for (index, copy) in cached {
-        if copy.is_bucket_in_doubt && !copy.is_kept_elsewhere(input.node) {
+        if copy.is_bucket_in_doubt && copy.keeper().is_none_or(|keeper| keeper == input.node) {
             continue;
         }
         let reason =

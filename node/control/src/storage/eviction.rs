@@ -31,6 +31,7 @@ use tokio::sync::broadcast::Receiver;
 use self::index::{CacheIndex, CopyKey};
 use self::release::Releases;
 use node_core::adapters::bucket::HomeBucket;
+use node_core::adapters::copies::CopyService;
 use node_core::adapters::deltas::Deltas;
 use node_core::adapters::exchange::Holders;
 use node_core::registry::RegistryError;
@@ -136,15 +137,9 @@ impl PeriodicTask for CacheEviction {
 }
 
 impl CacheEviction {
-    pub fn new(
-        node: NodeId,
-        holders: Holders,
-        blobs: BlobStore,
-        limit: Option<u64>,
-        pins: PinnedBlobsCache,
-    ) -> Self {
-        let Holders { metadata, deltas, bucket, .. } = holders;
-        let releases = Releases::new(node, metadata.clone(), bucket.clone());
+    pub fn new(node: NodeId, copies: CopyService, limit: Option<u64>, pins: PinnedBlobsCache) -> Self {
+        let Holders { metadata, deltas, bucket, .. } = copies.fetches.connect().clone();
+        let (blobs, releases) = (copies.blobs.clone(), Releases::new(node, copies));
         let (changes, drops) = (metadata.changes(), metadata.dropped_blobs());
         Self { node, metadata, changes, blobs, deltas, bucket, releases, limit, pins, drops, cache: None }
     }
@@ -249,22 +244,25 @@ impl CacheEviction {
             || (cache_bytes > limit_bytes && cache.eviction.as_ref().is_none_or(may_shrink))
         {
             let started = Instant::now();
-            self.evict(&mut cache.index, limit_bytes, needed_bytes, &pinned).await?;
-            let remaining_bytes = cache.index.bytes();
-            cache.eviction = Some(LastEviction { run: LastRun::since(started), remaining_bytes, pinned });
+            let waited = self.evict(&mut cache.index, limit_bytes, needed_bytes, &pinned).await?;
+            // The pause until the next eviction is a multiple of the work, which a stalled bucket does not add to.
+            let run = LastRun::since(started + waited);
+            cache.eviction = Some(LastEviction { run, remaining_bytes: cache.index.bytes(), pinned });
         }
         Ok(())
     }
 
     /// Deletes the cached copies that the plan chooses. The plan uses state that is newer than the list of files.
     /// `needed_bytes` returns the bytes to free for pushes, given the size of the cache.
+    ///
+    /// Returns the time spent waiting for releases.
     async fn evict(
         &self,
         index: &mut CacheIndex,
         limit_bytes: u64,
         needed_bytes: impl FnOnce(u64) -> u64,
         pinned: &BTreeSet<Digest>,
-    ) -> Result<(), RegistryError> {
+    ) -> Result<Duration, RegistryError> {
         let keys = index.cached_copies();
         let files = self.blobs.files_of(&keys).await?;
         let placement = PlacementNodes::read(&self.metadata.read().await?)?;
@@ -273,7 +271,7 @@ impl CacheEviction {
         let mut copies = Vec::with_capacity(files.len());
         for file in &files {
             let (record, uses) = (self.record(&file.digest).await?, &self.bucket.uses);
-            let copy = LocalCopy {
+            let mut copy = LocalCopy {
                 digest: file.digest,
                 generation: file.generation,
                 bytes: file.size,
@@ -282,6 +280,7 @@ impl CacheEviction {
                 is_bucket_in_doubt: self.releases.is_in_doubt(&file.digest, record.as_ref()),
                 record,
             };
+            copy.is_pinned |= self.releases.has_keeper_failed(&copy);
             index.insert((file.digest, file.generation), file.size, copy.keep_reason(self.node, &placement));
             copies.push(copy);
         }
@@ -298,10 +297,12 @@ impl CacheEviction {
                 (position, reason, self.releases.release(&copies[position]).await)
             });
         let (mut releases, mut refusals) = (releases.buffer_unordered(MAX_CONCURRENT_RELEASES), 0);
+        let mut waited = Duration::ZERO;
         // Many refusals are an outage, for which the next plan allows.
-        while refusals < MAX_CONCURRENT_RELEASES
-            && let Some((position, reason, is_released)) = releases.next().await
-        {
+        while refusals < MAX_CONCURRENT_RELEASES {
+            let started = Instant::now();
+            let Some((position, reason, is_released)) = releases.next().await else { break };
+            waited += started.elapsed();
             let file = &files[position];
             if !is_released? {
                 refusals += 1;
@@ -311,7 +312,7 @@ impl CacheEviction {
                 tracing::debug!(digest = %file.digest, size_bytes = file.size, %reason, "cached copy removed");
             }
         }
-        Ok(())
+        Ok(waited)
     }
 
     /// Reads a blob's record. Yields now and then, since it is called for many files in a row.

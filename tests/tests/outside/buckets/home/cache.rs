@@ -8,7 +8,7 @@ use tests::principal::{DEFAULT_ACCOUNT, command_error, command_output, write_fil
 use tests::registry::is_full_run;
 use tests::update::Application;
 use tests::volume::{FileSystem, Volume};
-use tests::wait_until;
+use tests::{Server, wait_until};
 
 use super::{
     NO_CACHE, REPOSITORY, assert_pulls, path, pull, push, total, wait_for_disk_copies, wait_for_uploads,
@@ -143,6 +143,35 @@ fn blobs_that_no_disk_has_reach_an_edge_as_deltas_and_survive_their_downloader()
     let leader = cluster.leader();
     cluster.nodes[(leader + 1) % 3].kill();
     small.iter().for_each(|blob| assert_pulls(&cluster.nodes[leader], blob));
+}
+
+#[test]
+fn in_an_outage_a_full_disk_evicts_only_what_another_disk_really_has() {
+    let (server, volume) = (BucketServer::minio(), Volume::new(FileSystem::Ext4, 200));
+    let mut cluster = Cluster::start_with(3, |place, options| {
+        options.arguments.extend(node_options().arguments);
+        options.data = (place == 0).then(|| volume.path().join("data"));
+    });
+    let nodes = &cluster.nodes;
+    let file = |node: &Server, blob: &[u8]| blob_file(&node.data_dir(), &sha256(blob));
+    // Each node is the one that keeps its copy for about a third of the blobs.
+    let blobs: Vec<_> = (0..45).map(|_| push(&nodes[0], 100)).collect();
+    blobs.iter().for_each(|blob| wait_for_disk_copies(nodes, blob, 3));
+    Target::new(&server).make_home(&nodes[0]);
+    wait_for_uploads(&nodes[0]);
+    drop(server);
+    cluster.nodes[2].kill();
+
+    let (nodes, (only_here, everywhere)) = (&cluster.nodes, blobs.split_at(15));
+    for blob in only_here {
+        std::fs::remove_file(file(&nodes[1], blob).expect("a copy")).expect("the file is deleted");
+    }
+    let filler = volume.fill(8 << 20);
+    wait_until("an eviction", CLUSTER_TIMEOUT, || {
+        everywhere.iter().any(|blob| file(&nodes[0], blob).is_none())
+    });
+    std::fs::remove_file(filler).expect("the file is deleted");
+    blobs.iter().for_each(|blob| assert_pulls(&nodes[0], blob));
 }
 
 #[test]
