@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use parking_lot::Mutex;
-use tests::bucket_server::{BUCKET, BucketServer, forward};
+use tests::bucket_server::{BUCKET, BucketServer, KEY_ID, SECRET, forward};
 use tests::cluster::CLUSTER_TIMEOUT;
 use tests::content::sha256;
 use tests::mock_server::{MockServer, respond};
@@ -24,7 +24,8 @@ enum Fault {
     None,
     /// Some requests about blobs get 503, a stall before or within the response, or a flipped bit in either direction.
     Unreliable,
-    Stalls,
+    /// Reads with this text in their path get no response.
+    Stalls(&'static str),
     /// Requests with this method, and with this text in their path, get this error of S3.
     Refuses(&'static str, &'static str, &'static str, &'static str),
 }
@@ -52,7 +53,10 @@ fn proxy(server: &BucketServer) -> (Target, Arc<Mutex<Fault>>) {
                     format!("<Error><Code>{code}</Code></Error>").as_bytes(),
                 );
             }
-            (Fault::Stalls, _) | (_, Some(3)) if is_read => return stream.read(&mut [0]).map(drop),
+            (Fault::Stalls(path), _) if is_read && request.target.contains(path) => {
+                return stream.read(&mut [0]).map(drop);
+            }
+            (_, Some(3)) if is_read => return stream.read(&mut [0]).map(drop),
             (_, Some(0)) => return respond(stream, "503 Slow Down", &[], b""),
             (_, Some(6)) => flip(&mut request.body),
             _ => {}
@@ -90,6 +94,22 @@ fn errors_stalls_and_flipped_bits_fail_no_push_and_reach_no_client() {
 }
 
 #[test]
+fn eviction_goes_on_after_the_check_of_an_object_has_stalled() {
+    let (server, fixture) = (BucketServer::minio(), Fixture::new(1, &[NO_CACHE]));
+    let ((target, fault), node) = (proxy(&server), fixture.node());
+    target.set_key(node, KEY_ID, SECRET);
+    run(node, &[&target.home_arguments()[..], &["--disk-copies", "1"]].concat());
+    run(node, &["job", "pause", "bucket-sweep"]);
+    push(node, 100);
+    wait_for_status(node, "the upload", |status| status["bucket"]["stored"]["blobs"] == 1);
+    *fault.lock() = Fault::Stalls("/blobs/sha256");
+    run(node, &["bucket", "update", "--disk-copies", "0"]);
+    wait_for_problem(node, "does not respond in time");
+    *fault.lock() = Fault::None;
+    wait_for_disk_copies(&fixture.cluster.nodes, &push(node, 100), 0);
+}
+
+#[test]
 fn an_outage_is_named_and_loses_nothing() {
     let (server, fixture) = (BucketServer::minio(), Fixture::new(3, &[NO_CACHE]));
     let ((target, fault), nodes, node) = (proxy(&server), &fixture.cluster.nodes, fixture.node());
@@ -108,7 +128,7 @@ fn an_outage_is_named_and_loses_nothing() {
         (Fault::Refuses("GET", "/blobs/", "403 Forbidden", "InvalidObjectState"), "is archived"),
         (Fault::Refuses("GET", "", "400 Bad Request", "ExpiredToken"), "has expired"),
         (Fault::Refuses("GET", "", "404 Not Found", "NoSuchKey"), "OWNER is missing"),
-        (Fault::Stalls, "does not respond in time"),
+        (Fault::Stalls(""), "does not respond in time"),
     ];
     for (next, cause) in faults {
         *fault.lock() = next;
@@ -207,15 +227,24 @@ fn a_cache_turns_to_its_upstream_if_the_bucket_fails() {
 fn a_push_at_an_edge_skips_only_layers_that_the_bucket_gives() {
     let (server, Fixture { mut cluster, .. }) = (BucketServer::minio(), Fixture::new(1, &[NO_CACHE]));
     let (edge, node) = (cluster.join_edge(&[]), &cluster.nodes[0]);
-    Target::new(&server).make_home(node);
-    let [good, lost] = [2 << 20, 100].map(|size| push(node, size));
-    [&good, &lost].into_iter().for_each(|blob| wait_for_disk_copies(&cluster.nodes, blob, 0));
+    let (target, fault) = proxy(&server);
+    let [good, cached, lost] = [2 << 20, 200, 100].map(|size| push(node, size));
+    let check = |blob| {
+        let latest = node.root().get(format!("/v2/{REPOSITORY}/tags/list")).send();
+        let index = latest.header("shoal-index").expect("an index");
+        edge.root().head(path(blob)).header("shoal-min-index", index).send_until_available().status
+    };
+    for blob in [&cached, &lost] {
+        assert_eq!(check(blob), 200);
+        assert_pulls(&edge, blob);
+    }
+    target.make_home(node);
+    [&good, &cached, &lost].into_iter().for_each(|blob| wait_for_disk_copies(&cluster.nodes, blob, 0));
     server.delete(&blob_objects(&server, &lost)[0]);
-    let latest = node.root().get(format!("/v2/{REPOSITORY}/tags/list")).send();
-    let index = latest.header("shoal-index").expect("an index");
-    let check =
-        |blob| edge.root().head(path(blob)).header("shoal-min-index", index).send_until_available().status;
     assert_eq!([check(&good), check(&lost)], [200, 404]);
+    *fault.lock() = Fault::Refuses("GET", "/blobs/", "403 Forbidden", "AccessDenied");
+    assert_eq!([check(&good), check(&cached)], [404, 200]);
+    *fault.lock() = Fault::None;
     edge.root().push_blob(REPOSITORY, &lost);
     assert_pulls(node, &lost);
 }
