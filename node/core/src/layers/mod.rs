@@ -23,6 +23,7 @@ use crate::auth::actor::Actor;
 use crate::images::{Answer, Checked, Fetcher, Forward, ImageError, Intent, Route, fetcher, may_fetch};
 use crate::registry::Registry;
 use crate::registry::upstream::{HELD_BACK_SIZE, LayerImport, PassedLayer};
+use crate::telemetry::log::error_chain;
 
 /// Time limit for the response of upstream in [`pass_on_instead`].
 const FALLBACK_TIMEOUT: Duration = Duration::from_secs(5);
@@ -97,10 +98,10 @@ pub async fn open(
     {
         match Box::pin(fetch(registry, actor, (repository, &upstream), digest, open)).await {
             Ok(Some(answer)) => return Ok(answer),
-            _ => {
-                (copy, record) = registry.find_blob(repository, &digest).await?.ok_or(ImageError::NotFound)?
-            }
+            Ok(None) => {}
+            Err(error) => log_failed_fallback(&digest, &error),
         }
+        (copy, record) = registry.find_blob(repository, &digest).await?.ok_or(ImageError::NotFound)?;
     }
     // A cache stores a tag after its last layer. A pull that comes in between must not end before the tag exists.
     if !is_check && let Some(import) = registry.upstreams.finishing_import(repository, digest) {
@@ -134,7 +135,17 @@ pub async fn pass_on_instead(
     }
     // The client has already waited for the bucket.
     let passed = registry.upstreams.pass_on(registry, repository, &upstream, digest);
-    tokio::time::timeout(FALLBACK_TIMEOUT, passed).await.ok()?.ok()
+    match tokio::time::timeout(FALLBACK_TIMEOUT, passed).await {
+        Ok(Ok(layer)) => return Some(layer),
+        Ok(Err(error)) => log_failed_fallback(&digest, &error),
+        Err(error) => log_failed_fallback(&digest, &error),
+    }
+    None
+}
+
+/// The client gets the bucket's error, so only the log has this one.
+fn log_failed_fallback(digest: &Digest, error: &dyn std::error::Error) {
+    tracing::warn!(%digest, reason = %error_chain(error), "neither the bucket nor upstream gives a cached layer");
 }
 
 /// Refuses a layer that only images contain which the gate refuses.
