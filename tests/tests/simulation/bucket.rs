@@ -148,7 +148,9 @@ impl Jobs {
         };
         for (index, _) in plan_eviction(&input).evictions {
             let key @ (digest, generation) = (copies[index].digest, copies[index].generation);
-            if !is_bucket_in_doubt && self.world.mutant != Some(Mutant::EvictWithoutCheck) {
+            if let Some(keeper) = copies[index].keeper() {
+                self.ask_for_copy(keeper, key).await?;
+            } else if self.world.mutant != Some(Mutant::EvictWithoutCheck) {
                 self.check_object(key).await?;
             }
             if copies[index].record.as_ref()?.copies.is_on(node) {
@@ -186,6 +188,7 @@ impl Jobs {
         state::blob::select(&reader, |digest, record| objects.take(&(digest, record.generation))).ok()?;
         let plan = plan_sweep(objects.iter().map(blob_object), &earlier, state::log_time(&reader).ok()?);
         drop(reader);
+        self.world.record_applied();
         self.world.count("objects swept", plan.delete.len() as u64);
         let delete = |bucket: &mut SimulatedBucket| {
             bucket.objects.retain(|key| !plan.delete.contains(&blob_object(key)));
@@ -197,7 +200,8 @@ impl Jobs {
     async fn operate(&self) -> Option<()> {
         let (record, random) =
             (state::bucket::bucket(&self.metadata.read_local().ok()?).ok()?, &self.world.random);
-        if record.is_some_and(|record| !record.is_active()) {
+        let now_ms = self.metadata.applied_log_time().ok()?;
+        if state::bucket::is_drained(&self.metadata.read_local().ok()?, now_ms).ok()? {
             let response = self.change_bucket(BucketCommand::Remove).await?;
             self.world.count("buckets removed", u64::from(response == Response::Deleted));
         }

@@ -273,6 +273,13 @@ impl Jobs {
         record.is_some_and(|record| record.copies.is_in_bucket())
     }
 
+    /// Whether another node replies that it has the copy.
+    pub(crate) async fn ask_for_copy(&self, node: NodeId, copy: (Digest, UploadId)) -> Option<()> {
+        let there = (node.get(), self.world.life_of(node.get())?.0);
+        let asked = self.world.carry(self.here(), there).await;
+        (asked && self.world.has(there.0, copy) && self.world.carry(there, self.here()).await).then_some(())
+    }
+
     async fn release(&self, copy: (Digest, UploadId), homes: &[NodeId]) {
         let (digest, generation) = copy;
         if self.world.mutant == Some(Mutant::ReleaseBeforeEntry) {
@@ -285,10 +292,7 @@ impl Jobs {
             return;
         }
         for home in homes {
-            let Some((life, _)) = self.world.life_of(home.get()) else { return };
-            let home = (home.get(), life);
-            let asked = self.world.carry(self.here(), home).await;
-            if !asked || !self.world.has(home.0, copy) || !self.world.carry(home, self.here()).await {
+            if self.ask_for_copy(*home, copy).await.is_none() {
                 return;
             }
         }

@@ -11,7 +11,9 @@ use crate::simulation::world::SimulatedCluster;
 pub(crate) fn check(world: &SimulatedCluster, reader: &StateReader) {
     let Ok(page) = state::blob::blobs(reader, None, usize::MAX) else { return };
     let lost = world.lost_disks.lock().clone();
-    for (digest, record) in page.items.iter().filter(|(_, record)| record.links > 0) {
+    // A push can link any blob that has a record. Eviction and the removal of a bucket must allow for that.
+    let has_bucket = world.bucket.lock().exists;
+    for (digest, record) in page.items.iter().filter(|(_, record)| record.links > 0 || has_bucket) {
         let nodes = world.nodes();
         let is_there = |node: &u64| {
             nodes.get(node).is_some_and(|node| node.blobs.files.contains_key(&(*digest, record.generation)))
@@ -30,7 +32,9 @@ pub(crate) fn check(world: &SimulatedCluster, reader: &StateReader) {
         // The nodes look for the object of a blob that has lost its mark.
         let is_read = record.copies.is_in_bucket() || active_bucket(reader).is_some();
         if !(nodes.keys().any(is_there) || is_read && bucket.objects.contains(&key)) {
-            world.violated("I9", format!("nobody has the linked blob {digest}"));
+            let home = (state::bucket::bucket(reader), bucket.objects.contains(&key));
+            let details = format!("{record:?}; the bucket, and whether it has the object: {home:?}");
+            world.violated("I9", format!("nobody has the blob {digest}: {details}"));
         }
     }
 }
