@@ -113,19 +113,18 @@ impl CopyService {
     }
 
     /// Whether a blob with a mark can be read. An edge asks a full node, and believes the mark if that does not reply.
+    /// Its own copy does not count, since that would not replace a lost object.
     #[boxed]
     pub async fn bucket_gives(&self, copy: &BlobCopy) -> bool {
         let (holders, bucket) = (self.fetches.connect(), self.bucket());
-        let is_here = matches!(self.blobs.open_cached(copy).await, Ok(Some(_)));
         if holders.is_edge() {
             let Some(node) = self.metadata.followed_node() else { return true };
             let reply = holders.request_download(node, copy, NO_LEAF, false).await;
-            // The edge's copy counts in an outage, which leaves the mark. It does not replace a lost object.
-            return reply.is_none_or(|reply| reply.failure.is_none())
-                || is_here && self.metadata.wait_until_current().await.is_ok() && bucket.has(copy);
+            return reply.is_none_or(|reply| reply.failure.is_none());
         }
         let check = async { bucket.clone().connect().await?.check(*copy, None).await };
-        is_here || !bucket.is_down() && timeout(CHECK_TIMEOUT, check).await == Ok(Ok(()))
+        matches!(self.blobs.open_cached(copy).await, Ok(Some(_)))
+            || !bucket.is_down() && timeout(CHECK_TIMEOUT, check).await == Ok(Ok(()))
     }
 
     /// Lets another full node try each kind of request. `None`: it does not reply.

@@ -243,7 +243,8 @@ fn a_push_at_an_edge_skips_only_layers_that_the_bucket_gives() {
     server.delete(&blob_objects(&server, &lost)[0]);
     assert_eq!([check(&good), check(&lost)], [200, 404]);
     *fault.lock() = Fault::Refuses("GET", "/blobs/", "403 Forbidden", "AccessDenied");
-    assert_eq!([check(&good), check(&cached)], [404, 200]);
+    assert_eq!([check(&good), check(&cached)], [404, 404]);
+    assert_pulls(&edge, &cached);
     *fault.lock() = Fault::None;
     edge.root().push_blob(REPOSITORY, &lost);
     assert_pulls(node, &lost);
