@@ -177,7 +177,24 @@ impl Jobs {
                 self.world.count("last disk copies evicted", u64::from(is_last));
             }
         }
+        for copy in copies
+            .iter()
+            .filter(|copy| is_bucket_in_doubt && copy.record.is_some() && copy.keeper().is_none())
+        {
+            self.record_keeper(copy).await;
+        }
         Some(())
+    }
+
+    /// Records another node's copy of a blob that no node is bound to keep. Any holder will do, which covers nodes
+    /// that disagree on it.
+    async fn record_keeper(&self, &LocalCopy { digest, generation, .. }: &LocalCopy) -> Option<Response> {
+        let other = Some(self.world.random.pick(&self.world.all())).filter(|other| *other != self.id)?;
+        let added = vec![self.world.receipt(other)];
+        self.ask_for_copy(node_id(other), (digest, generation)).await?;
+        self.world.count("keepers recorded", 1);
+        let confirm = ConfirmCopies { digest, generation, added, lost: Vec::new(), released: Vec::new() };
+        self.metadata.propose(Command::ConfirmCopies(confirm)).await.ok()
     }
 
     /// Every node sweeps, which covers runs of the job that overlap.

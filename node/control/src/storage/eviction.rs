@@ -8,6 +8,7 @@
 //! on a copy at the same moment, it finds the file missing and reports that.
 
 mod index;
+mod keepers;
 mod release;
 mod schedule;
 
@@ -16,7 +17,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use blobs::{BlobStore, Shard};
+use blobs::{BlobStore, Shard, StoredFile};
 use cluster::{DroppedBlob, Metadata, StateChanges};
 use cluster_core::plan::cache::{self, EvictionInput, LocalCopy};
 use cluster_core::plan::placement::PlacementNodes;
@@ -29,6 +30,7 @@ use proto::identity::NodeId;
 use tokio::sync::broadcast::Receiver;
 
 use self::index::{CacheIndex, CopyKey};
+use self::keepers::Keepers;
 use self::release::Releases;
 use node_core::adapters::bucket::HomeBucket;
 use node_core::adapters::copies::CopyService;
@@ -60,6 +62,7 @@ pub struct CacheEviction {
     deltas: Deltas,
     bucket: Arc<HomeBucket>,
     releases: Releases,
+    keepers: Keepers,
     /// Maximum size in bytes, by default [`cache::default_limit`].
     limit: Option<u64>,
     pins: PinnedBlobsCache,
@@ -139,9 +142,23 @@ impl PeriodicTask for CacheEviction {
 impl CacheEviction {
     pub fn new(node: NodeId, copies: CopyService, limit: Option<u64>, pins: PinnedBlobsCache) -> Self {
         let Holders { metadata, deltas, bucket, .. } = copies.fetches.connect().clone();
-        let (blobs, releases) = (copies.blobs.clone(), Releases::new(node, copies));
+        let releases = Releases::new(node, metadata.clone(), bucket.clone());
+        let (blobs, keepers) = (copies.blobs.clone(), Keepers::new(copies));
         let (changes, drops) = (metadata.changes(), metadata.dropped_blobs());
-        Self { node, metadata, changes, blobs, deltas, bucket, releases, limit, pins, drops, cache: None }
+        Self {
+            node,
+            metadata,
+            changes,
+            blobs,
+            deltas,
+            bucket,
+            releases,
+            keepers,
+            limit,
+            pins,
+            drops,
+            cache: None,
+        }
     }
 
     /// Updates the size of the cache, and deletes copies if necessary.
@@ -255,7 +272,7 @@ impl CacheEviction {
     /// Deletes the cached copies that the plan chooses. The plan uses state that is newer than the list of files.
     /// `needed_bytes` returns the bytes to free for pushes, given the size of the cache.
     ///
-    /// Returns the time spent waiting for releases.
+    /// Returns the time spent waiting for the bucket and other nodes.
     async fn evict(
         &self,
         index: &mut CacheIndex,
@@ -280,7 +297,8 @@ impl CacheEviction {
                 is_bucket_in_doubt: self.releases.is_in_doubt(&file.digest, record.as_ref()),
                 record,
             };
-            copy.is_pinned |= self.releases.has_keeper_failed(&copy);
+            // Other copies go first.
+            copy.is_pinned |= self.keepers.has_failed(&copy);
             index.insert((file.digest, file.generation), file.size, copy.keep_reason(self.node, &placement));
             copies.push(copy);
         }
@@ -291,11 +309,29 @@ impl CacheEviction {
             limit_bytes,
             needed_bytes: needed_bytes(index.bytes()),
         };
-        let copies = &copies;
-        let releases =
-            stream::iter(cache::plan_eviction(&input).evictions).map(|(position, reason)| async move {
-                (position, reason, self.releases.release(&copies[position]).await)
-            });
+        let (before, evictions) = (index.bytes(), cache::plan_eviction(&input).evictions);
+        let waited = self.delete(index, (&files, &copies), evictions).await?;
+        let started = Instant::now();
+        if placement.has_active_bucket() && before - index.bytes() < input.needed_bytes {
+            self.keepers.search(&copies, &placement).await;
+        }
+        Ok(waited + started.elapsed())
+    }
+
+    /// Deletes the copies at these positions, if they can be released. Returns the time spent waiting for that.
+    async fn delete(
+        &self,
+        index: &mut CacheIndex,
+        (files, copies): (&[StoredFile], &[LocalCopy]),
+        evictions: Vec<(usize, cache::Reason)>,
+    ) -> Result<Duration, RegistryError> {
+        let releases = stream::iter(evictions).map(|(position, reason)| async move {
+            let copy = &copies[position];
+            if copy.is_bucket_in_doubt && !self.keepers.confirm(copy).await {
+                return (position, reason, Ok(false));
+            }
+            (position, reason, self.releases.release(copy).await)
+        });
         let (mut releases, mut refusals) = (releases.buffer_unordered(MAX_CONCURRENT_RELEASES), 0);
         let mut waited = Duration::ZERO;
         // Many refusals are an outage, for which the next plan allows.

@@ -175,6 +175,34 @@ fn in_an_outage_a_full_disk_evicts_only_what_another_disk_really_has() {
 }
 
 #[test]
+fn in_an_outage_full_disks_keep_one_copy_of_what_came_from_the_bucket() {
+    let (server, volume) = (BucketServer::minio(), Volume::new(FileSystem::Ext4, 200));
+    let cluster = Cluster::start_with(3, |place, options| {
+        options.arguments.extend(node_options().arguments);
+        options.data = Some(volume.path().join(place.to_string()));
+    });
+    let nodes = &cluster.nodes;
+    Target::new(&server).make_home(&nodes[0]);
+    let blobs: Vec<_> = (0..6).map(|_| push(&nodes[0], 100)).collect();
+    wait_for_uploads(&nodes[0]);
+    let evict_until = |count| {
+        let filler = volume.fill(8 << 20);
+        blobs.iter().for_each(|blob| wait_for_disk_copies(nodes, blob, count));
+        std::fs::remove_file(filler).expect("the file is deleted");
+    };
+    evict_until(0);
+    // A node goes by its last reading of the free space for a second.
+    std::thread::sleep(std::time::Duration::from_secs(2));
+    for blob in &blobs {
+        nodes.iter().for_each(|node| assert_pulls(node, blob));
+        wait_for_disk_copies(nodes, blob, 3);
+    }
+    drop(server);
+    evict_until(1);
+    blobs.iter().for_each(|blob| assert_pulls(&nodes[0], blob));
+}
+
+#[test]
 fn an_edge_pulls_while_the_primary_region_is_down() {
     let mut cluster = Cluster::start_with(3, |place, options| {
         options.arguments.extend(node_options().arguments.into_iter().chain([NO_CACHE.to_owned()]));
