@@ -239,6 +239,7 @@ async fn a_leaf_that_the_disk_changed_is_not_served() {
     assert!(matches!(incoming.finish().await, Err(BlobError::Incomplete { missing: 1 })));
     incoming.put_leaf(0, remote.leaf(0)).await.expect("it can be fetched again");
     incoming.finish().await.expect("the copy is complete");
+    assert_eq!(incoming.leaf(0).await.expect("a slow reader goes on"), Some(remote.leaf(0)));
     assert_eq!(test.read(&remote.copy).await.expect("the copy is intact"), remote.content);
 }
 

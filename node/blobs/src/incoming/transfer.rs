@@ -128,10 +128,15 @@ impl Transfer {
 
     pub(super) fn read_leaf(&self, index: u64) -> Result<Bytes, BlobError> {
         let len = pieces::leaf_len(self.copy.size, index).ok_or(BlobError::Missing)?;
-        let (Some(list), Some(file)) = (self.list(), self.file.get()) else { return Err(BlobError::Missing) };
+        let expected =
+            usize::try_from(index).ok().and_then(|index| self.state.lock().checksums.get(index).copied());
+        let (Some(expected), Some(file)) = (expected, self.file.get()) else {
+            return Err(BlobError::Missing);
+        };
         let mut content = vec![0; len];
         let read = file.read_exact_at(&mut content, index * LEAF_SIZE);
-        if read.is_ok() && list.matches(index, &content) {
+        // The leaf was hashed when it arrived. As for a whole copy, the checksum finds later damage.
+        if read.is_ok() && checksum(&content) == expected {
             return Ok(Bytes::from(content));
         }
         tracing::error!(digest = %self.copy.digest, leaf = index, "a leaf of an incoming copy changed on the disk");
@@ -163,7 +168,8 @@ impl Transfer {
         let checksums = {
             let mut state = self.state.lock();
             state.phase = Phase::Finished;
-            std::mem::take(&mut state.checksums)
+            // Slow readers go on with this transfer.
+            state.checksums.clone()
         };
         disk.remember_checksums(&self.copy, file, &checksums);
         disk.volume.metrics.copies_received.add(1);
