@@ -113,7 +113,7 @@ impl CopyService {
     }
 
     /// Whether a blob with a mark can be read. An edge asks a full node, and believes the mark if that does not reply.
-    /// Its own copy does not count, since that would not replace a lost object.
+    /// The edge ignores its own copy, which is never used to replace a lost object.
     #[boxed]
     pub async fn bucket_gives(&self, copy: &BlobCopy) -> bool {
         let (holders, bucket) = (self.fetches.connect(), self.bucket());
