@@ -36,6 +36,7 @@ pub mod outbox;
 pub mod prefetch;
 pub mod providers;
 pub mod quota;
+pub mod recall;
 pub mod repositories;
 pub mod rollout;
 pub mod scan;

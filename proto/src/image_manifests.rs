@@ -10,6 +10,9 @@ use crate::referrer::{is_fallback_tag, is_fallback_tag_of, subject_of_fallback_t
 
 /// Maximum number of manifests that belong to one image.
 pub const MAX_MANIFESTS: usize = 100_000;
+/// Media types of configurations. Other artifacts have a blob of another type in their place.
+pub const CONFIGURATION_TYPES: [&str; 2] =
+    ["application/vnd.oci.image.config.v1+json", "application/vnd.docker.container.image.v1+json"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
@@ -109,6 +112,17 @@ pub fn entries(manifest: &Manifest) -> Entries<'_> {
     };
     let (manifests, layers): (Vec<_>, Vec<_>) = manifest.children.iter().partition(is_manifest);
     Entries { manifests, blobs: manifest.blobs.iter().chain(layers).collect() }
+}
+
+/// Whether the types of a manifest are neither those of a container image, nor those of an index of images.
+pub fn is_artifact(manifest: &Manifest, content: &[u8]) -> bool {
+    manifest.blobs.first().is_some_and(|first| !CONFIGURATION_TYPES.contains(&first.media_type.as_str()))
+        || crate::role::is_typed_as_attachment(content)
+}
+
+/// Returns the subject of a manifest that is not stored yet, if [`is_artifact`] holds for it.
+pub fn subject_of_artifact(manifest: &Manifest, content: &[u8]) -> Option<Digest> {
+    manifest.subject.filter(|_| is_artifact(manifest, content))
 }
 
 /// Whether the tag names the manifest `tagged` for its own sake. That is any tag but a fallback tag of another digest:

@@ -68,6 +68,8 @@ pub enum ReferenceError {
     Digest(#[from] DigestError),
 }
 
+crate::text::serialize_as_text!(Reference);
+
 impl FromStr for Reference {
     type Err = ReferenceError;
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use serde::Deserialize;
 
+use crate::cool_down::{CoolDown, NewImages, WhenDeleted};
 use crate::digest::Digest;
 use crate::import::Import;
 use crate::name::RepositoryName;
@@ -45,6 +46,8 @@ pub struct Upstream {
     /// Whether the cache must not fetch the repository: its upstream name matches a pattern that the rule denies, or
     /// none of those that the rule allows.
     pub is_excluded: bool,
+    pub cool_down: Option<CoolDown>,
+    pub when_deleted: WhenDeleted,
     /// Set if the registry is the source of an import, instead of being cached.
     pub import: Option<UpstreamImport>,
 }
@@ -107,6 +110,13 @@ struct Document {
     allowed_repositories: Vec<String>,
     #[serde(default)]
     denied_repositories: Vec<String>,
+    cool_down_seconds: Option<u64>,
+    #[serde(default)]
+    cool_down_start_ms: u64,
+    #[serde(default)]
+    new_images: NewImages,
+    #[serde(default)]
+    when_deleted: WhenDeleted,
 }
 
 impl Document {
@@ -194,12 +204,19 @@ impl Upstream {
         let is_excluded = !is_allowed || matches(&rule.denied_repositories);
         let credential = rule.credential_arn.filter(|arn| !arn.is_empty());
         let tag_ttl = rule.tag_ttl_seconds.map(Duration::from_secs);
+        let cool_down = rule.cool_down_seconds.map(|seconds| CoolDown {
+            length_ms: seconds.saturating_mul(1000),
+            start_ms: rule.cool_down_start_ms,
+            new_images: rule.new_images,
+        });
         Ok(upstream_name.parse().ok().map(|repository| Self {
             url,
             repository,
             credential,
             tag_ttl,
             is_excluded,
+            cool_down,
+            when_deleted: rule.when_deleted,
             import: None,
         }))
     }

@@ -12,7 +12,7 @@ use crate::codec::{WireError, WireField};
 /// Oldest level that this release supports: that of the first release.
 pub const OLDEST: u32 = 6;
 /// Newest level that this release supports.
-pub const NEWEST: u32 = 17;
+pub const NEWEST: u32 = 18;
 /// First level at which a manifest's record has its platform and who pushed it.
 pub const MANIFEST_ORIGINS: u32 = 7;
 /// First level at which blobs can be freed before their leases end.
@@ -87,6 +87,8 @@ pub const PASSWORD_EXPIRY: u32 = 16;
 pub const TEAMS: u32 = 16;
 /// First level at which a bucket can be the home of blobs, and can be named in the host of a request.
 pub const HOME_BUCKET: u32 = 17;
+/// First level with recalls, and with caches that have a cool-down or follow deletions.
+pub const RECALLS: u32 = 18;
 /// Oldest level that the first release supports. That release encodes it as 0, so 0 in a message means this level.
 const UNSPECIFIED: u32 = 2;
 
@@ -248,7 +250,7 @@ mod tests {
     fn an_inverted_range_of_levels_is_refused() {
         assert_eq!(SupportedLevels::from_numbers(4, 3), None);
         // The first release stores 0 instead of its oldest level, but sends it to the node that lets it join.
-        for (levels, numbers) in [(FIRST_RELEASE, (0, 6)), (SupportedLevels::THIS_RELEASE, (6, 17))] {
+        for (levels, numbers) in [(FIRST_RELEASE, (0, 6)), (SupportedLevels::THIS_RELEASE, (6, 18))] {
             assert_eq!(levels.to_wire(), numbers);
             assert_eq!(SupportedLevels::from_numbers(numbers.0, numbers.1), Some(levels));
             assert_eq!(SupportedLevels::from_numbers(levels.oldest, levels.newest), Some(levels));

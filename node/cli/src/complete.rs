@@ -137,6 +137,10 @@ pub(crate) fn gate() -> ArgValueCompleter {
     completer(|_| entries("gates", "gates", "pattern"))
 }
 
+pub(crate) fn recall() -> ArgValueCompleter {
+    completer(|_| entries("recalls", "recalls", "digest"))
+}
+
 /// Completes the images of a prefetch rule.
 pub(crate) fn prefetch() -> ArgValueCompleter {
     completer(|_| entries("prefetches", "rules", "images"))

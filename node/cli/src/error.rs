@@ -68,12 +68,34 @@ pub(crate) enum ClientError {
     /// The maximum waiting time is over.
     #[error("not finished in time: {0}; the work continues, run the command again to keep waiting")]
     Timeout(String),
+    /// Like `Timeout`, for a command that must not be repeated.
+    #[error("{0}")]
+    Unconfirmed(String),
     /// The file has no certificate.
     #[error("{} holds no certificate (PEM)", .0.display())]
     NoCertificate(PathBuf),
 }
 
+/// Turns the refusal of recalled content into `None`, with a warning that `what` is left out.
+pub(crate) fn unless_recalled<T>(
+    result: Result<T, ClientError>,
+    what: impl std::fmt::Display,
+) -> Result<Option<T>, ClientError> {
+    match result {
+        Err(error) if error.is_recall() => {
+            crate::output::warn(&format!("{what} is left out, because it is {error}"));
+            Ok(None)
+        }
+        result => result.map(Some),
+    }
+}
+
 impl ClientError {
+    /// Whether a node has refused recalled content. See [`proto::admin::recall::Recalled`].
+    pub(crate) fn is_recall(&self) -> bool {
+        matches!(self, Self::Refused { message } if message.starts_with("recalled: "))
+    }
+
     pub(crate) fn refused(message: impl Into<String>) -> Self {
         Self::Refused { message: message.into() }
     }
@@ -97,7 +119,7 @@ impl ClientError {
     pub(crate) fn exit_code(&self) -> u8 {
         match self {
             _ if self.is_unreachable() => 3,
-            Self::Timeout(_) => 4,
+            Self::Timeout(_) | Self::Unconfirmed(_) => 4,
             _ => 1,
         }
     }

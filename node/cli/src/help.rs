@@ -19,7 +19,7 @@ const COMPLETION_VARIABLE: &str = "SHOAL_COMPLETE";
 /// Groups of commands in `shoal --help`, each with its title.
 const GROUPS: [(&str, &str); 6] = [
     ("Start", "serve trust login logout whoami context status version completions"),
-    ("Images", "repo image lifecycle gc cache scan vulndb gate usage quota events"),
+    ("Images", "repo image lifecycle gc cache scan vulndb gate recall usage quota events"),
     (
         "Access",
         "grant revoke grants who-can team robot user group role provider kubelet-credentials policy access-key account audit",

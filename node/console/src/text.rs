@@ -141,7 +141,7 @@ impl DisplayTime {
 }
 
 /// Writes a duration in its largest unit.
-fn duration(ms: u64) -> String {
+pub(crate) fn duration(ms: u64) -> String {
     match ms {
         0..MINUTE_MS => format!("{} s", ms / SECOND_MS),
         MINUTE_MS..HOUR_MS => format!("{} min", ms / MINUTE_MS),

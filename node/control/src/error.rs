@@ -136,6 +136,7 @@ impl From<ImageError> for Error {
             ImageError::TooMany(refusal) => Self::invalid(refusal),
             ImageError::Upstream { source, has_login } => Self::Conflict(advice(&source, has_login)),
             ImageError::Gate(decision) => Self::conflict(decision),
+            ImageError::Recalled(recalled) => Self::conflict(recalled),
             ImageError::Registry(error) => error.into(),
         }
     }
@@ -176,7 +177,7 @@ impl From<AccessError> for Error {
 impl From<RegistryError> for Error {
     fn from(error: RegistryError) -> Self {
         match error {
-            RegistryError::NotCreated => Self::conflict(error),
+            RegistryError::NotCreated | RegistryError::Recalled(_) => Self::conflict(error),
             RegistryError::OverQuota(_) => Self::OverQuota(error.to_string()),
             RegistryError::Read(error) => error.into(),
             RegistryError::Fetch(error) => {

@@ -216,6 +216,17 @@ pub async fn check(control: &Control, actor: &Actor, query: ScanRequest) -> Resu
         find_image(control, actor, Ecr::DescribeImageScanFindings, query.registry.as_deref(), &query.image)
             .await?;
     state::manifest::manifest(&control.read().await?, &repository, &digest)?.ok_or(Error::NoImage)?;
+    if let Some(recalled) = control.registry.recall_of_image(&repository, &digest)? {
+        let (digest, reasons) = (digest.to_string(), vec![recalled.to_string()]);
+        return Ok(GateCheck {
+            digest,
+            gate: None,
+            mode: None,
+            is_allowed: false,
+            reasons,
+            signers: Vec::new(),
+        });
+    }
     let decision = control.registry.check_image(&repository, &digest).await?;
     let decision = decision.as_deref();
     if let Some(decision) = decision {

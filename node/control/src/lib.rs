@@ -32,6 +32,7 @@ mod names;
 pub mod nodes;
 mod push_order;
 mod random;
+pub mod recalls;
 pub mod recent;
 mod records;
 pub mod replication;
@@ -235,12 +236,18 @@ impl Control {
 
     /// Fails unless all nodes support this format level.
     async fn require_level(&self, level: u32) -> Result<()> {
-        if cluster_core::state::node::level(&self.metadata.read().await?)? >= level {
+        let mut older = cluster_core::state::node::nodes(&self.metadata.read().await?)?;
+        older.retain(|(_, record)| record.levels.newest < level);
+        if older.is_empty() {
             return Ok(());
         }
-        Err(Error::conflict(
-            "some nodes run an older release: `shoal status` shows which ones to update first",
-        ))
+        let names: Vec<_> =
+            older.iter().take(10).map(|(node, record)| names::node_label(*node, record)).collect();
+        let more = if older.len() > names.len() { " and the others in `shoal status`" } else { "" };
+        Err(Error::Conflict(format!(
+            "some nodes run an older release: first update {}{more}",
+            names.join(", ")
+        )))
     }
 
     /// Fails if this node was removed from the cluster.

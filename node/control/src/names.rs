@@ -49,6 +49,17 @@ pub(crate) fn tag_names(tags: &[Tag]) -> Vec<String> {
     tags.iter().map(ToString::to_string).collect()
 }
 
+/// Returns the name of a node, or else its id.
+pub(crate) fn node_label(node: NodeId, record: &cluster_core::record::NodeRecord) -> String {
+    record.name.as_ref().map_or_else(|| node.to_string(), ToString::to_string)
+}
+
+/// The reverse of [`parse_image_name`].
+pub(crate) fn image_name(repository: &RepositoryId, reference: &Reference) -> String {
+    let separator = if matches!(reference, Reference::Tag(_)) { ':' } else { '@' };
+    format!("{}{separator}{reference}", repository.name)
+}
+
 /// Splits an image name into the repository and the tag or digest. If it has both, the digest is used.
 pub(crate) fn parse_image_name(text: &str) -> Result<(&str, Option<Reference>)> {
     refuse_host(text)?;

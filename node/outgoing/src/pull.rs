@@ -22,8 +22,32 @@ impl RegistryClient {
         name: &RepositoryName,
         reference: &Reference,
     ) -> Result<Option<Digest>, RemoteError> {
+        self.head_manifest(name, reference, RemoteError::NotFound).await
+    }
+
+    /// Like [`Self::resolve`], but [`RemoteError::NotFound`] stands only for the registry's own 404, and not for a
+    /// token server that refuses an anonymous pull.
+    #[boxed]
+    pub async fn resolve_strictly(
+        &self,
+        name: &RepositoryName,
+        reference: &Reference,
+    ) -> Result<Option<Digest>, RemoteError> {
+        self.head_manifest(name, reference, RemoteError::Inaccessible(Default::default())).await
+    }
+
+    async fn head_manifest(
+        &self,
+        name: &RepositoryName,
+        reference: &Reference,
+        without_token: RemoteError,
+    ) -> Result<Option<Digest>, RemoteError> {
         let url = self.url(&format!("{name}/manifests/{reference}"))?;
-        let response = self.request(Method::HEAD, &url, accept_header(), name, RegistryAction::Pull).await?;
+        let response =
+            match self.request(Method::HEAD, &url, accept_header(), name, RegistryAction::Pull).await {
+                Err(RemoteError::NotFound) => return Err(without_token),
+                response => response?,
+            };
         match check_status(response).await {
             // For example a proxy in front of the registry that forwards only `GET`. Harbor gives the reason for a
             // 412 in the body.

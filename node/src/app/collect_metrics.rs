@@ -27,7 +27,9 @@ use node_core::registry::Registry;
 use node_core::registry::gate::Gates;
 use node_core::registry::outbox::Outbox;
 use node_core::registry::prefetch::PinnedBlobsCache;
+use node_core::registry::recall::Recalls;
 use node_core::registry::upstream::PullThroughCache;
+use node_core::registry::upstream::watch::WatchMetrics;
 use node_core::telemetry::audit::AuditLog;
 use node_core::telemetry::log::now_ms;
 use node_core::telemetry::metrics::ObservableMetric;
@@ -77,7 +79,7 @@ pub(super) fn metrics_reader(
     let (fetches, audit, outbox) =
         (registry.copies.fetches.clone(), parts.audit.clone(), parts.outbox.clone());
     let (edge, gates, server) = (registry.edge.clone(), registry.gates.clone(), holders.server.clone());
-    let upstreams = registry.upstreams.clone();
+    let (upstreams, recalls) = (registry.upstreams.clone(), registry.recalls.clone());
     move || {
         let facts = jobs.readiness.latest();
         let metrics = [
@@ -105,6 +107,8 @@ pub(super) fn metrics_reader(
             outbox_metrics(outbox.as_ref()),
             audit_metrics(&audit),
             gate_metrics(&gates),
+            recall_metrics(&metadata, &recalls).unwrap_or_default(),
+            watch_metrics(upstreams.watch_metrics()),
             prefetch_metrics(&jobs.pins),
             upstream_metrics(&upstreams),
             heap_metrics(),
@@ -172,6 +176,35 @@ fn gate_metrics(gates: &Gates) -> Vec<ObservableMetric> {
     vec![
         counter("gate_refused", "Requests that a gate refused", refused),
         counter("gate_warned", help, warned),
+    ]
+}
+
+fn recall_metrics(metadata: &Metadata, recalls: &Recalls) -> Option<Vec<ObservableMetric>> {
+    let count = recalls.at(&metadata.read_local().ok()?).ok()?.count();
+    Some(vec![
+        gauge("recalls", "Recalls that this node enforces", count as u64),
+        counter("recall_refused", "Reads, pushes and fetches that a recall refused", recalls.refused_total()),
+    ])
+}
+
+fn watch_metrics(
+    WatchMetrics { waiting, released, refused, deleted }: &WatchMetrics,
+) -> Vec<ObservableMetric> {
+    let [waiting, released, refused, deleted] =
+        [waiting, released, refused, deleted].map(|value| value.load(Ordering::Relaxed));
+    vec![
+        gauge(
+            "cool_down_waiting_tags",
+            "Tags and digests that a cool-down holds back, on the leader",
+            waiting,
+        ),
+        counter("cool_down_released", "Images that a tag took after their cool-down", released),
+        counter("cool_down_refused", "Fetches of new images that a cool-down refused", refused),
+        counter(
+            "upstream_deletions",
+            "Cached tags and images deleted because upstream deleted them",
+            deleted,
+        ),
     ]
 }
 

@@ -40,6 +40,8 @@ use control::access::providers::key_refresh::ProviderKeyRefresh;
 use control::access::providers::password_expiry::PasswordExpiryStart;
 use control::bucket::uploader::Uploader;
 use control::bucket::watch::BucketWatch;
+use control::caches::cool_down::CoolDownChecks;
+use control::caches::deletions::UpstreamDeletions;
 use control::caches::pending_tags::PendingTags;
 use control::caches::prefetch::UpstreamPrefetch;
 use control::caches::upstream_images::UpstreamImageEviction;
@@ -272,6 +274,8 @@ impl Node {
         runner.start(CacheEviction::new(node, registry.copies.clone(), config.cache_size, pins.clone()));
         runner.start(Prefetch::new(node, registry.clone(), pins, rollouts));
         runner.start(UpstreamPrefetch::new(registry.clone()));
+        runner.start(CoolDownChecks::new(registry.clone()));
+        runner.start(UpstreamDeletions::new(registry.clone()));
         runner.start(PendingTags::new(registry.clone()));
         runner.start(UpstreamImageEviction::new(registry.clone()));
         runner.start(BandwidthLimiter::new(bandwidth, holders, config.data_dir.clone()));

@@ -32,7 +32,9 @@ pub(super) async fn with_monitored_node(test: impl AsyncFnOnce(&Control, &Actor,
     let data = folder.path().join("data");
     let data = data.to_str().expect("a path in UTF-8");
     let line = ["shoal", "--data-dir", data, "--listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0"];
-    let config = Config::load(&Line::parse_from(line).flags).expect("valid settings");
+    let config =
+        Config::load(&Line::parse_from(line.into_iter().chain(["--outgoing-networks=127.0.0.1"])).flags)
+            .expect("valid settings");
     let (send, built) = tokio::sync::oneshot::channel();
     let serving = serve(config, |node, stop| drop(send.send((node.operations.clone(), stop.clone()))));
     let testing = async {

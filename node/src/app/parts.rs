@@ -136,6 +136,7 @@ impl NodeParts {
             host_names: config.host_names.clone(),
             scans: node_core::registry::scan::ScanCaches::default(),
             gates: node_core::registry::gate::Gates::default(),
+            recalls: node_core::registry::recall::Recalls::default(),
             served: node_core::registry::served_images::ServedImages::default(),
         }
     }

@@ -1,5 +1,8 @@
 //! Takes every shape of an image through every operation, on one node in this process. `ARCHITECTURE.md` has the rules.
 
+#[path = "shapes_recall_test.rs"]
+mod recall;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -8,6 +11,7 @@ use cluster_core::key::RepositoryId;
 use cluster_core::record::StorageClass;
 use cluster_core::state;
 use cluster_core::state::image::{Extent, UpstreamImage, whole};
+use control::audit_trail::Trail;
 use control::images::{batch, deletion, history, list, records};
 use control::integrations::signing_rules;
 use control::{Control, gates, lifecycle};
@@ -468,7 +472,7 @@ impl Case<'_> {
         assert_eq!(self.active("cached"), self.expected(|row| !row.is_deleted), "{}", self.name);
     }
 
-    /// Returns the manifests that the gate refuses.
+    /// Returns the manifests that the gate or a recall refuses.
     async fn refused(&self, prefix: &str) -> BTreeSet<&str> {
         let mut refused = Vec::new();
         for Built { digest, .. } in &self.built {
@@ -482,7 +486,7 @@ impl Case<'_> {
             .await
             {
                 Ok(_) => {}
-                Err(images::ImageError::Gate(_)) => refused.push(digest),
+                Err(images::ImageError::Gate(_) | images::ImageError::Recalled(_)) => refused.push(digest),
                 Err(error) => panic!("{}: {error}", self.name),
             }
         }
@@ -503,7 +507,7 @@ impl Case<'_> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_shape_goes_through_every_operation() {
-    with_monitored_node(async |control, root, _, registry| {
+    with_monitored_node(async |control, root, monitors, registry| {
         let filter = json!({"filter": "signed/*", "filterType": "WILDCARD_MATCH"});
         let rule = json!({"signingProfileArn": "arn:aws:signer:local:000000000000:/signing-profiles/release", "repositoryFilters": [filter]});
         signing_rules::set(control, root, control.default_registry(), json!({"rules": [rule]})).await.expect("stored");
@@ -531,6 +535,10 @@ async fn every_shape_goes_through_every_operation() {
             }
         };
         tokio::time::timeout(Duration::from_secs(120), is_signed).await.expect("a signature");
+        recall::check_cool_down(&cases).await;
+        let (folder, audit) = (tempfile::tempdir().expect("a folder"), &control.node().audit);
+        let trail = Trail::new([audit.clone(), audit.clone()], folder.path().into(), monitors.problems.fleet.clone());
+        recall::check_recalls(&cases, &trail).await;
         let keys = gates::keys(control, root, input(json!({}))).await.expect("keys").keys;
         let gate = json!({"pattern": "*", "gate": {"signatures": {"needed": 1, "keys": keys}}});
         gates::set(control, root, control::documents::Mode::Store, input(gate)).await.expect("a gate");
@@ -540,6 +548,7 @@ async fn every_shape_goes_through_every_operation() {
             assert_eq!(case.refused("open").await, case.expected(|row| row.is_judged), "{}", case.name);
             assert_eq!(case.refused("signed").await, case.expected(|row| row.is_judged && !row.is_signed), "{}", case.name);
         }
+        last.check_recalled_signature(&trail).await;
     })
     .await;
 }

@@ -5,6 +5,11 @@ use std::fmt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::setting::ShownSetting;
+use crate::cool_down::{NewImages, WhenDeleted};
+use crate::digest::Digest;
+use crate::recall::Reason;
+
 /// All pull-through caches of a registry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Caches {
@@ -31,10 +36,53 @@ pub struct CacheInfo {
     /// Patterns of repositories that are never fetched.
     #[serde(default)]
     pub deny: Vec<String>,
+    /// Seconds for which a tag keeps its image after upstream has moved it; absent: it follows at once.
+    pub cool_down_seconds: Option<u64>,
+    #[serde(default)]
+    pub new_images: NewImages,
+    #[serde(default)]
+    pub when_deleted: WhenDeleted,
     pub created_ms: u64,
 }
 
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+/// The settings of a cache, and how it differs from upstream in the repositories whose images the caller may list.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ShownCache {
+    #[serde(flatten)]
+    pub setting: ShownSetting,
+    /// At most 1,000, the next release first.
+    #[serde(default)]
+    pub waiting: Vec<WaitingTag>,
+    /// Cached tags and images that upstream has deleted. At most 1,000, the latest first.
+    #[serde(default)]
+    pub deleted: Vec<DeletedTag>,
+    /// Number of entries that the two lists leave out.
+    #[serde(default)]
+    pub omitted: u64,
+}
+
+/// A tag or digest that a cool-down holds back.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct WaitingTag {
+    /// Repository in this cluster, with the tag or digest.
+    pub image: String,
+    /// Image that clients get; absent: they are refused.
+    pub served: Option<Digest>,
+    /// Image that they get next, unless upstream replaces it first.
+    pub digest: Digest,
+    pub first_seen_ms: u64,
+    pub release_ms: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct DeletedTag {
+    /// Repository in this cluster, with the tag or digest.
+    pub image: String,
+    /// When the cache noticed it.
+    pub since_ms: u64,
+}
+
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewCache {
     pub registry: Option<String>,
@@ -55,6 +103,13 @@ pub struct NewCache {
     /// See [`CacheInfo::deny`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub deny: Vec<String>,
+    /// See [`CacheInfo::cool_down_seconds`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cool_down_seconds: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub new_images: Option<NewImages>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub when_deleted: Option<WhenDeleted>,
 }
 
 impl fmt::Debug for NewCache {
@@ -77,6 +132,18 @@ pub struct CacheTarget {
     pub registry: Option<String>,
     /// Prefix of a cache, such as `docker.io`, or an image, such as `docker.io/library/alpine:latest`.
     pub target: String,
+}
+
+/// Request to compare an image with the upstream registry now.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RefreshRequest {
+    pub registry: Option<String>,
+    /// Such as `docker.io/library/alpine:latest`.
+    pub target: String,
+    /// With a reason, which the audit trail gets, the newest image is served without its cool-down.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub skip_cool_down: Option<Reason>,
 }
 
 /// Result of one small request to the upstream registry.
@@ -103,4 +170,7 @@ pub struct CacheRefresh {
     /// The tag is not stored yet: layers are still arriving, or no platform of the index was pulled yet.
     #[serde(default)]
     pub is_pending: bool,
+    /// Present if a cool-down holds a newer image back.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub waiting: Option<WaitingTag>,
 }

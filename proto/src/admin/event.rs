@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::finding::Severity;
 
 /// All kinds of events. Pulls are recorded only if a webhook subscribes to them.
-pub const EVENT_KINDS: [&str; 10] = [
+pub const EVENT_KINDS: [&str; 13] = [
     "repository.created",
     "repository.deleted",
     "image.pushed",
@@ -19,6 +19,9 @@ pub const EVENT_KINDS: [&str; 10] = [
     "image.restored",
     "tag.moved",
     "tag.deleted",
+    "tag.held",
+    "image.recalled",
+    "recall.removed",
 ];
 
 /// Page of events.
@@ -43,17 +46,23 @@ pub struct EventInfo {
     pub kind: String,
     pub registry: String,
     pub repository: String,
-    /// Digest of the image. For a tag event: the image that the tag names now.
+    /// Digest of the image. For a tag event: the image that the tag names now; for `tag.held`, upstream.
     pub digest: Option<String>,
     pub tag: Option<String>,
     /// Digest of the image that the tag named before.
     pub previous: Option<String>,
-    /// Tags of a scanned image when the event is sent to a webhook. Empty for all other events.
+    /// Tags of the image when the event of a scan or a recall is sent to a webhook. Empty for all other events.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub tags: Vec<String>,
     /// Scan events only: number of findings by severity.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub findings: Option<BTreeMap<Severity, u32>>,
+    /// Only for `image.recalled`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
+    /// Only for `tag.held`: when the cool-down of the image ends.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub release_ms: Option<u64>,
     /// ARN of the principal that made the change, or the name of the cluster's own activity. Empty if the reader
     /// belongs to another account.
     pub actor: String,

@@ -93,6 +93,9 @@ pub struct ImageInfo {
     /// In lists: whether a gate refuses pulls. Absent: the caller may not read findings, or there was no time to decide.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub refused_by_gate: Option<bool>,
+    /// Present if a recall refuses pulls.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recalled: Option<super::recall::Recalled>,
     /// The image cannot be deleted before this time. `u64::MAX`: the protection has no end.
     pub protected_until_ms: Option<u64>,
 }

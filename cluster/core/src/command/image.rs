@@ -120,6 +120,8 @@ pub enum ImageCommand {
     RequestScan { repository: RepositoryId, digest: Digest },
     /// Records the result of a scan. Ignored if the image was deleted.
     RecordScan(RecordScan),
+    /// Adds the event of a recall or a cool-down, at the log time. Other kinds are ignored: they follow from the state.
+    RecordEvent(crate::record::EventRecord),
     /// Stores a manifest and moves tags to it. An archived image becomes active.
     Put(PutImage),
     /// Needs level [`IMPORTS`](crate::format_level::IMPORTS).
@@ -186,6 +188,7 @@ impl ImageCommand {
             Self::RecordPulls(pulls) => 512 * (1 + pulls.len()),
             Self::RecordTraffic(traffic) => 512 * (1 + traffic.len()),
             Self::DeleteOrArchive(change) => 1024 + 132 * (change.tags.len() + change.only_tags.len()),
+            Self::RecordEvent(_) => 4096,
             _ => 1024,
         }
     }

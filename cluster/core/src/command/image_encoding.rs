@@ -15,7 +15,7 @@ use super::image::{
 use super::push::{CommitBlob, Condition, MountBlob, PutManifest};
 use crate::codec::{WireError, WireField, choice, message, oneof, pair};
 use crate::key::RepositoryId;
-use crate::record::{ManifestOrigin, Traffic};
+use crate::record::{EventRecord, ManifestOrigin, Record as _, Traffic};
 
 oneof!(ImageCommand = Kind in ImageCommand {
     CommitBlob(commit) = CommitBlob(commit),
@@ -44,7 +44,11 @@ oneof!(ImageCommand = Kind in ImageCommand {
     CountSizes { limit } = CountSizes(wire::CountSizes { limit }),
 } to_wire {
     Self::Delete { repository, image } => Kind::Delete(delete_to_wire(repository, image)),
+    Self::RecordEvent(event) => Kind::RecordEvent(event.encode()),
 } from_wire {
+    Kind::RecordEvent(event) => {
+        Self::RecordEvent(EventRecord::decode(&event).map_err(|_| WireError::InvalidField("event"))?)
+    },
     Kind::Delete(delete) => delete_from_wire(delete)?,
 });
 

@@ -104,6 +104,7 @@ impl Command {
                     format_level::IMAGE_USE
                 }
                 ImageCommand::Import(_) => format_level::IMPORTS,
+                ImageCommand::RecordEvent(_) => format_level::RECALLS,
                 ImageCommand::Put(ref put) if put.rules == image::PushRules::Trash => {
                     format_level::IMAGE_ROLES
                 }

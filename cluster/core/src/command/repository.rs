@@ -108,13 +108,15 @@ pub enum RepositoryRefusal {
 
 impl RepositoryCommand {
     /// Whether the command can make the state larger. Such commands are refused while the disk is nearly full. Changes
-    /// of access policies return false, because they may take rights away.
+    /// of access policies and recalls return false, because they may take rights away.
     pub fn can_grow_state(&self) -> bool {
         match self {
             Self::Create(_) | Self::SetMutability { .. } | Self::Tag { .. } => true,
             Self::SetSurvivesRegionLoss { survives, .. } => *survives,
             Self::SetDocument { kind, .. } => *kind != RepositoryDocument::Policy,
-            Self::PutRegistryDocument(put) => put.kind != RegistryDocument::Policy,
+            Self::PutRegistryDocument(put) => {
+                !matches!(put.kind, RegistryDocument::Policy | RegistryDocument::Recall)
+            }
             Self::SetScanOnPush { .. }
             | Self::Untag { .. }
             | Self::DeleteDocument { .. }

@@ -54,12 +54,24 @@ pub(crate) fn scope(key: &[u8]) -> KeyScope<'_> {
 /// certificate authority, whose replacement an edge must notice, and providers, whose keys it needs without a link.
 fn is_for_all_nodes(document: Option<u8>) -> bool {
     use RegistryDocument::{
-        Backfill, Backup, Bucket, Credential, DeadLetter, Export, Exported, Imported, Scanner, SigningKey,
-        Vulndb, Webhook,
+        Backfill, Backup, Bucket, Credential, DeadLetter, DeletionCount, Export, Exported, Imported, Scanner,
+        SigningKey, TagWatch, Vulndb, Webhook,
     };
     let hidden = [
-        Backfill, Backup, Bucket, Credential, DeadLetter, Export, Exported, Imported, Scanner, SigningKey,
-        Vulndb, Webhook,
+        Backfill,
+        Backup,
+        Bucket,
+        Credential,
+        DeadLetter,
+        Export,
+        Exported,
+        Imported,
+        Scanner,
+        SigningKey,
+        Vulndb,
+        Webhook,
+        TagWatch,
+        DeletionCount,
     ];
     document.is_some_and(|kind| hidden.iter().all(|hidden| hidden.number() != kind))
 }

@@ -6,6 +6,7 @@
 
 pub mod bucket;
 pub mod cache;
+pub mod cool_down;
 pub mod copy_requests;
 pub mod forming;
 pub mod jobs;

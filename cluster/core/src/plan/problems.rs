@@ -4,6 +4,7 @@
 //! [`ClusterFacts`], a [`ProblemKind`], and a function that returns the [`Problem`].
 
 mod bucket;
+mod cache;
 mod certificate;
 mod cluster;
 mod edges;
@@ -20,6 +21,7 @@ mod time;
 use proto::admin::Health;
 
 pub use bucket::bucket_failures;
+pub use cache::StoppedCache;
 pub use edges::{EDGE_PROBLEMS, absence_problem, first_names, reported_problems};
 pub use facts::{
     ClusterFacts, FailedJob, IncompleteExport, IncompleteImport, ObservedNode, ScheduledBackups,
@@ -39,6 +41,7 @@ pub fn find_problems(facts: &ClusterFacts) -> Vec<Problem> {
     let of_nodes = facts.nodes.iter().flat_map(|node| node::node_problems(node, facts));
     let mut problems: Vec<Problem> = cluster::cluster_problems(facts).into_iter().chain(of_nodes).collect();
     problems.extend(bucket::bucket_problems(facts));
+    problems.extend(facts.stopped_caches.iter().map(cache::deletions_stopped));
     problems.extend(certificate::renewal_problems(&facts.nodes));
     problems.extend(network::network_problems(facts));
     problems.extend(robot::robot_problems(&facts.expiring_robots, facts.now_ms));

@@ -85,6 +85,9 @@ pub fn steps<'a>(events: impl IntoIterator<Item = &'a EventRecord>) -> Vec<Step>
             | Change::ImageArchived(_)
             | Change::ImagePulled(_)
             | Change::ImageScanned(..)
+            | Change::TagHeld { .. }
+            | Change::ImageRecalled(..)
+            | Change::RecallRemoved(_)
             | Change::RepositoryCreated
             | Change::RepositoryDeleted => {}
         }

@@ -89,10 +89,17 @@ pub enum RegistryDocument {
     /// Address of the bucket that is the home of blobs. Only in the cluster's default registry, since
     /// [`crate::format_level::HOME_BUCKET`].
     Bucket,
+    /// Manifest or layer that no client gets, one for each digest. Only in the cluster's default registry, since
+    /// [`crate::format_level::RECALLS`], like the next two kinds.
+    Recall,
+    /// A [`proto::cool_down::TagWatch`], one for each repository and reference.
+    TagWatch,
+    /// A [`proto::cool_down::DeletionCount`], one for each cache.
+    DeletionCount,
 }
 
 impl RegistryDocument {
-    pub const ALL: [Self; 28] = [
+    pub const ALL: [Self; 31] = [
         Self::Policy,
         Self::Replication,
         Self::Scanning,
@@ -121,6 +128,9 @@ impl RegistryDocument {
         Self::Import,
         Self::Imported,
         Self::Bucket,
+        Self::Recall,
+        Self::TagWatch,
+        Self::DeletionCount,
     ];
 
     /// Returns the number of the kind in keys and messages.
@@ -139,6 +149,7 @@ impl RegistryDocument {
             Self::Provider => format_level::SIGN_ON,
             Self::Import | Self::Imported => format_level::IMPORTS,
             Self::Bucket => format_level::HOME_BUCKET,
+            Self::Recall | Self::TagWatch | Self::DeletionCount => format_level::RECALLS,
             _ => format_level::OLDEST,
         }
     }

@@ -50,6 +50,17 @@ pub enum Change {
         /// `None`: the tag was deleted.
         to: Option<Digest>,
     },
+    /// Upstream has a new image under the tag, which a cool-down holds back.
+    TagHeld {
+        tag: Tag,
+        served: Option<Digest>,
+        waiting: Digest,
+        release_ms: u64,
+    },
+    /// Digest of an image that a new recall refuses, and the reason.
+    ImageRecalled(Digest, String),
+    /// No recall refuses the image any more.
+    RecallRemoved(Digest),
 }
 
 oneof!(Change = Kind {
@@ -62,6 +73,9 @@ oneof!(Change = Kind {
     ImagePulled(digest) = ImagePulled(digest),
     ImageScanned(digest, counts) = ImageScanned(wire::ImageScanned { digest, counts }),
     TagMoved { tag, from, to } = TagMoved(wire::TagMoved { tag, from, to }),
+    TagHeld { tag, served, waiting, release_ms } = TagHeld(wire::TagHeld { tag, served, waiting, release_ms }),
+    ImageRecalled(digest, reason) = ImageRecalled(wire::ImageRecalled { digest, reason }),
+    RecallRemoved(digest) = RecallRemoved(digest),
 });
 
 impl WireField<wire::Event> for EventRecord {
@@ -138,6 +152,14 @@ mod tests {
             Change::ImageDeleted(digest),
             Change::ImageArchived(digest),
             Change::ImageRestored(digest),
+            Change::TagHeld {
+                tag: "v1".parse().expect("a tag"),
+                served: None,
+                waiting: digest,
+                release_ms: 7,
+            },
+            Change::ImageRecalled(digest, "steals tokens".to_owned()),
+            Change::RecallRemoved(digest),
             Change::ImagePulled(digest),
             Change::ImageScanned(digest, [0, 1, 2, 3, 4, 5]),
             moved(None, Some(digest)),

@@ -20,8 +20,8 @@ const MAX_MOVES: usize = 100;
 pub(super) fn add<V: ViewMut>(view: &mut V, number: u64, event: &EventRecord) -> StateResult<(), V> {
     let id = &event.repository;
     match &event.change {
-        // Pulls and scans change nothing in the repository.
-        Change::ImagePulled(_) | Change::ImageScanned(..) => return Ok(()),
+        // These change nothing in the repository.
+        Change::ImagePulled(_) | Change::ImageScanned(..) | Change::TagHeld { .. } => return Ok(()),
         Change::TagMoved { tag, .. } => {
             write(view, key::tag_move(id, tag, number), event);
             let count = move_count(view, id, tag)?;

@@ -9,7 +9,7 @@ use proto::identity::RegistryId;
 use super::page::{Page, all_rows, filtered_page, page, reverse_page};
 use super::records::{ApplyContext, StateResult, read, write};
 use super::{change_index, event_consumer, job};
-use crate::command::Author;
+use crate::command::{Author, Response};
 use crate::format_level;
 use crate::key::{self, RepositoryId};
 use crate::record::{Change, EventRangeRecord, EventRecord, Job};
@@ -34,6 +34,20 @@ pub(super) fn record_pull<V: ViewMut>(
         record_change(view, context, repository, Change::ImagePulled(*digest))?;
     }
     Ok(())
+}
+
+/// Records the event of a recall or a cool-down. Both are documents, which apply does not parse.
+pub(super) fn record_proposed<V: ViewMut>(
+    view: &mut V,
+    context: ApplyContext,
+    EventRecord { repository, change, actor, address, .. }: EventRecord,
+) -> StateResult<Response, V> {
+    if !matches!(change, Change::TagHeld { .. } | Change::ImageRecalled(..) | Change::RecallRemoved(_)) {
+        return Ok(Response::Unchanged);
+    }
+    let author = Author { name: actor, address, replicated_from: None };
+    record_changes(view, context, &repository, vec![change], &author)?;
+    Ok(Response::ImageChanged)
 }
 
 /// Records a change that has no author.

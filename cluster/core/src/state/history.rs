@@ -89,7 +89,9 @@ fn search_log<V: ReverseView>(
 fn is_wanted(change: &Change, tag: Option<&Tag>) -> bool {
     match (change, tag) {
         (Change::TagMoved { tag: moved, .. }, Some(tag)) => moved == tag,
-        (_, Some(_)) | (Change::ImagePulled(_) | Change::ImageScanned(..), None) => false,
+        (_, Some(_)) | (Change::ImagePulled(_) | Change::ImageScanned(..) | Change::TagHeld { .. }, None) => {
+            false
+        }
         _ => true,
     }
 }

@@ -63,7 +63,7 @@ pub fn migrate_value(
             let copies = Copies::default().with_bucket(record.copies.is_in_bucket());
             Ok(Some(BlobRecord { copies, ..record }.encode()))
         }
-        key::LOG_TIME | key::PASSWORD_EXPIRY | key::BUCKET => Ok(Some(value)),
+        key::LOG_TIME | key::PASSWORD_EXPIRY | key::BUCKET | key::RECALL_VERSION => Ok(Some(value)),
         // It guards uploads to the old nodes.
         key::REWIND => Ok(None),
         [kind, ..] if KEPT_KINDS.contains(kind) => Ok(Some(value)),

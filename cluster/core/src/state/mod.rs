@@ -34,6 +34,7 @@ pub mod node;
 mod page;
 pub mod principal;
 pub mod quota;
+pub mod recall;
 mod records;
 pub mod referrer;
 pub mod removal;
@@ -173,6 +174,7 @@ fn apply_to_images<V: ViewMut>(
             image::scan::request(view, context, &repository, &digest)
         }
         ImageCommand::RecordScan(result) => image::scan::record_result(view, context, result),
+        ImageCommand::RecordEvent(event) => event::record_proposed(view, context, event),
         ImageCommand::Put(put) => image::put::push(view, context, put),
         ImageCommand::Import(import) => image::imported::store(view, context, import),
         ImageCommand::Delete { repository, image } => {

@@ -151,6 +151,10 @@ fn update<V: ViewMut>(view: &mut V, update: UpdateNode) -> StateResult<Response,
     if update.info.levels.newest < format_level::HOME_BUCKET && super::layout::bucket(view)?.is_some() {
         return Ok(Response::IncompatibleRelease { level: format_level::HOME_BUCKET });
     }
+    // An older release would serve what is recalled or held back.
+    if update.info.levels.newest < format_level::RECALLS && super::recall::is_in_use(view)? {
+        return Ok(Response::IncompatibleRelease { level: format_level::RECALLS });
+    }
     let info = truncated(update.info);
     let changes_layout = info.zone != record.zone || info.capacity_bytes != record.capacity_bytes;
     record.incarnation = update.incarnation;

@@ -4,7 +4,12 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Subcommand;
-use proto::admin::caches::{CacheInfo, CacheRefresh, CacheTarget, CacheTest, Caches, NewCache};
+use clap::builder::{PossibleValuesParser, TypedValueParser};
+use proto::admin::caches::{
+    CacheInfo, CacheRefresh, CacheTarget, CacheTest, Caches, NewCache, RefreshRequest, ShownCache, WaitingTag,
+};
+use proto::cool_down::{NewImages, WhenDeleted};
+use proto::recall::Reason;
 use serde_json::json;
 
 use super::registry_args::RegistryArgs;
@@ -31,7 +36,7 @@ pub enum Command {
     /// Change the given settings of a cache, and keep the others
     #[command(mut_args = setting::for_update)]
     Update(UpdateArgs),
-    /// Show all settings of a cache
+    /// Show all settings of a cache, the tags that wait for its cool-down, and those that the other registry has deleted
     Show {
         /// A cache as `list` shows it
         #[arg(value_name = "CACHE", add = crate::complete::cache())]
@@ -54,6 +59,12 @@ pub enum Command {
         /// An image in a cache
         #[arg(value_name = "IMAGE", add = crate::complete::image())]
         image: String,
+        /// Take the newest image without waiting for its cool-down. Needs the permission to create caches
+        #[arg(long, requires = "reason")]
+        skip_cool_down: bool,
+        /// Why the image cannot wait, for the audit trail
+        #[arg(long, requires = "skip_cool_down", value_name = "TEXT")]
+        reason: Option<Reason>,
         #[command(flatten)]
         args: RegistryArgs,
     },
@@ -86,6 +97,29 @@ pub struct CacheOptions {
     /// Never fetch these repositories, even if --allow names them; may be repeated
     #[arg(long, value_name = "PATTERN")]
     deny: Vec<String>,
+    /// How long a tag keeps its image after the other registry has moved it: 1h to 90d; 0s ends the cool-down
+    #[arg(long, value_parser = whole_seconds, value_name = "TIME")]
+    cool_down: Option<u64>,
+    /// In a cool-down, serve tags and digests that are not cached yet with a warning, or refuse them until they are old
+    /// enough [default: serve]
+    #[arg(long, value_parser = choice::<NewImages>(["serve", "refuse"]), value_name = "ACTION")]
+    new_images: Option<NewImages>,
+    /// Keep or delete the tags and images that the other registry has deleted [default: keep]
+    #[arg(long, value_parser = choice::<WhenDeleted>(["keep", "delete"]), value_name = "ACTION")]
+    when_deleted: Option<WhenDeleted>,
+}
+
+/// Rounds up, so that only `0s` is 0.
+fn whole_seconds(text: &str) -> Result<u64, humantime::DurationError> {
+    humantime::parse_duration(text)
+        .map(|time| time.as_secs().saturating_add((time.subsec_nanos() > 0).into()))
+}
+
+fn choice<T>(names: [&'static str; 2]) -> impl TypedValueParser<Value = T>
+where
+    T: serde::de::DeserializeOwned + Clone + Send + Sync + 'static,
+{
+    PossibleValuesParser::new(names).try_map(|name| serde_json::from_value(name.into()))
 }
 
 #[derive(Debug, clap::Args)]
@@ -109,12 +143,24 @@ pub struct UpdateArgs {
 pub(crate) fn run(command: Command) -> Result<String, ClientError> {
     match command {
         Command::Update(args) => update(args),
-        Command::Show { prefix, args } => setting::show(&args, "caches", &prefix),
+        Command::Show { prefix, args } => {
+            args.options.get(&args.path("caches/show", &[("name", &prefix)]), describe)
+        }
         Command::Add { upstream, prefix, options, args } => {
-            let CacheOptions { upstream_user: user, upstream_password_file, tag_ttl, allow, deny } = options;
-            let password = upstream_password_file.map(|path| read_password(&path)).transpose()?;
-            let (registry, tag_ttl_seconds) = (args.registry(), tag_ttl.map(|ttl| ttl.as_secs()));
-            add(&args, &NewCache { registry, upstream, prefix, user, password, tag_ttl_seconds, allow, deny })
+            let new = NewCache {
+                registry: args.registry(),
+                upstream,
+                prefix,
+                user: options.upstream_user,
+                password: options.upstream_password_file.as_deref().map(read_password).transpose()?,
+                tag_ttl_seconds: options.tag_ttl.map(|ttl| ttl.as_secs()),
+                allow: options.allow,
+                deny: options.deny,
+                cool_down_seconds: options.cool_down,
+                new_images: options.new_images,
+                when_deleted: options.when_deleted,
+            };
+            add(&args, &new)
         }
         Command::List(args) => args.options.get(&args.path("caches", &[]), table),
         Command::Test { target, args } => {
@@ -130,8 +176,8 @@ pub(crate) fn run(command: Command) -> Result<String, ClientError> {
                 })),
             }
         }
-        Command::Refresh { image, args } => {
-            let request = CacheTarget { registry: args.registry(), target: image };
+        Command::Refresh { image, reason, args, .. } => {
+            let request = RefreshRequest { registry: args.registry(), target: image, skip_cool_down: reason };
             args.options.post("caches/refresh", &request, describe_refresh)
         }
         Command::Remove { prefix, args } => {
@@ -153,6 +199,9 @@ fn add(args: &RegistryArgs, new: &NewCache) -> Result<String, ClientError> {
     let cache: CacheInfo = client.post("caches", new)?;
     let tested = test(&client, args, cache.prefix.clone());
     let problem = tested.map_or_else(|error| Some(error.to_string()), |tested| tested.problem);
+    if cache.cool_down_seconds.is_some() {
+        warn(&format!("note: {}", cache.new_images.advice()));
+    }
     if let Some(problem) = &problem {
         warn(&format!("the cache was added, but it does not work yet: {problem}"));
     }
@@ -172,7 +221,7 @@ fn add(args: &RegistryArgs, new: &NewCache) -> Result<String, ClientError> {
 fn update(
     UpdateArgs { name, options, credential, unset, change, args }: UpdateArgs,
 ) -> Result<String, ClientError> {
-    let CacheOptions { upstream_user, upstream_password_file, tag_ttl, allow, deny } = options;
+    let CacheOptions { upstream_user, upstream_password_file, tag_ttl, allow, deny, .. } = options;
     let has_new_login = upstream_user.is_some() || credential.is_some();
     let options = json!({
         "user": upstream_user,
@@ -181,6 +230,9 @@ fn update(
         "tag_ttl_seconds": tag_ttl.map(|ttl| ttl.as_secs()),
         "allow": allow,
         "deny": deny,
+        "cool_down_seconds": options.cool_down,
+        "new_images": options.new_images,
+        "when_deleted": options.when_deleted,
     });
     let (request, client) = (unset.request(args.registry(), &name, options)?, args.client()?);
     let changed = change.send::<CacheInfo>(&client, "caches/update", &request)?;
@@ -197,8 +249,37 @@ fn test(client: &Client, args: &RegistryArgs, target: String) -> Result<CacheTes
     client.post("caches/test", &CacheTarget { registry: args.registry(), target })
 }
 
+fn describe(ShownCache { setting, waiting, deleted, omitted }: &ShownCache) -> String {
+    let mut parts = vec![setting::table(setting)];
+    let row = |tag: &WaitingTag| {
+        let now = tag.served.map_or("refused".to_owned(), |served| format!("{:.19}", served.to_string()));
+        vec![
+            tag.image.clone(),
+            now,
+            format_time(tag.first_seen_ms),
+            format_time(tag.release_ms),
+            tag.digest.to_string(),
+        ]
+    };
+    if !waiting.is_empty() {
+        parts.push(columns(&["WAITING", "NOW", "FIRST SEEN", "RELEASE", "NEXT"], waiting.iter().map(row)));
+    }
+    if !deleted.is_empty() {
+        let rows = deleted.iter().map(|tag| vec![tag.image.clone(), format_time(tag.since_ms)]);
+        parts.push(columns(&["DELETED UPSTREAM", "NOTICED"], rows));
+    }
+    parts.extend((*omitted > 0).then(|| format!("{omitted} more are not shown\n")));
+    parts.join("\n")
+}
+
 fn describe_refresh(refreshed: &CacheRefresh) -> String {
-    let CacheRefresh { image, digest, previous_digest, is_pending } = refreshed;
+    let CacheRefresh { image, digest, previous_digest, is_pending, waiting } = refreshed;
+    if let Some(WaitingTag { digest: next, release_ms, .. }) = waiting {
+        let until = format_time(*release_ms);
+        return format!(
+            "{image} is held at {digest}\n{next} waits until {until}; --skip-cool-down takes the newest image now\n"
+        );
+    }
     let result = match previous_digest {
         Some(previous) if previous == digest => format!("{image} was the newest already: {digest}\n"),
         Some(previous) => format!("{image} is now {digest}\nbefore it was {previous}\n"),
@@ -227,10 +308,11 @@ fn table(caches: &Caches) -> String {
             format_time(cache.created_ms),
             allow,
             deny,
+            or_dash(cache.cool_down_seconds.map(Duration::from_secs).map(humantime::format_duration)),
         ]
     };
     columns(
-        &["CACHE", "REGISTRY", "CREDENTIAL", "TAG TTL", "ADDED", "ALLOW", "DENY"],
+        &["CACHE", "REGISTRY", "CREDENTIAL", "TAG TTL", "ADDED", "ALLOW", "DENY", "COOL-DOWN"],
         caches.caches.iter().map(row),
     )
 }

@@ -3,7 +3,7 @@
 mod delete;
 mod history;
 mod list;
-mod pulls;
+pub(super) mod pulls;
 mod update_cost;
 
 use clap::Subcommand;

@@ -40,6 +40,7 @@ pub(crate) mod prefetch;
 pub(crate) mod principal;
 pub(crate) mod provider;
 pub(crate) mod quota;
+pub(crate) mod recall;
 pub(crate) mod registry_args;
 pub(crate) mod replace;
 pub(crate) mod repo;
@@ -205,6 +206,9 @@ pub enum Command {
     /// Require scans and signatures before images are pulled
     #[command(subcommand)]
     Gate(gate::Command),
+    /// Stop a malicious image or layer everywhere
+    #[command(subcommand)]
+    Recall(recall::Command),
     /// Show, update and import the vulnerability data
     #[command(subcommand)]
     Vulndb(vulndb::Command),
@@ -250,6 +254,7 @@ pub(crate) fn run(command: Command) -> Result<String, ClientError> {
         Command::Scrub(command) => scrub::run(command),
         Command::Scan(command) => scan::run(command),
         Command::Gate(command) => gate::run(command),
+        Command::Recall(command) => recall::run(command),
         Command::Vulndb(command) => vulndb::run(command),
         Command::Bandwidth(watched) => watched.run(bandwidth::show),
         Command::Token(command) => token::run(command),

@@ -89,6 +89,8 @@ fn row(frame: &Frame, path: &str, change: &ImageChange, may_change: bool, now_ms
         "image.deleted" => "deleted",
         "image.archived" => "archived",
         "image.restored" => "restored",
+        "image.recalled" => "recalled",
+        "recall.removed" => "no longer recalled",
         other => other,
     };
     let by = match replicated_from {

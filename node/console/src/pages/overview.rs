@@ -190,6 +190,9 @@ pub(super) fn change_row(frame: &Frame, event: &EventInfo, now_ms: u64) -> Chang
         "tag.deleted" => format!("tag deleted; it was {}", digest(&event.previous)),
         "tag.moved" if event.previous.is_none() => format!("new tag of {image}"),
         "tag.moved" => format!("moved from {} to {image}", digest(&event.previous)),
+        "tag.held" => format!("{image} waits for its cool-down"),
+        "image.recalled" => format!("{image} recalled"),
+        "recall.removed" => format!("{image} is no longer recalled"),
         other => shorten(other),
     };
     let tag = event.tag.as_ref().map(|tag| format!(":{tag}")).unwrap_or_default();

@@ -84,6 +84,7 @@ struct ImageRow {
     has_sbom: bool,
     is_archived: bool,
     is_refused: bool,
+    is_recalled: bool,
 }
 
 impl ImageFilter {
@@ -202,6 +203,7 @@ fn image_row(frame: &Frame, repository: &str, image: &ImageInfo, now_ms: u64) ->
         has_signature: image.has_signature,
         has_sbom: image.has_sbom,
         is_archived: image.archived,
+        is_recalled: image.recalled.is_some(),
         is_refused: image.refused_by_gate == Some(true),
     }
 }
@@ -256,6 +258,7 @@ mod tests {
             has_signature: true,
             has_sbom: false,
             refused_by_gate: None,
+            recalled: None,
             protected_until_ms: None,
             role: proto::role::Role::Image,
         }

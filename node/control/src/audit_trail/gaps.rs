@@ -48,8 +48,10 @@ pub(super) fn lost_node(node: NodeId, is_member: bool, remains: Remains) -> Gap 
 pub(super) fn oldest_kept(starts: &[(u64, bool)]) -> Option<Gap> {
     let rotated = starts.iter().filter(|(_, has_deleted)| *has_deleted).max();
     let (ms, _) = rotated.or(starts.iter().min())?;
-    let text =
-        format!("entries are kept since {}; those of edges arrive up to a minute late", format_time(*ms));
+    let text = format!(
+        "audit entries are kept since {}; those of edges arrive up to a minute late",
+        format_time(*ms)
+    );
     Some(Gap { kind: "oldest-kept".to_owned(), nodes: Vec::new(), time_ms: Some(*ms), text })
 }
 

@@ -18,6 +18,7 @@ use node_core::telemetry::audit::AuditLog;
 use node_core::telemetry::audit_files::LogFiles;
 use peer::Protocol;
 
+pub(crate) use self::read::find_pullers;
 pub use self::read::{list, pulls};
 pub use self::to_centre::AuditSender;
 pub use self::to_partner::AuditCopier;
@@ -31,7 +32,7 @@ pub struct Trail {
     logs: [Arc<AuditLog>; 2],
     copies: Arc<copies::Copies>,
     senders: Arc<from_edges::Senders>,
-    fleet: Fleet,
+    pub(crate) fleet: Fleet,
 }
 
 impl Trail {

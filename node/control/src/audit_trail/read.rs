@@ -217,18 +217,28 @@ pub async fn pulls(control: &Control, actor: &Actor, query: PullsQuery, trail: T
     let parts = parts(&control.metadata.read_local()?, &repository, &digest)?;
     let digests = parts.iter().flatten().chain([&digest]).map(ToString::to_string).collect();
     let search = Search::Pulls { resource: pulled_resource(&repository), digests, since_ms: query.since_ms };
-    let ((sources, mut missing), mut pullers) =
-        (trail.search_all(control, &|_, _| search.clone()).await?, Pullers::default());
+    let (pullers, mut missing) = find_pullers(control, &trail, search).await?;
     let text = "the repository does not have this manifest: if it was an index, ask for its platforms too"
         .to_owned();
     missing.extend(parts.is_none().then(|| Gap { kind: "search-cut".to_owned(), text, ..Gap::default() }));
+    Ok(ImagePulls { digest: digest.to_string(), pullers, missing })
+}
+
+/// Runs a [`Search::Pulls`] at all full nodes. The caller may read the audit trail.
+pub(crate) async fn find_pullers(
+    control: &Control,
+    trail: &Trail,
+    search: Search,
+) -> Result<(Vec<Puller>, Vec<Gap>)> {
+    let ((sources, missing), mut pullers) =
+        (trail.search_all(control, &|_, _| search.clone()).await?, Pullers::default());
     for Source { node, site, found } in sources {
         let site = if site.is_empty() { format!("node {node}") } else { site };
         pullers.extend(found.pullers.into_iter().map(|puller| {
             if puller.site.is_empty() { Puller { site: site.clone(), ..puller } } else { puller }
         }));
     }
-    Ok(ImagePulls { digest: digest.to_string(), pullers: pullers.into_vec(), missing })
+    Ok((pullers.into_vec(), missing))
 }
 
 /// Returns the platforms of an image; of one in the trash, also its attachments. `None`: it is unknown.

@@ -6,18 +6,23 @@ use macros::boxed;
 use node_core::auth::actor::Actor;
 use node_core::registry::credential::{self, StoredCredential};
 use outgoing::{Login, RegistryClient};
-use proto::admin::caches::CacheInfo;
-use proto::admin::setting::{Changed, SettingUpdate, ShownSetting};
+use proto::admin::caches::{CacheInfo, ShownCache};
+use proto::admin::setting::{Changed, Difference, SettingUpdate};
+use proto::cool_down::{NewImages, WhenDeleted};
 use proto::ecr::OperationName as Ecr;
 use proto::upstream::cache_prefix;
 use serde::Deserialize;
 
-use super::rules::CacheRule;
+use super::cached_images::CacheId;
+use super::rules::{CacheRule, Following};
 use super::{NOT_FOUND, cache_credential_id, cache_info, rule_error, seal_login};
+use super::{cool_down, deletions, watches};
 use crate::documents::{Mode, SettingQuery, retry, take_input};
 use crate::{Control, Error, Result};
 
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time for which an update notes the images of cached tags. The leader notes the rest.
+const HOLD_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
@@ -28,16 +33,21 @@ struct CacheSettings {
     tag_ttl_seconds: Option<u64>,
     allow: Vec<String>,
     deny: Vec<String>,
+    cool_down_seconds: Option<u64>,
+    new_images: Option<NewImages>,
+    when_deleted: Option<WhenDeleted>,
 }
 
 #[boxed]
-pub async fn show(control: &Control, actor: &Actor, query: SettingQuery) -> Result<ShownSetting> {
+pub async fn show(control: &Control, actor: &Actor, query: SettingQuery) -> Result<ShownCache> {
     let registry =
         control.authorize_registry(actor, query.registry.as_deref(), Ecr::DescribePullThroughCacheRules)?;
     let documents = control.documents(actor, &registry);
     let id =
         documents.stored_prefix::<CacheRule>(&cache_prefix(&query.name).map_err(Error::invalid)?).await?;
-    Ok(documents.edit::<CacheRule>(&id).await?.existing(NOT_FOUND)?.show())
+    let setting = documents.edit::<CacheRule>(&id).await?.existing(NOT_FOUND)?.show();
+    let cache = CacheId { registry, prefix: id };
+    Ok(tokio::task::block_in_place(|| watches::show(&control.registry, actor, &cache, setting))?)
 }
 
 /// The changes may also have `user` and `password`, a new login for the upstream registry.
@@ -75,6 +85,8 @@ pub async fn update(
         }
         let (mut rule, mut of_login) = (present.clone(), Vec::new());
         rule.set_options(new.tag_ttl_seconds, new.allow, new.deny)?;
+        let CacheSettings { cool_down_seconds, new_images, when_deleted, .. } = new;
+        rule.set_following(control, Following { cool_down_seconds, new_images, when_deleted }).await?;
         if new.credential != old.credential {
             let name = new.credential.map(|name| name.parse()).transpose().map_err(Error::invalid)?;
             let arn = name.map(|name| credential::arn(&registry, &name));
@@ -97,9 +109,39 @@ pub async fn update(
                 .push(format!("the credential stays stored: `shoal credential remove {name}`"));
         }
         stored.difference.changes.extend(of_login);
+        let cache = CacheId { registry: registry.clone(), prefix: id.clone() };
+        start_following(control, mode, &cache, (&update, stored.value.following()), &mut stored.difference)
+            .await?;
         Ok(Changed { result: cache_info(&stored), difference: stored.difference })
     })
     .await
+}
+
+/// Starts a cool-down or the deletions if the update names them, and says what they do.
+async fn start_following(
+    control: &Control,
+    mode: Mode,
+    cache: &CacheId,
+    (update, following): (&SettingUpdate, Following),
+    difference: &mut Difference,
+) -> Result<()> {
+    let (registry, names) = (&control.registry, |member: &str| update.changes.contains_key(member));
+    if following.cool_down_seconds.is_some() && (names("cool_down_seconds") || names("new_images")) {
+        difference.notes.push(following.new_images.unwrap_or_default().advice().to_owned());
+        if mode == Mode::Store {
+            control.metadata.wait_until_current().await?;
+            _ = tokio::time::timeout(HOLD_TIMEOUT, cool_down::hold_cached_images(registry, cache)).await;
+        }
+    }
+    if following.deletes() && names("when_deleted") {
+        if mode == Mode::DryRun {
+            difference.notes.extend(deletions::preview(registry, cache).await?);
+            difference.needs_confirmation = true;
+        } else if deletions::resume(registry, cache).await? {
+            difference.notes.push("the cache had stopped deleting, and now continues".to_owned());
+        }
+    }
+    Ok(())
 }
 
 /// The old password cannot be read again, so a wrong one must not replace it. A registry that is down refuses none.

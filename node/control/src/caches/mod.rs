@@ -1,22 +1,27 @@
 //! Pull-through caches of upstream registries. A cache is a pull-through cache rule of the ECR API.
 //! This API can create the credential for the upstream registry in the same request.
 
+mod cached_images;
 pub mod changes;
+pub mod cool_down;
+pub mod deletions;
 pub mod host_names;
 pub mod pending_tags;
 pub mod prefetch;
+mod refresh;
 pub mod rules;
 pub mod upstream_images;
+mod watches;
 
 use crate::DocumentRefusal;
 use crate::documents::{Documents, Stored};
 use macros::boxed;
 use outgoing::Login;
-use rules::{CacheRule, delete_unused_credential};
-use std::time::Duration;
+pub use refresh::refresh;
+use rules::{CacheRule, Following, delete_unused_credential};
 
 use cluster_core::key::RepositoryId;
-use proto::admin::caches::{CacheInfo, CacheRefresh, CacheTarget, CacheTest, Caches, NewCache};
+use proto::admin::caches::{CacheInfo, CacheTarget, CacheTest, Caches, NewCache};
 use proto::admin::credential::NewCredential;
 use proto::identity::RegistryId;
 use proto::name::Reference;
@@ -31,14 +36,12 @@ use serde_json::{Map, Value};
 use crate::credentials;
 use crate::names::parse_image_name;
 use crate::{Control, Error, Result};
-use node_core::auth::actor::{Actor, PolicyAction};
+use node_core::auth::actor::Actor;
 use node_core::registry::credential::{self, StoredCredential};
 use node_core::registry::upstream::{CacheRuleError, advice};
 use node_core::telemetry::log::error_chain;
 use proto::ecr::OperationName as Ecr;
 
-/// Maximum time for which `refresh` waits for layers.
-const COMPLETION_TIMEOUT: Duration = Duration::from_secs(10);
 const NOT_FOUND: Error = Error::NotFound("there is no such cache: `shoal cache list` shows all");
 
 #[derive(Debug, Deserialize, JsonSchema)]
@@ -70,6 +73,8 @@ pub async fn create(control: &Control, actor: &Actor, request: NewCache) -> Resu
     let mut rule =
         CacheRule(Map::from_iter([("upstreamRegistryUrl".to_owned(), request.upstream.clone().into())]));
     rule.set_options(request.tag_ttl_seconds, request.allow, request.deny)?;
+    let NewCache { cool_down_seconds, new_images, when_deleted, .. } = request;
+    rule.set_following(control, Following { cool_down_seconds, new_images, when_deleted }).await?;
     let mut new_credential = None;
     match (request.user, request.password) {
         (Some(user), Some(password)) => {
@@ -168,51 +173,6 @@ pub async fn test(control: &Control, actor: &Actor, request: CacheTarget) -> Res
     })
 }
 
-/// Fetches the newest image of a tag at once, even if the tag was checked recently.
-#[boxed]
-pub async fn refresh(control: &Control, actor: &Actor, request: CacheTarget) -> Result<CacheRefresh> {
-    let CacheTarget { registry, target } = request;
-    let (repository, reference) = image(&control.registry_id(registry.as_deref())?, &target)?;
-    actor.require(PolicyAction::ImportUpstreamImage, &repository)?;
-    control.refuse_on_edge()?;
-    let Reference::Tag(tag) = &reference else {
-        return Err(Error::invalid("the image of a digest never changes: name a tag"));
-    };
-    let (registry, upstreams) = (&control.registry, &control.registry.upstreams);
-    let upstream = upstream_of(control, &repository)?;
-    let has_login = upstream.credential.is_some();
-    let newest_here = || upstreams.newest_image(registry, &repository, tag);
-    let previous = newest_here().await?.map(|(digest, _)| digest);
-    upstreams.forget_missing(&repository, &reference);
-    let refreshed = upstreams.refresh(registry, &repository, &upstream, &reference).await;
-    refreshed.map_err(|error| Error::Conflict(advice(&error, has_login)))?;
-    // Other nodes see the tag once its image is complete. The fetch goes on after this time.
-    let completion = upstreams.complete_tag(registry, &repository, &upstream, tag);
-    if let Ok(Err(error)) = tokio::time::timeout(COMPLETION_TIMEOUT, completion).await {
-        return Err(Error::Conflict(advice(&error, has_login)));
-    }
-    let (digest, is_pending) = newest_here().await?.unzip();
-    let server = (upstream.url.as_str(), upstream.credential.as_deref());
-    let image = Some((&upstream.repository, &reference));
-    let newest = upstreams.test(registry, &repository.registry, server, image).await;
-    let newest = newest.map_err(|error| Error::Conflict(advice(&error, has_login)))?;
-    let Some(digest) = digest.filter(|digest| newest.is_none_or(|newest| newest == *digest)) else {
-        return Err(Error::conflict(
-            "the tag was not changed: it was pushed here or moved back, or the repository's tags are immutable. \
-             After `shoal image delete` of the tag, it follows again",
-        ));
-    };
-    upstreams.fetch_missing_layers(registry, &repository, &upstream, digest);
-    let signatures = upstreams.refresh_attachments(registry, &repository, &upstream, digest).await;
-    signatures.map_err(|error| Error::Conflict(advice(&error, has_login)))?;
-    Ok(CacheRefresh {
-        image: format!("{}:{tag}", repository.name),
-        digest: digest.to_string(),
-        previous_digest: previous.map(|digest| digest.to_string()),
-        is_pending: is_pending.unwrap_or_default(),
-    })
-}
-
 fn upstream_of(control: &Control, repository: &RepositoryId) -> Result<Upstream> {
     if control.registry.is_excluded_from_cache(repository)? {
         return Err(Error::conflict(
@@ -245,7 +205,7 @@ fn rule_error(prefix: &DocumentId, error: CacheRuleError) -> Error {
 
 fn cache_info(rule: &Stored<CacheRule>) -> CacheInfo {
     let (prefix, members) = (&rule.id, &rule.value.0);
-    let text = |name: &str| rule.value.text(name);
+    let (text, following) = (|name: &str| rule.value.text(name), rule.value.following());
     let patterns =
         |name: &str| members.get(name).and_then(|list| Vec::deserialize(list).ok()).unwrap_or_default();
     CacheInfo {
@@ -256,6 +216,9 @@ fn cache_info(rule: &Stored<CacheRule>) -> CacheInfo {
         tag_ttl_seconds: members.get(TAG_TTL_MEMBER).and_then(Value::as_u64),
         allow: patterns(ALLOW_MEMBER),
         deny: patterns(DENY_MEMBER),
+        cool_down_seconds: following.cool_down_seconds,
+        new_images: following.new_images.unwrap_or_default(),
+        when_deleted: following.when_deleted.unwrap_or_default(),
         created_ms: rule.created_ms,
     }
 }

@@ -6,6 +6,10 @@ use node_core::auth::actor::Actor;
 use node_core::registry::credential::{self, StoredCredential};
 use node_core::registry::upstream::{CacheRuleError, RuleTimes};
 use node_core::telemetry::log::error_chain;
+use proto::cool_down::{
+    COOL_DOWN_MEMBER, COOL_DOWN_SECONDS, COOL_DOWN_START_MEMBER, NEW_IMAGES_MEMBER, NewImages,
+    WHEN_DELETED_MEMBER, WhenDeleted,
+};
 use proto::ecr::OperationName as Ecr;
 use proto::identity::RegistryId;
 use proto::settings::DocumentId;
@@ -35,6 +39,9 @@ impl Document for CacheRule {
         field("tag-ttl", "/tag_ttl_seconds").shown_as(Format::Seconds),
         field("allow", "/allow"),
         field("deny", "/deny"),
+        field("cool-down", "/cool_down_seconds").shown_as(Format::Seconds),
+        field("new-images", "/new_images"),
+        field("when-deleted", "/when_deleted"),
     ]];
 
     /// Members that the admin API has get its names.
@@ -46,12 +53,17 @@ impl Document for CacheRule {
             (TAG_TTL_MEMBER, "tag_ttl_seconds"),
             (ALLOW_MEMBER, "allow"),
             (DENY_MEMBER, "deny"),
+            (COOL_DOWN_MEMBER, "cool_down_seconds"),
+            (NEW_IMAGES_MEMBER, "new_images"),
+            (WHEN_DELETED_MEMBER, "when_deleted"),
         ] {
             let value = members.remove(stored);
             members.extend(value.map(|value| (name.to_owned(), value)));
         }
         // ECR's name of the registry follows from its URL.
-        members.retain(|name, _| name != "credentialArn" && name != "upstreamRegistry");
+        members.retain(|name, _| {
+            !["credentialArn", "upstreamRegistry", COOL_DOWN_START_MEMBER].contains(&name.as_str())
+        });
         members.insert("credential".to_owned(), self.credential().map(|id| id.to_string()).into());
         members.into()
     }
@@ -59,7 +71,56 @@ impl Document for CacheRule {
     stored_as_json!();
 }
 
+/// How a cache follows the changes of upstream.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Following {
+    pub(super) cool_down_seconds: Option<u64>,
+    pub(super) new_images: Option<NewImages>,
+    pub(super) when_deleted: Option<WhenDeleted>,
+}
+
+impl Following {
+    pub(super) fn deletes(self) -> bool {
+        self.when_deleted == Some(WhenDeleted::Delete)
+    }
+}
+
 impl CacheRule {
+    pub(super) fn following(&self) -> Following {
+        Following {
+            cool_down_seconds: self.0.get(COOL_DOWN_MEMBER).and_then(Value::as_u64),
+            new_images: self.0.get(NEW_IMAGES_MEMBER).and_then(|value| NewImages::deserialize(value).ok()),
+            when_deleted: self
+                .0
+                .get(WHEN_DELETED_MEMBER)
+                .and_then(|value| WhenDeleted::deserialize(value).ok()),
+        }
+    }
+
+    /// A cool-down of 0 seconds is none.
+    pub(super) async fn set_following(&mut self, control: &Control, new: Following) -> Result<()> {
+        let (old, seconds) = (self.following(), new.cool_down_seconds.filter(|seconds| *seconds > 0));
+        if seconds.is_some_and(|seconds| !COOL_DOWN_SECONDS.contains(&seconds)) {
+            return Err(Error::invalid("a cool-down lasts from 1 hour to 90 days, such as 3d; 0s ends it"));
+        }
+        if seconds.is_none() && new.new_images == Some(NewImages::Refuse) && new.new_images != old.new_images
+        {
+            return Err(Error::invalid(
+                "new images are refused only during a cool-down: also give --cool-down",
+            ));
+        }
+        if new != old && (seconds.is_some() || new.deletes()) {
+            control.require_level(cluster_core::format_level::RECALLS).await?;
+        }
+        if seconds.is_some() != old.cool_down_seconds.is_some() {
+            self.set(COOL_DOWN_START_MEMBER, seconds.map(|_| control.registry.clock.now_ms()));
+        }
+        self.set(COOL_DOWN_MEMBER, seconds);
+        self.set(NEW_IMAGES_MEMBER, seconds.map(|_| new.new_images.unwrap_or_default().to_string()));
+        self.set(WHEN_DELETED_MEMBER, new.when_deleted.map(|choice| choice.to_string()));
+        Ok(())
+    }
+
     pub(super) fn text(&self, member: &str) -> Option<&str> {
         self.0.get(member).and_then(Value::as_str).filter(|text| !text.is_empty())
     }

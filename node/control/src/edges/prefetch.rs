@@ -62,6 +62,8 @@ pub struct Prefetch {
 struct PrefetchInput {
     /// Number of the newest event.
     event: u64,
+    /// Version of the recalls.
+    recalls: u64,
     /// Changes when an edge serves another image.
     served: u64,
     /// Changes when a copy is deleted for room or found damaged.
@@ -159,6 +161,7 @@ impl Prefetch {
         let is_waiting = rules.iter().any(|(_, may_fetch)| !may_fetch) && fetches.progress(1).is_empty();
         Ok(PrefetchInput {
             event: state::event::newest_number(&reader)?,
+            recalls: state::recall::version(&reader)?,
             served: self.registry.served.version(),
             lost_copies: disk.evicted_copies.get() + disk.damaged_copies.get(),
             fetched: is_waiting.then(|| PeerLocality::ALL.map(|locality| fetches.received_bytes(locality))),
@@ -178,7 +181,7 @@ impl Prefetch {
                 if registry.edge.is_some() {
                     registry.add_prefetched_images(&rule.images)?;
                 }
-                for image in selected_images(&reader, &rule.images)? {
+                for image in selected_images(&reader, &registry.recalls, &rule.images)? {
                     if *may_fetch {
                         allowed_now.extend(&image.blobs);
                     }

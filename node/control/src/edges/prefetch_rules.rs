@@ -148,7 +148,8 @@ async fn rule_progress(
         .into_iter()
         .filter(|(node, record)| applies_to(images, prefetch, *node, record))
         .collect();
-    let blobs = tokio::task::spawn_blocking(move || blobs_of(&reader, &selector)).await;
+    let recalls = control.registry.recalls.clone();
+    let blobs = tokio::task::spawn_blocking(move || blobs_of(&reader, &recalls, &selector)).await;
     let blobs = blobs.map_err(|_| Error::Unavailable("the images could not be listed"))??;
     let copies: Vec<_> = blobs.into_values().collect();
     let statuses = control.metadata.member_statuses(std::time::Duration::from_secs(1)).await;

@@ -62,6 +62,9 @@ pub async fn show(control: &Control, actor: &Actor, query: RolloutQuery, fleet: 
             })
             .ok_or(Error::NoImage);
     };
+    if let Some(recalled) = control.registry.recall_of_image(&repository, &image.image.digest)? {
+        return Err(Error::Conflict(format!("no node prefetches the image, because it is {recalled}")));
+    }
     let mut rollout = survey.rollout(&image, query.image.clone(), query.connected_only).await?;
     let refusal = is_refused(control, &repository, &image.image.digest);
     rollout.refused_by_gate = tokio::time::timeout(GATE_TIMEOUT, refusal).await.ok().flatten();
@@ -79,7 +82,9 @@ pub async fn list(control: &Control, actor: &Actor, fleet: Fleet) -> Result<Roll
     let reader = control.read().await?;
     let (survey, mut newest) = (Survey::new(control, fleet, &reader)?, BTreeMap::new());
     for rule in &survey.rules {
-        for selected in tokio::task::block_in_place(|| selected_images(&reader, &rule.images))? {
+        for selected in
+            tokio::task::block_in_place(|| selected_images(&reader, &control.registry.recalls, &rule.images))?
+        {
             let TaggedImage { repository, digest, tags } = &selected.image;
             let name = match tags.iter().find(|tag| rule.images.matches_own_tag(tag)) {
                 Some(tag) => format!("{}:{tag}", repository.name),

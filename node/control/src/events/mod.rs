@@ -62,8 +62,7 @@ struct EventFilter {
 
 impl EventFilter {
     fn matches(&self, event: &EventRecord) -> bool {
-        let is_of_tag =
-            |expected: &Tag| matches!(&event.change, Change::TagMoved { tag, .. } if tag == expected);
+        let is_of_tag = |expected: &Tag| matches!(&event.change, Change::TagMoved { tag, .. } | Change::TagHeld { tag, .. } if tag == expected);
         self.repository.as_ref().is_none_or(|expected| *expected == event.repository)
             && self.tag.as_ref().is_none_or(is_of_tag)
     }

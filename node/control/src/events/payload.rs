@@ -26,6 +26,11 @@ pub(crate) fn to_event_info(id: u64, event: EventRecord, detail: EventDetail) ->
         Change::ImageScanned(_, counts) => Some(counts_by_severity(counts).collect()),
         _ => None,
     };
+    let (reason, release_ms) = match &change {
+        Change::ImageRecalled(_, reason) => (Some(reason.clone()), None),
+        Change::TagHeld { release_ms, .. } => (None, Some(*release_ms)),
+        _ => (None, None),
+    };
     let (kind, digest, tag, previous) = match change {
         Change::RepositoryCreated => ("repository.created", None, None, None),
         Change::RepositoryDeleted => ("repository.deleted", None, None, None),
@@ -37,6 +42,9 @@ pub(crate) fn to_event_info(id: u64, event: EventRecord, detail: EventDetail) ->
         Change::ImageScanned(digest, _) => ("image.scanned", Some(digest), None, None),
         Change::TagMoved { tag, from, to: None } => ("tag.deleted", None, Some(tag), from),
         Change::TagMoved { tag, from, to } => ("tag.moved", to, Some(tag), from),
+        Change::TagHeld { tag, served, waiting, .. } => ("tag.held", Some(waiting), Some(tag), served),
+        Change::ImageRecalled(digest, _) => ("image.recalled", Some(digest), None, None),
+        Change::RecallRemoved(digest) => ("recall.removed", Some(digest), None, None),
     };
     let text = |digest: Option<Digest>| digest.map(|digest| digest.to_string());
     EventInfo {
@@ -50,6 +58,8 @@ pub(crate) fn to_event_info(id: u64, event: EventRecord, detail: EventDetail) ->
         tags: Vec::new(),
         previous: text(previous),
         findings,
+        reason,
+        release_ms,
         actor: if shows_actors { actor } else { String::new() },
         source: address.filter(|_| detail >= EventDetail::Source).map(|address| address.to_string()),
         replicated_from: replicated_from.filter(|_| shows_actors).map(|from| from.to_string()),
@@ -73,6 +83,14 @@ pub(crate) fn from_event_info(info: &EventInfo) -> Option<EventRecord> {
             let tag = info.tag.as_ref()?.parse().ok()?;
             Change::TagMoved { tag, from: digest(&info.previous), to: named }
         }
+        "tag.held" => Change::TagHeld {
+            tag: info.tag.as_ref()?.parse().ok()?,
+            served: digest(&info.previous),
+            waiting: named?,
+            release_ms: info.release_ms?,
+        },
+        "image.recalled" => Change::ImageRecalled(named?, info.reason.clone()?),
+        "recall.removed" => Change::RecallRemoved(named?),
         _ => return None,
     };
     Some(EventRecord {
@@ -122,6 +140,14 @@ mod tests {
             Change::ImageRestored(digest),
             tag(Some(digest)),
             tag(None),
+            Change::TagHeld {
+                tag: "v1".parse().expect("a tag"),
+                served: Some(digest),
+                waiting: digest,
+                release_ms: 9,
+            },
+            Change::ImageRecalled(digest, "steals tokens".to_owned()),
+            Change::RecallRemoved(digest),
         ];
         for (change, kind) in changes.into_iter().zip(EVENT_KINDS) {
             let repository = "000000000000/local/team/app".parse().expect("a repository");

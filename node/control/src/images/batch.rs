@@ -93,9 +93,11 @@ async fn pull(
                 Err(refusal) => NotPulled::Refused(refusal),
             })
         }
-        Err(ImageError::Gate(decision)) => Err(NotPulled::Inaccessible(decision.to_string())),
+        Err(refusal @ (ImageError::Gate(_) | ImageError::Recalled(_))) => {
+            Err(NotPulled::Inaccessible(refusal.to_string()))
+        }
         Err(ImageError::Upstream { source, .. }) => {
-            Err(source.exceeded_quota().map_or(NotPulled::Upstream, NotPulled::Inaccessible))
+            Err(source.refusal().map_or(NotPulled::Upstream, NotPulled::Inaccessible))
         }
         Err(error) => return Err(error.into()),
     })

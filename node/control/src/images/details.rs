@@ -40,7 +40,8 @@ pub async fn show(control: &Control, actor: &Actor, query: ImageQuery) -> Result
             details.configuration = Some(raw.into());
         }
     }
-    let may_read_layers = actor.may(Ecr::GetDownloadUrlForLayer, &repository)?;
+    let may_read_layers =
+        details.image.recalled.is_none() && actor.may(Ecr::GetDownloadUrlForLayer, &repository)?;
     details.chart = helm_chart::read(control, &repository, &manifest, may_read_layers).await;
     Ok(details)
 }
@@ -57,7 +58,7 @@ fn from_state(
     let content = state::manifest::manifest_content(reader, repository, digest)?.ok_or(Error::NoImage)?;
     let manifest = Manifest::parse(Some(&image.manifest.media_type), &content);
     let manifest = manifest.map_err(|_| node_core::registry::RegistryError::Unexpected)?;
-    let images = ImageReader { reader, repository, shows_authors };
+    let images = ImageReader { reader, repository, shows_authors, recalls: &control.registry.recalls };
     let mut platform_images = Vec::new();
     if image.manifest.is_index() {
         for platform_image in images.images_of_index(digest, image.manifest.size)? {

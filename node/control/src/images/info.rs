@@ -18,6 +18,7 @@ use proto::role::Role;
 
 use crate::names::tag_names;
 use node_core::registry::configuration::CONFIGURATION_TYPES;
+use node_core::registry::recall::Recalls;
 use node_core::registry::scan::{PlatformImage, counts_by_severity, named_images};
 
 /// Maximum number of platforms that are shown for an index.
@@ -33,6 +34,7 @@ pub(super) struct ImageReader<'a> {
     pub(super) repository: &'a RepositoryId,
     /// Whether to show who pushed an image. Callers from other accounts do not see this.
     pub(super) shows_authors: bool,
+    pub(super) recalls: &'a Recalls,
 }
 
 impl ImageReader<'_> {
@@ -72,6 +74,7 @@ impl ImageReader<'_> {
                 ArtifactKind::of(record.artifact_type.as_deref().unwrap_or_default()) == Some(kind)
             })
         };
+        let recalled = self.recalls.at(self.reader)?.check_image(self.reader, self.repository, digest)?;
         Ok(ImageInfo {
             digest: digest.to_string(),
             tags: tag_names(tags),
@@ -92,6 +95,7 @@ impl ImageReader<'_> {
             has_sbom: has_attached(ArtifactKind::Sbom) || self.has_cosign_tag(digest, "sbom")?,
             archived: state.class == StorageClass::Archived,
             refused_by_gate: None,
+            recalled: recalled.as_deref().cloned(),
             protected_until_ms: state.protected_until_ms,
         })
     }

@@ -42,6 +42,7 @@ pub async fn available(
     let (registry, mut layers) = (&control.registry, BTreeMap::new());
     for digest in digests {
         if !layers.contains_key(&digest)
+            && registry.current_recalls()?.check_digest(&digest).is_none()
             && let Some((copy, record)) = registry.find_blob(repository, &digest).await?
             && registry.may_skip_upload(repository, &copy, &record).await?
         {
@@ -99,6 +100,8 @@ pub enum DownloadRefusal {
     Upstream,
     /// The layer is not cached, and a quota keeps it out. The text names the quota.
     OverQuota(String),
+    /// The text has the reason.
+    Recalled(String),
 }
 
 /// Returns a token with which anybody can download the layer for an hour. A cache fetches the layer first.
@@ -110,21 +113,19 @@ pub async fn download_token(
     digest: &Digest,
 ) -> Result<Result<String, DownloadRefusal>> {
     actor.require(Ecr::GetDownloadUrlForLayer, repository)?;
-    let (mut reader, _) = read_repository(control, repository).await?;
-    if state::blob::linked_blob(&reader, repository, digest)?.is_none() {
-        drop(reader);
-        let open = Open { purpose: Purpose::Address, route: Route::Here, streams: false };
-        match layers::open(&control.registry, actor, repository, *digest, open).await {
-            Ok(_) | Err(ImageError::NotFound | ImageError::MayNotFetch) => {}
-            Err(ImageError::Upstream { source, .. }) => {
-                return Ok(Err(source
-                    .exceeded_quota()
-                    .map_or(DownloadRefusal::Upstream, DownloadRefusal::OverQuota)));
-            }
-            Err(error) => return Err(error.into()),
+    read_repository(control, repository).await?;
+    let open = Open { purpose: Purpose::Address, route: Route::Here, streams: false };
+    match layers::open(&control.registry, actor, repository, *digest, open).await {
+        Ok(_) | Err(ImageError::NotFound | ImageError::MayNotFetch) => {}
+        Err(ImageError::Recalled(recalled)) => {
+            return Ok(Err(DownloadRefusal::Recalled(recalled.to_string())));
         }
-        reader = control.read().await?;
+        Err(ImageError::Upstream { source, .. }) => {
+            return Ok(Err(source.refusal().map_or(DownloadRefusal::Upstream, DownloadRefusal::OverQuota)));
+        }
+        Err(error) => return Err(error.into()),
     }
+    let reader = control.metadata.read_local()?;
     Ok(match state::blob::linked_blob(&reader, repository, digest)? {
         None => Err(DownloadRefusal::NotFound),
         // A cache may have evicted the image since the client read it.

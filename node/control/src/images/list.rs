@@ -46,6 +46,7 @@ pub async fn list(control: &Control, actor: &Actor, query: ImageListQuery) -> Re
     let images = ImageReader {
         reader: &reader,
         repository: &repository,
+        recalls: &control.registry.recalls,
         shows_authors: actor.is_of_account(&repository),
     };
     let (limit, after) = (page_size(query.limit)?, query.after.as_deref());

@@ -124,6 +124,9 @@ impl<'a> RepositoryCopy<'a> {
             let Some((mut tags, is_new)) = self.plan(image, nesting)? else { return Ok(()) };
             let Parts { read: mut parts, withheld } =
                 with_pauses(|| self.read_image(image.digest, nesting.depth)).await?;
+            if is_new {
+                self.refuse_recalled(&parts)?;
+            }
             if !withheld.is_empty() {
                 self.report_withheld(image, withheld).await?;
                 // A tag that works here must not lose a platform, and a new one needs at least one.
@@ -165,6 +168,17 @@ impl<'a> RepositoryCopy<'a> {
             self.store(&root, tags, times).await
         }
         .boxed()
+    }
+
+    /// Fails before the other layers and platforms of a recalled image are copied.
+    fn refuse_recalled(&self, parts: &[Part]) -> ImportResult<()> {
+        let SourceRepository { source, id, .. } = self.repository;
+        for Part { digest, manifest, .. } in parts {
+            if let Some(recalled) = source.registry.refuse_recalled_manifest(id, digest, manifest)? {
+                return Err(ManifestRefusal::Recalled(recalled).into());
+            }
+        }
+        Ok(())
     }
 
     async fn report_withheld(

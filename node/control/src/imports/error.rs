@@ -99,9 +99,11 @@ impl ImportError {
         };
         match &**error {
             UpstreamError::Remote { source: RemoteError::InvalidResponse(outgoing::SCHEMA_1), .. }
-            | UpstreamError::Refused(ManifestRefusal::TagImmutable(_) | ManifestRefusal::SizeMismatch(_)) => {
-                Impact::Lasting
-            }
+            | UpstreamError::Refused(
+                ManifestRefusal::TagImmutable(_)
+                | ManifestRefusal::SizeMismatch(_)
+                | ManifestRefusal::Recalled(_),
+            ) => Impact::Lasting,
             _ if error.retry_after().is_some() => Impact::All,
             UpstreamError::Remote { source: RemoteError::InvalidResponse(_), .. }
             | UpstreamError::Refused(_)

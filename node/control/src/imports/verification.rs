@@ -103,6 +103,12 @@ impl Comparison<'_> {
     async fn compare(&self, image: SourceImage) -> ImportResult<()> {
         let (mut images, mut visited) = (vec![(self.repository.item(&image), image)], BTreeSet::new());
         while let Some((item, image)) = images.pop() {
+            if let Some(recalled) =
+                self.repository.source.registry.recall_of_image(&self.repository.id, &image.digest)?
+            {
+                self.result.lock().changed_here.push(Remark::new(item, recalled.to_string()));
+                continue;
+            }
             let mut manifests = Vec::from_iter(self.compare_names(&item, &image)?.then_some(image.digest));
             while let Some(digest) = manifests.pop() {
                 if visited.len() > MAX_MANIFESTS {

@@ -219,8 +219,8 @@ impl ExportRun<'_> {
         let may_wait_for_index =
             matches!(step, Step::Delete { .. }) && (letter.is_none() || age_ms < DELETION_RETRY_MS);
 
-        let retry_ms =
-            (!error.is_final() || may_wait_for_index).then_some(dead_letter::retry_ms(&event, at_ms));
+        let retry_ms = (!error.is_final() || error.is_recall() || may_wait_for_index)
+            .then_some(dead_letter::retry_ms(&event, at_ms));
         let letter = DeadLetter { event, reason, at_ms, retry_ms };
         dead_letter::store(metadata, job, &letter).await?;
         Ok(Some(letter.reason))

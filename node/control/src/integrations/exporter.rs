@@ -34,7 +34,7 @@ use manifest::store_manifest;
 use node_core::registry::Registry;
 use node_core::registry::StoredManifest;
 use node_core::registry::outbound::{LocalLayer, OutboundError};
-use records::ExportRecords;
+pub(crate) use records::ExportRecords;
 use selection::selected_manifests;
 use shared_work::SharedWork;
 
@@ -141,10 +141,13 @@ impl<'a> Exporter<'a> {
         let select = || selected_manifests(self.registry, &self.export.selection, repository, digest, tags);
         let mut manifests = tokio::task::block_in_place(select)??;
         let mut _lease = None;
-        if !manifests.is_empty() && self.registry.upstream_of(repository)?.is_some() {
+        let may_lose_parts =
+            self.registry.upstream_of(repository)?.is_some() || self.registry.current_recalls()?.count() > 0;
+        if !manifests.is_empty() && may_lose_parts {
             let complete = match images::complete_for_job(self.registry, repository, *digest).await {
                 Ok(complete) => Some(complete),
                 Err(ImageError::Upstream { source, .. }) => return Err(ExportError::Upstream(source)),
+                Err(ImageError::Recalled(recalled)) => return Err(ExportError::Recalled(recalled)),
                 Err(ImageError::Registry(error)) => return Err(error.into()),
                 // The selection meets these again.
                 Err(_) => None,

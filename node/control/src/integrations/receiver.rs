@@ -165,7 +165,7 @@ impl WebhookReceiver {
     pub(crate) fn selects(&self, event: &EventRecord, kind: &str) -> bool {
         let Webhook { selection, kinds, .. } = &self.webhook;
         let tag = match &event.change {
-            Change::TagMoved { tag, .. } => selection.matches_tag(tag),
+            Change::TagMoved { tag, .. } | Change::TagHeld { tag, .. } => selection.matches_tag(tag),
             _ => true,
         };
         selection.matches_repository(&event.repository.name)
@@ -284,6 +284,7 @@ fn event_bridge(id: &str, event: &EventInfo) -> Value {
     };
     set("image-digest", event.digest.as_deref().or(event.previous.as_deref()));
     set("image-tag", event.tag.as_deref());
+    set("reason", event.reason.as_deref());
     let (detail_type, action) = match (event.kind.as_str(), &event.replicated_from) {
         ("image.pushed" | "tag.moved", Some(from)) => {
             let (account, region) = from.split_once('/').unwrap_or_default();
@@ -305,6 +306,9 @@ fn event_bridge(id: &str, event: &EventInfo) -> Value {
         ("image.scanned", _) => ("ECR Image Scan", "SCAN"),
         ("repository.created", _) => ("ECR Repository Action", "CREATE"),
         ("repository.deleted", _) => ("ECR Repository Action", "DELETE"),
+        ("tag.held", _) => ("Shoal Cool-down", "HOLD"),
+        ("image.recalled", _) => ("Shoal Recall", "RECALL"),
+        ("recall.removed", _) => ("Shoal Recall", "REMOVE"),
         _ => ("Shoal Webhook Test", "TEST"),
     };
     set("action-type", Some(action));
@@ -343,6 +347,8 @@ mod tests {
             tags: Vec::new(),
             previous: None,
             findings: None,
+            reason: None,
+            release_ms: None,
             actor: "x".to_owned(),
             source: None,
             replicated_from: None,

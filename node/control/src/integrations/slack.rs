@@ -20,6 +20,17 @@ fn sentence(event: &EventInfo) -> String {
         ("webhook.tested", _) => return "This is a test of a webhook of Shoal.".to_owned(),
         ("tag.moved", _) if event.previous.is_some() => format!("was moved to `{}`", short(&event.digest)),
         ("tag.moved", _) => "was pushed".to_owned(),
+        ("tag.held", _) => {
+            let day = proto::day::Day::of_ms(event.release_ms.unwrap_or_default());
+            return format!(
+                "{image} has a new image upstream, `{}`, which waits until {day}",
+                short(&event.digest)
+            );
+        }
+        ("image.recalled", _) => {
+            format!("was recalled (`{}`)", event.reason.as_deref().unwrap_or_default().replace('`', "'"))
+        }
+        ("recall.removed", _) => "was released from its recall".to_owned(),
         (_, Some(findings)) => {
             let found = findings.iter().rev().filter(|(_, count)| **count > 0);
             let counts: Vec<String> =

@@ -97,7 +97,10 @@ impl EventSender<'_> {
         for (number, event) in events {
             let mut info = to_event_info(number, event.clone(), EventDetail::Source);
             let with_number = |error: JobError| (number, error);
-            if let Change::ImageScanned(digest, _) = &event.change {
+            if let Change::ImageScanned(digest, _)
+            | Change::ImageRecalled(digest, _)
+            | Change::RecallRemoved(digest) = &event.change
+            {
                 info.tags = self.tags(&event.repository, digest).map_err(with_number)?;
             }
             let is_selected = if let Some(push) = self.push_behind(number, &event).map_err(with_number)? {
@@ -189,9 +192,14 @@ impl EventSender<'_> {
         }
         let reader = self.registry.metadata.read_local()?;
         let tags: Vec<Tag> = match &event.change {
-            Change::RepositoryCreated | Change::RepositoryDeleted | Change::TagMoved { .. } => {
+            Change::RepositoryCreated
+            | Change::RepositoryDeleted
+            | Change::TagMoved { .. }
+            | Change::TagHeld { .. } => {
                 return Ok(true);
             }
+            // Its tag has usually moved on by now.
+            Change::ImageRecalled(..) | Change::RecallRemoved(_) => return Ok(true),
             Change::ImagePushed(_) | Change::ImageDeleted(_) => {
                 let after = number.saturating_sub(MAX_TAG_EVENTS as u64 + 1);
                 let nearby = state::event::events(&reader, after, 2 * MAX_TAG_EVENTS + 1, |_| true)?.items;

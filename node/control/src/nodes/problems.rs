@@ -181,6 +181,7 @@ impl ProblemMonitor {
             failed_jobs: counts.failed_jobs.clone(),
             incomplete_exports: counts.incomplete_exports.clone(),
             incomplete_replications: counts.incomplete_replications.clone(),
+            stopped_caches: counts.stopped_caches.clone(),
             incomplete_imports: counts.incomplete_imports.clone(),
             paused_by_restore: counts.paused_by_restore.clone(),
             expiring_robots: counts.expiring_robots.clone(),

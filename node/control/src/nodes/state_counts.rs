@@ -20,6 +20,7 @@ pub(crate) struct StateCounts {
     pub(crate) failed_jobs: Vec<FailedJob>,
     pub(crate) incomplete_exports: Vec<IncompleteExport>,
     pub(crate) incomplete_replications: Vec<IncompleteExport>,
+    pub(crate) stopped_caches: Vec<cluster_core::plan::problems::StoppedCache>,
     pub(crate) incomplete_imports: Vec<IncompleteImport>,
     pub(crate) paused_by_restore: Vec<String>,
     pub(crate) expiring_robots: Vec<ExpiringRobot>,
@@ -59,6 +60,7 @@ impl StateCounts {
             failed_jobs,
             incomplete_exports,
             incomplete_replications,
+            stopped_caches: crate::caches::deletions::stopped_caches(&reader)?,
             incomplete_imports: imports::incomplete(&reader)?,
             paused_by_restore: waiting_jobs(&reader)?.iter().map(Job::to_string).collect(),
         })

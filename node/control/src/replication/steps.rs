@@ -24,7 +24,8 @@ use node_core::telemetry::log::error_chain;
 use super::{deletion, retries};
 use crate::push_order::PushTicket;
 
-/// Failure code of an image that is tried again.
+/// Failure codes of an image that is tried again.
+const RECALLED: &str = "ImageRecalled";
 const UPSTREAM_UNAVAILABLE: &str = "UpstreamUnavailable";
 
 /// Decides whether the owner of the target registry accepts images of another account.
@@ -110,6 +111,7 @@ impl<A: Admission> Replication<'_, A> {
                 Ok(image) => self.copy_admitted(repository, image, tags, target_repository, ticket).await,
                 Err(ImageError::Upstream { source, .. }) => Ok(Err(ImageCopyError::Upstream(source))),
                 Err(ImageError::TooMany(refusal)) => Ok(Err(refusal.into())),
+                Err(ImageError::Recalled(recalled)) => Ok(Err(ManifestRefusal::Recalled(recalled).into())),
                 Err(ImageError::Registry(error)) => Err(error),
                 Err(_) => Ok(Err(ImageCopyError::NotFound)),
             };
@@ -127,7 +129,7 @@ impl<A: Admission> Replication<'_, A> {
         if let Some((failure, reason)) = &failure {
             tracing::warn!(%repository, %digest, to = %self.target, failure, reason, "image not replicated completely");
         }
-        let passing = failure.clone().filter(|(code, _)| *code == UPSTREAM_UNAVAILABLE);
+        let passing = failure.clone().filter(|(code, _)| [UPSTREAM_UNAVAILABLE, RECALLED].contains(code));
         self.record_retry(repository, digest, passing.map(|(_, reason)| reason)).await?;
         let failure = failure.map(|(code, _)| code.to_owned());
         let result = RecordReplica {
@@ -187,6 +189,7 @@ fn failure_code(refusal: &ImageCopyError) -> &'static str {
     match refusal {
         ImageCopyError::NotFound => "ImageNotFound",
         ImageCopyError::Upstream(_) => UPSTREAM_UNAVAILABLE,
+        ImageCopyError::Refused(ManifestRefusal::Recalled(_)) => RECALLED,
         ImageCopyError::LayerLost(_) => "LayerInaccessible",
         ImageCopyError::Refused(ManifestRefusal::OverQuota(_)) | ImageCopyError::TooMany(_) => {
             "LimitExceeded"

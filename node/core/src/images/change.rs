@@ -21,6 +21,11 @@ pub async fn put(
 ) -> RefusableResult<(), ManifestRefusal> {
     match (&registry.outbox, source) {
         (Some(outbox), Source::Oci { host }) => {
+            if let Some(recalled) =
+                registry.refuse_recalled_manifest(repository, &put.digest, &put.manifest)?
+            {
+                return Ok(Err(ManifestRefusal::Recalled(recalled)));
+            }
             Ok(outbox.add_push(repository.clone(), put, host.to_owned()).await?)
         }
         _ => registry.store_manifest(repository, put, source).await,

@@ -26,7 +26,7 @@ pub enum Completion<'a> {
 pub struct CompleteImage {
     /// Never empty. `missing` has the entries that upstream lacks, too, or that were not fetched.
     pub whole: Whole,
-    /// Attachments whose layers are not cached, and could not be fetched. `whole` lacks them.
+    /// Attachments that are recalled, or whose layers are not cached and could not be fetched. `whole` lacks them.
     pub left_out: BTreeSet<Digest>,
     pub lease: ImageLease,
 }
@@ -59,13 +59,19 @@ pub async fn complete(
     if whole.manifests.is_empty() {
         return Err(ImageError::NotFound);
     }
+    if let Some(recalled) = registry.recall_of_image(repository, &digest)? {
+        return Err(ImageError::Recalled(recalled));
+    }
     if upstream.is_some() {
         left_out =
             tokio::task::block_in_place(|| registry.incomplete_attachments(repository, &digest, &whole))?;
-        whole.manifests.retain(|manifest| !left_out.contains(&manifest.digest));
     }
+    for attachment in whole.digests().filter(|manifest| *manifest != digest) {
+        left_out.extend(registry.recall_of_image(repository, &attachment)?.map(|_| attachment));
+    }
+    whole.manifests.retain(|manifest| !left_out.contains(&manifest.digest));
     if !left_out.is_empty() && !matches!(completion, Completion::Stored) {
-        tracing::warn!(%repository, %digest, ?left_out, "copying a cached image without the attachments that are not cached");
+        tracing::warn!(%repository, %digest, ?left_out, "copying an image without the attachments that are not cached, or are recalled");
     }
     Ok(CompleteImage { whole, left_out, lease })
 }

@@ -16,6 +16,7 @@ use crate::auth::actor::PolicyAction;
 use cluster::ReadError;
 use cluster_core::access::Action;
 use cluster_core::key::RepositoryId;
+use proto::admin::recall::Recalled;
 use proto::identity::NodeId;
 use proto::image_manifests::TooManyManifests;
 use proto::upstream::Upstream;
@@ -56,6 +57,8 @@ pub enum ImageError {
     TooMany(#[from] TooManyManifests),
     #[error("{0}")]
     Gate(Arc<GateDecision>),
+    #[error(transparent)]
+    Recalled(Arc<Recalled>),
     #[error(transparent)]
     Registry(#[from] RegistryError),
 }

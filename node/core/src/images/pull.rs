@@ -54,6 +54,13 @@ impl Purpose {
         self.is_use() || self == Self::ExportPull
     }
 
+    /// A client that pushes first checks whether its tag exists, with a token for pushes.
+    fn precedes_push(self, actor: &Actor, repository: &RepositoryId) -> Result<bool, AccessError> {
+        Ok(matches!(self, Self::Check | Self::ExportCheck)
+            && actor.identity().grants.is_some()
+            && actor.may(Action::PutManifest, repository)?)
+    }
+
     /// Whether the manifest is served although the gate refuses the image. Its layers never are, so nobody can run it.
     fn is_exempt(
         self,
@@ -64,14 +71,8 @@ impl Purpose {
         // A client that adds a signature first reads the manifest, with a token for pulls only.
         let signs =
             || Ok(decision.lacks_signatures() && actor.without_scope().may(Action::PutManifest, repository)?);
-        // A client that pushes first checks whether its tag exists, with a token for pushes.
-        let pushes = || {
-            Ok::<_, AccessError>(
-                actor.identity().grants.is_some() && actor.may(Action::PutManifest, repository)?,
-            )
-        };
         match self {
-            Self::Check | Self::ExportCheck if pushes()? => Ok(true),
+            _ if self.precedes_push(actor, repository)? => Ok(true),
             Self::Pull | Self::Check | Self::ExportPull | Self::ExportCheck => signs(),
             // Gates depend on the findings of scanners.
             Self::Scan => Ok(true),
@@ -107,6 +108,22 @@ impl Pull<'_> {
             registry.remember_passed_blobs(repository, digest, &decision)?;
         }
         Ok(None)
+    }
+
+    /// Refuses a recalled image, except to a scanner.
+    pub(super) fn refuse_recalled(&self, digest: &Digest) -> Result<(), ImageError> {
+        let Self { registry, actor, repository, reference, purpose } = *self;
+        let recalled = registry.recall_of_image(repository, digest)?;
+        let Some(recalled) = recalled.filter(|_| purpose != Purpose::Scan) else { return Ok(()) };
+        // After a refusal, the client would not push the fixed image under this tag.
+        if matches!(reference, Reference::Tag(_)) && purpose.precedes_push(actor, repository)? {
+            return Err(ImageError::NotFound);
+        }
+        registry.recalls.record_refusal(repository, digest, &recalled);
+        if purpose.is_audited() {
+            actor.record_pull(repository, reference, digest, Some(recalled.to_string()));
+        }
+        Err(ImageError::Recalled(recalled))
     }
 
     /// Applies the gate. Returns its decision if the image is served although it does not pass.

@@ -1,4 +1,4 @@
-//! Reads an image for a caller: authorizes, asks upstream, resolves the tag and applies the gate.
+//! Reads an image for a caller: authorizes, asks upstream, resolves the tag, and applies recalls and the gate.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,6 +41,8 @@ pub struct ReadImage {
     pub freshness: Freshness,
     /// Decision of the gate, if the image is served although it does not pass.
     pub violation: Option<Arc<GateDecision>>,
+    /// Whether the image is served before the end of its cool-down, because it is new.
+    pub is_new: bool,
 }
 
 /// Returns a manifest, or the node that has to return it. The caller [records](Pull::record) the pull.
@@ -65,8 +67,15 @@ pub(crate) async fn read(
         Some(upstream) => Box::pin(reader.read_under_quota(&upstream, reference)).await,
         None => {
             let (manifest, content) = reader.find(reference).await?;
+            reader.pull(reference).refuse_recalled(&manifest.digest)?;
             let violation = reader.pull(reference).admit(&manifest.digest).await?;
-            Ok(Answer::Here(ReadImage { manifest, content, freshness: Freshness::Current, violation }))
+            Ok(Answer::Here(ReadImage {
+                manifest,
+                content,
+                freshness: Freshness::Current,
+                violation,
+                is_new: false,
+            }))
         }
     }
 }
@@ -162,11 +171,8 @@ impl Reader<'_> {
                 None => {}
                 Some(Fetcher::Nobody) => resolved.freshness = cached.freshness(),
                 Some(Fetcher::Other(node)) => {
-                    return Ok(Answer::Forward(Forward {
-                        node,
-                        is_cached: cached.exists,
-                        checks: Checked::Content,
-                    }));
+                    let (is_cached, checks) = (cached.exists, Checked::Content);
+                    return Ok(Answer::Forward(Forward { node, is_cached, checks }));
                 }
                 Some(Fetcher::ThisNode) => {
                     resolved = cache
@@ -180,6 +186,7 @@ impl Reader<'_> {
         }
         let (manifest, content) = self.find(&resolved.reference).await?;
         let digest = manifest.digest;
+        self.pull(reference).refuse_recalled(&digest)?;
         if may_fetch && let Some(cached) = self.missing_signatures(&digest).await? {
             match fetcher(registry, repository, read.route, true)? {
                 Fetcher::Nobody => {}
@@ -210,7 +217,9 @@ impl Reader<'_> {
         {
             cache.fetch_missing_layers(registry, repository, upstream, digest);
         }
-        Ok(Answer::Here(ReadImage { manifest, content, freshness: resolved.freshness, violation: admitted? }))
+        let (freshness, is_new) =
+            (resolved.freshness, registry.is_served_as_new(repository, upstream, reference)?);
+        Ok(Answer::Here(ReadImage { manifest, content, freshness, violation: admitted?, is_new }))
     }
 
     /// Returns what is known of the signatures of a cached image, if upstream has to be asked because the gate would

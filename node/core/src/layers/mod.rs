@@ -70,8 +70,10 @@ pub async fn open(
     digest: Digest,
     open: Open,
 ) -> Result<Answer<Layer>, ImageError> {
-    if matches!(open.purpose, Purpose::Pull | Purpose::Download) {
-        admit(registry, repository, &digest).await?;
+    match open.purpose {
+        Purpose::Pull | Purpose::Download => admit(registry, repository, &digest).await?,
+        Purpose::Check | Purpose::Address => refuse_recalled(registry, repository, &digest)?,
+        Purpose::Scan => {}
     }
     let is_check = open.purpose == Purpose::Check;
     let pushes = is_check && Intent::of(actor, repository)? == Intent::Push;
@@ -148,12 +150,21 @@ fn log_failed_fallback(digest: &Digest, error: &dyn std::error::Error) {
     tracing::warn!(%digest, reason = %error_chain(error), "neither the bucket nor upstream gives a cached layer");
 }
 
-/// Refuses a layer that only images contain which the gate refuses.
+fn refuse_recalled(
+    registry: &Registry,
+    repository: &RepositoryId,
+    digest: &Digest,
+) -> Result<(), ImageError> {
+    registry.refuse_recalled_digest(repository, digest)?.map(ImageError::Recalled).map_or(Ok(()), Err)
+}
+
+/// Refuses a layer that is recalled, or that only images contain which the gate refuses.
 pub(crate) async fn admit(
     registry: &Registry,
     repository: &RepositoryId,
     digest: &Digest,
 ) -> Result<(), ImageError> {
+    refuse_recalled(registry, repository, digest)?;
     let Some(decision) = registry.check_blob(repository, digest).await? else { return Ok(()) };
     registry.gates.record_violation(repository, digest, &decision, false);
     Err(ImageError::Gate(decision))

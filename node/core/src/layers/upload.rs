@@ -10,7 +10,7 @@ use proto::digest::Digest;
 use proto::upload::UploadId;
 
 use crate::auth::actor::Actor;
-use crate::registry::{Registry, RegistryResult};
+use crate::registry::{Registry, RegistryError, RegistryResult};
 
 /// Refuses an upload if it may not create the missing repository. Returns whether layers can be mounted instead. An edge
 /// gets here only while it is cut off, and can neither check nor mount.
@@ -46,6 +46,10 @@ pub async fn commit(
     rules: PushRules,
     by: &Author,
 ) -> RegistryResult<()> {
+    if let Some(recalled) = registry.refuse_recalled_digest(repository, &digest)? {
+        upload.cancel();
+        return Err(RegistryError::Recalled(recalled));
+    }
     let Some(outbox) = &registry.outbox else {
         return registry.finish_upload(repository, upload, digest, rules, by).await;
     };
@@ -139,7 +143,9 @@ pub async fn is_safely_stored(
     digest: Digest,
 ) -> RegistryResult<bool> {
     let Some((copy, record)) = registry.find_blob(repository, &digest).await? else { return Ok(false) };
-    Ok(registry.is_safe(&record.copies)? && registry.may_skip_upload(repository, &copy, &record).await?)
+    Ok(registry.current_recalls()?.check_digest(&digest).is_none()
+        && registry.is_safe(&record.copies)?
+        && registry.may_skip_upload(repository, &copy, &record).await?)
 }
 
 /// Whether an upload of ECR's API has already created this layer, so that the client repeats a request whose response

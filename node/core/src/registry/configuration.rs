@@ -5,14 +5,12 @@ use std::time::Duration;
 use cluster_core::key::RepositoryId;
 use macros::boxed;
 use proto::digest::Digest;
+pub use proto::image_manifests::CONFIGURATION_TYPES;
 use proto::manifest::Manifest;
 use proto::platform::Platform;
 
 use super::Registry;
 
-/// Media types of configurations. Other artifacts have a blob of another type in their place.
-pub const CONFIGURATION_TYPES: [&str; 2] =
-    ["application/vnd.oci.image.config.v1+json", "application/vnd.docker.container.image.v1+json"];
 /// Largest configuration that is read, in bytes. Usual ones have a few KiB.
 const MAX_CONFIGURATION_BYTES: u64 = 1 << 20;
 /// Maximum time for which a push waits for a configuration on another node.

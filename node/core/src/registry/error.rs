@@ -1,11 +1,13 @@
 //! Reasons why a valid request could not be executed.
 
 use std::io;
+use std::sync::Arc;
 
 use blobs::BlobError;
 use cluster::{ProposeError, ReadError, StorageError};
 use cluster_core::state::StateError;
 use peer::exchange::FetchError;
+use proto::admin::recall::Recalled;
 use proto::digest::Digest;
 use proto::gate::GateError;
 use proto::replication::ReplicationError;
@@ -33,6 +35,9 @@ pub enum RegistryError {
     LayerTooLarge(ExceededQuota),
     #[error("the image is protected from deletion")]
     Protected,
+    /// A client has uploaded or mounted a recalled layer.
+    #[error(transparent)]
+    Recalled(Arc<Recalled>),
     #[error("the index {0} of this repository contains the image: delete the index first, then the image")]
     ReferencedByIndex(Digest),
     #[error(transparent)]

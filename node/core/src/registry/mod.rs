@@ -26,6 +26,7 @@ mod pull_times;
 mod push;
 mod quota;
 mod rate;
+pub mod recall;
 pub mod scan;
 pub mod served_images;
 mod staging;
@@ -103,6 +104,7 @@ pub struct Registry {
     pub scans: scan::ScanCaches,
     /// Decides which images can be pulled.
     pub gates: gate::Gates,
+    pub recalls: recall::Recalls,
     /// Images whose signatures an edge keeps.
     pub served: served_images::ServedImages,
 }

@@ -13,7 +13,11 @@ use parking_lot::Mutex;
 use proto::digest::Digest;
 use proto::prefetch::{ImageSelector, MAX_RULES, Prefetch};
 
+use super::recall::Recalls;
 use super::tagged_images::{TaggedImage, images};
+
+/// The rules are checked again after each event.
+static RECALLED_LOG: peer::LogThrottle = peer::LogThrottle::new();
 
 /// A stored rule.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,22 +72,32 @@ impl SelectedImage {
     }
 }
 
-/// Returns all images that `selector` matches.
+/// Returns all images that `selector` matches, except recalled ones.
 pub fn selected_images(
     reader: &StateReader,
+    recalls: &Recalls,
     selector: &ImageSelector,
 ) -> StateResult<Vec<SelectedImage>, StateReader> {
     let all = images(reader, selector.registry(), |name| selector.matches_repository(name))?.into_iter();
-    let matching = all.filter(|image| selector.matches(&image.digest, image.tags.iter()));
-    matching.filter_map(|image| SelectedImage::read(reader, image).transpose()).collect()
+    let (recalls, mut selected) = (recalls.at(reader)?, Vec::new());
+    for image in all.filter(|image| selector.matches(&image.digest, image.tags.iter())) {
+        let TaggedImage { repository, digest, .. } = &image;
+        if recalls.check_image(reader, repository, digest)?.is_none() {
+            selected.extend(SelectedImage::read(reader, image)?);
+        } else if RECALLED_LOG.count(tokio::time::Instant::now()).is_some() {
+            tracing::info!(%repository, %digest, "image not prefetched: it is recalled");
+        }
+    }
+    Ok(selected)
 }
 
 /// Returns the blobs of all images that `selector` matches.
 pub fn blobs_of(
     reader: &StateReader,
+    recalls: &Recalls,
     selector: &ImageSelector,
 ) -> StateResult<BTreeMap<Digest, BlobCopy>, StateReader> {
-    Ok(selected_images(reader, selector)?.into_iter().flat_map(|image| image.blobs).collect())
+    Ok(selected_images(reader, recalls, selector)?.into_iter().flat_map(|image| image.blobs).collect())
 }
 
 /// Whether an image that `selector` matches has come from an upstream registry after `since_ms`, and still lacks layers.

@@ -1,5 +1,7 @@
 //! Stores manifests.
 
+use std::sync::Arc;
+
 use cluster_core::command::image::{ImageCommand, ImageRefusal, ImportImage, PushRules, PutImage};
 use cluster_core::command::{Author, Command, Condition, PutManifest, Response};
 use cluster_core::format_level;
@@ -7,6 +9,7 @@ use cluster_core::key::RepositoryId;
 use cluster_core::record::ManifestOrigin;
 use cluster_core::state;
 use macros::boxed;
+use proto::admin::recall::Recalled;
 use proto::digest::Digest;
 use proto::import::{LastPull, SourceTimes};
 use proto::manifest::Manifest;
@@ -49,6 +52,8 @@ pub enum ManifestRefusal {
     TagImmutable(Tag),
     #[error(transparent)]
     OverQuota(ExceededQuota),
+    #[error(transparent)]
+    Recalled(Arc<Recalled>),
     /// Nodes of older releases could not read the manifest: copies and scans of the image would fail there.
     #[error("until all nodes run this release, mediaType must not be empty or contain capital letters")]
     InexactMediaType,
@@ -97,6 +102,12 @@ impl Registry {
     ) -> RefusableResult<(), ManifestRefusal> {
         if !self.can_all_nodes_read(&put.manifest)? {
             return Ok(Err(ManifestRefusal::InexactMediaType));
+        }
+        // The trash is no way around a recall: the restored image is refused like any other.
+        if !matches!(source, Source::Trash)
+            && let Some(recalled) = self.refuse_recalled_manifest(repository, &put.digest, &put.manifest)?
+        {
+            return Ok(Err(ManifestRefusal::Recalled(recalled)));
         }
         if matches!(source, Source::Oci { .. } | Source::Ecr | Source::Cluster)
             && let Err(refusal) = self.check_against_move(repository, &put).await?

@@ -23,7 +23,7 @@ pub enum Search {
     Newest(TrailQuery, usize),
     /// One page after these positions, or from the start.
     After(TrailQuery, Option<[Position; 2]>),
-    /// Pulls of these manifests from the repository with this ARN.
+    /// Pulls of these manifests from the repository with this ARN, or from any if it is empty.
     Pulls {
         resource: String,
         digests: BTreeSet<String>,
@@ -88,8 +88,11 @@ impl Search {
                             .filter(|digest| digests.contains(*digest))
                             .and_then(|_| serde_json::from_str::<AuditEntry>(line).ok());
                         pullers.extend(
-                            pull.filter(|pull| pull.resource == *resource && pull.time_ms >= since_ms)
-                                .map(puller),
+                            pull.filter(|pull| {
+                                (resource.is_empty() || pull.resource == *resource)
+                                    && pull.time_ms >= since_ms
+                            })
+                            .map(puller),
                         );
                         found.is_cut = pullers.0.len() >= 5 * MAX_LAST || Instant::now() > deadline;
                         stop_if(found.is_cut)

@@ -21,7 +21,7 @@ use control::scans::advisories::ImportQuery;
 use control::scans::{self, on_push, sbom, search, vulndb};
 use control::storage::uploads::UploadQuery;
 use control::storage::{damaged, holders, link, scrub_status};
-use control::{caches, certificates, credentials, gates, images, jobs, teams};
+use control::{caches, certificates, credentials, gates, images, jobs, recalls, teams};
 use proto::admin::event::Events;
 use proto::admin::scan::Advisories;
 use proto::admin::support::SupportReport;
@@ -48,6 +48,7 @@ pub(super) fn by_topic() -> Vec<(&'static str, Vec<Route>)> {
         ("caches", cache_routes()),
         ("scans", scan_routes()),
         ("gates", gate_routes()),
+        ("recalls", recall_routes()),
         ("access", access_routes()),
         ("providers", provider_routes()),
         ("nodes", node_routes()),
@@ -187,7 +188,11 @@ fn cache_routes() -> Vec<Route> {
         get("/credentials", "List logins for other servers", call(credentials::list, Query)),
         post("/credentials", "Store a login for another server", call(credentials::set, Body)),
         delete("/credentials", "Delete a login for another server", call(credentials::remove, Query)),
-        get("/caches/show", "Show the settings of a cache", call(caches::changes::show, Query)),
+        get(
+            "/caches/show",
+            "Show the settings of a cache, and its waiting and deleted tags",
+            call(caches::changes::show, Query),
+        ),
     ];
     let changes = [change("/caches/update", "Change some settings of a cache", caches::changes::update)];
     with_changes(routes, changes)
@@ -225,6 +230,15 @@ fn scan_routes() -> Vec<Route> {
         ),
         delete("/advisories/updates", "Switch automatic updates off", call(vulndb::disable, ())),
         post("/advisories/updates/run", "Update the advisories now", call(vulndb::update, Body)),
+    ]
+}
+
+fn recall_routes() -> Vec<Route> {
+    vec![
+        get("/recalls", "List recalls", call(recalls::list, ())),
+        post("/recalls", "Recall an image or a layer", call(recalls::add, (Body, TopicState(trail)))),
+        delete("/recalls", "Remove a recall", call(recalls::remove, (Query, TopicState(trail)))),
+        get("/recalls/show", "Show what a recall affects", call(recalls::show, (Query, TopicState(trail)))),
     ]
 }
 

@@ -2,6 +2,7 @@
 //! with `?view=packages` its packages.
 
 use ::console::frame::Section;
+use ::console::pages::settings::Topic;
 use ::console::pages::{
     FindingFilter, FindingsPage, ImageFacts, ImagePage, ImageRights, ListedPackage, PackagesPage,
     findings_csv,
@@ -133,6 +134,7 @@ fn rights(request: &PageRequest, image: &ImageName) -> Result<ImageRights> {
     Ok(ImageRights {
         may_scan: request.may_change(Ecr::StartImageScan, repository)?,
         may_delete: request.may_change(Ecr::BatchDeleteImage, repository)?,
+        may_recall: !request.control().is_edge() && request.may_open(Topic::Recalls)?,
         may_read_findings: request.actor.may(Ecr::DescribeImageScanFindings, repository)?,
         may_read_layers: request.actor.may(Ecr::BatchGetImage, repository)?
             && request.actor.may(Ecr::GetDownloadUrlForLayer, repository)?,

@@ -36,7 +36,7 @@ pub(super) fn may_list(
         Topic::Gates => actor.may(Ecr::GetRegistryScanningConfiguration, registry)?,
         Topic::Caches => actor.may(Ecr::DescribePullThroughCacheRules, registry)?,
         Topic::Webhooks => actor.may(Ecr::PutReplicationConfiguration, registry)? || is_lead()?,
-        Topic::Quotas => actor.may_on_cluster(Action::ManageCluster)?,
+        Topic::Quotas | Topic::Recalls => actor.may_on_cluster(Action::ManageCluster)?,
         Topic::Audit => actor.may_on_cluster(Action::ReadAudit)?,
     })
 }

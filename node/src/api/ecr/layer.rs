@@ -58,6 +58,7 @@ pub(super) async fn download_url(call: &EcrRequest<'_>) -> EcrResult<Output> {
             Err(Failure::new(Exception::UnableToGetUpstreamLayer, text))
         }
         Err(DownloadRefusal::OverQuota(text)) => Err(Failure::new(Exception::UnableToGetUpstreamLayer, text)),
+        Err(DownloadRefusal::Recalled(text)) => Err(Failure::new(Exception::LayerInaccessible, text)),
         Ok(token) => {
             let url = format!("{}/download/{token}", call.endpoint()?);
             Ok(Output::new().with("downloadUrl", url).with("layerDigest", digest.to_string()))

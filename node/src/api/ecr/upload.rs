@@ -243,7 +243,9 @@ pub(super) async fn complete(call: &EcrRequest<'_>) -> EcrResult<Output> {
             let text = "The digest of the uploaded layer is not the expected one";
             Failure::new(Exception::InvalidLayer, text)
         }
-        RegistryError::LayerTooLarge(_) => Failure::new(Exception::InvalidLayer, error.to_string()),
+        RegistryError::LayerTooLarge(_) | RegistryError::Recalled(_) => {
+            Failure::new(Exception::InvalidLayer, error.to_string())
+        }
         // The repository was deleted meanwhile.
         RegistryError::NotCreated => Failure::repository_not_found(&name, &call.registry.account),
         error => upload_failure(call, &name, error),

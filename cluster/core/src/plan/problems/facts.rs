@@ -35,6 +35,7 @@ pub struct ClusterFacts {
     /// Replications that have set images aside. Their names are those of their destinations.
     pub incomplete_replications: Vec<IncompleteExport>,
     pub incomplete_imports: Vec<IncompleteImport>,
+    pub stopped_caches: Vec<super::StoppedCache>,
     /// Names of the jobs that have waited since the cluster was restored.
     pub paused_by_restore: Vec<String>,
     pub expiring_robots: Vec<ExpiringRobot>,

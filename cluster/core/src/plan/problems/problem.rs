@@ -36,6 +36,7 @@ pub enum ProblemKind {
     IncompleteExport,
     IncompleteImport,
     IncompleteReplication,
+    CacheDeletionsStopped,
     RobotExpires,
     PasswordExpires,
     GateWithoutData,
@@ -47,7 +48,7 @@ pub enum ProblemKind {
 }
 
 impl ProblemKind {
-    pub const ALL: [Self; 36] = [
+    pub const ALL: [Self; 37] = [
         Self::NoQuorum,
         Self::DifferentMetadata,
         Self::DamagedBlobs,
@@ -76,6 +77,7 @@ impl ProblemKind {
         Self::IncompleteExport,
         Self::IncompleteImport,
         Self::IncompleteReplication,
+        Self::CacheDeletionsStopped,
         Self::RobotExpires,
         Self::PasswordExpires,
         Self::GateWithoutData,
@@ -131,6 +133,7 @@ impl ProblemKind {
             Self::IncompleteExport => "incomplete-export",
             Self::IncompleteImport => "incomplete-import",
             Self::IncompleteReplication => "incomplete-replication",
+            Self::CacheDeletionsStopped => "cache-deletions-stopped",
             Self::RobotExpires => "robot-expires",
             Self::PasswordExpires => "password-expires",
             Self::GateWithoutData => "gate-without-data",

@@ -19,6 +19,7 @@ use crate::CommonArgs;
 use crate::bundle_file::{ContentCheck, VerifyingReader};
 use crate::client::ClientError;
 use crate::commands::bundle::tag_outcome::{TagOutcome, move_tag};
+use crate::error::unless_recalled;
 use crate::output::{columns, pairs, print, render};
 use crate::progress::StatusLine;
 use crate::registry::{MAX_ATTEMPTS, Registry, StoredManifest, UploadStart, sleep_before_retry};
@@ -75,7 +76,11 @@ pub(crate) fn run(
         }
         let SavedManifest { digest, media_type, content, tags, .. } = image;
         let manifest = StoredManifest { media_type: media_type.clone(), bytes: content.clone() };
-        registry.put_manifest(&args.repository, digest, &manifest)?;
+        let stored = registry.put_manifest(&args.repository, digest, &manifest);
+        if unless_recalled(stored, format!("{}@{digest}", args.repository))?.is_none() {
+            left_out.insert(*digest);
+            continue;
+        }
         restored.images += 1;
         for tag in tags {
             let (repository, digest) = (args.repository.clone(), *digest);
@@ -109,7 +114,8 @@ fn push_blobs(
     let (mut missing, mut done, mut status) = (BTreeSet::new(), 0, StatusLine::new());
     let push = |digest| push_blob(registry, args, dir, &digest);
     in_parallel(&blobs, push, |digest, is_there| {
-        if !is_there? {
+        // The images of a recalled blob are refused, and named then.
+        if !is_there.as_ref().is_err_and(ClientError::is_recall) && !is_there? {
             missing.insert(digest);
         }
         done += 1;

@@ -13,6 +13,7 @@ use proto::name::{NameError, Reference, RepositoryName, Tag};
 use proto::referrer::{fallback_tag, is_fallback_tag_of};
 
 use crate::client::ClientError;
+use crate::error::unless_recalled;
 use crate::registry::Registry;
 
 /// Image as the user typed it, such as `team/app:v1`.
@@ -141,7 +142,11 @@ impl<'a> ImageCollector<'a> {
             // Everything that belongs to it was added with an earlier image.
             return Ok(Some(ManifestLinks::default()));
         }
-        let Some(found) = self.registry.manifest(name, digest)? else {
+        let Some(found) = unless_recalled(self.registry.manifest(name, digest), format!("{name}@{digest}"))?
+        else {
+            return Ok(None);
+        };
+        let Some(found) = found else {
             self.add_layer(name, digest)?;
             return Ok(None);
         };
@@ -199,7 +204,8 @@ impl<'a> ImageCollector<'a> {
         let mut found = Vec::new();
         for tag in tags.range::<Tag, _>(&first..).take_while(begins) {
             if is_fallback_tag_of(tag, subject) {
-                let digest = self.registry.digest_of(name, &Reference::Tag(tag.clone()))?;
+                let digest = self.registry.digest_of(name, &Reference::Tag(tag.clone()));
+                let digest = unless_recalled(digest, format!("{name}:{tag}"))?.flatten();
                 found.extend(digest.filter(|digest| digest != subject).map(|digest| (tag.clone(), digest)));
             }
         }

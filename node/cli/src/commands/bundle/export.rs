@@ -22,6 +22,7 @@ use super::{ExportArgs, show};
 use crate::atomic_file::write_atomically;
 use crate::bundle_file::{BundleFileError, BundleWriter, UnverifiedBundle};
 use crate::client::ClientError;
+use crate::error::unless_recalled;
 use crate::output::print;
 use crate::progress::TransferProgress;
 use crate::registry::Registry;
@@ -186,9 +187,15 @@ fn collect<'a>(registry: &'a Registry, export: &ExportArgs) -> Result<ImageColle
     for (repository, references) in wanted {
         for reference in oldest_first(registry, &repository, references) {
             let image = ImageReference { repository: repository.clone(), reference };
-            // A listed tag may have been deleted since; then there is nothing to add.
-            if !collector.add_image(image.clone())? && export.images.contains(&image) {
-                return Err(image.not_found());
+            match collector.add_image(image.clone()) {
+                // A listed tag may have been deleted since; then there is nothing to add.
+                added if !export.images.contains(&image) => _ = unless_recalled(added, &image)?,
+                Ok(true) => {}
+                Ok(false) => return Err(image.not_found()),
+                Err(error) if error.is_recall() => {
+                    return Err(ClientError::refused(format!("{image} is {error}")));
+                }
+                Err(error) => return Err(error),
             }
         }
     }

@@ -44,6 +44,15 @@ struct ImportedTag {
 }
 
 pub(super) fn run(import: &ImportArgs) -> Result<String, ClientError> {
+    import_all(import).map_err(|error| match error.is_recall() {
+        true => ClientError::refused(format!(
+            "the bundle has or needs something that is {error}; export it again without that image, and without --deltas"
+        )),
+        false => error,
+    })
+}
+
+fn import_all(import: &ImportArgs) -> Result<String, ClientError> {
     let (bundle, _) = super::open(&import.file, &import.keys, import.insecure_unsigned)?;
     let entries = bundle.contents()?;
     let registry = Registry::open(&import.options.connection)?;

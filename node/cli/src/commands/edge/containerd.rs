@@ -15,7 +15,7 @@ use crate::OutputArgs;
 use crate::agent::{FIRST_RESPONSE_TIMEOUT, agent};
 use crate::client::ClientError;
 use crate::error::reason;
-use crate::output::{columns, print_document, render};
+use crate::output::{columns, print_document, render, warn};
 use crate::server_url::ServerUrl;
 use crate::text_file::read_login_password;
 use crate::trust_store;
@@ -56,6 +56,10 @@ pub struct InstallArgs {
     /// CA certificate (PEM) of the node, if no public authority signed its certificate [default: that of `shoal trust`]
     #[arg(long, value_name = "FILE")]
     ca: Option<PathBuf>,
+    /// Make the node containerd's only server, so that it cannot go past a recall, a cool-down or a gate. Pulls fail while
+    /// the node is down
+    #[arg(long)]
+    no_fallback: bool,
     /// Restore the files of registries that were installed before, and are not named now
     #[arg(long)]
     prune: bool,
@@ -158,11 +162,20 @@ fn install(args: &InstallArgs) -> Result<(), ClientError> {
     let mirror = Mirror { url: args.node.to_string(), authorization, ca };
     let mut servers =
         args.registries.iter().map(|text| parse_registry(text)).collect::<Result<Vec<_>, _>>()?;
+    if args.no_fallback {
+        servers.iter_mut().for_each(|(_, server)| server.clone_from(&mirror.url));
+    }
     for text in &args.own_name {
         servers.push((parse_registry(text)?.0, args.node.to_string()));
     }
     let dir = &args.paths.dir;
-    for (name, server) in &servers {
+    for (name, text) in our_files(dir)? {
+        let had_none = text.contains(&format!("\nserver = {}", hosts_file::quoted(&Mirror::read(&text).url)));
+        if had_none && servers.iter().any(|(named, server)| *named == name && *server != mirror.url) {
+            warn(&format!("{name}: containerd can go past the node again; --no-fallback prevents that"));
+        }
+    }
+    for (position, (name, server)) in servers.iter().enumerate() {
         let folder = dir.join(name);
         let server_tls = match &mirror.ca {
             Some(ca) if *server == mirror.url => {
@@ -170,7 +183,10 @@ fn install(args: &InstallArgs) -> Result<(), ClientError> {
             }
             _ => hosts_file::server_tls(&folder, server)?,
         };
-        hosts_file::install(&folder, &mirror.hosts_toml(server, &server_tls))?;
+        // Otherwise a push that is meant for the registry would go to the node.
+        let is_replaced = args.no_fallback && position < args.registries.len();
+        let only_pulls = if is_replaced { "capabilities = [\"pull\", \"resolve\"]\n" } else { "" };
+        hosts_file::install(&folder, &mirror.hosts_toml(server, &(server_tls + only_pulls)))?;
     }
     if args.prune {
         for (name, _) in our_files(dir)? {

@@ -7,6 +7,9 @@ use proto::gate::{Exception, MAX_REASONS};
 use crate::output::{api_name, columns};
 
 pub(super) fn show(check: &GateCheck) -> String {
+    if check.gate.is_none() && !check.is_allowed {
+        return format!("it cannot be pulled: {}\n", check.reasons.join("; "));
+    }
     let Some(gate) = &check.gate else { return "it can be pulled: there is no gate for it\n".to_owned() };
     let decision = match (check.is_allowed, check.reasons.is_empty()) {
         (true, true) => format!("it can be pulled: it passes the gate {gate}"),

@@ -84,7 +84,8 @@ fn table(repository: &str, images: &[ImageInfo]) -> String {
             or_dash(pushed_by),
             or_dash(image.last_pulled_ms.map(format_time)),
             findings_summary(image)
-                + if image.refused_by_gate == Some(true) { "; REFUSED by a gate" } else { "" },
+                + if image.refused_by_gate == Some(true) { "; REFUSED by a gate" } else { "" }
+                + if image.recalled.is_some() { "; RECALLED" } else { "" },
         ]
     };
     let titles = ["TAGS", "PLATFORMS", "SIZE", "PUSHED", "BY", "LAST PULL", "FINDINGS"];
@@ -133,6 +134,7 @@ fn describe(details: &ImageDetails) -> String {
     let rows = [
         ("Image", format!("{repository}@{}", image.digest)),
         ("Tags", image.tags.join(" ")),
+        ("Refused", image.recalled.as_ref().map(ToString::to_string).unwrap_or_default()),
         ("Platforms", kind(image)),
         ("Size", bytes(image.size_bytes)),
         ("Pushed", format_time(image.pushed_ms)),

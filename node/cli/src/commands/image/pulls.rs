@@ -31,8 +31,12 @@ fn table(pulls: &ImagePulls) -> String {
     if pulls.pullers.is_empty() {
         return format!("no pull of {} is on record\n", pulls.digest);
     }
+    puller_table(&pulls.pullers)
+}
+
+pub(in crate::commands) fn puller_table(pullers: &[Puller]) -> String {
     let row = |Puller { caller, address, site, first_ms, last_ms }| {
         vec![caller, address, site, format_time(first_ms), format_time(last_ms)]
     };
-    columns(&["CALLER", "ADDRESS", "SITE", "FIRST", "LAST"], pulls.pullers.iter().cloned().map(row))
+    columns(&["CALLER", "ADDRESS", "SITE", "FIRST", "LAST"], pullers.iter().cloned().map(row))
 }

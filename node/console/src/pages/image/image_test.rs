@@ -43,6 +43,7 @@ fn details(text: &str) -> ImageDetails {
             has_signature: false,
             has_sbom: false,
             refused_by_gate: None,
+            recalled: None,
             protected_until_ms: None,
             role: proto::role::Role::Image,
         },
@@ -166,7 +167,13 @@ fn an_image_says_how_to_pull_it_what_it_runs_and_what_to_fix() {
     let html = page(
         &details(""),
         None,
-        ImageRights { may_scan: true, may_delete: true, may_read_findings: true, may_read_layers: true },
+        ImageRights {
+            may_scan: true,
+            may_delete: true,
+            may_recall: true,
+            may_read_findings: true,
+            may_read_layers: true,
+        },
     );
     for text in ["value=\"scan\"", "value=\"protect\"", "do=delete", "value=\"secret\""] {
         assert!(html.contains(text), "{text}: {html}");

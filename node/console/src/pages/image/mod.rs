@@ -48,6 +48,10 @@ pub struct ImagePage {
     buttons: Vec<ChangeButton>,
     /// Address of the page on which the user confirms the deletion of the image.
     deletion: Option<String>,
+    /// Link to the form that recalls the image, or to its recall.
+    recall: Option<TextLink>,
+    /// Reason of that recall.
+    recalled: Option<String>,
     pulls: [String; 2],
     docker_setting: Option<String>,
     platforms: Vec<PlatformLink>,
@@ -125,6 +129,8 @@ impl ImagePage {
                 let parameters = [("do", ChangeKind::Delete.name()), ("current", image.digest.as_str())];
                 frame.link(&place.path, &parameters)
             }),
+            recall: rights.may_recall.then(|| recall_link(&frame, repository, image)),
+            recalled: image.recalled.as_ref().map(|recalled| visible(&recalled.reason)),
             pulls: [pull(name), pull(&format!("{repository}@{}", image.digest))],
             docker_setting: address.docker_setting(),
             platforms: platform_links(&frame, &place.path, details, shown),
@@ -149,6 +155,17 @@ impl ImagePage {
     }
 }
 
+fn recall_link(frame: &Frame, repository: &str, image: &ImageInfo) -> TextLink {
+    let link = |text: &str, parameters: &[(&str, &str)]| TextLink {
+        text: text.to_owned(),
+        address: frame.link("/settings/recalls", parameters),
+    };
+    match &image.recalled {
+        Some(recalled) => link("Show recall", &[("digest", &recalled.digest.to_string())]),
+        None => link("Recall…", &[("do", "add"), ("image", &format!("{repository}@{}", image.digest))]),
+    }
+}
+
 fn visible_chart(chart: &HelmChart) -> HelmChart {
     HelmChart {
         name: shorten(&chart.name),
@@ -165,7 +182,7 @@ fn is_protected(image: &ImageInfo, now_ms: u64) -> bool {
 
 fn notes(image: &ImageInfo, gate: Option<&GateCheck>, now_ms: u64) -> Vec<String> {
     let mut notes = Vec::new();
-    if let Some(gate) = gate.filter(|gate| !gate.is_allowed) {
+    if let Some(gate) = gate.filter(|gate| !gate.is_allowed && image.recalled.is_none()) {
         notes.push(format!("This image cannot be pulled: {}.", shorten(&gate.reasons.join("; "))));
     }
     if image.archived {

@@ -5,6 +5,7 @@
 pub struct ImageRights {
     pub may_scan: bool,
     pub may_delete: bool,
+    pub may_recall: bool,
     pub may_read_findings: bool,
     pub may_read_layers: bool,
 }

@@ -1,10 +1,13 @@
 //! Pull-through caches.
 
-use proto::admin::caches::CacheInfo;
+use proto::admin::caches::{CacheInfo, DeletedTag, ShownCache, WaitingTag};
+use proto::cool_down::{NewImages, WhenDeleted};
 
 use super::form::{DELETION, Form, Input, OF_ROW, OFFERED, field, hidden};
-use super::table::{Cell, Row, Table, action};
+use super::table::{Cell, Row, Table, action, view};
 use super::{Listing, TopicTexts};
+use crate::commands::quote;
+use crate::text::{DisplayTime, duration, short_digest};
 
 pub(super) static TEXTS: TopicTexts = TopicTexts {
     name: "caches",
@@ -31,6 +34,10 @@ pub(super) static TEXTS: TopicTexts = TopicTexts {
                     .input(Input::Words)
                     .argument("--allow {}")
                     .example("library/*"),
+                field("cool_down", "Cool-down")
+                    .argument("--cool-down {}")
+                    .example("3d")
+                    .hint("A tag keeps its image for this time after the other registry has moved it."),
             ],
             button: "Add cache",
             done: "The cache is added.",
@@ -61,14 +68,26 @@ pub fn listing(caches: &[CacheInfo], now_ms: u64) -> Listing {
         let prefix = [("prefix", cache.prefix.as_str())];
         let limits =
             [("only", &cache.allow), ("not", &cache.deny)].into_iter().filter(|(_, list)| !list.is_empty());
+        let cool_down =
+            cache.cool_down_seconds.map(|seconds| format!("cool-down of {}", duration(seconds * 1000)));
+        let badges = [
+            (cache.credential.is_some(), "", "with login"),
+            (cool_down.is_some(), "accent", cool_down.as_deref().unwrap_or_default()),
+            (cache.new_images == NewImages::Refuse, "", "refuses new images"),
+            (cache.when_deleted == WhenDeleted::Delete, "", "follows deletions"),
+        ];
         Row {
             cells: vec![
                 Cell::code(&cache.prefix),
-                Cell::marked(&cache.upstream, &[(cache.credential.is_some(), "", "with login")]),
+                Cell::marked(&cache.upstream, &badges),
                 Cell::lines(limits.map(|(word, list)| format!("{word} {}", list.join(", ")))),
                 Cell::time(cache.created_ms, now_ms),
             ],
-            actions: vec![action("Test", "test", &prefix), action("Delete", "delete", &prefix)],
+            actions: vec![
+                view("Tags", &prefix),
+                action("Test", "test", &prefix),
+                action("Delete", "delete", &prefix),
+            ],
         }
     };
     let (columns, rows) =
@@ -77,4 +96,37 @@ pub fn listing(caches: &[CacheInfo], now_ms: u64) -> Listing {
         "shoal cache list",
         vec![Table { title: "", columns, rows, empty: "There are no caches yet." }],
     )
+}
+
+/// The page of one cache.
+pub fn details(cache: &[CacheInfo], shown: &ShownCache, now_ms: u64) -> Listing {
+    let row = |cells| Row { cells, actions: Vec::new() };
+    let waiting = |tag: &WaitingTag| {
+        let digest = |digest: proto::digest::Digest| Cell::code(short_digest(&digest.to_string()));
+        row(vec![
+            Cell::code(&tag.image),
+            tag.served.map_or_else(|| Cell::badge("bad", "refused"), digest),
+            digest(tag.digest),
+            Cell::time(tag.first_seen_ms, now_ms),
+            Cell::text(DisplayTime::new(tag.release_ms, now_ms).text),
+        ])
+    };
+    let deleted = |tag: &DeletedTag| row(vec![Cell::code(&tag.image), Cell::time(tag.since_ms, now_ms)]);
+    let mut listing = listing(cache, now_ms);
+    listing.tables.extend([
+        Table {
+            title: "Deleted upstream",
+            columns: &["Image", "Noticed"],
+            rows: shown.deleted.iter().map(deleted).collect(),
+            empty: "",
+        },
+        Table {
+            title: "Waiting for the cool-down",
+            columns: &["Image", "Now", "Next", "First seen", "Release"],
+            rows: shown.waiting.iter().map(waiting).collect(),
+            empty: "No tag waits.",
+        },
+    ]);
+    let notes = Vec::from_iter((shown.omitted > 0).then(|| format!("{} more are not shown.", shown.omitted)));
+    Listing { notes, command: format!("shoal cache show {}", quote(&shown.setting.name)), ..listing }
 }

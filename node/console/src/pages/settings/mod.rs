@@ -9,6 +9,7 @@ pub mod gates;
 pub mod groups;
 pub mod members;
 pub mod quotas;
+pub mod recalls;
 pub mod retention;
 pub mod robots;
 mod table;
@@ -33,6 +34,7 @@ pub enum Topic {
     Users,
     Groups,
     Gates,
+    Recalls,
     Caches,
     Webhooks,
     Quotas,
@@ -51,13 +53,14 @@ struct TopicTexts {
 }
 
 impl Topic {
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 11] = [
         Self::Members,
         Self::Robots,
         Self::Retention,
         Self::Users,
         Self::Groups,
         Self::Gates,
+        Self::Recalls,
         Self::Caches,
         Self::Webhooks,
         Self::Quotas,
@@ -72,6 +75,7 @@ impl Topic {
             Self::Users => &users::TEXTS,
             Self::Groups => &groups::TEXTS,
             Self::Gates => &gates::TEXTS,
+            Self::Recalls => &recalls::TEXTS,
             Self::Caches => &caches::TEXTS,
             Self::Webhooks => &webhooks::TEXTS,
             Self::Quotas => &quotas::TEXTS,

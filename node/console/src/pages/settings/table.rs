@@ -42,7 +42,12 @@ impl Action {
 }
 
 pub(super) fn action(text: &'static str, form: &str, values: &[(&str, &str)]) -> Action {
-    Action { text, query: link("", &[&[("do", form)], values].concat()) }
+    view(text, &[&[("do", form)], values].concat())
+}
+
+/// Returns a link to the topic's own page, with parameters.
+pub(super) fn view(text: &'static str, parameters: &[(&str, &str)]) -> Action {
+    Action { text, query: link("", parameters) }
 }
 
 impl Cell {

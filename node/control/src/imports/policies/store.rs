@@ -121,16 +121,11 @@ pub(super) async fn store(
             store_gate(control, actor, (registry, item), severity, allowed).await
         }
         Setting::Cache(upstream) => {
-            let (allow, deny, prefix) = (Vec::new(), Vec::new(), Some(item.to_owned()));
             let cache = NewCache {
                 registry: named_registry,
                 upstream,
-                prefix,
-                user: None,
-                password: None,
-                tag_ttl_seconds: None,
-                allow,
-                deny,
+                prefix: Some(item.to_owned()),
+                ..NewCache::default()
             };
             caches::create(control, actor, cache).await.map(drop)
         }

@@ -44,6 +44,8 @@ pub(crate) enum ExportError {
     TagInUse { host: String, tag: Tag },
     #[error(transparent)]
     TooMany(#[from] TooManyManifests),
+    #[error("{0}: delete the image here, or remove the recall")]
+    Recalled(Arc<proto::admin::recall::Recalled>),
     #[error("no node has the layer {0}")]
     LayerLost(Digest),
     #[error("parts of the cached image cannot be fetched from its upstream registry")]
@@ -88,6 +90,11 @@ impl ExportError {
         matches!(self, Self::RegistryUnavailable { .. } | Self::Outbound(_))
     }
 
+    /// Such an error is final, so that it never holds up other images, but it ends with the recall.
+    pub(crate) fn is_recall(&self) -> bool {
+        matches!(self, Self::Recalled(_))
+    }
+
     /// Whether a retry would fail again. The error concerns only this image, so the next images can be sent.
     pub(crate) fn is_final(&self) -> bool {
         matches!(
@@ -97,6 +104,7 @@ impl ExportError {
                 | Self::TagInUse { .. }
                 | Self::TooMany(_)
                 | Self::LayerLost(_)
+                | Self::Recalled(_)
                 | Self::Cycle
                 | Self::InvalidName
         )

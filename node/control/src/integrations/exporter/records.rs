@@ -19,7 +19,7 @@ use node_core::telemetry::log::error_chain;
 
 const KIND: RegistryDocument = RegistryDocument::Exported;
 
-pub(super) struct ExportRecords<'a> {
+pub(crate) struct ExportRecords<'a> {
     metadata: &'a Metadata,
     export: DocumentId,
     /// Start of each record's text, before the digest. Records of an earlier URL or prefix do not count.
@@ -27,7 +27,7 @@ pub(super) struct ExportRecords<'a> {
 }
 
 impl<'a> ExportRecords<'a> {
-    pub(super) fn new(metadata: &'a Metadata, name: &DocumentId, export: &Export) -> Self {
+    pub(crate) fn new(metadata: &'a Metadata, name: &DocumentId, export: &Export) -> Self {
         let target = format!("{}/{}@", export.url.trim_end_matches('/'), export.prefix);
         Self { metadata, export: name.clone(), target }
     }
@@ -39,7 +39,7 @@ impl<'a> ExportRecords<'a> {
     }
 
     /// Returns the manifest that the export has put there under this name.
-    pub(super) fn get(&self, repository: &RepositoryId, name: &Reference) -> Result<Option<Digest>> {
+    pub(crate) fn get(&self, repository: &RepositoryId, name: &Reference) -> Result<Option<Digest>> {
         let id = self.id(repository, name)?;
         let record =
             state::document::document(&self.metadata.read_local()?, &repository.registry, KIND, &id)?;

@@ -72,6 +72,9 @@ impl Exporter<'_> {
         if manifests.is_empty() {
             return Ok(None);
         }
+        if let Some(recalled) = self.registry.recall_of_image(repository, digest)? {
+            return Err(ExportError::Recalled(recalled));
+        }
         let (there, mut differences) = (self.remote_name(&repository.name)?, Vec::new());
         for manifest in &manifests {
             self.compare_manifest((repository, &there), manifest, compared, &mut differences).await?;

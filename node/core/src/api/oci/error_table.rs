@@ -122,7 +122,7 @@ impl From<RegistryError> for OciError {
                 Self::new(Code::SizeInvalid, error.to_string()).status(StatusCode::PAYLOAD_TOO_LARGE)
             }
             RegistryError::NotCreated => Self::new(Code::NameUnknown, error.to_string()),
-            RegistryError::OverQuota(_) | RegistryError::Protected => {
+            RegistryError::OverQuota(_) | RegistryError::Protected | RegistryError::Recalled(_) => {
                 Self::new(Code::Denied, error.to_string())
             }
             RegistryError::TooManyRequests(_) => {

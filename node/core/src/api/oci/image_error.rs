@@ -47,6 +47,7 @@ pub(super) fn convert(
             request.denied(&identity, &permission, "fetch the image, which is not cached yet")
         }
         ImageError::Gate(decision) => OciError::new(Code::Denied, decision.to_string()),
+        ImageError::Recalled(recalled) => OciError::new(Code::Denied, recalled.to_string()),
         ImageError::Upstream { source, .. } => client_error(&source),
         ImageError::CutOff(_) => {
             OciError::unavailable("this site cannot reach the node that fetches the image")
@@ -83,7 +84,7 @@ fn convert_error(error: &UpstreamError) -> OciError {
     if let Some(left) = error.retry_after() {
         return rate_limited(left);
     }
-    if let Some(message) = error.exceeded_quota() {
+    if let Some(message) = error.refusal() {
         return OciError::new(Code::Denied, message);
     }
     match error {
@@ -111,8 +112,9 @@ fn convert_error(error: &UpstreamError) -> OciError {
         UpstreamError::Remote { .. } | UpstreamError::Paused { .. } => {
             gateway("the upstream registry does not respond")
         }
-        UpstreamError::Registry(_) | UpstreamError::TooManyTags(_) | UpstreamError::Stopping => {
-            OciError::unavailable("the image could not be stored: try again")
-        }
+        UpstreamError::Registry(_)
+        | UpstreamError::TooManyTags(_)
+        | UpstreamError::CoolingDown { .. }
+        | UpstreamError::Stopping => OciError::unavailable("the image could not be stored: try again"),
     }
 }

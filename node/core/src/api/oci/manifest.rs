@@ -59,7 +59,7 @@ pub(super) async fn read(
         route: upstream::first_route(request),
     };
     let pull = Pull { registry, actor: &actor, repository: &repository, reference, purpose: read.purpose };
-    let ReadImage { manifest, content, freshness, violation } = loop {
+    let ReadImage { manifest, content, freshness, violation, is_new } = loop {
         let answer = images::read(registry, &actor, &repository, reference, read).await;
         access::authorize_again(request, name, reference).await?;
         let forward = match answer.map_err(failed)? {
@@ -97,6 +97,9 @@ pub(super) async fn read(
     reply::append_header(&mut response, header::CONTENT_TYPE, &manifest.media_type);
     if let Freshness::Stale(age) = freshness {
         reply::mark_stale(&mut response, age);
+    }
+    if is_new {
+        reply::warn(&mut response, upstream::NEW_IMAGE_WARNING);
     }
     if let Some(decision) = violation {
         image_error::warn(&mut response, &decision);
@@ -220,7 +223,9 @@ fn refusal_error(name: &RepositoryName, refusal: ManifestRefusal) -> OciError {
                 None => error,
             }
         }
-        ManifestRefusal::OverQuota(exceeded) => OciError::new(Code::Denied, exceeded.to_string()),
+        ManifestRefusal::OverQuota(_) | ManifestRefusal::Recalled(_) => {
+            OciError::new(Code::Denied, refusal.to_string())
+        }
         ManifestRefusal::SourceUnavailable(_) | ManifestRefusal::NeedsCluster => {
             OciError::unavailable(refusal.to_string())
         }

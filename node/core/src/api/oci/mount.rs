@@ -11,7 +11,9 @@ use super::operation::MAX_SOURCES;
 use super::query::Query;
 use super::request::OciRequest;
 use crate::auth::authorizer::AccessResult;
+use crate::images::ImageError;
 use crate::layers;
+use crate::registry::RegistryError;
 use crate::registry::account_setting::AccountSettings;
 
 /// Mounts the blob if the caller may read it in one of the sources. Returns whether it was mounted.
@@ -39,9 +41,12 @@ pub(super) async fn mount(
         match request.check(Action::ReadBlob, Some(&from))? {
             AccessResult::Allowed => {
                 // A blob that the source's gate refuses must not become readable here.
-                let pulled =
-                    layers::admit(&request.state.registry, &request.repository(&from), &digest).await;
-                allowed.extend(pulled.is_ok().then_some(from));
+                match layers::admit(&request.state.registry, &request.repository(&from), &digest).await {
+                    Err(ImageError::Recalled(recalled)) => {
+                        return Err(RegistryError::Recalled(recalled).into());
+                    }
+                    pulled => allowed.extend(pulled.is_ok().then_some(from)),
+                }
             }
             AccessResult::InsufficientScope if !named.is_empty() => {
                 return Err(mount_challenge(request, name));

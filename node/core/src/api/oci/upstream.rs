@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::StatusCode;
-use axum::http::header;
 use axum::http::request::Parts;
+use axum::http::{HeaderValue, header};
 use axum::response::Response;
 use cluster_core::key::RepositoryId;
 use proto::identity::NodeId;
@@ -19,6 +19,8 @@ use crate::registry::upstream::REFRESH_TIMEOUT;
 
 /// Time for another node to answer, beyond that for which it waits for upstream.
 pub(super) const FORWARD_MARGIN: Duration = Duration::from_secs(3);
+
+pub(super) const NEW_IMAGE_WARNING: &str = "this image is new to the cache, and has not passed its cool-down";
 
 /// A request that another node has forwarded is not forwarded again.
 pub(super) fn first_route(request: &OciRequest<'_>) -> Route {
@@ -50,10 +52,12 @@ pub(super) async fn forward(
         forwarded.await?
     };
     let Some(response) = response else { return Ok(Forwarded::Failed(Route::Here)) };
-    // Without a warning, the other node has compared the content with upstream.
+    let is_about_age =
+        |warning: &HeaderValue| warning.to_str().is_ok_and(|text| text.contains(NEW_IMAGE_WARNING));
+    // Without another warning, the other node has compared the content with upstream.
     let registry = &request.state.registry;
     if response.status().is_success()
-        && !response.headers().contains_key(header::WARNING)
+        && response.headers().get_all(header::WARNING).iter().all(is_about_age)
         && let Some(upstream) = registry.upstream_of(repository)?
     {
         let digest =

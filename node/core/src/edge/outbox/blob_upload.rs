@@ -12,6 +12,7 @@ use proto::upload::UploadId;
 use super::delivery_result::{self, DeliveryResult};
 use super::{DeliveryError, OutboxDelivery};
 use crate::registry::outbox::QueuedPush;
+use crate::registry::recall::RecallSet;
 
 /// Interrupted upload to the cluster.
 #[derive(Clone, Debug)]
@@ -30,6 +31,13 @@ impl OutboxDelivery {
     ) -> Result<DeliveryResult, DeliveryError> {
         let request = Request::head(format!("/v2/{}/blobs/{}", push.repository.name, copy.digest));
         let response = self.send_request(self.leader()?, push, request, Body::empty()).await?;
+        // The response has no body, and so no reason.
+        if response.status() == StatusCode::FORBIDDEN
+            && let Ok(Ok(recalls)) = self.metadata.read_local().map(|reader| RecallSet::read(&reader))
+            && let Some(recalled) = recalls.check_digest(&copy.digest)
+        {
+            return Ok(DeliveryResult::Refused(recalled.to_string()));
+        }
         if response.status() != StatusCode::NOT_FOUND {
             return delivery_result::from_response(response).await;
         }

@@ -67,6 +67,8 @@ struct GateCacheKey {
     /// Digest of the current advisories.
     advisories: Option<Digest>,
     today: Day,
+    /// Version of the recalls.
+    recalls: u64,
 }
 
 /// Cache key of a blob that passed.
@@ -190,12 +192,19 @@ impl Registry {
             subject: self.gates.fingerprint(&reader, repository, &contents)?,
             advisories: self.advisories_digest()?,
             today: Day::of_ms(self.clock.now_ms()),
+            recalls: state::recall::version(&reader)?,
         };
         if let Some(cached) = self.gates.cached(&key) {
             return Ok(Some(cached));
         }
-        let subject = tokio::task::block_in_place(|| Subject::read(&reader, repository, digest))?
+        let mut subject = tokio::task::block_in_place(|| Subject::read(&reader, repository, digest))?
             .ok_or(RegistryError::Unexpected)?;
+        // A recalled signature vouches for nothing.
+        let recalls = self.recalls.at(&reader)?;
+        for signatures in &mut subject.related.signatures {
+            signatures
+                .retain(|signature| matches!(recalls.check_image(&reader, repository, signature), Ok(None)));
+        }
         drop(reader);
         // Many clients often pull a new image at once. One of them computes the decision for all.
         let slot = digest.to_bytes().last().map_or(0, |byte| usize::from(*byte) % MAX_CONCURRENT_DECISIONS);

@@ -56,6 +56,8 @@ pub fn source_of(import: UpstreamImport, repository: &RepositoryId) -> Option<Up
         credential: credential.map(|id| credential::arn(&repository.registry, &id)),
         tag_ttl: Some(Duration::ZERO),
         is_excluded: false,
+        cool_down: None,
+        when_deleted: proto::cool_down::WhenDeleted::Keep,
         import: Some(import),
     })
 }

@@ -26,7 +26,7 @@ use tokio::sync::watch;
 
 use super::eviction::Addition;
 use super::remote_layer::{RemoteLayer, wrong_digest};
-use super::{PullThroughCache, UpstreamError, UpstreamResult, author};
+use super::{PullThroughCache, UpstreamError, UpstreamResult, author, unless_recalled};
 use crate::registry::Registry;
 use crate::registry::error::RegistryError;
 use crate::telemetry::log::error_chain;
@@ -239,6 +239,7 @@ impl PullThroughCache {
         upstream: &Upstream,
         digest: Digest,
     ) -> Result<(RemoteLayer, HttpResponse), UpstreamError> {
+        unless_recalled(registry.refuse_recalled_digest(repository, &digest))?;
         let server = self.server(registry, &repository.registry, upstream).await?;
         let name = upstream.repository.clone();
         let (response, size) = server.request(server.remote.blob(&name, &digest, 0)).await?;

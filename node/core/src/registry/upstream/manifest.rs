@@ -1,7 +1,7 @@
 //! Fetches manifests from upstream registries, or compares the local ones with them.
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use cluster_core::command::Condition;
 use cluster_core::key::RepositoryId;
@@ -11,7 +11,7 @@ use futures::StreamExt as _;
 use macros::boxed;
 use outgoing::{RemoteError, RemoteManifest};
 use proto::digest::Digest;
-use proto::image_manifests::entries;
+use proto::image_manifests::{entries, is_artifact};
 use proto::import::SourceTimes;
 use proto::manifest::Manifest;
 use proto::name::{Reference, Tag};
@@ -22,7 +22,9 @@ use super::eviction::Addition;
 use super::imports::is_immutable;
 use super::imports::{can_do_without, may_ask};
 use super::server::Server;
-use super::{NOT_FOUND_TTL, PullThroughCache, UpstreamError, UpstreamResult, author, author_for};
+use super::{
+    NOT_FOUND_TTL, PullThroughCache, UpstreamError, UpstreamResult, author, author_for, unless_recalled,
+};
 use crate::registry::Registry;
 use crate::registry::error::{RefusableResult, Result};
 use crate::registry::push::Source;
@@ -34,6 +36,8 @@ use crate::telemetry::log::error_chain;
 const MAX_CONCURRENT_LAYERS: usize = 3;
 /// Attempts to store a manifest under a used-up quota. Of the fetches that compete for room, one wins in each.
 const MAX_ATTEMPTS: u32 = 32;
+/// Time for which a cached tag is not checked again after upstream has moved it to a recalled image.
+const RECALLED_TTL: Duration = Duration::from_secs(600);
 
 impl PullThroughCache {
     /// Makes sure that the manifest is here, and that a tag points to the same manifest as upstream, at least as a
@@ -76,6 +80,10 @@ impl PullThroughCache {
                 }
                 this.0.absent.lock().put((repository.clone(), reference.clone()), Instant::now());
             }
+            // The tag keeps its image. Without a pause, each pull would ask upstream.
+            if done.as_ref().is_err_and(UpstreamError::is_recalled) {
+                this.record_checked(&repository, &reference, RECALLED_TTL.min(this.ttl(&upstream)));
+            }
             let is_tag = matches!(reference, Reference::Tag(_));
             done.map_err(|error| {
                 let is_missing = is_tag && can_do_without(&registry, &repository, &upstream, &error);
@@ -98,12 +106,10 @@ impl PullThroughCache {
             let is_here = registry.find_manifest(repository, reference).await?.is_some();
             return if is_here { Ok(()) } else { Err(missing(upstream)) };
         }
-        let server = self.server(registry, &repository.registry, upstream).await?;
-        let Reference::Tag(tag) = reference else {
-            return self
-                .download_manifest(registry, repository, upstream, &server, reference)
-                .await
-                .map(drop);
+        let fetch = ManifestFetch::connect(registry, repository, upstream).await?;
+        let tag = match reference {
+            Reference::Tag(tag) => tag,
+            Reference::Digest(digest) => return fetch.download_by_digest(*digest).await,
         };
         let pending = self.pending_tag(registry, repository, tag)?.map(|pending| pending.digest);
         let local_tag = || -> Result<Option<(Digest, bool)>> {
@@ -120,17 +126,16 @@ impl PullThroughCache {
             return Ok(());
         }
         let former = stored.map(|(digest, _)| digest);
-        // Comparing does not use up Docker Hub's limit on pulls.
-        let named = match pending.or(former) {
-            Some(_) => server.request(server.remote.resolve(&upstream.repository, reference)).await?,
-            None => None,
-        };
-        let digest = match named.filter(|_| named == pending || named == former) {
-            Some(known) => known,
-            None => self.download_manifest(registry, repository, upstream, &server, reference).await?,
+        let digest = match fetch.cool_down_of(tag)? {
+            Some(cool_down) => fetch.held_image(tag, cool_down, former.or(pending)).await?,
+            None => fetch.newest_image(tag, pending, former).await?,
         };
         // The pending tag may have been stored meanwhile, or a client may have pushed the tag.
-        let (former, is_from_upstream) = local_tag()?.unzip();
+        let (before, (former, is_from_upstream)) = (former, local_tag()?.unzip());
+        // Another node may have released a later image.
+        if upstream.cool_down.is_some() && former.is_some() && former != before && former != pending {
+            return Ok(());
+        }
         if former == Some(digest) || is_from_upstream == Some(false) || !is_asked()? {
             self.0.pending_tags.lock().pop(&(repository.clone(), tag.clone()));
         } else {
@@ -138,44 +143,6 @@ impl PullThroughCache {
         }
         self.record_checked(repository, reference, self.ttl(upstream));
         Ok(())
-    }
-
-    /// Fetches a manifest and stores it without a tag.
-    async fn download_manifest(
-        &self,
-        registry: &Registry,
-        repository: &RepositoryId,
-        upstream: &Upstream,
-        server: &Server,
-        reference: &Reference,
-    ) -> Result<Digest, UpstreamError> {
-        let host = server.remote.host();
-        let RemoteManifest { digest, media_type, content } =
-            server.request(server.remote.manifest(&upstream.repository, reference)).await?;
-        let Ok(manifest) = Manifest::parse(media_type.as_deref(), &content) else {
-            let source = RemoteError::InvalidResponse("the manifest is invalid or of an unsupported type");
-            return Err(UpstreamError::Remote { host, source });
-        };
-        registry.ensure_repository_for(repository, upstream).await?;
-        tracing::info!(%repository, %reference, %digest, host, "fetched a manifest from upstream");
-        let parts: Vec<Digest> = [digest].into_iter().chain(manifest.subject).collect();
-        for attempt in 1.. {
-            let (bytes, is_image) = added_by(registry, repository, &digest, &manifest)?;
-            // Without room, the state refuses the manifest and names the quota.
-            let addition = Addition { parts: &parts, bytes, is_image };
-            let has_room = self.make_room(registry, repository, addition).await?.is_none();
-            let (manifest, content) = (manifest.clone(), content.to_vec());
-            match store_manifest(registry, repository, digest, manifest, content, Vec::new(), None).await? {
-                // Another fetch has taken the room, or has added an image after the search for those to delete.
-                Err(ManifestRefusal::OverQuota(_))
-                    if attempt < MAX_ATTEMPTS && (has_room || attempt == 1) => {}
-                Err(refusal) => return Err(refusal.into()),
-                Ok(()) => break,
-            }
-        }
-        // All its layers may be here already.
-        self.store_tags_above(registry, repository, digest).await;
-        Ok(digest)
     }
 
     /// Like [`Self::refresh`], but also waits for the layers of a tag, and so for the tag to be stored.
@@ -224,6 +191,7 @@ impl PullThroughCache {
         upstream: &Upstream,
         digest: Digest,
     ) -> UpstreamResult<()> {
+        unless_recalled(registry.recall_of_image(repository, &digest))?;
         let incomplete = find_missing_layers(registry, repository, &digest).map_err(UpstreamError::from)?;
         let Some(IncompleteImage { manifest, content, layers }) = incomplete else { return Ok(()) };
         let import = |layer| self.fetch_layer(registry, repository, upstream, layer);
@@ -245,12 +213,131 @@ impl PullThroughCache {
     }
 }
 
-fn missing(upstream: &Upstream) -> UpstreamError {
+/// Requests for the manifests of one repository.
+pub(super) struct ManifestFetch<'a> {
+    pub(super) registry: &'a Registry,
+    pub(super) repository: &'a RepositoryId,
+    pub(super) upstream: &'a Upstream,
+    pub(super) server: Server,
+}
+
+/// A manifest that is not stored yet.
+pub(super) struct Downloaded {
+    digest: Digest,
+    pub(super) manifest: Manifest,
+    pub(super) content: Vec<u8>,
+}
+
+impl<'a> ManifestFetch<'a> {
+    pub(super) async fn connect(
+        registry: &'a Registry,
+        repository: &'a RepositoryId,
+        upstream: &'a Upstream,
+    ) -> Result<Self, UpstreamError> {
+        let server = registry.upstreams.server(registry, &repository.registry, upstream).await?;
+        Ok(Self { registry, repository, upstream, server })
+    }
+
+    /// Returns the digest that upstream has under `reference`. `None`: it answers 404.
+    pub(super) async fn look_up(&self, reference: &Reference) -> Result<Option<Digest>, UpstreamError> {
+        let (server, name) = (&self.server, &self.upstream.repository);
+        match server.request(server.remote.resolve_strictly(name, reference)).await {
+            Err(error) if error.is_deleted() => Ok(None),
+            Ok(None) => Ok(Some(server.request(server.remote.manifest(name, reference)).await?.digest)),
+            found => found,
+        }
+    }
+
+    /// Returns the image that a tag names upstream. Stores its manifest, unless it is `pending` or `former`.
+    async fn newest_image(
+        &self,
+        name: &Tag,
+        pending: Option<Digest>,
+        former: Option<Digest>,
+    ) -> Result<Digest, UpstreamError> {
+        let (Self { registry, repository, upstream, server }, tag) = (self, &Reference::Tag(name.clone()));
+        // Comparing does not use up Docker Hub's limit on pulls.
+        let named = if former.is_some() && upstream.import.is_none() {
+            let named = server.request(server.remote.resolve_strictly(&upstream.repository, tag)).await;
+            if named.as_ref().err().is_none_or(UpstreamError::is_deleted)
+                && let Err(error) = registry.record_presence(repository, tag, named.is_ok()).await
+            {
+                tracing::debug!(%repository, %tag, reason = %error_chain(&error), "cannot record a deleted tag");
+            }
+            named?
+        } else if pending.or(former).is_some() || registry.current_recalls()?.count() > 0 {
+            server.request(server.remote.resolve(&upstream.repository, tag)).await?
+        } else {
+            None
+        };
+        match named {
+            Some(known) if named == pending || named == former => return Ok(known),
+            Some(new) => unless_recalled(registry.refuse_recalled_digest(repository, &new))?,
+            None => {}
+        }
+        let downloaded = self.download(tag).await?;
+        match upstream.cool_down {
+            // An image must not avoid its cool-down under the tag of a signature.
+            Some(cool_down) if !is_artifact(&downloaded.manifest, &downloaded.content) => {
+                self.held_image(name, cool_down, former.or(pending)).await
+            }
+            _ => self.store(downloaded).await,
+        }
+    }
+
+    pub(super) async fn download(&self, reference: &Reference) -> Result<Downloaded, UpstreamError> {
+        let Self { registry, repository, upstream, server } = self;
+        let host = server.remote.host();
+        let RemoteManifest { digest, media_type, content } =
+            server.request(server.remote.manifest(&upstream.repository, reference)).await?;
+        let Ok(manifest) = Manifest::parse(media_type.as_deref(), &content) else {
+            let source = RemoteError::InvalidResponse("the manifest is invalid or of an unsupported type");
+            return Err(UpstreamError::Remote { host, source });
+        };
+        tracing::info!(%repository, %reference, %digest, host, "fetched a manifest from upstream");
+        // Before a repository is created for it, or other images are evicted.
+        unless_recalled(registry.refuse_recalled_manifest(repository, &digest, &manifest))?;
+        Ok(Downloaded { digest, manifest, content: content.to_vec() })
+    }
+
+    /// Stores a manifest without a tag.
+    pub(super) async fn store(
+        &self,
+        Downloaded { digest, manifest, content }: Downloaded,
+    ) -> Result<Digest, UpstreamError> {
+        let Self { registry, repository, upstream, .. } = *self;
+        registry.ensure_repository_for(repository, upstream).await?;
+        let parts: Vec<Digest> = [digest].into_iter().chain(manifest.subject).collect();
+        for attempt in 1.. {
+            let (bytes, is_image) = added_by(registry, repository, &digest, &manifest)?;
+            // Without room, the state refuses the manifest and names the quota.
+            let addition = Addition { parts: &parts, bytes, is_image };
+            let has_room = registry.upstreams.make_room(registry, repository, addition).await?.is_none();
+            let (manifest, content) = (manifest.clone(), content.clone());
+            match store_manifest(registry, repository, digest, manifest, content, Vec::new(), None).await? {
+                // Another fetch has taken the room, or has added an image after the search for those to delete.
+                Err(ManifestRefusal::OverQuota(_))
+                    if attempt < MAX_ATTEMPTS && (has_room || attempt == 1) => {}
+                Err(refusal) => return Err(refusal.into()),
+                Ok(()) => break,
+            }
+        }
+        // All its layers may be here already.
+        registry.upstreams.store_tags_above(registry, repository, digest).await;
+        Ok(digest)
+    }
+}
+
+pub(super) fn missing(upstream: &Upstream) -> UpstreamError {
     UpstreamError::Remote { host: upstream.url.clone(), source: RemoteError::NotFound }
 }
 
 /// Returns the image to which a tag points here, and whether the tag follows upstream.
-fn local_tag(registry: &Registry, repository: &RepositoryId, tag: &Tag) -> Result<Option<(Digest, bool)>> {
+pub(super) fn local_tag(
+    registry: &Registry,
+    repository: &RepositoryId,
+    tag: &Tag,
+) -> Result<Option<(Digest, bool)>> {
     let reader = registry.metadata.read_local()?;
     let Some(record) = state::tag::tag(&reader, repository, tag)? else { return Ok(None) };
     Ok(Some((record.digest, state::image::tag_origin(&reader, repository, &record)? == TagOrigin::Upstream)))

@@ -7,6 +7,7 @@
 
 mod advice;
 mod circuit_breaker;
+mod cool_down;
 mod edge_layer;
 mod eviction;
 mod imports;
@@ -23,12 +24,13 @@ mod rule;
 mod server;
 mod single_flight;
 mod tag_list;
+pub mod watch;
 mod whole_image;
 
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use blobs::BlobError;
 use cluster::StateReader;
@@ -55,6 +57,7 @@ use super::Registry;
 use super::error::{RegistryError, Result};
 use super::outbound::OutboundError;
 use super::push::ManifestRefusal;
+use super::recall::MaybeRecalled;
 pub use advice::{advice, connection_advice};
 use circuit_breaker::is_outage;
 pub use circuit_breaker::{Pause, PauseReason};
@@ -112,6 +115,12 @@ pub enum UpstreamError {
         max = prefetch::MAX_TAGS
     )]
     TooManyTags(usize),
+    #[error(
+        "the image is new, and the cache's cool-down holds it back until {}: pull an older one, or ask an operator for \
+         `shoal cache refresh --skip-cool-down`",
+        humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_millis(*.release_ms))
+    )]
+    CoolingDown { release_ms: u64 },
     #[error("the node is shutting down")]
     Stopping,
 }
@@ -120,6 +129,15 @@ impl UpstreamError {
     /// Whether the upstream registry does not have the content, or does not show it to this user.
     pub fn is_missing(&self) -> bool {
         matches!(self, Self::Remote { source: RemoteError::NotFound | RemoteError::Inaccessible(_), .. })
+    }
+
+    /// Unlike for [`Self::is_missing`], a denial is not enough. See [`outgoing::RegistryClient::resolve_strictly`].
+    fn is_deleted(&self) -> bool {
+        matches!(self, Self::Remote { source: RemoteError::NotFound, .. })
+    }
+
+    fn is_recalled(&self) -> bool {
+        matches!(self, Self::Refused(ManifestRefusal::Recalled(_)))
     }
 
     /// Whether the upstream registry may have the content, but does not send it to this user.
@@ -161,10 +179,11 @@ impl UpstreamError {
         )
     }
 
-    /// Returns the message for clients if a quota of this registry has stopped the fetch.
-    pub fn exceeded_quota(&self) -> Option<String> {
+    /// Returns the message for clients if a quota, a recall or a cool-down has stopped the fetch.
+    pub fn refusal(&self) -> Option<String> {
         match self {
-            Self::Refused(ManifestRefusal::OverQuota(exceeded)) => Some(exceeded.to_string()),
+            Self::Refused(ManifestRefusal::OverQuota(_) | ManifestRefusal::Recalled(_))
+            | Self::CoolingDown { .. } => Some(self.to_string()),
             Self::Registry(error @ (RegistryError::OverQuota(_) | RegistryError::LayerTooLarge(_))) => {
                 Some(error.to_string())
             }
@@ -176,7 +195,7 @@ impl UpstreamError {
     fn is_unusable(&self) -> bool {
         use RemoteError::{InvalidResponse, Outgoing};
         match self {
-            Self::Refused(_) => true,
+            Self::Refused(_) | Self::CoolingDown { .. } => true,
             Self::Remote { source, .. } => {
                 matches!(source, InvalidResponse(_) | Outgoing(OutgoingError::TooLarge(_)))
             }
@@ -233,6 +252,7 @@ struct Inner {
     /// Held while images are deleted for a quota.
     eviction: tokio::sync::Mutex<()>,
     evicted_total: AtomicU64,
+    watch_metrics: watch::WatchMetrics,
     leases: lease::Leases,
     manifests: SingleFlight<(RepositoryId, Reference), UpstreamResult<()>>,
     referrers: SingleFlight<(RepositoryId, Digest, Withdrawals), UpstreamResult<()>>,
@@ -260,6 +280,7 @@ impl PullThroughCache {
             listings: SingleFlight::default(),
             eviction: tokio::sync::Mutex::default(),
             evicted_total: AtomicU64::default(),
+            watch_metrics: watch::WatchMetrics::default(),
             leases: lease::Leases::default(),
             manifests: SingleFlight::default(),
             referrers: SingleFlight::default(),
@@ -410,6 +431,11 @@ fn cache_rule_of(reader: &StateReader, repository: &RepositoryId) -> Result<Opti
         }
     }
     Ok(None)
+}
+
+/// Fails if a check has found a recall.
+fn unless_recalled(checked: Result<MaybeRecalled>) -> Result<(), UpstreamError> {
+    checked?.map_or(Ok(()), |recalled| Err(ManifestRefusal::Recalled(recalled).into()))
 }
 
 fn author_for(upstream: &Upstream) -> Author {

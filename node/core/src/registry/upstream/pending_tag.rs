@@ -57,7 +57,7 @@ pub(super) enum Progress {
 }
 
 impl PullThroughCache {
-    /// Returns a pending tag, unless its image was deleted or the stored tag has moved since.
+    /// Returns a pending tag, unless its image was deleted or recalled, or the stored tag has moved since.
     pub(super) fn pending_tag(
         &self,
         registry: &Registry,
@@ -69,7 +69,10 @@ impl PullThroughCache {
         let reader = registry.metadata.read_local()?;
         let stored = state::tag::tag(&reader, repository, tag)?.map(|record| record.digest);
         let has_moved = stored.is_some() && stored != pending.former && stored != pending.replaced;
-        if has_moved || state::manifest::manifest(&reader, repository, &pending.digest)?.is_none() {
+        if has_moved
+            || state::manifest::manifest(&reader, repository, &pending.digest)?.is_none()
+            || registry.recall_of_image(repository, &pending.digest)?.is_some()
+        {
             self.forget_pending(&key, pending.digest);
             return Ok(None);
         }
@@ -148,7 +151,10 @@ impl PullThroughCache {
         let flight = (key.clone(), pending.digest);
         let work = move || async move {
             let fetched = this.fetch_required(&registry, (&key.0, &key.1), &upstream, pending).await;
-            let is_interrupted = fetched.as_ref().is_err_and(|error| error.is_outage());
+            // Upstream may have lost parts of an image during its cool-down.
+            let is_interrupted = fetched.as_ref().is_err_and(|error| {
+                error.is_outage() || (error.is_missing() && upstream.cool_down.is_some())
+            });
             if let Some(now) =
                 this.0.pending_tags.lock().peek_mut(&key).filter(|now| now.digest == pending.digest)
             {

@@ -106,6 +106,10 @@ impl<'a> UpstreamSelection<'a> {
 
     async fn is_here(&self, reference: &Reference) -> Result<bool> {
         match self.registry.find_manifest(&self.repository, reference).await? {
+            // It is skipped, so nothing waits for it.
+            Some(found) if self.registry.recall_of_image(&self.repository, &found.digest)?.is_some() => {
+                Ok(true)
+            }
             Some(found) => is_whole(self.registry, &self.repository, &found.digest).await,
             None => Ok(false),
         }

@@ -189,7 +189,9 @@ impl PullThroughCache {
         upstream: &Upstream,
         digest: Digest,
     ) -> UpstreamResult<()> {
-        if registry.upstream_of_image(repository, &digest).map_err(UpstreamError::from)?.is_none() {
+        if registry.upstream_of_image(repository, &digest).map_err(UpstreamError::from)?.is_none()
+            || registry.recall_of_image(repository, &digest).map_err(UpstreamError::from)?.is_some()
+        {
             return Ok(());
         }
         if registry.stored_manifest(repository, &digest).map_err(UpstreamError::from)?.is_none() {

@@ -1,16 +1,25 @@
-//! `/settings/caches`.
+//! `/settings/caches`, and with `?prefix=` one cache.
 
 use ::console::pages::settings::{FilledForm, Listing, Outcome, caches as page};
 use control::Result;
 use control::caches::{self, CacheQuery};
+use control::documents::SettingQuery;
 use node_core::telemetry::log::now_ms;
 use proto::admin::caches::{CacheTarget, NewCache};
 
-use super::{Change, PageRequest};
+use super::{Change, PageRequest, parse_optional};
 
 pub(super) async fn list(request: &PageRequest) -> Result<Listing> {
     let query = CacheQuery { registry: request.registry_name(), prefix: None };
-    Ok(page::listing(&caches::list(request.control(), &request.actor, query).await?.caches, now_ms()))
+    let mut all = caches::list(request.control(), &request.actor, query).await?.caches;
+    let name = request.query.get("prefix").to_owned();
+    if name.is_empty() {
+        return Ok(page::listing(&all, now_ms()));
+    }
+    let query = SettingQuery { registry: request.registry_name(), name };
+    let shown = caches::changes::show(request.control(), &request.actor, query).await?;
+    all.retain(|cache| cache.prefix == shown.setting.name);
+    Ok(page::details(&all, &shown, now_ms()))
 }
 
 pub(super) async fn change(request: &PageRequest, form: &FilledForm) -> Result<Change> {
@@ -33,11 +42,15 @@ pub(super) async fn change(request: &PageRequest, form: &FilledForm) -> Result<C
                 prefix,
                 user: form.optional("user"),
                 password: form.optional("password"),
-                tag_ttl_seconds: None,
                 allow: form.words("allow"),
-                deny: Vec::new(),
+                cool_down_seconds: parse_optional::<humantime::Duration>(form, "cool_down")?
+                    .map(|time| time.as_secs()),
+                ..NewCache::default()
             };
-            caches::create(control, actor, cache).await.map(|_| Change::Done)
+            let added = caches::create(control, actor, cache).await?;
+            Ok(Change::Saved(Vec::from_iter(
+                added.cool_down_seconds.map(|_| added.new_images.advice().to_owned()),
+            )))
         }
     }
 }

@@ -7,6 +7,7 @@ mod gates;
 mod groups;
 mod members;
 mod quotas;
+mod recalls;
 mod retention;
 mod robots;
 mod users;
@@ -74,7 +75,12 @@ async fn list_after(
     remarks: Vec<String>,
 ) -> Result<Response> {
     let parameters = &request.query;
-    let kept = if topic == Topic::Audit { &audit::PARAMETERS[..] } else { &[] };
+    let kept = match topic {
+        Topic::Audit => &audit::PARAMETERS[..],
+        Topic::Caches => &["prefix"],
+        Topic::Recalls => &["digest"],
+        _ => &[],
+    };
     let query = ListQuery {
         text: parameters.get("q").trim().to_owned(),
         start: parameters.get("after").parse::<u16>().unwrap_or_default().into(),
@@ -88,6 +94,7 @@ async fn list_after(
         Topic::Users => users::list(request, &query).await,
         Topic::Groups => groups::list(request, &query).await,
         Topic::Gates => gates::list(request).await,
+        Topic::Recalls => recalls::list(request).await,
         Topic::Caches => caches::list(request).await,
         Topic::Webhooks => webhooks::list(request).await,
         Topic::Quotas => quotas::list(request).await,
@@ -123,6 +130,7 @@ pub(super) async fn submit(
         Topic::Users => users::change(request, &form).await,
         Topic::Groups => groups::change(request, &form).await,
         Topic::Gates => gates::change(request, &form, is_previewed).await,
+        Topic::Recalls => recalls::change(request, &form, is_previewed).await,
         Topic::Caches => caches::change(request, &form).await,
         Topic::Webhooks => webhooks::change(request, &form, is_previewed).await,
         Topic::Quotas => quotas::change(request, &form).await,

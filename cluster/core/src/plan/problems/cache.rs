@@ -1,0 +1,27 @@
+//! Caches that have stopped following the deletions of upstream.
+
+use proto::cool_down::MAX_DAILY_DELETIONS;
+
+use super::problem::{Problem, ProblemKind};
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StoppedCache {
+    pub prefix: String,
+    pub registry: String,
+    pub since_ms: u64,
+}
+
+pub(super) fn deletions_stopped(StoppedCache { prefix, registry, since_ms }: &StoppedCache) -> Problem {
+    Problem {
+        kind: ProblemKind::CacheDeletionsStopped,
+        subject: Some(format!("cache/{registry}/{prefix}")),
+        since_ms: Some(*since_ms),
+        summary: format!(
+            "upstream has deleted more than {MAX_DAILY_DELETIONS} images of the cache {prefix} in a day"
+        ),
+        effect: "That may be a fault upstream, so the cache deletes no more, and serves the others."
+            .to_owned(),
+        remedy: format!("`shoal cache show` lists them. To delete the next {MAX_DAILY_DELETIONS}:"),
+        command: format!("shoal cache update {prefix} --when-deleted delete --registry {registry}"),
+    }
+}

@@ -1,0 +1,89 @@
+//! Lists the caches of all registries, and the images that each has fetched.
+
+use cluster::StateReader;
+use cluster_core::key::RepositoryId;
+use cluster_core::record::TagOrigin;
+use cluster_core::state::image::UpstreamImage;
+use cluster_core::state::{self, document};
+use node_core::registry::upstream::longest_unused_first;
+use node_core::registry::{Registry, RegistryResult as Result};
+use proto::digest::Digest;
+use proto::identity::RegistryId;
+use proto::image_manifests::is_own_tag;
+use proto::name::Tag;
+use proto::role::Role;
+use proto::settings::DocumentId;
+use proto::upstream::Upstream;
+
+use super::rules::{CacheRule, Following};
+use crate::documents::Document as _;
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct CacheId {
+    pub(super) registry: RegistryId,
+    pub(super) prefix: DocumentId,
+}
+
+/// An image that only a cache has stored. Its platforms and attachments belong to it.
+pub(super) struct CachedImage {
+    pub(super) repository: RepositoryId,
+    pub(super) digest: Digest,
+    /// Its tags that follow upstream.
+    pub(super) tags: Vec<Tag>,
+    pub(super) last_use_ms: u64,
+}
+
+/// Returns the caches that `is_wanted` selects, each with the log index of its last change.
+pub(super) fn caches(reader: &StateReader, is_wanted: fn(Following) -> bool) -> Result<Vec<(CacheId, u64)>> {
+    let mut found = Vec::new();
+    for registry in document::registries(reader)? {
+        for (prefix, rule) in document::documents(reader, &registry, CacheRule::KIND, None, usize::MAX)?.items
+        {
+            if CacheRule::read(&rule.text).is_some_and(|rule| is_wanted(rule.following())) {
+                found.push((CacheId { registry: registry.clone(), prefix }, rule.changed_index));
+            }
+        }
+    }
+    Ok(found)
+}
+
+impl CacheId {
+    /// `None`: this cache does not fetch the repository. One with a longer prefix may.
+    pub(super) fn upstream_of(
+        &self,
+        registry: &Registry,
+        repository: &RepositoryId,
+    ) -> Result<Option<Upstream>> {
+        for id in Upstream::ids_for(&repository.name).filter(|_| repository.registry == self.registry) {
+            if registry.document(&self.registry, CacheRule::KIND, &id)?.is_some() {
+                return if id == self.prefix { registry.upstream_of(repository) } else { Ok(None) };
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns the images of this cache, the most recently used first. Blocks.
+    pub(super) fn images(&self, registry: &Registry) -> Result<Vec<CachedImage>> {
+        let (reader, mut images) = (registry.metadata.read_local()?, Vec::new());
+        for UpstreamImage { repository, digest, last_use_ms } in
+            longest_unused_first(&reader)?.into_iter().rev()
+        {
+            if self.upstream_of(registry, &repository)?.is_none()
+                || state::image::role(&reader, &repository, &digest)? != Some(Role::Image)
+            {
+                continue;
+            }
+            let mut tags = Vec::new();
+            for tag in state::tag::tags_of_manifest(&reader, &repository, &digest)? {
+                if let Some(record) = state::tag::tag(&reader, &repository, &tag)?
+                    && state::image::tag_origin(&reader, &repository, &record)? == TagOrigin::Upstream
+                    && is_own_tag(&tag, &digest)
+                {
+                    tags.push(tag);
+                }
+            }
+            images.push(CachedImage { repository, digest, tags, last_use_ms });
+        }
+        Ok(images)
+    }
+}

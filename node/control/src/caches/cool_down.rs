@@ -1,0 +1,195 @@
+//! The leader's task for cool-downs: notes the images of cached tags, asks upstream about tags that wait or are new, and
+//! deletes the watches that are no longer needed.
+
+use std::collections::{BinaryHeap, HashMap};
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use cluster_core::key::RepositoryId;
+use cluster_core::plan::cool_down::{CHECK_INTERVAL_MS, held_at, is_due};
+use cluster_core::record::RegistryDocument;
+use cluster_core::state;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use macros::boxed;
+use node_core::registry::upstream::advice;
+use node_core::registry::upstream::watch::visit_watches;
+use node_core::registry::{BATCH_SIZE, Registry, RegistryResult as Result, propose_all};
+use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
+use proto::cool_down::TagWatch;
+use proto::identity::RegistryId;
+use proto::name::{Reference, Tag};
+use proto::settings::DocumentId;
+use proto::upstream::Upstream;
+use tokio::task::block_in_place;
+
+use super::cached_images::{CacheId, CachedImage, caches};
+use super::watches::{cached_image, waiting_tag};
+use crate::records;
+
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// Time between two passes over all watches. A release is late by up to this.
+const PASS_INTERVAL_MS: u64 = 5 * 60 * 1000;
+/// Maximum number of watches in a registry.
+const MAX_WATCHES: usize = 100_000;
+/// Upstream is no longer asked about a tag that no client has pulled for this time plus twice the cool-down.
+const UNUSED_MS: u64 = 30 * 24 * CHECK_INTERVAL_MS;
+const MAX_CONCURRENT_CHECKS: usize = 4;
+
+pub struct CoolDownChecks {
+    registry: Registry,
+    /// The caches with a cool-down, as they were at the last pass.
+    caches: Vec<(CacheId, u64)>,
+    pass_ms: u64,
+    /// Time of each check of the last hour that failed, or that only repeated a release.
+    attempts: HashMap<(RepositoryId, Tag), u64>,
+}
+
+/// Work that the watches of one registry call for.
+#[derive(Default)]
+struct Pass {
+    due: Vec<DueTag>,
+    obsolete: Vec<DocumentId>,
+    waiting: u64,
+}
+
+struct DueTag {
+    name: (RepositoryId, Tag),
+    upstream: Upstream,
+    /// Its image was released before, and has not arrived.
+    is_repeat: bool,
+}
+
+impl PeriodicTask for CoolDownChecks {
+    const NAME: &'static str = "upstream_cool_down";
+    const RUNS_ON: RunsOn = RunsOn::Leader;
+
+    fn interval(&self) -> Duration {
+        POLL_INTERVAL
+    }
+
+    fn on_follower(&mut self) {
+        self.pass_ms = 0;
+        self.registry.upstreams.watch_metrics().waiting.store(0, Relaxed);
+    }
+
+    #[boxed]
+    async fn run_once(&mut self) -> TaskResult {
+        let (metadata, now_ms) = (self.registry.metadata.clone(), self.registry.clock.now_ms());
+        let caches = caches(&metadata.read_local()?, |following| following.cool_down_seconds.is_some())?;
+        if caches == self.caches && now_ms.abs_diff(self.pass_ms) < PASS_INTERVAL_MS {
+            return Ok(());
+        }
+        for (cache, _) in Vec::from_iter(caches.iter().filter(|cache| !self.caches.contains(cache))) {
+            hold_cached_images(&self.registry, cache).await?;
+        }
+        self.attempts.retain(|_, at_ms| now_ms.abs_diff(*at_ms) < CHECK_INTERVAL_MS);
+        let (registries, mut waiting) = (state::document::registries(&metadata.read_local()?)?, 0);
+        for id in registries {
+            let pass = block_in_place(|| self.plan(&id, now_ms))?;
+            for batch in pass.obsolete.chunks(BATCH_SIZE) {
+                let deletion =
+                    |watch: &DocumentId| records::deletion(&id, RegistryDocument::TagWatch, watch.clone());
+                propose_all(&metadata, Vec::from_iter(batch.iter().map(deletion)).into_iter()).await?;
+            }
+            waiting += pass.waiting;
+            self.check(pass.due, now_ms).await;
+        }
+        self.registry.upstreams.watch_metrics().waiting.store(waiting, Relaxed);
+        (self.caches, self.pass_ms) = (caches, now_ms);
+        Ok(())
+    }
+}
+
+impl CoolDownChecks {
+    pub fn new(registry: Registry) -> Self {
+        Self { registry, caches: Vec::new(), pass_ms: 0, attempts: HashMap::new() }
+    }
+
+    /// Blocks.
+    fn plan(&self, id: &RegistryId, now_ms: u64) -> Result<Pass> {
+        let (registry, reader) = (&self.registry, self.registry.metadata.read_local()?);
+        let (mut pass, mut by_idle_time) = (Pass::default(), BinaryHeap::new());
+        visit_watches(&reader, id, &mut |document, repository, watch| {
+            let (upstream, cached) =
+                (registry.upstream_of(&repository)?, cached_image(&reader, &repository, &watch.reference)?);
+            let cool_down = upstream.as_ref().and_then(|upstream| upstream.cool_down);
+            let hold = cool_down.and_then(|cool_down| watch.hold_of(cool_down));
+            let is_needed = match upstream {
+                Some(_) => hold.is_some() || cached.and(watch.missing_since_ms).is_some(),
+                None => registry.is_excluded_from_cache(&repository)?,
+            };
+            if !is_needed {
+                pass.obsolete.push(document);
+                return Ok(());
+            }
+            let idle_ms = now_ms.saturating_sub(watch.used_ms);
+            by_idle_time.push((idle_ms, document));
+            let (Some(upstream), Some(cool_down), Some(hold)) = (upstream, cool_down, hold) else {
+                return Ok(());
+            };
+            pass.waiting += u64::from(waiting_tag(registry, &repository, &upstream, &watch)?.is_some());
+            let Reference::Tag(tag) = &watch.reference else { return Ok(()) };
+            let is_due = is_due(hold, cool_down, now_ms);
+            let is_late =
+                cached.is_some() && cached != hold.served && !registry.ignores_upstream(&repository, tag)?;
+            let name = (repository, tag.clone());
+            if (is_due || is_late)
+                && idle_ms < UNUSED_MS + 2 * cool_down.length_ms
+                && !self.attempts.contains_key(&name)
+            {
+                pass.due.push(DueTag { name, upstream, is_repeat: !is_due });
+            }
+            Ok(())
+        })?;
+        let excess = by_idle_time.len().saturating_sub(MAX_WATCHES);
+        if excess > 0 {
+            tracing::warn!(registry = %id, excess, "cool-down: too many tags; forgetting those that were unused longest");
+            pass.obsolete
+                .extend(std::iter::from_fn(|| by_idle_time.pop()).take(excess).map(|(_, document)| document));
+        }
+        Ok(pass)
+    }
+
+    async fn check(&mut self, due: Vec<DueTag>, now_ms: u64) {
+        let registry = &self.registry;
+        let check = |DueTag { name: (repository, tag), upstream, is_repeat }| async move {
+            let checked = registry.check_held_tag(&repository, &upstream, &tag).await;
+            // The circuit breaker limits the requests of an outage, and logs it.
+            let failure = checked.err().filter(|error| !error.is_outage() && !error.is_storage_failure());
+            if let Some(error) = &failure {
+                let reason = advice(error, upstream.credential.is_some());
+                tracing::info!(%repository, %tag, reason, "cool-down: cannot compare a tag with upstream");
+            }
+            (is_repeat || failure.is_some()).then_some(((repository, tag), now_ms))
+        };
+        let attempts: Vec<_> =
+            stream::iter(due).map(check).buffer_unordered(MAX_CONCURRENT_CHECKS).collect().await;
+        self.attempts.extend(attempts.into_iter().flatten());
+    }
+}
+
+/// Notes the image of each cached tag, and each image without a tag. After an eviction they are then fetched again,
+/// instead of counting as new. Cancel safe.
+pub(super) async fn hold_cached_images(registry: &Registry, cache: &CacheId) -> Result<()> {
+    let mut images = block_in_place(|| cache.images(registry))?;
+    images.truncate(MAX_WATCHES);
+    let note = |CachedImage { repository, digest, tags, last_use_ms }| async move {
+        let Some(cool_down) = registry.upstream_of(&repository)?.and_then(|upstream| upstream.cool_down)
+        else {
+            return Ok(());
+        };
+        let change = |watch: &mut TagWatch| {
+            if watch.hold_of(cool_down).is_none() {
+                (watch.hold, watch.used_ms) =
+                    (Some(held_at(digest, cool_down, registry.clock.now_ms())), last_use_ms);
+            }
+        };
+        let untagged = tags.is_empty().then_some(Reference::Digest(digest));
+        for reference in tags.into_iter().map(Reference::Tag).chain(untagged) {
+            registry.update_watch(&repository, &reference, &change).await?;
+            tokio::task::consume_budget().await;
+        }
+        Ok(())
+    };
+    stream::iter(images).map(Ok).try_for_each_concurrent(BATCH_SIZE, note).await
+}

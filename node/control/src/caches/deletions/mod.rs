@@ -1,0 +1,226 @@
+//! The leader's task for caches with `--when-deleted delete`. It asks upstream about each image daily, and again an hour
+//! after a 404 or an outage.
+
+mod check;
+mod limit;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use cluster_core::command::Command;
+use cluster_core::command::image::ImageCommand;
+use cluster_core::key::RepositoryId;
+use futures::{StreamExt as _, stream};
+use macros::boxed;
+use node_core::images::{self, Deletion};
+use node_core::registry::image_deletion::ImageDeletion;
+use node_core::registry::upstream::{UpstreamError, author};
+use node_core::registry::{Registry, RegistryResult as Result};
+use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
+use node_core::telemetry::log::error_chain;
+use proto::cool_down::{TagWatch, WhenDeleted};
+use proto::digest::Digest;
+use proto::name::Reference;
+use tokio::task::block_in_place;
+
+use super::cached_images::{CacheId, CachedImage, caches};
+use super::rules::Following;
+use crate::documents::Mode;
+use crate::names::image_name;
+use check::{Answer, Answers, CONFIRMATION_MS, ask, may_delete};
+pub(super) use limit::resume;
+pub(crate) use limit::stopped_caches;
+
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+const DAY_MS: u64 = 24 * 60 * 60 * 1000;
+/// Time for which a dry run asks upstream. Commands wait 30 s for a response.
+const PREVIEW_TIME: Duration = Duration::from_secs(20);
+const MAX_CONCURRENT_PREVIEWS: usize = 8;
+
+pub struct UpstreamDeletions {
+    registry: Registry,
+    /// By cache, and the log index of its last change.
+    progress: BTreeMap<(CacheId, u64), Progress>,
+}
+
+/// A new leader starts without it, and so checks all images.
+#[derive(Default)]
+struct Progress {
+    /// Start of the last pass over all images.
+    swept_ms: u64,
+    /// Start of the last pass of any kind.
+    pass_ms: u64,
+    /// Images that an outage has kept from being checked.
+    unchecked: BTreeSet<(RepositoryId, Digest)>,
+    has_stopped: bool,
+}
+
+impl PeriodicTask for UpstreamDeletions {
+    const NAME: &'static str = "upstream_deletions";
+    const RUNS_ON: RunsOn = RunsOn::Leader;
+
+    fn interval(&self) -> Duration {
+        POLL_INTERVAL
+    }
+
+    #[boxed]
+    async fn run_once(&mut self) -> TaskResult {
+        let caches = caches(&self.registry.metadata.read_local()?, Following::deletes)?;
+        self.progress.retain(|cache, _| caches.contains(cache));
+        for cache in caches {
+            run_pass(&self.registry, &cache.0, self.progress.entry(cache.clone()).or_default()).await?;
+        }
+        Ok(())
+    }
+}
+
+impl UpstreamDeletions {
+    pub fn new(registry: Registry) -> Self {
+        Self { registry, progress: BTreeMap::new() }
+    }
+}
+
+/// Checks the images that are due, if any.
+async fn run_pass(registry: &Registry, cache: &CacheId, progress: &mut Progress) -> Result<()> {
+    let has_stopped = limit::read(&registry.metadata.read_local()?, cache)?.stopped_ms.is_some();
+    let now_ms = registry.clock.now_ms();
+    let is_sweep = now_ms.abs_diff(progress.swept_ms) >= DAY_MS;
+    let is_follow_up =
+        !has_stopped && (progress.has_stopped || now_ms.abs_diff(progress.pass_ms) >= CONFIRMATION_MS / 2);
+    if !is_sweep && !is_follow_up {
+        return Ok(());
+    }
+    let (mut unchecked, mut failures, mut is_over_limit) = (BTreeSet::new(), (0_u64, None), false);
+    for image in block_in_place(|| cache.images(registry))? {
+        tokio::task::consume_budget().await;
+        let name = (image.repository.clone(), image.digest);
+        if !is_sweep && !progress.unchecked.contains(&name) && !awaits_confirmation(registry, &image, now_ms)?
+        {
+            continue;
+        }
+        match follow(registry, cache, &image).await {
+            Ok(is_admitted) => is_over_limit |= !is_admitted,
+            Err(error) => {
+                unchecked.extend(
+                    (error.is_outage() || matches!(error, UpstreamError::Registry(_))).then_some(name),
+                );
+                failures = (failures.0 + 1, Some(error));
+            }
+        }
+    }
+    if let (images, Some(error)) = failures {
+        let (cache, reason) = (&cache.prefix, error_chain(&error));
+        tracing::warn!(%cache, images, reason, "cannot tell whether upstream has deleted cached images: they stay");
+    }
+    // Upstream has the images again.
+    if has_stopped && !is_over_limit && unchecked.is_empty() {
+        resume(registry, cache).await?;
+    }
+    let swept_ms = if is_sweep { now_ms } else { progress.swept_ms };
+    *progress = Progress { swept_ms, pass_ms: now_ms, unchecked, has_stopped: is_over_limit };
+    Ok(())
+}
+
+/// Whether one more 404 would delete the image or a tag of it.
+fn awaits_confirmation(registry: &Registry, image: &CachedImage, now_ms: u64) -> Result<bool> {
+    let untagged = image.tags.is_empty().then_some(Reference::Digest(image.digest));
+    for reference in image.tags.iter().cloned().map(Reference::Tag).chain(untagged) {
+        if registry
+            .watch(&image.repository, &reference)?
+            .missing_since_ms
+            .is_some_and(|ms| ms + CONFIRMATION_MS <= now_ms)
+        {
+            return may_delete(registry, image);
+        }
+    }
+    Ok(false)
+}
+
+/// Checks one image, and deletes what upstream has deleted. False: the daily limit prevents that.
+async fn follow(registry: &Registry, cache: &CacheId, image: &CachedImage) -> Result<bool, UpstreamError> {
+    // A pass can take hours, in which the settings may change.
+    let upstream = cache.upstream_of(registry, &image.repository)?;
+    let Some(upstream) = upstream.filter(|upstream| upstream.when_deleted == WhenDeleted::Delete) else {
+        return Ok(true);
+    };
+    let answers = ask(registry, &upstream, image, Mode::Store).await?;
+    if answers.image != Answer::Same {
+        for tag in answers.tags_that_are(Answer::Moved) {
+            // The image can go once its tags have moved on. The next day tries again.
+            _ = registry.upstreams.fetch_tag(registry, &image.repository, &upstream, &tag).await;
+        }
+    }
+    let deleted = deleted_names(registry, image, &answers)?;
+    if !deleted.is_empty() {
+        if !limit::admit(registry, cache).await? {
+            return Ok(false);
+        }
+        delete(registry, image, &deleted).await?;
+    }
+    Ok(true)
+}
+
+/// Returns the tags that go, and then the digest if the image goes too.
+fn deleted_names(registry: &Registry, image: &CachedImage, answers: &Answers) -> Result<Vec<Reference>> {
+    let tags = answers.tags_that_are(Answer::Deleted).into_iter().map(Reference::Tag);
+    let names = tags.chain(answers.delete_image().then_some(Reference::Digest(image.digest)));
+    let names = Vec::from_iter(names);
+    Ok(if names.is_empty() || may_delete(registry, image)? { names } else { Vec::new() })
+}
+
+async fn delete(registry: &Registry, image: &CachedImage, names: &[Reference]) -> Result<()> {
+    let (CachedImage { repository, digest, tags, .. }, mut is_trashed) = (image, false);
+    let forget = |watch: &mut TagWatch| {
+        // If it returns, it needs two new 404s.
+        watch.missing_since_ms = None;
+        watch.hold.iter_mut().for_each(|hold| (hold.was_deleted, hold.new_since_ms) = (true, None));
+    };
+    for name in names {
+        registry.update_watch(repository, name, &forget).await?;
+    }
+    if let Some(whole @ Reference::Digest(_)) = names.last() {
+        let plan = ImageDeletion::plan(&registry.metadata.read_local()?, repository, whole)?;
+        // It may have got another tag meanwhile.
+        if let Some(plan) = plan.ok().filter(|plan| plan.removed_tags.iter().all(|tag| tags.contains(tag))) {
+            let deletion = Deletion::Whole { plan, is_permanent: false };
+            is_trashed = images::delete(registry, repository, deletion, &author()).await?.is_ok();
+        }
+    }
+    for name in names {
+        match name {
+            _ if is_trashed => {}
+            Reference::Digest(_) => continue,
+            Reference::Tag(tag) => {
+                let untag = ImageCommand::DeleteTag {
+                    repository: repository.clone(),
+                    tag: tag.clone(),
+                    digest: Some(*digest),
+                };
+                registry.metadata.propose(Command::from(untag).with_author(author())).await?;
+            }
+        }
+        registry.upstreams.watch_metrics().deleted.fetch_add(1, Relaxed);
+        tracing::info!(%repository, reference = %name, "upstream has deleted this tag or image: deleted it here");
+    }
+    Ok(())
+}
+
+/// Returns a line for each tag and image that would be deleted. Changes nothing.
+pub(super) async fn preview(registry: &Registry, cache: &CacheId) -> Result<Vec<String>> {
+    let images = block_in_place(|| cache.images(registry))?;
+    let count = images.len();
+    let check = |image: CachedImage| async move {
+        let upstream = cache.upstream_of(registry, &image.repository).ok()??;
+        let answers = ask(registry, &upstream, &image, Mode::DryRun).await.ok()?;
+        let line = |name: &Reference| format!("would delete {}", image_name(&image.repository, name));
+        Some(Vec::from_iter(deleted_names(registry, &image, &answers).ok()?.iter().map(line)))
+    };
+    let checks = stream::iter(images).map(check).buffer_unordered(MAX_CONCURRENT_PREVIEWS);
+    let results: Vec<_> = checks.take_until(tokio::time::sleep(PREVIEW_TIME)).collect().await;
+    let answered = results.iter().flatten().count();
+    let mut lines = Vec::from_iter(results.into_iter().flatten().flatten());
+    lines.sort();
+    lines.push(format!("cached images about which upstream has answered: {answered} of {count}"));
+    Ok(lines)
+}
