@@ -41,6 +41,7 @@ pub mod shared;
 pub mod signing_client;
 pub mod tls;
 pub mod update;
+pub mod upstream;
 pub mod usage;
 pub mod volume;
 pub mod wait;

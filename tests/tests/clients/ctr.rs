@@ -187,7 +187,7 @@ fn ctr_pulls_from_another_registry_by_way_of_a_node_and_goes_on_when_that_is_awa
 }
 
 /// Runs `shoal edge containerd` with files in the sandbox. Returns whether it succeeded, and all that it printed.
-fn edge_containerd(sandbox: &Sandbox, arguments: &[&str]) -> (bool, String) {
+pub(crate) fn edge_containerd(sandbox: &Sandbox, arguments: &[&str]) -> (bool, String) {
     let (folder, config) = (sandbox.path_text("certs.d"), sandbox.path_text("config.toml"));
     let text =
         format!("version = 2\n[plugins.'io.containerd.grpc.v1.cri'.registry]\nconfig_path = '{folder}'\n");

@@ -8,6 +8,7 @@
 mod attachments;
 mod bundles;
 mod console;
+mod cool_down;
 mod cosign;
 mod crane;
 mod ctr;

@@ -289,3 +289,29 @@ fn a_delivery_neither_replaces_signatures_nor_tags_an_index_without_its_platform
     assert_eq!((count(&shrunk), tag(node, "team/app", "v1").body), (Some(3), working.manifest));
     assert_eq!(count(&withdrawn), Some(1));
 }
+
+#[test]
+fn an_outbox_neither_takes_nor_delivers_a_recalled_image() {
+    let mut cluster = Cluster::start(1);
+    let mut edge = edge(&mut cluster, "64MiB");
+    let recall = |node: &Server, digest: &str| {
+        run_shoal(node, &["recall", "add", digest, "--reason=malicious", "--yes"])
+    };
+    let known = Image::new("team/app");
+    recall(&cluster.nodes[0], &known.digest);
+    wait_until("the recall at the edge", CLUSTER_TIMEOUT, || metric(&edge, "shoal_recalls") == Some(1));
+    kill_cluster(&mut cluster);
+    let later = edge.root().push_image("team/app", "later");
+    edge.root().push_blobs_of(&known);
+    edge.root()
+        .put_manifest("team/app", "known", media_type::IMAGE, &known.manifest)
+        .assert_error(403, "DENIED");
+    edge.kill();
+    restart_cluster(&mut cluster);
+    recall(&cluster.nodes[0], &sha256(&later.layer));
+    edge.restart();
+    wait_until("the refusal", CLUSTER_TIMEOUT, || {
+        listed(&edge)[0]["refused"].to_string().contains("malicious")
+    });
+    tag(&cluster.nodes[0], "team/app", "later").assert_error(404, "MANIFEST_UNKNOWN");
+}

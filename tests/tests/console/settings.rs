@@ -20,7 +20,7 @@ pub(crate) const PUBLIC_KEY: &str = "-----BEGIN PUBLIC KEY-----\nMFkwEwYHKoZIzj0
 const SECRET: &str = "a-secret-of-some-length";
 
 /// Topics with the fields of a form, as in a query. In this order, each changes its list.
-const CREATIONS: [(&str, &str); 18] = [
+const CREATIONS: [(&str, &str); 19] = [
     ("users", "do=create&name=bob&password=SECRET"),
     ("users", "do=promote&name=bob"),
     ("users", "do=disable&name=bob"),
@@ -34,7 +34,11 @@ const CREATIONS: [(&str, &str); 18] = [
     ("retention", "do=tags&repository=team/app&tags=immutable"),
     ("gates", "do=set&pattern=team/*&mode=warn&severity=critical&fixed=on&open=on&key=KEY"),
     ("gates", "do=except&pattern=team/*&kind=package&target=zlib&reason=not used&owner=ops&until=2099-01-01"),
-    ("caches", "do=add&upstream=http://127.0.0.1:1&prefix=hub&user=me&password=SECRET&allow=library/*"),
+    (
+        "caches",
+        "do=add&upstream=http://127.0.0.1:1&prefix=hub&user=me&password=SECRET&allow=library/*&cool_down=3d",
+    ),
+    ("recalls", "do=add&image=DIGEST&reason=steals tokens"),
     (
         "webhooks",
         "do=set&name=chat&url=http://127.0.0.1:1/x&format=slack&kinds=tag.moved&repositories=none&authorization=SECRET",
@@ -43,10 +47,11 @@ const CREATIONS: [(&str, &str); 18] = [
     ("quotas", "do=set&quota=repositories&limit=500"),
     ("users", "do=create&name=carol"),
 ];
-const REMOVALS: [(&str, &str); 15] = [
+const REMOVALS: [(&str, &str); 16] = [
     ("quotas", "do=reset&quota=bytes&repositories=team/*"),
     ("webhooks", "do=delete&name=chat"),
     ("caches", "do=delete&prefix=hub"),
+    ("recalls", "do=delete&digest=DIGEST"),
     ("gates", "do=end-exception&pattern=team/*&kind=package&target=zlib"),
     ("gates", "do=delete&pattern=team/*"),
     ("retention", "do=delete&repositories=team/*"),
@@ -117,6 +122,7 @@ fn fields(query: &str) -> Vec<(&str, &str)> {
                 match value {
                     "SECRET" => SECRET,
                     "KEY" => PUBLIC_KEY,
+                    "DIGEST" => tests::content::ZERO_DIGEST,
                     value => value,
                 },
             )
@@ -291,8 +297,18 @@ fn a_team_lead_sees_and_changes_nothing_of_another_team() {
         Browser::new(&node, node.user(), node.password()),
         Browser::new(&node, "lead", "the password of lead"),
     );
-    let topics =
-        ["members", "robots", "retention", "webhooks", "users", "groups", "gates", "caches", "quotas"];
+    let topics = [
+        "members",
+        "robots",
+        "retention",
+        "webhooks",
+        "users",
+        "groups",
+        "gates",
+        "recalls",
+        "caches",
+        "quotas",
+    ];
     let before = topics.map(|topic| root.rows(topic));
     for path in [
         "/",

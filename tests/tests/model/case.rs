@@ -16,6 +16,7 @@ use crate::model::api::oci::Oci;
 use crate::model::api::transfer::Transfer as _;
 use crate::model::content::PINNED_TAG;
 use crate::model::content::{CACHE_QUOTA_BYTES, Content, public_key};
+use crate::model::cool_down::CoolDown;
 use crate::model::fleet;
 use crate::model::import::Move;
 use crate::model::invariants::{Decision, Invariants};
@@ -25,7 +26,7 @@ use crate::model::step::{
 };
 use crate::model::update::Update;
 use crate::model::world::{EXPORT, Link, World};
-use crate::model::{advisory, team_robot};
+use crate::model::{advisory, recall, team_robot};
 
 /// Longest time for which a cache sends no requests after an outage. After a short one it is ten seconds.
 const LONGEST_UPSTREAM_PAUSE: Duration = Duration::from_secs(300);
@@ -42,6 +43,8 @@ pub(crate) struct Case<'a> {
     update: Option<Update>,
     /// Set between the two steps of a move.
     moving: Option<Move>,
+    /// Set between the two steps of a cool-down.
+    cool_down: Option<CoolDown>,
     /// Decisions that are not yet checked against the audit logs, which the nodes write with a delay.
     decisions: Vec<Decision>,
     started_ms: u128,
@@ -67,6 +70,7 @@ impl<'a> Case<'a> {
             model: Model::new(),
             update: None,
             moving: None,
+            cool_down: None,
             content,
             alice: Login { name, password, key: SigningClient::new(&key) },
             upstream,
@@ -114,7 +118,7 @@ impl<'a> Case<'a> {
             Step::RetagCached(..) => self.invariants().cache_keeps_the_tag_of_a_client(),
             Step::Replicate(repo) => self.invariants().replica_is_complete(repo),
             Step::Export(repo) => self.invariants().export_is_complete(repo),
-            Step::CollectGarbage | Step::AdvanceClock | Step::Restart(_) => {
+            Step::CollectGarbage | Step::AdvanceClock | Step::Restart(_) | Step::Recall(..) => {
                 self.invariants().nothing_is_lost()
             }
             _ => Ok(()),
@@ -214,15 +218,8 @@ impl<'a> Case<'a> {
                 self.set_gate(repo, repo != Repo::Cache && self.model.repository(repo).has_gate)
             }
             Step::NameEdge => crate::model::edge_names::reach_every_node(self.world),
-            Step::BeginUpdate(node) => {
-                Update::begin(self.world, node).map(|update| self.update = Some(update))
-            }
-            Step::FinishUpdate(node) => {
-                self.update.take().map_or(Ok(()), |update| update.finish(self.world, node))
-            }
-            Step::BeginMove(node) => Move::begin(self.world, node).map(|moving| self.moving = Some(moving)),
-            Step::FinishMove(node) => {
-                self.moving.take().map_or(Ok(()), |moving| moving.finish(self.world, node))
+            Step::Recall(repo, tag, of_layer) => {
+                recall::stops_only_its_image(&self.invariants(), repo, tag, of_layer)
             }
             Step::UpdateSettings => self.update_settings(),
             Step::UseTeamRobot(node) => {
@@ -237,6 +234,25 @@ impl<'a> Case<'a> {
                 self.world.restart(node)
             }
             Step::Call(_) | Step::Replicate(_) | Step::Export(_) => Ok(()),
+            half => self.perform_half(half),
+        }
+    }
+
+    /// Performs one of two steps that belong together. Shrinking may have removed the first.
+    fn perform_half(&mut self, step: Step) -> anyhow::Result<()> {
+        let world = &*self.world;
+        match step {
+            Step::BeginUpdate(node) => Update::begin(world, node).map(|update| self.update = Some(update)),
+            Step::FinishUpdate(node) => {
+                self.update.take().map_or(Ok(()), |update| update.finish(world, node))
+            }
+            Step::BeginMove(node) => Move::begin(world, node).map(|moving| self.moving = Some(moving)),
+            Step::FinishMove(node) => self.moving.take().map_or(Ok(()), |moving| moving.finish(world, node)),
+            Step::BeginCoolDown(node) => CoolDown::begin(world, node).map(|held| self.cool_down = Some(held)),
+            Step::FinishCoolDown(node) => {
+                self.cool_down.take().map_or(Ok(()), |held| held.finish(world, node))
+            }
+            other => anyhow::bail!("nothing performs {other:?}"),
         }
     }
 

@@ -20,12 +20,14 @@ mod advisory;
 mod api;
 mod case;
 mod content;
+mod cool_down;
 mod edge_names;
 mod fleet;
 mod import;
 mod invariants;
 #[expect(clippy::module_inception, reason = "the suite is named after its model")]
 mod model;
+mod recall;
 mod step;
 mod team_robot;
 mod update;

@@ -29,6 +29,7 @@ pub(crate) enum Refusal {
     Denied,
     NotFound,
     Gate,
+    Recalled,
     Protected,
     Quota,
     Unavailable,
@@ -199,6 +200,7 @@ impl Model {
             Step::Advise(repo, tag) => {
                 self.held(repo).get(&tag).is_some_and(|held| held.extent == Extent::Whole)
             }
+            Step::Recall(repo, tag, _) => self.held(repo).contains_key(&tag),
             Step::CutOffEdge => !self.held_at_edge().is_empty(),
             _ => true,
         }
@@ -426,6 +428,9 @@ impl Model {
             | Step::UseTeamRobot(_)
             | Step::BeginUpdate(_)
             | Step::FinishUpdate(_)
+            | Step::BeginCoolDown(_)
+            | Step::FinishCoolDown(_)
+            | Step::Recall(..)
             | Step::BeginMove(_)
             | Step::FinishMove(_)
             | Step::Restart(_) => {}

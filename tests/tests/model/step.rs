@@ -227,6 +227,12 @@ pub(crate) enum Step {
     BeginMove(Node),
     /// Finishes that move, and pulls at the node.
     FinishMove(Node),
+    /// Caches a tag at the node, turns a cool-down on, and moves the tag upstream twice.
+    BeginCoolDown(Node),
+    /// Pulls that tag at the node, also after its deletion, and then skips the rest of the wait.
+    FinishCoolDown(Node),
+    /// Recalls the image of a tag, or with `true` a layer of it, pulls all tags, and removes the recall.
+    Recall(Repo, Tag, bool),
     /// Uses the robot that Alice made for her team.
     UseTeamRobot(Node),
     /// Updates a field without effect in the export, the cache and the gates. Later steps find all others as they were.
@@ -268,8 +274,22 @@ pub(crate) fn steps(theme: Theme) -> impl Strategy<Value = Vec<Step>> {
         update(theme),
         moving(theme),
         team_robot(),
+        cool_down_and_recall(theme),
     )
-        .prop_map(|parts| <[Vec<Step>; 9]>::from(parts).concat())
+        .prop_map(|parts| <[Vec<Step>; 10]>::from(parts).concat())
+}
+
+/// Holds a tag while a recall and any three other steps happen.
+fn cool_down_and_recall(theme: Theme) -> impl Strategy<Value = Vec<Step>> {
+    let between =
+        prop_oneof![6 => step(theme), 1 => Just(Step::AdvanceClock), 1 => node().prop_map(Step::Restart)];
+    let recall = (stored_repo(theme), tag(), any::<bool>())
+        .prop_map(|(repo, tag, of_layer)| Step::Recall(repo, tag, of_layer));
+    (node(), step(theme), recall, step(theme), between, node()).prop_map(
+        |(first, one, recall, other, third, second)| {
+            vec![Step::BeginCoolDown(first), one, recall, other, third, Step::FinishCoolDown(second)]
+        },
+    )
 }
 
 /// Uses a team's robot before and after its maker is disabled.

@@ -3,9 +3,11 @@
 mod answers;
 mod backups;
 mod buckets;
+mod cool_down;
 mod exports;
 mod liars;
 mod ordinary;
+mod recalls;
 mod retention;
 mod through;
 mod unusual;
@@ -16,6 +18,7 @@ use serde_json::{Value, json};
 use tests::amazon::access_key;
 use tests::cluster::Cluster;
 use tests::http::Client;
+use tests::principal::{DEFAULT_ACCOUNT, command_error, command_output};
 use tests::signing_client::SigningClient;
 use tests::{Server, ServerOptions};
 
@@ -41,6 +44,21 @@ impl Fixture {
 
     fn node(&self) -> &Server {
         &self.cluster.nodes[0]
+    }
+
+    /// Runs a command that must succeed. Its arguments have no spaces.
+    fn run(&self, line: &str) -> String {
+        command_output(self.node(), DEFAULT_ACCOUNT, &Vec::from_iter(line.split(' ')))
+    }
+
+    fn json(&self, line: &str) -> Value {
+        self.run(&format!("{line} --json")).parse().expect("JSON")
+    }
+
+    #[track_caller]
+    fn assert_fails(&self, line: &str, words: &str) {
+        let error = command_error(self.node(), DEFAULT_ACCOUNT, &Vec::from_iter(line.split(' ')));
+        assert!(error.contains(words), "{line}: {error}");
     }
 
     fn root(&self, place: usize) -> Client {

@@ -126,6 +126,7 @@ pub(crate) fn send(
     let says = |word: &str| output.to_string().contains(word);
     Err(match code {
         "ImageAlreadyExistsException" | "LayerAlreadyExistsException" => return Ok(output),
+        _ if says("recalled") => Refusal::Recalled,
         _ if says("gate ") => Refusal::Gate,
         _ if says("quota") => Refusal::Quota,
         _ if says("protected") => Refusal::Protected,

@@ -116,6 +116,7 @@ fn accepted(response: HttpResponse) -> Result<HttpResponse, Refusal> {
     let says = |word: &str| response.text().contains(word);
     match response.status {
         200..400 => Ok(response),
+        403 | 409 if says("recalled") => Err(Refusal::Recalled),
         403 | 409 if says("gate ") => Err(Refusal::Gate),
         400 | 403 | 409 if says("quota") => Err(Refusal::Quota),
         403 | 409 if says("protected") => Err(Refusal::Protected),
