@@ -44,7 +44,7 @@ pub(super) async fn check_recalls(cases: &[Case<'_>], trail: &Trail) {
 }
 
 impl Case<'_> {
-    /// For a plain image that has passed the gate with the cluster's signature.
+    /// Needs a plain image that has passed the gate with the cluster's signature.
     pub(super) async fn check_recalled_signature(&self, trail: &Trail) {
         assert_eq!(self.refused("signed").await, BTreeSet::new());
         let reader = self.registry.metadata.read_local().expect("a state");
