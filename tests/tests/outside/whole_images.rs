@@ -246,6 +246,19 @@ fn a_copy_in_an_outage_leaves_out_a_signature_whose_layer_is_not_cached() {
 
 #[test]
 fn a_check_by_a_client_that_may_push_waits_for_the_room_that_a_copy_takes() {
+    while_a_copy_fills_the_quota(|cache, _| assert!(cache.has_manifest("lan/app", "v2")));
+}
+
+#[test]
+fn a_moved_tag_waits_for_the_room_that_a_copy_takes() {
+    while_a_copy_fills_the_quota(|cache, other| {
+        let new = other.push_image("app", "v1");
+        assert_eq!(sha256(&cache.get("/v2/lan/app/manifests/v1").send().body), new.digest);
+    });
+}
+
+/// `check` gets clients of the cache and of its upstream registry.
+fn while_a_copy_fills_the_quota(check: impl Fn(&Client, &Client)) {
     let (other, is_copying) = (other_registry(), Arc::new(AtomicBool::new(false)));
     ["v1", "v2"].iter().for_each(|tag| _ = other.root().push_image("app", tag));
     let flag = is_copying.clone();
@@ -261,7 +274,7 @@ fn a_check_by_a_client_that_may_push_waits_for_the_room_that_a_copy_takes() {
     std::thread::scope(|scope| {
         scope.spawn(|| run(ground.node(), &["image", "copy", "lan/app:v1", "own/app"]));
         wait_until("the copy to hold its lease", CLUSTER_TIMEOUT, || is_copying.load(Relaxed));
-        assert!(ground.root(0).has_manifest("lan/app", "v2"));
+        check(&ground.root(0), &other.root());
     });
 }
 

@@ -130,7 +130,11 @@ impl PullThroughCache {
             Reference::Digest(_) => Ok(None),
         };
         cached.exists |= pending()?.is_some();
-        let refresh = self.refresh(registry, repository, upstream, reference);
+        // With an older image to serve, the caller gets no error after which it could wait for room.
+        let refresh = self.with_room(
+            || self.refresh(registry, repository, upstream, reference),
+            |error: &Arc<UpstreamError>| cached.exists && error.lacks_room(),
+        );
         let freshness = self.revalidate(repository, upstream, cached, refresh).await?;
         let Some(pending) = pending()? else {
             return Ok(Resolved { reference: reference.clone(), freshness });
