@@ -41,6 +41,19 @@ fn paths(image: &Image) -> [String; 3] {
     ends.map(|end| format!("/v2/{}/{end}", image.repository))
 }
 
+fn assert_ecr_refuses(fixture: &Fixture, bad: &Image, of_layer: &Value) {
+    let node = fixture.node();
+    let manifest = String::from_utf8_lossy(&bad.manifest);
+    for (operation, input) in [
+        ("BatchGetImage", &json!({"repositoryName": "team/app", "imageIds": [{"imageTag": "v1"}]})),
+        ("PutImage", &json!({"repositoryName": "team/app", "imageTag": "again", "imageManifest": manifest})),
+        ("GetDownloadUrlForLayer", of_layer),
+    ] {
+        assert!(fixture.signed.call(node.host(), operation, input).text().contains(REASON), "{operation}");
+    }
+    assert!(!fixture.call("BatchCheckLayerAvailability", of_layer).to_string().contains("\"AVAILABLE"));
+}
+
 #[test]
 fn a_recalled_layer_is_refused_through_every_api_until_the_recall_is_removed() {
     let (fixture, upstream) = (Fixture::new(1, &[]), MockUpstream::start());
@@ -84,15 +97,7 @@ fn a_recalled_layer_is_refused_through_every_api_until_the_recall_is_removed() {
         &root.post(format!("/v2/new/blobs/uploads/?digest={layer}")).body(bad.layer.clone()).send(),
     );
     assert_recalled(&root.put_manifest("team/app", "again", media_type::INDEX, &index));
-    let manifest = String::from_utf8_lossy(&bad.manifest);
-    for (operation, input) in [
-        ("BatchGetImage", &json!({"repositoryName": "team/app", "imageIds": [{"imageTag": "v1"}]})),
-        ("PutImage", &json!({"repositoryName": "team/app", "imageTag": "again", "imageManifest": manifest})),
-        ("GetDownloadUrlForLayer", &of_layer),
-    ] {
-        assert!(fixture.signed.call(node.host(), operation, input).text().contains(REASON), "{operation}");
-    }
-    assert!(!fixture.call("BatchCheckLayerAvailability", &of_layer).to_string().contains("\"AVAILABLE"));
+    assert_ecr_refuses(&fixture, &bad, &of_layer);
     fixture.assert_fails("image copy team/app:multi prod/app", REASON);
     fixture.assert_fails(&format!("bundle export {bundle}2 --image team/app:v1 --sign {key}"), REASON);
     fixture.assert_fails(&format!("bundle import {bundle} --key {key}.pub"), REASON);
