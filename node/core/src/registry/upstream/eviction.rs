@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
 
 use cluster::StateReader;
 use cluster_core::key::RepositoryId;
@@ -27,6 +28,9 @@ use crate::registry::push::OWN_AUTHOR;
 
 /// Images that are read from the state at once.
 const PAGE_SIZE: usize = 1000;
+/// Time for which a fetch waits for an eviction by another node. That takes three or more log entries.
+const EVICTION_TIME: Duration = Duration::from_secs(4);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Content that is about to be stored.
 #[derive(Clone, Copy, Debug)]
@@ -60,6 +64,7 @@ impl PullThroughCache {
         let rules = prefetch::rules(&reader)?;
         let images = tokio::task::spawn_blocking(move || longest_unused_first(&reader)).await;
         let mut images = images.map_err(|_| RegistryError::Unexpected)??.into_iter();
+        let (mut searched, started) = (BTreeSet::from([repository.clone()]), Instant::now());
         while let Some(quota) = exceeded()? {
             let prefix = state::usage::fullest_prefix(&registry.metadata.read_local()?, repository)?;
             let pattern = prefix.as_ref().map_or("*", |prefix| prefix.pattern.as_str());
@@ -70,7 +75,14 @@ impl PullThroughCache {
                 }
                 _ => image.repository == *repository,
             };
-            let Some(image) = images.find(counts) else { return Ok(Some(quota)) };
+            let Some(image) = images.find(counts) else {
+                if started.elapsed() >= EVICTION_TIME || !may_be_evicting(registry, &searched)? {
+                    return exceeded();
+                }
+                tokio::time::sleep(POLL_INTERVAL).await;
+                continue;
+            };
+            searched.insert(image.repository.clone());
             let Some(plan) = plan_eviction(&registry.metadata.read_local()?, &image, &rules)? else {
                 continue;
             };
@@ -121,6 +133,21 @@ impl Registry {
         }
         Ok(())
     }
+}
+
+/// Whether another node may be about to free room. An evicted image passes through the trash, where it still counts.
+fn may_be_evicting(registry: &Registry, repositories: &BTreeSet<RepositoryId>) -> Result<bool> {
+    let (reader, now_ms) = (registry.metadata.read_local()?, registry.clock.now_ms());
+    for repository in repositories {
+        for (_, image) in state::image::trash(&reader, repository, None, PAGE_SIZE)?.items {
+            if image.is_from_upstream
+                && Duration::from_millis(now_ms.abs_diff(image.deleted_ms)) < EVICTION_TIME
+            {
+                return Ok(true);
+            }
+        }
+    }
+    Ok(false)
 }
 
 fn exceeded_quota(
