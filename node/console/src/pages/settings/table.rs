@@ -51,6 +51,16 @@ pub(super) fn view(text: &'static str, parameters: &[(&str, &str)]) -> Action {
 }
 
 impl Cell {
+    /// A whole digest is too wide for a column. Other words must not be broken to make their column narrow.
+    pub(crate) fn has_digest(&self) -> bool {
+        let has = |text: &String| text.split(|one: char| !one.is_ascii_hexdigit()).any(|run| run.len() > 32);
+        match self {
+            Self::Text(lines) => lines.iter().any(has),
+            Self::Code(text) | Self::Badges(text, _) => has(text),
+            Self::Time(_) => false,
+        }
+    }
+
     pub(super) fn text(text: impl AsRef<str>) -> Self {
         Self::lines([text])
     }
