@@ -37,7 +37,8 @@ pub struct Recall {
     pub by: String,
     /// Name by which the operator chose the digest, such as `team/app:v1`.
     pub image: Option<String>,
-    /// Platforms and configurations that are recalled with it. They are stored because the recall outlives the image.
+    /// Its platforms and configurations, and the manifests that contain any of these. They are stored because the recall
+    /// outlives the images.
     pub parts: Vec<Digest>,
 }
 
