@@ -1,15 +1,15 @@
-//! Forwards HTTP requests about an upload to the node that has its bytes, over a stream between the nodes.
+//! Forwards HTTP requests to another node, such as the one with the bytes of an upload, over a stream between them.
 //!
 //! The request is forwarded unchanged, with its credentials, and is authenticated and authorized again by the other
 //! node. A header with the client's address and scheme is added; one that a client sent itself is replaced. The body is
-//! streamed. Requests are never sent twice: the client requests the upload's status and continues from there.
+//! streamed. Only reads are sent twice. The client of an upload requests its status, and continues from there.
 
 use std::convert::Infallible;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use axum::Router;
-use axum::body::Body;
+use axum::body::{Body, HttpBody};
 use axum::extract::Request;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Uri, Version, header};
@@ -84,6 +84,24 @@ impl RequestForwarder {
     /// client that disconnected.
     #[boxed]
     pub async fn forward(
+        &self,
+        node: NodeId,
+        parts: &Parts,
+        connection: &RequestContext,
+        body: Body,
+    ) -> Result<Response, ForwardError> {
+        let is_read = parts.method.is_safe() && body.is_end_stream();
+        match self.forward_once(node, parts, connection, body).await {
+            // The first request after a restart of the other node finds its connection closed.
+            Err(ForwardError::Broken(_) | ForwardError::Unreachable(CallError::Interrupted)) if is_read => {
+                tracing::info!(node.id = %node, "the connection of a forwarded read broke: sending it again");
+                self.forward_once(node, parts, connection, Body::empty()).await
+            }
+            result => result,
+        }
+    }
+
+    async fn forward_once(
         &self,
         node: NodeId,
         parts: &Parts,
@@ -222,7 +240,64 @@ fn parse_client(headers: &HeaderMap) -> Option<RequestContext> {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use peer::{Limits, PeerAddress, Settings};
+    use tokio::io::AsyncReadExt;
+
     use super::*;
+    use crate::adapters::address_book::address_book;
+    use crate::auth::node_key::derive_node_id;
+
+    /// Sends a request to a node that closes its first `broken` streams without a response. Returns whether it was
+    /// answered, and how often it arrived.
+    async fn send_over_broken_streams(method: &str, body: &'static str, broken: usize) -> (bool, usize) {
+        let book = address_book(derive_node_id(&[1; 32]).unwrap());
+        let [sender, receiver] = [[1; 32], [2; 32]].map(|seed| {
+            let listen = (Ipv4Addr::LOCALHOST, 0).into();
+            let settings = Settings { seed, listen, enable_discovery: false, limits: Limits::default() };
+            Peers::start(settings, book.keys.clone()).unwrap()
+        });
+        book.address_writer.set_members([&sender, &receiver].map(|peers| {
+            PeerAddress::new(peers.key(), vec![peers.local_address().to_string().parse().unwrap()]).unwrap()
+        }));
+        let arrivals = Arc::new(AtomicUsize::new(0));
+        let counter = arrivals.clone();
+        receiver.serve_streams(Protocol::ForwardedRequest, move |_, mut stream| {
+            let is_broken = counter.fetch_add(1, Ordering::SeqCst) < broken;
+            async move {
+                match is_broken {
+                    true => drop(stream.read_u8().await),
+                    false => serve_stream(Router::new(), stream).await,
+                }
+            }
+        });
+        let node = derive_node_id(receiver.key().as_bytes()).unwrap();
+        // Connects first, because a busy machine may need longer than the forwarder waits.
+        receiver.serve_streams(Protocol::Blob, |_, _| async {});
+        let address = book.address_book.address(node).unwrap();
+        sender.open(&address, Protocol::Blob, Duration::from_secs(30)).await.unwrap();
+
+        let forwarder = RequestForwarder::new(sender, book.address_book, TaskTracker::new());
+        let request = Request::builder().method(method).body(Body::from(body)).unwrap();
+        (forwarder.send(node, request).await.is_ok(), arrivals.load(Ordering::SeqCst))
+    }
+
+    #[tokio::test]
+    async fn a_read_is_repeated_once_if_its_connection_breaks() {
+        assert_eq!(send_over_broken_streams("GET", "", 0).await, (true, 1));
+        assert_eq!(send_over_broken_streams("GET", "", 1).await, (true, 2));
+        assert_eq!(send_over_broken_streams("HEAD", "", 1).await, (true, 2));
+        assert_eq!(send_over_broken_streams("GET", "", 2).await, (false, 2));
+    }
+
+    #[tokio::test]
+    async fn a_change_or_a_body_is_never_sent_twice() {
+        for (method, body) in [("POST", ""), ("DELETE", ""), ("PATCH", "chunk"), ("GET", "text")] {
+            assert_eq!(send_over_broken_streams(method, body, 1).await, (false, 1), "{method}");
+        }
+    }
 
     #[test]
     fn headers_of_the_connection_are_not_forwarded() {

@@ -8,13 +8,11 @@ use axum::http::request::Parts;
 use axum::http::{HeaderValue, header};
 use axum::response::Response;
 use cluster_core::key::RepositoryId;
-use peer::CallError;
 use proto::identity::NodeId;
 use proto::name::Reference;
 
 use super::reply::CONTENT_DIGEST;
 use super::request::OciRequest;
-use crate::adapters::request_forwarder::ForwardError;
 use crate::authority::edge::CutOff;
 use crate::images::{Checked, Forward, ImageError, Route};
 use crate::registry::upstream::REFRESH_TIMEOUT;
@@ -89,14 +87,7 @@ pub(super) async fn forward_to(
     parts: &Parts,
 ) -> Result<Option<Response>, CutOff> {
     let Some(forwarder) = &request.state.forwarder else { return Ok(None) };
-    let send = || forwarder.forward(node, parts, request.connection, Body::empty());
-    let mut sent = send().await;
-    // The first request after a restart of the other node finds its connection closed. Reads can be repeated.
-    if let Err(ForwardError::Broken(_) | ForwardError::Unreachable(CallError::Interrupted)) = sent {
-        tracing::info!(node.id = %node, "the connection of a forwarded pull broke: sending it again");
-        sent = send().await;
-    }
-    match sent {
+    match forwarder.forward(node, parts, request.connection, Body::empty()).await {
         Ok(response) => Ok(Some(response)),
         Err(_) if request.state.registry.edge.is_some() => Err(CutOff),
         Err(error) => {
