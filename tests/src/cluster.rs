@@ -157,6 +157,19 @@ impl Cluster {
             None => panic!("{leader} is the leader, but not a node of this cluster"),
         }
     }
+
+    /// Transfers the leadership to the voter at index `place`. Repeated elections may never choose it: a follower
+    /// keeps its random election timeout until it is a candidate, so one with a long timeout loses again and again.
+    pub fn make_leader(&self, place: usize) {
+        let node = &self.nodes[place];
+        let id = node.id();
+        wait_for("a transfer of the leadership", CLUSTER_TIMEOUT, || {
+            let answer = run_shoal(node, &["node", "transfer-leadership", &id]);
+            let status = node.try_status()?;
+            let leads = status["leader"] == id.as_str() && status["quorum"] == true;
+            if leads { Ok(()) } else { Err(format!("{}{status}", String::from_utf8_lossy(&answer.stderr))) }
+        });
+    }
 }
 
 impl Server {

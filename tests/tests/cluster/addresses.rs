@@ -16,24 +16,6 @@ fn start_all<'a>(nodes: impl IntoIterator<Item = &'a mut Server>) {
     });
 }
 
-/// Restarts the leader until the node at index `place` leads, because the next leader is random.
-pub(crate) fn make_leader(cluster: &mut Cluster, place: usize) {
-    for _ in 0..30 {
-        let leader = cluster.leader();
-        if leader == place {
-            return;
-        }
-        let id = node_id(&cluster.nodes[leader]);
-        cluster.nodes[leader].kill();
-        cluster.wait_for_status("another leader", |status| {
-            let other = status["leader"].as_str().filter(|other| Some(*other) != id.as_deref());
-            other.map(|_| ()).ok_or_else(|| status.to_string())
-        });
-        cluster.nodes[leader].restart();
-    }
-    panic!("node {place} never led");
-}
-
 /// Waits until all nodes know the new address of `node`.
 fn wait_until_known(cluster: &Cluster, node: &Server, place: &str) {
     let id = node_id(node).expect("an id");
@@ -116,7 +98,7 @@ fn a_learner_that_was_away_while_the_leader_changed_comes_back_at_a_new_address(
     let mut learner = cluster.nodes.remove(learner.expect("one of ours"));
     learner.stop();
     let leader = cluster.leader();
-    make_leader(&mut cluster, (leader + 1) % 3);
+    cluster.make_leader((leader + 1) % 3);
     let place = change_ports(&mut learner);
     learner.restart();
     wait_until_known(&cluster, &learner, &place);
@@ -141,7 +123,7 @@ fn a_node_comes_back_at_a_new_address_to_a_leader_that_joined_while_it_was_away(
         let shown: serde_json::Value = serde_json::from_slice(&shown.stdout).unwrap_or_default();
         shown["role"] == "voter"
     });
-    make_leader(&mut cluster, 2);
+    cluster.make_leader(2);
     let place = change_ports(&mut away);
     away.restart();
     wait_until_known(&cluster, &away, &place);

@@ -13,7 +13,7 @@ use tests::server::shoal_binary;
 use tests::wait::wait_for;
 use tests::wait_until;
 
-use crate::cluster::addresses::{make_leader, wait_until_writable};
+use crate::cluster::addresses::wait_until_writable;
 use crate::cluster::backup::serve;
 
 pub(crate) fn copy_dir(from: &Path, to: &Path) {
@@ -90,7 +90,7 @@ fn a_copy_of_the_leaders_data_directory_ends_one_of_the_two_as_well() {
     let copy = dir.path().join("data");
     copy_dir(&cluster.nodes[leader].data_dir(), &copy);
     cluster.nodes[leader].restart();
-    make_leader(&mut cluster, leader);
+    cluster.make_leader(leader);
     later_copy_takes_over(&mut cluster.nodes[leader], &copy, dir.path());
     wait_until_writable(&cluster.nodes[(leader + 1) % 3]);
 }

@@ -113,8 +113,10 @@ fn a_block_in_one_direction_is_named_for_its_pair_only() {
     filter(&lan[2..], "-s 10.0.0.12 -p udp -j DROP");
     wait_for_faults(&lan[0], "UDP is blocked", &["bc"]);
     assert_blobs_travel(&lan);
-    // Fails if it leads already.
-    lan[0].try_run("shoal node transfer-leadership a");
+    wait_for("a to lead", CLUSTER_TIMEOUT, || {
+        let transfer = lan[0].try_run("shoal node transfer-leadership a");
+        if transfer.status.success() { Ok(()) } else { Err(transfer.stderr) }
+    });
     filter(&lan[1..2], "-s 10.0.0.13 -p tcp -j DROP");
     for machine in &lan {
         wait_for_faults(machine, "UDP is blocked and TCP is blocked", &["bc"]);

@@ -119,14 +119,6 @@ fn restarting_all_nodes_in_turn_loses_nothing_and_stops_no_push_for_long() {
     rig.assert_no_panics();
 }
 
-fn transfer_leadership(rig: &Rig, to: usize) {
-    tests::wait_until("a transfer of the leadership", tests::cluster::CLUSTER_TIMEOUT, || {
-        let arguments = ["node", "transfer-leadership", &rig.ids()[to]];
-        tests::cluster::run_shoal(&rig.cluster.nodes[to], &arguments);
-        rig.leader(to) == to
-    });
-}
-
 /// `tests/upgrade` sets `SHOAL_OLD_BIN` to an earlier release. Without it, the nodes are updated to the same release.
 #[test]
 fn an_update_during_which_leaders_are_killed_loses_nothing_and_ends_with_equal_states() {
@@ -141,7 +133,7 @@ fn an_update_during_which_leaders_are_killed_loses_nothing_and_ends_with_equal_s
         rig.cluster.nodes[node].options_mut().binary = binary;
         rig.cluster.nodes[node].restart();
         for leader in if old.is_some() { 0..rig.count() } else { node..node + 1 } {
-            transfer_leadership(&rig, leader);
+            rig.cluster.make_leader(leader);
             pushers.wait_for_progress();
             kills += 1;
             index = rig.cluster.nodes[leader].metric("shoal_raft_applied_index");
