@@ -39,6 +39,23 @@ fn an_image_for_several_platforms_is_one_row_with_its_attachments() {
 }
 
 #[test]
+fn the_tags_of_cosign_mark_only_their_own_image() {
+    let (root, repository) = (node().root(), unique_repository("images"));
+    let prefix = root.push_image(&repository, "v1").digest.replace(':', "-");
+    root.push_image(&repository, "v2");
+    let marks = |tag: &str| {
+        let list = get(&root, &format!("/api/v1/images?repository={repository}&tag_prefix={tag}"));
+        ["has_signature", "has_sbom", "refused_by_gate"].map(|field| list["images"][0][field].clone())
+    };
+    assert_eq!(marks("v1"), [false, false, false]);
+    root.push_image(&repository, &format!("{prefix}.sig"));
+    assert_eq!(marks("v1"), [true, false, false]);
+    root.push_image(&repository, &format!("{prefix}.sbom"));
+    assert_eq!(marks("v1"), [true, true, false]);
+    assert_eq!(marks("v2"), [false, false, false]);
+}
+
+#[test]
 fn images_are_listed_in_each_order_page_by_page() {
     let (root, repository) = (node().root(), unique_repository("images"));
     let sizes = [3000, 1000, 2000, 5000, 4000];

@@ -58,7 +58,7 @@ fn from_state(
     let content = state::manifest::manifest_content(reader, repository, digest)?.ok_or(Error::NoImage)?;
     let manifest = Manifest::parse(Some(&image.manifest.media_type), &content);
     let manifest = manifest.map_err(|_| node_core::registry::RegistryError::Unexpected)?;
-    let images = ImageReader { reader, repository, shows_authors, recalls: &control.registry.recalls };
+    let images = ImageReader::new(reader, repository, &control.registry.recalls, shows_authors)?;
     let mut platform_images = Vec::new();
     if image.manifest.is_index() {
         for platform_image in images.images_of_index(digest, image.manifest.size)? {

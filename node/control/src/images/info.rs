@@ -1,6 +1,7 @@
 //! Data about one image, for lists and details.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use cluster::StateReader;
 use cluster_core::key::RepositoryId;
@@ -18,7 +19,7 @@ use proto::role::Role;
 
 use crate::names::tag_names;
 use node_core::registry::configuration::CONFIGURATION_TYPES;
-use node_core::registry::recall::Recalls;
+use node_core::registry::recall::{RecallSet, Recalls};
 use node_core::registry::scan::{PlatformImage, counts_by_severity, named_images};
 
 /// Maximum number of platforms that are shown for an index.
@@ -33,11 +34,25 @@ pub(super) struct ImageReader<'a> {
     pub(super) reader: &'a StateReader,
     pub(super) repository: &'a RepositoryId,
     /// Whether to show who pushed an image. Callers from other accounts do not see this.
-    pub(super) shows_authors: bool,
-    pub(super) recalls: &'a Recalls,
+    shows_authors: bool,
+    recalls: Arc<RecallSet>,
+    /// Whether any tag begins like a digest. If none does, that saves two reads for each image.
+    may_have_cosign_tags: bool,
 }
 
-impl ImageReader<'_> {
+impl<'a> ImageReader<'a> {
+    pub(super) fn new(
+        reader: &'a StateReader,
+        repository: &'a RepositoryId,
+        recalls: &Recalls,
+        shows_authors: bool,
+    ) -> StateResult<Self, StateReader> {
+        // A SHA-512 digest is too long for such a tag.
+        let tags = state::tag::tag_records_with_prefix(reader, repository, "sha256-", None, 1)?;
+        let may_have_cosign_tags = !tags.items.is_empty();
+        Ok(Self { reader, repository, shows_authors, recalls: recalls.at(reader)?, may_have_cosign_tags })
+    }
+
     pub(super) fn info(
         &self,
         digest: &Digest,
@@ -74,7 +89,7 @@ impl ImageReader<'_> {
                 ArtifactKind::of(record.artifact_type.as_deref().unwrap_or_default()) == Some(kind)
             })
         };
-        let recalled = self.recalls.at(self.reader)?.check_image(self.reader, self.repository, digest)?;
+        let recalled = self.recalls.check_image(self.reader, self.repository, digest)?;
         Ok(ImageInfo {
             digest: digest.to_string(),
             tags: tag_names(tags),
@@ -102,6 +117,9 @@ impl ImageReader<'_> {
 
     /// Whether an artifact is attached by a tag such as `sha256-….sig`, as cosign did before version 3.
     fn has_cosign_tag(&self, digest: &Digest, ending: &str) -> StateResult<bool, StateReader> {
+        if !self.may_have_cosign_tags {
+            return Ok(false);
+        }
         let Ok(tag) = format!("{}-{}.{ending}", digest.algorithm().name(), digest.hex()).parse() else {
             return Ok(false);
         };

@@ -43,12 +43,8 @@ pub async fn list(control: &Control, actor: &Actor, query: ImageListQuery) -> Re
     if state::repository::repository(&reader, &repository)?.is_none() {
         return Err(Error::NoRepository);
     }
-    let images = ImageReader {
-        reader: &reader,
-        repository: &repository,
-        recalls: &control.registry.recalls,
-        shows_authors: actor.is_of_account(&repository),
-    };
+    let shows_authors = actor.is_of_account(&repository);
+    let images = ImageReader::new(&reader, &repository, &control.registry.recalls, shows_authors)?;
     let (limit, after) = (page_size(query.limit)?, query.after.as_deref());
     let listing = Listing { images, query: &query, limit };
     let page = || match query.order {
@@ -65,6 +61,10 @@ pub async fn list(control: &Control, actor: &Actor, query: ImageListQuery) -> Re
 }
 
 async fn mark_refused(control: &Control, repository: &RepositoryId, images: &mut [ImageInfo]) {
+    if matches!(control.registry.has_gate(repository), Ok(false)) {
+        images.iter_mut().for_each(|image| image.refused_by_gate = Some(false));
+        return;
+    }
     for image in images {
         tokio::task::consume_budget().await;
         let Ok(digest) = image.digest.parse() else { continue };

@@ -165,6 +165,11 @@ impl Registry {
         Ok(matching.max_by_key(|(pattern, _)| pattern.specificity()))
     }
 
+    /// Whether a gate applies to the repository, in any mode.
+    pub fn has_gate(&self, repository: &RepositoryId) -> Result<bool> {
+        Ok(self.gate_of(repository)?.is_some())
+    }
+
     /// Whether the repository's gate asks for signatures, and is from before format level 15 or cannot be read.
     pub(super) fn has_old_signature_gate(&self, repository: &RepositoryId) -> Result<bool> {
         let is_old = |gate: Gate| gate.signatures.is_some() && !gate.uses_roles;
