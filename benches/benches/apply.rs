@@ -46,6 +46,7 @@ fn put(number: u32, version: u32) -> Command {
             origin: None,
         },
         rules: PushRules::Oci,
+        provenance: None,
     }))
 }
 

@@ -55,6 +55,7 @@ fn image(number: u64) -> LifecycleImage {
         subjects: Vec::new(),
         named_subjects: 0,
         artifact_type: None,
+        counting: Default::default(),
     }
 }
 
@@ -149,7 +150,7 @@ fn filled(count: u64) -> MemoryView {
             foreign_layers: Vec::new(),
             origin: None,
         };
-        let put = ImageCommand::Put(PutImage { manifest, rules: PushRules::Oci });
+        let put = ImageCommand::Put(PutImage { manifest, rules: PushRules::Oci, provenance: None });
         let command = Command::Image(Box::new(put));
         let by = Command::Authored(Box::new(AuthoredCommand { author: Author::from("root"), command }));
         let answers = run(vec![commit(of(0)), commit(of(1)), by]);

@@ -69,6 +69,8 @@ pub struct SavedManifest {
     /// Layers and configuration that it needs.
     pub blobs: Vec<Digest>,
     pub tags: Vec<Tag>,
+    /// Time of its first push anywhere.
+    pub first_pushed_ms: u64,
 }
 
 /// Part of a backup.

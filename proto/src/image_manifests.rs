@@ -10,6 +10,8 @@ use crate::referrer::{is_fallback_tag, is_fallback_tag_of, subject_of_fallback_t
 
 /// Maximum number of manifests that belong to one image.
 pub const MAX_MANIFESTS: usize = 100_000;
+/// Header of a manifest's push with the time of its first push anywhere, in milliseconds since 1970.
+pub const FIRST_PUSHED_HEADER: &str = "shoal-first-pushed";
 /// Media types of configurations. Other artifacts have a blob of another type in their place.
 pub const CONFIGURATION_TYPES: [&str; 2] =
     ["application/vnd.oci.image.config.v1+json", "application/vnd.docker.container.image.v1+json"];
@@ -112,6 +114,11 @@ pub fn entries(manifest: &Manifest) -> Entries<'_> {
     };
     let (manifests, layers): (Vec<_>, Vec<_>) = manifest.children.iter().partition(is_manifest);
     Entries { manifests, blobs: manifest.blobs.iter().chain(layers).collect() }
+}
+
+/// Returns all entries of an index, manifests and layers.
+pub fn entry_digests(manifest: &Manifest) -> Vec<Digest> {
+    manifest.children.iter().map(|entry| entry.digest).collect()
 }
 
 /// Whether the types of a manifest are neither those of a container image, nor those of an index of images.

@@ -69,6 +69,11 @@ impl ImageFilter {
         is_fallback_tag(tag) && !self.excepts_tag(tag)
     }
 
+    /// Returns whether any pattern is about tags.
+    pub fn filters_tags(&self) -> bool {
+        !self.tags.is_empty() || !self.except_tags.is_empty()
+    }
+
     /// Returns whether images without a tag are left out.
     pub fn requires_tags(&self) -> bool {
         !self.tags.is_empty()

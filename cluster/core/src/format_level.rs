@@ -12,7 +12,7 @@ use crate::codec::{WireError, WireField};
 /// Oldest level that this release supports: that of the first release.
 pub const OLDEST: u32 = 6;
 /// Newest level that this release supports.
-pub const NEWEST: u32 = 18;
+pub const NEWEST: u32 = 19;
 /// First level at which a manifest's record has its platform and who pushed it.
 pub const MANIFEST_ORIGINS: u32 = 7;
 /// First level at which blobs can be freed before their leases end.
@@ -89,6 +89,9 @@ pub const TEAMS: u32 = 16;
 pub const HOME_BUCKET: u32 = 17;
 /// First level with recalls, and with caches that have a cool-down or follow deletions.
 pub const RECALLS: u32 = 18;
+/// First level at which images have a source and an age, and apply judges each removal by the reasons to keep. No node
+/// can leave it.
+pub const KEEPING: u32 = 19;
 /// Oldest level that the first release supports. That release encodes it as 0, so 0 in a message means this level.
 const UNSPECIFIED: u32 = 2;
 

@@ -41,6 +41,8 @@ pub struct NodeReport {
     pub cannot_store: bool,
     /// Why the node cannot use the cluster's bucket.
     pub bucket_failure: Option<String>,
+    /// The cache in which a fetch has lately found no room, and why its images stay.
+    pub crowded_cache: Option<String>,
 }
 
 /// Results of the probes that a node sends to full nodes.

@@ -36,6 +36,7 @@ pub(super) fn to_wire(report: NodeReport) -> wire::NodeReport {
         differs_from_leader,
         cannot_store,
         bucket_failure,
+        crowded_cache,
     } = report;
     let usage = |DiskUsage { used_bytes, available_bytes }| wire::DiskUsage { used_bytes, available_bytes };
     let fetch = |fetch: RunningFetch| wire::RunningFetch {
@@ -65,6 +66,7 @@ pub(super) fn to_wire(report: NodeReport) -> wire::NodeReport {
         differs_from_leader,
         cannot_store,
         bucket_failure,
+        crowded_cache,
     }
 }
 
@@ -84,6 +86,7 @@ pub(super) fn from_wire(report: wire::NodeReport) -> NodeReport {
         differs_from_leader,
         cannot_store,
         bucket_failure,
+        crowded_cache,
     } = report;
     let usage = |wire::DiskUsage { used_bytes, available_bytes }| DiskUsage { used_bytes, available_bytes };
     let fetch = |fetch: wire::RunningFetch| {
@@ -119,6 +122,7 @@ pub(super) fn from_wire(report: wire::NodeReport) -> NodeReport {
         differs_from_leader,
         cannot_store,
         bucket_failure,
+        crowded_cache,
     }
 }
 
@@ -158,6 +162,7 @@ mod tests {
         let report = NodeReport {
             cannot_store: true,
             bucket_failure: Some("denied".to_owned()),
+            crowded_cache: Some("hub/app".to_owned()),
             network: NetworkReport { reached: [other].into(), faults: [(other, fault)].into() },
             exhausted_file_limit: Some(8),
             deltas: DeltaSavings {

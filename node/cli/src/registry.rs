@@ -19,6 +19,7 @@ use ureq::http::{Method, StatusCode, header};
 use crate::client::{Client, ClientError, ConnectionArgs};
 use crate::query::with_query;
 use download::Download;
+use proto::image_manifests::FIRST_PUSHED_HEADER;
 pub(crate) use response::{MAX_ATTEMPTS, sleep_before_retry};
 use response::{header_value, is_busy, lacks_referrers_api};
 
@@ -237,9 +238,12 @@ impl Registry {
         name: &RepositoryName,
         digest: &Digest,
         manifest: &StoredManifest,
+        first_pushed_ms: Option<u64>,
     ) -> Result<bool, ClientError> {
         let target = format!("/v2/{name}/manifests/{digest}");
-        let headers = [("content-type", manifest.media_type.as_str())];
+        let age = first_pushed_ms.map(|time_ms| time_ms.to_string());
+        let mut headers = vec![("content-type", manifest.media_type.as_str())];
+        headers.extend(age.as_deref().map(|age| (FIRST_PUSHED_HEADER, age)));
         let response = self.request(&Method::PUT, &target, &headers, &manifest.bytes)?;
         // Retention orders images by the millisecond of their push, so the next one must not have the same.
         std::thread::sleep(std::time::Duration::from_millis(1));

@@ -5,11 +5,11 @@
 
 use cluster::{Metadata, StateReader};
 use cluster_core::command::Command;
-use cluster_core::command::image::DeleteOrArchive;
 use cluster_core::key::RepositoryId;
 use cluster_core::record::{Change, EventRecord, RegistryDocument};
 use cluster_core::state;
 use cluster_core::state::import::RepositoryRecords;
+use node_core::registry::Removed;
 use node_core::registry::upstream::imports_of;
 use node_core::registry::{RegistryResult as Result, propose_all};
 use proto::digest::Digest;
@@ -22,14 +22,14 @@ pub(crate) const LIFECYCLE_AUTHOR: &str = "lifecycle";
 const KIND: RegistryDocument = RegistryDocument::Imported;
 
 /// Records the imported tags that an executed step of a lifecycle policy has deleted.
-pub(crate) async fn record(metadata: &Metadata, step: &DeleteOrArchive) -> Result<()> {
-    let (id, mut commands) = (&step.repository, Vec::new());
+pub(crate) async fn record(metadata: &Metadata, id: &RepositoryId, removed: &Removed) -> Result<()> {
+    let mut commands = Vec::new();
     let imports = imports_of(&metadata.read_local()?, id)?;
     for import in imports.into_iter().filter_map(|source| source.import) {
         let (reader, records) = (metadata.read().await?, RepositoryRecords::new(&import.name, id));
-        for tag in if step.only_tags.is_empty() { &step.tags } else { &step.only_tags } {
+        for (digest, tag) in removed.iter().filter_map(|(digest, tag)| Some((*digest, tag.as_ref()?))) {
             let known = records.tag(&reader, tag)?;
-            if known.here.is_none() && known.imported == Some(step.digest) {
+            if known.here.is_none() && known.imported == Some(digest) {
                 let number = last_move(&reader, id, tag)?.map_or(0, |(number, _)| number);
                 commands.push(records::put(&id.registry, KIND, records.expired_id(tag), number.to_string()));
             }

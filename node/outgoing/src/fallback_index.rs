@@ -30,7 +30,7 @@ impl RegistryClient {
             Reference::Tag(_) => Digest::of(Algorithm::Sha256, content),
         };
         let Some((tag, index)) = referrer_index(&digest, media_type, content) else { return Ok(()) };
-        if self.put_attached_manifest(name, &tag, OCI_INDEX, index.into()).await? {
+        if self.put_attached_manifest(name, &tag, OCI_INDEX, index.into(), None).await? {
             return Ok(());
         }
         Err(RemoteError::InvalidResponse(
@@ -39,7 +39,7 @@ impl RegistryClient {
     }
 
     /// Stores a manifest under a fallback tag. A list that is already there is merged with the new one. Returns false,
-    /// and changes nothing, if the two cannot be merged.
+    /// and changes nothing, if the two cannot be merged. The list `replaces` is not merged, but replaced.
     #[boxed]
     pub async fn put_attached_manifest(
         &self,
@@ -47,6 +47,7 @@ impl RegistryClient {
         tag: &Tag,
         media_type: &str,
         mut content: Bytes,
+        replaces: Option<Digest>,
     ) -> Result<bool, RemoteError> {
         // Two changes at the same time would lose entries.
         let _lock = self.client.tag_locks.find((&self.base, name, tag)).lock().await;
@@ -54,6 +55,7 @@ impl RegistryClient {
         for attempt in 0..MAX_ATTEMPTS {
             let change = match self.attached_manifest(name, tag.clone()).await? {
                 Some(old) if old.content == content => TagChange::Keep,
+                Some(old) if Some(old.digest) == replaces => TagChange::Move,
                 Some(old) => compare(&old.content, &content),
                 None if attempt == 0 => TagChange::Move,
                 // GitLab's registry shows no manifest under such a tag.
@@ -187,7 +189,7 @@ mod tests {
         let registry = RegistryClient::new(client, url.parse().expect("a URL"), None);
         let tag = fallback_tag(&Digest::of(Algorithm::Sha256, b"image")).expect("a tag");
         let name = "app".parse().expect("a name");
-        let stored = registry.put_attached_manifest(&name, &tag, OCI_INDEX, index("a").into()).await;
+        let stored = registry.put_attached_manifest(&name, &tag, OCI_INDEX, index("a").into(), None).await;
         assert!(stored.expect("stored"));
         let list = server.join().expect("the server ends");
         assert!(list.contains("\"a\"") && list.contains("\"b\""), "{list}");
@@ -205,7 +207,7 @@ mod tests {
         let put = async |digest: &str| {
             let registry = RegistryClient::new(client.clone(), url.parse().expect("a URL"), None);
             let index = json!({"manifests": [{"digest": digest}]}).to_string();
-            registry.put_attached_manifest(&name, &tag, OCI_INDEX, index.into()).await
+            registry.put_attached_manifest(&name, &tag, OCI_INDEX, index.into(), None).await
         };
         let (first, second) = tokio::join!(put("a"), put("b"));
         assert!(first.expect("stored") && second.expect("stored"));
@@ -239,7 +241,7 @@ mod tests {
         let entries: Vec<Value> = entries.iter().map(|digest| json!({"digest": digest})).collect();
         let index = json!({"manifests": entries}).to_string();
         let name = "app".parse().expect("a name");
-        let stored = registry.put_attached_manifest(&name, &tag, OCI_INDEX, index.into()).await;
+        let stored = registry.put_attached_manifest(&name, &tag, OCI_INDEX, index.into(), None).await;
         (stored, server.join().expect("the server ends"))
     }
 

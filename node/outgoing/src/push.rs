@@ -7,6 +7,7 @@ use futures::stream;
 use macros::boxed;
 use proto::blob_upload::{BlobUpload, UploadMethod, UploadRequest, UploadStep};
 use proto::digest::Digest;
+use proto::image_manifests::FIRST_PUSHED_HEADER;
 use proto::name::{Reference, RepositoryName};
 use reqwest::header::{self, HeaderMap, HeaderName, HeaderValue};
 use reqwest::{Body, Method, StatusCode, Url};
@@ -162,7 +163,7 @@ impl RegistryClient {
     }
 
     /// Stores a manifest under a tag or its digest. If it has a subject and the registry has no referrers API, also
-    /// lists it under the fallback tag.
+    /// lists it under the fallback tag. Another Shoal keeps `first_pushed_ms` as its age.
     #[boxed]
     pub async fn put_manifest(
         &self,
@@ -170,8 +171,11 @@ impl RegistryClient {
         reference: &Reference,
         media_type: &str,
         content: Bytes,
+        first_pushed_ms: Option<u64>,
     ) -> Result<(), RemoteError> {
-        let response = self.store_manifest(name, reference, media_type, content.clone()).await?;
+        let age = first_pushed_ms
+            .map(|time_ms| (header::HeaderName::from_static(FIRST_PUSHED_HEADER), time_ms.into()));
+        let response = self.send_manifest((name, reference), media_type, content.clone(), age).await?;
         match response.header("oci-subject") {
             Some(_) => Ok(()),
             None => self.add_referrer(name, reference, media_type, &content).await,
@@ -185,10 +189,23 @@ impl RegistryClient {
         media_type: &str,
         content: Bytes,
     ) -> Result<HttpResponse, RemoteError> {
+        self.send_manifest((name, reference), media_type, content, None).await
+    }
+
+    async fn send_manifest(
+        &self,
+        (name, reference): (&RepositoryName, &Reference),
+        media_type: &str,
+        content: Bytes,
+        other_header: Option<(header::HeaderName, HeaderValue)>,
+    ) -> Result<HttpResponse, RemoteError> {
         let url = self.url(&format!("{name}/manifests/{reference}"))?;
         let media_type = HeaderValue::from_str(media_type);
-        let headers: HeaderMap =
-            media_type.into_iter().map(|media_type| (header::CONTENT_TYPE, media_type)).collect();
+        let headers: HeaderMap = media_type
+            .into_iter()
+            .map(|media_type| (header::CONTENT_TYPE, media_type))
+            .chain(other_header)
+            .collect();
         let put = || self.upload_with_retry(Method::PUT, &url, headers.clone(), content.clone(), name);
         match put().await {
             // CNCF Distribution refuses a manifest that another request stores at the same time, such as an image that

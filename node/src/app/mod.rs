@@ -331,6 +331,10 @@ fn print_address(config: &Config, address: SocketAddr, certificate: Option<&Node
 mod one_node;
 
 #[cfg(test)]
+#[path = "pairs_test.rs"]
+mod pairs;
+
+#[cfg(test)]
 #[path = "shapes_test.rs"]
 mod shapes;
 

@@ -60,3 +60,11 @@ pub(super) fn actor(control: &Control, caller: Caller) -> Actor {
 pub(super) fn input<T: DeserializeOwned>(document: serde_json::Value) -> T {
     serde_json::from_value(document).expect("a valid input")
 }
+
+/// Returns the URL of a registry that closes each connection.
+pub(super) async fn silent_upstream() -> String {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let url = format!("http://{}", listener.local_addr().expect("an address"));
+    tokio::spawn(async move { while listener.accept().await.is_ok() {} });
+    url
+}

@@ -10,7 +10,7 @@ use cluster_core::command::image::ImageIdentifier;
 use cluster_core::key::RepositoryId;
 use cluster_core::record::StorageClass;
 use cluster_core::state;
-use cluster_core::state::image::{Extent, UpstreamImage, whole};
+use cluster_core::state::image::{Extent, KeepReason, UpstreamImage, whole};
 use control::audit_trail::Trail;
 use control::images::{batch, deletion, history, list, records};
 use control::integrations::signing_rules;
@@ -18,8 +18,8 @@ use control::{Control, gates, lifecycle};
 use futures::future::join_all;
 use node_core::auth::actor::Actor;
 use node_core::images::{self, Purpose};
-use node_core::registry::upstream::plan_eviction;
-use node_core::registry::{ManifestPut, Registry, Source};
+use node_core::registry::keep_settings;
+use node_core::registry::{ManifestPut, PutSource, Registry};
 use proto::digest::{Algorithm, Digest};
 use proto::image_manifests::entries;
 use proto::manifest::{Manifest, OCI_INDEX};
@@ -28,7 +28,7 @@ use proto::role::Role::{self, Attachment, Image, Leftover, Part};
 use serde_json::{Value, json};
 
 use self::Body::{DockerImage, DockerList, Index, Layers};
-use super::one_node::{input, with_monitored_node};
+use super::one_node::{input, silent_upstream, with_monitored_node};
 
 const TAR: &str = "application/vnd.oci.image.layer.v1.tar+gzip";
 /// The type that `oras attach` gives any file.
@@ -305,7 +305,7 @@ impl Case<'_> {
         self.names(images.filter(|one| one.image.state.class == StorageClass::Active).map(|one| one.digest))
     }
 
-    async fn push(&self, prefix: &str, source: Source<'_>) {
+    async fn push(&self, prefix: &str, source: PutSource<'_>) {
         let (id, by) = (self.id(prefix), self.root.author());
         let stored = self
             .built
@@ -415,7 +415,7 @@ impl Case<'_> {
     async fn check_retention(&self) {
         let (name, image) = (&self.name, ImageIdentifier::Digest(self.image().digest));
         let kept = self.expected(|row| row.role != Leftover);
-        self.push("kept", Source::Cluster).await;
+        self.push("kept", PutSource::Cluster).await;
         self.keep_last("kept", json!({"type": "expire"})).await;
         assert!(self.active("kept").is_superset(&kept), "{name}: {:?}", self.active("kept"));
 
@@ -425,7 +425,7 @@ impl Case<'_> {
             ..*self
         };
         tokio::time::sleep(Duration::from_millis(2)).await;
-        newer.push("kept", Source::Cluster).await;
+        newer.push("kept", PutSource::Cluster).await;
         self.keep_last("kept", json!({"type": "transition", "targetStorageClass": "archive"})).await;
         assert_eq!(self.active("kept"), BTreeSet::new(), "{name}");
         batch::set_storage_class(self.control, self.root, &self.id("kept"), &image, StorageClass::Active)
@@ -436,7 +436,7 @@ impl Case<'_> {
 
         let newest = Case { built: build(&[Row { name: "newest", tag: Some("v3"), ..PLAIN }]), ..newer };
         tokio::time::sleep(Duration::from_millis(2)).await;
-        newest.push("kept", Source::Cluster).await;
+        newest.push("kept", PutSource::Cluster).await;
         self.keep_last("kept", json!({"type": "expire"})).await;
         assert_eq!((self.active("kept"), newest.active("kept").len()), (BTreeSet::new(), 1), "{name}");
     }
@@ -455,20 +455,21 @@ impl Case<'_> {
     }
 
     async fn check_eviction(&self) {
-        self.push("cached", Source::Upstream).await;
         let image =
             UpstreamImage { repository: self.id("cached"), digest: self.image().digest, last_use_ms: 0 };
-        let plan = plan_eviction(&self.registry.metadata.read_local().expect("a state"), &image, &[])
-            .expect("a state")
-            .expect(&self.name);
+        let settings =
+            keep_settings(&self.registry.metadata.read_local().expect("a state"), &image.repository);
+        self.push("cached", PutSource::Upstream(&settings.expect("a state").cache.expect("a cache"))).await;
         let leased =
             images::complete(self.registry, &image.repository, image.digest, images::Completion::Stored)
                 .await
                 .expect("a lease");
-        let evict = || self.registry.upstreams.evict(self.registry, &image.repository, plan.clone());
-        assert!(!evict().await.expect("an answer"), "{} is leased", self.name);
+        let evict = async || {
+            self.registry.upstreams.evict(self.registry, &image, |_| Ok(true)).await.expect("an answer")
+        };
+        assert_eq!(evict().await, Err(KeepReason::Leased), "{}", self.name);
         drop(leased);
-        assert!(evict().await.expect("an answer"), "{}", self.name);
+        assert_eq!(evict().await, Ok(true), "{}", self.name);
         assert_eq!(self.active("cached"), self.expected(|row| !row.is_deleted), "{}", self.name);
     }
 
@@ -511,13 +512,15 @@ async fn every_shape_goes_through_every_operation() {
         let filter = json!({"filter": "signed/*", "filterType": "WILDCARD_MATCH"});
         let rule = json!({"signingProfileArn": "arn:aws:signer:local:000000000000:/signing-profiles/release", "repositoryFilters": [filter]});
         signing_rules::set(control, root, control.default_registry(), json!({"rules": [rule]})).await.expect("stored");
+        let cache = json!({"upstream": silent_upstream().await, "prefix": "cached"});
+        control::caches::create(control, root, input(cache)).await.expect("a cache");
         let case = |name: String, rows, is_reversed| Case { control, root, registry, name, built: build(rows), is_reversed };
         let both = |(name, rows): (&str, &'static [Row])| [case(name.to_owned(), rows, false), case(format!("{name}-reversed"), rows, true)];
         let cases: Vec<Case<'_>> = SHAPES.into_iter().flat_map(both).collect();
 
         join_all(cases.iter().map(async |case| {
-            case.push("signed", Source::Cluster).await;
-            case.push("open", Source::Cluster).await;
+            case.push("signed", PutSource::Cluster).await;
+            case.push("open", PutSource::Cluster).await;
             case.check_lists().await;
             case.check_copy().await;
             case.check_retention().await;
@@ -528,7 +531,7 @@ async fn every_shape_goes_through_every_operation() {
 
         // The signer goes through the pushes in their order.
         let last = case("last".to_owned(), &[PLAIN], false);
-        last.push("signed", Source::Cluster).await;
+        last.push("signed", PutSource::Cluster).await;
         let is_signed = async {
             while last.signatures().is_empty() {
                 tokio::time::sleep(Duration::from_millis(20)).await;

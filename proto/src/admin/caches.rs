@@ -43,6 +43,10 @@ pub struct CacheInfo {
     #[serde(default)]
     pub when_deleted: WhenDeleted,
     pub created_ms: u64,
+    /// Only for a new cache: the number of tags below its prefix that another cache has set. Unless it has adopted them,
+    /// they keep their images.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tags_of_other_caches: Option<u64>,
 }
 
 /// The settings of a cache, and how it differs from upstream in the repositories whose images the caller may list.
@@ -110,6 +114,9 @@ pub struct NewCache {
     pub new_images: Option<NewImages>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub when_deleted: Option<WhenDeleted>,
+    /// Take over what other caches have fetched below the prefix: its tags then follow this upstream, and it can be evicted.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub adopt: bool,
 }
 
 impl fmt::Debug for NewCache {

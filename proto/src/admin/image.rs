@@ -38,6 +38,9 @@ pub struct Protection {
     pub target: String,
     /// End of the protection in log time, milliseconds since 1970. Absent: it has no end, or the request ended it.
     pub until_ms: Option<u64>,
+    /// Digests of the image's platforms that the repository lacks.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub missing_platforms: Vec<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -45,4 +48,7 @@ pub struct ImageCopied {
     /// Repository and tag of the copy.
     pub image: String,
     pub digest: String,
+    /// Digests of attachments that the copy lacks: they are recalled, or could not be fetched from upstream.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub left_out: Vec<String>,
 }

@@ -72,6 +72,9 @@ pub struct ImageInfo {
     pub size_bytes: u64,
     /// Time of the first push of this digest to the repository.
     pub pushed_ms: u64,
+    /// Time of the first push anywhere, if the image came by a replication, an export, a bundle, a move or a restore.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub first_pushed_ms: Option<u64>,
     /// ARN of the user who pushed the image. Absent: unknown, as for images that were pushed to an older release, or
     /// hidden from callers of another account.
     pub pushed_by: Option<String>,
@@ -125,6 +128,13 @@ pub struct ImageDetails {
     pub attached: Vec<AttachedArtifact>,
     /// Digests of at most 100 indexes that name this image. It cannot be deleted before them.
     pub indexes: Vec<String>,
+    /// Who brought the image: `push`, `cluster`, `replica:ACCOUNT/REGION`, `import:NAME` or `cache:HOST/REPOSITORY`. Older
+    /// images may lack the name. Hidden from callers of another account, like the next field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub source: Option<String>,
+    /// Why no lifecycle rule deletes the image now, or, if it is cached, no eviction.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub kept_because: Vec<String>,
     /// Only for Helm charts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub chart: Option<HelmChart>,
@@ -246,6 +256,13 @@ pub struct ImageDeletion {
     /// deleted.
     pub restorable_until_ms: Option<u64>,
     pub freed: FreedSpace,
+}
+
+impl ImageDeletion {
+    /// Whether only a tag goes: its image has other tags, or an index contains it.
+    pub fn is_of_tag(&self) -> bool {
+        !self.remaining_tags.is_empty() || self.deleted.is_empty()
+    }
 }
 
 /// Parameters of `GET /api/v1/images/history`.

@@ -54,6 +54,9 @@ pub struct ImageDecision {
     pub rule: Option<u32>,
     /// Explanation for people.
     pub reason: String,
+    /// Digest of the index or subject whose decision a platform or an attachment shares.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub belongs_to: Option<String>,
 }
 
 /// Expired images that can be restored.

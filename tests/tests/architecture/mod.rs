@@ -157,6 +157,29 @@ fn only_the_state_decides_what_a_manifest_is() {
 }
 
 #[test]
+fn nothing_removes_an_image_past_the_reasons_to_keep() {
+    const OLDER: [&str; 5] = [
+        "ImageCommand::Delete {",
+        "ImageCommand::DeleteManifest",
+        "ImageCommand::DeleteTag",
+        "DeleteOrArchive",
+        "ImageCommand::SetStorageClass",
+    ];
+    let mut wrong = Vec::new();
+    for (file, code) in
+        code_below("node").into_iter().filter(|(file, _)| !file.ends_with("removal/level_18.rs"))
+    {
+        // These make images active.
+        let activates = file.ends_with("registry/arrival.rs") || file.ends_with("images/batch.rs");
+        let banned = OLDER[..OLDER.len() - usize::from(activates)].iter();
+        wrong.extend(
+            banned.filter(|command| code.contains(**command)).map(|command| format!("{file}: {command}")),
+        );
+    }
+    assert!(wrong.is_empty(), "use `Registry::remove`: {wrong:#?}");
+}
+
+#[test]
 fn handlers_of_the_oci_api_name_the_edge_and_its_outbox_only_to_forward() {
     const FORWARDING: [&str; 7] =
         ["edge.rs", "mirror.rs", "mod.rs", "outbox.rs", "token.rs", "upstream.rs", "upstream_layer.rs"];

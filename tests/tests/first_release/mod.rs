@@ -9,6 +9,7 @@ mod level_14;
 mod level_15;
 mod level_16;
 mod level_17;
+mod level_18;
 mod level_9;
 
 use std::fs;
@@ -36,6 +37,7 @@ const LEVEL_14: &str = "level-14";
 const LEVEL_15: &str = "level-15";
 const LEVEL_16: &str = "level-16";
 const LEVEL_17: &str = "level-17";
+const LEVEL_18: &str = "level-18";
 
 fn read(fixture: &str, file: &str) -> Vec<u8> {
     fs::read(workspace().join("tests/fixtures").join(fixture).join(file)).expect("a file of the fixture")

@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use cluster::{Metadata, ProposeError, Unavailable};
+use cluster_core::command::ImageRefusal;
 use cluster_core::command::image::{ImageCommand, PushRules, PutImage};
+use cluster_core::command::removal::{Removal, RemoveImage};
 use cluster_core::command::repository::{CreateRepository, RepositoryCommand};
 use cluster_core::command::{Command, CommitBlob, Condition, MountBlob, PutManifest, Response};
 use cluster_core::key::RepositoryId;
@@ -337,13 +339,12 @@ impl Client {
     async fn delete_tag(&mut self, on: (u64, u64)) {
         let (repo, tag) = self.own_tag();
         let version = self.begin(None);
-        let command = Command::from(ImageCommand::DeleteTag {
-            repository: repository(repo),
-            tag: name(&tag),
-            digest: None,
-        });
+        let command =
+            Command::from(RemoveImage::of_user(repository(repo), None, Removal::Tags(vec![name(&tag)])));
         match self.propose(on, command).await {
-            Outcome::Done(Response::Deleted | Response::NotFound) => self.end(version),
+            Outcome::Done(Response::ImagesDeleted(_) | Response::ImageRefused(ImageRefusal::NotFound)) => {
+                self.end(version)
+            }
             Outcome::Done(other) => self.world.violated("I7", format!("a delete was answered {other:?}")),
             Outcome::NotTaken | Outcome::Unknown => self.give_up(),
         }
@@ -356,9 +357,9 @@ impl Client {
         };
         self.known.lock().acked.remove(&(repo, digest));
         let version = self.begin(None);
-        let command = Command::from(ImageCommand::DeleteManifest { repository: repository(repo), digest });
+        let command = Command::from(RemoveImage::of_user(repository(repo), Some(digest), Removal::Delete));
         match self.propose(on, command).await {
-            Outcome::Done(Response::Deleted | Response::NotFound) => {
+            Outcome::Done(Response::ImagesDeleted(_) | Response::ImageRefused(ImageRefusal::NotFound)) => {
                 self.end(version);
                 self.world.count("manifests deleted", 1);
             }
@@ -376,7 +377,7 @@ impl Client {
             self.known.lock().acked.remove(&(repo, digest));
             self.propose(
                 on,
-                Command::from(ImageCommand::DeleteManifest { repository: repository(repo), digest }),
+                Command::from(RemoveImage::of_user(repository(repo), Some(digest), Removal::Delete)),
             )
             .await;
         }

@@ -7,8 +7,9 @@ use proto::name::Tag;
 use proto::settings::{DocumentId, Quota};
 
 use super::push::{CommitBlob, MountBlob, PutManifest};
+use super::removal::RemoveImage;
 use crate::key::RepositoryId;
-use crate::record::{EndedScan, StorageClass, Traffic};
+use crate::record::{EndedScan, Source, StorageClass, Traffic};
 
 /// Maximum entries in one [`ImageCommand::RecordPulls`] or [`ImageCommand::RecordTraffic`]. The rest is ignored.
 pub const MAX_USAGE_ENTRIES: usize = 1000;
@@ -20,7 +21,7 @@ pub enum PushRules {
     /// Amazon ECR's PutImage: the repository and the children of an index must exist, and the push must change
     /// something.
     Ecr,
-    /// Pull-through cache: tags that a client has set do not move.
+    /// Pull-through cache: only the tags that this cache has set move.
     Upstream,
     /// Like `Oci`, for an image in the trash: it and its tags get back their origins. Needs level
     /// [`IMAGE_ROLES`](crate::format_level::IMAGE_ROLES).
@@ -31,6 +32,32 @@ pub enum PushRules {
 pub struct PutImage {
     pub manifest: PutManifest,
     pub rules: PushRules,
+    /// Needs level [`KEEPING`](crate::format_level::KEEPING).
+    pub provenance: Option<Provenance>,
+}
+
+/// Where a manifest and its tags come from.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Provenance {
+    pub source: Source,
+    /// Time of the first push anywhere. `None`: this is the first push.
+    pub first_pushed_ms: Option<u64>,
+}
+
+impl From<Source> for Provenance {
+    fn from(source: Source) -> Self {
+        Self { source, first_pushed_ms: None }
+    }
+}
+
+/// Gives cached manifests and their cached tags the source `cache`, if their records name no cache.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AssignToCache {
+    pub repository: RepositoryId,
+    pub digests: Vec<Digest>,
+    pub cache: Source,
+    /// Whether those of other caches get it too.
+    pub adopts: bool,
 }
 
 /// Stores a manifest of an import's source. Moves only the tags that `state::import::plan_tag` lets follow the
@@ -113,11 +140,17 @@ pub enum ImageCommand {
     MountBlob(MountBlob),
     /// Makes any blob of the cluster readable in a repository. The proposer has checked that the caller may read the
     /// blob.
-    LinkBlob { repository: RepositoryId, digest: Digest },
+    LinkBlob {
+        repository: RepositoryId,
+        digest: Digest,
+    },
     /// Records the result of a replication. Ignored if the image was deleted.
     RecordReplica(RecordReplica),
     /// Creates the job that scans an image once.
-    RequestScan { repository: RepositoryId, digest: Digest },
+    RequestScan {
+        repository: RepositoryId,
+        digest: Digest,
+    },
     /// Records the result of a scan. Ignored if the image was deleted.
     RecordScan(RecordScan),
     /// Adds the event of a recall or a cool-down, at the log time. Other kinds are ignored: they follow from the state.
@@ -126,18 +159,48 @@ pub enum ImageCommand {
     Put(PutImage),
     /// Needs level [`IMPORTS`](crate::format_level::IMPORTS).
     Import(ImportImage),
+    /// Needs level [`KEEPING`](crate::format_level::KEEPING), like the next two. From then on, apply refuses the
+    /// commands for which [`ImageCommand::is_older_removal`] holds.
+    Remove(RemoveImage),
+    /// Keeps an image from all removals but those of users, for at most an hour. Each holder has its own lease, which
+    /// a duration of 0 ends.
+    Lease {
+        repository: RepositoryId,
+        digest: Digest,
+        holder: u64,
+        duration_ms: u64,
+    },
+    AssignToCache(AssignToCache),
     /// Removes tags and images by the rules of Amazon ECR's BatchDeleteImage. An image that an index lists is not
     /// deleted.
-    Delete { repository: RepositoryId, image: ImageIdentifier },
+    Delete {
+        repository: RepositoryId,
+        image: ImageIdentifier,
+    },
     /// Deletes a manifest with its tags, even if an index lists it.
-    DeleteManifest { repository: RepositoryId, digest: Digest },
+    DeleteManifest {
+        repository: RepositoryId,
+        digest: Digest,
+    },
     /// Deletes a tag. Its manifest stays. With a `digest`, only if the tag points to that image.
-    DeleteTag { repository: RepositoryId, tag: Tag, digest: Option<Digest> },
+    DeleteTag {
+        repository: RepositoryId,
+        tag: Tag,
+        digest: Option<Digest>,
+    },
     /// Archives an image, or makes it active again.
-    SetStorageClass { repository: RepositoryId, digest: Digest, target: StorageClass },
+    SetStorageClass {
+        repository: RepositoryId,
+        digest: Digest,
+        target: StorageClass,
+    },
     /// Protects an image from being deleted or archived, or a repository from being deleted if there is no `digest`.
     /// The protection ends at the log time `until_ms`. `None` removes it.
-    Protect { repository: RepositoryId, digest: Option<Digest>, until_ms: Option<u64> },
+    Protect {
+        repository: RepositoryId,
+        digest: Option<Digest>,
+        until_ms: Option<u64>,
+    },
     /// Records the last pulls of images, at most [`MAX_USAGE_ENTRIES`]. Missing images are ignored, and a recorded time
     /// never decreases.
     RecordPulls(Vec<Pull>),
@@ -148,19 +211,34 @@ pub enum ImageCommand {
     /// for deletions that users request.
     DeleteOrArchive(DeleteOrArchive),
     /// As [`super::Command::UnlinkBlob`], but only after the blob's lease has ended.
-    UnlinkUnused { repository: RepositoryId, digest: Digest },
+    UnlinkUnused {
+        repository: RepositoryId,
+        digest: Digest,
+    },
     /// Unlinks a blob that nothing in the repository needs, even before its lease ends. The proposer has checked that
     /// no push can need the blob. `lease_until_ms` is the end of the lease at the time of that check. If the lease was
     /// renewed since, a push uses the blob, and the link stays. Deleting the last link shortens the lease, so that it
     /// ends `state::blob::STAGING_MS` after its last renewal.
-    ReleaseLink { repository: RepositoryId, digest: Digest, lease_until_ms: u64 },
+    ReleaseLink {
+        repository: RepositoryId,
+        digest: Digest,
+        lease_until_ms: u64,
+    },
     /// Deletes an image from the trash if its time there has ended.
-    DeleteExpiredTrash { repository: RepositoryId, digest: Digest },
+    DeleteExpiredTrash {
+        repository: RepositoryId,
+        digest: Digest,
+    },
     /// Deletes an image from the trash before its time there has ended.
-    DeleteTrash { repository: RepositoryId, digest: Digest },
+    DeleteTrash {
+        repository: RepositoryId,
+        digest: Digest,
+    },
     /// Continues to count the sizes of all repositories. Needed in clusters that the first release restored from a
     /// backup. Reads at most `limit` images.
-    CountSizes { limit: u32 },
+    CountSizes {
+        limit: u32,
+    },
 }
 
 impl ImageCommand {
@@ -168,7 +246,10 @@ impl ImageCommand {
     pub fn can_grow_state(&self) -> bool {
         !matches!(
             self,
-            Self::Delete { .. }
+            Self::Remove(_)
+                | Self::Lease { duration_ms: 0, .. }
+                | Self::AssignToCache(_)
+                | Self::Delete { .. }
                 | Self::DeleteManifest { .. }
                 | Self::DeleteTag { .. }
                 | Self::DeleteOrArchive(_)
@@ -176,6 +257,18 @@ impl ImageCommand {
                 | Self::DeleteTrash { .. }
                 | Self::ReleaseLink { .. }
                 | Self::UnlinkUnused { .. }
+        )
+    }
+
+    /// Whether the command removes an image or a tag without asking for the reasons to keep it.
+    pub fn is_older_removal(&self) -> bool {
+        matches!(
+            self,
+            Self::Delete { .. }
+                | Self::DeleteManifest { .. }
+                | Self::DeleteTag { .. }
+                | Self::DeleteOrArchive(_)
+                | Self::SetStorageClass { target: StorageClass::Archived, .. }
         )
     }
 
@@ -189,6 +282,8 @@ impl ImageCommand {
             Self::RecordTraffic(traffic) => 512 * (1 + traffic.len()),
             Self::DeleteOrArchive(change) => 1024 + 132 * (change.tags.len() + change.only_tags.len()),
             Self::RecordEvent(_) => 4096,
+            Self::Remove(remove) => remove.estimated_len(),
+            Self::AssignToCache(assign) => 1024 + 80 * assign.digests.len(),
             _ => 1024,
         }
     }
@@ -213,4 +308,8 @@ pub enum ImageRefusal {
     IndexNotArchived(Digest),
     OverQuota(Quota),
     Protected,
+    /// Another reason keeps the image. Contains its text.
+    Kept(String),
+    /// Parts or attachments of the image are archived or in the trash, and must come back before it gets a tag.
+    NotWhole,
 }

@@ -9,8 +9,8 @@ use wire::condition::Kind as ConditionKind;
 use wire::image_command::Kind;
 
 use super::image::{
-    DeleteOrArchive, ImageCommand, ImageIdentifier, ImportImage, Pull, PushRules, PutImage, RecordReplica,
-    RecordScan,
+    AssignToCache, DeleteOrArchive, ImageCommand, ImageIdentifier, ImportImage, Provenance, Pull, PushRules,
+    PutImage, RecordReplica, RecordScan,
 };
 use super::push::{CommitBlob, Condition, MountBlob, PutManifest};
 use crate::codec::{WireError, WireField, choice, message, oneof, pair};
@@ -26,6 +26,11 @@ oneof!(ImageCommand = Kind in ImageCommand {
     RecordScan(result) = RecordScan(result),
     Put(put) = Put(put),
     Import(import) = Import(import),
+    Remove(remove) = Remove(remove),
+    Lease { repository, digest, holder, duration_ms } = Lease(wire::LeaseImage {
+        repository, digest, holder, duration_ms
+    }),
+    AssignToCache(assign) = AssignToCache(assign),
     DeleteManifest { repository, digest } = DeleteManifest(wire::DeleteManifest { repository, digest }),
     DeleteTag { repository, tag, digest } = DeleteTag(wire::DeleteTag { repository, tag, digest }),
     SetStorageClass { repository, digest, target } = SetStorageClass(wire::SetStorageClass {
@@ -106,6 +111,8 @@ oneof!(Condition = ConditionKind in Condition {
 });
 message!(ManifestOrigin = ManifestOrigin { pushed_by, platform });
 message!(ImportImage = ImportImage { manifest, import, pushed_ms, last_pull_ms });
+message!(Provenance = Provenance { source, first_pushed_ms });
+message!(AssignToCache = AssignToCache { repository, digests, cache, adopts });
 message!(Pull = Pull { repository, digest, at_ms });
 message!(RecordReplica = RecordReplica { repository, digest, to, failure, backfill });
 message!(DeleteOrArchive = DeleteOrArchive {
@@ -120,6 +127,7 @@ impl WireField<wire::PutImage> for PutImage {
             is_of_ecr: self.rules == PushRules::Ecr,
             is_from_upstream: self.rules == PushRules::Upstream,
             is_from_trash: self.rules == PushRules::Trash,
+            provenance: self.provenance.to_wire(),
         }
     }
 
@@ -130,7 +138,11 @@ impl WireField<wire::PutImage> for PutImage {
             _ if put.is_from_trash => PushRules::Trash,
             _ => PushRules::Oci,
         };
-        Ok(Self { manifest: WireField::from_wire(put.manifest, "manifest")?, rules })
+        Ok(Self {
+            manifest: WireField::from_wire(put.manifest, "manifest")?,
+            rules,
+            provenance: WireField::from_wire(put.provenance, "provenance")?,
+        })
     }
 }
 

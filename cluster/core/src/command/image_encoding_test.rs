@@ -49,8 +49,11 @@ pub(in crate::command) fn any_image_command() -> impl Strategy<Value = ImageComm
         (any_digest(), any_tag()).prop_map(|(digest, tag)| ImageIdentifier::DigestAndTag(digest, tag)),
     ];
     prop_oneof![
-        (any_manifest(), dialect)
-            .prop_map(|(manifest, dialect)| ImageCommand::Put(PutImage { manifest, rules: dialect })),
+        (any_manifest(), dialect).prop_map(|(manifest, dialect)| ImageCommand::Put(PutImage {
+            manifest,
+            rules: dialect,
+            provenance: None
+        })),
         (any_repository(), name).prop_map(|(repository, image)| ImageCommand::Delete { repository, image }),
         (any_repository(), any_digest())
             .prop_map(|(repository, digest)| ImageCommand::DeleteManifest { repository, digest }),
@@ -174,8 +177,8 @@ fn commands_of_every_kind() -> Vec<ImageCommand> {
     vec![
         C::CommitBlob(commit),
         C::MountBlob(MountBlob { repository: repository(), digest, from }),
-        C::Put(PutImage { manifest: manifest(), rules: PushRules::Ecr }),
-        C::Put(PutImage { manifest: manifest(), rules: PushRules::Oci }),
+        C::Put(PutImage { manifest: manifest(), rules: PushRules::Ecr, provenance: None }),
+        C::Put(PutImage { manifest: manifest(), rules: PushRules::Oci, provenance: None }),
         delete(ImageIdentifier::Digest(digest)),
         delete(ImageIdentifier::Tag(tag())),
         delete(ImageIdentifier::DigestAndTag(digest, tag())),
@@ -271,8 +274,13 @@ fn invalid_kinds_and_values_are_refused() {
         let refused = decode(Some(Kind::SetStorageClass(set)));
         assert!(matches!(refused, Err(DecodeError::Field("target"))), "{target}");
     }
-    let empty =
-        wire::PutImage { manifest: None, is_of_ecr: true, is_from_upstream: false, is_from_trash: false };
+    let empty = wire::PutImage {
+        manifest: None,
+        is_of_ecr: true,
+        is_from_upstream: false,
+        is_from_trash: false,
+        provenance: None,
+    };
     assert!(matches!(decode(Some(Kind::Put(empty))), Err(DecodeError::Field("manifest"))));
 }
 

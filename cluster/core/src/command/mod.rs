@@ -17,6 +17,7 @@ pub mod principal;
 mod principal_encoding;
 mod push;
 mod refusal;
+pub mod removal;
 pub mod repository;
 mod repository_encoding;
 mod response;
@@ -105,6 +106,10 @@ impl Command {
                 }
                 ImageCommand::Import(_) => format_level::IMPORTS,
                 ImageCommand::RecordEvent(_) => format_level::RECALLS,
+                ImageCommand::Remove(_) | ImageCommand::Lease { .. } | ImageCommand::AssignToCache(_) => {
+                    format_level::KEEPING
+                }
+                ImageCommand::Put(ref put) if put.provenance.is_some() => format_level::KEEPING,
                 ImageCommand::Put(ref put) if put.rules == image::PushRules::Trash => {
                     format_level::IMAGE_ROLES
                 }
@@ -162,6 +167,10 @@ impl Command {
     /// Returns the level of a log entry with this command. An older release may know the command, but not its effects
     /// in a cluster of this level. It must stop at the entry, because it would store something else than other nodes.
     pub(crate) fn entry_level(&self, cluster_level: u32) -> u32 {
+        // No node can leave this level, so older releases stop at any entry.
+        if cluster_level >= format_level::KEEPING {
+            return self.required_level().max(format_level::KEEPING);
+        }
         // Levels at which the effects of the command changed. `MORE_TAGS` is the same level as `LATE_LAYERS`.
         let new_effects: &[u32] = match self {
             Self::Image(command) => match **command {
@@ -238,6 +247,12 @@ impl Command {
     #[must_use]
     pub fn with_author(self, author: impl Into<Author>) -> Self {
         Self::Authored(Box::new(AuthoredCommand { author: author.into(), command: self }))
+    }
+}
+
+impl From<removal::RemoveImage> for Command {
+    fn from(command: removal::RemoveImage) -> Self {
+        ImageCommand::Remove(command).into()
     }
 }
 

@@ -122,6 +122,8 @@ oneof!(ImageRefusal = ImageKind in ImageRefused {
     IndexNotArchived(index) = IndexNotArchived(index),
     OverQuota(quota) = OverQuota(quota),
     Protected = Protected(Nothing {}),
+    Kept(reason) = Kept(reason),
+    NotWhole = NotWhole(Nothing {}),
 });
 choice!(TokenRefusal: i32 => { Unknown = 1, Expired = 2, Used = 3 });
 choice!(ResourceKind: i32 => {

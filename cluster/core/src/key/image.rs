@@ -145,3 +145,24 @@ pub(crate) fn parse_trashed(key: &[u8]) -> Option<(RepositoryId, Digest)> {
 pub(crate) fn parts(id: &RepositoryId) -> [Vec<u8>; 2] {
     [repository_prefix(b'I', id), repository_prefix(b'f', id)]
 }
+
+/// Prefix of every [`trashed_attachment`] key of the subject with this fallback tag.
+pub(crate) fn trashed_attachments(id: &RepositoryId, subject: &Tag) -> Vec<u8> {
+    append(append(repository_prefix(b'7', id), subject.as_str().as_bytes()), b"\0")
+}
+
+pub(crate) fn trashed_attachment(id: &RepositoryId, subject: &Tag, digest: &Digest) -> Vec<u8> {
+    append(trashed_attachments(id, subject), &digest.to_bytes())
+}
+
+/// Prefix of every [`lease`] key.
+pub(crate) const LEASES: &[u8] = b"6";
+
+/// Prefix of every [`lease`] key of an image.
+pub(crate) fn leases(id: &RepositoryId, digest: &Digest) -> Vec<u8> {
+    append(repository_prefix(LEASES[0], id), &digest.to_bytes())
+}
+
+pub(crate) fn lease(id: &RepositoryId, digest: &Digest, holder: u64) -> Vec<u8> {
+    append(leases(id, digest), &holder.to_be_bytes())
+}

@@ -34,6 +34,8 @@
 //! C           account 0 region 0 name 0                             record Count: active images, if there are any
 //! Z           account 0 region 0 name 0 digest                      record Trash
 //! z           account 0 region 0 name 0 digest                      bytes of the manifest in the trash
+//! 7           account 0 region 0 name 0 fallback tag 0 digest       empty: the attachment went to the trash with that subject
+//! 6           account 0 region 0 name 0 digest, holder, 8 bytes     record Lease
 //! N           account 0 region 0                                    record Count: repositories, once counted
 //! B           account 0 region 0 name 0                             record RepositoryBytes, once counted
 //! H           account 0 region 0                                    record RegistryBytes: bytes of its repositories

@@ -8,7 +8,7 @@ use crate::record::UploadQueue;
 pub(crate) const CLUSTER: &[u8] = b"c";
 pub(crate) const LOG_TIME: &[u8] = b"ctime";
 /// Changes with each recall and each removal of one.
-pub(crate) const RECALL_VERSION: &[u8] = b"crecalls";
+pub(crate) const SETTINGS_VERSION: &[u8] = b"crecalls";
 pub(crate) const REWIND: &[u8] = b"crewind";
 pub(crate) const PASSWORD_EXPIRY: &[u8] = b"cpasswords";
 pub(crate) const BUCKET: &[u8] = b"cbucket";

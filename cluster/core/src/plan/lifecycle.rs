@@ -10,7 +10,8 @@
 //! Some extensions go beyond ECR. A rule with the action `retain` protects the selected images that its count does not
 //! match, and leaves the others to later rules. A rule with `artifactTypeList` also selects referrers.
 //!
-//! Only a rule that asks for it deletes by another order than ECR's. Otherwise the use of an image can only spare it.
+//! Only a rule that asks for it deletes by another order than ECR's. Otherwise the use of an image can only spare it,
+//! and so can its age: the time of its first push anywhere.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -31,6 +32,10 @@ use crate::state::{StateResult, tag};
 use crate::view::View;
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
+/// Media type of the configuration of BuildKit's caches.
+const BUILD_CACHE_TYPE: &str = "application/vnd.buildkit.cacheconfig.v0";
+/// See [`LifecycleImage::tier`].
+const BUILD_CACHE_TIER: usize = 3;
 /// Images that are read from the state at once.
 const PAGE_SIZE: usize = 1000;
 
@@ -53,6 +58,20 @@ pub struct LifecycleImage {
     /// Number of subjects that it names, including missing ones.
     pub named_subjects: usize,
     pub artifact_type: Option<String>,
+    pub counting: Counting,
+}
+
+/// Facts for the rules that count. Each of them can only spare images.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Counting {
+    /// See [`crate::record::ManifestRecord::first_pushed_ms`].
+    pub first_pushed_ms: Option<u64>,
+    /// Build caches displace only each other.
+    pub is_build_cache: bool,
+    /// See [`image::is_merged`]. Such an index displaces no image.
+    pub is_merged: bool,
+    /// A recalled image displaces none, so the last good releases stay. [`read_images`] does not know the recalls.
+    pub is_recalled: bool,
 }
 
 /// Reads all images of a repository, the oldest first.
@@ -78,6 +97,15 @@ pub fn read_images<V: View>(view: &V, id: &RepositoryId) -> StateResult<Vec<Life
                 lists = image::manifests_containing(view, id, &digest, indexes.len() + PAGE_SIZE)?;
                 lists.retain(|index| indexes.binary_search(index).is_err());
             }
+            let record = &image.manifest;
+            let counting = Counting {
+                first_pushed_ms: record.first_pushed_ms,
+                // One of its two forms is an index of layers.
+                is_build_cache: record.artifact_type.as_deref() == Some(BUILD_CACHE_TYPE)
+                    || (record.is_index() && !record.blobs.is_empty()),
+                is_merged: image::is_merged(view, id, &digest, record)?,
+                is_recalled: false,
+            };
             images.push(LifecycleImage {
                 digest,
                 tags: tag::tags_of_manifest(view, id, &digest)?,
@@ -90,6 +118,7 @@ pub fn read_images<V: View>(view: &V, id: &RepositoryId) -> StateResult<Vec<Life
                 subjects,
                 named_subjects,
                 artifact_type: image.manifest.artifact_type,
+                counting,
             });
         }
         after = page.next;
@@ -112,6 +141,8 @@ pub enum LifecycleDecision {
     BlockedByIndex { priority: u32, index: Digest },
     /// The image is protected from deletion.
     Protected,
+    /// A rule would act on the image, but [`image::keep_reasons`] has a reason to keep it. [`evaluate`] does not ask.
+    Spared { priority: u32 },
     /// The image was imported without the time of its push, so no rule can order or age it.
     Undated,
     /// The image shares the decision of its subjects, of which this is the first. They may be referrers themselves.
@@ -154,12 +185,26 @@ impl LifecycleImage {
     }
 
     /// Returns 0 for ordinary images, 1 for images with a subject, and 2 for the rest. An image is displaced only by those
-    /// with the same or a lower number.
+    /// with the same or a lower number, and a build cache only by other build caches.
     fn tier(&self) -> usize {
         match self.role {
+            Role::Image if self.counting.is_build_cache && self.named_subjects == 0 => BUILD_CACHE_TIER,
+            Role::Leftover if self.counting.is_merged && self.named_subjects == 0 => 0,
             Role::Image | Role::Part => usize::from(self.named_subjects > 0),
             Role::Attachment | Role::Leftover => 2,
         }
+    }
+
+    fn displaces_others(&self) -> bool {
+        !self.counting.is_merged
+            && !self.counting.is_recalled
+            && self.blocking_index(Action::Expire).is_none()
+    }
+
+    /// Like [`Self::in_class_since_ms`], with the first push anywhere instead of the push here.
+    fn age_ms(&self) -> u64 {
+        let has_moved = self.in_class_since_ms() != self.pushed_ms;
+        self.counting.first_pushed_ms.filter(|_| !has_moved).unwrap_or(self.in_class_since_ms())
     }
 
     /// Returns an index that must be expired or archived before a rule can do the same to the image.
@@ -291,28 +336,28 @@ fn count_newer(
 ) -> Vec<usize> {
     let image = |place: usize| &images[selected[place]];
     let count = |order: &[usize]| {
-        let (mut counts, mut newer) = (vec![0; order.len()], [0; 3]);
+        let (mut counts, mut newer) = (vec![0; order.len()], [0; BUILD_CACHE_TIER + 1]);
         for place in order {
             let tier = image(*place).tier();
-            counts[*place] = newer[..=tier].iter().sum();
-            newer[tier] += usize::from(
-                may_count(selected[*place]) && image(*place).blocking_index(Action::Expire).is_none(),
-            );
+            counts[*place] = if tier == BUILD_CACHE_TIER { newer[tier] } else { newer[..=tier].iter().sum() };
+            newer[tier] += usize::from(may_count(selected[*place]) && image(*place).displaces_others());
         }
         counts
     };
     let mut order: Vec<usize> = (0..selected.len()).collect();
     let mut by_push = count(&order);
+    let mut spare_by = |time_ms: &dyn Fn(&LifecycleImage) -> u64| {
+        let mut other_order = order.clone();
+        other_order.sort_by_key(|place| Reverse(time_ms(image(*place))));
+        by_push.iter_mut().zip(count(&other_order)).for_each(|(first, other)| *first = other.min(*first));
+    };
     let is_by_use = rule.selection.counts_use;
     if is_by_use {
         // A repeated push spares an image, but displaces none: a job may push all old tags again, in any order.
-        let mut by_latest_push = order.clone();
-        by_latest_push.sort_by_key(|place| Reverse(image(*place).latest_push_ms(rule)));
-        by_push = by_push
-            .into_iter()
-            .zip(count(&by_latest_push))
-            .map(|(first, latest)| first.min(latest))
-            .collect();
+        spare_by(&|image| image.latest_push_ms(rule));
+    }
+    if order.iter().any(|place| image(*place).counting.first_pushed_ms.is_some()) {
+        spare_by(&LifecycleImage::age_ms);
     }
     let has_cached = order.iter().any(|place| image(*place).state.is_evictable());
     if !has_cached || (rule.action == Some(Action::Archive) && !is_by_use) {
@@ -415,6 +460,23 @@ pub fn due_tags<'a>(
         (!tags.is_empty()).then_some(DueTags { image, priority, tags })
     });
     due.collect()
+}
+
+/// Returns the time after which a pull would have kept an image from the rule with this priority, or an earlier rule.
+pub fn unpulled_since_ms(
+    policy: &LifecyclePolicy,
+    image: &LifecycleImage,
+    priority: u32,
+    now_ms: u64,
+) -> Option<u64> {
+    let limit = |rule: &Rule| match rule.selection.count {
+        Count::DaysSincePulled(days) => Some(now_ms.saturating_sub(u64::from(days) * DAY_MS)),
+        _ => None,
+    };
+    let applies = |rule: &&Rule| {
+        rule.priority <= priority && rule.action != Some(Action::Archive) && selects(&rule.selection, image)
+    };
+    policy.rules().iter().filter(applies).filter_map(limit).min()
 }
 
 fn selects(selection: &Selection, image: &LifecycleImage) -> bool {

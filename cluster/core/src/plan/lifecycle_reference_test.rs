@@ -257,6 +257,27 @@ proptest! {
         }
     }
 
+    /// The second evaluator counts as format level 18 did.
+    #[test]
+    fn ages_recalls_build_caches_and_merged_indexes_only_spare_images(
+        (mut images, indexes) in any_images(),
+        policy in any_policy(),
+        facts in prop::collection::vec((prop::option::of(0u64..200), any::<[bool; 3]>()), 10),
+    ) {
+        let before = evaluate_directly(&policy, &images, &indexes, ago(0));
+        for (image, (days, [is_build_cache, is_merged, is_recalled])) in images.iter_mut().zip(facts) {
+            let first_pushed_ms = days.map(ago).filter(|first_ms| *first_ms < image.pushed_ms);
+            image.counting = Counting { first_pushed_ms, is_build_cache, is_merged, is_recalled };
+            if is_merged && image.role == Role::Image && image.tags.is_empty() && image.subjects.is_empty() {
+                image.role = Role::Leftover;
+            }
+        }
+        let decisions = evaluate(&policy, &images, ago(0), ago(0));
+        for due in due(&images, &decisions) {
+            prop_assert!(before.iter().any(|(digest, _)| *digest == due.image.digest));
+        }
+    }
+
     #[test]
     fn both_evaluators_act_on_the_same_images((images, indexes) in any_images(), policy in any_policy()) {
         let fates = evaluate(&policy, &images, ago(0), ago(0));

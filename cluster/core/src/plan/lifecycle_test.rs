@@ -35,6 +35,7 @@ pub(super) fn image(name: &str, tags: &[&str], pushed_days: u64) -> LifecycleIma
         subjects: Vec::new(),
         named_subjects: 0,
         artifact_type: None,
+        counting: Default::default(),
     }
 }
 
@@ -207,6 +208,29 @@ fn keep_the_last_three_keeps_three_images_with_their_platforms_and_signatures() 
         ["", ".sig", ".att", ".sbom", "-referrer"].map(|ending| digest(&format!("{index}{ending}")))
     });
     assert_eq!(due, BTreeSet::from_iter(expected.into_iter().flatten()));
+}
+
+#[test]
+fn only_releases_displace_releases() {
+    let with = |counting, image| LifecycleImage { counting, ..image };
+    let recalled = Counting { is_recalled: true, ..Counting::default() };
+    let cache = Counting { is_build_cache: true, ..Counting::default() };
+    let merged = Counting { is_merged: true, ..Counting::default() };
+    let named = [
+        ("recalled", with(recalled, image("recalled", &["v4"], 1))),
+        ("v3", image("v3", &["v3"], 2)),
+        ("v3-amd64", with(merged, image("v3-amd64", &["v3-amd64"], 3))),
+        ("v2", image("v2", &["v2"], 4)),
+        ("v2-amd64", with(merged, image("v2-amd64", &[], 5))),
+        ("cache", with(cache, image("cache", &["cache"], 6))),
+        ("replaced cache", with(cache, image("replaced cache", &[], 7))),
+        ("oldest cache", with(cache, image("oldest cache", &[], 8))),
+        ("v1", image("v1", &["v1"], 9)),
+    ];
+    assert_eq!(
+        acted_on(&[rule(1, ANY, &more_than(2), EXPIRE)], &named),
+        set(&["v2-amd64", "oldest cache", "v1"])
+    );
 }
 
 #[test]

@@ -42,6 +42,7 @@ pub fn find_problems(facts: &ClusterFacts) -> Vec<Problem> {
     let mut problems: Vec<Problem> = cluster::cluster_problems(facts).into_iter().chain(of_nodes).collect();
     problems.extend(bucket::bucket_problems(facts));
     problems.extend(facts.stopped_caches.iter().map(cache::deletions_stopped));
+    problems.extend(cache::full(&facts.nodes));
     problems.extend(certificate::renewal_problems(&facts.nodes));
     problems.extend(network::network_problems(facts));
     problems.extend(robot::robot_problems(&facts.expiring_robots, facts.now_ms));

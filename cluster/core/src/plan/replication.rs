@@ -9,7 +9,7 @@ use proto::digest::Digest;
 use proto::name::Tag;
 
 use crate::key::RepositoryId;
-use crate::record::{Change, EventRecord};
+use crate::record::{Cause, Change, EventRecord};
 
 /// Image or tag to replicate.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -17,9 +17,9 @@ pub enum Step {
     /// Copy the image if it can be pulled, with each of the tags that still points to it.
     Copy { repository: RepositoryId, digest: Digest, tags: TagSelection },
     /// Remove the tag from this image in the other registry, unless the tag exists here again.
-    Untag { repository: RepositoryId, tag: Tag, digest: Digest },
+    Untag { repository: RepositoryId, tag: Tag, digest: Digest, cause: Cause },
     /// Delete the image in the other registry, unless it exists here again.
-    Delete { repository: RepositoryId, digest: Digest },
+    Delete { repository: RepositoryId, digest: Digest, cause: Cause },
 }
 
 impl Step {
@@ -54,10 +54,10 @@ impl TagSelection {
 pub fn steps<'a>(events: impl IntoIterator<Item = &'a EventRecord>) -> Vec<Step> {
     let mut copies: BTreeMap<(&RepositoryId, Digest), (usize, TagSelection)> = BTreeMap::new();
     let mut deletions: Vec<Step> = Vec::new();
-    for EventRecord { repository, change, .. } in
+    for EventRecord { repository, change, cause, .. } in
         events.into_iter().filter(|event| event.replicated_from.is_none())
     {
-        let place = copies.len();
+        let (place, cause) = (copies.len(), cause.clone().unwrap_or(Cause::User));
         let no_tags = || (place, TagSelection::Only(BTreeSet::new()));
         match change {
             Change::ImagePushed(digest) => {
@@ -76,10 +76,10 @@ pub fn steps<'a>(events: impl IntoIterator<Item = &'a EventRecord>) -> Vec<Step>
             }
             Change::TagMoved { tag, from: Some(digest), to: None } => {
                 let (repository, tag) = (repository.clone(), tag.clone());
-                deletions.push(Step::Untag { repository, tag, digest: *digest });
+                deletions.push(Step::Untag { repository, tag, digest: *digest, cause });
             }
             Change::ImageDeleted(digest) => {
-                deletions.push(Step::Delete { repository: repository.clone(), digest: *digest });
+                deletions.push(Step::Delete { repository: repository.clone(), digest: *digest, cause });
             }
             Change::TagMoved { from: None, to: None, .. }
             | Change::ImageArchived(_)
@@ -114,14 +114,7 @@ mod tests {
 
     fn event(change: Change) -> EventRecord {
         let repository = "000000000001/home/a".parse().unwrap();
-        EventRecord {
-            time_ms: 1,
-            repository,
-            change,
-            actor: String::new(),
-            address: None,
-            replicated_from: None,
-        }
+        EventRecord::new(1, repository, change)
     }
 
     fn moved(tag: &str, from: Option<&str>, to: Option<&str>) -> EventRecord {
@@ -144,8 +137,13 @@ mod tests {
         let tags = TagSelection::Only(["latest", "v1"].map(|tag| tag.parse().unwrap()).into());
         let expected = [
             Step::Copy { repository: repository.clone(), digest: digest("m"), tags },
-            Step::Untag { repository: repository.clone(), tag: "old".parse().unwrap(), digest: digest("l") },
-            Step::Delete { repository, digest: digest("l") },
+            Step::Untag {
+                repository: repository.clone(),
+                tag: "old".parse().unwrap(),
+                digest: digest("l"),
+                cause: Cause::User,
+            },
+            Step::Delete { repository, digest: digest("l"), cause: Cause::User },
         ];
         assert_eq!(steps(&events), expected);
     }

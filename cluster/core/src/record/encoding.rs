@@ -26,12 +26,13 @@ record!(LogTimeRecord = LogTime { time_ms });
 record!(RewindRecord = Rewind { from_ms, to_ms, index });
 record!(RootRecord = Root { password_hash });
 record!(NodeKeyRecord = NodeKey { public_key });
-record!(TagRecord = Tag { digest, media_type, size, pushed_ms, updated_index, origin });
+record!(TagRecord = Tag { digest, media_type, size, pushed_ms, updated_index, origin, source });
 choice!(TagOrigin: u32 => { Client = 1, Upstream = 2 });
 optional_number!(TagOrigin: u32);
 message! {
     ManifestRecord = Manifest {
-        media_type, size, pushed_ms, blobs, children, foreign_layers, subject, artifact_type, origin
+        media_type, size, pushed_ms, blobs, children, foreign_layers, subject, artifact_type, origin, source,
+        first_pushed_ms
     }
 }
 message!(ManifestOrigin = ManifestOrigin { pushed_by, platform });

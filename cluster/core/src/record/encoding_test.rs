@@ -57,6 +57,7 @@ fn records_of_version_1_keep_their_bytes() {
         pushed_ms: 3,
         updated_index: 4,
         origin: None,
+        source: None,
     };
     check(&tag, "010a210144136fa355b3678a1146ad16f7e8649e94fb4fc21fe77e8310c060f61caaff8a12016d180220032804");
     let manifest = ManifestRecord {
@@ -69,6 +70,8 @@ fn records_of_version_1_keep_their_bytes() {
         subject: Some(digest),
         artifact_type: Some("t".into()),
         origin: None,
+        first_pushed_ms: None,
+        source: None,
     };
     check(
         &manifest,

@@ -8,7 +8,7 @@ use proto::name::Tag;
 use proto::wire::record as wire;
 use wire::event::Kind;
 
-use super::{Record, record};
+use super::{Cause, Record, Source, record};
 use crate::codec::{WireError, WireField, oneof};
 use crate::repository_id::RepositoryId;
 
@@ -25,6 +25,28 @@ pub struct EventRecord {
     pub address: Option<IpAddr>,
     /// Registry from which the change was replicated.
     pub replicated_from: Option<RegistryId>,
+    /// Source of the manifest that arrived, or of the tag that was set or deleted. `None` before
+    /// [`crate::format_level::KEEPING`], like the next field.
+    pub source: Option<Source>,
+    /// Why an image or a tag was removed.
+    pub cause: Option<Cause>,
+}
+
+impl EventRecord {
+    /// Returns an event without an author, a source and a cause.
+    pub fn new(time_ms: u64, repository: RepositoryId, change: Change) -> Self {
+        let actor = String::new();
+        Self {
+            time_ms,
+            repository,
+            change,
+            actor,
+            address: None,
+            replicated_from: None,
+            source: None,
+            cause: None,
+        }
+    }
 }
 
 /// Change of a repository, image or tag.
@@ -87,6 +109,8 @@ impl WireField<wire::Event> for EventRecord {
             kind: self.change.to_wire(),
             replicated_from: self.replicated_from.as_ref().map(ToString::to_string).unwrap_or_default(),
             client_address: self.address.to_wire(),
+            source: self.source.to_wire(),
+            cause: self.cause.to_wire(),
         }
     }
 
@@ -99,6 +123,8 @@ impl WireField<wire::Event> for EventRecord {
             actor: event.actor,
             address: WireField::from_wire(event.client_address, "client_address")?,
             replicated_from: WireField::from_wire(replicated_from, "registry")?,
+            source: WireField::from_wire(event.source, "source")?,
+            cause: WireField::from_wire(event.cause, "cause")?,
         })
     }
 }
@@ -143,6 +169,8 @@ mod tests {
             actor: "x".to_owned(),
             address: None,
             replicated_from: None,
+            cause: None,
+            source: None,
         };
         let moved = |from, to| Change::TagMoved { tag: "v1".parse().unwrap(), from, to };
         let changes = [

@@ -1,12 +1,14 @@
 //! Records of images, in addition to those of their manifests.
 
+use std::collections::BTreeMap;
+
 use proto::digest::Digest;
 use proto::lifecycle::StorageClass;
 use proto::name::Tag;
 use proto::settings::DocumentId;
 use proto::wire::record as wire;
 
-use super::{Record, record};
+use super::{Record, Source, record};
 use crate::codec::{WireError, WireField, choice};
 
 /// State of an image that can change while its manifest stays the same.
@@ -36,6 +38,8 @@ pub struct ImageState {
     pub is_undated: bool,
     /// Whether an index that held the image was deleted, at [`crate::format_level::IMAGE_ROLES`] or later.
     pub was_part: bool,
+    /// Whether another source than the first has sent the manifest too. Caches do not count.
+    pub has_other_source: bool,
 }
 
 impl ImageState {
@@ -62,6 +66,14 @@ pub(crate) struct CountRecord {
 
 record!(CountRecord = Count { count });
 
+/// Keeps an image while a push or a copy needs it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct LeaseRecord {
+    pub(crate) until_ms: u64,
+}
+
+record!(LeaseRecord = Lease { until_ms });
+
 choice!(StorageClass: bool => { Active = false, Archived = true });
 choice!(StorageClass: i32 => { Active = 1, Archived = 2 });
 
@@ -80,6 +92,7 @@ impl WireField<wire::Image> for ImageRecord {
             untagged_ms: self.state.untagged_ms,
             is_undated: self.state.is_undated,
             was_part: self.state.was_part,
+            has_other_source: self.state.has_other_source,
         }
     }
 
@@ -96,6 +109,7 @@ impl WireField<wire::Image> for ImageRecord {
             untagged_ms: image.untagged_ms,
             is_undated: image.is_undated,
             was_part: image.was_part,
+            has_other_source: image.has_other_source,
         };
         Ok(Self { pushed_ms: image.pushed_ms, state })
     }
@@ -128,9 +142,9 @@ pub struct TrashRecord {
     pub deleted_ms: u64,
     /// The image may be deleted for good after this time.
     pub until_ms: u64,
-    /// Subset of `tags` with the origin [`super::TagOrigin::Client`].
+    /// Subset of `tags` with a client as their source, for entries before [`crate::format_level::KEEPING`].
     pub client_tags: Vec<Tag>,
-    /// Subset of `tags` with the origin [`super::TagOrigin::Upstream`].
+    /// Like `client_tags`, for a cache or an import.
     pub upstream_tags: Vec<Tag>,
     /// See [`ImageState::is_from_upstream`].
     pub is_from_upstream: bool,
@@ -138,6 +152,15 @@ pub struct TrashRecord {
     pub was_pushed_again: bool,
     /// See [`ImageState::was_part`].
     pub was_part: bool,
+    /// `None`: the image was deleted before [`crate::format_level::KEEPING`], and the following fields are empty.
+    pub source: Option<Source>,
+    /// See [`ImageState::has_other_source`].
+    pub has_other_source: bool,
+    /// See [`super::ManifestRecord::age_ms`].
+    pub first_pushed_ms: Option<u64>,
+    pub tag_sources: BTreeMap<Tag, Source>,
+    /// Subjects with which an attachment was removed, each by its fallback tag. Empty if it was withdrawn.
+    pub removed_with: Vec<Tag>,
 }
 
 record!(
@@ -152,7 +175,12 @@ record!(
         upstream_tags,
         is_from_upstream,
         was_pushed_again,
-        was_part
+        was_part,
+        source,
+        has_other_source,
+        first_pushed_ms,
+        tag_sources,
+        removed_with
     }
 );
 

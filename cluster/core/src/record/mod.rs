@@ -19,6 +19,7 @@ mod redacted;
 mod repository;
 mod run;
 mod scan;
+mod source;
 mod usage;
 
 use std::collections::BTreeMap;
@@ -36,7 +37,7 @@ pub use credential::{AccessKeyRecord, EncryptedSecret, KeyState, RevokedRecord, 
 pub use document::{DocumentRecord, RegistryDocument};
 pub(crate) use event::EventRangeRecord;
 pub use event::{Change, EventRecord};
-pub(crate) use image::{CountRecord, ImageRecord};
+pub(crate) use image::{CountRecord, ImageRecord, LeaseRecord};
 pub use image::{ImageState, ReplicaRecord, TrashRecord};
 pub use job::{Job, JobClass, JobDocument, JobError};
 pub use join_token::JoinTokenRecord;
@@ -54,6 +55,7 @@ pub use redacted::Redacted;
 pub use repository::{RepositoryDocument, RepositoryRecord, RepositorySettings};
 pub use run::{EndedRun, JobRecord, JobRun, Outcome};
 pub use scan::{EndedScan, ScanRecord, ScanState};
+pub use source::{Cause, Expiry, Source, SourceError};
 pub use usage::{RegistryBytesRecord, Traffic, UsageRecord};
 pub(crate) use usage::{RepositoryBytesRecord, SizeCountRecord};
 
@@ -187,13 +189,15 @@ pub struct TagRecord {
     pub pushed_ms: u64,
     /// Index of that push's log entry.
     pub updated_index: u64,
-    /// `None`: the tag was set before [`crate::format_level::IMAGE_ROLES`]. See [`crate::state::image::tag_origin`].
-    pub origin: Option<TagOrigin>,
+    /// `None`: the tag was set before [`crate::format_level::IMAGE_ROLES`].
+    pub(crate) origin: Option<TagOrigin>,
+    /// `None`: the tag was set before [`crate::format_level::KEEPING`]. See [`crate::state::image::tag_source`].
+    pub source: Option<Source>,
 }
 
-/// Author of a tag's last change.
+/// Kind of a tag's source, as entries before [`crate::format_level::KEEPING`] know it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum TagOrigin {
+pub(crate) enum TagOrigin {
     /// A push, a copy or a replication.
     Client,
     /// A cache or an import. Only such a tag follows its source.
@@ -222,9 +226,19 @@ pub struct ManifestRecord {
     pub artifact_type: Option<String>,
     /// `None`: unknown, because the manifest was pushed before [`crate::format_level::MANIFEST_ORIGINS`].
     pub origin: Option<ManifestOrigin>,
+    /// `None`: the manifest was pushed before [`crate::format_level::KEEPING`]. See
+    /// [`crate::state::image::Image::source`].
+    pub source: Option<Source>,
+    /// Time of the first push anywhere, if it was before `pushed_ms`.
+    pub first_pushed_ms: Option<u64>,
 }
 
 impl ManifestRecord {
+    /// Returns the time of the first push anywhere.
+    pub fn age_ms(&self) -> u64 {
+        self.first_pushed_ms.map_or(self.pushed_ms, |first_ms| first_ms.min(self.pushed_ms))
+    }
+
     /// Whether the manifest lists others. An empty index does not.
     pub fn is_index(&self) -> bool {
         !self.children.is_empty()

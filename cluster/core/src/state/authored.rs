@@ -10,23 +10,33 @@ use super::page::first_digests;
 use super::records::{ApplyContext, StateResult};
 use super::{event, image, repository, tag};
 use crate::command::image::{ImageCommand, ImageIdentifier, ImportImage, PutImage};
+use crate::command::removal::{Planned, Removal, RemoveImage};
 use crate::command::{Author, Command, RepositoryCommand};
+use crate::format_level;
 use crate::key::{self, RepositoryId};
-use crate::record::{Change, StorageClass};
+use crate::record::{Cause, Change, EventRecord, Source, StorageClass};
 use crate::view::{View, ViewMut};
 
 /// Items that a command may change, with their state before the command.
 pub(super) struct Snapshot {
-    items: AffectedItems,
-    before: ItemStates,
+    groups: Vec<(AffectedItems, ItemStates)>,
+    cause: Option<Cause>,
 }
 
 impl Snapshot {
-    /// Returns `None` for a command that causes no events.
-    pub(super) fn take<V: View>(view: &V, command: &Command) -> StateResult<Option<Self>, V> {
-        let Some(items) = AffectedItems::from_command(view, command)? else { return Ok(None) };
-        let before = ItemStates::new(view, &items)?;
-        Ok(Some(Self { items, before }))
+    pub(super) fn take<V: View>(view: &V, context: ApplyContext, command: &Command) -> StateResult<Self, V> {
+        let (items, cause) = match command {
+            Command::Image(command) if let ImageCommand::Remove(remove) = &**command => {
+                (AffectedItems::of_removal(view, remove)?, Some(remove.cause.clone()))
+            }
+            _ => (Vec::from_iter(AffectedItems::from_command(view, command)?), None),
+        };
+        let mut groups = Vec::new();
+        for items in items {
+            let before = ItemStates::new(view, context, &items)?;
+            groups.push((items, before));
+        }
+        Ok(Self { groups, cause })
     }
 
     /// Writes an event for each change since the snapshot.
@@ -36,9 +46,14 @@ impl Snapshot {
         context: ApplyContext,
         author: &Author,
     ) -> StateResult<(), V> {
-        let after = ItemStates::new(view, &self.items)?;
-        let changes = changes(&self.items, &self.before, &after);
-        event::record_changes(view, context, &self.items.repository, changes, author)
+        let mut events = Vec::new();
+        for (items, before) in &self.groups {
+            for (change, source) in changes(items, before, &ItemStates::new(view, context, items)?) {
+                let event = event::authored(context, &items.repository, change, author);
+                events.push(EventRecord { source, cause: self.cause.clone(), ..event });
+            }
+        }
+        event::record_events(view, context, &events)
     }
 }
 
@@ -50,6 +65,26 @@ struct AffectedItems {
 }
 
 impl AffectedItems {
+    /// Returns a group for each manifest, so that the events of the image come before those of its parts.
+    fn of_removal<V: View>(view: &V, remove: &RemoveImage) -> StateResult<Vec<Self>, V> {
+        let id = &remove.repository;
+        let group = |images, tags| Self { repository: id.clone(), images, tags };
+        Ok(match &remove.removal {
+            Removal::Tags(tags) => vec![group(Vec::new(), tags.clone())],
+            Removal::TagOrImage(name) => {
+                let digest = tag::tag(view, id, name)?.map(|record| record.digest);
+                vec![group(Vec::from_iter(digest), vec![name.clone()])]
+            }
+            Removal::Archive | Removal::Trash | Removal::Delete => {
+                let mut groups = Vec::new();
+                for Planned { digest, .. } in remove.image.iter().chain(&remove.parts) {
+                    groups.push(group(vec![*digest], tag::tags_of_manifest(view, id, digest)?));
+                }
+                groups
+            }
+        })
+    }
+
     /// Returns `None` for a command that causes no events.
     fn from_command<V: View>(view: &V, command: &Command) -> StateResult<Option<Self>, V> {
         let items = |repository: &RepositoryId, images: Vec<Digest>, tags| {
@@ -103,49 +138,57 @@ impl AffectedItems {
 /// State of [`AffectedItems`] before or after a command.
 struct ItemStates {
     has_repository: bool,
-    images: Vec<Option<StorageClass>>,
-    tags: Vec<Option<Digest>>,
+    images: Vec<Option<(StorageClass, Option<Source>)>>,
+    tags: Vec<Option<(Digest, Option<Source>)>>,
 }
 
 impl ItemStates {
-    fn new<V: View>(view: &V, items: &AffectedItems) -> StateResult<Self, V> {
-        let id = &items.repository;
+    fn new<V: View>(view: &V, context: ApplyContext, items: &AffectedItems) -> StateResult<Self, V> {
+        let (id, has_sources) = (&items.repository, context.entry_level >= format_level::KEEPING);
         let mut images = Vec::new();
         for digest in &items.images {
-            images.push(image::image(view, id, digest)?.map(|image| image.state.class));
+            let found = image::image(view, id, digest)?;
+            images.push(found.map(|image| (image.state.class, has_sources.then(|| image.source()))));
         }
         let mut tags = Vec::new();
         for name in &items.tags {
-            tags.push(tag::tag(view, id, name)?.map(|record| record.digest));
+            tags.push(match tag::tag(view, id, name)? {
+                Some(record) => {
+                    let source = has_sources.then(|| image::tag_source(view, id, name, &record));
+                    Some((record.digest, source.transpose()?))
+                }
+                None => None,
+            });
         }
         Ok(Self { has_repository: repository::repository(view, id)?.is_some(), images, tags })
     }
 }
 
-/// Returns the changes in an order in which each makes sense after those before it.
-fn changes(items: &AffectedItems, before: &ItemStates, after: &ItemStates) -> Vec<Change> {
+/// Returns the changes with their sources, in an order in which each makes sense after those before it.
+fn changes(items: &AffectedItems, before: &ItemStates, after: &ItemStates) -> Vec<(Change, Option<Source>)> {
     use StorageClass::{Active, Archived};
     let mut changes = Vec::new();
     if after.has_repository && !before.has_repository {
-        changes.push(Change::RepositoryCreated);
+        changes.push((Change::RepositoryCreated, None));
     }
     let images = || items.images.iter().zip(before.images.iter().zip(&after.images));
     changes.extend(images().filter_map(|(digest, states)| match states {
-        (None, Some(_)) => Some(Change::ImagePushed(*digest)),
-        (Some(Active), Some(Archived)) => Some(Change::ImageArchived(*digest)),
-        (Some(Archived), Some(Active)) => Some(Change::ImageRestored(*digest)),
+        (None, Some((_, source))) => Some((Change::ImagePushed(*digest), source.clone())),
+        (Some((Active, _)), Some((Archived, _))) => Some((Change::ImageArchived(*digest), None)),
+        (Some((Archived, _)), Some((Active, _))) => Some((Change::ImageRestored(*digest), None)),
         _ => None,
     }));
-    let tags = items.tags.iter().zip(before.tags.iter().zip(&after.tags));
-    changes.extend(tags.filter(|(_, (from, to))| from != to).map(|(tag, (from, to))| Change::TagMoved {
-        tag: tag.clone(),
-        from: *from,
-        to: *to,
-    }));
+    for (tag, (before, after)) in items.tags.iter().zip(before.tags.iter().zip(&after.tags)) {
+        let [from, to] = [before, after].map(|state| state.as_ref().map(|(digest, _)| *digest));
+        if from != to {
+            let source = after.as_ref().or(before.as_ref()).and_then(|(_, source)| source.clone());
+            changes.push((Change::TagMoved { tag: tag.clone(), from, to }, source));
+        }
+    }
     let deleted = images().filter(|(_, states)| matches!(states, (Some(_), None)));
-    changes.extend(deleted.map(|(digest, _)| Change::ImageDeleted(*digest)));
+    changes.extend(deleted.map(|(digest, _)| (Change::ImageDeleted(*digest), None)));
     if before.has_repository && !after.has_repository {
-        changes.push(Change::RepositoryDeleted);
+        changes.push((Change::RepositoryDeleted, None));
     }
     changes
 }

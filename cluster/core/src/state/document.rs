@@ -4,10 +4,14 @@ use proto::identity::RegistryId;
 use proto::settings::DocumentId;
 
 use super::page::{Page, first_keys, page};
+use super::records::{ApplyContext, write};
 use super::records::{StateResult, inconsistent, read};
+use crate::format_level;
 use crate::key;
+use crate::record::CountRecord;
 use crate::record::{DocumentRecord, RegistryDocument};
 use crate::view::View;
+use crate::view::ViewMut;
 
 pub fn document<V: View>(
     view: &V,
@@ -41,4 +45,26 @@ pub fn registries<V: View>(view: &V) -> StateResult<Vec<RegistryId>, V> {
         registries.push(registry);
     }
     Ok(registries)
+}
+
+/// Returns a number that grows with each change of the recalls, and from [`format_level::KEEPING`] on also with each of
+/// the caches, imports and prefetch rules. 0: there never was one.
+pub fn settings_version<V: View>(view: &V) -> StateResult<u64, V> {
+    Ok(read::<CountRecord, V>(view, key::SETTINGS_VERSION)?.unwrap_or_default().count)
+}
+
+/// Called after a document of this kind has changed.
+pub(super) fn note_change<V: ViewMut>(
+    view: &mut V,
+    context: ApplyContext,
+    kind: RegistryDocument,
+) -> StateResult<(), V> {
+    use RegistryDocument::{Import, Prefetch, PullThroughCacheRule, Recall};
+    let keeps_images = matches!(kind, PullThroughCacheRule | Import | Prefetch);
+    if kind == Recall || (keeps_images && context.entry_level >= format_level::KEEPING) {
+        // With the time in it, a cluster that was set back does not use a version twice.
+        let count = context.now_ms.max(settings_version(view)?.saturating_add(1));
+        write(view, key::SETTINGS_VERSION.to_vec(), &CountRecord { count });
+    }
+    Ok(())
 }

@@ -46,7 +46,7 @@ pub(super) fn record_proposed<V: ViewMut>(
         return Ok(Response::Unchanged);
     }
     let author = Author { name: actor, address, replicated_from: None };
-    record_changes(view, context, &repository, vec![change], &author)?;
+    record_events(view, context, &[authored(context, &repository, change, &author)])?;
     Ok(Response::ImageChanged)
 }
 
@@ -57,34 +57,36 @@ pub(super) fn record_change<V: ViewMut>(
     repository: &RepositoryId,
     change: Change,
 ) -> StateResult<(), V> {
-    record_changes(view, context, repository, vec![change], &Author::from(""))
+    record_events(view, context, &[EventRecord::new(context.now_ms, repository.clone(), change)])
 }
 
-/// Writes an event for each change, and schedules the jobs that process them.
-pub(super) fn record_changes<V: ViewMut>(
-    view: &mut V,
+/// Returns the event of a change by `author`.
+pub(super) fn authored(
     context: ApplyContext,
     repository: &RepositoryId,
-    changes: Vec<Change>,
+    change: Change,
     author: &Author,
+) -> EventRecord {
+    EventRecord {
+        actor: author.name.clone(),
+        address: author.address.filter(|_| context.entry_level >= format_level::CLIENT_ADDRESSES),
+        replicated_from: author.replicated_from.clone(),
+        ..EventRecord::new(context.now_ms, repository.clone(), change)
+    }
+}
+
+/// Writes events of one registry, and schedules the jobs that process them.
+pub(super) fn record_events<V: ViewMut>(
+    view: &mut V,
+    context: ApplyContext,
+    events: &[EventRecord],
 ) -> StateResult<(), V> {
-    if changes.is_empty() {
-        return Ok(());
-    }
+    let Some(first) = events.first() else { return Ok(()) };
     let is_indexed = context.cluster_level >= format_level::CHANGE_INDEX;
-    let address = author.address.filter(|_| context.entry_level >= format_level::CLIENT_ADDRESSES);
-    for change in changes {
-        let event = EventRecord {
-            time_ms: context.now_ms,
-            repository: repository.clone(),
-            change,
-            actor: author.name.clone(),
-            address,
-            replicated_from: author.replicated_from.clone(),
-        };
-        append(view, &event, (RETAINED_EVENTS, MAX_RETAINED_EVENTS), is_indexed)?;
+    for event in events {
+        append(view, event, (RETAINED_EVENTS, MAX_RETAINED_EVENTS), is_indexed)?;
     }
-    event_consumer::schedule_idle_jobs(view, context, &repository.registry)
+    event_consumer::schedule_idle_jobs(view, context, &first.repository.registry)
 }
 
 /// Writes an event and deletes old ones, beginning with the oldest. More events than usual are kept if jobs need them.

@@ -15,6 +15,8 @@ fn event(name: &str) -> EventRecord {
         actor: String::new(),
         address: None,
         replicated_from: None,
+        cause: None,
+        source: None,
     }
 }
 
@@ -106,6 +108,7 @@ fn the_moves_of_a_tag_outlast_their_events_but_those_of_a_deleted_tag_do_not() {
         pushed_ms: 1,
         updated_index: 1,
         origin: None,
+        source: None,
     };
     tag::point(&mut view, id, &tag, &record).unwrap();
     let others = vec![created.clone(); 4];

@@ -8,6 +8,7 @@ use proto::upload::UploadId;
 
 use super::*;
 use crate::command::image::{PushRules, PutImage};
+use crate::command::removal::{Removal, RemoveImage};
 use crate::command::{Batch, Command, CommitBlob, ImageCommand, MountBlob, PutManifest};
 use crate::key::RepositoryId;
 use crate::record::RegistryDocument;
@@ -67,8 +68,9 @@ fn command((what, name, blob): (u8, &str, u8)) -> Command {
                 origin: None,
             },
             rules: PushRules::Oci,
+            provenance: None,
         })),
-        6 => Command::from(ImageCommand::DeleteManifest { repository, digest }),
+        6 => Command::from(RemoveImage::of_user(repository, Some(digest), Removal::Delete)),
         _ => Command::RenewLease { digest },
     }
 }

@@ -17,9 +17,9 @@ use crate::view::Pair;
 
 /// First bytes of the keys whose values stay the same, in the order of the table in [`key`]. They include the current
 /// runs of jobs, which will end as lost.
-const KEPT_KINDS: &[u8] = b"prtmMTflLiosqICZzNBHQwdDaUGRPgKASOJeWVEY324FxX";
+const KEPT_KINDS: &[u8] = b"prtmMTflLiosqICZz7NBHQwdDaUGRPgKASOJeWVEY324FxX";
 /// First bytes of the keys that belong to Raft or to the old nodes, such as join tokens and copies.
-const DROPPED_KINDS: &[u8] = b"\0knjyhvu15";
+const DROPPED_KINDS: &[u8] = b"\0knjyhvu156";
 
 /// Why a key cannot be converted.
 #[derive(Debug, thiserror::Error)]
@@ -63,7 +63,7 @@ pub fn migrate_value(
             let copies = Copies::default().with_bucket(record.copies.is_in_bucket());
             Ok(Some(BlobRecord { copies, ..record }.encode()))
         }
-        key::LOG_TIME | key::PASSWORD_EXPIRY | key::BUCKET | key::RECALL_VERSION => Ok(Some(value)),
+        key::LOG_TIME | key::PASSWORD_EXPIRY | key::BUCKET | key::SETTINGS_VERSION => Ok(Some(value)),
         // It guards uploads to the old nodes.
         key::REWIND => Ok(None),
         [kind, ..] if KEPT_KINDS.contains(kind) => Ok(Some(value)),

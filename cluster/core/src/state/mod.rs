@@ -51,6 +51,7 @@ pub use page::Page;
 use records::{ApplyContext, write};
 pub use records::{StateError, StateResult, last_rewind, log_time};
 
+use crate::command::ImageRefusal;
 use crate::command::{AuthoredCommand, Batch, Command, ImageCommand, Response};
 use crate::format_level;
 use crate::key;
@@ -138,11 +139,9 @@ fn apply_one<V: ViewMut>(view: &mut V, context: ApplyContext, command: Command) 
         Command::Job(command) => job::apply(view, context, *command),
         Command::Authored(authored) => {
             let AuthoredCommand { author, command } = *authored;
-            let snapshot = authored::Snapshot::take(view, &command)?;
+            let snapshot = authored::Snapshot::take(view, context, &command)?;
             let response = apply_one(view, context, command)?;
-            if let Some(snapshot) = snapshot {
-                snapshot.record_changes(view, context, &author)?;
-            }
+            snapshot.record_changes(view, context, &author)?;
             Ok(response)
         }
     }
@@ -153,6 +152,10 @@ fn apply_to_images<V: ViewMut>(
     context: ApplyContext,
     command: ImageCommand,
 ) -> StateResult<Response, V> {
+    // Its planner has seen an earlier level, and plans again.
+    if context.entry_level >= format_level::KEEPING && command.is_older_removal() {
+        return Ok(Response::ImageRefused(ImageRefusal::Changed));
+    }
     match command {
         ImageCommand::CommitBlob(commit) => {
             let response = link::commit(view, context, &commit)?;
@@ -177,6 +180,11 @@ fn apply_to_images<V: ViewMut>(
         ImageCommand::RecordEvent(event) => event::record_proposed(view, context, event),
         ImageCommand::Put(put) => image::put::push(view, context, put),
         ImageCommand::Import(import) => image::imported::store(view, context, import),
+        ImageCommand::Remove(remove) => image::removal::apply(view, context, &remove),
+        ImageCommand::Lease { repository, digest, holder, duration_ms } => {
+            image::lease::set(view, context, (&repository, &digest), holder, duration_ms)
+        }
+        ImageCommand::AssignToCache(assign) => image::source::assign_to_cache(view, &assign),
         ImageCommand::Delete { repository, image } => {
             image::delete::delete(view, context, &repository, image)
         }

@@ -26,7 +26,7 @@ pub(super) fn apply<V: ViewMut>(
         NodeCommand::CreateToken(create) => join_token::create(view, context, &create),
         NodeCommand::RevokeToken { token } => join_token::revoke(view, &token),
         NodeCommand::Add(add) => self::add(view, context, add),
-        NodeCommand::Update(update) => self::update(view, update),
+        NodeCommand::Update(update) => self::update(view, context, update),
         NodeCommand::SetState { node, state } => set_state(view, node, state),
         NodeCommand::PinVoter { node, pin } => change_record(view, node, |record| record.pin = pin),
         NodeCommand::Label { node, added, removed } => change_record(view, node, |record| {
@@ -137,7 +137,7 @@ fn truncated(mut info: NodeInfo) -> NodeInfo {
     info
 }
 
-fn update<V: ViewMut>(view: &mut V, update: UpdateNode) -> StateResult<Response, V> {
+fn update<V: ViewMut>(view: &mut V, context: ApplyContext, update: UpdateNode) -> StateResult<Response, V> {
     let Some(mut record) = node(view, update.node)? else {
         return Ok(Response::NotFound);
     };
@@ -147,6 +147,10 @@ fn update<V: ViewMut>(view: &mut V, update: UpdateNode) -> StateResult<Response,
     let nodes = nodes(view)?;
     if let Some(refusal) = check_release(update.info.levels, update.node, &nodes, NodeStart::Restart) {
         return Ok(refusal);
+    }
+    // An older release would delete what the reasons to keep spare.
+    if update.info.levels.newest < format_level::KEEPING && context.entry_level >= format_level::KEEPING {
+        return Ok(Response::IncompatibleRelease { level: format_level::KEEPING });
     }
     if update.info.levels.newest < format_level::HOME_BUCKET && super::layout::bucket(view)?.is_some() {
         return Ok(Response::IncompatibleRelease { level: format_level::HOME_BUCKET });

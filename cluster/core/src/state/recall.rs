@@ -8,31 +8,11 @@ use proto::manifest::Manifest;
 
 use super::document::{documents, registries};
 use super::page::{Row, try_scan};
-use super::records::{ApplyContext, StateResult, read, write};
+use super::records::StateResult;
 use super::{cluster, image};
 use crate::key::{self, RepositoryId};
-use crate::record::{CountRecord, DocumentRecord, ManifestRecord, RegistryDocument, TrashRecord};
-use crate::view::{View, ViewMut};
-
-/// Returns a number that grows with each change of the recalls, so that nodes can keep them in memory. 0: there never
-/// was one.
-pub fn version<V: View>(view: &V) -> StateResult<u64, V> {
-    Ok(read::<CountRecord, V>(view, key::RECALL_VERSION)?.unwrap_or_default().count)
-}
-
-/// Called after a document of this kind has changed.
-pub(super) fn note_change<V: ViewMut>(
-    view: &mut V,
-    context: ApplyContext,
-    kind: RegistryDocument,
-) -> StateResult<(), V> {
-    if kind == RegistryDocument::Recall {
-        // With the time in it, a cluster that was set back does not use a version twice.
-        let count = context.now_ms.max(version(view)?.saturating_add(1));
-        write(view, key::RECALL_VERSION.to_vec(), &CountRecord { count });
-    }
-    Ok(())
-}
+use crate::record::{DocumentRecord, ManifestRecord, RegistryDocument, TrashRecord};
+use crate::view::View;
 
 /// Returns the recalled digests with their documents.
 pub fn recalls<V: View>(view: &V) -> StateResult<Vec<(Digest, DocumentRecord)>, V> {

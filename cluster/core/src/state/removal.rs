@@ -49,7 +49,7 @@ pub(super) fn clear<V: ViewMut>(
     }
     let next = first_digests(view, &key::manifests(id), limit)?;
     for digest in &next.items {
-        if image::protection::is_protected(view, context, id, digest)? {
+        if image::protection::is_protected(view, context.now_ms, id, digest)? {
             return Ok(refused(RepositoryRefusal::Protected));
         }
     }

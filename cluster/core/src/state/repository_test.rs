@@ -10,6 +10,7 @@ use proto::upload::UploadId;
 use super::*;
 use crate::command::image::{PushRules, PutImage};
 use crate::command::node::{AddNode, Admission, NodeCommand, NodeInfo};
+use crate::command::removal::{Removal, RemoveImage};
 use crate::command::repository::{
     CreateRepository, DocumentCondition, MAX_DOCUMENT_BYTES, PutRegistryDocument,
 };
@@ -156,7 +157,11 @@ impl TestCluster {
     }
 
     fn put(&mut self, put: PutManifest) -> Response {
-        self.apply(Command::from(ImageCommand::Put(PutImage { manifest: put, rules: PushRules::Oci })))
+        self.apply(Command::from(ImageCommand::Put(PutImage {
+            manifest: put,
+            rules: PushRules::Oci,
+            provenance: None,
+        })))
     }
 
     fn push(&mut self, content: &str, tags: &[&str]) -> Response {
@@ -381,11 +386,11 @@ fn an_immutable_tag_does_not_move_and_stops_the_whole_put() {
     let unmet = PutManifest { condition, ..manifest("3", &["v1"]) };
     assert!(matches!(cluster.put(unmet), Response::ConditionFailed { .. }));
     // The tag can be deleted, and created again for another manifest.
-    cluster.apply(Command::from(ImageCommand::DeleteTag {
-        repository: id("a"),
-        tag: "v1".parse().unwrap(),
-        digest: None,
-    }));
+    cluster.apply(Command::from(RemoveImage::of_user(
+        id("a"),
+        None,
+        Removal::Tags(vec!["v1".parse().unwrap()]),
+    )));
     assert_eq!(cluster.push("2", &["v1"]), stored(false, cluster.index));
     assert_eq!(cluster.target("v1"), Some(digest("2")));
     let mutable = mutability(TagMutability::Mutable, &[]);

@@ -7,11 +7,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::blob::LEASE_MS;
+use super::image::MAX_LEASE_MS;
 use super::page::{Row, filtered_page};
 use super::records::{ApplyContext, StateResult, inconsistent, write};
 use super::{job, usage};
 use crate::command::Response;
 use crate::key::{self, RepositoryId};
+use crate::record::LeaseRecord;
 use crate::record::{
     AccessKeyRecord, BlobRecord, DocumentRecord, EventRecord, ImageRecord, JobRecord, JoinTokenRecord,
     LogTimeRecord, ManifestRecord, NodeRecord, PasswordExpiryRecord, Record, ReplicaRecord, RepositoryRecord,
@@ -114,7 +116,9 @@ fn redate_images<V: ViewMut>(view: &mut V, to_ms: u64) -> StateResult<u64, V> {
         key::parse_repository_of(key)
     }
     let in_event = |_: &[u8], event: &EventRecord| Some(event.repository.clone());
-    let of_manifest: Times<ManifestRecord> = |manifest, visit| visit(&mut manifest.pushed_ms);
+    let of_manifest: Times<ManifestRecord> = |manifest, visit| {
+        [&mut manifest.pushed_ms].into_iter().chain(&mut manifest.first_pushed_ms).for_each(visit);
+    };
     let of_tag: Times<TagRecord> = |tag, visit| visit(&mut tag.pushed_ms);
     let of_event: Times<EventRecord> = |event, visit| visit(&mut event.time_ms);
 
@@ -185,6 +189,12 @@ fn clamp_dates<V: ViewMut>(view: &mut V, to_ms: u64) -> StateResult<(), V> {
     clamp(view, b"o", to_ms, |replica: &mut ReplicaRecord, visit| visit(&mut replica.at_ms))?;
     clamp(view, key::NODES, to_ms, |node: &mut NodeRecord, visit| visit(&mut node.joined_ms))?;
     clamp(view, key::ACCESS_KEYS, to_ms, |key: &mut AccessKeyRecord, visit| visit(&mut key.created_ms))?;
+    clamp(view, key::LEASES, to_ms + MAX_LEASE_MS, |lease: &mut LeaseRecord, visit| {
+        visit(&mut lease.until_ms)
+    })?;
+    clamp(view, key::TRASH, to_ms, |trash: &mut TrashRecord, visit| {
+        trash.first_pushed_ms.iter_mut().for_each(visit)
+    })?;
     clamp(view, key::BLOBS, to_ms, |blob: &mut BlobRecord, visit| visit(&mut blob.created_ms))?;
     clamp(view, key::BLOBS, to_ms + LEASE_MS, |blob: &mut BlobRecord, visit| visit(&mut blob.lease_until_ms))
 }

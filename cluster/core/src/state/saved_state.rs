@@ -188,9 +188,10 @@ impl SavedRepository {
             for digest in parts.digests().chain([image]).filter(|digest| known.insert(*digest)) {
                 let Some(record) = manifest::manifest_with_late_layers(view, id, &digest)? else { continue };
                 let Some(content) = manifest::manifest_content(view, id, &digest)? else { continue };
+                let first_pushed_ms = record.age_ms();
                 let (ManifestRecord { media_type, blobs, .. }, tags) =
                     (record, tag::tags_of_manifest(view, id, &digest)?);
-                manifests.push(SavedManifest { digest, media_type, content, blobs, tags });
+                manifests.push(SavedManifest { digest, media_type, content, blobs, tags, first_pushed_ms });
             }
         }
         Ok(manifests)

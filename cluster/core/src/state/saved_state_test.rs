@@ -41,6 +41,8 @@ fn state(names: &[&str]) -> Vec<Pair> {
         subject: None,
         artifact_type: None,
         origin: None,
+        first_pushed_ms: None,
+        source: None,
     };
     let v1 = "v1".parse().unwrap();
     let tag = TagRecord {
@@ -50,6 +52,7 @@ fn state(names: &[&str]) -> Vec<Pair> {
         pushed_ms: 0,
         updated_index: 1,
         origin: None,
+        source: None,
     };
     for name in names {
         view.put(
@@ -111,6 +114,7 @@ fn a_repository_is_found_among_others_with_similar_names() {
         content: b"image".to_vec(),
         blobs: vec![digest("layer")],
         tags: vec!["v1".parse().unwrap()],
+        first_pushed_ms: 0,
     };
     assert_eq!(saved.manifests().unwrap(), [image]);
     assert_eq!(saved.rows.iter().count(), 4);

@@ -10,6 +10,7 @@ use proto::identity::RegistryId;
 use proto::settings::CreationTemplate;
 use proto::settings::{DocumentId, MAX_RESOURCE_TAGS, Quota, matches_wildcards};
 
+use super::document::note_change;
 use super::document::{document, documents};
 use super::event_consumer::document_jobs;
 use super::job::{self, next_start};
@@ -17,7 +18,7 @@ use super::page::has_at_least;
 use super::records::{ApplyContext, StateResult, write};
 use super::removal::{self, delete_with_job};
 use super::repository::{self, refused, repository, repository_count};
-use super::{event, quota, recall};
+use super::{event, quota};
 use crate::command::repository::{
     CreateRepository, DocumentCondition, MAX_DOCUMENT_BYTES, PutRegistryDocument,
 };
@@ -266,7 +267,7 @@ fn put_in_registry<V: ViewMut>(
     let after = with_text(before.as_ref(), context, put.text, uses_roles);
     if let Some(after) = &after {
         write(view, key::registry_document(&put.registry, put.kind, &put.id), after);
-        recall::note_change(view, context, put.kind)?;
+        note_change(view, context, put.kind)?;
     }
     sync_jobs(view, context, &put.registry, put.kind, &put.id, &put.jobs)?;
     let times = |record: &DocumentRecord| (record.created_ms, record.changed_ms);
@@ -286,7 +287,7 @@ pub(super) fn delete_in_registry<V: ViewMut>(
         return Ok(refused(RepositoryRefusal::DocumentNotFound));
     }
     view.delete(key::registry_document(registry, kind, id));
-    recall::note_change(view, context, kind)?;
+    note_change(view, context, kind)?;
     sync_jobs(view, context, registry, kind, id, &[])?;
     Ok(Response::Deleted)
 }

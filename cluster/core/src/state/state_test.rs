@@ -13,6 +13,7 @@ use super::repository::NameSearch;
 use super::{apply, cluster, log_time, manifest, referrer, repository, tag};
 use crate::command::image::{PushRules, PutImage};
 use crate::command::node::{AddNode, Admission, NodeInfo};
+use crate::command::removal::{Removal, RemoveImage};
 use crate::command::repository::CreateRepository;
 use crate::command::{
     Batch, Command, CommitBlob, Condition, ImageCommand, InitCluster, MountBlob, NodeCommand, PutManifest,
@@ -106,7 +107,7 @@ fn put(name: &str, content: &str, blobs: &[&str], tags: &[&str]) -> PutManifest 
 }
 
 fn manifest_command(put: PutManifest) -> Command {
-    Command::from(ImageCommand::Put(PutImage { manifest: put, rules: PushRules::Oci }))
+    Command::from(ImageCommand::Put(PutImage { manifest: put, rules: PushRules::Oci, provenance: None }))
 }
 
 /// Applies a command at log index 7, and at log time 1000 or later.
@@ -332,16 +333,15 @@ fn a_needed_blob_cannot_be_unlinked_until_the_last_manifest_is_gone() {
     run(&mut view, manifest_command(put("a", "m1", &["x"], &["v1"])));
     run(&mut view, manifest_command(put("a", "m2", &["x"], &["v1", "v2"])));
     let unlink = Command::UnlinkBlob { repository: id("a"), digest: digest("x") };
-    let delete = |content| {
-        Command::from(ImageCommand::DeleteManifest { repository: id("a"), digest: digest(content) })
-    };
+    let delete =
+        |content| Command::from(RemoveImage::of_user(id("a"), Some(digest(content)), Removal::Delete));
     assert_eq!(run(&mut view, unlink.clone()), Response::InUse);
-    assert_eq!(run(&mut view, delete("m1")), Response::Deleted);
+    assert!(matches!(run(&mut view, delete("m1")), Response::ImagesDeleted(_)));
     assert!(tag::tag(&view, &id("a"), &"v1".parse().unwrap()).unwrap().is_some(), "the tag had moved to m2");
     assert_eq!(run(&mut view, unlink.clone()), Response::InUse);
-    assert_eq!(run(&mut view, delete("m2")), Response::Deleted);
+    assert!(matches!(run(&mut view, delete("m2")), Response::ImagesDeleted(_)));
     assert!(tag::tags(&view, &id("a"), None, 10).unwrap().items.is_empty());
-    assert_eq!(run(&mut view, delete("m2")), Response::NotFound);
+    assert_eq!(run(&mut view, delete("m2")), Response::ImageRefused(ImageRefusal::NotFound));
     assert_eq!(run(&mut view, unlink), Response::Unlinked);
 }
 
@@ -373,11 +373,15 @@ fn a_deleted_tag_leaves_its_manifest() {
     run(&mut view, manifest_command(put("a", "m", &[], &["v"])));
     let delete = |expected: Option<&str>| {
         let (tag, digest) = ("v".parse().unwrap(), expected.map(digest));
-        Command::from(ImageCommand::DeleteTag { repository: id("a"), tag, digest })
+        Command::from(RemoveImage::of_user(id("a"), digest, Removal::Tags(vec![tag])))
     };
-    assert_eq!(run(&mut view, delete(Some("other"))), Response::NotFound, "the tag was moved");
-    assert_eq!(run(&mut view, delete(Some("m"))), Response::Deleted);
-    assert_eq!(run(&mut view, delete(None)), Response::NotFound);
+    assert_eq!(
+        run(&mut view, delete(Some("other"))),
+        Response::ImageRefused(ImageRefusal::NotFound),
+        "the tag was moved"
+    );
+    assert!(matches!(run(&mut view, delete(Some("m"))), Response::ImagesDeleted(_)));
+    assert_eq!(run(&mut view, delete(None)), Response::ImageRefused(ImageRefusal::NotFound));
     assert!(manifest::manifest(&view, &id("a"), &digest("m")).unwrap().is_some());
 }
 
@@ -469,7 +473,7 @@ fn altered_values_are_errors_and_never_absent() {
         let mut altered = view.clone();
         altered.put(key::tag(&id("a"), &"v".parse().unwrap()), value);
         assert!(tag::tag(&altered, &id("a"), &"v".parse().unwrap()).is_err());
-        let delete = Command::from(ImageCommand::DeleteManifest { repository: id("a"), digest: digest("m") });
+        let delete = Command::from(RemoveImage::of_user(id("a"), Some(digest("m")), Removal::Delete));
         assert!(apply(&mut altered, 1, Batch { time_ms: 0, commands: vec![delete] }).is_err());
     }
     let mut altered = view.clone();
@@ -514,16 +518,17 @@ fn any_command() -> impl Strategy<Value = Command> {
                 manifest_command(PutManifest { subject, ..put(name, &content, &blobs, &tags) })
             }),
         (name(), manifest()).prop_map(|(name, content)| {
-            Command::from(ImageCommand::DeleteManifest {
-                repository: id(name),
-                digest: digest(&format!("{content}[]false")),
-            })
+            Command::from(RemoveImage::of_user(
+                id(name),
+                Some(digest(&format!("{content}[]false"))),
+                Removal::Delete,
+            ))
         }),
-        (name(), tag()).prop_map(|(name, tag)| Command::from(ImageCommand::DeleteTag {
-            repository: id(name),
-            tag: tag.parse().unwrap(),
-            digest: None
-        })),
+        (name(), tag()).prop_map(|(name, tag)| Command::from(RemoveImage::of_user(
+            id(name),
+            None,
+            Removal::Tags(vec![tag.parse().unwrap()])
+        ))),
     ]
 }
 

@@ -18,6 +18,7 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 use cluster_core::command::image::{PushRules, PutImage};
 use cluster_core::command::node::{AddNode, Admission, NodeCommand, NodeInfo};
+use cluster_core::command::removal::{Removal, RemoveImage};
 use cluster_core::command::repository::{CreateRepository, RepositoryCommand};
 use cluster_core::command::{Batch, Command, CommitBlob, ImageCommand, PutManifest, Receipt, Response};
 use cluster_core::format_level::SupportedLevels;
@@ -282,12 +283,12 @@ impl Model {
                         origin: None,
                     },
                     rules: PushRules::Oci,
+                    provenance: None,
                 }))
             }
-            Step::DeleteManifest(client) => Command::from(ImageCommand::DeleteManifest {
-                repository: repository(),
-                digest: manifest(client),
-            }),
+            Step::DeleteManifest(client) => {
+                Command::from(RemoveImage::of_user(repository(), Some(manifest(client)), Removal::Delete))
+            }
             Step::Unlink => Command::UnlinkBlob { repository: repository(), digest: blob() },
             Step::Release => {
                 let lease_until_ms = self.facts(state).lease_until_ms;

@@ -115,5 +115,6 @@ pub(crate) fn manifest(name: &str, tag: &str, content: &[u8], blobs: &[(Digest, 
             origin: None,
         },
         rules: PushRules::Oci,
+        provenance: None,
     }))
 }

@@ -5,6 +5,7 @@ use std::io::{self, BufReader, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 
 use proto::bundle::{self, EarlierBundle, MAX_STATEMENT_BYTES, SizedDigest, Statement};
+use proto::digest::Digest;
 use tar::Header;
 
 use super::{
@@ -171,6 +172,17 @@ impl Bundle {
         } else {
             Err(self.damaged(&part.digest.to_string()))
         }
+    }
+
+    /// Reads and checks `index.json`.
+    pub(crate) fn index(&self) -> Result<Vec<u8>, BundleFileError> {
+        let (part, mut file, mut bytes) = (self.statement.index, &self.file, Vec::new());
+        let header = entry_header(INDEX_FILE, part.size).map_err(|source| self.io(source))?;
+        file.seek(SeekFrom::Start(self.index_at + header.len() as u64))
+            .and_then(|_| file.take(part.size).read_to_end(&mut bytes))
+            .map_err(|source| self.io(source))?;
+        let is_right = Digest::of(part.digest.algorithm(), &bytes) == part.digest;
+        if is_right { Ok(bytes) } else { Err(self.damaged(INDEX_FILE)) }
     }
 
     /// Reads and checks the whole file.

@@ -28,6 +28,9 @@ pub enum Command {
         /// First part of the repository names here; ROOT: none, the names are those of the other registry [default: the host of the other registry]
         #[arg(long, value_name = "NAME")]
         prefix: Option<String>,
+        /// Take over what an earlier cache has fetched below the prefix: its tags then follow this registry
+        #[arg(long)]
+        adopt: bool,
         #[command(flatten)]
         options: CacheOptions,
         #[command(flatten)]
@@ -146,7 +149,7 @@ pub(crate) fn run(command: Command) -> Result<String, ClientError> {
         Command::Show { prefix, args } => {
             args.options.get(&args.path("caches/show", &[("name", &prefix)]), describe)
         }
-        Command::Add { upstream, prefix, options, args } => {
+        Command::Add { upstream, prefix, adopt, options, args } => {
             let new = NewCache {
                 registry: args.registry(),
                 upstream,
@@ -159,6 +162,7 @@ pub(crate) fn run(command: Command) -> Result<String, ClientError> {
                 cool_down_seconds: options.cool_down,
                 new_images: options.new_images,
                 when_deleted: options.when_deleted,
+                adopt,
             };
             add(&args, &new)
         }
@@ -201,6 +205,14 @@ fn add(args: &RegistryArgs, new: &NewCache) -> Result<String, ClientError> {
     let problem = tested.map_or_else(|error| Some(error.to_string()), |tested| tested.problem);
     if cache.cool_down_seconds.is_some() {
         warn(&format!("note: {}", cache.new_images.advice()));
+    }
+    match cache.tags_of_other_caches {
+        Some(count) if new.adopt => warn(&format!("note: tags taken over from another cache: {count}")),
+        Some(count) => warn(&format!(
+            "tags below this prefix that another cache has set: {count}. They keep their images, and are never evicted. \
+             To let them follow this registry, remove the cache and add it with --adopt"
+        )),
+        None => {}
     }
     if let Some(problem) = &problem {
         warn(&format!("the cache was added, but it does not work yet: {problem}"));

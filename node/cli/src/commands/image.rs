@@ -4,6 +4,7 @@ mod delete;
 mod history;
 mod list;
 pub(super) mod pulls;
+mod rename;
 mod update_cost;
 
 use clap::Subcommand;
@@ -16,7 +17,9 @@ use proto::identity::RegistryId;
 use super::blob::locality_name;
 use super::registry_args::{RegistryArgs, RepositoryArgs};
 use crate::CommonArgs;
+use crate::client::Client;
 use crate::client::ClientError;
+use crate::output::warn;
 use crate::output::{bytes, columns, format_time, join_or_dash, render};
 use delete::DeleteArgs;
 use history::HistoryArgs;
@@ -34,7 +37,7 @@ pub enum Command {
     /// Copy an image to another repository, with all its platforms, signatures and other attached documents. Within a
     /// region, no data is transferred
     Copy(CopyArgs),
-    /// Copy an image, then remove its tag here; if it has no other tag, delete the image too
+    /// Copy an image, then remove its tag here; if it has no other tag, delete the image too. Without a tag or digest, move all images of a repository
     Move(CopyArgs),
     /// Show who moved a tag when, and from which image to which; the newest change first
     History(HistoryArgs),
@@ -149,17 +152,36 @@ fn copy(args: CopyArgs, removes: bool) -> Result<String, ClientError> {
         to,
         removes,
     };
-    let copied: ImageCopied = options.client()?.post_until_done("copies", &request)?;
+    let client = options.client()?;
+    if removes && !request.from.contains([':', '@']) {
+        let moved = rename::move_all(&client, &request)?;
+        return Ok(render(options.output, &moved, |moved| rename::text(&request, moved)));
+    }
+    let copied = send_copy(&client, &request)?;
     Ok(render(options.output, &copied, |copied| format!("{} is {}\n", copied.image, copied.digest)))
+}
+
+fn send_copy(client: &Client, request: &ImageCopyRequest) -> Result<ImageCopied, ClientError> {
+    let copied: ImageCopied = client.post_until_done("copies", request)?;
+    for digest in &copied.left_out {
+        warn(&format!(
+            "{} lacks the attachment {digest}, such as a signature: it is recalled, or upstream did not send it. Copy the image again when upstream responds",
+            copied.image
+        ));
+    }
+    Ok(copied)
 }
 
 fn protect(target: TargetArgs, days: Option<u32>) -> Result<String, ClientError> {
     let TargetArgs { target, args } = target;
     let request = ProtectionRequest { registry: args.registry(), target, days };
-    let text = |Protection { target, until_ms }: &Protection| match (days, until_ms) {
-        (Some(0), _) => format!("{target} can be deleted\n"),
-        (_, Some(until_ms)) => format!("{target} is protected until {}\n", format_time(*until_ms)),
-        (_, None) => format!("{target} is protected\n"),
+    let text = |Protection { target, until_ms, missing_platforms }: &Protection| {
+        let state = match (days, until_ms) {
+            (Some(0), _) => "can be deleted".to_owned(),
+            (_, Some(until_ms)) => format!("is protected until {}", format_time(*until_ms)),
+            (_, None) => "is protected".to_owned(),
+        };
+        format!("{target} {state}\n{}", missing_text(missing_platforms))
     };
     args.options.post("protection", &request, text)
 }
@@ -261,9 +283,13 @@ fn restored_text(restored: &Restored) -> String {
 }
 
 fn missing_platforms_text(restored: &Restored) -> String {
+    missing_text(&restored.missing_platforms)
+}
+
+fn missing_text(platforms: &[String]) -> String {
     let line =
         |digest| format!("It lacks the platform {digest}: pulls of that one fail until you push it again\n");
-    restored.missing_platforms.iter().map(line).collect()
+    platforms.iter().map(line).collect()
 }
 
 /// Reads all pages of the list of deleted images.

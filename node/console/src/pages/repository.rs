@@ -261,6 +261,7 @@ mod tests {
             recalled: None,
             protected_until_ms: None,
             role: proto::role::Role::Image,
+            first_pushed_ms: None,
         }
     }
 

@@ -92,6 +92,6 @@ impl BackupRepository {
         media_type: &str,
         content: Vec<u8>,
     ) -> Result<(), JobError> {
-        Ok(self.registry.put_manifest(&self.name, reference, media_type, content.into()).await?)
+        Ok(self.registry.put_manifest(&self.name, reference, media_type, content.into(), None).await?)
     }
 }

@@ -2,7 +2,7 @@
 
 use cluster::StateReader;
 use cluster_core::key::RepositoryId;
-use cluster_core::record::TagOrigin;
+use cluster_core::record::Source;
 use cluster_core::state::image::UpstreamImage;
 use cluster_core::state::{self, document};
 use node_core::registry::upstream::longest_unused_first;
@@ -68,20 +68,16 @@ impl CacheId {
         for UpstreamImage { repository, digest, last_use_ms } in
             longest_unused_first(&reader)?.into_iter().rev()
         {
-            if self.upstream_of(registry, &repository)?.is_none()
-                || state::image::role(&reader, &repository, &digest)? != Some(Role::Image)
-            {
+            let Some(upstream) = self.upstream_of(registry, &repository)? else { continue };
+            if state::image::role(&reader, &repository, &digest)? != Some(Role::Image) {
                 continue;
             }
-            let mut tags = Vec::new();
-            for tag in state::tag::tags_of_manifest(&reader, &repository, &digest)? {
-                if let Some(record) = state::tag::tag(&reader, &repository, &tag)?
-                    && state::image::tag_origin(&reader, &repository, &record)? == TagOrigin::Upstream
-                    && is_own_tag(&tag, &digest)
-                {
-                    tags.push(tag);
-                }
-            }
+            let cache = Source::of_upstream(&upstream);
+            let tags = state::image::tag_sources(&reader, &repository, &digest)?.into_iter();
+            let tags = tags
+                .filter(|(tag, source)| cache.owns(source) && is_own_tag(tag, &digest))
+                .map(|(tag, _)| tag)
+                .collect();
             images.push(CachedImage { repository, digest, tags, last_use_ms });
         }
         Ok(images)

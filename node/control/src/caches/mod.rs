@@ -70,6 +70,9 @@ pub async fn create(control: &Control, actor: &Actor, request: NewCache) -> Resu
     if find(&documents, &prefix).await?.is_some() {
         return Err(rule_error(&prefix, CacheRuleError::Exists));
     }
+    if request.adopt {
+        control.require_level(cluster_core::format_level::KEEPING).await?;
+    }
     let mut rule =
         CacheRule(Map::from_iter([("upstreamRegistryUrl".to_owned(), request.upstream.clone().into())]));
     rule.set_options(request.tag_ttl_seconds, request.allow, request.deny)?;
@@ -101,7 +104,12 @@ pub async fn create(control: &Control, actor: &Actor, request: NewCache) -> Resu
         return Err(rule_error(&prefix, error));
     }
     documents.log_created(&prefix, &rule);
-    documents.find(&prefix).await?.as_ref().map(cache_info).ok_or(NOT_FOUND)
+    let cache = documents.find(&prefix).await?.as_ref().map(cache_info).ok_or(NOT_FOUND)?;
+    let count = control.registry.tags_of_other_caches(&registry, &prefix, request.adopt).await?;
+    if count > 0 {
+        tracing::info!(%registry, %prefix, count, adopted = request.adopt, "a new cache covers tags of another cache");
+    }
+    Ok(CacheInfo { tags_of_other_caches: (count > 0).then_some(count), ..cache })
 }
 
 /// Returns a credential that is deleted with its cache.
@@ -220,6 +228,7 @@ fn cache_info(rule: &Stored<CacheRule>) -> CacheInfo {
         new_images: following.new_images.unwrap_or_default(),
         when_deleted: following.when_deleted.unwrap_or_default(),
         created_ms: rule.created_ms,
+        tags_of_other_caches: None,
     }
 }
 

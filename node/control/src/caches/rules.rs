@@ -223,7 +223,10 @@ pub async fn delete(
 ) -> Result<Stored<CacheRule>> {
     actor.require(Ecr::DeletePullThroughCacheRule, registry)?;
     let documents = control.documents(actor, registry);
-    let rule = documents.take::<CacheRule>(&documents.stored_prefix::<CacheRule>(prefix).await?).await?;
+    let id = documents.stored_prefix::<CacheRule>(prefix).await?;
+    control.refuse_on_edge()?;
+    control.registry.settle_cached_content(registry, &id).await?;
+    let rule = documents.take::<CacheRule>(&id).await?;
     if let Some(id) = rule.value.credential()
         && documents.find::<StoredCredential>(&id).await?.is_some_and(|stored| stored.value.is_of_cache)
     {

@@ -15,8 +15,8 @@ use cluster_core::state::image::UpstreamImage;
 use macros::boxed;
 
 use crate::freed_space::{FreedSpace, Scope};
-use node_core::registry::prefetch::rules;
-use node_core::registry::upstream::{longest_unused_first, plan_eviction};
+use node_core::registry::image_deletion::ImageDeletion;
+use node_core::registry::upstream::longest_unused_first;
 use node_core::registry::{Registry, RegistryError};
 use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
 
@@ -106,16 +106,16 @@ impl UpstreamImageEviction {
     async fn delete(&self, image: &UpstreamImage) -> Result<Option<u64>, RegistryError> {
         let UpstreamImage { repository, digest, .. } = image;
         let node = self.registry.copies.own_receipt().node;
-        let (plan, bytes) = {
-            let reader = self.registry.metadata.read().await?;
-            if !state::image::has_blob_on(&reader, repository, digest, node)? {
-                return Ok(None);
-            }
-            let Some(plan) = plan_eviction(&reader, image, &rules(&reader)?)? else { return Ok(None) };
-            let freed = FreedSpace::of_images(&reader, repository, plan.manifests(), Scope::Node(node))?;
-            (plan, freed.bytes)
+        if !state::image::has_blob_on(&self.registry.metadata.read().await?, repository, digest, node)? {
+            return Ok(None);
+        }
+        let mut bytes = 0;
+        let measure = |plan: &ImageDeletion| {
+            let reader = self.registry.metadata.read_local()?;
+            bytes = FreedSpace::of_images(&reader, repository, plan.manifests(), Scope::Node(node))?.bytes;
+            Ok(true)
         };
-        let is_deleted = self.registry.upstreams.evict(&self.registry, repository, plan).await?;
+        let is_deleted = self.registry.upstreams.evict(&self.registry, image, measure).await? == Ok(true);
         Ok(is_deleted.then_some(bytes))
     }
 }
@@ -170,7 +170,8 @@ mod tests {
             foreign_layers: Vec::new(),
             origin: None,
         };
-        let stored = run(view, time_ms, ImageCommand::Put(PutImage { manifest, rules }).into());
+        let stored =
+            run(view, time_ms, ImageCommand::Put(PutImage { manifest, rules, provenance: None }).into());
         assert!(matches!(stored, Response::ManifestStored { .. }), "{stored:?}");
     }
 

@@ -161,7 +161,7 @@ impl Prefetch {
         let is_waiting = rules.iter().any(|(_, may_fetch)| !may_fetch) && fetches.progress(1).is_empty();
         Ok(PrefetchInput {
             event: state::event::newest_number(&reader)?,
-            recalls: state::recall::version(&reader)?,
+            recalls: state::document::settings_version(&reader)?,
             served: self.registry.served.version(),
             lost_copies: disk.evicted_copies.get() + disk.damaged_copies.get(),
             fetched: is_waiting.then(|| PeerLocality::ALL.map(|locality| fetches.received_bytes(locality))),

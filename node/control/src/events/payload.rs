@@ -20,7 +20,7 @@ pub(crate) enum EventDetail {
 
 /// Converts an event, without the fields that `detail` excludes.
 pub(crate) fn to_event_info(id: u64, event: EventRecord, detail: EventDetail) -> EventInfo {
-    let EventRecord { time_ms, repository, change, actor, address, replicated_from } = event;
+    let EventRecord { time_ms, repository, change, actor, address, replicated_from, .. } = event;
     let shows_actors = detail >= EventDetail::Actor;
     let findings = match &change {
         Change::ImageScanned(_, counts) => Some(counts_by_severity(counts).collect()),
@@ -103,6 +103,8 @@ pub(crate) fn from_event_info(info: &EventInfo) -> Option<EventRecord> {
         actor: info.actor.clone(),
         address: info.source.as_ref().and_then(|address| address.parse().ok()),
         replicated_from: info.replicated_from.as_ref().and_then(|from| from.parse().ok()),
+        cause: None,
+        source: None,
     })
 }
 
@@ -152,7 +154,16 @@ mod tests {
         for (change, kind) in changes.into_iter().zip(EVENT_KINDS) {
             let repository = "000000000000/local/team/app".parse().expect("a repository");
             let (actor, address, replicated_from) = ("x".to_owned(), Some([10, 0, 0, 1].into()), None);
-            let record = EventRecord { time_ms: 7, repository, change, actor, address, replicated_from };
+            let record = EventRecord {
+                time_ms: 7,
+                repository,
+                change,
+                actor,
+                address,
+                replicated_from,
+                cause: None,
+                source: None,
+            };
             let told = to_event_info(3, record.clone(), EventDetail::Source);
             assert_eq!((told.kind.as_str(), from_event_info(&told)), (kind, Some(record.clone())));
             let told = to_event_info(3, record.clone(), EventDetail::Actor);

@@ -8,6 +8,7 @@ use proto::image_manifests::is_own_tag;
 use std::collections::BTreeSet;
 
 use cluster_core::command::image::{ImageCommand, ImageIdentifier, ImageRefusal};
+use cluster_core::command::removal::{Removal, RemoveImage};
 use cluster_core::key::RepositoryId;
 use cluster_core::record::StorageClass;
 use cluster_core::state;
@@ -217,6 +218,14 @@ pub async fn set_storage_class(
         }
     }
     drop(reader);
+    if target == StorageClass::Archived {
+        control.refuse_on_edge()?;
+        let command = RemoveImage::of_user(repository.clone(), Some(digest), Removal::Archive);
+        return match control.registry.remove(command, Some(&actor.author())).await? {
+            Err(ImageRefusal::NotFound) => Err(Error::NoImage),
+            archived => Ok(archived.map(|_| digest)),
+        };
+    }
     // The image comes last, so that it can be pulled as soon as it is active.
     for part in archived {
         let command = ImageCommand::SetStorageClass { repository: repository.clone(), digest: part, target };

@@ -7,7 +7,6 @@ use cluster_core::command::Author;
 use cluster_core::key::RepositoryId;
 use cluster_core::{format_level, state};
 use macros::boxed;
-use node_core::images::{self, Deletion};
 use proto::admin::images::{ImageDeletion as Report, ImageDeletionQuery};
 use proto::admin::repositories::FreedSpace as FreedSpaceReport;
 use proto::digest::Digest;
@@ -17,12 +16,15 @@ use proto::settings::Quota;
 use crate::freed_space::{FreedSpace, Scope};
 use crate::names::{parse_image_reference, tag_names};
 use crate::{Control, Error, Result};
+use cluster_core::command::removal::Removal;
+use cluster_core::record::Cause;
+use cluster_core::state::image::KeepReason;
 use node_core::auth::actor::Actor;
 use node_core::registry::image_deletion::{DeletionRefusal, ImageDeletion};
 use proto::ecr::OperationName as Ecr;
 
 const HOUR_MS: u64 = 60 * 60 * 1000;
-/// Maximum attempts. A deletion starts again if the image is pushed, pulled or tagged meanwhile.
+/// Maximum attempts. A deletion starts again if the tags of the image change meanwhile.
 const MAX_ATTEMPTS: usize = 5;
 
 #[boxed]
@@ -54,7 +56,9 @@ pub async fn delete(control: &Control, actor: &Actor, query: ImageDeletionQuery)
                 "images can be deleted without the trash once all nodes run this release",
             ));
         }
-        let planned = tokio::task::block_in_place(|| ImageDeletion::plan(&reader, &repository, &reference))?;
+        let planned = tokio::task::block_in_place(|| {
+            ImageDeletion::plan(&reader, &repository, &reference, (Cause::User, Removal::Trash))
+        })?;
         let planned = match (planned, &reference) {
             (Err(DeletionRefusal::NotFound), Reference::Digest(digest)) if query.permanent => {
                 drop(reader);
@@ -62,7 +66,7 @@ pub async fn delete(control: &Control, actor: &Actor, query: ImageDeletionQuery)
                 authorize(&tags)?;
                 return empty_trash(control, &repository, *digest, scope, &query).await;
             }
-            (planned, _) => planned.map_err(deletion_error)?,
+            (planned, _) => planned.map_err(|refusal| deletion_error(control, &repository, refusal))?,
         };
         authorize(&planned.all_tags())?;
         if current.is_some_and(|current| current != planned.digest) {
@@ -76,29 +80,32 @@ pub async fn delete(control: &Control, actor: &Actor, query: ImageDeletionQuery)
         }
         drop(reader);
         control.refuse_on_edge()?;
-        let deleted = delete_planned(control, &repository, planned, query.permanent, &author).await?;
+        let deleted = delete_planned(control, planned, query.permanent, &author).await?;
         if let Some(deleted) = deleted {
             let reader = control.metadata.read().await?;
             return report(&reader, &repository, &deleted, freed, query.permanent);
         }
     }
-    Err(Error::conflict("the image was changed or pulled too often meanwhile: try again"))
+    Err(Error::conflict("the image was changed too often meanwhile: try again"))
 }
 
 /// Executes a plan to its end, even if the client has gone: half of a deletion would leave images without tags.
 pub(super) async fn delete_planned(
     control: &Control,
-    repository: &RepositoryId,
     planned: ImageDeletion,
     is_permanent: bool,
     by: &Author,
 ) -> Result<Option<ImageDeletion>> {
-    let (registry, repository, by) = (control.registry.clone(), repository.clone(), by.clone());
-    let whole = Deletion::Whole { plan: planned.clone(), is_permanent };
-    let deletion = async move { images::delete(&registry, &repository, whole, &by).await };
+    let (registry, by) = (control.registry.clone(), by.clone());
+    let deletion = async move {
+        let deleted = registry.delete_planned(planned, &by).await?.ok();
+        if let Some(deleted) = deleted.as_ref().filter(|_| is_permanent) {
+            registry.drop_deleted(deleted).await?;
+        }
+        Ok(deleted)
+    };
     let deleted = control.node.tasks.spawn(deletion).await;
-    let deleted = deleted.map_err(|_| Error::Unavailable("the deletion was interrupted: try again"))??;
-    Ok(deleted.ok().map(|names| planned.limited_to(&names.into_iter().map(|(digest, _)| digest).collect())))
+    deleted.map_err(|_| Error::Unavailable("the deletion was interrupted: try again"))?
 }
 
 fn report(
@@ -110,7 +117,7 @@ fn report(
 ) -> Result<Report> {
     let now_ms = state::log_time(reader)?;
     let hours = state::quota::limit(reader, &repository.registry, Quota::TrashHours)?;
-    let in_trash = deletion.remaining_tags.is_empty() && !is_permanent && hours > 0;
+    let in_trash = !deletion.is_of_tag() && !is_permanent && hours > 0;
     let restorable_until_ms = in_trash.then(|| now_ms.saturating_add(hours.saturating_mul(HOUR_MS)));
     let unused_from_ms = restorable_until_ms.unwrap_or(now_ms);
     Ok(Report {
@@ -134,7 +141,7 @@ async fn empty_trash(
 ) -> Result<Report> {
     let (deleted, freed) = trashed::plan_emptying_trash(&control.registry, repository, &digest, scope)
         .await?
-        .map_err(deletion_error)?;
+        .map_err(|refusal| deletion_error(control, repository, refusal))?;
     if !query.dry_run {
         control.refuse_on_edge()?;
         for image in &deleted {
@@ -154,18 +161,24 @@ async fn empty_trash(
     })
 }
 
-fn deletion_error(refusal: DeletionRefusal) -> Error {
+fn deletion_error(control: &Control, repository: &RepositoryId, refusal: DeletionRefusal) -> Error {
+    let tags_of = |index: &Digest| -> Result<Vec<Tag>> {
+        let reader = control.metadata.read_local()?;
+        let trashed = state::image::trashed(&reader, repository, index)?.map(|record| record.tags);
+        Ok(trashed.map_or_else(|| state::tag::tags_of_manifest(&reader, repository, index), Ok)?)
+    };
     match refusal {
         DeletionRefusal::NotFound => Error::NoImage,
-        DeletionRefusal::Protected => {
+        DeletionRefusal::Kept(KeepReason::Protected) => {
             Error::conflict("the image is protected from deletion: end the protection first")
         }
-        DeletionRefusal::NeededByIndex { index, tags } => {
-            let name = match &tags[..] {
+        DeletionRefusal::Kept(KeepReason::InIndex(index)) => {
+            let name = match &tags_of(&index).unwrap_or_default()[..] {
                 [] => index.to_string(),
                 tags => format!("{index} ({})", tag_names(tags).join(", ")),
             };
             Error::Conflict(format!("the image is part of the index {name}: delete the index instead"))
         }
+        DeletionRefusal::Kept(reason) => Error::Conflict(format!("the image stays: {reason}")),
     }
 }

@@ -16,8 +16,13 @@ use super::helm_chart;
 use super::info::ImageReader;
 use crate::names::{AuthorizedImage, find_image};
 use crate::{Control, Error, Result};
+use cluster::StateReader;
+use cluster_core::command::removal::Removal;
+use cluster_core::record::{Cause, Expiry};
+use cluster_core::state::image::{Image, Threat, keep_reasons};
 use node_core::auth::actor::Actor;
 use node_core::registry::configuration::configuration_of;
+use node_core::registry::keep_settings;
 use proto::ecr::OperationName as Ecr;
 
 /// Maximum number of attached artifacts, and of indexes, in the response.
@@ -95,8 +100,26 @@ fn from_state(
         chart: None,
         attached: attached.collect(),
         indexes: indexes.iter().map(ToString::to_string).collect(),
+        source: shows_authors.then(|| image.source().to_string()),
+        kept_because: if shows_authors {
+            kept_because(reader, repository, digest, &image)?
+        } else {
+            Vec::new()
+        },
     };
     Ok((details, manifest))
+}
+
+fn kept_because(
+    reader: &StateReader,
+    repository: &RepositoryId,
+    digest: &Digest,
+    image: &Image,
+) -> Result<Vec<String>> {
+    let cause = if image.source().is_cache() { Cause::Eviction } else { Cause::Rule(Expiry::default()) };
+    let settings = keep_settings(reader, repository)?;
+    let threat = Threat { repository, cause: &cause, removal: &Removal::Delete, settings: &settings };
+    Ok(keep_reasons(reader, threat, digest)?.iter().map(ToString::to_string).collect())
 }
 
 /// Configuration of a container image (OCI image specification, config.md). Members that a builder omits or sets to

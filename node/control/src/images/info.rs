@@ -102,6 +102,7 @@ impl<'a> ImageReader<'a> {
             platforms,
             size_bytes: state::image::size(self.reader, self.repository, manifest)?,
             pushed_ms: manifest.pushed_ms,
+            first_pushed_ms: manifest.first_pushed_ms,
             pushed_by: origin.filter(|_| self.shows_authors).map(|origin| origin.pushed_by.clone()),
             last_pulled_ms: state.last_pull_ms,
             findings: worst_findings(&scans),

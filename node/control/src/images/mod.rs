@@ -14,14 +14,16 @@ pub(crate) mod tag_restore;
 pub mod trash;
 pub(crate) mod trashed;
 
+use std::collections::BTreeSet;
+
 use crate::names::named_tag;
-use cluster_core::command::image::{ImageCommand, ImageIdentifier};
+use cluster_core::command::image::ImageCommand;
 use cluster_core::key::RepositoryId;
 use cluster_core::state;
 use cluster_core::state::image::{Extent, Whole, whole};
 use macros::boxed;
 use node_core::images::{self, ImageError, Purpose};
-use node_core::images::{CompleteImage, Completion, Deletion};
+use node_core::images::{CompleteImage, Completion};
 use node_core::registry::ManifestRefusal;
 use node_core::registry::upstream::CopyTurn;
 use proto::admin::image::{ImageCopied, ImageCopyRequest, Protection, ProtectionRequest};
@@ -32,8 +34,10 @@ use proto::settings::Scenario;
 use crate::error::UNEXPECTED_RESPONSE;
 use crate::names::{parse_image_name, parse_image_reference};
 use crate::{Control, Error, Result};
+use cluster_core::command::removal::Removal;
+use cluster_core::record::Cause;
 use node_core::auth::actor::{AccessError, Actor};
-use node_core::registry::copy::{ImageCopy, ImageCopyError, ImmutableTags};
+use node_core::registry::copy::{CopyKind, ImageCopy, ImageCopyError, ImmutableTags};
 use node_core::registry::image_deletion::{DeletionRefusal, ImageDeletion};
 use node_core::telemetry::log::error_chain;
 use proto::ecr::OperationName as Ecr;
@@ -41,8 +45,7 @@ use proto::ecr::OperationName as Ecr;
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 /// Maximum number of days for which an image can be protected. Without a number, the protection has no end.
 const MAX_DAYS: u32 = 36_500;
-/// Maximum attempts to delete the source of a move. An attempt fails if the image is pushed, pulled or tagged
-/// meanwhile.
+/// Maximum attempts to delete the source of a move. An attempt fails if its tags change meanwhile.
 const MAX_ATTEMPTS: usize = 5;
 
 #[boxed]
@@ -62,9 +65,9 @@ pub async fn copy(control: &Control, actor: &Actor, request: ImageCopyRequest) -
     control.refuse_on_edge()?;
     let purpose = if request.removes { Purpose::Move } else { Purpose::Copy };
     let mut turn = CopyTurn::take(&control.registry, &from).await?;
-    let digest = loop {
+    let (digest, left_out) = loop {
         match copy_once(control, actor, (&from, &reference), (&to, &tags), purpose).await {
-            Ok(digest) => break digest,
+            Ok(copied) => break copied,
             Err(failure) if failure.is_crowded_out && turn.retry_alone().await => {}
             Err(CopyFailure { error: Error::NoImage, .. }) if request.removes => {
                 let moved = moved_image(control, (&from, &reference), (&to, tags.first())).await?;
@@ -82,7 +85,8 @@ pub async fn copy(control: &Control, actor: &Actor, request: ImageCopyRequest) -
     if request.removes && !(from == to && is_same_image) {
         remove_source(control, actor, (&from, &reference), digest).await?;
     }
-    Ok(copied(&to, tags.first(), digest))
+    let left_out = left_out.iter().map(ToString::to_string).collect();
+    Ok(ImageCopied { left_out, ..copied(&to, tags.first(), digest) })
 }
 
 struct CopyFailure {
@@ -103,19 +107,24 @@ impl From<Error> for CopyFailure {
     }
 }
 
-/// Copies an image with these tags, and returns its digest.
+/// Copies an image with these tags, and returns its digest with the attachments that were left out.
 async fn copy_once(
     control: &Control,
     actor: &Actor,
     (from, reference): (&RepositoryId, &Reference),
     (to, tags): (&RepositoryId, &[Tag]),
     purpose: Purpose,
-) -> Result<Digest, CopyFailure> {
+) -> Result<(Digest, BTreeSet<Digest>), CopyFailure> {
     let registry = &control.registry;
     let digest = images::read_here(registry, actor, from, reference, purpose).await?.manifest.digest;
     // Within a repository, a copy only adds a tag.
     let completion = if from == to { Completion::Stored } else { Completion::For(actor) };
-    let CompleteImage { whole: Whole { mut manifests, missing, .. }, lease: _lease, .. } =
+    let _leases = if from == to {
+        images::complete_cached(registry, actor, from, &[digest]).await?
+    } else {
+        Vec::new()
+    };
+    let CompleteImage { whole: Whole { mut manifests, missing, .. }, left_out, lease: _lease } =
         images::complete(registry, from, digest, completion).await?;
     manifests.last_mut().ok_or(Error::NoImage)?.tags = tags.to_vec();
     if from != to {
@@ -127,9 +136,10 @@ async fn copy_once(
     let all_tags: Vec<Tag> = manifests.iter().flat_map(|manifest| manifest.tags.clone()).collect();
     actor.require_on_image(Ecr::PutImage, to, &all_tags).map_err(Error::from)?;
     let (scenario, immutable_tags) = (Scenario::CreateOnPush, ImmutableTags::RefuseImage);
-    let copy = ImageCopy { from, manifests, to, scenario, immutable_tags, by: actor.author() };
+    let kind = if purpose == Purpose::Move { CopyKind::Move } else { CopyKind::Promotion };
+    let copy = ImageCopy { from, manifests, to, scenario, immutable_tags, kind, by: actor.author() };
     match registry.copy_image(copy, None).await.map_err(Error::from)? {
-        Ok(()) => Ok(digest),
+        Ok(()) => Ok((digest, if from == to { BTreeSet::new() } else { left_out })),
         Err(ImageCopyError::NotFound) => Err(ImageError::NotFound.into()),
         Err(refusal) => Err(CopyFailure {
             is_crowded_out: matches!(
@@ -167,7 +177,7 @@ fn refuse_archived(control: &Control, repository: &RepositoryId, image: &Digest)
 
 fn copied(to: &RepositoryId, tag: Option<&Tag>, digest: Digest) -> ImageCopied {
     let tag = tag.map(|tag| format!(":{tag}")).unwrap_or_default();
-    ImageCopied { image: format!("{}{tag}", to.name), digest: digest.to_string() }
+    ImageCopied { image: format!("{}{tag}", to.name), digest: digest.to_string(), left_out: Vec::new() }
 }
 
 /// Returns the moved image if its source was deleted by an earlier request: `shoal` repeats a request that takes too
@@ -177,6 +187,17 @@ async fn moved_image(
     (from, source): (&RepositoryId, &Reference),
     (to, tag): (&RepositoryId, Option<&Tag>),
 ) -> Result<Option<Digest>> {
+    let reader = control.metadata.read().await?;
+    let is_archived = match source {
+        Reference::Digest(digest) => state::manifest::manifest(&reader, from, digest)?.is_some(),
+        Reference::Tag(tag) => state::tag::tag(&reader, from, tag)?.is_some(),
+    };
+    drop(reader);
+    if is_archived {
+        return Err(Error::conflict(
+            "the image is archived: restore it with `aws ecr update-image-storage-class`, then move it",
+        ));
+    }
     let target = tag.map_or_else(|| source.clone(), |tag| Reference::Tag(tag.clone()));
     let Some(there) = control.registry.find_manifest(to, &target).await? else { return Ok(None) };
     let moved = match source {
@@ -200,35 +221,25 @@ async fn remove_source(
     let author = actor.author();
     for _ in 0..MAX_ATTEMPTS {
         let reader = control.metadata.read().await?;
-        let planned = tokio::task::block_in_place(|| ImageDeletion::plan(&reader, repository, image))?;
+        let planned = tokio::task::block_in_place(|| {
+            ImageDeletion::plan(&reader, repository, image, (Cause::User, Removal::Trash))
+        })?;
         drop(reader);
         let planned = match planned {
             Ok(planned) if planned.digest == copied => planned,
             Ok(_) => return Err(kept("the tag was moved meanwhile")),
             Err(DeletionRefusal::NotFound) => return Ok(()),
-            Err(DeletionRefusal::Protected) => return Err(kept("it is protected")),
-            Err(DeletionRefusal::NeededByIndex { index, .. }) => {
-                return Err(kept(&format!("it is part of the index {index}")));
-            }
+            Err(DeletionRefusal::Kept(reason)) => return Err(kept(&reason.to_string())),
         };
         match actor.require_each_tag(Ecr::BatchDeleteImage, repository, &planned.all_tags()) {
             Err(AccessError::Denied(_)) => return Err(kept("you may not delete all of its tags")),
             result => result?,
         }
-        let is_deleted = match image {
-            Reference::Tag(tag) if !planned.remaining_tags.is_empty() => {
-                let tagged = ImageIdentifier::DigestAndTag(copied, tag.clone());
-                images::delete(&control.registry, repository, Deletion::Manifest(tagged), &author)
-                    .await?
-                    .is_ok()
-            }
-            _ => deletion::delete_planned(control, repository, planned, false, &author).await?.is_some(),
-        };
-        if is_deleted {
+        if deletion::delete_planned(control, planned, false, &author).await?.is_some() {
             return Ok(());
         }
     }
-    Err(kept("it was changed or pulled too often meanwhile"))
+    Err(kept("it was changed too often meanwhile"))
 }
 
 /// Returns the tag of a copy: the requested one, otherwise that of the source.
@@ -273,7 +284,17 @@ pub async fn protect(control: &Control, actor: &Actor, request: ProtectionReques
         Some(days) => Some(state::log_time(&control.metadata.read_local()?)? + u64::from(days) * DAY_MS),
     };
     let target = digest.map_or_else(|| name.to_owned(), |digest| format!("{name}@{digest}"));
-    let command = ImageCommand::Protect { repository, digest, until_ms };
+    let (registry, protected) = (&control.registry, digest.filter(|_| until_ms.is_some()));
+    control.refuse_on_edge()?;
+    let _leases = images::complete_cached(registry, actor, &repository, protected.as_slice()).await?;
+    let command = ImageCommand::Protect { repository: repository.clone(), digest, until_ms };
     control.change_image(actor, command).await?.map_err(|_| UNEXPECTED_RESPONSE)?;
-    Ok(Protection { target, until_ms: until_ms.filter(|until_ms| *until_ms < u64::MAX) })
+    let mut missing_platforms = Vec::new();
+    if let Some(digest) = protected {
+        // What cannot be brought back is reported as missing.
+        _ = registry.make_whole(&repository, digest, &actor.author()).await?;
+        missing_platforms
+            .extend(registry.missing_parts(&repository, &digest).await?.iter().map(ToString::to_string));
+    }
+    Ok(Protection { target, until_ms: until_ms.filter(|until_ms| *until_ms < u64::MAX), missing_platforms })
 }

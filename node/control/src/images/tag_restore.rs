@@ -6,12 +6,13 @@ use cluster_core::key::RepositoryId;
 use cluster_core::record::Change;
 use cluster_core::state::{self, StateResult};
 use node_core::images;
-use node_core::registry::{Source, upstream};
+use node_core::registry::PutSource;
 use proto::digest::Digest;
-use proto::import::AUTHOR_PREFIX;
 use proto::name::Tag;
 
 use super::trashed::{RestoreError, restore, tags_in_trash};
+use cluster_core::command::image::Provenance;
+use cluster_core::record::{EventRecord, Source};
 use node_core::registry::Registry;
 use node_core::registry::StoredManifest;
 use node_core::registry::{ManifestPut, ManifestRefusal};
@@ -78,12 +79,16 @@ pub(crate) async fn restore_tag(
     }
     let (content, tags, by) = (stored.content, vec![tag.clone()], by.clone());
     let put = ManifestPut { digest, content, manifest, tags, condition: Some(condition), by };
-    let source =
-        if now.is_none() && followed_upstream(&registry.metadata.read_local()?, repository, tag, digest)? {
-            Source::Upstream
-        } else {
-            Source::Cluster
-        };
+    let former = if now.is_none() {
+        former_source(&registry.metadata.read_local()?, repository, tag, digest)?
+    } else {
+        None
+    };
+    let provenance = Provenance::from(former.unwrap_or(Source::Push));
+    let source = match &provenance.source {
+        cache @ Source::Cache(_) => PutSource::Upstream(cache),
+        _ => PutSource::Copy(&provenance),
+    };
     Ok(images::put(registry, repository, put, source).await?.map(|()| digest).map_err(RestoreError::Refused))
 }
 
@@ -106,16 +111,15 @@ fn find_previous_image(
     }
 }
 
-/// Whether a cache or an import had set a deleted tag to `image`. It then goes on following its source.
-fn followed_upstream(
+/// Returns the source that a tag had when it was deleted from `image`. It gets that back, and so goes on following it.
+fn former_source(
     reader: &StateReader,
     repository: &RepositoryId,
     tag: &Tag,
     image: Digest,
-) -> StateResult<bool, StateReader> {
-    let changes = state::history::changes(reader, repository, Some(tag), None, 2)?.changes;
-    Ok(changes.get(1).is_some_and(|(_, event)| {
-        matches!(event.change, Change::TagMoved { to, .. } if to == Some(image))
-            && (event.actor == upstream::author().name || event.actor.starts_with(AUTHOR_PREFIX))
-    }))
+) -> StateResult<Option<Source>, StateReader> {
+    let last_move = state::history::changes(reader, repository, Some(tag), None, 1)?.changes.pop();
+    let is_of_image =
+        |event: &EventRecord| matches!(event.change, Change::TagMoved { from, .. } if from == Some(image));
+    Ok(last_move.map(|(_, event)| event).filter(is_of_image).and_then(|event| event.source))
 }

@@ -4,9 +4,12 @@ use super::tag_restore;
 use super::trashed;
 use super::trashed::RestoreError;
 use cluster_core::command::Condition;
+use cluster_core::key::RepositoryId;
+use cluster_core::record::Source;
 use cluster_core::state;
 use macros::boxed;
 use node_core::auth::actor::Actor;
+use node_core::images;
 use node_core::registry::ManifestRefusal;
 use node_core::telemetry::log::error_chain;
 use proto::admin::lifecycle::{RestoreRequest, Restored, Trash, TrashedImage};
@@ -97,7 +100,7 @@ pub(crate) async fn restore_image(
     };
     match restored {
         Ok(Ok((digest, tags))) => {
-            let missing = trashed::missing_platforms(&control.registry, &repository, &digest).await?;
+            let missing = missing_platforms(control, actor, &repository, digest).await?;
             let missing_platforms = missing.iter().map(ToString::to_string).collect();
             Ok(Restored { digest: digest.to_string(), tags, missing_platforms })
         }
@@ -117,4 +120,23 @@ pub(crate) async fn restore_image(
             Err(Error::Unavailable("the image may not have been restored: is a majority of the voters up?"))
         }
     }
+}
+
+/// Returns the platforms of a restored image that the repository lacks. They may have been deleted meanwhile.
+async fn missing_platforms(
+    control: &Control,
+    actor: &Actor,
+    repository: &RepositoryId,
+    digest: Digest,
+) -> Result<Vec<Digest>> {
+    let registry = &control.registry;
+    let tags = state::image::tag_sources(&control.metadata.read().await?, repository, &digest)?;
+    // For its own tags, upstream is asked when a client pulls a platform.
+    let follows_upstream = tags.iter().all(|(_, source)| *source != Source::Push);
+    if follows_upstream && registry.upstream_of_image(repository, &digest)?.is_some() {
+        return Ok(Vec::new());
+    }
+    // The tag has moved already, so a failure is reported as missing platforms.
+    drop(images::complete_cached(registry, actor, repository, &[digest]).await);
+    Ok(registry.missing_parts(repository, &digest).await?)
 }

@@ -1,28 +1,20 @@
 //! Restores images from the trash, or deletes them permanently.
 
 use cluster::{ReadError, StorageError};
-use cluster_core::command::{Author, Condition};
+use cluster_core::command::Author;
 use cluster_core::key::RepositoryId;
-use cluster_core::state::image::{
-    Extent, deletable_trash, trashed_manifest, trashed_owner, trashed_whole, whole,
-};
+use cluster_core::state::image::{deletable_trash, trashed_owner, trashed_whole};
 use cluster_core::state::{self, StateError};
-use node_core::images;
-use node_core::registry::Source;
 use proto::digest::Digest;
 use proto::image_manifests::TooManyManifests;
-use proto::image_manifests::is_own_tag;
-use proto::manifest::Manifest;
 use proto::name::Tag;
 
 use crate::freed_space::{FreedSpace, Scope};
+use cluster_core::state::image::KeepReason;
+use node_core::registry::ManifestRefusal;
 use node_core::registry::Registry;
 use node_core::registry::image_deletion::DeletionRefusal;
-use node_core::registry::{ManifestPut, ManifestRefusal};
-use node_core::registry::{RefusableResult, RegistryError, RegistryResult as Result};
-
-/// Maximum number of attempts to restore an image. An attempt fails if a client pushes one of its tags meanwhile.
-const MAX_ATTEMPTS: usize = 5;
+use node_core::registry::{RefusableResult, RegistryResult as Result};
 
 pub(crate) enum RestoreError {
     /// The image is not in the trash.
@@ -35,8 +27,8 @@ pub(crate) enum RestoreError {
 /// Restores an image from the trash, and returns its restored tags: `only_tag`, or all of its tags. Tags that point
 /// to another image now are not restored.
 ///
-/// First it restores everything in the trash that belongs to the image. Lifecycle policies treat all restored
-/// manifests as pushed now. After a crash, some manifests may still be in the trash; a repeated call continues.
+/// First it restores everything in the trash that belongs to the image. Lifecycle policies count the days of all
+/// restored manifests from now. After a crash, some manifests may still be in the trash; a repeated call continues.
 pub(crate) async fn restore(
     registry: &Registry,
     repository: &RepositoryId,
@@ -53,10 +45,11 @@ pub(crate) async fn restore(
     };
     let mut tags = Vec::new();
     for one in &order {
-        match restore_one(registry, repository, one, only_tag, by).await? {
-            Ok(own) if one == digest => tags = own,
+        match registry.restore_manifest(repository, one, only_tag.map(std::slice::from_ref), by).await? {
+            Ok(Some(own)) if one == digest => tags = own,
+            Ok(None) if one == digest => return Ok(Err(RestoreError::NotFound)),
             Ok(_) => {}
-            Err(refusal) => return Ok(Err(refusal)),
+            Err(refusal) => return Ok(Err(RestoreError::Refused(refusal))),
         }
     }
     Ok(if order.is_empty() { Err(RestoreError::NotFound) } else { Ok(tags) })
@@ -105,7 +98,7 @@ pub(crate) async fn plan_emptying_trash(
         let images = match deletable_trash(&reader, repository, digest)? {
             Ok(images) if images.is_empty() => return Ok(Err(DeletionRefusal::NotFound)),
             Ok(images) => images,
-            Err((index, tags)) => return Ok(Err(DeletionRefusal::NeededByIndex { index, tags })),
+            Err(index) => return Ok(Err(DeletionRefusal::Kept(KeepReason::InIndex(index)))),
         };
         let mut blobs = Vec::new();
         for image in &images {
@@ -115,60 +108,4 @@ pub(crate) async fn plan_emptying_trash(
         let freed = FreedSpace::of_references(&reader, repository, blobs, scope)?;
         Ok::<_, StateError<StorageError>>(Ok((images, freed)))
     })?)
-}
-
-/// Returns the platforms of an index that the repository lacks. They may have been deleted while the index was in the
-/// trash.
-pub(crate) async fn missing_platforms(
-    registry: &Registry,
-    repository: &RepositoryId,
-    index: &Digest,
-) -> Result<Vec<Digest>> {
-    // A cache fetches them when they are pulled.
-    if registry.upstream_of_image(repository, index)?.is_some() {
-        return Ok(Vec::new());
-    }
-    let reader = registry.metadata.read().await?;
-    Ok(tokio::task::block_in_place(|| whole(&reader, repository, index, Extent::Parts))?
-        .unwrap_or_default()
-        .missing)
-}
-
-async fn restore_one(
-    registry: &Registry,
-    repository: &RepositoryId,
-    digest: &Digest,
-    only_tag: Option<&Tag>,
-    by: &Author,
-) -> RefusableResult<Vec<Tag>, RestoreError> {
-    let mut refused = ManifestRefusal::ConditionFailed(None);
-    for _ in 0..MAX_ATTEMPTS {
-        let reader = registry.metadata.read().await?;
-        let Some((record, content)) = trashed_manifest(&reader, repository, digest)? else {
-            return Ok(Err(RestoreError::NotFound));
-        };
-        let mut tags = Vec::new();
-        for tag in record.tags {
-            // Attached manifests are found by their fallback tags only.
-            let is_wanted = only_tag.is_none_or(|only| *only == tag) || !is_own_tag(&tag, digest);
-            if is_wanted && state::tag::tag(&reader, repository, &tag)?.is_none() {
-                tags.push(tag);
-            }
-        }
-        drop(reader);
-        let manifest = Manifest::parse(Some(&record.media_type), &content);
-        let mut manifest = manifest.map_err(|_| RegistryError::Unexpected)?;
-        // A cache may not have had all layers. It fetches them when they are pulled.
-        manifest.blobs.iter_mut().for_each(|blob| blob.foreign |= record.is_from_upstream);
-        // No existing tag may move. Without tags, it does not matter whether the image exists already.
-        let condition = (!tags.is_empty()).then_some(Condition::IfNoneMatchAny);
-        let (digest, by) = (*digest, by.clone());
-        let put = ManifestPut { digest, content, manifest, tags: tags.clone(), condition, by };
-        match images::put(registry, repository, put, Source::Trash).await? {
-            Ok(()) => return Ok(Ok(tags)),
-            Err(refusal @ ManifestRefusal::ConditionFailed(_)) => refused = refusal,
-            Err(refusal) => return Ok(Err(RestoreError::Refused(refusal))),
-        }
-    }
-    Ok(Err(RestoreError::Refused(refused)))
 }

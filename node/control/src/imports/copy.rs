@@ -15,7 +15,7 @@ use futures::future::BoxFuture;
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _};
 use lru::LruCache;
 use node_core::images;
-use node_core::registry::Source as PutSource;
+use node_core::registry::PutSource;
 use node_core::registry::configuration::configuration_of;
 use node_core::registry::{ManifestPut, ManifestRefusal};
 use outgoing::source::SourceImage;

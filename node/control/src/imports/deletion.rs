@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 
 use cluster::StateReader;
+use cluster_core::command::removal::Removal;
 use cluster_core::key::RepositoryId;
 use cluster_core::record::RegistryDocument;
+use cluster_core::record::{Cause, Source};
 use cluster_core::state;
-use node_core::images::{self, Deletion};
 use node_core::registry::image_deletion::ImageDeletion;
 use proto::digest::Digest;
 use proto::import::author_name;
@@ -28,7 +29,7 @@ pub(super) async fn follow_deletions(
     }
     let SourceRepository { source, id, upstream, records, .. } = repository;
     let (metadata, author) = (&source.registry.metadata, author_name(&upstream.url).into());
-    let mut deleted = 0;
+    let (how, mut deleted) = ((Cause::Upstream(Source::of_upstream(upstream)), Removal::Trash), 0);
     let imported = records.tags(&metadata.read_local()?)?;
     for tag in imported.into_iter().filter(|tag| !listed.contains(tag)) {
         let stays_deleted = ExpiredTags { reader: &metadata.read_local()?, id, records }
@@ -53,7 +54,9 @@ pub(super) async fn follow_deletions(
             match records.tag(&reader, &tag)? {
                 known if known.here.is_none() => None,
                 known if !known.follows_source() => continue,
-                _ => match tokio::task::block_in_place(|| ImageDeletion::plan(&reader, id, &reference))? {
+                _ => match tokio::task::block_in_place(|| {
+                    ImageDeletion::plan(&reader, id, &reference, how.clone())
+                })? {
                     Ok(planned) => Some(planned),
                     // For example a protected image. A later pass tries again.
                     Err(_) => continue,
@@ -61,15 +64,7 @@ pub(super) async fn follow_deletions(
             }
         };
         if let Some(planned) = planned {
-            if images::delete(
-                source.registry,
-                id,
-                Deletion::Whole { plan: planned, is_permanent: false },
-                &author,
-            )
-            .await?
-            .is_err()
-            {
+            if source.registry.delete_planned(planned, &author).await?.is_err() {
                 continue;
             }
             tracing::info!(repository = %id, %tag, import = %source.name, "deleted a tag that the source no longer has");

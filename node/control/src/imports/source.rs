@@ -17,6 +17,7 @@ use parking_lot::Mutex;
 use proto::admin::imports::Remark;
 use proto::digest::Digest;
 use proto::identity::RegistryId;
+use proto::image_manifests::entries;
 use proto::import::{Import, SourceKind};
 use proto::manifest::Manifest;
 use proto::name::{Reference, RepositoryName, Tag};
@@ -56,6 +57,8 @@ pub(super) struct SourceRepository<'a> {
     pub(super) records: RepositoryRecords,
     /// Tags of signatures and other attached artifacts that were not visited yet, by the image that they name.
     attached: Mutex<BTreeMap<Digest, Vec<Tag>>>,
+    /// See [`Self::excluded_manifests`].
+    excluded: Mutex<BTreeSet<Digest>>,
     /// Lists that the source denies, by their names for the operator. Tags are copied without them.
     closed: Mutex<BTreeMap<String, Remark>>,
 }
@@ -202,6 +205,7 @@ impl<'a> Source<'a> {
             upstream,
             records,
             attached: Mutex::default(),
+            excluded: Mutex::default(),
             closed: Mutex::default(),
         };
         let listing = repository
@@ -288,10 +292,15 @@ impl SourceRepository<'_> {
         let mut unresolved =
             settings.select_tags(tags.iter().filter(|tag| subject_of_fallback_tag(tag).is_none()));
         let mut images: BTreeMap<Digest, SourceImage> = BTreeMap::new();
+        let excluded = self.excluded_manifests(&described).await?;
+
+        *self.excluded.lock() = excluded.clone();
         for mut image in described {
             let is_untagged = image.tags.is_empty();
             image.tags.retain(|tag| unresolved.remove(tag));
-            if !image.tags.is_empty() || (is_untagged && !settings.requires_tags()) {
+            if !image.tags.is_empty()
+                || (is_untagged && !settings.requires_tags() && !excluded.contains(&image.digest))
+            {
                 add(&mut images, image);
             }
         }
@@ -317,6 +326,40 @@ impl SourceRepository<'_> {
         let mut images: Vec<SourceImage> = images.into_values().collect();
         images.sort_by_key(|image| image.times.pushed_ms);
         Ok(Listing { images, tags, failures })
+    }
+
+    /// Returns the images whose tags the settings all exclude, with their parts and attachments. A source lists these
+    /// without tags, like images that nobody has tagged. A selected image still brings the parts that it shares.
+    async fn excluded_manifests(&self, described: &[SourceImage]) -> ImportResult<BTreeSet<Digest>> {
+        let (settings, mut excluded) = (&self.source.settings, BTreeSet::new());
+        if settings.requires_tags() {
+            return Ok(excluded);
+        }
+        let is_excluded = |image: &&SourceImage| {
+            !image.tags.is_empty() && image.tags.iter().all(|tag| settings.selection.excepts_tag(tag))
+        };
+        let mut unread: Vec<Digest> =
+            described.iter().filter(is_excluded).map(|image| image.digest).collect();
+        let (remote, name) = (&self.source.server.remote, &self.upstream.repository);
+        let has_untagged = described.iter().any(|image| image.tags.is_empty());
+        while let Some(digest) = unread.pop() {
+            if !excluded.insert(digest) || !has_untagged {
+                continue;
+            }
+            match with_pauses(|| self.manifest(digest)).await {
+                Ok((manifest, _)) => {
+                    unread.extend(entries(&manifest).manifests.iter().map(|entry| entry.digest))
+                }
+                // An image that cannot be copied has no parts that could.
+                Err(error) if error.is_absent() || error.impact() == Impact::Lasting => continue,
+                Err(error) => return Err(error),
+            }
+            match self.source.request(|| remote.all_referrers(name, &digest)).await {
+                Err(error) if error.is_withheld() => {}
+                referrers => unread.append(&mut referrers?),
+            }
+        }
+        Ok(excluded)
     }
 
     /// Whether the source of a move denies the list that has the times of its images.
@@ -408,7 +451,8 @@ impl SourceRepository<'_> {
     /// Returns the tags of attached artifacts whose images were not visited. Without a filter for tags they are wanted
     /// too: their images may only lack a tag.
     pub(super) fn unattached_tags(&self) -> Vec<Tag> {
-        let rest = std::mem::take(&mut *self.attached.lock());
+        let mut rest = std::mem::take(&mut *self.attached.lock());
+        rest.retain(|subject, _| !self.excluded.lock().contains(subject));
         if self.source.settings.requires_tags() { Vec::new() } else { rest.into_values().flatten().collect() }
     }
 

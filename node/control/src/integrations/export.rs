@@ -129,10 +129,8 @@ impl ExportRun<'_> {
                 tasks.push(failed.remove(place));
                 continue;
             }
-            let (time_ms, change, actor) =
-                (self.registry.clock.now_ms(), Change::ImagePushed(digest), String::new());
             let event =
-                EventRecord { time_ms, repository, change, actor, address: None, replicated_from: None };
+                EventRecord::new(self.registry.clock.now_ms(), repository, Change::ImagePushed(digest));
             tasks.push(Task { step, event: to_event_info(id, event, EventDetail::Actor), letter: None });
         }
         tasks.append(&mut failed);

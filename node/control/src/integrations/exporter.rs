@@ -28,11 +28,11 @@ use proto::name::{Reference, RepositoryName, Tag};
 use proto::settings::DocumentId;
 use tokio::sync::OnceCell;
 
+use cluster_core::record::Cause;
 use deletion::{Deletion, TargetTags};
 pub(crate) use error::ExportError;
 use manifest::store_manifest;
 use node_core::registry::Registry;
-use node_core::registry::StoredManifest;
 use node_core::registry::outbound::{LocalLayer, OutboundError};
 pub(crate) use records::ExportRecords;
 use selection::selected_manifests;
@@ -98,11 +98,11 @@ impl<'a> Exporter<'a> {
     async fn try_to_execute(&self, step: &Step, turn: impl Future) -> Result<(), ExportError> {
         let (repository, filter) = (step.repository(), &self.export.selection);
         let is_selected = filter.matches_repository(&repository.name);
-        let deleted = match step {
+        let (deleted, cause) = match step {
             Step::Copy { .. } if !is_selected => return Ok(()),
             Step::Copy { digest, tags, .. } => return self.copy(repository, digest, tags, turn).await,
-            Step::Untag { tag, .. } => Reference::Tag(tag.clone()),
-            Step::Delete { digest, .. } => Reference::Digest(*digest),
+            Step::Untag { tag, cause, .. } => (Reference::Tag(tag.clone()), cause),
+            Step::Delete { digest, cause, .. } => (Reference::Digest(*digest), cause),
         };
         turn.await;
         let Self { remote, records, target_tags, .. } = self;
@@ -110,7 +110,8 @@ impl<'a> Exporter<'a> {
             return Ok(());
         }
         match &self.remote_name(&repository.name) {
-            Ok(there) if is_selected && self.export.deletes => {
+            // A cache that lacks room says nothing about the copy in the target.
+            Ok(there) if is_selected && self.export.deletes && *cause != Cause::Eviction => {
                 Deletion { remote, records, target_tags, filter, repository, there }.delete(&deleted).await
             }
             _ => Ok(records.remove(repository, &deleted).await?),
@@ -198,10 +199,10 @@ impl<'a> Exporter<'a> {
         // The record of a cached image calls all its layers foreign, so the content decides.
         let has_foreign_layers =
             !stored.record.foreign_layers.is_empty() && stored.parse()?.blobs.iter().any(|blob| blob.foreign);
-        let StoredManifest { record, content } = stored;
+        let record = &stored.record;
         let mut names = vec![Reference::Digest(digest)];
         names.extend(manifest.tags.iter().cloned().map(Reference::Tag));
-        let (mut new_names, mut is_complete) = (Vec::new(), true);
+        let (mut new_names, mut replaced, mut is_complete) = (Vec::new(), Vec::new(), true);
         for name in names {
             // If the registry does not say what it has, the name is sent, but never deleted.
             let found = self
@@ -215,7 +216,9 @@ impl<'a> Exporter<'a> {
                 (Some(None), _) => true,
                 // A list under a fallback tag keeps the signatures of others.
                 (Some(Some(other)), Reference::Tag(tag)) if other != digest => {
-                    is_own_tag(tag, &digest) || self.records.get(repository, &name)? == Some(other)
+                    let is_own_list = self.records.get(repository, &name)? == Some(other);
+                    replaced.extend((is_own_list && self.export.deletes).then(|| (tag.clone(), other)));
+                    is_own_tag(tag, &digest) || is_own_list
                 }
                 _ => false,
             };
@@ -227,7 +230,7 @@ impl<'a> Exporter<'a> {
         if is_complete && !is_referrer && !has_late_layers {
             return Ok(None);
         }
-        let stored = store_manifest(&self.remote, there, manifest, &record.media_type, content.into()).await;
+        let stored = store_manifest(&self.remote, there, manifest, stored, &replaced).await;
         let conflicting = stored.map_err(|error| self.push_error(there, error))?;
         self.records.add(repository, &new_names, &digest).await;
         Ok(conflicting)

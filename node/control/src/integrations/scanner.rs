@@ -8,7 +8,6 @@ use crate::job_run::error::JobError;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use cluster_core::command::ImageCommand;
 use cluster_core::key::RepositoryId;
 use cluster_core::record::RegistryDocument;
 use cluster_core::state;
@@ -254,8 +253,7 @@ pub(crate) async fn attach_report(
     let (kind, by) = ((REPORT_ARTIFACT_TYPE, annotation), OWN_AUTHOR.into());
     let new = registry.attach(repository, image, kind, report, &by).await??;
     for (digest, _) in old.into_iter().filter(|(digest, name)| name == scanner.as_str() && *digest != new) {
-        let delete = ImageCommand::DeleteManifest { repository: repository.clone(), digest };
-        registry.metadata.propose(delete.into()).await.map_err(RegistryError::from)?;
+        registry.delete_own_manifest(repository, digest).await?;
     }
     Ok(())
 }

@@ -5,12 +5,12 @@ use super::signer;
 use cluster_core::record::{Change, Job};
 use cluster_core::state;
 use proto::identity::RegistryId;
-use proto::import::AUTHOR_PREFIX;
 
 use super::signer::SigningError;
 use crate::job_run::error::JobError;
 use crate::job_run::progress::{JobProgress, JobResult};
 use crate::replication::PendingEvents;
+use cluster_core::record::Source;
 use node_core::registry::Registry;
 
 /// Processes the events of a registry until there are no more for a while.
@@ -28,12 +28,8 @@ pub(crate) async fn sign(
                 continue;
             };
             // A signature would vouch for an image that nobody has pushed here.
-            let manifest =
-                state::manifest::manifest(&registry.metadata.read_local()?, &event.repository, &digest)?;
-            if manifest
-                .and_then(|manifest| manifest.origin)
-                .is_some_and(|origin| origin.pushed_by.starts_with(AUTHOR_PREFIX))
-            {
+            let image = state::image::image(&registry.metadata.read_local()?, &event.repository, &digest)?;
+            if matches!(event.source.or(image.map(|image| image.source())), Some(Source::Import(_))) {
                 continue;
             }
             match signer::sign_pushed(registry, &event.repository, &digest).await {

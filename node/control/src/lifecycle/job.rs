@@ -46,19 +46,23 @@ pub(crate) async fn apply_policy(
     // expire images too early.
     let now_ms = clock.now_ms().min(state::log_time(&reader)?);
     drop(reader);
-    let plan = RepositoryPlan::new(metadata, repository, policy, now_ms).await?;
-    let steps: Vec<_> = plan.steps(repository).take(MAX_IMAGES).collect();
+    let plan = RepositoryPlan::new(registry, repository, policy, now_ms).await?;
+    let mut steps = plan.steps();
+    steps.truncate(MAX_IMAGES);
     let is_complete = steps.len() < MAX_IMAGES;
     drop(plan);
     progress.total.store(steps.len() as u64, Relaxed);
     let add_progress = |count: usize| {
         progress.done.fetch_add(count as u64, Relaxed);
     };
-    let LifecycleCounts { expired, archived, untagged, kept } =
-        execute_steps(metadata, &steps, &LIFECYCLE_AUTHOR.into(), add_progress).await?;
+    let LifecycleCounts { expired, archived, expired_images, archived_images, untagged, kept } =
+        execute_steps(registry, &steps, &LIFECYCLE_AUTHOR.into(), add_progress).await?;
     let kept = kept.len();
-    let summary = format!(
-        "{expired} images expired, {archived} archived, {kept} kept because they changed meanwhile, {untagged} lost tags"
+    let mut summary = format!(
+        "{expired_images} images expired, {archived_images} archived, {kept} kept because they changed meanwhile, {untagged} lost tags"
     );
+    if let others @ 1.. = expired + archived - expired_images - archived_images {
+        summary += &format!("; platforms and attachments that went too: {others}");
+    }
     Ok(JobResult { is_complete, summary })
 }

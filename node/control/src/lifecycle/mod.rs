@@ -21,10 +21,13 @@ use proto::lifecycle::Action;
 
 use crate::names::tag_names;
 use crate::{Control, Error, Result};
+use cluster_core::command::removal::Removal;
 use node_core::auth::actor::Actor;
 use node_core::telemetry::log::now_ms;
 use plan::{LifecycleCounts, LifecycleStep, RepositoryPlan, execute_steps};
 use proto::ecr::OperationName as Ecr;
+use proto::image_manifests::is_own_tag;
+use proto::role::Role;
 
 /// Maximum number of decisions in a response.
 const MAX_DECISIONS: usize = 10_000;
@@ -64,7 +67,7 @@ pub async fn plan(control: &Control, actor: &Actor, request: LifecyclePlanReques
     let now_ms = now_ms().min(state::log_time(&reader)?);
     drop(reader);
     let at_ms = request.apply.as_deref().map_or(Ok(now_ms), |id| plan_time(id, now_ms))?;
-    let plan = RepositoryPlan::new(&control.metadata, &repository, policy, at_ms).await?;
+    let plan = RepositoryPlan::new(&control.registry, &repository, policy, at_ms).await?;
     let reader = control.metadata.read_local()?;
     let freed_bytes = tokio::task::block_in_place(|| plan.freed_bytes(&reader, &repository))?;
     drop(reader);
@@ -80,17 +83,21 @@ pub async fn plan(control: &Control, actor: &Actor, request: LifecyclePlanReques
         if document.archive > 0 {
             actor.require(Ecr::UpdateImageStorageClass, &repository)?;
         }
-        let steps: Vec<_> = plan.steps(&repository).collect();
+        let steps = plan.steps();
         tokio::task::block_in_place(|| {
-            steps.iter().try_for_each(|LifecycleStep { command: image, .. }| {
-                let action =
-                    if image.action == Action::Archive { Ecr::UpdateImageStorageClass } else { action };
-                let tags = if image.only_tags.is_empty() { &image.tags } else { &image.only_tags };
-                actor.require_each_tag(action, &repository, tags)
+            steps.iter().try_for_each(|LifecycleStep { command, .. }| match &command.removal {
+                Removal::Tags(tags) => actor.require_each_tag(action, &repository, tags),
+                removal => {
+                    let action =
+                        if *removal == Removal::Archive { Ecr::UpdateImageStorageClass } else { action };
+                    let mut tags =
+                        command.image.iter().chain(&command.parts).filter_map(|one| one.tags.as_deref());
+                    tags.try_for_each(|tags| actor.require_each_tag(action, &repository, tags))
+                }
             })
         })?;
-        let LifecycleCounts { expired, archived, untagged, kept } =
-            execute_steps(&control.metadata, &steps, &actor.author(), |_| ()).await?;
+        let LifecycleCounts { expired, archived, untagged, kept, .. } =
+            execute_steps(&control.registry, &steps, &actor.author(), |_| ()).await?;
         document.whole_images = Some(plan.whole_images(&kept));
         (document.expire, document.archive, document.untag, document.kept) =
             (expired, archived, untagged, kept.len() as u64);
@@ -133,6 +140,12 @@ fn plan_document(plan: &RepositoryPlan, id: String, freed_bytes: u64) -> Lifecyc
             }
             _ => format!("{done} by rule {}", due.priority),
         };
+        let LifecycleImage { digest, tags, .. } = due.image;
+        let own_tags = || tags.iter().filter(|tag| is_own_tag(tag, digest));
+        let reason = match plan.settings.prefetch.iter().find(|images| images.matches(digest, own_tags())) {
+            Some(images) => format!("{reason}, although the prefetch rule {} selects it", images.name()),
+            None => reason,
+        };
         image_decision(due.image, action, Some(due.priority), reason)
     });
     let due_tags = plan.due_tags();
@@ -149,9 +162,34 @@ fn plan_document(plan: &RepositoryPlan, id: String, freed_bytes: u64) -> Lifecyc
     let kept_images =
         plan.images.iter().zip(&plan.decisions).filter(|(image, _)| !due_digests.contains(&image.digest));
     let kept_decisions = kept_images.map(|(image, decision)| {
-        let (rule, reason) = reason_to_keep(decision);
+        let (rule, reason) = match (image.parent_indexes.any, plan.spared.get(&image.digest)) {
+            (_, Some(reason)) => (reason_to_keep(decision).0, reason.to_string()),
+            (Some(index), _)
+                if image.role == Role::Part
+                    && !matches!(
+                        decision,
+                        LifecycleDecision::BlockedByIndex { .. } | LifecycleDecision::Protected
+                    ) =>
+            {
+                (reason_to_keep(decision).0, format!("it is a part of the index {index}"))
+            }
+            _ => reason_to_keep(decision),
+        };
         image_decision(image, "keep", rule, reason)
     });
+    let owner = |(image, decision): (&LifecycleImage, &LifecycleDecision)| {
+        let owner = match (image.role, decision) {
+            (Role::Part, _) => image.parent_indexes.any,
+            (_, LifecycleDecision::Referrer { subject }) => Some(*subject),
+            _ => None,
+        };
+        Some((image.digest.to_string(), owner?.to_string()))
+    };
+    let owners: HashMap<String, String> = plan.images.iter().zip(&plan.decisions).filter_map(owner).collect();
+    let with_owner = |decision: ImageDecision| ImageDecision {
+        belongs_to: owners.get(&decision.digest).cloned(),
+        ..decision
+    };
     LifecyclePlan {
         id,
         images: plan.images.len() as u64,
@@ -162,7 +200,12 @@ fn plan_document(plan: &RepositoryPlan, id: String, freed_bytes: u64) -> Lifecyc
         accepts_usage_options: false,
         kept: 0,
         freed_bytes,
-        decisions: due_decisions.chain(tag_decisions).chain(kept_decisions).take(MAX_DECISIONS).collect(),
+        decisions: due_decisions
+            .chain(tag_decisions)
+            .chain(kept_decisions)
+            .take(MAX_DECISIONS)
+            .map(with_owner)
+            .collect(),
     }
 }
 
@@ -177,6 +220,7 @@ fn reason_to_keep(decision: &LifecycleDecision) -> (Option<u32>, String) {
         LifecycleDecision::BlockedByIndex { priority, index } => {
             (Some(*priority), format!("the index {index} contains it, and would have to be deleted first"))
         }
+        LifecycleDecision::Spared { priority } => (Some(*priority), "something needs it".to_owned()),
         LifecycleDecision::Protected => (None, "it is protected".to_owned()),
         LifecycleDecision::Undated => {
             (None, "it was imported without the time of its push, so rules skip it".to_owned())
@@ -204,6 +248,7 @@ fn image_decision(image: &LifecycleImage, action: &str, rule: Option<u32>, reaso
         action: action.to_owned(),
         rule,
         reason,
+        belongs_to: None,
     }
 }
 

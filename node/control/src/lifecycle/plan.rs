@@ -1,15 +1,13 @@
 //! Plans what the lifecycle policy of a repository does to its images, and executes the plan.
 //!
-//! `cluster_core::plan::lifecycle` makes the plan from the state at one log index. Each command checks again whether
-//! its image is unchanged: an image that was tagged, untagged or used meanwhile stays. Repeated commands have no
-//! effect.
+//! `cluster_core::plan::lifecycle` makes the plan from the state at one log index. Apply checks again whether
+//! each image is unchanged, and asks for the reasons to keep it. Repeated commands have no effect.
 
 use std::collections::BTreeSet;
 use std::collections::HashMap;
 
-use cluster::{Metadata, StateReader};
-use cluster_core::command::image::{DeleteOrArchive, ImageCommand};
-use cluster_core::command::{Author, Command, Response};
+use cluster::StateReader;
+use cluster_core::command::Author;
 use cluster_core::key::RepositoryId;
 use cluster_core::plan::lifecycle::read_images;
 use cluster_core::plan::lifecycle::{
@@ -29,8 +27,13 @@ use tokio::sync::Semaphore;
 
 use crate::expired_tags;
 use crate::freed_space::{FreedSpace, Scope};
+use cluster_core::command::removal::{KeepSettings, Planned, Removal, RemoveImage};
+use cluster_core::plan::lifecycle::unpulled_since_ms;
+use cluster_core::record::{Cause, Expiry};
+use cluster_core::state::image::{KeepReason, keep_reasons};
+use futures::future::try_join_all;
 use node_core::registry::Registry;
-use node_core::registry::propose_all;
+use node_core::registry::keep_settings;
 use node_core::registry::{RegistryError, RegistryResult as Result};
 use node_core::telemetry::log::error_chain;
 
@@ -56,7 +59,12 @@ pub(crate) struct RepositoryPlan {
     pub(crate) images: Vec<LifecycleImage>,
     /// The decision for each image, in the same order.
     pub(crate) decisions: Vec<LifecycleDecision>,
+    /// Why the images with the decision [`LifecycleDecision::Spared`] stay.
+    pub(crate) spared: HashMap<Digest, KeepReason>,
+    pub(crate) settings: KeepSettings,
+    repository: RepositoryId,
     policy: LifecyclePolicy,
+    at_ms: u64,
 }
 
 /// Allows one plan at a time, because each reads all images of a repository.
@@ -66,24 +74,67 @@ impl RepositoryPlan {
     /// Waits for earlier plans, then makes a plan for the time `at_ms`. If the future is dropped, a computation that
     /// has begun still runs to its end.
     pub(crate) async fn new(
-        metadata: &Metadata,
+        registry: &Registry,
         repository: &RepositoryId,
         policy: LifecyclePolicy,
         at_ms: u64,
     ) -> Result<Self> {
         // The semaphore is never closed.
         let permit = PLAN_PERMIT.acquire().await;
-        let (reader, repository) = (metadata.read().await?, repository.clone());
+        let is_strict = registry.account_settings(&repository.registry)?.is_strict;
+        let (reader, repository, recalls) =
+            (registry.metadata.read().await?, repository.clone(), registry.recalls.clone());
         let work = move || {
             let _permit = permit;
             let mut images = read_images(&reader, &repository)?;
             if policy.rules().iter().any(|rule| matches!(rule.selection.count, Count::DaysSinceUntagged(_))) {
                 add_earlier_tag_losses(&reader, &repository, &mut images)?;
             }
+            let recalls = recalls.at(&reader)?;
+            for image in &mut images {
+                image.counting.is_recalled =
+                    recalls.check_image(&reader, &repository, &image.digest)?.is_some();
+                image.counting.first_pushed_ms.take_if(|_| is_strict);
+            }
             let decisions = evaluate(&policy, &images, at_ms, state::log_time(&reader)?);
-            Ok(Self { images, decisions, policy })
+            let (spared, settings) = (HashMap::new(), keep_settings(&reader, &repository)?);
+            let mut plan = Self { images, decisions, spared, settings, repository, policy, at_ms };
+            plan.spare(&reader)?;
+            Ok(plan)
         };
         tokio::task::spawn_blocking(work).await.unwrap_or(Err(RegistryError::Unexpected))
+    }
+
+    /// Spares the images that apply would refuse to remove.
+    fn spare(&mut self, reader: &StateReader) -> Result<()> {
+        for (place, image) in self.images.iter().enumerate() {
+            let (LifecycleDecision::Due { priority, action }
+            | LifecycleDecision::DueWithSubject { priority, action, .. }) = self.decisions[place]
+            else {
+                continue;
+            };
+            let command = self.command(image, priority, removal_of(action));
+            if let Some(reason) = keep_reasons(reader, command.threat(), &image.digest)?.into_iter().next() {
+                self.decisions[place] = LifecycleDecision::Spared { priority };
+                self.spared.insert(image.digest, reason);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the command for an image, without its attachments.
+    fn command(&self, image: &LifecycleImage, priority: u32, removal: Removal) -> RemoveImage {
+        let limit_ms = unpulled_since_ms(&self.policy, image, priority, self.at_ms);
+        RemoveImage {
+            repository: self.repository.clone(),
+            cause: Cause::Rule(Expiry {
+                unpulled_since_ms: limit_ms.filter(|_| removal != Removal::Archive),
+            }),
+            removal,
+            image: Some(planned(image)),
+            parts: Vec::new(),
+            settings: self.settings.clone(),
+        }
     }
 
     /// Counts the manifests that have the role of an image. Those in `kept` have not changed, although they were due.
@@ -104,27 +155,40 @@ impl RepositoryPlan {
         due_tags(&self.policy, &self.images, &self.decisions)
     }
 
-    /// Returns a step for each image that changes, as input for [`execute_steps`].
-    pub(crate) fn steps(&self, repository: &RepositoryId) -> impl Iterator<Item = LifecycleStep> {
-        let command = move |image: &LifecycleImage, action, only_tags| DeleteOrArchive {
-            repository: repository.clone(),
-            digest: image.digest,
-            tags: image.tags.clone(),
-            pushed_ms: image.pushed_ms,
-            activated_ms: image.state.activated_ms,
-            last_pull_ms: image.state.last_pull_ms,
-            idle_since_ms: Some(image.last_use_ms.max(image.state.untagged_ms.unwrap_or(0))),
-            action,
-            only_tags,
+    /// Returns a step for each image that changes, as input for [`execute_steps`]. An attachment whose subjects are due too
+    /// is a part of each of their steps, and goes with the last one.
+    pub(crate) fn steps(&self) -> Vec<LifecycleStep> {
+        let due = self.due();
+        let actions: HashMap<Digest, Action> = due.iter().map(|due| (due.image.digest, due.action)).collect();
+        let follows = |due: &&DueImage<'_>| {
+            let subjects = &due.image.subjects;
+            !subjects.is_empty() && subjects.iter().all(|subject| actions.get(subject) == Some(&due.action))
         };
-        let images = self.due().into_iter().map(move |DueImage { image, priority, action }| LifecycleStep {
-            priority,
-            command: command(image, action, Vec::new()),
-            subjects: image.subjects.clone(),
-        });
-        images.chain(self.due_tags().into_iter().map(move |DueTags { image, priority, tags }| {
-            LifecycleStep { priority, command: command(image, Action::Expire, tags), subjects: Vec::new() }
-        }))
+        let mut attached: HashMap<Digest, Vec<&LifecycleImage>> = HashMap::new();
+        for DueImage { image, .. } in due.iter().filter(follows) {
+            image.subjects.iter().for_each(|subject| attached.entry(*subject).or_default().push(image));
+        }
+        let mut steps = Vec::new();
+        for DueImage { image, priority, action } in due.iter().filter(|due| !follows(due)) {
+            let (mut manifests, mut next) = (vec![*image], 0);
+            while let Some(subject) = manifests.get(next) {
+                let mut attachments = attached.remove(&subject.digest).unwrap_or_default();
+                // Lists come before their entries, which they hold in clusters of older levels.
+                attachments.sort_by_key(|attachment| attachment.lists.any.is_some());
+                manifests.append(&mut attachments);
+                next += 1;
+            }
+            let mut command = self.command(image, *priority, removal_of(*action));
+            command.parts = manifests[1..].iter().map(|part| planned(part)).collect();
+            let images =
+                manifests.iter().filter(|one| one.role == Role::Image).map(|one| one.digest).collect();
+            steps.push(LifecycleStep { priority: *priority, command, images });
+        }
+        for DueTags { image, priority, tags } in self.due_tags() {
+            let command = self.command(image, priority, Removal::Tags(tags));
+            steps.push(LifecycleStep { priority, command, images: Vec::new() });
+        }
+        steps
     }
 
     /// Returns a hash that is equal for plans that do the same to the same images.
@@ -152,6 +216,18 @@ impl RepositoryPlan {
         let expire = due.iter().filter(|due| due.action == Action::Expire).map(|due| due.image.digest);
         Ok(FreedSpace::of_images(reader, repository, expire, Scope::Repository)?.bytes)
     }
+}
+
+fn removal_of(action: Action) -> Removal {
+    match action {
+        Action::Expire => Removal::Trash,
+        Action::Archive => Removal::Archive,
+    }
+}
+
+fn planned(image: &LifecycleImage) -> Planned {
+    let idle_since_ms = Some(image.last_use_ms.max(image.state.untagged_ms.unwrap_or(0)));
+    Planned { digest: image.digest, tags: Some(image.tags.clone()), idle_since_ms }
 }
 
 /// Takes from the repository's history when images lost their tags, where an older release did not record it.
@@ -184,71 +260,78 @@ fn add_earlier_tag_losses(
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LifecycleCounts {
-    /// Number of images moved to the trash.
+    /// Number of manifests moved to the trash.
     pub(crate) expired: u64,
-    /// Number of archived images, which cannot be pulled until they are restored.
+    /// Number of archived manifests, which cannot be pulled until they are restored.
     pub(crate) archived: u64,
+    /// Like these two, for the manifests with the role of an image.
+    pub(crate) expired_images: u64,
+    pub(crate) archived_images: u64,
     /// Number of images that have only lost tags.
     pub(crate) untagged: u64,
-    /// Images that have changed since they were planned and were kept.
+    /// Manifests that have changed since they were planned and were kept.
     pub(crate) kept: BTreeSet<Digest>,
 }
 
 pub(crate) struct LifecycleStep {
     /// Priority of the rule.
     priority: u32,
-    pub(crate) command: DeleteOrArchive,
-    /// The step is left out if one of these is kept because it has changed.
-    subjects: Vec<Digest>,
+    pub(crate) command: RemoveImage,
+    /// Manifests of the command that have the role of an image.
+    images: Vec<Digest>,
 }
 
-/// Expires and archives images in this order, then their attachments, on behalf of `by`. So an image that is pulled
-/// meanwhile keeps its signatures, and the trash can tell them from withdrawn ones. Calls `on_progress` with the number
-/// of images after each batch. If the future is dropped, finished commands keep their effect.
+/// Expires and archives images in this order, on behalf of `by`. Calls `on_progress` with the number of steps after
+/// each batch. If the future is dropped, finished commands keep their effect.
 pub(crate) async fn execute_steps(
-    metadata: &Metadata,
+    registry: &Registry,
     steps: &[LifecycleStep],
     by: &Author,
     on_progress: impl Fn(usize),
 ) -> Result<LifecycleCounts> {
-    let mut counts = LifecycleCounts::default();
-    let (images, attached): (Vec<_>, Vec<_>) = steps.iter().partition(|step| step.subjects.is_empty());
-    for batch in images.chunks(MAX_CONCURRENT_STEPS).chain(attached.chunks(MAX_CONCURRENT_STEPS)) {
-        let (kept, due): (Vec<&LifecycleStep>, Vec<&LifecycleStep>) =
-            batch.iter().partition(|step| step.subjects.iter().any(|subject| counts.kept.contains(subject)));
-        counts.kept.extend(kept.iter().map(|step| step.command.digest));
-        let commands: Vec<Command> = due
-            .iter()
-            .map(|step| Command::from(ImageCommand::DeleteOrArchive(step.command.clone())).with_author(by))
-            .collect();
-        let responses = propose_all(metadata, commands.into_iter()).await?;
-        for (LifecycleStep { priority, command, .. }, response) in due.into_iter().zip(responses) {
-            let DeleteOrArchive { repository, digest, action, only_tags, .. } = command;
+    let (mut counts, mut gone) = (LifecycleCounts::default(), BTreeSet::<Digest>::new());
+    for batch in steps.chunks(MAX_CONCURRENT_STEPS) {
+        let results =
+            try_join_all(batch.iter().map(|step| registry.remove(step.command.clone(), Some(by)))).await?;
+        for (LifecycleStep { priority, command, images }, result) in batch.iter().zip(results) {
+            let RemoveImage { repository, removal, image, parts, .. } = command;
+            let digest = image.as_ref().map(|image| tracing::field::display(image.digest));
+            let removed = result.unwrap_or_else(|why| {
+                tracing::info!(%repository, digest, priority, ?why, "kept an image that has changed");
+                Vec::new()
+            });
             // A cluster with full disks refuses the record, and must still be able to delete images.
-            if matches!(response, Response::ImagesDeleted(_) | Response::Deleted)
-                && let Err(error) = expired_tags::record(metadata, command).await
+            if *removal != Removal::Archive
+                && let Err(error) = expired_tags::record(&registry.metadata, repository, &removed).await
             {
                 let reason = error_chain(&error);
-                tracing::warn!(%repository, %digest, reason, "cannot record expired tags: their import may not bring them back");
+                tracing::warn!(%repository, digest, reason, "cannot record expired tags: their import may not bring them back");
             }
-            match response {
-                Response::ImagesDeleted(_) => counts.expired += 1,
-                Response::ImageChanged => counts.archived += 1,
-                Response::Deleted => {
-                    tracing::info!(%repository, %digest, priority, tags = ?only_tags, "a lifecycle rule removed tags");
+            let manifests = BTreeSet::from_iter(removed.into_iter().map(|(digest, _)| digest));
+            counts.kept.extend(image.iter().chain(parts).map(|planned| planned.digest));
+            gone.extend(&manifests);
+            let count = manifests.len() as u64;
+            let whole = images.iter().filter(|image| manifests.contains(image)).count() as u64;
+            match removal {
+                _ if count == 0 => {}
+                Removal::Tags(tags) => {
+                    tracing::info!(%repository, digest, priority, ?tags, "a lifecycle rule removed tags");
                     counts.untagged += 1;
-                    continue;
                 }
-                Response::ImageRefused(why) => {
-                    tracing::info!(%repository, %digest, priority, ?why, "kept an image that has changed");
-                    counts.kept.insert(*digest);
-                    continue;
+                Removal::Archive => {
+                    tracing::info!(%repository, digest, priority, action = ?Action::Archive, "applied a lifecycle rule");
+                    (counts.archived, counts.archived_images) =
+                        (counts.archived + count, counts.archived_images + whole);
                 }
-                _ => return Err(RegistryError::Unexpected),
+                _ => {
+                    tracing::info!(%repository, digest, priority, action = ?Action::Expire, "applied a lifecycle rule");
+                    (counts.expired, counts.expired_images) =
+                        (counts.expired + count, counts.expired_images + whole);
+                }
             }
-            tracing::info!(%repository, %digest, priority, ?action, "applied a lifecycle rule");
         }
         on_progress(batch.len());
     }
+    counts.kept.retain(|digest| !gone.contains(digest));
     Ok(counts)
 }

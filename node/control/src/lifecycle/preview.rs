@@ -9,13 +9,13 @@ use std::num::NonZeroUsize;
 use std::sync::Arc;
 
 use super::plan::RepositoryPlan;
-use cluster::Metadata;
 use cluster_core::command::RepositoryCommand;
 use cluster_core::key::RepositoryId;
 use cluster_core::record::{RepositoryDocument, StorageClass};
 use cluster_core::state;
 use lru::LruCache;
 use node_core::auth::actor::Actor;
+use node_core::registry::Registry;
 use node_core::registry::RegistryError;
 use node_core::telemetry::log::now_ms;
 use parking_lot::Mutex;
@@ -178,7 +178,7 @@ pub async fn get(
         Err(_) => Outcome::Failed,
         Ok(policy) => {
             let rows = rows(
-                &control.metadata,
+                &control.registry,
                 repository,
                 policy.with_roles(!preview.is_without_roles),
                 preview.at_ms,
@@ -190,12 +190,12 @@ pub async fn get(
 }
 
 async fn rows(
-    metadata: &Metadata,
+    registry: &Registry,
     repository: &RepositoryId,
     policy: LifecyclePolicy,
     at_ms: u64,
 ) -> Result<Vec<Row>, RegistryError> {
-    let plan = RepositoryPlan::new(metadata, repository, policy, at_ms).await?;
+    let plan = RepositoryPlan::new(registry, repository, policy, at_ms).await?;
     let rows = plan.due().into_iter().map(|due| Row {
         digest: due.image.digest,
         tags: due.image.tags.clone(),

@@ -279,6 +279,8 @@ async fn announce(
             actor,
             address: author.address,
             replicated_from: None,
+            cause: None,
+            source: None,
         };
         ImageCommand::RecordEvent(event).into()
     };

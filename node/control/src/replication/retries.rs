@@ -38,6 +38,8 @@ pub(super) async fn record(
                 actor: String::new(),
                 address: None,
                 replicated_from: None,
+                cause: None,
+                source: None,
             };
             (to_event_info(number, event, EventDetail::Change), reason)
         }

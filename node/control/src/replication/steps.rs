@@ -2,7 +2,7 @@
 
 use cluster::StateReader;
 use cluster_core::command::image::{ImageCommand, RecordReplica};
-use cluster_core::command::{Author, Command, ImageRefusal, Response};
+use cluster_core::command::{Author, ImageRefusal};
 use cluster_core::key::RepositoryId;
 use cluster_core::plan::replication::{Step, TagSelection};
 use cluster_core::record::Job;
@@ -16,12 +16,13 @@ use proto::settings::{DocumentId, Scenario};
 
 use node_core::registry::ManifestRefusal;
 use node_core::registry::Registry;
-use node_core::registry::copy::{ImageCopy, ImageCopyError, ImmutableTags};
+use node_core::registry::copy::{CopyKind, ImageCopy, ImageCopyError, ImmutableTags};
 use node_core::registry::tagged_images::tags_pointing_to;
 use node_core::registry::{RefusableResult, RegistryError, RegistryResult as Result};
 use node_core::telemetry::log::error_chain;
 
 use super::{deletion, retries};
+use crate::lifecycle::plan::report_pulls_for_plan;
 use crate::push_order::PushTicket;
 
 /// Failure codes of an image that is tried again.
@@ -77,17 +78,25 @@ impl<A: Admission> Replication<'_, A> {
             return Ok(());
         }
         ticket.wait().await;
-        // The steps before this one must be visible, since they may have removed the image's tags.
-        let reader = self.registry.metadata.read().await?;
-        let planned = tokio::task::block_in_place(|| deletion::command(&reader, &step, there))?;
-        drop(reader);
-        let Some(deletion) = planned else { return Ok(()) };
-        let command = Command::from(deletion).with_author(self.author());
-        match self.registry.metadata.propose(command).await? {
-            Response::Deleted | Response::NotFound => Ok(()),
-            // The target's owner protects the image, independently of the source.
-            Response::ImageRefused(ImageRefusal::Protected) => Ok(()),
-            _ => Err(RegistryError::Unexpected),
+        if matches!(&step, Step::Untag { cause, .. } | Step::Delete { cause, .. } if cause.expiry().is_some())
+        {
+            report_pulls_for_plan(self.registry).await;
+        }
+        loop {
+            // The steps before this one must be visible, since they may have removed the image's tags.
+            let reader = self.registry.metadata.read().await?;
+            let planned = tokio::task::block_in_place(|| deletion::command(&reader, &step, &there))?;
+            drop(reader);
+            let Some(command) = planned else { return Ok(()) };
+            match self.registry.remove(command, Some(&self.author())).await? {
+                Ok(_) | Err(ImageRefusal::NotFound) => return Ok(()),
+                // A cache or a prefetch rule has changed.
+                Err(ImageRefusal::Changed) => {}
+                Err(reason) => {
+                    tracing::info!(?step, to = %self.target, ?reason, "deletion not replicated: the replica keeps the image");
+                    return Ok(());
+                }
+            }
         }
     }
 
@@ -171,17 +180,24 @@ impl<A: Admission> Replication<'_, A> {
             let tags = if has_failed { &TagSelection::All } else { tags };
             image.tags = tokio::task::block_in_place(|| tags_pointing_to(&reader, from, &digest, tags))?;
         }
+        let changes = self.rules.replicated_changes(&from.name, self.target);
+        let kind = CopyKind::Replication {
+            passes_deletions: changes.is_some_and(|changes| changes != ReplicatedChanges::Pushes),
+        };
         let (scenario, immutable_tags, by) = (Scenario::Replication, ImmutableTags::Skip, self.author());
         self.registry
             .copy_image(
-                ImageCopy { from, manifests, to, scenario, immutable_tags, by },
+                ImageCopy { from, manifests, to, scenario, immutable_tags, kind, by },
                 ticket.previous.as_ref(),
             )
             .await
     }
 
     fn author(&self) -> Author {
-        Author { replicated_from: Some(self.source.clone()), ..Author::from("replication") }
+        Author {
+            replicated_from: Some(self.source.clone()),
+            ..Author::from(state::image::REPLICATION_AUTHOR)
+        }
     }
 }
 

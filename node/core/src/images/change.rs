@@ -1,14 +1,15 @@
 //! Stores and deletes images. The API or the job has authorized the change.
 
 use cluster_core::command::image::ImageIdentifier;
+use cluster_core::command::removal::{Removal, RemoveImage};
 use cluster_core::command::{Author, ImageRefusal};
 use cluster_core::key::RepositoryId;
 use macros::boxed;
 use proto::digest::Digest;
 use proto::name::Tag;
 
-use crate::registry::image_deletion::ImageDeletion;
-use crate::registry::{ManifestPut, ManifestRefusal, RefusableResult, Registry, Source};
+use crate::registry::Removed;
+use crate::registry::{ManifestPut, ManifestRefusal, PutSource, RefusableResult, Registry};
 
 /// Stores a manifest and moves tags to it, all or none. An edge gets the push of an OCI client only if it cannot forward
 /// it, and keeps it in its outbox.
@@ -17,10 +18,10 @@ pub async fn put(
     registry: &Registry,
     repository: &RepositoryId,
     put: ManifestPut,
-    source: Source<'_>,
+    source: PutSource<'_>,
 ) -> RefusableResult<(), ManifestRefusal> {
     match (&registry.outbox, source) {
-        (Some(outbox), Source::Oci { host }) => {
+        (Some(outbox), PutSource::Oci { host, .. }) => {
             if let Some(recalled) =
                 registry.refuse_recalled_manifest(repository, &put.digest, &put.manifest)?
             {
@@ -32,34 +33,46 @@ pub async fn put(
     }
 }
 
+/// Returns the warning for a client whose stored index lacks parts. An edge cannot tell: it has only queued the push.
+#[boxed]
+pub async fn sparse_warning(
+    registry: &Registry,
+    repository: &RepositoryId,
+    index: &Digest,
+) -> Option<String> {
+    if registry.outbox.is_some() {
+        return None;
+    }
+    let missing = registry.missing_parts(repository, index).await.ok()?;
+    let (count, first) = (missing.len(), missing.first()?);
+    Some(format!(
+        "the repository lacks {count} of the entries of this index, such as {first}: pulls of those fail"
+    ))
+}
+
 pub enum Deletion {
     /// Only the tag. Its image stays.
     Tag(Tag),
     /// One manifest, or one of its tags, by the rules of ECR's `BatchDeleteImage`. It bypasses the trash. Call
     /// [`Registry::wait_until_applied`] after the last one of a request.
     Manifest(ImageIdentifier),
-    /// An image with everything that only it needs, as planned. Refused with [`ImageRefusal::Changed`] if the image has
-    /// changed since.
-    Whole { plan: ImageDeletion, is_permanent: bool },
 }
 
-/// Returns the deleted manifests, each once for each of its tags. For a tag that was deleted alone, the list can be
-/// empty.
+/// Deletes what an OCI or ECR client names.
 #[boxed]
 pub async fn delete(
     registry: &Registry,
     repository: &RepositoryId,
     deletion: Deletion,
     by: &Author,
-) -> RefusableResult<Vec<(Digest, Option<Tag>)>, ImageRefusal> {
-    Ok(match deletion {
-        Deletion::Tag(tag) => {
-            registry.delete_tag(repository, tag, None, by).await?.then(Vec::new).ok_or(ImageRefusal::NotFound)
+) -> RefusableResult<Removed, ImageRefusal> {
+    let (image, removal) = match deletion {
+        Deletion::Tag(tag) => (None, Removal::Tags(vec![tag])),
+        Deletion::Manifest(ImageIdentifier::Digest(digest)) => (Some(digest), Removal::Delete),
+        Deletion::Manifest(ImageIdentifier::Tag(tag)) => (None, Removal::TagOrImage(tag)),
+        Deletion::Manifest(ImageIdentifier::DigestAndTag(digest, tag)) => {
+            (Some(digest), Removal::TagOrImage(tag))
         }
-        Deletion::Manifest(image) => registry.delete_image(repository, image, by).await?,
-        Deletion::Whole { plan, is_permanent } => {
-            let deleted = registry.delete_planned(repository, plan, is_permanent, by).await?;
-            deleted.map(|deleted| deleted.names()).ok_or(ImageRefusal::Changed)
-        }
-    })
+    };
+    registry.remove(RemoveImage::of_user(repository.clone(), image, removal), Some(by)).await
 }

@@ -3,14 +3,17 @@
 use std::collections::BTreeSet;
 
 use cluster_core::key::RepositoryId;
+use cluster_core::state;
 use cluster_core::state::image::Whole;
 use macros::boxed;
 use proto::digest::Digest;
+use proto::image_manifests::{entry_digests, is_own_tag};
 
 use super::{ImageError, may_fetch};
 use crate::auth::actor::Actor;
 use crate::registry::Registry;
 use crate::registry::upstream::{CopyTurn, ImageLease, Requester};
+use crate::registry::{ManifestPut, RegistryError};
 
 /// Party that needs the image.
 #[derive(Clone, Copy)]
@@ -40,7 +43,7 @@ pub async fn complete(
     digest: Digest,
     completion: Completion<'_>,
 ) -> Result<CompleteImage, ImageError> {
-    let lease = registry.upstreams.lease(repository, digest).await;
+    let lease = registry.lease_for_copy(repository, digest).await?;
     let upstream = registry.upstream_of(repository)?;
     if let Some(upstream) = &upstream {
         let requester = match completion {
@@ -90,4 +93,63 @@ pub async fn complete_for_job(
             result => return result,
         }
     }
+}
+
+/// Whether a cache has brought the image, and has not fetched all its platforms and layers.
+pub(super) fn lacks_cached_parts(
+    registry: &Registry,
+    repository: &RepositoryId,
+    digest: &Digest,
+) -> Result<bool, RegistryError> {
+    let reader = registry.metadata.read_local()?;
+    if !state::image::image(&reader, repository, digest)?.is_some_and(|image| image.source().is_cache()) {
+        return Ok(false);
+    }
+    let missing = tokio::task::block_in_place(|| registry.missing_parts_at(&reader, repository, digest))?;
+    Ok(missing.is_some_and(|missing| !missing.is_empty()))
+}
+
+/// Fetches the rest of the cached ones among `manifests`, before a caller tags or protects an image that consists of
+/// them. Hold the leases until that is done.
+#[boxed]
+pub async fn complete_cached(
+    registry: &Registry,
+    actor: &Actor,
+    repository: &RepositoryId,
+    manifests: &[Digest],
+) -> Result<Vec<ImageLease>, ImageError> {
+    let upstream = registry.upstream_of(repository)?;
+    let Some(upstream) = upstream.filter(|upstream| upstream.import.is_none() && registry.edge.is_none())
+    else {
+        return Ok(Vec::new());
+    };
+    let mut leases = Vec::new();
+    for digest in manifests {
+        if !lacks_cached_parts(registry, repository, digest)? {
+            continue;
+        }
+        if !may_fetch(actor, repository, &upstream)? {
+            return Err(ImageError::MayNotFetch);
+        }
+        leases.push(registry.lease_for_copy(repository, *digest).await?);
+        let fetched = registry.fetch_whole_image(repository, *digest, Requester::User).await;
+        fetched.map_err(ImageError::of_upstream(&upstream))?;
+    }
+    Ok(leases)
+}
+
+/// Calls [`complete_cached`] for a push that sets a tag.
+#[boxed]
+pub async fn complete_for_push(
+    registry: &Registry,
+    actor: &Actor,
+    repository: &RepositoryId,
+    put: &ManifestPut,
+) -> Result<Vec<ImageLease>, ImageError> {
+    // A client sends the layers of a single image itself, or is told that they are missing.
+    if !put.manifest.kind.is_index() || !put.tags.iter().any(|tag| is_own_tag(tag, &put.digest)) {
+        return Ok(Vec::new());
+    }
+    complete_cached(registry, actor, repository, &[vec![put.digest], entry_digests(&put.manifest)].concat())
+        .await
 }

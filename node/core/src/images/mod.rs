@@ -21,8 +21,10 @@ use proto::identity::NodeId;
 use proto::image_manifests::TooManyManifests;
 use proto::upstream::Upstream;
 
-pub use self::change::{Deletion, delete, put};
-pub use self::complete::{CompleteImage, Completion, complete, complete_for_job};
+pub use self::change::{Deletion, delete, put, sparse_warning};
+pub use self::complete::{
+    CompleteImage, Completion, complete, complete_cached, complete_for_job, complete_for_push,
+};
 pub(crate) use self::pull::Pull;
 pub use self::pull::Purpose;
 pub(crate) use self::read::read;

@@ -55,7 +55,7 @@ impl Purpose {
     }
 
     /// A client that pushes first checks whether its tag exists, with a token for pushes.
-    fn precedes_push(self, actor: &Actor, repository: &RepositoryId) -> Result<bool, AccessError> {
+    pub(super) fn precedes_push(self, actor: &Actor, repository: &RepositoryId) -> Result<bool, AccessError> {
         Ok(matches!(self, Self::Check | Self::ExportCheck)
             && actor.identity().grants.is_some()
             && actor.may(Action::PutManifest, repository)?)

@@ -10,6 +10,7 @@ use proto::ecr::OperationName;
 use proto::name::Reference;
 use proto::upstream::Upstream;
 
+use super::complete::lacks_cached_parts;
 use super::{
     Answer, Checked, Fetcher, Forward, ImageError, Intent, Pull, Purpose, Route, fetcher, may_fetch,
 };
@@ -62,11 +63,18 @@ pub(crate) async fn read(
         actor.require_on_image(OperationName::BatchGetImage, repository, tags)?;
     }
     let reader = Reader { registry, actor, repository, read };
-    match registry.upstream_of(repository)?.filter(|_| read.purpose.asks_upstream()) {
+    // A client that finds a manifest before a push skips it with its layers. So a cache shows it only what is stored.
+    let precedes_push = read.purpose.precedes_push(actor, repository)?;
+    let asks =
+        |upstream: &Upstream| read.purpose.asks_upstream() && (upstream.import.is_some() || !precedes_push);
+    match registry.upstream_of(repository)?.filter(asks) {
         // Boxed, so that its memory is not part of every read.
         Some(upstream) => Box::pin(reader.read_under_quota(&upstream, reference)).await,
         None => {
             let (manifest, content) = reader.find(reference).await?;
+            if precedes_push && !Box::pin(reader.may_be_skipped(reference, manifest.digest)).await? {
+                return Err(ImageError::NotFound);
+            }
             reader.pull(reference).refuse_recalled(&manifest.digest)?;
             let violation = reader.pull(reference).admit(&manifest.digest).await?;
             Ok(Answer::Here(ReadImage {
@@ -118,6 +126,14 @@ impl Reader<'_> {
             found.map(|found| (found, Vec::new()))
         };
         found.ok_or(ImageError::NotFound)
+    }
+
+    /// Whether a client that is about to push may rely on a stored manifest. If it asks by digest, that is leased.
+    async fn may_be_skipped(&self, reference: &Reference, digest: Digest) -> Result<bool, ImageError> {
+        let Self { registry, repository, .. } = *self;
+        Ok(!lacks_cached_parts(registry, repository, &digest)?
+            && (matches!(reference, Reference::Tag(_))
+                || registry.lease_for_push(repository, digest).await?))
     }
 
     /// A client that pushes its own image below the prefix of a cache first checks whether the manifest exists.

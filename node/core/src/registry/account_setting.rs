@@ -83,7 +83,7 @@ impl Registry {
         })
     }
 
-    pub(super) fn account_settings(&self, registry: &RegistryId) -> Result<AccountSettings> {
+    pub fn account_settings(&self, registry: &RegistryId) -> Result<AccountSettings> {
         Ok(AccountSettings::read(&self.metadata.read_local()?, registry)?)
     }
 }

@@ -28,10 +28,12 @@ use tokio_util::sync::CancellationToken;
 
 use super::Registry;
 use super::error::RefusableResult;
-use super::push::Source;
+use super::push::PutSource;
 use super::push::{ManifestPut, ManifestRefusal};
 use super::stored_manifest::StoredManifest;
 use super::upstream::UpstreamError;
+use cluster_core::command::image::Provenance;
+use cluster_core::record::Source;
 use fallback_tag::FallbackTags;
 
 const MAX_CONCURRENT_MANIFESTS: usize = 16;
@@ -48,6 +50,17 @@ pub enum ImmutableTags {
     RefuseImage,
 }
 
+/// Purpose of a copy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CopyKind {
+    /// The copy is a new release.
+    Promotion,
+    /// The image keeps its age, as in a replication.
+    Move,
+    /// `passes_deletions`: the target also loses the signatures that the source has withdrawn.
+    Replication { passes_deletions: bool },
+}
+
 pub struct ImageCopy<'a> {
     pub from: &'a RepositoryId,
     /// Everything that belongs to the image (`images::complete`), with the tags for the target repository.
@@ -58,7 +71,14 @@ pub struct ImageCopy<'a> {
     /// Decides which creation template applies to a new target repository.
     pub scenario: Scenario,
     pub immutable_tags: ImmutableTags,
+    pub kind: CopyKind,
     pub by: Author,
+}
+
+impl ImageCopy<'_> {
+    fn source(&self) -> Source {
+        self.by.replicated_from.clone().map_or(Source::Push, |from| Source::Replica(Some(from)))
+    }
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -145,7 +165,7 @@ impl Registry {
                 return Ok(copied);
             }
         }
-        self.copy_manifest(copy, image.digest, tags, None, &stored).await
+        self.copy_manifest(copy, (image.digest, copy.source()), tags, None, &stored).await
     }
 
     /// Copies a manifest that belongs to the image, unless the target repository has it.
@@ -176,7 +196,9 @@ impl Registry {
         };
         let (mut tags, is_copied) = {
             let reader = self.metadata.read_local()?;
-            let mut tags = FallbackTags::read(&reader, copy.to, part, &stored)?;
+            let replaces =
+                (copy.kind == CopyKind::Replication { passes_deletions: true }).then(|| copy.source());
+            let mut tags = FallbackTags::read(&reader, copy.to, part, &stored, replaces.as_ref())?;
             if copy.immutable_tags == ImmutableTags::RefuseImage
                 && let Some(tag) = tags.conflicting.pop()
             {
@@ -190,7 +212,8 @@ impl Registry {
         };
         if !is_copied || !tags.new.is_empty() {
             let condition = Some(Condition::IfNoneMatchAny);
-            let copied = self.copy_manifest(copy, part.digest, tags.new, condition, &stored).await?;
+            let copied =
+                self.copy_manifest(copy, (part.digest, copy.source()), tags.new, condition, &stored).await?;
             if copied.is_err() {
                 return Ok(copied);
             }
@@ -202,14 +225,19 @@ impl Registry {
             }
             let digest = Digest::of(Algorithm::Sha256, &list.manifest.content);
             let condition = Some(Condition::IfMatch(vec![list.replaces]));
-            let copied = self.copy_manifest(copy, digest, vec![list.tag], condition, &list.manifest).await?;
+            // It also has signatures that were made in the target, so no replication may replace it.
+            let copied = self
+                .copy_manifest(copy, (digest, Source::Push), vec![list.tag], condition, &list.manifest)
+                .await?;
             if copied.is_err() {
                 return Ok(copied);
             }
         }
         if !tags.movable.is_empty() {
             let condition = Some(Condition::IfMatch(tags.replaceable));
-            let copied = self.copy_manifest(copy, part.digest, tags.movable, condition, &stored).await?;
+            let copied = self
+                .copy_manifest(copy, (part.digest, copy.source()), tags.movable, condition, &stored)
+                .await?;
             if copied.is_err() {
                 return Ok(copied);
             }
@@ -221,7 +249,7 @@ impl Registry {
     async fn copy_manifest(
         &self,
         copy: &ImageCopy<'_>,
-        digest: Digest,
+        (digest, source): (Digest, Source),
         mut tags: Vec<Tag>,
         condition: Option<Condition>,
         stored: &StoredManifest,
@@ -242,12 +270,14 @@ impl Registry {
                 return Ok(Ok(()));
             }
         }
+        let first_pushed_ms = (copy.kind != CopyKind::Promotion).then(|| stored.record.age_ms());
+        let provenance = Provenance { source, first_pushed_ms };
         loop {
             let (manifest, content, by) = (stored.parse()?, stored.content.clone(), copy.by.clone());
             // Without tags, the condition would apply to the manifest itself.
             let condition = condition.clone().filter(|_| !tags.is_empty());
             let put = ManifestPut { digest, content, manifest, tags: tags.clone(), condition, by };
-            match self.store_manifest(copy.to, put, Source::Cluster).await? {
+            match self.store_manifest(copy.to, put, PutSource::Copy(&provenance)).await? {
                 Err(ManifestRefusal::TagImmutable(tag)) if copy.immutable_tags == ImmutableTags::Skip => {
                     tags.retain(|other| *other != tag);
                 }

@@ -3,6 +3,7 @@
 //! The handlers of all APIs call them. They read and change the metadata, and read and write bytes in the blob store.
 
 pub mod account_setting;
+mod arrival;
 pub mod bandwidth;
 pub mod configuration;
 pub mod copy;
@@ -27,6 +28,7 @@ mod push;
 mod quota;
 mod rate;
 pub mod recall;
+mod removal;
 pub mod scan;
 pub mod served_images;
 mod staging;
@@ -55,6 +57,7 @@ use crate::adapters::copies::CopyService;
 use crate::authority::edge::Edge;
 use crate::cluster_clock::ClusterClock;
 
+pub use cluster_core::state::image::OWN_AUTHOR;
 pub use delete::BlobDeletion;
 use error::Result;
 pub use error::{RefusableResult, RegistryError, Result as RegistryResult};
@@ -65,10 +68,11 @@ use outbound::OutboundClient;
 pub use propose::{BATCH_SIZE, propose_all};
 pub use pull::{FoundManifest, ReferrerRow};
 pub use pull_times::PullTimes;
-pub use push::{ManifestPut, ManifestRefusal, OWN_AUTHOR, Source};
+pub use push::{ManifestPut, ManifestRefusal, PutSource};
 use quota::ExceededQuota;
 use rate::LimitKey;
 pub use rate::RequestLimiter;
+pub use removal::{Removed, keep_settings};
 pub use staging::StagingDeadlines;
 pub use stored_manifest::StoredManifest;
 use upstream::PullThroughCache;

@@ -2,15 +2,19 @@
 
 use std::sync::Arc;
 
+use cluster_core::command::image::Provenance;
 use cluster_core::command::image::{ImageCommand, ImageRefusal, ImportImage, PushRules, PutImage};
 use cluster_core::command::{Author, Command, Condition, PutManifest, Response};
 use cluster_core::format_level;
 use cluster_core::key::RepositoryId;
 use cluster_core::record::ManifestOrigin;
+use cluster_core::record::Source;
 use cluster_core::state;
+use cluster_core::state::image::{Arriving, OWN_AUTHOR};
 use macros::boxed;
 use proto::admin::recall::Recalled;
 use proto::digest::Digest;
+use proto::image_manifests::{entry_digests, is_own_tag};
 use proto::import::{LastPull, SourceTimes};
 use proto::manifest::Manifest;
 use proto::name::Tag;
@@ -20,8 +24,8 @@ use super::Registry;
 use super::error::{RefusableResult, RegistryError, Result};
 use super::quota::ExceededQuota;
 
-/// Author of what the cluster makes by itself, such as signatures and reports. No caller has this name.
-pub const OWN_AUTHOR: &str = "shoal";
+/// Number of times that a push brings back dormant manifests. Each round reaches one more level of nested indexes.
+const MAX_ROUNDS: usize = 32;
 
 pub struct ManifestPut {
     /// Digest of `content`, already checked.
@@ -57,7 +61,7 @@ pub enum ManifestRefusal {
     /// Nodes of older releases could not read the manifest: copies and scans of the image would fail there.
     #[error("until all nodes run this release, mediaType must not be empty or contain capital letters")]
     InexactMediaType,
-    /// Only for [`Source::Ecr`], like the next two.
+    /// Only for [`PutSource::Ecr`], like the next two.
     #[error("the repository does not exist")]
     NoRepository,
     #[error("the image exists already, with these tags")]
@@ -74,21 +78,37 @@ pub enum ManifestRefusal {
     NeedsCluster,
 }
 
-/// Where a manifest comes from. It decides which rules apply, and which origin its tags get.
+/// Where a manifest comes from. It decides which rules apply, and which source it and its tags get.
 #[derive(Clone, Copy, Debug)]
-pub enum Source<'a> {
-    /// An OCI client, which reached the registry under `host`. The repository is created if necessary.
-    Oci { host: &'a str },
+pub enum PutSource<'a> {
+    /// An OCI client, which reached the registry under `host`. The repository is created if necessary. Exports and
+    /// bundles tell when the image was first pushed.
+    Oci { host: &'a str, first_pushed_ms: Option<u64> },
     /// ECR's `PutImage`: the repository must exist, the image must not, and an index needs all of its images.
     Ecr,
-    /// Like `Oci`, for what the cluster stores itself: a copy, a signature, a tag that is moved back.
+    /// Like `Oci`, for what the cluster makes itself, such as a signature, and for a tag that is moved back.
     Cluster,
-    /// The upstream registry of a cache. Layers may follow later. Tags that a client has set do not move.
-    Upstream,
+    /// Like `Oci`, for a manifest that the cluster has already.
+    Copy(&'a Provenance),
+    /// The upstream registry of a cache. Layers may follow later. Only the tags of this cache move.
+    Upstream(&'a Source),
     /// The source of an import. Tags that were pushed or deleted here do not move.
     Import { name: &'a DocumentId, times: SourceTimes },
-    /// The trash. The image and its tags get back their origins.
+    /// The trash. The image and its tags get back their sources.
     Trash,
+}
+
+impl PutSource<'_> {
+    fn provenance(self, by: &Author) -> Provenance {
+        match self {
+            Self::Oci { first_pushed_ms, .. } => Provenance { source: Source::Push, first_pushed_ms },
+            Self::Cluster if by.name == OWN_AUTHOR => Source::Cluster.into(),
+            Self::Ecr | Self::Cluster | Self::Trash => Source::Push.into(),
+            Self::Copy(provenance) => provenance.clone(),
+            Self::Upstream(cache) => cache.clone().into(),
+            Self::Import { name, .. } => Source::Import(Some(name.clone())).into(),
+        }
+    }
 }
 
 impl Registry {
@@ -98,54 +118,86 @@ impl Registry {
         &self,
         repository: &RepositoryId,
         put: ManifestPut,
-        source: Source<'_>,
+        source: PutSource<'_>,
     ) -> RefusableResult<(), ManifestRefusal> {
         if !self.can_all_nodes_read(&put.manifest)? {
             return Ok(Err(ManifestRefusal::InexactMediaType));
         }
         // The trash is no way around a recall: the restored image is refused like any other.
-        if !matches!(source, Source::Trash)
+        if !matches!(source, PutSource::Trash)
             && let Some(recalled) = self.refuse_recalled_manifest(repository, &put.digest, &put.manifest)?
         {
             return Ok(Err(ManifestRefusal::Recalled(recalled)));
         }
-        if matches!(source, Source::Oci { .. } | Source::Ecr | Source::Cluster)
+        if matches!(source, PutSource::Oci { .. } | PutSource::Ecr | PutSource::Cluster | PutSource::Copy(_))
             && let Err(refusal) = self.check_against_move(repository, &put).await?
         {
             return Ok(Err(refusal));
         }
         let (by, digest) = (put.by.clone(), put.digest);
         let (subject, kind) = (put.manifest.subject, put.manifest.artifact_type.clone());
-        let command = self.put_command(repository, put, source).await?;
-        let response = match source {
-            Source::Oci { .. } | Source::Cluster | Source::Trash => match self
-                .propose_push(repository, command, &by)
-                .await?
-            {
-                Response::RepositoryRefused(refusal) => return Err(self.creation_error(repository, refusal)),
-                response => response,
-            },
-            Source::Ecr | Source::Upstream | Source::Import { .. } => {
-                self.propose(command.with_author(by)).await?
+        let (is_index, has_own_tag) =
+            (put.manifest.kind.is_index(), put.tags.iter().any(|tag| is_own_tag(tag, &digest)));
+        let (entries, sender) = (entry_digests(&put.manifest), source.provenance(&by).source);
+        let arriving = Arriving { digest, entries: &entries, source: &sender };
+        let (command, mut rounds) = (self.put_command(repository, put, source).await?, 0..MAX_ROUNDS);
+        let response = loop {
+            let response = self.propose_manifest(repository, command.clone(), source, &by).await?;
+            if response != Response::ImageRefused(ImageRefusal::NotWhole) || rounds.next().is_none() {
+                break response;
+            }
+            if let Err(refusal) = self.bring_back(repository, arriving, &by).await? {
+                return Ok(Err(refusal));
             }
         };
         let result = self.put_result(repository, &digest, response)?;
+        // Apply reads only so much of a large index, and nothing before `format_level::KEEPING`.
+        if result.is_ok()
+            && is_index
+            && has_own_tag
+            && !sender.is_cache()
+            && self.has_dormant(repository, arriving)?
+        {
+            self.bring_back(repository, arriving, &by).await?.unwrap_or_else(|reason| {
+                tracing::warn!(%repository, %digest, %reason, "cannot bring back all parts of an index");
+            });
+        }
         // The layers of a cached document are not here yet.
-        if result.is_ok() && !matches!(source, Source::Upstream) {
+        if result.is_ok() && !matches!(source, PutSource::Upstream(_)) {
             self.rescan_after_vex_change(repository, kind.as_deref(), subject).await;
         }
         Ok(result)
+    }
+
+    async fn propose_manifest(
+        &self,
+        repository: &RepositoryId,
+        command: Command,
+        source: PutSource<'_>,
+        by: &Author,
+    ) -> Result<Response> {
+        match source {
+            PutSource::Oci { .. } | PutSource::Cluster | PutSource::Copy(_) | PutSource::Trash => {
+                match self.propose_push(repository, command, by).await? {
+                    Response::RepositoryRefused(refusal) => Err(self.creation_error(repository, refusal)),
+                    response => Ok(response),
+                }
+            }
+            PutSource::Ecr | PutSource::Upstream(_) | PutSource::Import { .. } => {
+                Ok(self.propose(command.with_author(by)).await?)
+            }
+        }
     }
 
     async fn put_command(
         &self,
         repository: &RepositoryId,
         put: ManifestPut,
-        source: Source<'_>,
+        source: PutSource<'_>,
     ) -> Result<Command> {
         let level = state::node::level(&self.metadata.read_local()?)?;
         let rules = match source {
-            Source::Import { name, times } => {
+            PutSource::Import { name, times } => {
                 let platform = self.platform(repository, &put.manifest).await;
                 let origin = ManifestOrigin { pushed_by: put.by.name.clone(), platform };
                 let last_pull_ms = match times.last_pull {
@@ -163,10 +215,12 @@ impl Registry {
                 })
                 .into());
             }
-            Source::Ecr => PushRules::Ecr,
-            Source::Upstream => PushRules::Upstream,
-            Source::Trash if level >= format_level::IMAGE_ROLES => PushRules::Trash,
-            Source::Oci { .. } | Source::Cluster | Source::Trash => PushRules::Oci,
+            PutSource::Ecr => PushRules::Ecr,
+            PutSource::Upstream(_) => PushRules::Upstream,
+            PutSource::Trash if level >= format_level::IMAGE_ROLES => PushRules::Trash,
+            PutSource::Oci { .. } | PutSource::Cluster | PutSource::Copy(_) | PutSource::Trash => {
+                PushRules::Oci
+            }
         };
         // An image that is stored already keeps its origin.
         let is_new =
@@ -181,7 +235,9 @@ impl Registry {
             };
             origin = Some(ManifestOrigin { pushed_by: put.by.name.clone(), platform });
         }
-        Ok(ImageCommand::Put(PutImage { manifest: put.into_fields(repository, origin), rules }).into())
+        let provenance = (level >= format_level::KEEPING).then(|| source.provenance(&put.by));
+        Ok(ImageCommand::Put(PutImage { manifest: put.into_fields(repository, origin), rules, provenance })
+            .into())
     }
 
     /// Converts the response to the push of the image `digest`.

@@ -30,7 +30,7 @@ pub type MaybeRecalled = Option<Arc<Recalled>>;
 /// The recalls at one time.
 #[derive(Default)]
 pub struct RecallSet {
-    /// See [`state::recall::version`].
+    /// See [`state::document::settings_version`].
     version: u64,
     count: usize,
     /// Has the parts of each recall, too.
@@ -56,7 +56,7 @@ impl RecallSet {
             by_digest.insert(*digest, recalled);
         }
         Ok(Self {
-            version: state::recall::version(reader)?,
+            version: state::document::settings_version(reader)?,
             count: stored.len(),
             by_digest,
             ..Self::default()
@@ -129,7 +129,7 @@ impl Recalls {
     /// Returns the recalls of this state.
     pub fn at(&self, reader: &StateReader) -> StateResult<Arc<RecallSet>, StateReader> {
         let known = self.0.0.read().clone();
-        if known.version == state::recall::version(reader)? {
+        if known.version == state::document::settings_version(reader)? {
             return Ok(known);
         }
         let set = Arc::new(RecallSet::read(reader)?);

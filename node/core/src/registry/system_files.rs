@@ -10,7 +10,7 @@ use advisories::ReadAt as _;
 use blobs::{BlobError, Reader, UploadOwner};
 use bytes::Bytes;
 use cluster_core::command::Author;
-use cluster_core::command::image::{ImageCommand, PushRules};
+use cluster_core::command::image::PushRules;
 use cluster_core::key::RepositoryId;
 use cluster_core::state;
 use futures::{Stream, StreamExt as _, stream};
@@ -27,7 +27,7 @@ use time::format_description::well_known::Rfc3339;
 use super::Registry;
 use super::error::{RefusableResult, RegistryError, Result};
 use super::push::{ManifestPut, ManifestRefusal};
-use super::push::{OWN_AUTHOR, Source};
+use super::{OWN_AUTHOR, PutSource};
 use crate::adapters::copies::CopyError;
 
 const MANIFEST_TYPE: &str = "application/vnd.oci.image.manifest.v1+json";
@@ -103,8 +103,7 @@ impl Registry {
         }
         for old in replaced {
             if state::tag::tags_of_manifest(&self.metadata.read().await?, &repository, &old)?.is_empty() {
-                let delete = ImageCommand::DeleteManifest { repository: repository.clone(), digest: old };
-                self.metadata.propose(delete.into()).await?;
+                self.delete_own_manifest(&repository, old).await?;
             }
         }
         Ok(())
@@ -186,7 +185,7 @@ impl Registry {
             Manifest::parse(Some(MANIFEST_TYPE), &content).map_err(|_| RegistryError::Unexpected)?;
         let digest = Digest::of(Algorithm::Sha256, &content);
         let put = ManifestPut { digest, content, manifest, tags, condition: None, by };
-        Ok(self.store_manifest(repository, put, Source::Cluster).await?.map(|()| digest))
+        Ok(self.store_manifest(repository, put, PutSource::Cluster).await?.map(|()| digest))
     }
 
     /// Deletes the content under `name`.
@@ -195,8 +194,7 @@ impl Registry {
         let repository = self.system_repository(repository)?;
         // If the same content has other tags, these are deleted too. The content can be created again.
         if let Some(tag) = state::tag::tag(&self.metadata.read_local()?, &repository, name)? {
-            let delete = ImageCommand::DeleteManifest { repository, digest: tag.digest };
-            self.metadata.propose(delete.into()).await?;
+            self.delete_own_manifest(&repository, tag.digest).await?;
         }
         Ok(())
     }

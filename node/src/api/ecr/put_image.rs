@@ -9,7 +9,7 @@ use super::failure::{EcrResult, server_failure};
 use super::image;
 use super::request::EcrRequest;
 use node_core::images;
-use node_core::registry::{ManifestPut, ManifestRefusal, Source};
+use node_core::registry::{ManifestPut, ManifestRefusal, PutSource};
 
 /// Stores a manifest. All layers, and all images of an index, must exist.
 pub(super) async fn put(call: &EcrRequest<'_>) -> EcrResult<Output> {
@@ -53,9 +53,10 @@ pub(super) async fn put(call: &EcrRequest<'_>) -> EcrResult<Output> {
         condition: None,
         by: call.actor.author(),
     };
-    let stored = images::put(&call.state.api.registry, &call.repository_id(&name), put, Source::Ecr)
-        .await
-        .map_err(server_failure)?;
+    let (registry, repository) = (&call.state.api.registry, call.repository_id(&name));
+    let completed = images::complete_for_push(registry, &call.actor, &repository, &put).await;
+    let _leases = completed.map_err(|error| call.failure(error.into()))?;
+    let stored = images::put(registry, &repository, put, PutSource::Ecr).await.map_err(server_failure)?;
     stored.map_err(|refused| failure(call, &name, &digest, tag.as_ref(), refused))?;
     let tag = tag.as_ref().map(Tag::as_str);
     Ok(Output::new().with("image", image::image_output(call, &name, &digest, tag, content, &media_type)?))

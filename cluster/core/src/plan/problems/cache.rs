@@ -1,7 +1,8 @@
-//! Caches that have stopped following the deletions of upstream.
+//! Caches that have stopped following the deletions of upstream, or that have no room.
 
 use proto::cool_down::MAX_DAILY_DELETIONS;
 
+use super::facts::ObservedNode;
 use super::problem::{Problem, ProblemKind};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,4 +25,16 @@ pub(super) fn deletions_stopped(StoppedCache { prefix, registry, since_ms }: &St
         remedy: format!("`shoal cache show` lists them. To delete the next {MAX_DAILY_DELETIONS}:"),
         command: format!("shoal cache update {prefix} --when-deleted delete --registry {registry}"),
     }
+}
+
+pub(super) fn full(nodes: &[ObservedNode]) -> Option<Problem> {
+    Some(Problem {
+        kind: ProblemKind::CacheFull,
+        subject: None,
+        since_ms: None,
+        summary: nodes.iter().find_map(|node| node.report.crowded_cache.clone())?,
+        effect: "The cache stores no new images, so their pulls fail or depend on upstream.".to_owned(),
+        remedy: "Delete images that must stay no longer, or raise the quota:".to_owned(),
+        command: "shoal quota list".to_owned(),
+    })
 }

@@ -37,6 +37,7 @@ pub enum ProblemKind {
     IncompleteImport,
     IncompleteReplication,
     CacheDeletionsStopped,
+    CacheFull,
     RobotExpires,
     PasswordExpires,
     GateWithoutData,
@@ -48,7 +49,7 @@ pub enum ProblemKind {
 }
 
 impl ProblemKind {
-    pub const ALL: [Self; 37] = [
+    pub const ALL: [Self; 38] = [
         Self::NoQuorum,
         Self::DifferentMetadata,
         Self::DamagedBlobs,
@@ -78,6 +79,7 @@ impl ProblemKind {
         Self::IncompleteImport,
         Self::IncompleteReplication,
         Self::CacheDeletionsStopped,
+        Self::CacheFull,
         Self::RobotExpires,
         Self::PasswordExpires,
         Self::GateWithoutData,
@@ -134,6 +136,7 @@ impl ProblemKind {
             Self::IncompleteImport => "incomplete-import",
             Self::IncompleteReplication => "incomplete-replication",
             Self::CacheDeletionsStopped => "cache-deletions-stopped",
+            Self::CacheFull => "cache-full",
             Self::RobotExpires => "robot-expires",
             Self::PasswordExpires => "password-expires",
             Self::GateWithoutData => "gate-without-data",

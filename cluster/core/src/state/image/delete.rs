@@ -13,7 +13,7 @@ use super::{count, last_use, rows, scan};
 use crate::command::image::ImageIdentifier;
 use crate::command::{ImageRefusal, Response};
 use crate::key::{self, RepositoryId};
-use crate::record::TagRecord;
+use crate::record::{ManifestRecord, TagRecord};
 use crate::view::ViewMut;
 
 /// Deletes a tag, or an image with all its tags. An image is also deleted with its last tag.
@@ -67,7 +67,7 @@ pub(super) fn delete_image<V: ViewMut>(
     let Some(record) = manifest(view, id, &digest)? else {
         return Ok(Response::ImageRefused(ImageRefusal::NotFound));
     };
-    if is_protected(view, context, id, &digest)? {
+    if is_protected(view, context.now_ms, id, &digest)? {
         return Ok(Response::ImageRefused(ImageRefusal::Protected));
     }
     // This includes archived indexes, since they still contain their children.
@@ -75,17 +75,33 @@ pub(super) fn delete_image<V: ViewMut>(
         return Ok(Response::ImageRefused(ImageRefusal::ReferencedByIndex(index)));
     }
     let tags = tag::tags_of_manifest(view, id, &digest)?;
+    delete_with_roles(view, context, id, &digest, &record)?;
+    Ok(Response::ImagesDeleted(names(digest, tags)))
+}
+
+/// Returns a manifest once for each of its tags, or once without a tag.
+pub(super) fn names(digest: Digest, tags: Vec<Tag>) -> Vec<(Digest, Option<Tag>)> {
+    let names = if tags.is_empty() { vec![None] } else { tags.into_iter().map(Some).collect() };
+    names.into_iter().map(|tag| (digest, tag)).collect()
+}
+
+/// Deletes a manifest with its tags. The entries of an index that stay become leftovers.
+pub(super) fn delete_with_roles<V: ViewMut>(
+    view: &mut V,
+    context: ApplyContext,
+    id: &RepositoryId,
+    digest: &Digest,
+    record: &ManifestRecord,
+) -> StateResult<(), V> {
     if context.entry_level >= crate::format_level::IMAGE_ROLES
         && record.is_index()
-        && !super::is_list(view, id, &digest)?
+        && !super::is_list(view, id, digest)?
     {
         for entry in &record.children {
-            super::last_use::record_lost_index(view, context, id, entry)?;
+            last_use::record_lost_index(view, context, id, entry)?;
         }
     }
-    delete_manifest(view, id, &digest)?;
-    let names = if tags.is_empty() { vec![None] } else { tags.into_iter().map(Some).collect() };
-    Ok(Response::ImagesDeleted(names.into_iter().map(|tag| (digest, tag)).collect()))
+    delete_manifest(view, id, digest).map(drop)
 }
 
 /// Deletes a manifest with its tags, even if an index lists it. Refused if the image is protected.
@@ -95,7 +111,7 @@ pub(in crate::state) fn delete_unprotected<V: ViewMut>(
     id: &RepositoryId,
     digest: &Digest,
 ) -> StateResult<Response, V> {
-    if is_protected(view, context, id, digest)? {
+    if is_protected(view, context.now_ms, id, digest)? {
         return Ok(Response::ImageRefused(ImageRefusal::Protected));
     }
     delete_manifest(view, id, digest)
@@ -124,6 +140,7 @@ pub(in crate::state) fn delete_manifest<V: ViewMut>(
         rows::remove(view, id, digest, &record);
         view.delete(key::image(id, digest));
         scan::delete(view, id, digest)?;
+        delete_rows(view, &key::leases(id, digest))?;
         delete_rows(view, &key::replicas(id, digest))
     })?;
     Ok(Response::Deleted)

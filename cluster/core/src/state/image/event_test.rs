@@ -22,6 +22,7 @@ fn push(view: &mut MemoryView, content: &str, tags: &[&str]) {
         Command::from(ImageCommand::Put(PutImage {
             manifest: manifest("a", content, &[], tags),
             rules: PushRules::Oci,
+            provenance: None,
         })),
     );
 }
@@ -79,7 +80,8 @@ fn events_have_the_address_of_the_client_from_one_level_on() {
     let address = Some(IpAddr::from([10, 0, 0, 1]));
     for (level, expected) in [(CLIENT_ADDRESSES - 1, None), (CLIENT_ADDRESSES, address)] {
         let mut view = view();
-        let put = PutImage { manifest: manifest("a", "m", &[], &["v1"]), rules: PushRules::Oci };
+        let put =
+            PutImage { manifest: manifest("a", "m", &[], &["v1"]), rules: PushRules::Oci, provenance: None };
         let author = Author { address, ..Author::from("alice") };
         let commands = vec![Command::from(ImageCommand::Put(put)).with_author(author)];
         apply_entry(&mut view, 8, level, Batch { time_ms: 7, commands }).unwrap();
@@ -120,6 +122,7 @@ fn commands_without_an_author_cause_no_events() {
         Command::from(ImageCommand::Put(PutImage {
             manifest: manifest("a", "m", &[], &["v1"]),
             rules: PushRules::Oci,
+            provenance: None,
         })),
     );
     assert_eq!(recorded_changes(&view, 0), []);

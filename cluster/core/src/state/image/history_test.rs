@@ -10,7 +10,11 @@ use crate::view::MemoryView;
 
 /// Pushes an image with the tag `latest` to a repository. Records an event for the image and one for the tag.
 fn push(view: &mut MemoryView, repository: &str, content: &str) {
-    let put = PutImage { manifest: manifest(repository, content, &[], &["latest"]), rules: PushRules::Oci };
+    let put = PutImage {
+        manifest: manifest(repository, content, &[], &["latest"]),
+        rules: PushRules::Oci,
+        provenance: None,
+    };
     at(view, 7, Command::from(ImageCommand::Put(put)).with_author("alice"));
 }
 

@@ -58,10 +58,11 @@ fn command(step: Step) -> Command {
         Step::Push(name, content, tags) => Command::from(ImageCommand::Put(PutImage {
             manifest: manifest(name, content, children(content), &tags),
             rules: PushRules::Oci,
+            provenance: None,
         })),
         Step::Put(name, content, tags) => {
             let manifest = manifest(name, content, children(content), &tags);
-            image(ImageCommand::Put(PutImage { manifest, rules: PushRules::Ecr }))
+            image(ImageCommand::Put(PutImage { manifest, rules: PushRules::Ecr, provenance: None }))
         }
         Step::Delete(name, content) => {
             let image_name = ImageIdentifier::Digest(digest(content));

@@ -125,7 +125,11 @@ pub(in crate::state) fn commit(view: &mut MemoryView, content: &str) {
 }
 
 pub(in crate::state) fn push(view: &mut MemoryView, time_ms: u64, manifest: PutManifest) -> Response {
-    at(view, time_ms, Command::from(ImageCommand::Put(PutImage { manifest, rules: PushRules::Oci })))
+    at(
+        view,
+        time_ms,
+        Command::from(ImageCommand::Put(PutImage { manifest, rules: PushRules::Oci, provenance: None })),
+    )
 }
 
 fn run(view: &mut MemoryView, command: ImageCommand) -> Response {
@@ -133,7 +137,7 @@ fn run(view: &mut MemoryView, command: ImageCommand) -> Response {
 }
 
 fn put(view: &mut MemoryView, manifest: PutManifest) -> Response {
-    run(view, ImageCommand::Put(PutImage { manifest, rules: PushRules::Ecr }))
+    run(view, ImageCommand::Put(PutImage { manifest, rules: PushRules::Ecr, provenance: None }))
 }
 
 fn delete(view: &mut MemoryView, image: ImageIdentifier) -> Response {
@@ -310,7 +314,7 @@ fn an_archived_image_says_when_and_comes_back_by_command_or_push() {
     assert_eq!(state_of(&view, "m"), active);
     for (time_ms, dialect) in [(5, PushRules::Ecr), (7, PushRules::Oci)] {
         set_class(&mut view, time_ms, "m", StorageClass::Archived);
-        let put = PutImage { manifest: manifest("a", "m", &[], &["v1"]), rules: dialect };
+        let put = PutImage { manifest: manifest("a", "m", &[], &["v1"]), rules: dialect, provenance: None };
         let again = at(&mut view, time_ms + 1, Command::Image(Box::new(ImageCommand::Put(put))));
         assert_eq!(again, MOVED);
         let state = state_of(&view, "m");
@@ -461,7 +465,11 @@ fn an_image_can_have_more_tags_once_all_nodes_allow_them() {
 fn what_somebody_pushed_stays_whatever_comes_from_upstream() {
     let mut view = view();
     let from_upstream = |view: &mut MemoryView, content: &str, tags: &[&str]| {
-        let put = PutImage { manifest: manifest("a", content, &[], tags), rules: PushRules::Upstream };
+        let put = PutImage {
+            manifest: manifest("a", content, &[], tags),
+            rules: PushRules::Upstream,
+            provenance: None,
+        };
         let response = run(view, ImageCommand::Put(put));
         assert!(matches!(response, Response::ManifestStored { .. }), "{response:?}");
     };

@@ -7,12 +7,12 @@ use super::super::records::{ApplyContext, StateResult, write};
 use super::super::{document, import};
 use super::lookup::{Image, image, put_state};
 use super::{put, rows};
-use crate::command::image::ImportImage;
+use crate::command::image::{ImportImage, Provenance};
 use crate::command::{ImageRefusal, Response};
 use crate::format_level;
 use crate::key::{self, RepositoryId};
-use crate::record::TagOrigin;
 use crate::record::{ManifestRecord, RegistryDocument};
+use crate::record::{Source, TagOrigin};
 use crate::state::import::TagPlan;
 use crate::view::ViewMut;
 
@@ -31,7 +31,7 @@ pub(in crate::state) fn store<V: ViewMut>(
     let (mut tags, has_tags) = (Vec::new(), !put.tags.is_empty());
     for tag in put.tags {
         let mut known = records.tag(view, &tag)?;
-        known.is_of_client &= has_origins;
+        known.is_of_other &= has_origins;
         if import::plan_tag(known, digest) == TagPlan::Move {
             tags.push(tag);
         }
@@ -46,7 +46,10 @@ pub(in crate::state) fn store<V: ViewMut>(
     let takes_times = image(view, &id, &digest)?.is_none_or(|Image { state, .. }| {
         state.is_undated || if has_origins { state.is_evictable() } else { state.is_from_upstream }
     });
-    let response = put::put_manifest(view, context, put, |_| Some(TagOrigin::Upstream))?;
+    let source = (context.entry_level >= format_level::KEEPING).then(|| Source::Import(Some(name.clone())));
+    let sent = (source.as_ref(), source.clone().map(Provenance::from));
+    let response =
+        put::put_manifest(view, context, put, sent, |_| (Some(TagOrigin::Upstream), source.clone()))?;
     if !matches!(response, Response::ManifestStored { .. }) {
         return Ok(response);
     }
@@ -54,7 +57,11 @@ pub(in crate::state) fn store<V: ViewMut>(
         records.record(view, context, &reference, digest)?;
     }
     if takes_times && let Some(Image { manifest: before, mut state }) = image(view, &id, &digest)? {
+        // The import takes the place of a cache, which could fetch the image again.
+        let replaces_cache = state.is_from_upstream && source.is_some();
+        state.has_other_source &= !replaces_cache;
         let manifest = ManifestRecord {
+            source: if replaces_cache { source } else { before.source.clone() },
             pushed_ms: pushed_ms.map_or(before.pushed_ms, |pushed_ms| pushed_ms.min(context.now_ms)),
             origin: origin.or_else(|| before.origin.clone()),
             ..before.clone()

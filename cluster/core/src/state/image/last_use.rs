@@ -15,8 +15,18 @@ use crate::view::{View, ViewMut};
 /// Returns when the image was last pushed, restored or pulled. The pull of a platform counts for each index that
 /// contains it, also through other indexes. At most 10,000 of these manifests are read.
 pub fn last_use_ms<V: View>(view: &V, id: &RepositoryId, used: &Image) -> StateResult<u64, V> {
-    let ImageState { last_pull_ms, pushed_again_ms, activated_ms, .. } = used.state;
-    let mut last_ms = last_pull_ms.max(pushed_again_ms).max(activated_ms);
+    let ImageState { pushed_again_ms, activated_ms, .. } = used.state;
+    let last_ms = last_pull_ms(view, id, used)?.max(pushed_again_ms).max(activated_ms);
+    Ok(last_ms.unwrap_or(0).max(used.manifest.pushed_ms))
+}
+
+/// Like [`last_use_ms`], for pulls only.
+pub(super) fn last_pull_ms<V: View>(
+    view: &V,
+    id: &RepositoryId,
+    used: &Image,
+) -> StateResult<Option<u64>, V> {
+    let mut last_ms = used.state.last_pull_ms;
     let (mut unread, mut seen) = (used.manifest.children.clone(), BTreeSet::new());
     while seen.len() < MAX_READS
         && let Some(digest) = unread.pop()
@@ -29,7 +39,7 @@ pub fn last_use_ms<V: View>(view: &V, id: &RepositoryId, used: &Image) -> StateR
             unread.truncate(MAX_READS);
         }
     }
-    Ok(last_ms.unwrap_or(0).max(used.manifest.pushed_ms))
+    Ok(last_ms)
 }
 
 pub(super) fn record_repeated_push<V: ViewMut>(
@@ -104,7 +114,12 @@ mod tests {
     }
 
     fn put(content: &str, rules: PushRules) -> Command {
-        ImageCommand::Put(PutImage { manifest: manifest("a", content, &[], &["v1"]), rules }).into()
+        ImageCommand::Put(PutImage {
+            manifest: manifest("a", content, &[], &["v1"]),
+            rules,
+            provenance: None,
+        })
+        .into()
     }
 
     fn pull(content: &str) -> Command {

@@ -114,9 +114,8 @@ impl SizeCalculation {
     }
 }
 
-/// Returns who set a tag last. For an older tag, its image tells whether it is of a cache; the records of imports know
-/// their own.
-pub fn tag_origin<V: View>(view: &V, id: &RepositoryId, tag: &TagRecord) -> StateResult<TagOrigin, V> {
+/// Returns the kind of a tag's source, as entries before [`format_level::KEEPING`] know it.
+pub(super) fn tag_origin<V: View>(view: &V, id: &RepositoryId, tag: &TagRecord) -> StateResult<TagOrigin, V> {
     Ok(match tag.origin {
         Some(origin) => origin,
         None if state(view, id, &tag.digest)?.is_from_upstream => TagOrigin::Upstream,

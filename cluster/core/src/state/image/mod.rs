@@ -5,20 +5,25 @@
 //!
 //! Referrers stay when their subject is deleted. The job of the lifecycle policy deletes them.
 
+mod arrival;
 mod count;
 pub(super) mod delete;
 pub(super) mod delete_or_archive;
 pub(super) mod imported;
+mod keeping;
 mod last_use;
 pub(super) mod late_layer;
+pub(super) mod lease;
 mod list;
 mod lookup;
 pub(super) mod protection;
 pub(super) mod put;
 mod relations;
+pub(super) mod removal;
 pub(super) mod replica;
 mod rows;
 pub(super) mod scan;
+pub(super) mod source;
 pub(super) mod storage_class;
 mod tag_quota;
 pub(super) mod trash;
@@ -35,21 +40,26 @@ use crate::key::RepositoryId;
 use crate::record::ImageState;
 use crate::view::{View, ViewMut};
 
+pub use arrival::{Arriving, Gaps, gaps};
 pub use count::whole_images;
+pub use keeping::{KeepReason, Threat, keep_reasons};
 pub use last_use::last_use_ms;
+pub use lease::{MAX_LEASE_MS, lease_end_ms};
 pub use list::{
     ImageCursor, ImageEntry, ImagePage, ListedImage, NameCursor, NamePage, UpstreamImage, images, names,
     newest_cursors, newest_images, upstream_images,
 };
-pub use lookup::{Image, image, is_archived, size, tag_origin};
+pub use lookup::{Image, image, is_archived, size};
 pub use protection::has_protected;
 pub use relations::{
-    ParentIndexes, Relations, attached_tags, is_list, is_typed, relations, relations_of, role, role_of,
-    subject_of_tag,
+    ParentIndexes, Relations, attached_tags, is_list, is_merged, is_typed, relations, relations_of, role,
+    role_of, subject_of_tag,
 };
+pub use removal::Target;
 pub use replica::replicas;
 pub use rows::manifests_containing;
 pub use scan::{frequency, scan, scan_rules, scans, scans_where};
+pub use source::{CACHE_AUTHOR, OWN_AUTHOR, REPLICATION_AUTHOR, tag_source, tag_sources};
 pub use trash::{trash, trashed, trashed_content};
 pub use trash_relations::{
     deletable_trash, is_trashed_detail, needed_by_other_trash, trashed_manifest, trashed_owner, trashed_whole,

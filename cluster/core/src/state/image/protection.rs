@@ -41,14 +41,14 @@ pub(in crate::state) fn set<V: ViewMut>(
 /// if there are too many indexes to check them all. False if the image does not exist.
 pub(in crate::state) fn is_protected<V: View>(
     view: &V,
-    context: ApplyContext,
+    now_ms: u64,
     id: &RepositoryId,
     digest: &Digest,
 ) -> StateResult<bool, V> {
     let (mut unchecked, mut found) = (vec![*digest], 1);
     while let Some(digest) = unchecked.pop() {
         let Some(image) = image(view, id, &digest)? else { continue };
-        if image.state.protected_until_ms > Some(context.now_ms) {
+        if image.state.protected_until_ms > Some(now_ms) {
             return Ok(true);
         }
         let indexes = manifests_containing(view, id, &digest, MAX_READS)?;

@@ -22,7 +22,8 @@ fn protect(content: Option<&str>, until_ms: Option<u64>) -> Command {
 #[test]
 fn a_protected_image_is_neither_deleted_nor_archived_until_its_time_is_over() {
     let mut before = view();
-    let put = PutImage { manifest: manifest("a", "m", &[], &["v1"]), rules: PushRules::Oci };
+    let put =
+        PutImage { manifest: manifest("a", "m", &[], &["v1"]), rules: PushRules::Oci, provenance: None };
     at(&mut before, 1, of_images(ImageCommand::Put(put)));
     assert_eq!(at(&mut before, 1, protect(Some("m"), Some(UNTIL_MS))), Response::ImageChanged);
     let delete_or_archive = |action| {
@@ -72,7 +73,11 @@ fn a_protected_image_is_neither_deleted_nor_archived_until_its_time_is_over() {
 fn images_that_a_protected_index_names_stay_too() {
     let mut view = view();
     for (content, children) in [("m", &[][..]), ("ix", &["m"]), ("all", &["ix"]), ("other", &[])] {
-        let put = PutImage { manifest: manifest("a", content, children, &[]), rules: PushRules::Oci };
+        let put = PutImage {
+            manifest: manifest("a", content, children, &[]),
+            rules: PushRules::Oci,
+            provenance: None,
+        };
         at(&mut view, 1, of_images(ImageCommand::Put(put)));
     }
     at(&mut view, 1, protect(Some("all"), Some(UNTIL_MS)));
@@ -95,7 +100,7 @@ fn an_image_below_thousands_of_nested_indexes_can_be_deleted() {
     let put = |number: usize| {
         let child = number.checked_sub(1).map(|child| contents[child].as_str());
         let manifest = manifest("a", &contents[number], child.as_slice(), &[]);
-        of_images(ImageCommand::Put(PutImage { manifest, rules: PushRules::Oci }))
+        of_images(ImageCommand::Put(PutImage { manifest, rules: PushRules::Oci, provenance: None }))
     };
     let commands = (0..contents.len()).map(put).collect();
     apply(&mut view, 7, Batch { time_ms: 1, commands }).unwrap();
@@ -107,7 +112,11 @@ fn an_image_below_thousands_of_nested_indexes_can_be_deleted() {
 fn no_repository_goes_with_a_protected_image() {
     let mut view = view();
     for content in ["m", "n"] {
-        let put = PutImage { manifest: manifest("a", content, &[], &[content]), rules: PushRules::Oci };
+        let put = PutImage {
+            manifest: manifest("a", content, &[], &[content]),
+            rules: PushRules::Oci,
+            provenance: None,
+        };
         at(&mut view, 1, of_images(ImageCommand::Put(put)));
     }
     at(&mut view, 1, protect(Some("n"), Some(UNTIL_MS)));

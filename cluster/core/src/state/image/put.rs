@@ -3,22 +3,24 @@
 use std::collections::BTreeSet;
 
 use proto::digest::Digest;
+use proto::image_manifests::is_own_tag;
 use proto::name::Tag;
 use proto::settings::{Quota, TagMutability};
 
 use super::super::manifest::{self, manifest};
 use super::super::records::{ApplyContext, StateResult, write};
 use super::super::{blob, link, repository, tag, usage};
-use super::lookup::tag_origin;
-use super::lookup::{image, put_state, state};
+use super::arrival::{Arriving, gaps};
+use super::lookup::{MAX_READS, image, put_state, state, tag_origin};
+use super::source::tag_source;
 use super::tag_quota::{self, TagCheck};
 use super::{count, last_use, rows, scan, trash};
-use crate::command::image::{PushRules, PutImage};
+use crate::command::image::{Provenance, PushRules, PutImage};
 use crate::command::{ImageRefusal, PutManifest, RepositoryRefusal, Response};
 use crate::format_level;
 use crate::key;
-use crate::record::TagOrigin;
 use crate::record::{ImageState, ManifestRecord, ReferrerRecord, StorageClass, TagRecord};
+use crate::record::{Source, TagOrigin};
 use crate::view::{View, ViewMut};
 
 pub(in crate::state) fn push<V: ViewMut>(
@@ -26,7 +28,7 @@ pub(in crate::state) fn push<V: ViewMut>(
     context: ApplyContext,
     put: PutImage,
 ) -> StateResult<Response, V> {
-    let PutImage { manifest: mut put, rules } = put;
+    let PutImage { manifest: mut put, rules, mut provenance } = put;
     let (id, digest) = (put.repository.clone(), put.digest);
     let has_origins = context.entry_level >= format_level::IMAGE_ROLES;
     let mut trashed = None;
@@ -40,25 +42,42 @@ pub(in crate::state) fn push<V: ViewMut>(
         PushRules::Upstream => {
             let mut movable_tags = Vec::new();
             for name in put.tags {
-                let current = tag::tag(view, &id, &name)?
-                    .map(|record| TagRecord { origin: record.origin.filter(|_| has_origins), ..record });
-                if current.map(|record| tag_origin(view, &id, &record)).transpose()?
-                    != Some(TagOrigin::Client)
-                {
-                    movable_tags.push(name);
-                }
+                let is_movable = match (tag::tag(view, &id, &name)?, &provenance) {
+                    (None, _) => true,
+                    (Some(record), Some(cache)) => cache.source.owns(&tag_source(view, &id, &name, &record)?),
+                    (Some(record), None) => {
+                        let record = TagRecord { origin: record.origin.filter(|_| has_origins), ..record };
+                        tag_origin(view, &id, &record)? == TagOrigin::Upstream
+                    }
+                };
+                movable_tags.extend(is_movable.then_some(name));
             }
             put.tags = movable_tags;
         }
         PushRules::Trash => trashed = trash::trashed(view, &id, &digest)?,
     }
-    let origin_of = |name: &Tag| match &trashed {
-        _ if rules == PushRules::Upstream => Some(TagOrigin::Upstream),
-        Some(trashed) if trashed.upstream_tags.binary_search(name).is_ok() => Some(TagOrigin::Upstream),
-        Some(trashed) if trashed.client_tags.binary_search(name).is_err() => None,
-        _ => Some(TagOrigin::Client),
+    // A restore is no new source. Apply asks for the same attachments as after a push.
+    let sender = provenance.as_ref().map(|provenance| provenance.source.clone());
+    if let Some(trashed) = trashed.as_ref().filter(|_| sender.is_some()) {
+        provenance = trashed.source.clone().map(Provenance::from);
+    }
+    let origin_of = |name: &Tag| {
+        let source = match &trashed {
+            Some(trashed) => trashed.tag_sources.get(name).filter(|_| sender.is_some()),
+            None => sender.as_ref(),
+        };
+        let origin = match (&trashed, source) {
+            (_, Some(Source::Cache(_) | Source::Import(_))) => Some(TagOrigin::Upstream),
+            _ if rules == PushRules::Upstream => Some(TagOrigin::Upstream),
+            (Some(trashed), _) if trashed.upstream_tags.binary_search(name).is_ok() => {
+                Some(TagOrigin::Upstream)
+            }
+            (Some(trashed), _) if trashed.client_tags.binary_search(name).is_err() => None,
+            _ => Some(TagOrigin::Client),
+        };
+        (origin, source.cloned())
     };
-    let response = put_manifest(view, context, put, origin_of)?;
+    let response = put_manifest(view, context, put, (sender.as_ref(), provenance), origin_of)?;
     let Response::ManifestStored { created, .. } = response else { return Ok(response) };
     // A cache also stores an image again when no client pulls it.
     if (rules != PushRules::Upstream && !created)
@@ -68,21 +87,21 @@ pub(in crate::state) fn push<V: ViewMut>(
     }
     let is_from_upstream = match rules {
         PushRules::Upstream => created.then_some(true),
-        PushRules::Trash => trashed.is_some_and(|trashed| trashed.is_from_upstream).then_some(true),
+        PushRules::Trash => trashed.as_ref().is_some_and(|trashed| trashed.is_from_upstream).then_some(true),
         PushRules::Oci | PushRules::Ecr => (!has_origins && !created).then_some(false),
     };
-    if let Some(is_from_upstream) = is_from_upstream
+    let had_other_source = trashed.is_some_and(|trashed| trashed.has_other_source);
+    if (is_from_upstream.is_some() || had_other_source)
         && let Some(stored) = image(view, &id, &digest)?
-        && stored.state.is_from_upstream != is_from_upstream
     {
-        put_state(
-            view,
-            context,
-            &id,
-            &digest,
-            &stored.manifest,
-            ImageState { is_from_upstream, ..stored.state },
-        );
+        let state = ImageState {
+            is_from_upstream: is_from_upstream.unwrap_or(stored.state.is_from_upstream),
+            has_other_source: had_other_source || stored.state.has_other_source,
+            ..stored.state
+        };
+        if state != stored.state {
+            put_state(view, context, &id, &digest, &stored.manifest, state);
+        }
     }
     Ok(response)
 }
@@ -115,11 +134,13 @@ fn check_ecr_push<V: View>(view: &V, put: &PutManifest) -> StateResult<Option<Im
     Ok(is_active.then_some(ImageRefusal::AlreadyExists))
 }
 
+/// `sender` has proposed the command, and a new manifest gets `provenance`. They differ only in a restore.
 pub(super) fn put_manifest<V: ViewMut>(
     view: &mut V,
     context: ApplyContext,
     mut put: PutManifest,
-    origin_of: impl Fn(&Tag) -> Option<TagOrigin>,
+    (sender, provenance): (Option<&Source>, Option<Provenance>),
+    origin_of: impl Fn(&Tag) -> (Option<TagOrigin>, Option<Source>),
 ) -> StateResult<Response, V> {
     // The image also needs foreign layers that this repository links, and layers that an index lists, as build caches
     // do.
@@ -140,20 +161,34 @@ pub(super) fn put_manifest<V: ViewMut>(
     let TagCheck::Allowed(tag_bound) = tag_quota::check(view, &put, context.cluster_level)? else {
         return Ok(Response::ImageRefused(ImageRefusal::OverQuota(Quota::Tags)));
     };
+    // For a cache, one platform is enough.
+    if let Some(source) = sender.filter(|source| !source.is_cache())
+        && put.tags.iter().any(|name| is_own_tag(name, &put.digest))
+    {
+        let arriving = Arriving { digest: put.digest, entries: &put.children, source };
+        if gaps(view, &put.repository, arriving, MAX_READS)?.has_dormant() {
+            return Ok(Response::ImageRefused(ImageRefusal::NotWhole));
+        }
+    }
     usage::count_links(view, &put.repository)?;
     let created = stored.is_none();
     let record = match stored {
-        Some(record) => add_new_blobs(view, &put, record)?,
-        None => store(view, context, &put)?,
+        Some(record) => {
+            note_sender(view, context, &put, sender)?;
+            add_new_blobs(view, &put, record)?
+        }
+        None => store(view, context, &put, provenance)?,
     };
     for name in &put.tags {
+        let (origin, source) = origin_of(name);
         let tag = TagRecord {
             digest: put.digest,
             media_type: record.media_type.clone(),
             size: record.size,
             pushed_ms: context.now_ms,
             updated_index: context.index,
-            origin: origin_of(name).filter(|_| context.entry_level >= format_level::IMAGE_ROLES),
+            origin: origin.filter(|_| context.entry_level >= format_level::IMAGE_ROLES),
+            source,
         };
         if let Some(former) = tag::point(view, &put.repository, name, &tag)? {
             last_use::record_lost_tag(view, context, &put.repository, &former)?;
@@ -215,13 +250,35 @@ fn immutable_tag<V: View>(view: &V, put: &PutManifest) -> StateResult<Option<Tag
     Ok(None)
 }
 
+/// Notes that another source than the first has sent a stored manifest.
+fn note_sender<V: ViewMut>(
+    view: &mut V,
+    context: ApplyContext,
+    PutManifest { repository: id, digest, .. }: &PutManifest,
+    sender: Option<&Source>,
+) -> StateResult<(), V> {
+    if let Some(sender) = sender.filter(|sender| !sender.is_cache())
+        && let Some(stored) = image(view, id, digest)?.filter(|stored| !sender.owns(&stored.source()))
+    {
+        let state = ImageState { has_other_source: true, ..stored.state };
+        put_state(view, context, id, digest, &stored.manifest, state);
+    }
+    Ok(())
+}
+
 /// Writes a manifest that the repository does not have yet.
 fn store<V: ViewMut>(
     view: &mut V,
     context: ApplyContext,
     put: &PutManifest,
+    provenance: Option<Provenance>,
 ) -> StateResult<ManifestRecord, V> {
     let id = &put.repository;
+    let mut first_pushed_ms = None;
+    if let Some(provenance) = &provenance {
+        let in_trash = trash::trashed(view, id, &put.digest)?.and_then(|trashed| trashed.first_pushed_ms);
+        first_pushed_ms = provenance.first_pushed_ms.into_iter().chain(in_trash).min();
+    }
     let blobs: BTreeSet<Digest> = put.blobs.iter().map(|(digest, _)| *digest).collect();
     // Nodes of older releases ignore newer fields of the command, and all nodes must write the same record.
     let level = context.cluster_level;
@@ -236,6 +293,8 @@ fn store<V: ViewMut>(
         subject: put.subject,
         artifact_type: put.artifact_type.clone(),
         origin: put.origin.clone().filter(|_| level >= format_level::MANIFEST_ORIGINS),
+        source: provenance.map(|provenance| provenance.source),
+        first_pushed_ms: first_pushed_ms.filter(|first_ms| *first_ms < context.now_ms),
     };
     for digest in &record.blobs {
         link::reference(view, id, digest)?;

@@ -86,8 +86,33 @@ pub fn role_of<V: View>(
     let is_leftover = named_subjects > 0
         || was_only_part(state(view, id, digest)?)
         || shares_subject(view, id, record)?
-        || is_typed(view, id, digest)?;
+        || is_typed(view, id, digest)?
+        || is_merged(view, id, digest, record)?;
     Ok(if is_leftover { Role::Leftover } else { Role::Image })
+}
+
+/// Whether this is the index of one platform, with its attestation, whose entries a larger index has taken over. buildx
+/// pushes one from each runner, and `imagetools create` merges them.
+pub fn is_merged<V: View>(
+    view: &V,
+    id: &RepositoryId,
+    digest: &Digest,
+    record: &ManifestRecord,
+) -> StateResult<bool, V> {
+    /// Each build of an unchanged platform adds an index, and reading all for each would take too long.
+    const MAX_COMPARED: usize = 16;
+    let ([platform] | [platform, _]) = &record.children[..] else { return Ok(false) };
+    // After the larger index is deleted, one that never had a tag does not become a release.
+    let mut is_taken = state(view, id, platform)?.was_part
+        && state(view, id, digest)?.untagged_ms.is_none()
+        && !has_own_tag(view, id, digest)?;
+    for other in manifests_containing(view, id, platform, MAX_COMPARED)? {
+        is_taken = is_taken
+            || (other != *digest
+                && manifest(view, id, &other)?
+                    .is_some_and(|other| other.children.len() > record.children.len()));
+    }
+    Ok(is_taken && record.children.get(1).map_or(Ok(true), |second| is_typed(view, id, second))?)
 }
 
 /// Whether the manifest's layers are typed as signatures, attestations or SBOMs.
@@ -210,10 +235,32 @@ pub(super) fn blocking_indexes<V: View>(
     digest: &Digest,
     record: &ManifestRecord,
 ) -> StateResult<ParentIndexes, V> {
+    if context.entry_level >= format_level::IMAGE_ROLES {
+        return holding_indexes(view, id, digest, record);
+    }
+    parent_indexes(view, id, digest, |_| Ok(true))
+}
+
+/// Returns indexes that contain a manifest and are no lists.
+pub(super) fn holding_indexes<V: View>(
+    view: &V,
+    id: &RepositoryId,
+    digest: &Digest,
+    record: &ManifestRecord,
+) -> StateResult<ParentIndexes, V> {
+    parent_indexes(view, id, digest, |index| holds(view, id, index, record))
+}
+
+fn parent_indexes<V: View>(
+    view: &V,
+    id: &RepositoryId,
+    digest: &Digest,
+    counts: impl Fn(&Digest) -> StateResult<bool, V>,
+) -> StateResult<ParentIndexes, V> {
     let mut indexes = ParentIndexes::default();
     has_match(view, &key::indexes_of_child(id, digest), |row| {
         let index = row.digest()?;
-        if context.entry_level >= format_level::IMAGE_ROLES && !holds(view, id, &index, record)? {
+        if !counts(&index)? {
             return Ok(false);
         }
         indexes.any.get_or_insert(index);

@@ -4,7 +4,7 @@ use proto::digest::Digest;
 
 use super::super::records::{ApplyContext, StateResult};
 use super::count;
-use super::lookup::{image, put_state};
+use super::lookup::{Image, image, put_state};
 use super::protection::is_protected;
 use super::relations::blocking_indexes;
 use crate::command::{ImageRefusal, Response};
@@ -25,23 +25,34 @@ pub(in crate::state) fn set<V: ViewMut>(
     if image.state.class == target {
         return Ok(Response::ImageChanged);
     }
+    if target == StorageClass::Archived {
+        if is_protected(view, context.now_ms, id, digest)? {
+            return Ok(Response::ImageRefused(ImageRefusal::Protected));
+        }
+        // Clients that pull the index also pull its children.
+        if let Some(index) = blocking_indexes(view, context, id, digest, &image.manifest)?.active {
+            return Ok(Response::ImageRefused(ImageRefusal::IndexNotArchived(index)));
+        }
+    }
+    change(view, context, id, digest, &image, target)?;
+    Ok(Response::ImageChanged)
+}
+
+pub(super) fn change<V: ViewMut>(
+    view: &mut V,
+    context: ApplyContext,
+    id: &RepositoryId,
+    digest: &Digest,
+    image: &Image,
+    target: StorageClass,
+) -> StateResult<(), V> {
     let now = Some(context.now_ms);
     let state = match target {
         StorageClass::Active => ImageState { class: target, activated_ms: now, ..image.state },
-        StorageClass::Archived => {
-            if is_protected(view, context, id, digest)? {
-                return Ok(Response::ImageRefused(ImageRefusal::Protected));
-            }
-            // Clients that pull the index also pull its children.
-            if let Some(index) = blocking_indexes(view, context, id, digest, &image.manifest)?.active {
-                return Ok(Response::ImageRefused(ImageRefusal::IndexNotArchived(index)));
-            }
-            ImageState { class: target, archived_ms: now, ..image.state }
-        }
+        StorageClass::Archived => ImageState { class: target, archived_ms: now, ..image.state },
     };
     count::change_and_count(view, id, digest, &image.manifest, |view| {
         put_state(view, context, id, digest, &image.manifest, state);
         Ok(())
-    })?;
-    Ok(Response::ImageChanged)
+    })
 }

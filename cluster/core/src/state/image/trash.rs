@@ -7,13 +7,16 @@
 use std::collections::BTreeSet;
 
 use proto::digest::Digest;
+use proto::image_manifests::is_own_tag;
 use proto::name::Tag;
+use proto::referrer::fallback_tag;
 use proto::settings::Quota;
 
 use super::super::page::{Page, page};
 use super::super::records::{ApplyContext, StateError, StateResult, read, write};
 use super::super::{blob, link, manifest, quota};
 use super::lookup::Image;
+use super::source::tag_sources;
 use crate::command::Response;
 use crate::format_level;
 use crate::key::{self, RepositoryId};
@@ -31,9 +34,10 @@ pub(super) fn trash_record<V: View>(
     context: ApplyContext,
     id: &RepositoryId,
     digest: &Digest,
-    Image { manifest, state }: &Image,
+    image: &Image,
     tags: Vec<Tag>,
 ) -> StateResult<Option<(TrashRecord, Vec<u8>)>, V> {
+    let Image { manifest, state } = image;
     let hours = quota::limit(view, &id.registry, Quota::TrashHours)?;
     let Some(content) = manifest::manifest_content(view, id, digest)?.filter(|_| hours > 0) else {
         return Ok(None);
@@ -64,7 +68,19 @@ pub(super) fn trash_record<V: View>(
             }
         }
     }
+    if context.entry_level >= format_level::KEEPING {
+        (record.source, record.has_other_source) = (Some(image.source()), state.has_other_source);
+        record.first_pushed_ms = Some(manifest.age_ms());
+        record.tag_sources = tag_sources(view, id, digest)?.into_iter().collect();
+    }
     Ok(Some((record, content)))
+}
+
+/// Returns the fallback tags, without an ending, of the subjects that a manifest in the trash names.
+pub(super) fn named_subjects(digest: &Digest, record: &TrashRecord) -> Vec<Tag> {
+    let by_tags = record.tags.iter().filter(|name| !is_own_tag(name, digest));
+    let by_tags = by_tags.filter_map(|name| name.as_str().split('.').next()?.parse().ok());
+    Vec::from_iter(BTreeSet::from_iter(by_tags.chain(record.subject.as_ref().and_then(fallback_tag))))
 }
 
 /// Puts an image into the trash. Replaces an earlier entry of the same image.
@@ -77,6 +93,9 @@ pub(super) fn put<V: ViewMut>(
     remove(view, id, digest)?;
     for blob in &record.blobs {
         link::reference(view, id, blob)?;
+    }
+    for subject in &record.removed_with {
+        view.put(key::trashed_attachment(id, subject, digest), Vec::new());
     }
     write(view, key::trashed(id, digest), &record);
     view.put(key::trashed_content(id, digest), content);
@@ -92,6 +111,9 @@ pub(in crate::state) fn remove<V: ViewMut>(
     let Some(record) = trashed(view, id, digest)? else { return Ok(false) };
     for blob in &record.blobs {
         link::unreference(view, id, blob)?;
+    }
+    for subject in &record.removed_with {
+        view.delete(key::trashed_attachment(id, subject, digest));
     }
     view.delete(key::trashed(id, digest));
     view.delete(key::trashed_content(id, digest));

@@ -7,7 +7,6 @@ use proto::digest::Digest;
 use proto::image_manifests::subject_of_tag;
 use proto::image_manifests::{ManifestLinks, TooManyManifests, is_own_tag, manifests_of_image};
 use proto::manifest::Manifest;
-use proto::name::Tag;
 use proto::referrer::{fallback_tag, is_fallback_tag_of};
 
 use super::trash::{trash, trashed, trashed_content};
@@ -58,12 +57,12 @@ fn indexes_of_platforms<V: View>(
 }
 
 /// Like [`trashed_whole`], without those that another index in the trash needs. If the image is one of
-/// these, returns that index with its tags instead.
+/// these, returns that index instead.
 pub fn deletable_trash<V: View>(
     view: &V,
     id: &RepositoryId,
     digest: &Digest,
-) -> StateResult<Result<Vec<Digest>, TaggedIndex>, V> {
+) -> StateResult<Result<Vec<Digest>, Digest>, V> {
     let related = trashed_whole(view, id, digest)?.unwrap_or_else(|_| vec![*digest]);
 
     let own = BTreeSet::from_iter(&related);
@@ -73,8 +72,8 @@ pub fn deletable_trash<V: View>(
         !own.contains(other) && record.tags.iter().all(|tag| is_own_tag(tag, other))
     });
     let indexes = indexes_of_platforms(view, id, &others)?;
-    if let Some((index, record)) = others.into_iter().find(|(other, _)| indexes.get(digest) == Some(other)) {
-        return Ok(Err((index, record.tags)));
+    if let Some((index, _)) = others.into_iter().find(|(other, _)| indexes.get(digest) == Some(other)) {
+        return Ok(Err(index));
     }
     let mut needed = BTreeSet::new();
     for platform in related.iter().filter(|image| indexes.contains_key(image)) {
@@ -116,7 +115,7 @@ pub fn trashed_owner<V: View>(view: &V, id: &RepositoryId, first: Digest) -> Sta
 }
 
 /// Returns the manifests in the trash that belong to an image, followed by the image itself. Empty if the image is not
-/// in the trash. An attachment that was deleted before the image is left out: it may be a withdrawn signature.
+/// in the trash. An attachment that was deleted by itself is left out: it may be a withdrawn signature.
 pub fn trashed_whole<V: View>(
     view: &V,
     id: &RepositoryId,
@@ -127,7 +126,11 @@ pub fn trashed_whole<V: View>(
     let mut attached: BTreeMap<String, Vec<Digest>> = BTreeMap::new();
     let Some(TrashRecord { deleted_ms, .. }) = trashed(view, id, digest)? else { return Ok(Ok(Vec::new())) };
     for (referrer, record) in trash(view, id, None, usize::MAX)?.items {
-        if record.deleted_ms < deleted_ms {
+        let is_withdrawn = match record.source {
+            Some(_) => record.removed_with.is_empty(),
+            None => record.deleted_ms < deleted_ms,
+        };
+        if is_withdrawn {
             continue;
         }
         if let Some(subject) = record.subject {
@@ -148,6 +151,3 @@ pub fn trashed_whole<V: View>(
     })?;
     Ok(manifests.map(|manifests| manifests.into_iter().map(|manifest| manifest.digest).collect()))
 }
-
-/// An index, with its tags.
-type TaggedIndex = (Digest, Vec<Tag>);

@@ -58,7 +58,7 @@ pub fn whole<V: View>(
     extent: Extent,
 ) -> StateResult<Result<Whole, TooManyManifests>, V> {
     let manifests = match extent {
-        Extent::Delete => Ok(deleted_with(view, id, digest)?),
+        Extent::Delete => Ok(deleted_with(view, id, digest, MAX_MANIFESTS)?),
         _ => manifests_of_image(*digest, |digest| links(view, id, digest, extent))?,
     };
     let manifests = match manifests {
@@ -81,7 +81,7 @@ pub fn whole<V: View>(
 }
 
 /// Whether an index is a list, or was one under a fallback tag until its last entry was deleted.
-fn lists_referrers<V: View>(
+pub(super) fn lists_referrers<V: View>(
     view: &V,
     id: &RepositoryId,
     digest: &Digest,
@@ -116,8 +116,13 @@ fn links<V: View>(
 }
 
 /// Returns an image with the manifests that only it needs. A manifest that waits for another index or subject is
-/// skipped; if that one is deleted too, it leads to the manifest again.
-fn deleted_with<V: View>(view: &V, id: &RepositoryId, first: &Digest) -> StateResult<Vec<ImageManifest>, V> {
+/// skipped; if that one is deleted too, it leads to the manifest again. Returns at most `limit`.
+pub(super) fn deleted_with<V: View>(
+    view: &V,
+    id: &RepositoryId,
+    first: &Digest,
+    limit: usize,
+) -> StateResult<Vec<ImageManifest>, V> {
     let mut order = Vec::from_iter(manifest(view, id, first)?.map(|_| *first));
     let (mut deleted, mut attached) = (BTreeSet::from([*first]), BTreeMap::<Digest, Vec<Tag>>::new());
     let (now_ms, mut next) = (log_time(view)?, 0);
@@ -132,7 +137,7 @@ fn deleted_with<V: View>(view: &V, id: &RepositoryId, first: &Digest) -> StateRe
         }
         let mut seen = BTreeSet::new();
         for part in parts.into_iter().chain(referrers).filter(|part| seen.insert(*part)) {
-            if order.len() == MAX_MANIFESTS || deleted.contains(&part) {
+            if order.len() == limit || deleted.contains(&part) {
                 continue;
             }
             let (Some(found), Some(related)) = (image(view, id, &part)?, relations(view, id, &part)?) else {
@@ -267,7 +272,7 @@ mod tests {
         ] {
             let mut manifest = manifest("a", content, children, &[tag]);
             manifest.subject = subject.map(digest);
-            let put = ImageCommand::Put(PutImage { manifest, rules: PushRules::Oci });
+            let put = ImageCommand::Put(PutImage { manifest, rules: PushRules::Oci, provenance: None });
             at(&mut view, 1, Command::Image(Box::new(put)));
         }
         let archive = ImageCommand::SetStorageClass {

@@ -21,22 +21,22 @@ pub struct KnownTag {
     pub here: Option<Digest>,
     /// Image that it named at its last import.
     pub imported: Option<Digest>,
-    /// Whether it has the origin [`crate::record::TagOrigin::Client`].
-    pub is_of_client: bool,
+    /// Whether another source than an import has set it.
+    pub is_of_other: bool,
 }
 
 impl KnownTag {
     /// Whether the tag was neither pushed nor deleted here.
     pub fn follows_source(self) -> bool {
-        self.here == self.imported && !self.is_of_client
+        self.here == self.imported && !self.is_of_other
     }
 }
 
 /// Decides on a tag that names the image `source` in the source now.
-pub fn plan_tag(KnownTag { here, imported, is_of_client }: KnownTag, source: Digest) -> TagPlan {
+pub fn plan_tag(KnownTag { here, imported, is_of_other }: KnownTag, source: Digest) -> TagPlan {
     match here {
-        Some(here) if here == source && (is_of_client || imported == Some(source)) => TagPlan::Current,
-        Some(_) if is_of_client => TagPlan::PushedHere,
+        Some(here) if here == source && (is_of_other || imported == Some(source)) => TagPlan::Current,
+        Some(_) if is_of_other => TagPlan::PushedHere,
         // This also takes over a tag of another import, and an older one that was pushed to both registries.
         _ if here == imported || here == Some(source) => TagPlan::Move,
         Some(_) => TagPlan::PushedHere,
@@ -71,7 +71,7 @@ mod tests {
             (None, Some(new), TagPlan::DeletedHere),
         ] {
             assert_eq!(
-                plan_tag(KnownTag { here, imported, is_of_client: false }, new),
+                plan_tag(KnownTag { here, imported, is_of_other: false }, new),
                 plan,
                 "{here:?} {imported:?}"
             );
@@ -82,7 +82,7 @@ mod tests {
     fn the_source_never_takes_over_the_tag_of_a_client() {
         let [old, new] = ["old", "new"].map(|text| Digest::of(Algorithm::Sha256, text.as_bytes()));
         for (here, imported, plan) in [(new, None, TagPlan::Current), (old, Some(old), TagPlan::PushedHere)] {
-            let known = KnownTag { here: Some(here), imported, is_of_client: true };
+            let known = KnownTag { here: Some(here), imported, is_of_other: true };
             assert_eq!((plan_tag(known, new), known.follows_source()), (plan, false));
         }
     }

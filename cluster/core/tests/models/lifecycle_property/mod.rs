@@ -129,7 +129,10 @@ fn state_after(pushes: &[Push]) -> MemoryView {
             artifact_type: push.is_sbom.then(|| "text/spdx".to_owned()),
             ..PutManifest::new(repository(), digest(number), bytes, parsed)
         };
-        apply(number + 1, ImageCommand::Put(PutImage { manifest, rules: PushRules::Oci }).into());
+        apply(
+            number + 1,
+            ImageCommand::Put(PutImage { manifest, rules: PushRules::Oci, provenance: None }).into(),
+        );
         if push.is_archived {
             let (repository, digest, target) = (repository(), digest(number), StorageClass::Archived);
             apply(number + 1, ImageCommand::SetStorageClass { repository, digest, target }.into());

@@ -76,7 +76,7 @@ pub(crate) fn run(
         }
         let SavedManifest { digest, media_type, content, tags, .. } = image;
         let manifest = StoredManifest { media_type: media_type.clone(), bytes: content.clone() };
-        let stored = registry.put_manifest(&args.repository, digest, &manifest);
+        let stored = registry.put_manifest(&args.repository, digest, &manifest, Some(image.first_pushed_ms));
         if unless_recalled(stored, format!("{}@{digest}", args.repository))?.is_none() {
             left_out.insert(*digest);
             continue;

@@ -18,6 +18,7 @@ use serde_json::{Value, json};
 use super::collect::{ImageCollector, ImageReference};
 use super::deltas::{DeltaFiles, Manifests, add_manifests};
 use super::order::oldest_first;
+use super::order::{AGE_ANNOTATION, Ages};
 use super::{ExportArgs, show};
 use crate::atomic_file::write_atomically;
 use crate::bundle_file::{BundleFileError, BundleWriter, UnverifiedBundle};
@@ -79,11 +80,12 @@ pub(super) fn run(export: &ExportArgs) -> Result<String, ClientError> {
     let key = export.sign.as_deref().map(SigningKey::read).transpose()?;
     let before = read_earlier_bundles(export)?;
     let registry = Registry::open(&export.options.connection)?;
-    let collected = collect(&registry, export)?;
+    let mut ages = Ages::new();
+    let collected = collect(&registry, export, &mut ages)?;
     let missing = collected.missing_entries();
 
     let source = export.host.clone().unwrap_or_else(|| registry.host().to_owned());
-    let index = index(&collected, &source);
+    let index = index(&collected, &source, &ages);
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let mut statement = Statement {
         media_type: BUNDLE_TYPE.to_owned(),
@@ -156,7 +158,11 @@ fn read_extracted_statement(path: &Path) -> Result<Option<(EarlierBundle, Statem
 }
 
 /// Collects the images that `--image` and `--repository` name, those of each repository in the order of their pushes.
-fn collect<'a>(registry: &'a Registry, export: &ExportArgs) -> Result<ImageCollector<'a>, ClientError> {
+fn collect<'a>(
+    registry: &'a Registry,
+    export: &ExportArgs,
+    ages: &mut Ages,
+) -> Result<ImageCollector<'a>, ClientError> {
     let mut wanted: BTreeMap<RepositoryName, Vec<Reference>> = BTreeMap::new();
     for image in &export.images {
         wanted.entry(image.repository.clone()).or_default().push(image.reference.clone());
@@ -185,7 +191,7 @@ fn collect<'a>(registry: &'a Registry, export: &ExportArgs) -> Result<ImageColle
     }
     let mut collector = ImageCollector::new(registry);
     for (repository, references) in wanted {
-        for reference in oldest_first(registry, &repository, references) {
+        for reference in oldest_first(registry, &repository, references, ages) {
             let image = ImageReference { repository: repository.clone(), reference };
             match collector.add_image(image.clone()) {
                 // A listed tag may have been deleted since; then there is nothing to add.
@@ -206,7 +212,7 @@ fn collect<'a>(registry: &'a Registry, export: &ExportArgs) -> Result<ImageColle
 /// Returns the `index.json` that lets other tools read the bundle. skopeo and podman use the first annotation,
 /// containerd and docker the second. Fallback tags get no annotation, because containerd and docker would load
 /// signatures as images. oras finds referrers only if they are listed here.
-fn index(collected: &ImageCollector<'_>, host: &str) -> Vec<u8> {
+fn index(collected: &ImageCollector<'_>, host: &str, ages: &Ages) -> Vec<u8> {
     let entry = |digest: &Digest| {
         let content = collected.content_of(digest);
         json!({"mediaType": content.and_then(|content| content.media_type.as_ref()), "digest": digest,
@@ -219,6 +225,9 @@ fn index(collected: &ImageCollector<'_>, host: &str) -> Vec<u8> {
             entry["annotations"] = json!({
                 "org.opencontainers.image.ref.name": name, "io.containerd.image.name": format!("{host}/{name}"),
             });
+        }
+        if let Some(time_ms) = ages.get(&image.digest).filter(|_| !image.is_attached()) {
+            entry["annotations"][AGE_ANNOTATION] = json!(time_ms.to_string());
         }
         entry
     };

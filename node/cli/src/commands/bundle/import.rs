@@ -15,6 +15,7 @@ use proto::referrer_list::referrer_index;
 use serde::Serialize;
 
 use super::ImportArgs;
+use super::order::{Ages, ages_in_index};
 use super::show::{RequiredBundle, name};
 use super::tag_outcome::{TagOutcome, find_digest, move_tag};
 use crate::bundle_file::{Bundle, BundleEntry, BundleFileError, ContentCheck, VerifyingReader};
@@ -56,8 +57,12 @@ fn import_all(import: &ImportArgs) -> Result<String, ClientError> {
     let (bundle, _) = super::open(&import.file, &import.keys, import.insecure_unsigned)?;
     let entries = bundle.contents()?;
     let registry = Registry::open(&import.options.connection)?;
-    let mut bundle_import =
-        BundleImport { registry: &registry, bundle: &bundle, imported: ImportReport::default() };
+    let mut bundle_import = BundleImport {
+        registry: &registry,
+        bundle: &bundle,
+        ages: ages_in_index(&bundle.index()?),
+        imported: ImportReport::default(),
+    };
     bundle_import.require_bases()?;
     bundle_import.require_earlier_blobs()?;
 
@@ -123,6 +128,7 @@ fn render_report(import: &ImportArgs, imported: &ImportReport) -> Result<String,
 struct BundleImport<'a> {
     registry: &'a Registry,
     bundle: &'a Bundle,
+    ages: Ages,
     imported: ImportReport,
 }
 
@@ -216,7 +222,12 @@ impl BundleImport<'_> {
             let is_pushed = referrer.is_none()
                 && find_digest(self.registry, name, &Reference::Digest(content.digest))?.is_some();
             if !is_pushed
-                && !self.registry.put_manifest(name, &content.digest, &manifest)?
+                && !self.registry.put_manifest(
+                    name,
+                    &content.digest,
+                    &manifest,
+                    self.ages.get(&content.digest).copied(),
+                )?
                 && let Some((tag, index)) = &referrer
             {
                 self.add_referrer(name, tag, index)?;

@@ -64,6 +64,7 @@ fn loses_last_tag(plan: &ImageDeletion, earlier: &[ImageDeletion]) -> bool {
 fn planned_text(image: &str, deletion: &ImageDeletion) -> String {
     let ImageDeletion { remaining_tags, removed_tags, freed, .. } = deletion;
     match &remaining_tags[..] {
+        [] if deletion.is_of_tag() => format!("{image}: removes only this tag, the image stays in its index"),
         [] => {
             let is_other = |tag: &&String| !image.ends_with(&format!(":{tag}"));
             let others: Vec<String> = removed_tags.iter().filter(is_other).cloned().collect();
@@ -81,6 +82,9 @@ fn done_text(image: &str, deletion: &ImageDeletion) -> String {
     let ImageDeletion { repository, digest, remaining_tags, restorable_until_ms, freed, .. } = deletion;
     if !remaining_tags.is_empty() {
         return format!("{image} was removed. The image keeps the tags {}\n", remaining_tags.join(", "));
+    }
+    if deletion.is_of_tag() {
+        return format!("{image} was removed. The image stays in its index\n");
     }
     let space =
         format!("{image} was deleted. This frees {} by {}", bytes(freed.bytes), format_time(freed.by_ms));

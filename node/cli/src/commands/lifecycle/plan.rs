@@ -130,7 +130,8 @@ pub(super) fn plan_table(plan: &LifecyclePlan) -> String {
         let ImageDecision { action, digest, tags, pushed_ms, reason, .. } = decision;
         vec![action.clone(), digest.clone(), join_or_dash(tags), format_time(*pushed_ms), reason.clone()]
     };
-    let images = columns(&["ACTION", "DIGEST", "TAGS", "PUSHED", "REASON"], plan.decisions.iter().map(row));
+    let whole = plan.decisions.iter().filter(|decision| decision.belongs_to.is_none());
+    let images = columns(&["ACTION", "DIGEST", "TAGS", "PUSHED", "REASON"], whole.map(row));
     let rest = plan.images - plan.decisions.len() as u64;
     let rest = if rest > 0 { format!("and {rest} more\n") } else { String::new() };
     let sum = pairs([

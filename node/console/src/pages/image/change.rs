@@ -153,7 +153,7 @@ impl ChangePage {
         let image = format!("{}@{}", deletion.repository, deletion.digest);
         let form = if Self::is_final(deletion) {
             None
-        } else if deletion.remaining_tags.is_empty() {
+        } else if !deletion.is_of_tag() {
             Some(change_form(&frame, &image, ChangeKind::Restore, "Undo"))
         } else {
             Some(put_back_form(&frame, name, (&deletion.digest, ""), "Undo"))
@@ -202,7 +202,7 @@ impl ChangePage {
 
     /// Whether a deletion cannot be undone. Its form then needs the name of the image in the field `typed`.
     pub fn is_final(deletion: &ImageDeletion) -> bool {
-        deletion.remaining_tags.is_empty() && deletion.restorable_until_ms.is_none()
+        !deletion.is_of_tag() && deletion.restorable_until_ms.is_none()
     }
 }
 
@@ -214,6 +214,9 @@ fn deletion_facts(deletion: &ImageDeletion, now_ms: u64) -> Vec<String> {
     if !deletion.remaining_tags.is_empty() {
         let tags = shorten(&deletion.remaining_tags.join(", "));
         return vec![format!("Only the tag is deleted. The image keeps its other tags: {tags}.")];
+    }
+    if deletion.is_of_tag() {
+        return vec!["Only the tag is deleted. The image stays in its index.".to_owned()];
     }
     let mut facts = Vec::new();
     if deletion.removed_tags.len() > 1 {

@@ -46,6 +46,7 @@ fn details(text: &str) -> ImageDetails {
             recalled: None,
             protected_until_ms: None,
             role: proto::role::Role::Image,
+            first_pushed_ms: None,
         },
         images: Vec::new(),
         chart: Some(HelmChart {
@@ -72,6 +73,8 @@ fn details(text: &str) -> ImageDetails {
         }),
         attached: vec![AttachedArtifact { digest: digest("c"), artifact_type: Some(text.to_owned()) }],
         indexes: Vec::new(),
+        kept_because: Vec::new(),
+        source: None,
     }
 }
 

@@ -148,24 +148,26 @@ pub fn preview(planned: &Changed<Retention>, now_ms: u64) -> Preview {
     });
     let decisions =
         plans.iter().flat_map(|(name, plan)| plan.decisions.iter().map(move |decision| (name, decision)));
-    let rows = decisions.take(PAGE_SIZE).map(|(name, decision)| {
-        let image = match &decision.tags[..] {
-            [] => format!("{name}@{}", short_digest(&decision.digest)),
-            tags => format!("{name}:{}", tags.join(", ")),
-        };
-        let change = match decision.action.as_str() {
-            "expire" => Cell::badge("bad", "deleted"),
-            "untag" => Cell::badge("warning", "loses tags"),
-            _ => Cell::badge("warning", "archived"),
-        };
-        let cells = vec![
-            Cell::text(image),
-            change,
-            Cell::time(decision.pushed_ms, now_ms),
-            Cell::text(&decision.reason),
-        ];
-        Row { cells, actions: Vec::new() }
-    });
+    let rows = decisions.filter(|(_, decision)| decision.belongs_to.is_none()).take(PAGE_SIZE).map(
+        |(name, decision)| {
+            let image = match &decision.tags[..] {
+                [] => format!("{name}@{}", short_digest(&decision.digest)),
+                tags => format!("{name}:{}", tags.join(", ")),
+            };
+            let change = match decision.action.as_str() {
+                "expire" => Cell::badge("bad", "deleted"),
+                "untag" => Cell::badge("warning", "loses tags"),
+                _ => Cell::badge("warning", "archived"),
+            };
+            let cells = vec![
+                Cell::text(image),
+                change,
+                Cell::time(decision.pushed_ms, now_ms),
+                Cell::text(&decision.reason),
+            ];
+            Row { cells, actions: Vec::new() }
+        },
+    );
     let rows: Vec<Row> = rows.collect();
     if sum(|plan| plan.expire + plan.archive + plan.untag) > rows.len() as u64 {
         summary.push(format!(

@@ -1,8 +1,7 @@
 //! Asks upstream whether it still has a cached image, and decides what to delete here.
 
-use cluster_core::state::image::UpstreamImage;
-use node_core::registry::upstream::{UpstreamError, plan_eviction};
-use node_core::registry::{Registry, RegistryResult};
+use node_core::registry::Registry;
+use node_core::registry::upstream::UpstreamError;
 use proto::name::{Reference, Tag};
 use proto::upstream::Upstream;
 
@@ -74,18 +73,6 @@ pub(super) async fn ask(
         false => registry.look_up_upstream(repository, upstream, &reference).await?,
     };
     Ok(Answers { tags: answers, image: record(reference, found).await? })
-}
-
-/// An image stays for the reasons that prevent its eviction, except a prefetch rule, and if a tag of it is immutable.
-pub(super) fn may_delete(registry: &Registry, image: &CachedImage) -> RegistryResult<bool> {
-    let CachedImage { repository, digest, tags, last_use_ms } = image;
-    for tag in tags {
-        if registry.ignores_upstream(repository, tag)? {
-            return Ok(false);
-        }
-    }
-    let image = UpstreamImage { repository: repository.clone(), digest: *digest, last_use_ms: *last_use_ms };
-    Ok(plan_eviction(&registry.metadata.read_local()?, &image, &[])?.is_some())
 }
 
 #[cfg(test)]

@@ -8,12 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use cluster_core::command::Command;
-use cluster_core::command::image::ImageCommand;
 use cluster_core::key::RepositoryId;
 use futures::{StreamExt as _, stream};
 use macros::boxed;
-use node_core::images::{self, Deletion};
 use node_core::registry::image_deletion::ImageDeletion;
 use node_core::registry::upstream::{UpstreamError, author};
 use node_core::registry::{Registry, RegistryResult as Result};
@@ -28,9 +25,12 @@ use super::cached_images::{CacheId, CachedImage, caches};
 use super::rules::Following;
 use crate::documents::Mode;
 use crate::names::image_name;
-use check::{Answer, Answers, CONFIRMATION_MS, ask, may_delete};
+use check::{Answer, Answers, CONFIRMATION_MS, ask};
+use cluster_core::command::removal::{Removal, RemoveImage};
+use cluster_core::record::Cause;
 pub(super) use limit::resume;
 pub(crate) use limit::stopped_caches;
+use node_core::registry::keep_settings;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
@@ -131,7 +131,7 @@ fn awaits_confirmation(registry: &Registry, image: &CachedImage, now_ms: u64) ->
             .missing_since_ms
             .is_some_and(|ms| ms + CONFIRMATION_MS <= now_ms)
         {
-            return may_delete(registry, image);
+            return Ok(plan(registry, image)?.is_some());
         }
     }
     Ok(false)
@@ -166,7 +166,18 @@ fn deleted_names(registry: &Registry, image: &CachedImage, answers: &Answers) ->
     let tags = answers.tags_that_are(Answer::Deleted).into_iter().map(Reference::Tag);
     let names = tags.chain(answers.delete_image().then_some(Reference::Digest(image.digest)));
     let names = Vec::from_iter(names);
-    Ok(if names.is_empty() || may_delete(registry, image)? { names } else { Vec::new() })
+    Ok(if names.is_empty() || plan(registry, image)?.is_some() { names } else { Vec::new() })
+}
+
+/// Plans the deletion of an image. `None`: there is a reason to keep it, and its tags stay too.
+fn plan(
+    registry: &Registry,
+    CachedImage { repository, digest, .. }: &CachedImage,
+) -> Result<Option<ImageDeletion>> {
+    let reader = registry.metadata.read_local()?;
+    let Some(cache) = keep_settings(&reader, repository)?.cache else { return Ok(None) };
+    let how = (Cause::Upstream(cache), Removal::Trash);
+    Ok(ImageDeletion::plan(&reader, repository, &Reference::Digest(*digest), how)?.ok())
 }
 
 async fn delete(registry: &Registry, image: &CachedImage, names: &[Reference]) -> Result<()> {
@@ -179,25 +190,26 @@ async fn delete(registry: &Registry, image: &CachedImage, names: &[Reference]) -
     for name in names {
         registry.update_watch(repository, name, &forget).await?;
     }
-    if let Some(whole @ Reference::Digest(_)) = names.last() {
-        let plan = ImageDeletion::plan(&registry.metadata.read_local()?, repository, whole)?;
-        // It may have got another tag meanwhile.
-        if let Some(plan) = plan.ok().filter(|plan| plan.removed_tags.iter().all(|tag| tags.contains(tag))) {
-            let deletion = Deletion::Whole { plan, is_permanent: false };
-            is_trashed = images::delete(registry, repository, deletion, &author()).await?.is_ok();
-        }
+    // It may have got another tag meanwhile.
+    if let Some(Reference::Digest(_)) = names.last()
+        && let Some(plan) =
+            plan(registry, image)?.filter(|plan| plan.removed_tags.iter().all(|tag| tags.contains(tag)))
+    {
+        is_trashed = registry.delete_planned(plan, &author()).await?.is_ok();
     }
     for name in names {
         match name {
             _ if is_trashed => {}
             Reference::Digest(_) => continue,
             Reference::Tag(tag) => {
-                let untag = ImageCommand::DeleteTag {
-                    repository: repository.clone(),
-                    tag: tag.clone(),
-                    digest: Some(*digest),
-                };
-                registry.metadata.propose(Command::from(untag).with_author(author())).await?;
+                let settings = keep_settings(&registry.metadata.read_local()?, repository)?;
+                let Some(cause) = settings.cache.clone().map(Cause::Upstream) else { continue };
+                let untag =
+                    RemoveImage::of_user(repository.clone(), Some(*digest), Removal::Tags(vec![tag.clone()]));
+                if registry.remove(RemoveImage { cause, settings, ..untag }, Some(&author())).await?.is_err()
+                {
+                    continue;
+                }
             }
         }
         registry.upstreams.watch_metrics().deleted.fetch_add(1, Relaxed);

@@ -25,6 +25,7 @@ fn deleted(policy: Translated, images: &[(&str, u64)]) -> Vec<String> {
         subjects: Vec::new(),
         named_subjects: 0,
         artifact_type: None,
+        counting: Default::default(),
     };
     let images: Vec<LifecycleImage> = images.iter().map(image).collect();
     let decisions = evaluate(&policy, &images, ms(NOW_DAYS), ms(NOW_DAYS));

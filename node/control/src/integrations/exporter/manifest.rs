@@ -1,21 +1,24 @@
 //! Stores manifests in the other registry. Fallback tags there move only if no signature is lost.
 
 use bytes::Bytes;
+use node_core::registry::StoredManifest;
 use outgoing::{RegistryClient, RemoteError};
+use proto::digest::Digest;
 use proto::image_manifests::ImageManifest;
 use proto::image_manifests::is_own_tag;
 use proto::manifest::OCI_INDEX;
 use proto::name::{Reference, RepositoryName, Tag};
 
 /// Stores a manifest under its tags, or under its digest if it has none but fallback tags. Returns a fallback tag that
-/// was not changed, because its manifest cannot be merged with this one.
+/// was not changed, because its manifest cannot be merged with this one. `replaced` has the lists that are not merged.
 pub(super) async fn store_manifest(
     remote: &RegistryClient,
     repository: &RepositoryName,
     manifest: &ImageManifest,
-    media_type: &str,
-    content: Bytes,
+    StoredManifest { record, content }: StoredManifest,
+    replaced: &[(Tag, Digest)],
 ) -> Result<Option<Tag>, RemoteError> {
+    let (media_type, content) = (record.media_type.as_str(), Bytes::from(content));
     let (fallback_tags, tags): (Vec<&Tag>, Vec<&Tag>) =
         manifest.tags.iter().partition(|tag| !is_own_tag(tag, &manifest.digest));
     let mut names: Vec<Reference> = tags.into_iter().cloned().map(Reference::Tag).collect();
@@ -25,11 +28,12 @@ pub(super) async fn store_manifest(
         names.push(Reference::Digest(manifest.digest));
     }
     for name in names {
-        remote.put_manifest(repository, &name, media_type, content.clone()).await?;
+        remote.put_manifest(repository, &name, media_type, content.clone(), Some(record.age_ms())).await?;
     }
     let mut conflicting = None;
     for tag in fallback_tags {
-        if !remote.put_attached_manifest(repository, tag, media_type, content.clone()).await? {
+        let replaces = replaced.iter().find(|(name, _)| name == tag).map(|(_, list)| *list);
+        if !remote.put_attached_manifest(repository, tag, media_type, content.clone(), replaces).await? {
             conflicting = Some(tag.clone());
         }
     }

@@ -12,12 +12,13 @@ use proto::integration::ImageFilter;
 use node_core::registry::Registry;
 use node_core::registry::tagged_images::tags_pointing_to;
 use node_core::registry::{RefusableResult, RegistryResult as Result};
+use proto::image_manifests::is_own_tag;
 
 /// Returns all manifests that belong to an image. The image itself comes last, with the tags to set in the other
 /// registry: those of `tags` that the filter selects. Empty if the filter leaves the image out.
 ///
-/// Signatures and other attached manifests have no tag of their own that a filter would match, so they go with the
-/// image that they are attached to.
+/// The filter judges images. Platforms, signatures and other attached manifests go with theirs. With any filter for
+/// tags, an image needs a selected tag: an untagged manifest may be a platform whose index has not arrived yet.
 pub(super) fn selected_manifests(
     registry: &Registry,
     filter: &ImageFilter,
@@ -26,25 +27,13 @@ pub(super) fn selected_manifests(
     tags: &TagSelection,
 ) -> RefusableResult<Vec<ImageManifest>, TooManyManifests> {
     let reader = &registry.metadata.read_local()?;
-    let is_selected = |image: Option<Digest>| match image {
-        Some(image) => has_selected_tag(reader, filter, repository, image),
-        None => Ok(false),
-    };
-    let mut selected_tags = Vec::new();
-    for tag in tags_pointing_to(reader, repository, digest, tags)? {
-        let subject =
-            state::image::subject_of_tag(reader, repository, &tag)?.filter(|subject| subject != digest);
-        let is_attached = !filter.excepts_tag(&tag) && is_selected(subject)?;
-        if is_attached || filter.matches_tag(&tag) {
-            selected_tags.push(tag);
-        }
-    }
-    if selected_tags.is_empty()
-        && filter.requires_tags()
-        && !is_selected(state::referrer::listed_under(reader, repository, digest)?)?
-    {
+    if filter.filters_tags() && !has_selected_tag(reader, filter, repository, *digest)? {
         return Ok(Ok(Vec::new()));
     }
+    let mut selected_tags = tags_pointing_to(reader, repository, digest, tags)?;
+    selected_tags.retain(|tag| {
+        if is_own_tag(tag, digest) { filter.matches_tag(tag) } else { !filter.excepts_tag(tag) }
+    });
     let mut manifests = match whole(reader, repository, digest, Extent::Copy)? {
         Ok(whole) => whole.manifests,
         Err(refusal) => return Ok(Err(refusal)),
@@ -69,7 +58,7 @@ fn has_selected_tag(
     for digest in state::image::owners(reader, repository, image)? {
         if state::tag::tags_of_manifest(reader, repository, &digest)?
             .iter()
-            .any(|tag| filter.matches_tag(tag))
+            .any(|tag| is_own_tag(tag, &digest) && filter.matches_tag(tag))
         {
             return Ok(true);
         }

@@ -6,13 +6,14 @@ use super::upstream::Forwarded;
 use crate::images::{self, Pull, Purpose};
 use crate::images::{Answer, Deletion, ImageError, Read, ReadImage};
 use crate::registry::upstream::Freshness;
-use crate::registry::{RegistryError, Source};
+use crate::registry::{PutSource, RegistryError};
 use axum::body::Body;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use cluster_core::command::ImageRefusal;
 use cluster_core::command::image::ImageIdentifier;
 use proto::digest::{Algorithm, Digest};
+use proto::image_manifests::{FIRST_PUSHED_HEADER, is_own_tag};
 use proto::integration::EXPORT_USER_AGENT;
 use proto::manifest::Manifest;
 use proto::name::{Reference, RepositoryName, Tag};
@@ -169,8 +170,13 @@ pub(super) async fn put(
     let (content, by) = (content.to_vec(), request.author());
     let put = ManifestPut { digest, content, manifest, tags: tags.clone(), condition, by };
     let (registry, repository) = (&request.state.registry, request.repository(name));
-    let stored = images::put(registry, &repository, put, Source::Oci { host: host(request.parts)? }).await?;
-    stored.map_err(|refusal| refusal_error(name, refusal))?;
+    let completed = images::complete_for_push(registry, &request.actor(), &repository, &put).await;
+    let _leases =
+        completed.map_err(|error| image_error::convert(request, name, error, OciError::no_such_manifest))?;
+    let may_be_sparse = put.manifest.kind.is_index() && tags.iter().any(|tag| is_own_tag(tag, &digest));
+    let source = PutSource::Oci { host: host(request.parts)?, first_pushed_ms: first_pushed_ms(request)? };
+    images::put(registry, &repository, put, source).await?.map_err(|refusal| refusal_error(name, refusal))?;
+
     let mut response = reply::created(&format!("/v2/{name}/manifests/{digest}"), &digest);
     if let Some(subject) = subject {
         reply::append_header(&mut response, OCI_SUBJECT, &subject.to_string());
@@ -181,7 +187,18 @@ pub(super) async fn put(
         reply::append_header(&mut response, OCI_TAG, &list.join(", "));
     }
     warnings.iter().for_each(|warning| reply::warn(&mut response, warning));
+    if may_be_sparse && let Some(warning) = images::sparse_warning(registry, &repository, &digest).await {
+        reply::warn(&mut response, warning);
+    }
     Ok(response)
+}
+
+fn first_pushed_ms(request: &OciRequest<'_>) -> OciResult<Option<u64>> {
+    let header = request.header(HeaderName::from_static(FIRST_PUSHED_HEADER))?;
+    header.map(str::parse).transpose().map_err(|_| {
+        let message = format!("{FIRST_PUSHED_HEADER} must be a time in milliseconds since 1970");
+        OciError::new(Code::ManifestInvalid, message)
+    })
 }
 
 /// Returns the tags to move: the one in the path, or the `tag` parameters (OCI distribution-spec, end-7b).

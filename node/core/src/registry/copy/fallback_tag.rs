@@ -5,6 +5,7 @@
 
 use cluster::StateReader;
 use cluster_core::key::RepositoryId;
+use cluster_core::record::Source;
 use cluster_core::state;
 use proto::digest::Digest;
 use proto::image_manifests::ImageManifest;
@@ -40,11 +41,13 @@ pub(super) struct JoinedList {
 
 impl FallbackTags {
     /// Compares the tags of `part` with those in the repository `to`. `stored` is `part` in the source repository.
+    /// A list that the source `replaces` has set is replaced, whatever it contains.
     pub(super) fn read(
         reader: &StateReader,
         to: &RepositoryId,
         part: &ImageManifest,
         stored: &StoredManifest,
+        replaces: Option<&Source>,
     ) -> Result<Self> {
         let mut tags = Self::default();
         for tag in &part.tags {
@@ -57,7 +60,9 @@ impl FallbackTags {
             }
             let mut old =
                 StoredManifest::read(reader, to, &current.digest)?.ok_or(RegistryError::Unexpected)?;
-            match compare(&old.content, &stored.content) {
+            // A list from before tags had sources may have been joined with signatures of the target.
+            let is_own = current.source.is_some() && current.source.as_ref() == replaces;
+            match if is_own { TagChange::Move } else { compare(&old.content, &stored.content) } {
                 TagChange::Move => {
                     tags.movable.push(tag.clone());
                     tags.replaceable.push(current.digest);

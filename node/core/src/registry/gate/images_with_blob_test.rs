@@ -4,6 +4,7 @@ use std::convert::Infallible;
 
 use cluster_core::command::image::{ImageCommand, PushRules, PutImage};
 use cluster_core::command::node::{AddNode, Admission, NodeCommand, NodeInfo};
+use cluster_core::command::removal::{Removal, RemoveImage};
 use cluster_core::command::repository::{CreateRepository, RepositoryCommand};
 use cluster_core::command::{Batch, Command, CommitBlob, PutManifest, Receipt, Response};
 use cluster_core::format_level::SupportedLevels;
@@ -131,7 +132,8 @@ impl TestState {
 
     fn push(&mut self, manifest: PutManifest) {
         manifest.blobs.iter().for_each(|(blob, _)| self.upload(&manifest.repository, *blob));
-        let response = self.apply(ImageCommand::Put(PutImage { manifest, rules: PushRules::Oci }));
+        let response =
+            self.apply(ImageCommand::Put(PutImage { manifest, rules: PushRules::Oci, provenance: None }));
         assert!(matches!(response, Response::ManifestStored { .. }), "{response:?}");
     }
 
@@ -214,7 +216,7 @@ proptest! {
                 3 => state.upload(&id("a"), digest(layer)),
                 4 => {
                     let digest = named("image", &[]).digest;
-                    state.apply(ImageCommand::DeleteManifest { repository: id("a"), digest });
+                    state.apply(ImageCommand::Remove(RemoveImage::of_user(id("a"), Some(digest), Removal::Delete)));
                 }
                 5 => state.now_ms += 1,
                 // A new leader whose clock is behind.

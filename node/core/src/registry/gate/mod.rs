@@ -197,7 +197,7 @@ impl Registry {
             subject: self.gates.fingerprint(&reader, repository, &contents)?,
             advisories: self.advisories_digest()?,
             today: Day::of_ms(self.clock.now_ms()),
-            recalls: state::recall::version(&reader)?,
+            recalls: state::document::settings_version(&reader)?,
         };
         if let Some(cached) = self.gates.cached(&key) {
             return Ok(Some(cached));

@@ -186,8 +186,7 @@ impl ManifestFetch<'_> {
         let change =
             Change::TagHeld { tag: tag.clone(), served: hold.served, waiting: newest.digest, release_ms };
         let (repository, actor) = (repository.clone(), author().name);
-        let event =
-            EventRecord { time_ms: 0, repository, change, actor, address: None, replicated_from: None };
+        let event = EventRecord { actor, ..EventRecord::new(0, repository, change) };
         if let Err(error) = registry.propose(ImageCommand::RecordEvent(event).into()).await {
             tracing::warn!(%tag, reason = %error_chain(&error), "cannot record the event of a held tag");
         }
@@ -247,7 +246,7 @@ impl Registry {
         Ok(watch.hold_of(cool_down).is_some_and(|hold| is_new(hold, cool_down, self.clock.now_ms())))
     }
 
-    /// Whether a tag keeps its image whatever upstream does, because a client has set it or it is immutable.
+    /// Whether a tag keeps its image whatever upstream does, because another source has set it or it is immutable.
     pub fn ignores_upstream(&self, repository: &RepositoryId, tag: &Tag) -> Result<bool> {
         let Some((_, is_from_upstream)) = local_tag(self, repository, tag)? else { return Ok(false) };
         Ok(!is_from_upstream || is_immutable(self, repository, tag)?)

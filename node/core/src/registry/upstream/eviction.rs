@@ -1,19 +1,22 @@
 //! Deletes cached images to make room, first those that were used longest ago. They can be fetched again.
 //!
-//! Images that a client pushed are never deleted, nor protected or leased ones, nor those that a prefetch rule would fetch
-//! again.
+//! `cluster_core::state::image::keep_reasons` says which ones stay.
 
 use std::collections::BTreeSet;
+use std::fmt;
+use std::mem::discriminant;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use cluster::StateReader;
+use cluster_core::command::removal::Removal;
 use cluster_core::key::RepositoryId;
+use cluster_core::record::Cause;
+use cluster_core::state::image::KeepReason;
 use cluster_core::state::image::UpstreamImage;
-use cluster_core::state::image::{Image, manifests_above};
+use cluster_core::state::image::manifests_above;
 use cluster_core::state::{self, StateResult};
 use cluster_core::view::View;
-use macros::boxed;
 use proto::digest::Digest;
 use proto::image_manifests::MAX_MANIFESTS;
 use proto::name::Reference;
@@ -23,14 +26,36 @@ use super::{PullThroughCache, author};
 use crate::registry::Registry;
 use crate::registry::error::{RegistryError, Result};
 use crate::registry::image_deletion::ImageDeletion;
-use crate::registry::prefetch::{self, PrefetchRule};
-use crate::registry::push::OWN_AUTHOR;
+
+use crate::registry::error::RefusableResult;
+use crate::registry::image_deletion::DeletionRefusal;
 
 /// Images that are read from the state at once.
 const PAGE_SIZE: usize = 1000;
-/// Time for which a fetch waits for an eviction by another node. That takes three or more log entries.
-const EVICTION_TIME: Duration = Duration::from_secs(4);
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// Plans for one eviction. Another one is needed if caches or prefetch rules change meanwhile.
+const MAX_ATTEMPTS: usize = 3;
+/// Time for which a fetch without room is reported.
+const CROWDED_TIME: Duration = Duration::from_secs(3600);
+/// Number of kept images that such a report names.
+const MAX_EXAMPLES: usize = 5;
+
+/// A cache in which a fetch found no room, because all images that count towards a quota must stay.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CrowdedCache {
+    pub repository: RepositoryId,
+    pub quota: Quota,
+    /// One image for each kind of reason.
+    pub kept: Vec<(UpstreamImage, KeepReason)>,
+}
+
+impl fmt::Display for CrowdedCache {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} has no room under the quota {}", self.repository, self.quota)?;
+        self.kept.iter().try_for_each(|(image, reason)| {
+            write!(f, "; {}@{} stays because {reason}", image.repository.name, image.digest)
+        })
+    }
+}
 
 /// Content that is about to be stored.
 #[derive(Clone, Copy, Debug)]
@@ -56,15 +81,16 @@ impl PullThroughCache {
         }
         // Parallel fetches would each delete an image for the same room.
         let _turn = self.0.eviction.lock().await;
+
         let reader = registry.metadata.read().await?;
         let mut needed = BTreeSet::new();
         for part in addition.parts {
             needed.append(&mut manifests_above(&reader, repository, *part, MAX_MANIFESTS)?);
         }
-        let rules = prefetch::rules(&reader)?;
+
         let images = tokio::task::spawn_blocking(move || longest_unused_first(&reader)).await;
         let mut images = images.map_err(|_| RegistryError::Unexpected)??.into_iter();
-        let (mut searched, started) = (BTreeSet::from([repository.clone()]), Instant::now());
+        let mut kept: Vec<(UpstreamImage, KeepReason)> = Vec::new();
         while let Some(quota) = exceeded()? {
             let prefix = state::usage::fullest_prefix(&registry.metadata.read_local()?, repository)?;
             let pattern = prefix.as_ref().map_or("*", |prefix| prefix.pattern.as_str());
@@ -76,40 +102,68 @@ impl PullThroughCache {
                 _ => image.repository == *repository,
             };
             let Some(image) = images.find(counts) else {
-                if started.elapsed() >= EVICTION_TIME || !may_be_evicting(registry, &searched)? {
-                    return exceeded();
+                // Another node may have made room meanwhile.
+                registry.metadata.wait_until_current().await?;
+                let exceeded = exceeded()?;
+                if exceeded.is_some() && !kept.is_empty() {
+                    let crowded = CrowdedCache { repository: repository.clone(), quota, kept };
+                    *self.0.crowded.lock() = Some((Instant::now(), crowded));
                 }
-                tokio::time::sleep(POLL_INTERVAL).await;
-                continue;
+                return Ok(exceeded);
             };
-            searched.insert(image.repository.clone());
-            let Some(plan) = plan_eviction(&registry.metadata.read_local()?, &image, &rules)? else {
-                continue;
+            let is_needed = |plan: &ImageDeletion| {
+                image.repository == *repository && plan.manifests().any(|one| needed.contains(&one))
             };
-            let is_needed =
-                image.repository == *repository && plan.manifests().any(|one| needed.contains(&one));
-            if !is_needed && self.evict(registry, &image.repository, plan).await? {
-                let UpstreamImage { repository, digest, .. } = image;
-                tracing::info!(%repository, %digest, %quota, "a quota is used up: deleted a cached image");
+            match self.evict(registry, &image, |plan| Ok(!is_needed(plan))).await? {
+                Ok(true) => {
+                    let UpstreamImage { repository, digest, .. } = image;
+                    tracing::info!(%repository, %digest, %quota, "a quota is used up: deleted a cached image");
+                }
+                // A platform goes with its index, and a lease ends by itself.
+                Ok(false) | Err(KeepReason::InIndex(_) | KeepReason::Leased) => {}
+                Err(reason) => {
+                    let is_new = kept.iter().all(|(_, known)| discriminant(known) != discriminant(&reason));
+                    kept.extend((is_new && kept.len() < MAX_EXAMPLES).then_some((image, reason)));
+                }
             }
         }
+        self.0.crowded.lock().take_if(|(_, crowded)| crowded.repository == *repository);
         Ok(None)
     }
 
-    /// Executes a plan of [`plan_eviction`]. False: the image has changed or is leased, and stays.
-    #[boxed]
+    /// Evicts an image if `is_wanted` agrees to the plan. False: it does not, or the image is an attachment, has
+    /// changed or is gone.
     pub async fn evict(
         &self,
         registry: &Registry,
-        repository: &RepositoryId,
-        plan: ImageDeletion,
-    ) -> Result<bool> {
-        if plan.manifests().any(|manifest| self.is_leased(repository, manifest)) {
-            return Ok(false);
+        image: &UpstreamImage,
+        mut is_wanted: impl FnMut(&ImageDeletion) -> Result<bool>,
+    ) -> RefusableResult<bool, KeepReason> {
+        self.wait_for_ending_leases().await;
+        for _ in 0..MAX_ATTEMPTS {
+            let reader = registry.metadata.read_local()?;
+            let version = state::document::settings_version(&reader)?;
+            let plan = match plan_eviction(&reader, image)? {
+                Ok(plan) if is_wanted(&plan)? => plan,
+                Ok(_) | Err(DeletionRefusal::NotFound) => break,
+                Err(DeletionRefusal::Kept(reason)) => return Ok(Err(reason)),
+            };
+            drop(reader);
+            if registry.delete_planned(plan, &author()).await?.is_ok() {
+                self.0.evicted_total.fetch_add(1, Relaxed);
+                return Ok(Ok(true));
+            }
+            if state::document::settings_version(&registry.metadata.read().await?)? == version {
+                break;
+            }
         }
-        let is_deleted = registry.delete_planned(repository, plan, true, &author()).await?.is_some();
-        self.0.evicted_total.fetch_add(u64::from(is_deleted), Relaxed);
-        Ok(is_deleted)
+        Ok(Ok(false))
+    }
+
+    /// Returns the last fetch of the past hour for which this node could make no room.
+    pub fn crowded(&self) -> Option<CrowdedCache> {
+        let crowded = self.0.crowded.lock().clone();
+        crowded.filter(|(since, _)| since.elapsed() < CROWDED_TIME).map(|(_, crowded)| crowded)
     }
 
     /// Returns the number of images that this process has deleted to make room.
@@ -135,21 +189,6 @@ impl Registry {
     }
 }
 
-/// Whether another node may be about to free room. An evicted image passes through the trash, where it still counts.
-fn may_be_evicting(registry: &Registry, repositories: &BTreeSet<RepositoryId>) -> Result<bool> {
-    let (reader, now_ms) = (registry.metadata.read_local()?, registry.clock.now_ms());
-    for repository in repositories {
-        for (_, image) in state::image::trash(&reader, repository, None, PAGE_SIZE)?.items {
-            if image.is_from_upstream
-                && Duration::from_millis(now_ms.abs_diff(image.deleted_ms)) < EVICTION_TIME
-            {
-                return Ok(true);
-            }
-        }
-    }
-    Ok(false)
-}
-
 fn exceeded_quota(
     reader: &StateReader,
     repository: &RepositoryId,
@@ -171,44 +210,19 @@ fn is_too_large(reader: &StateReader, repository: &RepositoryId, bytes: u64) -> 
         || bytes > state::quota::limit(reader, &repository.registry, Quota::Bytes)?)
 }
 
-/// Plans the deletion of a cached image with everything that belongs to it. `None`: it must stay.
+/// Plans the deletion of a cached image with everything that belongs to it. Attachments count as not found: they go
+/// only with their image, or an outage or a copy that is under way would miss them.
 pub fn plan_eviction(
     reader: &StateReader,
     image: &UpstreamImage,
-    rules: &[PrefetchRule],
-) -> Result<Option<ImageDeletion>> {
+) -> RefusableResult<ImageDeletion, DeletionRefusal> {
     let UpstreamImage { repository, digest, .. } = image;
-    // A signature goes only with its image. Otherwise an outage, or a copy that is under way, would miss it.
     if state::image::relations(reader, repository, digest)?
         .is_some_and(|related| !related.subjects.is_empty())
     {
-        return Ok(None);
+        return Ok(Err(DeletionRefusal::NotFound));
     }
-    let Ok(plan) = ImageDeletion::plan(reader, repository, &Reference::Digest(*digest))? else {
-        return Ok(None);
-    };
-    let (tags, now_ms) = (plan.all_tags(), state::log_time(reader)?);
-    let keeps = |rule: &PrefetchRule| {
-        rule.prefetch.is_active(now_ms)
-            && rule.images.repository().as_ref() == Some(&repository.name)
-            && *rule.images.registry() == repository.registry
-            && plan.manifests().any(|manifest| rule.images.matches(&manifest, tags.iter()))
-    };
-    if rules.iter().any(keeps) {
-        return Ok(None);
-    }
-    for manifest in plan.manifests() {
-        // For example a signature that a client has pushed. The cluster can make its own again.
-        let is_own = |image: &Image| {
-            image.manifest.origin.as_ref().is_some_and(|origin| origin.pushed_by == OWN_AUTHOR)
-        };
-        if !state::image::image(reader, repository, &manifest)?
-            .is_some_and(|one| one.state.is_evictable() || is_own(&one))
-        {
-            return Ok(None);
-        }
-    }
-    Ok(Some(plan))
+    ImageDeletion::plan(reader, repository, &Reference::Digest(*digest), (Cause::Eviction, Removal::Delete))
 }
 
 /// Returns all images of upstream registries, the least recently used first.

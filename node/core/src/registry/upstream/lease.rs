@@ -1,17 +1,20 @@
 //! Protects cached images from eviction while they are copied.
 //!
-//! A lease lives in memory, so it binds only this node. Leases can take all the room of a small quota. A copy that then
+//! A lease is a row of the state, so it binds all nodes. Leases can take all the room of a small quota. A copy that then
 //! finds none, or that loses its source to another node, gives up its lease and tries again alone.
 
-use std::collections::HashMap;
+use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::SeqCst;
 use std::time::{Duration, Instant};
 
+use cluster_core::command::image::ImageCommand;
 use cluster_core::key::RepositoryId;
 use macros::boxed;
-use parking_lot::Mutex;
 use proto::digest::Digest;
 use tokio::sync::{OwnedRwLockReadGuard, OwnedRwLockWriteGuard, RwLock};
+use tokio_util::sync::CancellationToken;
 
 use super::PullThroughCache;
 use crate::registry::Registry;
@@ -23,38 +26,76 @@ const MAX_ATTEMPTS_ALONE: u32 = 3;
 const MAX_WAIT_FOR_COPIES: Duration = Duration::from_secs(15);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
+/// Duration of a lease, which is renewed when a third of it is over. After a crash, the image stays for this time.
+const LEASE_TIME: Duration = Duration::from_secs(300);
+/// Maximum time for the cluster to store or end a lease. A copy goes on without one, and may then lose its source.
+const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
+
 #[derive(Default)]
 pub(super) struct Leases {
-    /// Number of leases of each image.
-    counts: Mutex<HashMap<(RepositoryId, Digest), usize>>,
+    /// Number of leases that this node holds or is ending.
+    held: AtomicUsize,
+    /// Number of those that it is ending.
+    ending: AtomicUsize,
     turns: Arc<RwLock<()>>,
 }
 
-/// While this exists, this node evicts neither the image nor anything that would take it along.
+/// While this exists, only a user can remove the image.
 #[must_use]
-pub struct ImageLease {
-    cache: PullThroughCache,
-    image: (RepositoryId, Digest),
-}
+pub struct ImageLease(Option<(PullThroughCache, CancellationToken)>);
 
 impl Drop for ImageLease {
     fn drop(&mut self) {
-        let mut counts = self.cache.0.leases.counts.lock();
-        match counts.get_mut(&self.image) {
-            Some(count) if *count > 1 => *count -= 1,
-            _ => _ = counts.remove(&self.image),
+        if let Some((cache, end)) = &self.0 {
+            cache.0.leases.ending.fetch_add(1, SeqCst);
+            end.cancel();
         }
     }
 }
 
+impl Registry {
+    /// Leases an image if it is in a cache.
+    pub(crate) async fn lease_for_copy(
+        &self,
+        repository: &RepositoryId,
+        digest: Digest,
+    ) -> Result<ImageLease> {
+        if !self.is_of_cache(repository)? {
+            return Ok(ImageLease(None));
+        }
+        let (cache, end, is_stored) =
+            (self.upstreams.clone(), CancellationToken::new(), CancellationToken::new());
+        cache.0.leases.held.fetch_add(1, SeqCst);
+        let lease = ImageLease(Some((cache.clone(), end.clone())));
+        let (metadata, repository, stored) = (self.metadata.clone(), repository.clone(), is_stored.clone());
+        let holder = RandomState::new().hash_one(Instant::now()).max(1);
+        self.upstreams.0.tasks.spawn(async move {
+            let set = |duration: Duration| {
+                let (repository, duration_ms) = (repository.clone(), duration.as_secs() * 1000);
+                let command = ImageCommand::Lease { repository, digest, holder, duration_ms };
+                tokio::time::timeout(PROPOSAL_TIMEOUT, metadata.propose(command.into()))
+            };
+            while !end.is_cancelled() {
+                _ = set(LEASE_TIME).await;
+                stored.cancel();
+                end.run_until_cancelled(tokio::time::sleep(LEASE_TIME / 3)).await;
+            }
+            _ = set(Duration::ZERO).await;
+            cache.0.leases.held.fetch_sub(1, SeqCst);
+            cache.0.leases.ending.fetch_sub(1, SeqCst);
+        });
+        is_stored.cancelled().await;
+        Ok(lease)
+    }
+}
+
 impl PullThroughCache {
-    /// Waits for a running eviction, which may have checked the leases already.
-    pub(crate) async fn lease(&self, repository: &RepositoryId, digest: Digest) -> ImageLease {
-        let image = (repository.clone(), digest);
-        *self.0.leases.counts.lock().entry(image.clone()).or_default() += 1;
-        let lease = ImageLease { cache: self.clone(), image };
-        drop(self.0.eviction.lock().await);
-        lease
+    /// Waits until the cluster knows of the leases that this node has given up, or has not answered in time.
+    pub(super) async fn wait_for_ending_leases(&self) {
+        let deadline = Instant::now() + PROPOSAL_TIMEOUT;
+        while self.0.leases.ending.load(SeqCst) > 0 && Instant::now() < deadline {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
     }
 
     /// Runs a client's fetch. If the quota has no room while images are leased, waits for their copies and runs it again.
@@ -63,7 +104,7 @@ impl PullThroughCache {
         fetch: impl Fn() -> F,
         lacks_room: impl Fn(&E) -> bool,
     ) -> std::result::Result<T, E> {
-        let has_leases = || !self.0.leases.counts.lock().is_empty();
+        let has_leases = || self.0.leases.held.load(SeqCst) > 0;
         let deadline = Instant::now() + MAX_WAIT_FOR_COPIES;
         loop {
             let had_leases = has_leases();
@@ -78,10 +119,6 @@ impl PullThroughCache {
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
         }
-    }
-
-    pub(super) fn is_leased(&self, repository: &RepositoryId, digest: Digest) -> bool {
-        self.0.leases.counts.lock().contains_key(&(repository.clone(), digest))
     }
 }
 

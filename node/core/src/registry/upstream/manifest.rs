@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use cluster_core::command::Condition;
 use cluster_core::key::RepositoryId;
-use cluster_core::record::TagOrigin;
+use cluster_core::record::Source;
 use cluster_core::state;
 use futures::StreamExt as _;
 use macros::boxed;
@@ -27,7 +27,7 @@ use super::{
 };
 use crate::registry::Registry;
 use crate::registry::error::{RefusableResult, Result};
-use crate::registry::push::Source;
+use crate::registry::push::PutSource;
 use crate::registry::push::{ManifestPut, ManifestRefusal};
 use crate::registry::stored_manifest::StoredManifest;
 use crate::telemetry::log::error_chain;
@@ -118,7 +118,7 @@ impl PullThroughCache {
             Ok(stored.map(|(digest, is_from_upstream)| (digest, is_from_upstream || follows_source)))
         };
         let stored = local_tag()?;
-        // A tag that a client pushed here keeps its image, and so does an immutable one.
+        // A tag that another source has set keeps its image, and so does an immutable one.
         if let Some((_, is_from_upstream)) = stored
             && (!is_from_upstream || is_immutable(registry, repository, tag)?)
         {
@@ -340,10 +340,16 @@ pub(super) fn local_tag(
 ) -> Result<Option<(Digest, bool)>> {
     let reader = registry.metadata.read_local()?;
     let Some(record) = state::tag::tag(&reader, repository, tag)? else { return Ok(None) };
-    Ok(Some((record.digest, state::image::tag_origin(&reader, repository, &record)? == TagOrigin::Upstream)))
+    let source = state::image::tag_source(&reader, repository, tag, &record)?;
+    let follows = registry.upstream_of(repository)?.is_some_and(|upstream| match upstream.import {
+        // The records of the import know which tags it has brought.
+        Some(_) => matches!(source, Source::Import(_)),
+        None => Source::of_upstream(&upstream).owns(&source),
+    });
+    Ok(Some((record.digest, follows)))
 }
 
-/// Whether this is a tag that a client has pushed here.
+/// Whether this is a tag that another source than upstream has set.
 fn is_pushed_tag(registry: &Registry, repository: &RepositoryId, reference: &Reference) -> Result<bool> {
     let Reference::Tag(tag) = reference else { return Ok(false) };
     Ok(local_tag(registry, repository, tag)?.is_some_and(|(_, is_from_upstream)| !is_from_upstream))
@@ -424,9 +430,12 @@ pub(super) async fn store_manifest(
     match upstream.as_ref().and_then(|upstream| Some((upstream, upstream.import.as_ref()?))) {
         // The next pass adds the times.
         Some((upstream, import)) => {
-            let source = Source::Import { name: &import.name, times: SourceTimes::default() };
+            let source = PutSource::Import { name: &import.name, times: SourceTimes::default() };
             registry.store_manifest(repository, ManifestPut { by: author_for(upstream), ..put }, source).await
         }
-        None => registry.store_manifest(repository, put, Source::Upstream).await,
+        None => {
+            let cache = upstream.as_ref().map_or_else(Source::former_cache, Source::of_upstream);
+            registry.store_manifest(repository, put, PutSource::Upstream(&cache)).await
+        }
     }
 }

@@ -6,6 +6,7 @@
 //! is served.
 
 mod advice;
+mod assignment;
 mod circuit_breaker;
 mod cool_down;
 mod edge_layer;
@@ -61,7 +62,7 @@ use super::recall::MaybeRecalled;
 pub use advice::{advice, connection_advice};
 use circuit_breaker::is_outage;
 pub use circuit_breaker::{Pause, PauseReason};
-pub use eviction::{longest_unused_first, plan_eviction};
+pub use eviction::{CrowdedCache, longest_unused_first, plan_eviction};
 pub use imports::{import_mark, import_settings, imports_of, source_of};
 pub use layer::{HELD_BACK_SIZE, LayerImport, PassedLayer};
 pub use lease::{CopyTurn, ImageLease};
@@ -252,6 +253,8 @@ struct Inner {
     /// Held while images are deleted for a quota.
     eviction: tokio::sync::Mutex<()>,
     evicted_total: AtomicU64,
+    /// The last fetch for which no room could be made, until a later one finds room.
+    crowded: Mutex<Option<(Instant, CrowdedCache)>>,
     watch_metrics: watch::WatchMetrics,
     leases: lease::Leases,
     manifests: SingleFlight<(RepositoryId, Reference), UpstreamResult<()>>,
@@ -280,6 +283,7 @@ impl PullThroughCache {
             listings: SingleFlight::default(),
             eviction: tokio::sync::Mutex::default(),
             evicted_total: AtomicU64::default(),
+            crowded: Mutex::default(),
             watch_metrics: watch::WatchMetrics::default(),
             leases: lease::Leases::default(),
             manifests: SingleFlight::default(),
@@ -423,7 +427,8 @@ impl Registry {
     }
 }
 
-fn cache_rule_of(reader: &StateReader, repository: &RepositoryId) -> Result<Option<Upstream>> {
+/// Returns the cache that covers a repository, also if it excludes it.
+pub fn cache_rule_of(reader: &StateReader, repository: &RepositoryId) -> Result<Option<Upstream>> {
     for id in Upstream::ids_for(&repository.name) {
         let kind = RegistryDocument::PullThroughCacheRule;
         if let Some(rule) = state::document::document(reader, &repository.registry, kind, &id)? {
@@ -444,5 +449,5 @@ fn author_for(upstream: &Upstream) -> Author {
 
 /// Returns the author of everything that caches do.
 pub fn author() -> Author {
-    "pull-through cache".into()
+    state::image::CACHE_AUTHOR.into()
 }

@@ -174,6 +174,10 @@ impl Registry {
 }
 
 async fn complete(registry: &Registry, repository: &RepositoryId, image: Digest) -> UpstreamResult<()> {
-    let _lease = registry.upstreams.lease(repository, image).await;
+    // The rule keeps the image only once its tag is stored.
+    let _lease = match is_whole(registry, repository, &image).await.map_err(UpstreamError::from)? {
+        true => None,
+        false => Some(registry.lease_for_copy(repository, image).await.map_err(UpstreamError::from)?),
+    };
     registry.fetch_whole_image(repository, image, Requester::Job).await
 }

@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use cluster_core::command::removal::Removal;
 use cluster_core::key::RepositoryId;
+use cluster_core::record::{Cause, Source};
 use cluster_core::state;
 use cluster_core::state::image::{Extent, whole};
 use futures::StreamExt as _;
@@ -167,8 +169,8 @@ impl PullThroughCache {
         (subject, withdrawn): (Digest, Vec<Digest>),
         withdrawals: Withdrawals,
     ) -> UpstreamResult<bool> {
-        let plans =
-            plan_withdrawals(registry, repository, &withdrawn, withdrawals).map_err(UpstreamError::from)?;
+        let plans = plan_withdrawals(registry, (repository, upstream), &withdrawn, withdrawals)
+            .map_err(UpstreamError::from)?;
         if plans.is_empty() || upstream.import.is_some() {
             return Ok(false);
         }
@@ -180,12 +182,7 @@ impl PullThroughCache {
         let mut has_dropped = false;
         for plan in plans {
             let digest = plan.digest;
-            if registry
-                .delete_planned(repository, plan, true, &author())
-                .await
-                .map_err(UpstreamError::from)?
-                .is_some()
-            {
+            if registry.delete_planned(plan, &author()).await.map_err(UpstreamError::from)?.is_ok() {
                 tracing::info!(%repository, %subject, %digest, "upstream has withdrawn an attached artifact: deleted it here");
                 has_dropped = true;
             }
@@ -215,7 +212,7 @@ fn known_referrers(registry: &Registry, repository: &RepositoryId, subject: &Dig
 
 fn plan_withdrawals(
     registry: &Registry,
-    repository: &RepositoryId,
+    (repository, upstream): (&RepositoryId, &Upstream),
     withdrawn: &[Digest],
     withdrawals: Withdrawals,
 ) -> Result<Vec<ImageDeletion>> {
@@ -226,11 +223,9 @@ fn plan_withdrawals(
         return Ok(plans);
     }
     for digest in withdrawn {
-        if state::image::role(&reader, repository, digest)? == Some(Role::Attachment)
-            && state::image::image(&reader, repository, digest)?
-                .is_some_and(|image| image.state.is_evictable())
-        {
-            plans.extend(ImageDeletion::plan(&reader, repository, &Reference::Digest(*digest))?);
+        if state::image::role(&reader, repository, digest)? == Some(Role::Attachment) {
+            let how = (Cause::Upstream(Source::of_upstream(upstream)), Removal::Delete);
+            plans.extend(ImageDeletion::plan(&reader, repository, &Reference::Digest(*digest), how)?);
         }
     }
     Ok(plans)

@@ -81,6 +81,7 @@ impl Registry {
             self.check_cache_credential(registry_id, &url, arn).await?;
         }
         members.extend(known.map(|known| ("upstreamRegistry".to_owned(), known.into())));
+        self.settle_cached_content(registry_id, prefix).await?;
         let put = PutRegistryDocument {
             registry: registry_id.clone(),
             kind: RegistryDocument::PullThroughCacheRule,

@@ -1,0 +1,236 @@
+//! The reasons to keep an image, and the table of the causes against which each one holds.
+//!
+//! Apply decides every removal by this table, and planners and previews ask it too. No other code has exceptions of its
+//! own. `docs/images.md` has the same table for users.
+
+use derive_more::Display;
+use proto::digest::Digest;
+use proto::image_manifests::is_own_tag;
+use proto::name::Tag;
+use proto::prefetch::ImageSelector;
+use proto::settings::TagMutability;
+
+use super::last_use::last_pull_ms;
+use super::lease::is_leased;
+use super::lookup::{Image, MAX_READS, image};
+use super::protection::is_protected;
+use super::relations::holding_indexes;
+use super::source::tag_source;
+use super::whole::deleted_with;
+use crate::command::removal::{KeepSettings, Removal};
+use crate::key::RepositoryId;
+use crate::record::{Cause, Source};
+use crate::state::records::{StateResult, log_time};
+use crate::state::{repository, tag};
+use crate::view::View;
+
+#[derive(Clone, Debug, PartialEq, Eq, Display)]
+pub enum KeepReason {
+    #[display("it is protected")]
+    Protected,
+    #[display("the index {_0} contains it")]
+    InIndex(Digest),
+    #[display("another source has set its tag {_0}")]
+    TaggedByOther(Tag),
+    #[display("another source has pushed or signed it")]
+    SentByOther,
+    #[display("its tag {_0} is immutable")]
+    ImmutableTag(Tag),
+    #[display("the prefetch rule {} keeps it", _0.name())]
+    Prefetched(ImageSelector),
+    #[display("it was pulled within the days of the rule")]
+    Pulled,
+    #[display("a push or a copy has leased it")]
+    Leased,
+    #[display("no cache can fetch it again")]
+    OnlyCopy,
+    #[display("it has too many parts to check them")]
+    TooLarge,
+}
+
+impl KeepReason {
+    /// The table. It has no default, so a new reason or cause needs a decision in each of its cells.
+    fn holds_against(&self, cause: &Cause) -> bool {
+        use Cause::{Eviction, Replication, Rule, Upstream, User};
+        use KeepReason::{
+            ImmutableTag, InIndex, Leased, OnlyCopy, Prefetched, Protected, Pulled, SentByOther,
+            TaggedByOther, TooLarge,
+        };
+        match (self, cause) {
+            (Protected | InIndex(_), User | Rule(_) | Replication { .. } | Upstream(_) | Eviction) => true,
+
+            (TaggedByOther(_), Replication { .. } | Upstream(_) | Eviction) => true,
+            (TaggedByOther(_), User | Rule(_)) => false,
+
+            (SentByOther | ImmutableTag(_) | OnlyCopy | TooLarge, Upstream(_) | Eviction) => true,
+            (SentByOther | ImmutableTag(_) | OnlyCopy | TooLarge, User | Rule(_) | Replication { .. }) => {
+                false
+            }
+
+            // A rule for `shop/*:v*` would end all retention.
+            (Prefetched(images), Rule(_) | Replication { expiry: Some(_), .. }) => {
+                images.reference().is_some()
+            }
+            (Prefetched(_), Eviction) => true,
+            (Prefetched(_), User | Replication { expiry: None, .. } | Upstream(_)) => false,
+
+            (Pulled, Rule(_) | Replication { .. }) => true,
+            (Pulled, User | Upstream(_) | Eviction) => false,
+
+            (Leased, Rule(_) | Replication { .. } | Upstream(_) | Eviction) => true,
+            (Leased, User) => false,
+        }
+    }
+}
+
+/// Removal that is judged.
+#[derive(Clone, Copy, Debug)]
+pub struct Threat<'a> {
+    pub repository: &'a RepositoryId,
+    pub cause: &'a Cause,
+    pub removal: &'a Removal,
+    pub settings: &'a KeepSettings,
+}
+
+impl Threat<'_> {
+    /// Returns the source whose own content the cause removes. `None`: it removes that of all sources.
+    fn source(&self) -> Option<Source> {
+        match self.cause {
+            Cause::User | Cause::Rule(_) => None,
+            Cause::Replication { from, .. } => Some(Source::Replica(Some(from.clone()))),
+            Cause::Upstream(source) => Some(source.clone()),
+            Cause::Eviction => Some(self.settings.cache.clone().unwrap_or(Source::Cache(None))),
+        }
+    }
+
+    fn holding(&self, mut reasons: Vec<KeepReason>) -> Vec<KeepReason> {
+        reasons.retain(|reason| reason.holds_against(self.cause));
+        reasons.dedup();
+        reasons
+    }
+}
+
+/// Returns the reasons for which an image stays. Empty if it may go, or is missing.
+pub fn keep_reasons<V: View>(
+    view: &V,
+    threat: Threat<'_>,
+    digest: &Digest,
+) -> StateResult<Vec<KeepReason>, V> {
+    let Some(found) = image(view, threat.repository, digest)? else { return Ok(Vec::new()) };
+    let mut reasons = of_manifest(view, threat, digest, &found)?;
+    reasons.extend(of_pulls(view, threat, &found)?);
+    // The search is skipped where the table would ignore its result.
+    if KeepReason::SentByOther.holds_against(threat.cause) && threat.holding(reasons.clone()).is_empty() {
+        reasons.extend(of_parts(view, threat, digest, &found)?);
+    }
+    Ok(threat.holding(reasons))
+}
+
+/// Returns the reasons for which a platform or an attachment stays, although its image has gone.
+pub(super) fn part_reasons<V: View>(
+    view: &V,
+    threat: Threat<'_>,
+    digest: &Digest,
+    part: &Image,
+) -> StateResult<Vec<KeepReason>, V> {
+    Ok(threat.holding(of_manifest(view, threat, digest, part)?))
+}
+
+/// Returns the reasons for which tags of an image stay. The other reasons keep only the image.
+pub(super) fn tag_reasons<V: View>(
+    view: &V,
+    threat: Threat<'_>,
+    (digest, found): (&Digest, &Image),
+    tags: &[Tag],
+) -> StateResult<Vec<KeepReason>, V> {
+    let mut reasons = of_tags(view, threat, digest, tags)?;
+    // As in ECR, a tag that the source has deleted goes, whoever set it in the replica.
+    if matches!(threat.cause, Cause::Replication { .. }) {
+        reasons.retain(|reason| !matches!(reason, KeepReason::TaggedByOther(_)));
+    }
+    reasons.extend(of_pulls(view, threat, found)?);
+    Ok(threat.holding(reasons))
+}
+
+fn of_manifest<V: View>(
+    view: &V,
+    threat: Threat<'_>,
+    digest: &Digest,
+    found: &Image,
+) -> StateResult<Vec<KeepReason>, V> {
+    let (id, now_ms, mut reasons) = (threat.repository, log_time(view)?, Vec::new());
+    reasons.extend(is_protected(view, now_ms, id, digest)?.then_some(KeepReason::Protected));
+    // An archived index still contains its entries, but no client pulls them through it.
+    let indexes = holding_indexes(view, id, digest, &found.manifest)?;
+    let index = if *threat.removal == Removal::Archive { indexes.active } else { indexes.any };
+    reasons.extend(index.map(KeepReason::InIndex));
+    reasons.append(&mut of_tags(view, threat, digest, &tag::tags_of_manifest(view, id, digest)?)?);
+    reasons.extend(is_leased(view, id, digest, now_ms)?.then_some(KeepReason::Leased));
+    reasons.extend(of_source(threat, found));
+    Ok(reasons)
+}
+
+fn of_tags<V: View>(
+    view: &V,
+    threat: Threat<'_>,
+    digest: &Digest,
+    tags: &[Tag],
+) -> StateResult<Vec<KeepReason>, V> {
+    let (id, mut reasons) = (threat.repository, Vec::new());
+    let own = || tags.iter().filter(|name| is_own_tag(name, digest));
+    if let Some(source) = threat.source() {
+        for name in own() {
+            if let Some(record) = tag::tag(view, id, name)?
+                && !source.owns(&tag_source(view, id, name, &record)?)
+            {
+                reasons.push(KeepReason::TaggedByOther(name.clone()));
+                break;
+            }
+        }
+    }
+    if let Some(record) = repository::repository(view, id)? {
+        let is_immutable =
+            |name: &&Tag| record.settings.mutability.mode_for(name) == TagMutability::Immutable;
+        reasons.extend(own().find(is_immutable).cloned().map(KeepReason::ImmutableTag));
+    }
+    let rules = threat.settings.prefetch.iter().filter(|images| images.matches(digest, own()));
+    reasons.extend(rules.cloned().map(KeepReason::Prefetched));
+    Ok(reasons)
+}
+
+fn of_source(threat: Threat<'_>, found: &Image) -> Option<KeepReason> {
+    let (remover, source) = (threat.source()?, found.source());
+    let can_be_fetched = threat.settings.cache.as_ref().is_some_and(|cache| cache.owns(&source));
+    if source.is_cache() && !can_be_fetched {
+        return Some(KeepReason::OnlyCopy);
+    }
+    let is_own = source == Source::Cluster || remover.owns(&source);
+    (!is_own || found.has_other_source()).then_some(KeepReason::SentByOther)
+}
+
+fn of_pulls<V: View>(view: &V, threat: Threat<'_>, found: &Image) -> StateResult<Option<KeepReason>, V> {
+    let Some(limit_ms) = threat.cause.expiry().and_then(|expiry| expiry.unpulled_since_ms) else {
+        return Ok(None);
+    };
+    Ok((last_pull_ms(view, threat.repository, found)? > Some(limit_ms)).then_some(KeepReason::Pulled))
+}
+
+/// Returns why the image stays for the sake of a manifest that would go with it, such as a signature made here.
+fn of_parts<V: View>(
+    view: &V,
+    threat: Threat<'_>,
+    digest: &Digest,
+    found: &Image,
+) -> StateResult<Option<KeepReason>, V> {
+    let (id, limit) = (threat.repository, MAX_READS + found.manifest.children.len());
+    let manifests = deleted_with(view, id, digest, limit)?;
+    if manifests.len() == limit {
+        return Ok(Some(KeepReason::TooLarge));
+    }
+    for part in manifests {
+        if let Some(reason) = image(view, id, &part.digest)?.and_then(|part| of_source(threat, &part)) {
+            return Ok(Some(reason));
+        }
+    }
+    Ok(None)
+}

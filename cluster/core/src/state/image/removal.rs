@@ -1,0 +1,198 @@
+//! Applies [`RemoveImage`]: judges the image, and then each of its parts, by the [reasons to keep](super::keeping).
+
+use std::slice;
+
+use proto::digest::Digest;
+use proto::name::Tag;
+
+use super::keeping::{KeepReason, Threat, keep_reasons, part_reasons, tag_reasons};
+use super::last_use::last_use_ms;
+use super::lookup::{Image, image, is_archived};
+use super::relations::subjects;
+use super::{delete, storage_class, trash};
+use crate::command::removal::{MAX_REMOVED_MANIFESTS, Planned, Removal, RemoveImage};
+use crate::command::{ImageRefusal, Response};
+use crate::key::RepositoryId;
+use crate::record::{Cause, StorageClass};
+use crate::state::document::settings_version;
+use crate::state::records::{ApplyContext, StateResult};
+use crate::state::tag;
+use crate::view::{View, ViewMut};
+
+/// What a command removes first.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Target {
+    /// Tags with their images, which stay. Never empty.
+    Tags(Vec<(Digest, Tag)>),
+    Image(Digest),
+    /// The command has only parts.
+    Nothing,
+}
+
+type Judged<V> = StateResult<Result<Target, ImageRefusal>, V>;
+
+impl RemoveImage {
+    pub fn threat(&self) -> Threat<'_> {
+        let Self { repository, cause, removal, settings, .. } = self;
+        Threat { repository, cause, removal, settings }
+    }
+
+    /// Returns what the command would remove before its parts, or why it would change nothing.
+    pub fn judge<V: View>(&self, view: &V) -> Judged<V> {
+        let id = &self.repository;
+        if self.cause != Cause::User && self.settings.version != settings_version(view)? {
+            return Ok(Err(ImageRefusal::Changed));
+        }
+        if let Some(planned) = &self.image
+            && let Some(found) = image(view, id, &planned.digest)?
+            && has_changed(view, id, planned, &found)?
+        {
+            return Ok(Err(ImageRefusal::Changed));
+        }
+        let expected = self.image.as_ref().map(|planned| planned.digest);
+        match &self.removal {
+            Removal::Tags(tags) => self.judge_tags(view, tags, expected),
+            Removal::TagOrImage(name) => match tag::tag(view, id, name)?.map(|record| record.digest) {
+                None => Ok(Err(ImageRefusal::NotFound)),
+                Some(digest) if expected.is_some_and(|expected| expected != digest) => {
+                    Ok(Err(ImageRefusal::TagDoesNotMatchDigest))
+                }
+                Some(digest) if tag::tags_of_manifest_after(view, id, &digest, None, 1)?.more => {
+                    self.judge_tags(view, slice::from_ref(name), None)
+                }
+                Some(digest) => self.judge_image(view, digest),
+            },
+            Removal::Archive | Removal::Trash | Removal::Delete => {
+                expected.map_or(Ok(Ok(Target::Nothing)), |digest| self.judge_image(view, digest))
+            }
+        }
+    }
+
+    fn judge_image<V: View>(&self, view: &V, digest: Digest) -> Judged<V> {
+        let Some(found) = image(view, &self.repository, &digest)? else {
+            return Ok(Err(ImageRefusal::NotFound));
+        };
+        if (&self.removal, found.state.class) == (&Removal::Archive, StorageClass::Archived) {
+            return Ok(Ok(Target::Nothing));
+        }
+        let reason = keep_reasons(view, self.threat(), &digest)?.into_iter().next();
+        Ok(reason.map_or(Ok(Target::Image(digest)), |reason| Err(self.refusal(reason))))
+    }
+
+    /// Refuses only if no tag can go.
+    fn judge_tags<V: View>(&self, view: &V, tags: &[Tag], expected: Option<Digest>) -> Judged<V> {
+        let (id, mut removed, mut refusal) = (&self.repository, Vec::new(), ImageRefusal::NotFound);
+        for name in tags {
+            let named = tag::tag(view, id, name)?.map(|record| record.digest);
+            let Some(digest) = named.filter(|_| expected.is_none() || named == expected) else { continue };
+            let Some(found) = image(view, id, &digest)? else { continue };
+            match tag_reasons(view, self.threat(), (&digest, &found), slice::from_ref(name))?.pop() {
+                Some(reason) => refusal = self.refusal(reason),
+                None => removed.push((digest, name.clone())),
+            }
+        }
+        Ok(if removed.is_empty() { Err(refusal) } else { Ok(Target::Tags(removed)) })
+    }
+
+    fn refusal(&self, reason: KeepReason) -> ImageRefusal {
+        match reason {
+            KeepReason::Protected => ImageRefusal::Protected,
+            KeepReason::InIndex(index) if self.removal == Removal::Archive => {
+                ImageRefusal::IndexNotArchived(index)
+            }
+            KeepReason::InIndex(index) => ImageRefusal::ReferencedByIndex(index),
+            reason => ImageRefusal::Kept(reason.to_string()),
+        }
+    }
+
+    /// Whether a part may go now: it is unchanged, its subjects have gone, and there is no reason to keep it.
+    pub fn takes_part<V: View>(&self, view: &V, planned: &Planned) -> StateResult<bool, V> {
+        let (id, digest) = (&self.repository, &planned.digest);
+        let Some(part) = image(view, id, digest)? else { return Ok(false) };
+        let archives = self.removal == Removal::Archive;
+        for subject in subjects(view, id, digest, &part.manifest)?.0 {
+            if !(archives && is_archived(view, id, &subject)?) {
+                return Ok(false);
+            }
+        }
+        let is_done = archives && part.state.class == StorageClass::Archived;
+        Ok(!is_done
+            && !has_changed(view, id, planned, &part)?
+            && part_reasons(view, self.threat(), digest, &part)?.is_empty())
+    }
+}
+
+fn has_changed<V: View>(
+    view: &V,
+    id: &RepositoryId,
+    planned: &Planned,
+    found: &Image,
+) -> StateResult<bool, V> {
+    if let Some(tags) = &planned.tags
+        && tag::tags_of_manifest(view, id, &planned.digest)? != *tags
+    {
+        return Ok(true);
+    }
+    let Some(idle_since_ms) = planned.idle_since_ms else { return Ok(false) };
+    Ok(last_use_ms(view, id, found)?.max(found.state.untagged_ms.unwrap_or(0)) > idle_since_ms)
+}
+
+/// The response has each removed manifest once for each of its tags, or once without a tag.
+pub(in crate::state) fn apply<V: ViewMut>(
+    view: &mut V,
+    context: ApplyContext,
+    command: &RemoveImage,
+) -> StateResult<Response, V> {
+    let mut removed = Vec::new();
+    match command.judge(view)? {
+        Err(refusal) => return Ok(Response::ImageRefused(refusal)),
+        Ok(Target::Tags(tags)) => {
+            for (digest, name) in tags {
+                delete::delete_tag(view, context, &command.repository, &name, None)?;
+                removed.push((digest, Some(name)));
+            }
+            return Ok(Response::ImagesDeleted(removed));
+        }
+        Ok(Target::Image(digest)) => removed = remove(view, context, command, &digest)?,
+        Ok(Target::Nothing) => {}
+    }
+    for part in command.parts.iter().take(MAX_REMOVED_MANIFESTS) {
+        if command.takes_part(view, part)? {
+            removed.append(&mut remove(view, context, command, &part.digest)?);
+        }
+    }
+    Ok(Response::ImagesDeleted(removed))
+}
+
+/// Removes one manifest that was judged. Returns its names.
+fn remove<V: ViewMut>(
+    view: &mut V,
+    context: ApplyContext,
+    command: &RemoveImage,
+    digest: &Digest,
+) -> StateResult<Vec<(Digest, Option<Tag>)>, V> {
+    let id = &command.repository;
+    let Some(found) = image(view, id, digest)? else { return Ok(Vec::new()) };
+    let tags = tag::tags_of_manifest(view, id, digest)?;
+    let names = delete::names(*digest, tags.clone());
+    if command.removal == Removal::Archive {
+        storage_class::change(view, context, id, digest, &found, StorageClass::Archived)?;
+        return Ok(names);
+    }
+    let mut trashed = None;
+    if command.removal == Removal::Trash {
+        trashed = trash::trash_record(view, context, id, digest, &found, tags)?;
+    }
+    delete::delete_with_roles(view, context, id, digest, &found.manifest)?;
+    if let Some((mut record, content)) = trashed {
+        if command.image.as_ref().is_none_or(|image| image.digest != *digest) {
+            record.removed_with = trash::named_subjects(digest, &record);
+        }
+        trash::put(view, id, digest, (record, content))?;
+    }
+    Ok(names)
+}
+
+#[cfg(test)]
+#[path = "removal_test.rs"]
+mod tests;

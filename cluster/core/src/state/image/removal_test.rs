@@ -1,0 +1,232 @@
+//! Tests what apply guarantees for removals and arrivals. `node/src/app/pairs_test.rs` has the table of reasons.
+
+use super::super::tests::{at, digest, id, manifest, restart, view};
+use super::super::{gaps, role, tag_sources, trashed};
+use super::*;
+use crate::command::image::{AssignToCache, ImageCommand, ImageIdentifier, Provenance, PushRules, PutImage};
+use crate::command::node::{DiskState, NodeCommand, NodeInfo, UpdateNode};
+use crate::command::{Author, Command, PutManifest};
+use crate::format_level::{KEEPING, RECALLS, SupportedLevels};
+use crate::record::Source;
+use crate::state::image::{Arriving, CACHE_AUTHOR};
+use crate::state::node;
+use crate::view::MemoryView;
+use proto::role::Role;
+
+fn cluster(level: u32) -> MemoryView {
+    let mut view = view();
+    restart(&mut view, level, 2);
+    view
+}
+
+fn put(manifest: PutManifest, rules: PushRules, provenance: Option<Provenance>) -> Command {
+    ImageCommand::Put(PutImage { manifest, rules, provenance }).into()
+}
+
+fn push(view: &mut MemoryView, time_ms: u64, manifest: PutManifest) -> Response {
+    let has_sources = node::level(view).unwrap() >= KEEPING;
+    at(view, time_ms, put(manifest, PushRules::Oci, has_sources.then(|| Source::Push.into())))
+}
+
+fn signature(content: &str, subject: &str) -> PutManifest {
+    PutManifest { subject: Some(digest(subject)), ..manifest("a", content, &[], &[]) }
+}
+
+fn trash_with(view: &mut MemoryView, image: Option<&str>, parts: &[&str]) -> Vec<Digest> {
+    let parts = parts.iter().map(|part| digest(part).into()).collect();
+    let command = RemoveImage { parts, ..RemoveImage::of_user(id("a"), image.map(digest), Removal::Trash) };
+    match at(view, 10, ImageCommand::Remove(command).into()) {
+        Response::ImagesDeleted(names) => names.into_iter().map(|(digest, _)| digest).collect(),
+        other => panic!("{other:?}"),
+    }
+}
+
+fn sources(view: &MemoryView, content: &str) -> Vec<String> {
+    let tags = tag_sources(view, &id("a"), &digest(content)).unwrap().into_iter().map(|(_, source)| source);
+    let of_image = image(view, &id("a"), &digest(content)).unwrap().unwrap().source();
+    [of_image].into_iter().chain(tags).map(|source| source.to_string()).collect()
+}
+
+#[test]
+fn when_the_level_rises_during_a_deletion_the_remaining_parts_become_leftovers() {
+    let mut view = cluster(RECALLS);
+    push(&mut view, 1, manifest("a", "amd64", &[], &[]));
+    push(&mut view, 2, manifest("a", "index", &["amd64"], &["v1"]));
+    let older = |content| ImageCommand::Delete {
+        repository: id("a"),
+        image: ImageIdentifier::Digest(digest(content)),
+    };
+    assert!(matches!(at(&mut view, 3, older("index").into()), Response::ImagesDeleted(_)));
+    restart(&mut view, KEEPING, 3);
+    assert_eq!(at(&mut view, 4, older("amd64").into()), Response::ImageRefused(ImageRefusal::Changed));
+    assert_eq!(role(&view, &id("a"), &digest("amd64")).unwrap(), Some(Role::Leftover));
+}
+
+#[test]
+fn no_node_can_leave_the_level() {
+    let mut view = cluster(KEEPING);
+    let (id, record) = node::nodes(&view).unwrap().remove(0);
+    let info = NodeInfo {
+        addresses: Vec::new(),
+        zone: record.zone,
+        capacity_bytes: 1,
+        release: record.release,
+        levels: SupportedLevels { oldest: 6, newest: RECALLS },
+    };
+    let update = NodeCommand::Update(UpdateNode { node: id, info, incarnation: 3, disk: DiskState::Kept });
+    assert_eq!(
+        at(&mut view, 1, Command::Node(Box::new(update))),
+        Response::IncompatibleRelease { level: KEEPING }
+    );
+}
+
+#[test]
+fn each_part_is_judged_in_its_turn() {
+    let mut view = cluster(KEEPING);
+    for platform in ["own", "shared"] {
+        push(&mut view, 1, manifest("a", platform, &[], &[]));
+        push(&mut view, 1, signature(&format!("signature of {platform}"), platform));
+    }
+    push(&mut view, 2, manifest("a", "index", &["own", "shared"], &["v1"]));
+    // It arrives after the plan.
+    push(&mut view, 3, manifest("a", "other index", &["shared"], &["v2"]));
+    let removed = trash_with(&mut view, Some("index"), &["own", "shared"]);
+    assert_eq!(removed, ["index", "own"].map(digest));
+    let removed = trash_with(&mut view, None, &["signature of own", "signature of shared"]);
+    assert_eq!(removed, [digest("signature of own")]);
+}
+
+#[test]
+fn a_tag_waits_for_what_went_with_its_image_but_not_for_a_withdrawn_signature() {
+    let mut view = cluster(KEEPING);
+    let index = || manifest("a", "index", &["amd64", "never pushed"], &["v1"]);
+    push(&mut view, 1, manifest("a", "amd64", &[], &[]));
+    push(&mut view, 2, index());
+    for content in ["signature", "withdrawn"] {
+        push(&mut view, 3, signature(content, "index"));
+    }
+    // In the same millisecond.
+    trash_with(&mut view, Some("withdrawn"), &[]);
+    trash_with(&mut view, Some("index"), &["amd64", "signature"]);
+    assert_eq!(push(&mut view, 20, index()), Response::ImageRefused(ImageRefusal::NotWhole));
+
+    let entries = index().children;
+    let found = |view: &MemoryView, source| {
+        gaps(view, &id("a"), Arriving { digest: digest("index"), entries: &entries, source }, 10).unwrap()
+    };
+    let of_push = found(&view, &Source::Push);
+    assert_eq!(of_push.trashed, ["amd64", "signature"].map(digest));
+    assert_eq!(of_push.missing, [digest("never pushed")]);
+    assert_eq!(found(&view, &Source::Replica(None)).trashed, [digest("amd64")]);
+
+    for part in [manifest("a", "amd64", &[], &[]), signature("signature", "index")] {
+        at(&mut view, 21, put(part, PushRules::Trash, Some(Source::Push.into())));
+    }
+    assert!(matches!(push(&mut view, 22, index()), Response::ManifestStored { .. }));
+    assert!(trashed(&view, &id("a"), &digest("withdrawn")).unwrap().is_some());
+    assert!(view.iter().all(|(key, _)| key[0] != b'7'));
+}
+
+#[test]
+fn the_trash_keeps_sources_and_the_age_and_an_age_is_never_in_the_future() {
+    let mut view = cluster(KEEPING);
+    let replica = Source::Replica(Some(id("a").registry));
+    for (content, first_pushed_ms) in [("old", 2), ("future", 99)] {
+        let provenance = Provenance { source: replica.clone(), first_pushed_ms: Some(first_pushed_ms) };
+        at(&mut view, 5, put(manifest("a", content, &[], &[content]), PushRules::Oci, Some(provenance)));
+    }
+    push(&mut view, 6, manifest("a", "old", &[], &["prod"]));
+    trash_with(&mut view, Some("old"), &[]);
+    at(
+        &mut view,
+        20,
+        put(manifest("a", "old", &[], &["old", "prod"]), PushRules::Trash, Some(Source::Push.into())),
+    );
+    let found = |content| image(&view, &id("a"), &digest(content)).unwrap().unwrap();
+    assert_eq!(["old", "future"].map(|content| found(content).manifest.age_ms()), [2, 5]);
+    assert_eq!(sources(&view, "old"), [replica.to_string(), replica.to_string(), "push".to_owned()]);
+    assert!(found("old").has_other_source() && !found("future").has_other_source());
+}
+
+#[test]
+fn older_records_get_their_source_from_their_history() {
+    let mut view = cluster(RECALLS);
+    let replication = Author { replicated_from: Some(id("a").registry), ..Author::from("replication") };
+    let pushes = [
+        ("pushed", "v1", PushRules::Oci, Author::from("root")),
+        ("pushed", "v2", PushRules::Oci, replication),
+        ("pushed", "v3", PushRules::Upstream, CACHE_AUTHOR.into()),
+        ("cached", "w1", PushRules::Upstream, CACHE_AUTHOR.into()),
+        ("cached", "w2", PushRules::Oci, Author::from("root")),
+    ];
+    for (content, tag, rules, author) in pushes {
+        at(&mut view, 1, put(manifest("a", content, &[], &[tag]), rules, None).with_author(author));
+    }
+    restart(&mut view, KEEPING, 3);
+    assert_eq!(sources(&view, "pushed"), ["push", "push", "replica:000000000001/home", "cache"]);
+    assert_eq!(sources(&view, "cached"), ["cache", "cache", "push"]);
+
+    for (cache, adopts, expected) in
+        [("hub/a", false, "hub/a"), ("quay/a", false, "hub/a"), ("quay/a", true, "quay/a")]
+    {
+        let (digests, cache) =
+            (["pushed", "cached"].map(digest).into(), Source::Cache(Some(cache.to_owned())));
+        at(
+            &mut view,
+            2,
+            ImageCommand::AssignToCache(AssignToCache { repository: id("a"), digests, cache, adopts }).into(),
+        );
+        let expected = format!("cache:{expected}");
+        assert_eq!(sources(&view, "cached"), [&expected, &expected, "push"]);
+        assert_eq!(sources(&view, "pushed")[3], expected);
+    }
+}
+
+#[test]
+fn a_lease_ends_with_its_time_its_holder_or_its_image() {
+    let mut view = cluster(KEEPING);
+    push(&mut view, 1, manifest("a", "image", &[], &[]));
+    let lease = |holder, duration_ms| ImageCommand::Lease {
+        repository: id("a"),
+        digest: digest("image"),
+        holder,
+        duration_ms,
+    };
+    let expire = RemoveImage {
+        cause: Cause::Rule(crate::record::Expiry::default()),
+        ..RemoveImage::of_user(id("a"), Some(digest("image")), Removal::Delete)
+    };
+    for (holder, duration_ms) in [(1, 100), (2, 1000), (2, 0)] {
+        at(&mut view, 2, lease(holder, duration_ms).into());
+    }
+    let kept = ImageRefusal::Kept(KeepReason::Leased.to_string());
+    assert_eq!(at(&mut view, 101, ImageCommand::Remove(expire.clone()).into()), Response::ImageRefused(kept));
+    assert!(matches!(at(&mut view, 102, ImageCommand::Remove(expire).into()), Response::ImagesDeleted(_)));
+    assert_eq!(at(&mut view, 103, lease(1, 100).into()), Response::ImageRefused(ImageRefusal::NotFound));
+    assert!(view.iter().all(|(key, _)| key[0] != b'6'));
+}
+
+#[test]
+fn a_removal_survives_the_log() {
+    let planned = Planned { digest: digest("image"), tags: Some(Vec::new()), idle_since_ms: Some(0) };
+    let tag: Tag = "v1".parse().unwrap();
+    let settings = crate::command::removal::KeepSettings {
+        version: 7,
+        cache: Some(Source::former_cache()),
+        prefetch: vec!["000000000001/home/a*:v*".parse().unwrap()],
+    };
+    for removal in [
+        Removal::Tags(vec![tag.clone()]),
+        Removal::TagOrImage(tag),
+        Removal::Archive,
+        Removal::Trash,
+        Removal::Delete,
+    ] {
+        let (image, parts, settings) = (Some(planned.clone()), vec![digest("part").into()], settings.clone());
+        let command =
+            RemoveImage { repository: id("a"), cause: Cause::Eviction, removal, image, parts, settings };
+        let batch =
+            crate::command::Batch { time_ms: 1, commands: vec![ImageCommand::Remove(command).into()] };
+        assert_eq!(crate::command::Batch::decode(&batch.encode()).unwrap(), batch);
+    }
+}

@@ -1,0 +1,69 @@
+//! `shoal image move REPOSITORY TARGET`: moves all images of a repository, and so renames it.
+
+use std::collections::BTreeSet;
+
+use proto::admin::image::{ImageCopied, ImageCopyRequest};
+use proto::admin::images::{ImageInfo, ImageListQuery};
+use proto::role::Role;
+
+use super::send_copy;
+use crate::client::Client;
+use crate::commands::registry_args::images;
+use crate::error::ClientError;
+
+/// Moves the images one by one, the oldest first. Stops at the first that stays; the same command then continues.
+pub(super) fn move_all(client: &Client, request: &ImageCopyRequest) -> Result<Vec<ImageCopied>, ClientError> {
+    let ImageCopyRequest { from, to, .. } = request;
+    if to.contains([':', '@']) || (from == to && request.registry == request.to_registry) {
+        return Err(ClientError::refused(format!(
+            "{from} is a repository, so the target must be another repository, without a tag"
+        )));
+    }
+    let query = ImageListQuery {
+        registry: request.registry.clone(),
+        repository: from.clone(),
+        parts: true,
+        ..ImageListQuery::default()
+    };
+    let (mut moved, mut tried) = (Vec::new(), BTreeSet::new());
+    // A platform that two indexes share, or a signature of two images, is free only in a later round.
+    loop {
+        let left = images(client, query.clone(), usize::MAX)?;
+        let Some(first) = left.first() else { return Ok(moved) };
+        let names = Vec::from_iter(next_names(&left).filter(|name| tried.insert(name.clone())));
+        if names.is_empty() {
+            let (count, digest) = (left.len(), &first.digest);
+            return Err(ClientError::refused(format!(
+                "{count} manifests stay in {from}, such as {digest}: `shoal image list {from} --parts` shows them"
+            )));
+        }
+        for name in names {
+            let one = ImageCopyRequest { from: format!("{from}{name}"), ..request.clone() };
+            moved.push(send_copy(client, &one).map_err(|error| {
+                ClientError::refused(format!("stopped at {}, after {} moves: {error}", one.from, moved.len()))
+            })?);
+        }
+    }
+}
+
+/// Returns `:TAG` or `@DIGEST` for each name to move in one round. `newest_first` has all manifests. Leftovers wait
+/// until the images have gone, which take some of them along.
+fn next_names(newest_first: &[ImageInfo]) -> impl Iterator<Item = String> {
+    let has_images = newest_first.iter().any(|image| image.role == Role::Image);
+    let role = if has_images { Role::Image } else { Role::Leftover };
+    newest_first.iter().rev().filter(move |image| image.role == role).flat_map(
+        |image| match &image.tags[..] {
+            [] => vec![format!("@{}", image.digest)],
+            tags => tags.iter().map(|tag| format!(":{tag}")).collect(),
+        },
+    )
+}
+
+pub(super) fn text(ImageCopyRequest { from, to, .. }: &ImageCopyRequest, moved: &[ImageCopied]) -> String {
+    let lines: String =
+        moved.iter().map(|copied| format!("{} is {}\n", copied.image, copied.digest)).collect();
+    format!(
+        "{lines}{from} has no images now. It keeps its settings and policies, which {to} did not get: compare them \
+         before `shoal repo delete {from}`\n"
+    )
+}

@@ -1,0 +1,150 @@
+//! The one way to remove an image or a tag, for every cause. Apply decides by the reasons to keep.
+
+mod level_18;
+
+use cluster::StateReader;
+use cluster_core::command::image::ImageCommand;
+use cluster_core::command::removal::{
+    KeepSettings, MAX_REMOVED_BYTES, MAX_REMOVED_MANIFESTS, Planned, Removal, RemoveImage,
+};
+use cluster_core::command::{Author, Command, ImageRefusal, Response};
+use cluster_core::key::RepositoryId;
+use cluster_core::record::{ManifestRecord, Source};
+use cluster_core::{format_level, state};
+use macros::boxed;
+use proto::digest::Digest;
+use proto::name::Tag;
+
+use super::error::{RefusableResult, RegistryError, Result};
+use super::upstream::cache_rule_of;
+use super::{Registry, prefetch};
+
+/// Each removed manifest once for each of its tags, or once without a tag. Or the removed tags with their images.
+pub type Removed = Vec<(Digest, Option<Tag>)>;
+
+/// Reads the settings that keep images of a repository.
+pub fn keep_settings(reader: &StateReader, repository: &RepositoryId) -> Result<KeepSettings> {
+    let now_ms = state::log_time(reader)?;
+    let rules = prefetch::rules(reader)?.into_iter().filter(|rule| {
+        rule.prefetch.is_active(now_ms)
+            && *rule.images.registry() == repository.registry
+            && rule.images.matches_repository(&repository.name)
+    });
+    let cache = cache_rule_of(reader, repository)?.filter(|cache| !cache.is_excluded);
+    Ok(KeepSettings {
+        version: state::document::settings_version(reader)?,
+        cache: cache.as_ref().map(Source::of_upstream),
+        prefetch: rules.map(|rule| rule.images).collect(),
+    })
+}
+
+impl Registry {
+    /// Removes an image with its parts, or some tags. Without an author, there are no events. After
+    /// [`ImageRefusal::Changed`], plan again.
+    ///
+    /// A large image takes several log entries. If the future is dropped between them, the rest become leftovers.
+    #[boxed]
+    pub async fn remove(
+        &self,
+        mut command: RemoveImage,
+        by: Option<&Author>,
+    ) -> RefusableResult<Removed, ImageRefusal> {
+        let (named, mut batches) = {
+            let (reader, parts) = (self.metadata.read_local()?, std::mem::take(&mut command.parts));
+            (named_manifest(&reader, &command)?, batches(&reader, &command.repository, parts)?.into_iter())
+        };
+        command.parts = batches.next().unwrap_or_default();
+        let mut removed = match self.propose_removal(&command, by).await? {
+            Ok(removed) => removed,
+            Err(refusal) => return Ok(Err(refusal)),
+        };
+        for parts in batches {
+            let settings = keep_settings(&self.metadata.read_local()?, &command.repository)?;
+            command = RemoveImage { image: None, parts, settings, ..command };
+            match self.propose_removal(&command, by).await? {
+                Ok(mut more) => removed.append(&mut more),
+                Err(reason) => {
+                    let (repository, count) = (&command.repository, command.parts.len());
+                    tracing::warn!(%repository, count, ?reason, "parts of a removed image stay as leftovers");
+                }
+            }
+        }
+        if let Some(ManifestRecord { artifact_type, subject, .. }) = named {
+            self.rescan_after_vex_change(&command.repository, artifact_type.as_deref(), subject).await;
+        }
+        Ok(Ok(removed))
+    }
+
+    async fn propose_removal(
+        &self,
+        command: &RemoveImage,
+        by: Option<&Author>,
+    ) -> RefusableResult<Removed, ImageRefusal> {
+        if state::node::level(&self.metadata.read_local()?)? < format_level::KEEPING {
+            // A refusal may be due to a new level, which this node has not applied yet.
+            let result = level_18::remove(self, command, by).await?;
+            if result.is_ok() || state::node::level(&self.metadata.read().await?)? < format_level::KEEPING {
+                return Ok(result);
+            }
+        }
+        match self.propose_image_command(ImageCommand::Remove(command.clone()), by).await? {
+            Response::ImagesDeleted(removed) => Ok(Ok(removed)),
+            Response::ImageRefused(refusal) => Ok(Err(refusal)),
+            _ => Err(RegistryError::Unexpected),
+        }
+    }
+
+    async fn propose_image_command(&self, command: ImageCommand, by: Option<&Author>) -> Result<Response> {
+        let command = Command::from(command);
+        let command = match by {
+            Some(by) => command.with_author(by),
+            None => command,
+        };
+        Ok(self.propose(command).await?)
+    }
+
+    /// Deletes a file or a report that the cluster has made itself, without an event.
+    #[boxed]
+    pub async fn delete_own_manifest(&self, repository: &RepositoryId, digest: Digest) -> Result<()> {
+        let command = RemoveImage::of_user(repository.clone(), Some(digest), Removal::Delete);
+        self.remove(command, None).await.map(drop)
+    }
+}
+
+/// Returns the manifest that a command names, unless it takes only tags.
+fn named_manifest(reader: &StateReader, command: &RemoveImage) -> Result<Option<ManifestRecord>> {
+    let id = &command.repository;
+    let digest = match &command.removal {
+        Removal::Tags(_) => None,
+        Removal::TagOrImage(tag) => state::tag::tag(reader, id, tag)?.map(|record| record.digest),
+        Removal::Archive | Removal::Trash | Removal::Delete => {
+            command.image.as_ref().map(|image| image.digest)
+        }
+    };
+    Ok(digest.map(|digest| state::manifest::manifest(reader, id, &digest)).transpose()?.flatten())
+}
+
+/// Splits parts into the lists for one command each.
+fn batches(
+    reader: &StateReader,
+    repository: &RepositoryId,
+    parts: Vec<Planned>,
+) -> Result<Vec<Vec<Planned>>> {
+    let (mut batches, mut bytes) = (Vec::<Vec<Planned>>::new(), 0);
+    for part in parts {
+        let size =
+            state::manifest::manifest(reader, repository, &part.digest)?.map_or(0, |record| record.size);
+        match batches.last_mut() {
+            // The first command also has the image.
+            Some(batch) if batch.len() + 1 < MAX_REMOVED_MANIFESTS && bytes + size <= MAX_REMOVED_BYTES => {
+                batch.push(part);
+                bytes += size;
+            }
+            _ => {
+                batches.push(vec![part]);
+                bytes = size;
+            }
+        }
+    }
+    Ok(batches)
+}

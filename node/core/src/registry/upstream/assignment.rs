@@ -1,0 +1,145 @@
+//! Assigns cached images to caches. A cache moves and evicts only what it has brought, or has adopted.
+
+use std::collections::BTreeSet;
+
+use cluster::StateReader;
+use cluster_core::command::image::{AssignToCache, ImageCommand};
+use cluster_core::key::RepositoryId;
+use cluster_core::record::{RegistryDocument, Source};
+use cluster_core::{format_level, state};
+use macros::boxed;
+use proto::digest::Digest;
+use proto::identity::RegistryId;
+use proto::image_manifests::is_own_tag;
+use proto::settings::DocumentId;
+use proto::upstream::Upstream;
+
+use super::cache_rule_of;
+use crate::registry::Registry;
+use crate::registry::error::{RegistryError, Result};
+
+/// Repositories and images that are read at once.
+const PAGE_SIZE: usize = 1000;
+/// Manifests in one command, which also rewrites their tags.
+const BATCH_SIZE: usize = 100;
+
+/// Cached content of one repository that does not name the cache which covers it now.
+struct Unassigned {
+    repository: RepositoryId,
+    cache: Source,
+    /// Manifests of which the record, or a tag, names no cache.
+    unnamed: Vec<Digest>,
+    /// Manifests of which the record, or a tag, names another cache.
+    of_others: Vec<Digest>,
+    tags_of_others: u64,
+}
+
+impl Registry {
+    /// Call this before the cache at `prefix` is added or removed. Content from before [`format_level::KEEPING`] names
+    /// no cache, and would otherwise pass to the one that covers it next.
+    #[boxed]
+    pub async fn settle_cached_content(&self, registry: &RegistryId, prefix: &DocumentId) -> Result<()> {
+        for Unassigned { repository, cache, unnamed, .. } in self.unassigned(registry, prefix).await? {
+            self.assign(&repository, &unnamed, &cache, false).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the number of tags that other caches have set below the cache at `prefix`. With `adopts`, this cache takes
+    /// them over, with all images of those caches.
+    #[boxed]
+    pub async fn tags_of_other_caches(
+        &self,
+        registry: &RegistryId,
+        prefix: &DocumentId,
+        adopts: bool,
+    ) -> Result<u64> {
+        let mut count = 0;
+        for Unassigned { repository, cache, of_others, tags_of_others, .. } in
+            self.unassigned(registry, prefix).await?
+        {
+            count += tags_of_others;
+            if adopts {
+                self.assign(&repository, &of_others, &cache, true).await?;
+            }
+        }
+        Ok(count)
+    }
+
+    async fn assign(
+        &self,
+        repository: &RepositoryId,
+        digests: &[Digest],
+        cache: &Source,
+        adopts: bool,
+    ) -> Result<()> {
+        for batch in digests.chunks(BATCH_SIZE) {
+            let (repository, cache) = (repository.clone(), cache.clone());
+            let command = AssignToCache { repository, digests: batch.to_vec(), cache, adopts };
+            self.metadata.propose(ImageCommand::AssignToCache(command).into()).await?;
+        }
+        Ok(())
+    }
+
+    /// Reads all images of the repositories that a cache at `prefix` covers, or would cover.
+    async fn unassigned(&self, registry: &RegistryId, prefix: &DocumentId) -> Result<Vec<Unassigned>> {
+        let (reader, registry, prefix) = (self.metadata.read().await?, registry.clone(), prefix.clone());
+        let read = move || {
+            let (mut found, mut after) = (Vec::new(), None::<String>);
+            if state::node::level(&reader)? < format_level::KEEPING {
+                return Ok(found);
+            }
+            loop {
+                let page = state::repository::repositories(&reader, &registry, after.as_deref(), PAGE_SIZE)?;
+                for name in &page.items {
+                    let repository = RepositoryId { registry: registry.clone(), name: name.clone() };
+                    if is_covered(&reader, &repository, &prefix)? {
+                        found.push(read_repository(&reader, repository)?);
+                    }
+                }
+                if !page.more {
+                    return Ok(found);
+                }
+                after = page.items.last().map(ToString::to_string);
+            }
+        };
+        tokio::task::spawn_blocking(read).await.map_err(|_| RegistryError::Unexpected)?
+    }
+}
+
+/// Whether `prefix` covers the repository, and no cache with a longer prefix does.
+fn is_covered(reader: &StateReader, repository: &RepositoryId, prefix: &DocumentId) -> Result<bool> {
+    let kind = RegistryDocument::PullThroughCacheRule;
+    for id in Upstream::ids_for(&repository.name) {
+        if id == *prefix || state::document::document(reader, &repository.registry, kind, &id)?.is_some() {
+            return Ok(id == *prefix);
+        }
+    }
+    Ok(false)
+}
+
+fn read_repository(reader: &StateReader, repository: RepositoryId) -> Result<Unassigned> {
+    let cache =
+        cache_rule_of(reader, &repository)?.as_ref().map_or_else(Source::former_cache, Source::of_upstream);
+    let is_of_other = |source: &Source| source.is_cache() && !cache.owns(source);
+    let (mut unnamed, mut of_others, mut tags_of_others) = (BTreeSet::new(), BTreeSet::new(), 0);
+    let mut after = None;
+    loop {
+        let page = state::image::images(reader, &repository, after.as_ref(), PAGE_SIZE)?;
+        for listed in page.items {
+            let (digest, tags) =
+                (listed.digest, state::image::tag_sources(reader, &repository, &listed.digest)?);
+            let counts = |(tag, source): &&(_, Source)| is_own_tag(tag, &digest) && is_of_other(source);
+            tags_of_others += tags.iter().filter(counts).count() as u64;
+            for source in tags.into_iter().map(|(_, source)| source).chain([listed.image.source()]) {
+                unnamed.extend((source == Source::Cache(None)).then_some(digest));
+                of_others.extend(is_of_other(&source).then_some(digest));
+            }
+        }
+        after = page.next;
+        if after.is_none() {
+            let [unnamed, of_others] = [unnamed, of_others].map(Vec::from_iter);
+            return Ok(Unassigned { repository, cache, unnamed, of_others, tags_of_others });
+        }
+    }
+}

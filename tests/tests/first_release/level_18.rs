@@ -1,0 +1,35 @@
+//! Tests the data of format level 18, whose records name no sources.
+
+use tests::cluster::CLUSTER_TIMEOUT;
+use tests::wait_until;
+
+use crate::first_release::{LEVEL_18, assert_same_responses, run, start, unpack};
+
+#[test]
+fn its_cached_images_stay_with_their_cache_when_another_one_covers_them() {
+    let directory = unpack(LEVEL_18, "data");
+    let server = start(Some(directory.path().join("data")), &[]);
+    assert_same_responses(LEVEL_18, &server, "responses");
+    wait_until("the new level", CLUSTER_TIMEOUT, || server.status()["level"].as_u64() > Some(18));
+    let show = |image: &str| server.root().get(&format!("/api/v1/images/show?image={image}")).send().json();
+    let sources = ["team/app:v1", "cache/base:latest", "cache/base:pushed", "mirror/base:latest"];
+    assert_eq!(sources.map(|image| show(image)["source"].clone()), ["push", "cache", "push", "import"]);
+
+    // The node may not connect to this registry.
+    let add = ["cache", "add", "http://127.0.0.1:1", "--prefix", "cache"];
+    run(&server, &["cache", "remove", "cache"]);
+    run(&server, &add);
+    assert_eq!(show("cache/base:latest")["kept_because"][1], "no cache can fetch it again");
+    run(&server, &["cache", "remove", "cache"]);
+    run(&server, &[&add[..], &["--adopt"]].concat());
+    let adopted = show("cache/base:latest");
+    assert_eq!(
+        (adopted["source"].as_str(), adopted.get("kept_because")),
+        (Some("cache:127.0.0.1:1/base"), None)
+    );
+
+    run(&server, &["image", "delete", "team/app:v1", "--yes"]);
+    run(&server, &["image", "undo", "team/app:v1"]);
+    assert!(show("team/app:v1")["image"]["first_pushed_ms"].is_u64());
+    assert_eq!(show("team/app:v1")["image"]["has_signature"], true);
+}
