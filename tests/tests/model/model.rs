@@ -69,6 +69,12 @@ pub(crate) struct Repository {
     pub(crate) tags: BTreeMap<Tag, Image>,
     /// In the order of their first push, or of their restore.
     pub(crate) images: Vec<Image>,
+    /// Counts first pushes and activations.
+    time: u32,
+    /// Outlives the trash.
+    first_pushed: BTreeMap<Image, u32>,
+    /// The first push, or a later activation.
+    age: BTreeMap<Image, u32>,
     pub(crate) signed: BTreeSet<Image>,
     protected: BTreeMap<Image, Protection>,
     trash: BTreeMap<Image, Trashed>,

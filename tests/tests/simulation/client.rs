@@ -276,7 +276,14 @@ impl Client {
             origin: None,
             condition,
         };
-        (Command::from(ImageCommand::Put(PutImage { manifest: put, rules: PushRules::Oci })), digest)
+        (
+            Command::from(ImageCommand::Put(PutImage {
+                manifest: put,
+                rules: PushRules::Oci,
+                provenance: None,
+            })),
+            digest,
+        )
     }
 
     /// Records that the push had no effect, so its manifest must never exist (I8).

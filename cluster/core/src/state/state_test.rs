@@ -16,8 +16,8 @@ use crate::command::node::{AddNode, Admission, NodeInfo};
 use crate::command::removal::{Removal, RemoveImage};
 use crate::command::repository::CreateRepository;
 use crate::command::{
-    Batch, Command, CommitBlob, Condition, ImageCommand, InitCluster, MountBlob, NodeCommand, PutManifest,
-    Receipt, RepositoryCommand, Response,
+    Batch, Command, CommitBlob, Condition, ImageCommand, ImageRefusal, InitCluster, MountBlob, NodeCommand,
+    PutManifest, Receipt, RepositoryCommand, Response,
 };
 use crate::format_level::SupportedLevels;
 use crate::key::{self, RepositoryId};

@@ -53,10 +53,7 @@ impl Repository {
                 (None, reference) => self.tags.retain(|tag, _| Reference::Tag(*tag) != reference),
             },
             Operation::Restore(_, image) => {
-                let trashed = self.trash.remove(&image).expect("an image in the trash");
-                self.images.push(image);
-                self.signed.extend(trashed.was_signed.then_some(image));
-                for tag in trashed.tags {
+                for tag in self.arrive(image).expect("an image in the trash").tags {
                     self.tags.entry(tag).or_insert(image);
                 }
             }
@@ -73,6 +70,8 @@ impl Repository {
                 let image = self.tags[&tag];
                 self.images.retain(|other| *other != image);
                 self.images.push(image);
+                self.time += 1;
+                self.age.insert(image, self.time);
             }
             Operation::Expire(_) => self.expiring().into_iter().for_each(|image| self.move_to_trash(image)),
             Operation::DeleteRepository(_) => {
@@ -85,11 +84,24 @@ impl Repository {
 
     pub(super) fn put(&mut self, tag: Tag, image: Image) {
         if !self.images.contains(&image) {
-            self.images.push(image);
+            self.arrive(image);
         }
         self.tags.insert(tag, image);
-        self.trash.remove(&image);
         self.once_sent.insert(image);
+    }
+
+    /// An image that is in the trash comes back with its signature and its age, also if it is pushed again.
+    fn arrive(&mut self, image: Image) -> Option<Trashed> {
+        let trashed = self.trash.remove(&image);
+        if let Some(trashed) = &trashed {
+            self.signed.extend(trashed.was_signed.then_some(image));
+        } else {
+            self.time += 1;
+            self.first_pushed.insert(image, self.time);
+        }
+        self.age.insert(image, self.first_pushed[&image]);
+        self.images.push(image);
+        trashed
     }
 
     pub(super) fn remove(&mut self, image: Image) {
@@ -115,7 +127,9 @@ impl Repository {
     /// Returns the images that [`Operation::Expire`] deletes. Attachments never change that, with or without their image.
     pub(super) fn expiring(&self) -> Vec<Image> {
         let tagged = self.images.iter().rev().filter(|image| !self.tags_of(**image).is_empty());
-        tagged.skip(1).filter(|image| !self.protected.contains_key(image)).copied().collect()
+        let youngest = tagged.clone().max_by_key(|image| self.age[image]);
+        let is_due = |image: &&Image| Some(*image) != youngest && !self.protected.contains_key(image);
+        tagged.skip(1).filter(is_due).copied().collect()
     }
 
     pub(super) fn is_gated(&self, image: Image) -> bool {
