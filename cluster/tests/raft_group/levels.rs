@@ -20,6 +20,8 @@ use crate::support::{create, node, repository, wait_until, wait_until_async};
 
 /// Levels of the first release.
 const FIRST_RELEASE: SupportedLevels = SupportedLevels { oldest: 2, newest: 6 };
+/// Levels of the last release after which a node can return to an older one.
+const UP_TO_18: SupportedLevels = SupportedLevels { oldest: 6, newest: 18 };
 
 fn node_info(levels: SupportedLevels) -> NodeInfo {
     let zone = "a".parse().unwrap();
@@ -91,7 +93,7 @@ async fn what_an_older_node_does_not_know_waits_until_it_is_upgraded() {
     let mut cluster = Cluster::with_versions(3, false, BTreeMap::from([(3, FIRST_RELEASE)])).await;
     create_node_records(&cluster, FIRST_RELEASE).await;
     for id in [1, 2] {
-        update_levels(&cluster, id, SupportedLevels::THIS_RELEASE, 2).await;
+        update_levels(&cluster, id, UP_TO_18, 2).await;
     }
     for metadata in cluster.nodes.values() {
         assert_eq!(request_collection(metadata).await, Response::NotSupportedYet { needed: 7, level: 6 });
@@ -107,7 +109,7 @@ async fn what_an_older_node_does_not_know_waits_until_it_is_upgraded() {
         request_collection(&cluster.leader()).await,
         Response::NotSupportedYet { needed: 7, level: 6 }
     );
-    update_levels(&cluster, 3, SupportedLevels::THIS_RELEASE, 2).await;
+    update_levels(&cluster, 3, UP_TO_18, 2).await;
     assert_eq!(request_collection(&cluster.leader()).await, Response::JobChanged);
     cluster.wait_until_caught_up().await;
     assert!(cluster.nodes.values().all(has_request));
@@ -128,7 +130,7 @@ async fn what_an_older_node_does_not_know_waits_until_it_is_upgraded() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_stops_before_an_entry_that_it_does_not_know_and_goes_on_there_with_a_newer_release() {
     let mut cluster = Cluster::with_voters(3).await;
-    create_node_records(&cluster, SupportedLevels::THIS_RELEASE).await;
+    create_node_records(&cluster, UP_TO_18).await;
     cluster.stop(3).await;
     wait_until("a leader", || cluster.leader_id().is_some()).await;
     assert_eq!(request_collection(&cluster.leader()).await, Response::JobChanged);

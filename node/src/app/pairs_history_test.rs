@@ -103,7 +103,9 @@ async fn old_images_that_arrive_late_displace_no_newer_ones(node: Node<'_>) {
 
 async fn a_tag_brings_back_the_whole_image(node: Node<'_>) {
     let (release, client) = (Release::new("app"), &Source::Push.into());
-    for (name, removal) in [("archived", Removal::Archive), ("trashed", Removal::Trash)] {
+    for (name, removal) in
+        [("archived", Removal::Archive), ("trashed", Removal::Trash), ("ecr", Removal::Trash)]
+    {
         let id = node.id(&format!("back/{name}"));
         node.push(&id, &release, "v1", Source::Push).await;
         let withdrawn = single("withdrawn", Some(&release.index));
@@ -111,7 +113,8 @@ async fn a_tag_brings_back_the_whole_image(node: Node<'_>) {
         node.delete(&format!("{}@{}", id.name, withdrawn.digest)).await;
         node.remove(&id, &release.index, (Cause::User, removal)).await;
         assert!(release.manifests().iter().all(|one| !node.is_active(&id, one)), "{name}");
-        node.put(&id, &release.index, &["v2"], client).await;
+        let source = if name == "ecr" { PutSource::Ecr } else { PutSource::Copy(client) };
+        node.put_as(&id, &release.index, &["v2"], source).await;
         assert!(node.is_whole(&id, &release) && !node.is_active(&id, &withdrawn), "{name}");
     }
 }
@@ -160,6 +163,11 @@ async fn a_replica_keeps_what_it_needs(node: Node<'_>) {
             .age_ms()
     };
     assert_eq!(age(&replica), age(&source));
+
+    let to_registry = replica.registry.to_string();
+    let request = json!({"from": "replicated/app:last", "to": "replicated/app", "to_registry": to_registry, "removes": true});
+    let error = control::images::copy(node.control, node.root, input(request)).await.expect_err("a refusal");
+    assert!(error.to_string().contains("deleteReplication"), "{error}");
 
     node.protect(&replica, &protected.index).await;
     node.put(&replica, &tagged.index, &["prod"], &Source::Push.into()).await;

@@ -172,6 +172,14 @@ impl Node<'_> {
     }
 
     async fn put(&self, id: &RepositoryId, one: &Built, tags: &[&str], provenance: &Provenance) {
+        let source = match &provenance.source {
+            cache @ Source::Cache(_) => PutSource::Upstream(cache),
+            _ => PutSource::Copy(provenance),
+        };
+        self.put_as(id, one, tags, source).await;
+    }
+
+    async fn put_as(&self, id: &RepositoryId, one: &Built, tags: &[&str], source: PutSource<'_>) {
         let (manifest, content) =
             (Manifest::parse(None, &one.content).expect("a manifest"), one.content.clone());
         let tags = tags.iter().map(|tag| tag.parse().expect("a tag")).collect();
@@ -182,10 +190,6 @@ impl Node<'_> {
             tags,
             condition: None,
             by: self.root.author(),
-        };
-        let source = match &provenance.source {
-            cache @ Source::Cache(_) => PutSource::Upstream(cache),
-            _ => PutSource::Copy(provenance),
         };
         images::put(self.registry, id, put, source).await.expect("an answer").expect("a stored manifest");
     }
@@ -232,7 +236,7 @@ impl Node<'_> {
     }
 
     async fn prefetch(&self, id: &RepositoryId, tag: &str) {
-        let rule = json!({"registry": id.registry.to_string(), "images": format!("{}:{tag}", id.name)});
+        let rule = json!({"registry": id.registry.to_string(), "images": format!("{}:{tag}", id.name), "places": {}});
         control::edges::prefetch_rules::set(self.control, self.root, input(rule)).await.expect("a rule");
     }
 

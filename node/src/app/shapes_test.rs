@@ -427,6 +427,10 @@ impl Case<'_> {
         tokio::time::sleep(Duration::from_millis(2)).await;
         newer.push("kept", PutSource::Cluster).await;
         self.keep_last("kept", json!({"type": "transition", "targetStorageClass": "archive"})).await;
+        // Only another build cache displaces one.
+        if name.starts_with("cache-") {
+            return assert_eq!(self.active("kept"), kept, "{name}");
+        }
         assert_eq!(self.active("kept"), BTreeSet::new(), "{name}");
         batch::set_storage_class(self.control, self.root, &self.id("kept"), &image, StorageClass::Active)
             .await

@@ -19,7 +19,10 @@ fn its_cached_images_stay_with_their_cache_when_another_one_covers_them() {
     let add = ["cache", "add", "http://127.0.0.1:1", "--prefix", "cache"];
     run(&server, &["cache", "remove", "cache"]);
     run(&server, &add);
-    assert_eq!(show("cache/base:latest")["kept_because"][1], "no cache can fetch it again");
+    assert_eq!(show("cache/base:latest")["kept_because"][0], "no cache can fetch it again");
+    run(&server, &["cache", "remove", "cache"]);
+    run(&server, &[&add[..], &["--adopt", "--deny", "base"]].concat());
+    assert_ne!(show("cache/base:latest")["source"], "cache:127.0.0.1:1/base");
     run(&server, &["cache", "remove", "cache"]);
     run(&server, &[&add[..], &["--adopt"]].concat());
     let adopted = show("cache/base:latest");
@@ -30,6 +33,6 @@ fn its_cached_images_stay_with_their_cache_when_another_one_covers_them() {
 
     run(&server, &["image", "delete", "team/app:v1", "--yes"]);
     run(&server, &["image", "undo", "team/app:v1"]);
-    assert!(show("team/app:v1")["image"]["first_pushed_ms"].is_u64());
-    assert_eq!(show("team/app:v1")["image"]["has_signature"], true);
+    assert!(show("team/app:v1")["first_pushed_ms"].is_u64());
+    assert_eq!(show("team/app:v1")["has_signature"], true);
 }

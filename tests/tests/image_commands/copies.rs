@@ -12,7 +12,7 @@ use tests::http::Client;
 use tests::server::shoal_binary;
 use tests::wait::wait_until;
 
-use crate::image_commands::{node, refused, run};
+use crate::image_commands::{json, node, refused, run};
 
 fn digest_of(manifest: &Value) -> String {
     sha256(&json_bytes(manifest))
@@ -263,5 +263,36 @@ fn a_bundle_of_a_build_cache_contains_its_layers() {
     for layer in &layers {
         let blob = there.root().get(format!("/v2/team/cache/blobs/{}", sha256(layer))).send();
         assert_eq!(&blob.assert_status(200).body, layer);
+    }
+}
+
+#[test]
+fn a_repository_is_moved_and_bundled_with_the_ages_of_its_images() {
+    let (here, there) = (node(), node());
+    let root = here.root();
+    let platforms = root.push_platforms("team/app", "v1");
+    let image = root.push_image("team/app", "v2");
+    root.push(&image, "latest");
+    let untagged = push(&root, None);
+    let signature = push(&root, Some(&untagged));
+    let pushed_ms = json(&here, &["image", "show", "team/app:v1"])["pushed_ms"].clone();
+
+    let said = refused(&here, &["image", "move", "team/app", "prod/app:v1"]);
+    assert!(said.contains("without a tag"), "{said}");
+    root.push_image("other/app", "latest");
+    let said = refused(&here, &["image", "move", "team/app", "other/app"]);
+    assert!(said.contains("other/app:latest is another image"), "{said}");
+    run(&here, &["image", "move", "team/app", "prod/app"]);
+    assert_eq!(root.tags("prod/app"), ["latest", "v1", "v2"]);
+    for digest in platforms.into_iter().chain([image.digest, digest_of(&untagged), digest_of(&signature)]) {
+        assert!(root.has_manifest("prod/app", &digest) && !root.has_manifest("team/app", &digest));
+    }
+
+    let file = here.file("bundle");
+    let file = file.to_str().expect("a path");
+    run(&here, &["bundle", "export", file, "--image", "prod/app:v1"]);
+    run(&there, &["bundle", "import", file, "--insecure-unsigned"]);
+    for node in [&here, &there] {
+        assert_eq!(json(node, &["image", "show", "prod/app:v1"])["first_pushed_ms"], pushed_ms);
     }
 }

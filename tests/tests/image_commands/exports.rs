@@ -5,11 +5,12 @@ use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 
 use tests::cluster::{CLUSTER_TIMEOUT, run_shoal};
-use tests::content::{descriptor, image, index, json_bytes, media_type, unique_bytes};
+use tests::content::{descriptor, image, index, json_bytes, media_type, sha256, unique_bytes};
 use tests::mock_server::{MockServer, ReceivedRequest, respond};
-use tests::{Server, wait_until};
+use tests::registry::Image;
+use tests::{Server, ServerOptions, wait_until};
 
-use crate::image_commands::{node, run};
+use crate::image_commands::{json, node, run};
 
 const JOB: &str = "export/000000000000/local/standby";
 
@@ -77,6 +78,19 @@ fn an_export_deletes_only_what_it_put_there_and_what_is_unchanged() {
     assert_eq!(there.tags("app"), ["list", "prod", &signatures[0], "stable", "theirs", "v-both", "v-moved"]);
     assert!(promoted.iter().chain([&listed.digest]).all(|digest| there.has_manifest("app", digest)));
     assert!(!plain.iter().chain([&signature]).any(|digest| there.has_manifest("app", digest)));
+}
+
+#[test]
+fn an_image_that_the_target_protects_keeps_its_signature() {
+    let (target, node) = (node(), node());
+    export(&node, &target, &["--deletes"]);
+    let tag = format!("{}.sig", node.root().push_image("app", "v1").digest.replace(':', "-"));
+    node.root().push_image("app", &tag);
+    wait_for_export(&node);
+    run(&target, &["image", "protect", "app:v1"]);
+    run(&node, &["image", "delete", "app:v1", "--yes"]);
+    wait_for_export(&node);
+    assert!(target.root().has_manifest("app", &tag));
 }
 
 #[test]
@@ -182,4 +196,47 @@ fn a_missing_repository_is_a_problem_until_its_images_are_sent() {
     run(&node, &["job", "run", JOB, "--wait"]);
     assert_eq!(sent_tags(&target, "app"), ["v1"]);
     assert!(!status(&node).contains("standby"));
+}
+
+#[test]
+fn an_export_sends_whole_images_with_their_ages_and_nothing_of_an_excepted_one() {
+    let (target, node) = (node(), node());
+    export(&node, &target, &["--except-tag", "*-dev"]);
+    let [excepted, wanted] = ["1-dev", "1"].map(|tag| node.root().push_platforms("app", tag));
+    wait_for_export(&node);
+    let has = |digest: String| target.root().has_manifest("app", &digest);
+    assert_eq!((excepted.map(has), wanted.map(has)), ([false; 3], [true; 3]));
+    let show = ["image", "show", "app:1"];
+    assert_eq!(json(&target, &show)["first_pushed_ms"], json(&node, &show)["pushed_ms"]);
+}
+
+#[test]
+fn an_eviction_deletes_no_exported_copy_and_a_cache_without_room_is_a_problem() {
+    let upstream = Server::start(ServerOptions { anonymous_pull: true, ..ServerOptions::default() });
+    let (target, node) = (node(), node());
+    let [old, new, newest] = ["old", "new", "newest"].map(|tag| upstream.root().push_image("app", tag));
+    run(&node, &["cache", "add", &upstream.url(), "--prefix", "hub"]);
+    run(&node, &["quota", "set", "images-per-repository", "1"]);
+    export(&node, &target, &["--deletes"]);
+    let pull = |tag: &str, image: &Image| {
+        let blobs = [&image.config, &image.layer].map(|blob| format!("blobs/{}", sha256(blob)));
+        for path in [format!("manifests/{tag}")].into_iter().chain(blobs) {
+            node.root().get(format!("/v2/hub/app/{path}")).send();
+        }
+    };
+    for (tag, image) in [("old", &old), ("new", &new)] {
+        wait_until("the image to be exported", CLUSTER_TIMEOUT, || {
+            pull(tag, image);
+            target.root().has_manifest("hub/app", tag)
+        });
+        wait_for_export(&node);
+    }
+    assert!(!run(&node, &["image", "list", "hub/app"]).contains("old"));
+    assert_eq!(target.root().tags("hub/app"), ["new", "old"]);
+
+    run(&node, &["image", "protect", "hub/app:new"]);
+    pull("newest", &newest);
+    wait_until("the problem", CLUSTER_TIMEOUT, || {
+        status(&node).contains(&format!("{} stays because", new.digest))
+    });
 }

@@ -408,3 +408,18 @@ fn ecr_gives_times_untagged_images_and_policies() {
     node.root().assert_pulls(&untagged);
     node.anonymous().get(format!("/v2/open/manifests/{}", untagged.digest)).send().assert_status(401);
 }
+
+#[test]
+fn the_platforms_of_an_excepted_tag_are_not_imported_as_images_without_tags() {
+    let (node, source) = (start_node(), Server::start(ServerOptions::default()));
+    let [excepted, wanted] = ["1-dev", "1"].map(|tag| source.root().push_platforms("app", tag));
+    let key = access_key(&source);
+    let secret = write_file(&node, "secret", key["secret"].as_str().expect("a secret"));
+    let login = format!("--upstream-user {} --upstream-password-file {secret}", key["id"].as_str().unwrap());
+    run(
+        &node,
+        &format!("import set old {} --ecr-region local {login} --except-tag *-dev --wait", source.url()),
+    );
+    let has = |digest: String| node.root().has_manifest("app", &digest);
+    assert_eq!((excepted.map(has), wanted.map(has)), ([false; 3], [true; 3]));
+}

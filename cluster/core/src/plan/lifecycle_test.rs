@@ -229,7 +229,7 @@ fn only_releases_displace_releases() {
     ];
     assert_eq!(
         acted_on(&[rule(1, ANY, &more_than(2), EXPIRE)], &named),
-        set(&["v2-amd64", "oldest cache", "v1"])
+        set(&["v2-amd64 by 1", "oldest cache by 1", "v1 by 1"])
     );
 }
 

@@ -71,7 +71,8 @@ fn a_node_is_drained_before_it_is_removed() {
 #[test]
 fn a_dead_node_is_removed_once_no_blob_needs_its_copies() {
     for state in [NodeState::Draining, NodeState::Lost] {
-        let mut view = five_nodes();
+        // No older node can be part of a cluster at a later level.
+        let mut view = five_nodes_with(SupportedLevels { oldest: 6, newest: 18 });
         run(&mut view, Command::from(ImageCommand::CommitBlob(commit("x", 1, &[1, 2, 3]))));
         let remove = || NodeCommand::Remove { node: id(3), removal: Removal::Drained };
         let needed = Response::StillNeeded { example: Some(digest_of("x")) };

@@ -207,7 +207,10 @@ fn add(args: &RegistryArgs, new: &NewCache) -> Result<String, ClientError> {
         warn(&format!("note: {}", cache.new_images.advice()));
     }
     match cache.tags_of_other_caches {
-        Some(count) if new.adopt => warn(&format!("note: tags taken over from another cache: {count}")),
+        Some(count) if new.adopt => warn(&format!(
+            "note: tags taken over from another cache: {count}. Their images can now be evicted, and lose the \
+             signatures that this registry lacks"
+        )),
         Some(count) => warn(&format!(
             "tags below this prefix that another cache has set: {count}. They keep their images, and are never evicted. \
              To let them follow this registry, remove the cache and add it with --adopt"

@@ -21,8 +21,8 @@ use crate::{Control, Error, Result};
 
 /// Maximum time for which `refresh` waits for layers.
 const COMPLETION_TIMEOUT: Duration = Duration::from_secs(10);
-const UNCHANGED: &str = "the tag was not changed: it was pushed here or moved back, or the repository's tags are \
-                         immutable. After `shoal image delete` of the tag, it follows again";
+const UNCHANGED: &str = "the tag was not changed: it was pushed here, moved back or set by another cache, or the \
+                         repository's tags are immutable. After `shoal image delete` of the tag, it follows again";
 
 /// Fetches the newest image of a tag at once, even if the tag was checked recently.
 #[boxed]

@@ -96,7 +96,7 @@ fn set_names_each_field_that_it_drops_and_update_keeps_all_others() {
         proto::cool_down::COOL_DOWN_MEMBER: 3600, proto::cool_down::NEW_IMAGES_MEMBER: "refuse",
         proto::cool_down::WHEN_DELETED_MEMBER: "delete",
     });
-    check::<CacheRule, CacheInfo>(&cache, &["/prefix", "/created_ms"]);
+    check::<CacheRule, CacheInfo>(&cache, &["/prefix", "/created_ms", "/tags_of_other_caches"]);
     let schedule = json!({
         "target": "s3://b", "interval_seconds": 60, "keep": 1, "node": "n", "credential": "c", "endpoint": url,
         "bucket_region": "r", "machine_role": true, "virtual_hosted": true,

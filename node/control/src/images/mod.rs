@@ -29,11 +29,12 @@ use node_core::registry::upstream::CopyTurn;
 use proto::admin::image::{ImageCopied, ImageCopyRequest, Protection, ProtectionRequest};
 use proto::digest::Digest;
 use proto::name::{Reference, Tag};
+use proto::replication::ReplicatedChanges;
 use proto::settings::Scenario;
 
 use crate::error::UNEXPECTED_RESPONSE;
 use crate::names::{parse_image_name, parse_image_reference};
-use crate::{Control, Error, Result};
+use crate::{Control, Error, Result, replication};
 use cluster_core::command::removal::Removal;
 use cluster_core::record::Cause;
 use node_core::auth::actor::{AccessError, Actor};
@@ -63,6 +64,9 @@ pub async fn copy(control: &Control, actor: &Actor, request: ImageCopyRequest) -
     }
     actor.require_in_advance(Ecr::PutImage, &to, tags.first())?;
     control.refuse_on_edge()?;
+    if request.removes {
+        refuse_move_to_replica(control, &from, &to).await?;
+    }
     let purpose = if request.removes { Purpose::Move } else { Purpose::Copy };
     let mut turn = CopyTurn::take(&control.registry, &from).await?;
     let (digest, left_out) = loop {
@@ -149,6 +153,22 @@ async fn copy_once(
             error: Error::Conflict(error_chain(&refusal)),
         }),
     }
+}
+
+/// The replication would repeat the deletion of the source in the target.
+async fn refuse_move_to_replica(control: &Control, from: &RepositoryId, to: &RepositoryId) -> Result<()> {
+    if from.name != to.name || from.registry == to.registry {
+        return Ok(());
+    }
+    let rules = replication::steps::rules(&control.metadata.read().await?, &from.registry)?;
+    let changes = rules.replicated_changes(&from.name, &to.registry);
+    if changes.is_some_and(|changes| changes != ReplicatedChanges::Pushes) {
+        return Err(Error::conflict(
+            "deletions are replicated to the target, so the image would be deleted there too: move it to another \
+             repository name, or turn off deleteReplication first",
+        ));
+    }
+    Ok(())
 }
 
 fn refuse_incomplete(missing: &[Digest]) -> Result<()> {

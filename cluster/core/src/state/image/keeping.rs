@@ -105,6 +105,10 @@ impl Threat<'_> {
 
     fn holding(&self, mut reasons: Vec<KeepReason>) -> Vec<KeepReason> {
         reasons.retain(|reason| reason.holds_against(self.cause));
+        // Without the cache, all its tags are those of another source.
+        if reasons.contains(&KeepReason::OnlyCopy) {
+            reasons.retain(|reason| !matches!(reason, KeepReason::TaggedByOther(_)));
+        }
         reasons.dedup();
         reasons
     }

@@ -35,7 +35,7 @@ pub(in crate::state) fn push<V: ViewMut>(
     match rules {
         PushRules::Oci => {}
         PushRules::Ecr => {
-            if let Some(refusal) = check_ecr_push(view, &put)? {
+            if let Some(refusal) = check_ecr_push(view, &put, provenance.is_some())? {
                 return Ok(Response::ImageRefused(refusal));
             }
         }
@@ -106,15 +106,23 @@ pub(in crate::state) fn push<V: ViewMut>(
     Ok(response)
 }
 
-/// Returns why Amazon ECR refuses the push, in addition to the general checks.
-fn check_ecr_push<V: View>(view: &V, put: &PutManifest) -> StateResult<Option<ImageRefusal>, V> {
+/// Returns why Amazon ECR refuses the push, in addition to the general checks. With `has_source`, a tag brings back
+/// what is in the trash.
+fn check_ecr_push<V: View>(
+    view: &V,
+    put: &PutManifest,
+    has_source: bool,
+) -> StateResult<Option<ImageRefusal>, V> {
     let id = &put.repository;
     if repository::repository(view, id)?.is_none() {
         return Ok(Some(ImageRefusal::NoRepository));
     }
+    let restores = has_source && put.tags.iter().any(|name| is_own_tag(name, &put.digest));
     let mut missing = BTreeSet::new();
     for child in &put.children {
-        if manifest::manifest(view, id, child)?.is_none() {
+        if manifest::manifest(view, id, child)?.is_none()
+            && !(restores && trash::trashed(view, id, child)?.is_some())
+        {
             missing.insert(*child);
         }
     }

@@ -110,7 +110,7 @@ mod tests {
             digest: "sha256:ab".to_owned(),
             removed_tags: vec!["v1".to_owned(), "v2".to_owned()],
             remaining_tags: Vec::new(),
-            deleted: Vec::new(),
+            deleted: vec!["sha256:ab".to_owned()],
             restorable_until_ms: None,
             freed: FreedSpace::default(),
         };

@@ -1,6 +1,6 @@
 //! `shoal image move REPOSITORY TARGET`: moves all images of a repository, and so renames it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use proto::admin::image::{ImageCopied, ImageCopyRequest};
 use proto::admin::images::{ImageInfo, ImageListQuery};
@@ -25,6 +25,7 @@ pub(super) fn move_all(client: &Client, request: &ImageCopyRequest) -> Result<Ve
         parts: true,
         ..ImageListQuery::default()
     };
+    refuse_taken_tags(client, request, &query)?;
     let (mut moved, mut tried) = (Vec::new(), BTreeSet::new());
     // A platform that two indexes share, or a signature of two images, is free only in a later round.
     loop {
@@ -44,6 +45,34 @@ pub(super) fn move_all(client: &Client, request: &ImageCopyRequest) -> Result<Ve
             })?);
         }
     }
+}
+
+/// Fails if the target has other images under tags of the source. `query` lists the source.
+fn refuse_taken_tags(
+    client: &Client,
+    request: &ImageCopyRequest,
+    query: &ImageListQuery,
+) -> Result<(), ClientError> {
+    let ImageCopyRequest { to, to_registry, .. } = request;
+    let of_target = ImageListQuery { registry: to_registry.clone(), repository: to.clone(), ..query.clone() };
+    let there = match images(client, of_target, usize::MAX) {
+        Err(ClientError::Refused { message }) if message.contains("no such repository") => return Ok(()),
+        there => there?,
+    };
+    let taken: BTreeMap<&String, &String> = own_tags(&there).collect();
+    let here = images(client, query.clone(), usize::MAX)?;
+    match own_tags(&here).find(|(tag, digest)| taken.get(tag).is_some_and(|other| other != digest)) {
+        Some((tag, _)) => Err(ClientError::refused(format!(
+            "{to}:{tag} is another image: delete one of the two tags, or move this one by itself to replace it"
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// Returns tags with their digests. Those of attachments are left out: a copy merges lists of signatures.
+fn own_tags(images: &[ImageInfo]) -> impl Iterator<Item = (&String, &String)> {
+    let tagged = images.iter().filter(|image| image.role != Role::Attachment);
+    tagged.flat_map(|image| image.tags.iter().map(move |tag| (tag, &image.digest)))
 }
 
 /// Returns `:TAG` or `@DIGEST` for each name to move in one round. `newest_first` has all manifests. Leftovers wait

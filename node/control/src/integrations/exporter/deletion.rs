@@ -107,10 +107,16 @@ impl Deletion<'_> {
     /// Whether an image was deleted here, but stays in the target. It then needs its signatures there.
     async fn stays_only_there(&self, image: Digest) -> Result<bool, ExportError> {
         let name = Reference::Digest(image);
-        Ok(!self.records.exists_here(self.repository, &name)?
-            && self.check(self.remote.find_manifest(self.there, &name).await)?.is_some()
-            && (self.records.get(self.repository, &name)?.is_none()
-                || self.tags().await?.needed.contains(&image)))
+        if self.records.exists_here(self.repository, &name)?
+            || self.check(self.remote.find_manifest(self.there, &name).await)?.is_none()
+        {
+            return Ok(false);
+        }
+        if self.records.get(self.repository, &name)?.is_none() || self.tags().await?.needed.contains(&image) {
+            return Ok(true);
+        }
+        // Its deletion was refused, or is still to come.
+        Err(ExportError::SubjectRemains { host: self.remote.host(), image })
     }
 
     /// Whether the export may delete a tag that points to `digest` in the target.

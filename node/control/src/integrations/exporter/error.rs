@@ -42,6 +42,8 @@ pub(crate) enum ExportError {
         "{host} has other signatures or documents under the tag {tag}: delete that tag there, then export again"
     )]
     TagInUse { host: String, tag: Tag },
+    #[error("{host} still has the image {image}, so what is attached to it stays too")]
+    SubjectRemains { host: String, image: Digest },
     #[error(transparent)]
     TooMany(#[from] TooManyManifests),
     #[error("{0}: delete the image here, or remove the recall")]
@@ -102,6 +104,7 @@ impl ExportError {
             Self::ImageRefused { .. }
                 | Self::NoRepository { .. }
                 | Self::TagInUse { .. }
+                | Self::SubjectRemains { .. }
                 | Self::TooMany(_)
                 | Self::LayerLost(_)
                 | Self::Recalled(_)

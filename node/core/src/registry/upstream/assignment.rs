@@ -119,9 +119,10 @@ fn is_covered(reader: &StateReader, repository: &RepositoryId, prefix: &Document
 }
 
 fn read_repository(reader: &StateReader, repository: RepositoryId) -> Result<Unassigned> {
-    let cache =
-        cache_rule_of(reader, &repository)?.as_ref().map_or_else(Source::former_cache, Source::of_upstream);
-    let is_of_other = |source: &Source| source.is_cache() && !cache.owns(source);
+    let rule = cache_rule_of(reader, &repository)?;
+    let cache = rule.as_ref().map_or_else(Source::former_cache, Source::of_upstream);
+    let is_excluded = rule.is_some_and(|rule| rule.is_excluded);
+    let is_of_other = |source: &Source| !is_excluded && source.is_cache() && !cache.owns(source);
     let (mut unnamed, mut of_others, mut tags_of_others) = (BTreeSet::new(), BTreeSet::new(), 0);
     let mut after = None;
     loop {
