@@ -65,7 +65,8 @@ fn attach_all(sandbox: &Sandbox, name: &str) -> String {
             ["attest", "--key", "cosign.key", "--allow-http-registry", "-y", "--predicate", "sbom.json"];
         sandbox.run("cosign", &[&attest, mode[0], &[&image]].concat());
     }
-    let kind = "application/spdx+json";
+    // By digest, oras would lease the image, and no rule could delete it for an hour.
+    let (image, kind) = (sandbox.image_name(name), "application/spdx+json");
     sandbox.run(
         "oras",
         &["attach", "--plain-http", "--artifact-type", kind, &image, &format!("sbom.json:{kind}")],

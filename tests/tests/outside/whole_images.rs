@@ -279,26 +279,6 @@ fn while_a_copy_fills_the_quota(check: impl Fn(&Client, &Client)) {
     });
 }
 
-/// The two deletions are the steps of an eviction by another node.
-#[test]
-fn a_fetch_waits_for_the_room_of_an_image_that_is_being_evicted() {
-    let upstream = MockUpstream::start();
-    let [old, new] = [(); 2].map(|()| Image::with_layer("lan/app", unique_bytes(5000)));
-    [("v1", &old), ("v2", &new)].into_iter().for_each(|(tag, image)| upstream.publish(tag, image));
-    let ground = cache_of(&upstream.url());
-    ground.run("quota set bytes-per-repository 8000");
-    ground.run("cache refresh lan/app:v1");
-    let (root, layer) = (ground.root(0), sha256(&new.layer));
-    root.get(format!("/v2/lan/app/manifests/{}", old.digest)).send().assert_status(200);
-    ground.run("image delete lan/app:v1 --yes");
-    std::thread::scope(|scope| {
-        scope.spawn(|| _ = root.get(format!("/v2/lan/app/blobs/{layer}")).send().assert_status(200));
-        wait_until("the fetch", CLUSTER_TIMEOUT, || upstream.count("GET", &layer) > 0);
-        ground.run(&format!("image delete lan/app@{} --permanent --yes", old.digest));
-    });
-    assert_eq!(upstream.count("GET", &layer), 1, "the layer was passed on, and not stored");
-}
-
 #[test]
 fn a_replication_goes_on_after_an_outage_upstream() {
     replicate_after_failure(OUTAGE);

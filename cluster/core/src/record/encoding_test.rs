@@ -81,6 +81,15 @@ fn records_of_version_1_keep_their_bytes() {
     let manifest = ManifestRecord { foreign_layers: vec![digest], ..manifest };
     assert_eq!(manifest.encode()[0], 2);
     assert_eq!(ManifestRecord::decode(&manifest.encode()).unwrap(), manifest);
+    let annotations = BTreeMap::from([("k".into(), "v".into())]);
+    check(
+        &ReferrerRecord { media_type, size: 2, artifact_type: None, annotations },
+        "010a016d100222060a016b120176",
+    );
+}
+
+#[test]
+fn records_of_blobs_keep_their_bytes() {
     let generation = UploadId::new(NodeId::new(1).unwrap(), 2);
     let blob = BlobRecord {
         size: 2,
@@ -106,11 +115,6 @@ fn records_of_version_1_keep_their_bytes() {
     assert!(matches!(BlobRecord::decode(&[6, 8, 1]), Err(RecordError::UnknownVersion(6))));
     check(&LinkRecord { references: 1, survives_region_loss: false }, "010801");
     check(&LinkRecord { references: 1, survives_region_loss: true }, "0208011001");
-    let annotations = BTreeMap::from([("k".into(), "v".into())]);
-    check(
-        &ReferrerRecord { media_type, size: 2, artifact_type: None, annotations },
-        "010a016d100222060a016b120176",
-    );
 }
 
 fn node() -> NodeRecord {

@@ -39,21 +39,7 @@ pub(in crate::state) fn push<V: ViewMut>(
                 return Ok(Response::ImageRefused(refusal));
             }
         }
-        PushRules::Upstream => {
-            let mut movable_tags = Vec::new();
-            for name in put.tags {
-                let is_movable = match (tag::tag(view, &id, &name)?, &provenance) {
-                    (None, _) => true,
-                    (Some(record), Some(cache)) => cache.source.owns(&tag_source(view, &id, &name, &record)?),
-                    (Some(record), None) => {
-                        let record = TagRecord { origin: record.origin.filter(|_| has_origins), ..record };
-                        tag_origin(view, &id, &record)? == TagOrigin::Upstream
-                    }
-                };
-                movable_tags.extend(is_movable.then_some(name));
-            }
-            put.tags = movable_tags;
-        }
+        PushRules::Upstream => put.tags = movable_tags(view, &put, provenance.as_ref(), has_origins)?,
         PushRules::Trash => trashed = trash::trashed(view, &id, &digest)?,
     }
     // A restore is no new source. Apply asks for the same attachments as after a push.
@@ -104,6 +90,28 @@ pub(in crate::state) fn push<V: ViewMut>(
         }
     }
     Ok(response)
+}
+
+/// Returns the tags that a cache may set: those that are free, and its own.
+fn movable_tags<V: View>(
+    view: &V,
+    put: &PutManifest,
+    cache: Option<&Provenance>,
+    has_origins: bool,
+) -> StateResult<Vec<Tag>, V> {
+    let (id, mut movable) = (&put.repository, Vec::new());
+    for name in &put.tags {
+        let is_movable = match (tag::tag(view, id, name)?, cache) {
+            (None, _) => true,
+            (Some(record), Some(cache)) => cache.source.owns(&tag_source(view, id, name, &record)?),
+            (Some(record), None) => {
+                let record = TagRecord { origin: record.origin.filter(|_| has_origins), ..record };
+                tag_origin(view, id, &record)? == TagOrigin::Upstream
+            }
+        };
+        movable.extend(is_movable.then(|| name.clone()));
+    }
+    Ok(movable)
 }
 
 /// Returns why Amazon ECR refuses the push, in addition to the general checks. With `has_source`, a tag brings back
