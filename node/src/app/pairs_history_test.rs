@@ -136,6 +136,28 @@ async fn a_helper_tag_goes_and_a_move_leaves_no_source(node: Node<'_>) {
     assert!(error.to_string().contains("archived"), "{error}");
 }
 
+async fn replicate_and_evict(node: Node<'_>, source: &RepositoryId, replica: &RepositoryId) -> Release {
+    node.add_cache("replicated", &silent_upstream().await).await;
+    let cached = Release::new("cached");
+    node.push(source, &cached, "cached", node.cache_of(source)).await;
+    wait_until("the replica has the cached image", || node.is_whole(replica, &cached)).await;
+    let evict = async {
+        let image = state::image::UpstreamImage {
+            repository: source.clone(),
+            digest: cached.index.digest,
+            last_use_ms: 0,
+        };
+        // The replication ends its lease a moment after the copy.
+        while node.registry.upstreams.evict(node.registry, &image, |_| Ok(true)).await.expect("an answer")
+            != Ok(true)
+        {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(120), evict).await.expect("an eviction");
+    cached
+}
+
 async fn a_replica_keeps_what_it_needs(node: Node<'_>) {
     let source = node.id("replicated/app");
     let region = "elsewhere".parse().expect("a region");
@@ -191,24 +213,7 @@ async fn a_replica_keeps_what_it_needs(node: Node<'_>) {
     let rest = node.registry.remove(RemoveImage { image: None, parts: arm64, ..first }, Some(&by)).await;
     assert_eq!(rest.expect("an answer"), Ok(Vec::new()));
 
-    node.add_cache("replicated", &silent_upstream().await).await;
-    let cached = Release::new("cached");
-    node.push(&source, &cached, "cached", node.cache_of(&source)).await;
-    wait_until("the replica has the cached image", || node.is_whole(&replica, &cached)).await;
-    let evict = async {
-        let image = state::image::UpstreamImage {
-            repository: source.clone(),
-            digest: cached.index.digest,
-            last_use_ms: 0,
-        };
-        // The replication ends its lease a moment after the copy.
-        while node.registry.upstreams.evict(node.registry, &image, |_| Ok(true)).await.expect("an answer")
-            != Ok(true)
-        {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(120), evict).await.expect("an eviction");
+    let cached = replicate_and_evict(node, &source, &replica).await;
 
     // The job goes through the events in their order.
     node.delete("replicated/app:last").await;

@@ -11,7 +11,7 @@ fn its_cached_images_stay_with_their_cache_when_another_one_covers_them() {
     let server = start(Some(directory.path().join("data")), &[]);
     assert_same_responses(LEVEL_18, &server, "responses");
     wait_until("the new level", CLUSTER_TIMEOUT, || server.status()["level"].as_u64() > Some(18));
-    let show = |image: &str| server.root().get(&format!("/api/v1/images/show?image={image}")).send().json();
+    let show = |image: &str| server.root().get(format!("/api/v1/images/show?image={image}")).send().json();
     let sources = ["team/app:v1", "cache/base:latest", "cache/base:pushed", "mirror/base:latest"];
     assert_eq!(sources.map(|image| show(image)["source"].clone()), ["push", "cache", "push", "import"]);
 

@@ -13,7 +13,6 @@ use tests::http::Client;
 use tests::mock_server::{MockServer, respond};
 use tests::principal::{DEFAULT_ACCOUNT, command_output};
 use tests::registry::Image;
-use tests::upstream::MockUpstream;
 use tests::wait::wait_until;
 use tests::{Server, ServerOptions};
 

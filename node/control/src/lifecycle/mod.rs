@@ -162,30 +162,10 @@ fn plan_document(plan: &RepositoryPlan, id: String, freed_bytes: u64) -> Lifecyc
     let kept_images =
         plan.images.iter().zip(&plan.decisions).filter(|(image, _)| !due_digests.contains(&image.digest));
     let kept_decisions = kept_images.map(|(image, decision)| {
-        let (rule, reason) = match (image.parent_indexes.any, plan.spared.get(&image.digest)) {
-            (_, Some(reason)) => (reason_to_keep(decision).0, reason.to_string()),
-            (Some(index), _)
-                if image.role == Role::Part
-                    && !matches!(
-                        decision,
-                        LifecycleDecision::BlockedByIndex { .. } | LifecycleDecision::Protected
-                    ) =>
-            {
-                (reason_to_keep(decision).0, format!("it is a part of the index {index}"))
-            }
-            _ => reason_to_keep(decision),
-        };
+        let (rule, reason) = why_kept(plan, image, decision);
         image_decision(image, "keep", rule, reason)
     });
-    let owner = |(image, decision): (&LifecycleImage, &LifecycleDecision)| {
-        let owner = match (image.role, decision) {
-            (Role::Part, _) => image.parent_indexes.any,
-            (_, LifecycleDecision::Referrer { subject }) => Some(*subject),
-            _ => None,
-        };
-        Some((image.digest.to_string(), owner?.to_string()))
-    };
-    let owners: HashMap<String, String> = plan.images.iter().zip(&plan.decisions).filter_map(owner).collect();
+    let owners = owners(plan);
     let with_owner = |decision: ImageDecision| ImageDecision {
         belongs_to: owners.get(&decision.digest).cloned(),
         ..decision
@@ -206,6 +186,36 @@ fn plan_document(plan: &RepositoryPlan, id: String, freed_bytes: u64) -> Lifecyc
             .take(MAX_DECISIONS)
             .map(with_owner)
             .collect(),
+    }
+}
+
+/// Returns the digest of the index or the subject to which each platform and each attachment belongs.
+fn owners(plan: &RepositoryPlan) -> HashMap<String, String> {
+    let owner = |(image, decision): (&LifecycleImage, &LifecycleDecision)| {
+        let owner = match (image.role, decision) {
+            (Role::Part, _) => image.parent_indexes.any,
+            (_, LifecycleDecision::Referrer { subject }) => Some(*subject),
+            _ => None,
+        };
+        Some((image.digest.to_string(), owner?.to_string()))
+    };
+    plan.images.iter().zip(&plan.decisions).filter_map(owner).collect()
+}
+
+fn why_kept(
+    plan: &RepositoryPlan,
+    image: &LifecycleImage,
+    decision: &LifecycleDecision,
+) -> (Option<u32>, String) {
+    let (rule, by_rules) = reason_to_keep(decision);
+    let is_explained =
+        matches!(decision, LifecycleDecision::BlockedByIndex { .. } | LifecycleDecision::Protected);
+    match (image.parent_indexes.any, plan.spared.get(&image.digest)) {
+        (_, Some(reason)) => (rule, reason.to_string()),
+        (Some(index), _) if image.role == Role::Part && !is_explained => {
+            (rule, format!("it is a part of the index {index}"))
+        }
+        _ => (rule, by_rules),
     }
 }
 
