@@ -418,7 +418,10 @@ fn the_platforms_of_an_excepted_tag_are_not_imported_as_images_without_tags() {
     let login = format!("--upstream-user {} --upstream-password-file {secret}", key["id"].as_str().unwrap());
     run(
         &node,
-        &format!("import set old {} --ecr-region local {login} --except-tag *-dev --wait", source.url()),
+        &format!(
+            "import set old {} --ecr-region local {login} --except-tag *-dev --every 6h --wait",
+            source.url()
+        ),
     );
     let has = |digest: String| node.root().has_manifest("app", &digest);
     assert_eq!((excepted.map(has), wanted.map(has)), ([false; 3], [true; 3]));

@@ -50,7 +50,12 @@ impl Deletion<'_> {
     /// Deletes a name that no longer exists in this cluster, unless it must stay there.
     pub(super) async fn delete(&self, name: &Reference) -> Result<(), ExportError> {
         let Self { remote, records, repository, there, .. } = *self;
-        if let Some(reason) = self.reason_to_keep(name).await? {
+        let reason = match self.reason_to_keep(name).await {
+            // Only deletions of manifests are tried again. The tag keeps its record, and goes with its manifest.
+            Err(ExportError::SubjectRemains { .. }) if matches!(name, Reference::Tag(_)) => return Ok(()),
+            reason => reason?,
+        };
+        if let Some(reason) = reason {
             tracing::info!(%repository, %name, host = remote.host(), reason, "not deleted in the target of an export");
             return Ok(records.remove(repository, name).await?);
         }
