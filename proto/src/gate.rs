@@ -346,12 +346,6 @@ impl Gate {
         gate.check().map(|()| gate)
     }
 
-    /// Whether releases before format level 11 cannot read the gate.
-    pub fn has_fields_of_level_11(&self) -> bool {
-        self.scan.is_some_and(|scan| scan.min_epss.is_some() || scan.unrated.is_some())
-            || self.signatures.as_ref().is_some_and(|signatures| !signatures.identities.is_empty())
-    }
-
     /// Checks the limits, and that the gate has a condition.
     pub fn check(&self) -> Result<(), GateError> {
         if self.scan.is_none() && self.signatures.is_none() && self.mode != GateMode::Off {

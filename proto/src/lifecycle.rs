@@ -6,7 +6,7 @@
 //!
 //! Extensions beyond ECR, refused with [`Extensions::Refused`](crate::policy::Extensions::Refused): rules that keep
 //! images, expiry by the last pull, lists of which one tag must match, tags that exclude an image, artifact types, and
-//! those of [`LifecyclePolicy::has_usage_options`].
+//! `sinceImageUntagged`, `countBy` and `otherTags`.
 //!
 //! Limits: [`MAX_LIFECYCLE_POLICY`] characters and [`MAX_RULES`] rules.
 
@@ -57,16 +57,6 @@ impl LifecyclePolicy {
     #[must_use]
     pub fn with_roles(self, uses_roles: bool) -> Self {
         Self { uses_roles, ..self }
-    }
-
-    /// Whether a rule counts from the loss of a tag, counts images by their use, or keeps other tags. Releases
-    /// before format level 10 cannot read such a policy.
-    pub fn has_usage_options(&self) -> bool {
-        self.rules.iter().any(|rule| {
-            rule.keeps_other_tags
-                || rule.selection.counts_use
-                || matches!(rule.selection.count, Count::DaysSinceUntagged(_))
-        })
     }
 }
 

@@ -123,9 +123,6 @@ pub struct Descriptor {
 #[derive(Clone, Debug)]
 pub struct Manifest {
     pub kind: Kind,
-    /// Whether `mediaType` is missing, or written as in [`Kind::media_type`]. Older releases cannot read a manifest for
-    /// which this is false.
-    pub has_exact_type: bool,
     /// Configuration and layers of an image, in order; can contain duplicates. Empty for an index.
     pub blobs: Vec<Descriptor>,
     /// Entries of an index. They need not exist in the registry.
@@ -297,7 +294,7 @@ impl Document {
         let subject = self.subject.map(|subject| subject.check("subject")).transpose()?;
         Ok(Manifest {
             kind,
-            has_exact_type: self.media_type.is_none_or(|media_type| media_type == kind.media_type()),
+
             blobs,
             children,
             subject: subject.map(|subject| subject.digest),

@@ -47,9 +47,9 @@ fn the_media_type_comes_from_header_or_document() {
     for header in ["", "application/json", "Application/JSON", OCI_IMAGE, &with_parameter, &in_capitals] {
         assert!(Manifest::parse(Some(header), text.as_bytes()).is_ok(), "{header:?}");
     }
-    assert!(Manifest::parse(None, text.as_bytes()).is_ok_and(|found| found.has_exact_type));
+    assert!(Manifest::parse(None, text.as_bytes()).is_ok());
     let capitals = text.replacen(OCI_IMAGE, &in_capitals, 1);
-    assert!(Manifest::parse(None, capitals.as_bytes()).is_ok_and(|found| !found.has_exact_type));
+    assert!(Manifest::parse(None, capitals.as_bytes()).is_ok());
     assert!(matches!(
         Manifest::parse(Some(OCI_INDEX), text.as_bytes()),
         Err(ManifestError::MediaTypeMismatch { .. })
@@ -57,10 +57,9 @@ fn the_media_type_comes_from_header_or_document() {
     let bare = text.replace(&format!(r#""mediaType":"{OCI_IMAGE}","#), "");
     assert!(matches!(Manifest::parse(None, bare.as_bytes()), Err(ManifestError::UnsupportedMediaType(_))));
     let empty = text.replacen(OCI_IMAGE, "", 1);
-    for (nameless, has_exact_type) in [(bare, true), (empty, false)] {
+    for nameless in [bare, empty] {
         let found = Manifest::parse(Some(OCI_IMAGE), nameless.as_bytes()).expect("accepted");
         assert!(found.warnings.contains(&ManifestWarning::NoMediaType));
-        assert_eq!(found.has_exact_type, has_exact_type);
     }
 }
 

@@ -4,15 +4,22 @@
 //! record has the range of levels that its release supports. The cluster's level is the newest one that all nodes
 //! support. A command of a later level is refused before it is written to the log, because older nodes would stop at
 //! such an entry. It is refused again when it is applied.
+//!
+//! Only apply knows the levels below [`FLOOR`], so that old logs and backups open. All other code may take the floor for
+//! granted: see [`crate::plan::floor`].
 
 use derive_more::Display;
 
 use crate::codec::{WireError, WireField};
 
-/// Oldest level that this release supports: that of the first release.
+/// Oldest level whose data this release opens: that of the first release.
 pub const OLDEST: u32 = 6;
+/// Oldest level at which this release serves, and so the oldest one from which a rolling update works.
+pub const FLOOR: u32 = 18;
+/// Release of the level [`FLOOR`], through which older clusters can be updated without a stop.
+pub const FLOOR_RELEASE: &str = "c690ec37";
 /// Newest level that this release supports.
-pub const NEWEST: u32 = 19;
+pub const NEWEST: u32 = 20;
 /// First level at which a manifest's record has its platform and who pushed it.
 pub const MANIFEST_ORIGINS: u32 = 7;
 /// First level at which blobs can be freed before their leases end.
@@ -31,19 +38,12 @@ pub const IMAGE_USE: u32 = 10;
 pub const LIFECYCLE_PATTERNS: u32 = 10;
 /// First level at which exports record what they put into their targets, and are woken to retry failed images.
 pub const EXPORT_RECORDS: u32 = 10;
-/// First level at which policies can test the account and the organization of the resource.
-pub const RESOURCE_CONDITIONS: u32 = 9;
-/// First level at which the `mediaType` of a manifest can be empty or have capitals.
-pub const INEXACT_MEDIA_TYPES: u32 = 9;
 /// First level with scheduled backups.
 pub const SCHEDULED_BACKUPS: u32 = 9;
 /// First level at which a cluster can wait for its planned nodes before it serves clients.
 pub const INCOMPLETE_CLUSTERS: u32 = 9;
 /// First level at which nodes have names.
 pub const NODE_NAMES: u32 = 9;
-/// First level at which all nodes keep the ids of commands in the log, so that any leader recognizes a repeated
-/// request.
-pub const COMMAND_IDS: u32 = 9;
 /// First level at which a node can be removed while blob records still list it, if no blob needs its copy.
 pub const UNNEEDED_COPIES: u32 = 9;
 /// First level at which a repository can require that its blobs survive the loss of a region.
@@ -60,8 +60,6 @@ pub const TAG_BOUNDS: u32 = 9;
 pub const CONDITIONAL_POLICY_DELETION: u32 = 9;
 /// First level at which an edge can join without the password hashes of administrators.
 pub const WITHHELD_ADMIN_PASSWORDS: u32 = 10;
-/// First level at which the URLs of webhooks are stored encrypted.
-pub const ENCRYPTED_WEBHOOK_URLS: u32 = 10;
 /// First level with automatic updates of advisories, and with gates on unrated findings, EPSS and keyless signatures.
 pub const ADVISORY_UPDATES: u32 = 11;
 /// First level at which the cluster gets certificates for its nodes.
@@ -70,12 +68,8 @@ pub const CERTIFICATES: u32 = 12;
 pub const SIGN_ON: u32 = 13;
 /// First level at which a quota can be set for a prefix of repository names.
 pub const PREFIX_QUOTAS: u32 = 13;
-/// First level at which webhooks can send an `Authorization` header, and messages for Slack.
-pub const WEBHOOK_OPTIONS: u32 = 13;
 /// First level with imports from other registries, and with the password hashes and robot secrets that they bring.
 pub const IMPORTS: u32 = 14;
-/// First level at which backups can go to a bucket.
-pub const BUCKET_BACKUPS: u32 = 14;
 /// First level at which tags have an origin, lists of referrers do not hold their entries, and new lifecycle policies,
 /// gates and mirrors go by the roles of manifests.
 pub const IMAGE_ROLES: u32 = 15;
@@ -106,7 +100,7 @@ pub struct SupportedLevels {
 }
 
 impl SupportedLevels {
-    pub const THIS_RELEASE: Self = Self { oldest: OLDEST, newest: NEWEST };
+    pub const THIS_RELEASE: Self = Self { oldest: FLOOR, newest: NEWEST };
 
     /// Reads the range from a message. `None`: `oldest` is above `newest`.
     pub fn from_numbers(oldest: u32, newest: u32) -> Option<Self> {
@@ -128,10 +122,12 @@ impl WireField<(u32, u32)> for SupportedLevels {
     }
 }
 
-/// Returns the level of a cluster whose nodes support `levels`: the newest one that all of them support. [`OLDEST`]
-/// without nodes.
-pub fn cluster_level(levels: impl IntoIterator<Item = SupportedLevels>) -> u32 {
-    levels.into_iter().map(|levels| levels.newest).min().unwrap_or(OLDEST)
+/// Returns the level of a cluster whose nodes support `levels`: the newest one that all of them support. Nodes that do
+/// not support the cluster's `floor` do not count. `None`: there are no nodes.
+pub fn cluster_level(levels: impl IntoIterator<Item = SupportedLevels>, floor: u32) -> Option<u32> {
+    let mut newest = levels.into_iter().map(|levels| levels.newest).peekable();
+    newest.peek()?;
+    Some(newest.filter(|newest| *newest >= floor).min().unwrap_or(floor))
 }
 
 /// Checks whether a node that supports `levels` can work with `others`: all of them need a level in common.
@@ -149,7 +145,7 @@ mod tests {
     use crate::command::node::{
         AddNode, Admission, CreateJoinToken, DiskState, NodeCommand, NodeInfo, Removal, UpdateNode,
     };
-    use crate::command::{Batch, Command, JobChange, JobCommand, Response};
+    use crate::command::{Batch, Command, InitCluster, JobChange, JobCommand, Response};
     use crate::record::{Job, NodeKind};
     use crate::state;
     use crate::view::MemoryView;
@@ -217,7 +213,7 @@ mod tests {
         for number in 1..=3 {
             assert_eq!(add(&mut view, number, FIRST_RELEASE), Response::NodeAdded { node: id(number) });
         }
-        assert_eq!(update(&mut view, 1, SupportedLevels::THIS_RELEASE), Response::NodeUpdated);
+        assert_eq!(update(&mut view, 1, levels(6, 18)), Response::NodeUpdated);
         let held_back = Response::NotSupportedYet { needed: 7, level: 6 };
         assert_eq!(request_collection(&mut view), held_back);
         assert_eq!(update(&mut view, 2, levels(6, 8)), Response::NodeUpdated);
@@ -250,10 +246,37 @@ mod tests {
     }
 
     #[test]
+    fn nodes_below_the_floor_count_again_only_when_they_are_updated() {
+        let mut view = MemoryView::default();
+        let registry = "000000000001/home".parse().unwrap();
+        let init = InitCluster {
+            cluster_id: [1; 16],
+            registry,
+            root_password_hash: String::new(),
+            is_incomplete: false,
+        };
+        state::apply(&mut view, 1, Batch { time_ms: 1, commands: vec![Command::InitCluster(init)] }).unwrap();
+        for (number, newest) in [(1, 14), (2, 14), (3, 19)] {
+            add(&mut view, number, levels(6, newest));
+        }
+        assert_eq!(update(&mut view, 1, levels(18, 21)), Response::IncompatibleRelease { level: 14 });
+        for level in [20, 18] {
+            apply(&mut view, NodeCommand::RaiseFloor { level });
+            assert_eq!(state::node::level(&view).unwrap(), 20);
+        }
+        assert_eq!(update(&mut view, 3, levels(6, 19)), Response::IncompatibleRelease { level: 20 });
+        assert_eq!(add(&mut view, 4, levels(6, 19)), Response::IncompatibleRelease { level: 20 });
+        for (number, newest) in [(1, 20), (2, 20)] {
+            assert_eq!(update(&mut view, number, levels(18, newest)), Response::NodeUpdated);
+        }
+        assert_eq!(state::node::level(&view).unwrap(), 20);
+    }
+
+    #[test]
     fn an_inverted_range_of_levels_is_refused() {
         assert_eq!(SupportedLevels::from_numbers(4, 3), None);
         // The first release stores 0 instead of its oldest level, but sends it to the node that lets it join.
-        for (levels, numbers) in [(FIRST_RELEASE, (0, 6)), (SupportedLevels::THIS_RELEASE, (6, 19))] {
+        for (levels, numbers) in [(FIRST_RELEASE, (0, 6)), (SupportedLevels::THIS_RELEASE, (18, 20))] {
             assert_eq!(levels.to_wire(), numbers);
             assert_eq!(SupportedLevels::from_numbers(numbers.0, numbers.1), Some(levels));
             assert_eq!(SupportedLevels::from_numbers(levels.oldest, levels.newest), Some(levels));

@@ -39,7 +39,7 @@ const NO_LEADER: ProposeError = ProposeError::Unavailable(Unavailable::NoLeader)
 /// the next batch may begin.
 pub(super) async fn commit(group: RaftContext, mut proposals: Vec<Proposal>, slot: OwnedSemaphorePermit) {
     let mut slot = Some(slot);
-    let awaited = unanswered::await_outcomes(&group, &proposals);
+    let _awaited = unanswered::await_outcomes(&group, &proposals);
     loop {
         // The term is read after the leader, so that it is not older than the leader's.
         let (leader, term) = (group.leader(), group.term());
@@ -58,11 +58,7 @@ pub(super) async fn commit(group: RaftContext, mut proposals: Vec<Proposal>, slo
                     Err(LeaderCallError::NotExecuted) => None,
                     Err(LeaderCallError::NoReply) => {
                         drop(slot.take());
-                        // `awaited` is `Some` from format level `COMMAND_IDS` on, where leaders also recognize repeats.
-                        let repeated = match awaited {
-                            Some(_) => repeat_request(&group, &leader, term, id, &proposals).await,
-                            None => None,
-                        };
+                        let repeated = repeat_request(&group, &leader, term, id, &proposals).await;
                         Some(repeated.unwrap_or_else(|| vec![Err(UNKNOWN_OUTCOME); proposals.len()]))
                     }
                 }

@@ -4,19 +4,15 @@
 //! has applied such an entry, it knows which of its commands were applied, and can send the others again. The leader
 //! refuses a request that arrives in another term than the sender expects.
 
-use cluster_core::{format_level, state};
-
 use super::leader::RaftContext;
 use super::propose::{Committed, Proposal, ProposalSource, UNKNOWN_OUTCOME, earliest_deadline, expire};
 use crate::storage::{AwaitedGuard, CommandOutcome};
 
-/// Watches the log for the commands of this node, until the guard is dropped. `None`: some nodes run an older release.
-/// As a leader, such a node would leave out the ids of the commands.
-pub(super) fn await_outcomes(group: &RaftContext, proposals: &[Proposal]) -> Option<AwaitedGuard> {
-    let level = state::node::level(&group.state.reader().ok()?).ok()?;
+/// Watches the log for the commands of this node, until the guard is dropped.
+pub(super) fn await_outcomes(group: &RaftContext, proposals: &[Proposal]) -> AwaitedGuard {
     let is_own = |proposal: &&Proposal| proposal.source == ProposalSource::ThisNode;
     let ids = proposals.iter().filter(is_own).map(|proposal| proposal.id);
-    (level >= format_level::COMMAND_IDS).then(|| group.state.awaited_commands.begin(ids.collect()))
+    group.state.awaited_commands.begin(ids.collect())
 }
 
 /// Completes proposals that the leader of `term` did not answer, when their outcome is known or at their deadlines.

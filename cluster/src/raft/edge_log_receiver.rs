@@ -69,6 +69,7 @@ impl RaftRequestHandler {
             snapshot_id,
             received,
             wait_ms: u32::try_from(wait.as_millis()).ok(),
+            newest_level: self.state.release.levels.newest,
         };
         let reply = transport.call(source, Service::Follow, request.encode_to_vec(), timeout).await?;
         let reply =

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_core::record::NodeRecord;
+use cluster_core::state;
 use openraft::raft::AppendEntriesRequest;
 use openraft::rt::WatchReceiver as _;
 use openraft::storage::{RaftLogReader, RaftStateMachine};
@@ -151,6 +152,11 @@ impl EdgeLogSender {
     ) -> Result<Kind, &'static str> {
         let after = message::optional_log_id(request.after).ok_or("the request is invalid")?;
         let applied = *self.state.apply_notifier.applied().borrow();
+        // It would stop at the entry that raised the floor, which is read after `applied` for that reason.
+        let floor = self.state.reader().ok().and_then(|view| state::cluster::floor(&view).ok());
+        if record.levels.newest.max(request.newest_level) < floor.ok_or(UNREADABLE)? {
+            return Err("the release of this edge is too old for the cluster: update it");
+        }
         // A reply makes the edge believe that there is a leader.
         let vote = raft.server_metrics().borrow_watched().vote;
         // Raft may not respond while the disk hangs.

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use cluster::StateReader;
-use cluster_core::format_level;
 use cluster_core::key::RepositoryId;
 use cluster_core::record::{BlobRecord, Job};
 use cluster_core::state::{self, StateResult, blob};
@@ -105,17 +104,10 @@ impl FreedSpace {
     /// Returns the time by which all nodes have removed the files of these blobs, if nothing needs them from
     /// `unused_from_ms` on. The next collection after the end of the leases drops the blobs. It starts within one
     /// period of the job, and a second period is allowed for its duration.
-    pub(crate) fn freed_by_ms(
-        self,
-        reader: &StateReader,
-        unused_from_ms: u64,
-    ) -> StateResult<u64, StateReader> {
+    pub(crate) fn freed_by_ms(self, unused_from_ms: u64) -> u64 {
         let found_ms = unused_from_ms.max(self.leased_until_ms);
         let periods_ms = 2 * Job::Collection.interval_ms().unwrap_or(0);
-        // Older releases keep a blob for another lease after its last link.
-        let is_early = state::node::level(reader)? >= format_level::EARLY_COLLECTION;
-        let second_lease_ms = if is_early { 0 } else { blob::LEASE_MS };
-        Ok(found_ms.saturating_add(periods_ms).saturating_add(second_lease_ms))
+        found_ms.saturating_add(periods_ms)
     }
 }
 

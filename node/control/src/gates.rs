@@ -5,7 +5,6 @@ mod document;
 
 use crate::documents::{Edit, Mode, SettingQuery, Stored, retry};
 use crate::integrations::signer;
-use cluster_core::format_level;
 use cluster_core::state;
 use macros::boxed;
 use proto::admin::gate::{
@@ -90,7 +89,7 @@ async fn change(
     control.refuse_on_edge()?;
     let (mut difference, warning) = retry(|| async {
         let edit = documents.edit(&id).await?;
-        let gate = with_defaults(control, new_gate(&edit)?).await?;
+        let gate = with_defaults(new_gate(&edit)?)?;
         let warning = check_data(control, &gate).await?;
         Ok((edit.store(gate).await?.difference, warning))
     })
@@ -99,33 +98,13 @@ async fn change(
     Ok(Changed { result: Gates { warning, ..list_gates(control, actor, &registry).await? }, difference })
 }
 
-/// Adds the defaults that all nodes can read.
-async fn with_defaults(control: &Control, mut gate: Gate) -> Result<Gate> {
+fn with_defaults(mut gate: Gate) -> Result<Gate> {
     gate.check().map_err(Error::invalid)?;
-    if gate.has_fields_of_level_11() {
-        require_level(control).await?;
-    }
-    let has_level = require_level(control).await.is_ok();
-    if let Some(scan) = gate.scan.as_mut().filter(|scan| has_level && scan.severity.is_some()) {
+    if let Some(scan) = gate.scan.as_mut().filter(|scan| scan.severity.is_some()) {
         scan.unrated.get_or_insert(DEFAULT_UNRATED);
     }
-    gate.uses_roles &= gate.signatures.is_some() && has_roles(control)?;
+    gate.uses_roles &= gate.signatures.is_some();
     Ok(gate)
-}
-
-fn has_roles(control: &Control) -> Result<bool> {
-    Ok(state::node::level(&control.metadata.read_local()?)? >= format_level::IMAGE_ROLES)
-}
-
-/// Fails while a node runs a release that could not read the gate, and so would refuse all pulls.
-async fn require_level(control: &Control) -> Result<()> {
-    if state::node::level(&control.metadata.read().await?)? >= format_level::ADVISORY_UPDATES {
-        return Ok(());
-    }
-    Err(Error::conflict(
-        "conditions on unrated findings, EPSS and keyless signatures work once all nodes run this release: \
-         `shoal status` shows their releases",
-    ))
 }
 
 /// Refuses a gate that would pass images only because the cluster lacks data. Returns a warning if there are no
@@ -150,7 +129,7 @@ async fn check_data(control: &Control, gate: &Gate) -> Result<Option<String>> {
 pub async fn set_unrated(control: &Control, actor: &Actor, request: UnratedRequest) -> Result<Gates> {
     let registry = control.authorize_registry(actor, request.registry.as_deref(), WRITE_ACTION)?;
     let id = gate_id(&request.pattern)?;
-    require_level(control).await?;
+
     // From now on, the gate refuses all images if its data is missing.
     if let Some(stored) = control.documents(actor, &registry).find::<Gate>(&id).await? {
         check_data(control, &stored.value).await?;

@@ -236,8 +236,10 @@ impl Control {
 
     /// Fails unless all nodes support this format level.
     async fn require_level(&self, level: u32) -> Result<()> {
-        let mut older = cluster_core::state::node::nodes(&self.metadata.read().await?)?;
-        older.retain(|(_, record)| record.levels.newest < level);
+        let reader = self.metadata.read().await?;
+        let floor = cluster_core::state::cluster::floor(&reader)?;
+        let mut older = cluster_core::state::node::nodes(&reader)?;
+        older.retain(|(_, record)| (floor..level).contains(&record.levels.newest));
         if older.is_empty() {
             return Ok(());
         }

@@ -7,6 +7,7 @@ mod bucket_metrics;
 pub(crate) mod cluster_key;
 mod collect_metrics;
 mod fleet;
+mod floor;
 mod forming;
 mod home_restore;
 mod https;
@@ -136,17 +137,20 @@ async fn serve(config: Config, on_built: impl FnOnce(&node::Node, &CancellationT
         is_forming,
     };
     address_writer.publish_members(&metadata);
-    let gossip = start_gossip(&setup, &address_book, &address_writer);
+    let mut gossip = start_gossip(&setup, &address_book, &address_writer);
     let had_root = join_token.is_some() || state::cluster::cluster(&metadata.read_local()?)?.is_some();
-    let joined = setup.become_member(join_token, &address_writer);
+    let joined = async {
+        let cluster = setup.become_member(join_token, &address_writer).await?;
+        forming.serve_members(&metadata, &own_address).await?;
+        if cluster.is_incomplete || floor::waiting_node(&metadata, key.node())?.is_some() {
+            forming.refuse_clients(&listener)?;
+        }
+        floor::reach(&mut gossip, &forming.reason).await.map(|()| cluster)
+    };
     let Some(cluster) = stop.run_until_cancelled(joined).await.transpose()? else {
         metadata.shutdown(SHUTDOWN_TIMEOUT).await;
         return Ok(());
     };
-    forming.serve_members(&metadata, &own_address).await?;
-    if cluster.is_incomplete {
-        forming.refuse_clients(&listener)?;
-    }
     root_password::log_ignored_file(&config, had_root);
     let (runner, kind) = task_runner(&metadata, key.node(), &tasks, &stop)?;
     runner.supervise("address_book", |stop| address_writer.run(metadata.clone(), stop));

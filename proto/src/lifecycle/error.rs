@@ -64,11 +64,6 @@ pub enum LifecyclePolicyError {
     CountBy,
     #[error("otherTags needs tagStatus=TAGGED and an action of type expire")]
     OtherTags,
-    #[error(
-        "sinceImageUntagged, countBy and otherTags work once all nodes run this release: `shoal status` shows \
-         which ones to update"
-    )]
-    NotSupportedYet,
     #[error("two rules have the rulePriority {0}")]
     SamePriority(u32),
     /// A rule for all images of a storage class is followed by another rule for this class.

@@ -11,7 +11,6 @@ use proto::policy::key::ConditionKey;
 use super::action::{Action, Verb};
 use super::policy::{self, AllowReason, Caller, Context, Decision, DenyReason, Policies, Tags, evaluate};
 use super::resource::Resource;
-use crate::format_level;
 use crate::record::Owner;
 
 /// Region of services without regions, such as IAM and public registries (IAM user guide, `aws:RequestedRegion`).
@@ -176,11 +175,6 @@ pub enum ConditionRefusal {
         "aws:SourceAccount, aws:SourceArn and aws:SourceOrgID have no value in requests of clients: use aws:PrincipalAccount, aws:PrincipalArn or aws:PrincipalOrgID, or let the statement name only services as its Principal"
     )]
     NoSource,
-    /// Nodes of older releases would deny requests whether or not they meet the condition.
-    #[error("aws:ResourceAccount and aws:ResourceOrgID can be used once all nodes run this release")]
-    NotSupportedYet,
-    #[error("Federated principals can be used once all nodes run this release")]
-    NoProvidersYet,
 }
 
 impl AccessSettings {
@@ -189,8 +183,8 @@ impl AccessSettings {
         is_read && self.anonymous_pull && permission.resource.registry() == Some(&self.default_registry)
     }
 
-    /// Checks the conditions of a new policy, in a cluster of this level.
-    pub fn check_policy(&self, policy: &Policy, cluster_level: u32) -> Result<(), ConditionRefusal> {
+    /// Checks the conditions of a new policy.
+    pub fn check_policy(&self, policy: &Policy) -> Result<(), ConditionRefusal> {
         let statements = || policy.statements.iter();
         let has_any = |keys: [ConditionKey; 2]| {
             keys.iter().any(|key| statements().any(|statement| statement.uses(key)))
@@ -208,15 +202,6 @@ impl AccessSettings {
             && has_any([ConditionKey::PrincipalOrgId, ConditionKey::ResourceOrgId])
         {
             return Err(ConditionRefusal::NoOrganization);
-        }
-        if cluster_level < format_level::RESOURCE_CONDITIONS
-            && has_any([ConditionKey::ResourceAccount, ConditionKey::ResourceOrgId])
-        {
-            return Err(ConditionRefusal::NotSupportedYet);
-        }
-        let names_provider = statements().any(|statement| statement.principals.providers().next().is_some());
-        if cluster_level < format_level::SIGN_ON && names_provider {
-            return Err(ConditionRefusal::NoProvidersYet);
         }
         Ok(())
     }

@@ -290,7 +290,7 @@ fn policy_with_condition(key: &str) -> Policy {
 #[test]
 fn a_new_policy_may_not_test_scans_or_signatures() {
     for key in ["shoal:ScanStatus", "shoal:ImageSigned"] {
-        let checked = settings(false).check_policy(&policy_with_condition(key), format_level::NEWEST);
+        let checked = settings(false).check_policy(&policy_with_condition(key));
         assert_eq!(checked, Err(ConditionRefusal::NoImageFacts));
     }
 }
@@ -299,23 +299,14 @@ fn a_new_policy_may_not_test_scans_or_signatures() {
 fn a_policy_may_test_the_organization_only_if_there_is_one() {
     let organization_id = Some("o-zyxwvu9876".parse().unwrap());
     let of_organization = AccessSettings { organization_id, ..settings(false) };
-    let newest = format_level::NEWEST;
+
     for key in ["aws:PrincipalOrgID", "aws:ResourceOrgID"] {
         let policy = policy_with_condition(key);
-        assert_eq!(settings(false).check_policy(&policy, newest), Err(ConditionRefusal::NoOrganization));
-        assert_eq!(of_organization.check_policy(&policy, newest), Ok(()));
+        assert_eq!(settings(false).check_policy(&policy), Err(ConditionRefusal::NoOrganization));
+        assert_eq!(of_organization.check_policy(&policy), Ok(()));
     }
     let other = r#"{"Statement":{"Effect":"Allow","Principal":"*","Action":"ecr:*"}}"#;
-    assert_eq!(settings(false).check_policy(&parse(other, PolicyKind::Repository), newest), Ok(()));
-}
-
-#[test]
-fn a_policy_may_test_the_account_of_the_resource_once_all_nodes_can() {
-    let level = format_level::RESOURCE_CONDITIONS;
-    let check = |key, level| settings(false).check_policy(&policy_with_condition(key), level);
-    assert_eq!(check("aws:ResourceAccount", level - 1), Err(ConditionRefusal::NotSupportedYet));
-    assert_eq!(check("aws:ResourceAccount", level), Ok(()));
-    assert_eq!(check("aws:PrincipalAccount", level - 1), Ok(()));
+    assert_eq!(settings(false).check_policy(&parse(other, PolicyKind::Repository)), Ok(()));
 }
 
 #[test]
@@ -330,7 +321,7 @@ fn keys_without_a_value_are_refused_as_conditions_and_as_variables() {
             policy,
             "a stored one still loads"
         );
-        settings(false).check_policy(&policy, format_level::NEWEST)
+        settings(false).check_policy(&policy)
     };
     for (key, refusal) in [
         ("aws:SourceAccount", ConditionRefusal::NoSource),

@@ -44,17 +44,11 @@ impl Batch {
     /// Encodes the batch for another node. Its level is the highest among its commands, so that older releases
     /// can read every batch whose commands they know.
     pub fn encode(&self) -> Vec<u8> {
-        self.encode_for_log(format_level::OLDEST)
-    }
-
-    /// Encodes the batch for the log of a cluster at `cluster_level`. A release that would apply the commands
-    /// differently refuses to decode the entry.
-    pub fn encode_for_log(&self, cluster_level: u32) -> Vec<u8> {
         let commands: Vec<_> = self.commands.iter().collect();
-        Self::encode_commands(self.time_ms, &commands, cluster_level)
+        Self::encode_commands(self.time_ms, &commands, format_level::OLDEST)
     }
 
-    /// As [`Batch::encode_for_log`], for a batch of these commands.
+    /// Encodes a batch of these commands for the log of a cluster at `cluster_level`.
     pub fn encode_commands(time_ms: u64, commands: &[&Command], cluster_level: u32) -> Vec<u8> {
         let level = entry_level(commands.iter().copied(), cluster_level);
         let commands = commands.iter().map(|command| WireField::to_wire(*command)).collect();
@@ -96,9 +90,9 @@ impl Batch {
     }
 }
 
+/// Commands can have other effects at each level, so a release that lacks the cluster's level must stop at every entry.
 fn entry_level<'c>(commands: impl IntoIterator<Item = &'c Command>, cluster_level: u32) -> u32 {
-    let levels = commands.into_iter().map(|command| command.entry_level(cluster_level));
-    levels.max().unwrap_or(format_level::OLDEST)
+    commands.into_iter().map(Command::required_level).fold(cluster_level, u32::max)
 }
 
 impl Command {

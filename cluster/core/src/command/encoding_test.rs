@@ -342,50 +342,13 @@ fn a_batch_has_the_level_of_its_newest_command() {
     }
 }
 
-/// At level 9, a node can be removed in a state in which older releases refuse it.
 #[test]
-fn an_older_release_cannot_read_the_removal_of_a_drained_node() {
-    let node = NodeId::new(7).unwrap();
-    for (removal, levels) in [(Removal::Drained, [6, 9]), (Removal::Forced, [6, 6])] {
-        let command = Command::Node(Box::new(NodeCommand::Remove { node, removal }));
-        let batch = Batch { time_ms: 1, commands: vec![command] };
-        for (cluster_level, level) in (8..).zip(levels) {
-            let bytes = batch.encode_for_log(cluster_level);
-            assert_eq!(wire::Batch::decode(bytes.as_slice()).unwrap().level, level);
-        }
-    }
-}
-
-/// In a cluster of level 8, a push has effects that level 7 lacks. At level 9, a new layer has further ones.
-#[test]
-fn a_release_without_the_new_effects_of_a_push_cannot_read_its_entry() {
-    let repository: RepositoryId = "000000000001/home/app".parse().unwrap();
-    let digest = Digest::of(Algorithm::Sha256, b"{}");
-    let mount = MountBlob { repository: repository.clone(), digest, from: Vec::new() };
-    let link = ImageCommand::LinkBlob { repository, digest };
-    for (push, levels) in [(link, [6, 6, 8, 8]), (ImageCommand::MountBlob(mount), [6, 6, 8, 9])] {
-        let batch = Batch { time_ms: 1, commands: vec![Command::from(push), Command::RenewLease { digest }] };
-        for (cluster_level, level) in (6..).zip(levels) {
-            let bytes = batch.encode_for_log(cluster_level);
-            assert_eq!(wire::Batch::decode(bytes.as_slice()).unwrap().level, level);
-            assert_eq!(Batch::decode(&bytes).unwrap(), batch);
-        }
-    }
-}
-
-/// At level 9, events are also written to an index, which older releases lack.
-#[test]
-fn an_older_release_cannot_read_commands_that_record_events() {
-    let repository: RepositoryId = "000000000001/home/app".parse().unwrap();
-    let delete = ImageCommand::DeleteTag { repository, tag: "v1".parse().unwrap(), digest: None };
-    let pulls = Command::from(ImageCommand::RecordPulls(Vec::new()));
-    for command in [Command::from(delete).with_author("a"), pulls] {
-        let batch = Batch { time_ms: 1, commands: vec![command] };
-        for (cluster_level, level) in (7..).zip([6, 6, 9]) {
-            let bytes = batch.encode_for_log(cluster_level);
-            assert_eq!(wire::Batch::decode(bytes.as_slice()).unwrap().level, level);
-        }
-    }
+fn a_release_below_the_level_of_the_cluster_cannot_read_its_entries() {
+    let command = Command::RenewLease { digest: Digest::of(Algorithm::Sha256, b"{}") };
+    let bytes = Batch::encode_commands(1, &[&command], 18);
+    let decode = |newest| Batch::decode_entry(SupportedLevels { oldest: 6, newest }, &bytes);
+    assert_eq!(decode(18).unwrap().0, 18);
+    assert!(matches!(decode(17), Err(DecodeError::UnsupportedLevel { found: 18, newest: 17 })));
 }
 
 /// Checks that a batch of the first release is read as `batch`, and written with the same bytes except the level.

@@ -29,7 +29,7 @@ use proto::upload::UploadId;
 
 use crate::format_level;
 use crate::key::RepositoryId;
-use crate::record::RepositoryDocument;
+
 use crate::record::{Job, RegistryDocument};
 pub use author::Author;
 pub use bucket::{BucketCommand, BucketCopy};
@@ -162,86 +162,6 @@ impl Command {
             Self::Authored(authored) => authored.command.required_level(),
             _ => format_level::OLDEST,
         }
-    }
-
-    /// Returns the level of a log entry with this command. An older release may know the command, but not its effects
-    /// in a cluster of this level. It must stop at the entry, because it would store something else than other nodes.
-    pub(crate) fn entry_level(&self, cluster_level: u32) -> u32 {
-        // No node can leave this level, so older releases stop at any entry.
-        if cluster_level >= format_level::KEEPING {
-            return self.required_level().max(format_level::KEEPING);
-        }
-        // Levels at which the effects of the command changed. `MORE_TAGS` is the same level as `LATE_LAYERS`.
-        let new_effects: &[u32] = match self {
-            Self::Image(command) => match **command {
-                ImageCommand::CommitBlob(_) | ImageCommand::MountBlob(_) => {
-                    &[format_level::LATE_LAYERS, format_level::LATE_LAYER_EVENTS]
-                }
-                ImageCommand::LinkBlob { .. } => &[format_level::LATE_LAYERS],
-                ImageCommand::Put(_) => &[
-                    format_level::LATE_LAYERS,
-                    format_level::IMAGE_USE,
-                    format_level::PREFIX_QUOTAS,
-                    format_level::IMAGE_ROLES,
-                ],
-                ImageCommand::Import(_)
-                | ImageCommand::Delete { .. }
-                | ImageCommand::SetStorageClass { .. } => &[format_level::IMAGE_ROLES],
-                ImageCommand::DeleteOrArchive(_) => &[format_level::IMAGE_USE, format_level::IMAGE_ROLES],
-                ImageCommand::DeleteTag { digest: Some(_), .. } => {
-                    &[format_level::CONDITIONAL_UNTAGGING, format_level::IMAGE_USE]
-                }
-                ImageCommand::DeleteTag { .. } => &[format_level::IMAGE_USE],
-                // These record events.
-                ImageCommand::RecordPulls(_) | ImageCommand::RecordScan(_) => &[format_level::CHANGE_INDEX],
-                _ => &[],
-            },
-            Self::Repository(command) => match **command {
-                RepositoryCommand::Create(_) => {
-                    &[format_level::LIFECYCLE_PATTERNS, format_level::IMAGE_ROLES]
-                }
-                RepositoryCommand::SetDocument { kind: RepositoryDocument::LifecyclePolicy, .. } => {
-                    &[format_level::IMAGE_ROLES]
-                }
-                RepositoryCommand::PutRegistryDocument(ref put) if put.kind.can_use_roles() => {
-                    &[format_level::IMAGE_ROLES]
-                }
-                _ => &[],
-            },
-            Self::Principal(command) => match **command {
-                // Their limits are higher, and older releases would drop the new fields of a user that they change.
-                PrincipalCommand::CreateUser(_)
-                | PrincipalCommand::SetMembership(_)
-                | PrincipalCommand::SetLogin(_)
-                | PrincipalCommand::Delete { .. }
-                | PrincipalCommand::PutPolicy { .. }
-                | PrincipalCommand::DeletePolicy { .. }
-                | PrincipalCommand::ReplacePolicy { .. } => &[format_level::SIGN_ON],
-                PrincipalCommand::CreateRobotToken(_) => &[format_level::TIME_REWIND],
-                PrincipalCommand::SignIn(_) | PrincipalCommand::LinkUser { .. } => {
-                    &[format_level::PASSWORD_EXPIRY]
-                }
-                _ => &[],
-            },
-            // Older releases would serve clients at once. `cluster_level` is ignored, because it is always the oldest
-            // level before the first node has joined.
-            Self::InitCluster(init) if init.is_incomplete => return format_level::INCOMPLETE_CLUSTERS,
-            Self::Node(command) => match **command {
-                NodeCommand::Remove { removal: node::Removal::Drained, .. } => {
-                    &[format_level::UNNEEDED_COPIES]
-                }
-                _ => &[],
-            },
-            Self::Authored(authored) => {
-                let level = authored.command.entry_level(cluster_level);
-                // This also covers `CLIENT_ADDRESSES`, which is the same level as `CHANGE_INDEX`.
-                let is_indexed = cluster_level >= format_level::CHANGE_INDEX;
-                return if is_indexed { level.max(format_level::CHANGE_INDEX) } else { level };
-            }
-            _ => &[],
-        };
-        let effects_level = new_effects.iter().copied().filter(|level| *level <= cluster_level).max();
-        self.required_level().max(effects_level.unwrap_or(format_level::OLDEST))
     }
 
     #[must_use]

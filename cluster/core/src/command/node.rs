@@ -169,4 +169,7 @@ pub enum NodeCommand {
     ChangeLayout(ChangeLayout),
     /// Removes a node and its key from the cluster.
     Remove { node: NodeId, removal: Removal },
+    /// Leaves behind all nodes that do not support `level`, until they are updated: see [`crate::plan::floor`]. It is
+    /// written at any level, and older releases stop at it.
+    RaiseFloor { level: u32 },
 }

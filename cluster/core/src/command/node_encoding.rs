@@ -21,6 +21,7 @@ oneof!(NodeCommand = Kind {
     SetName { node, name } = SetNodeName(wire::SetNodeName { node, name }),
     SetTlsNames { node, names } = SetTlsNames(wire::SetTlsNames { node, names }),
     ChangeLayout(change) = ChangeLayout(change),
+    RaiseFloor { level } = RaiseFloor(wire::RaiseFloor { level }),
     Remove { node, removal } = RemoveNode(wire::RemoveNode { node, forced: removal }),
 });
 message!(

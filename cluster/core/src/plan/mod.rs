@@ -8,6 +8,7 @@ pub mod bucket;
 pub mod cache;
 pub mod cool_down;
 pub mod copy_requests;
+pub mod floor;
 pub mod forming;
 pub mod jobs;
 pub mod layout;

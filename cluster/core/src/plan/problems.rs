@@ -22,7 +22,7 @@ use proto::admin::Health;
 
 pub use bucket::bucket_failures;
 pub use cache::StoppedCache;
-pub use edges::{EDGE_PROBLEMS, absence_problem, first_names, reported_problems};
+pub use edges::{EDGE_PROBLEMS, absence_problem, first_names, release_problem, reported_problems};
 pub use facts::{
     ClusterFacts, FailedJob, IncompleteExport, IncompleteImport, ObservedNode, ScheduledBackups,
 };

@@ -135,6 +135,8 @@ pub struct ClusterRecord {
     pub registry: RegistryId,
     /// Whether the cluster still waits for its planned nodes, and so does not serve clients.
     pub is_incomplete: bool,
+    /// Nodes that do not support this level get no entries, and do not count for the cluster's level. 0: all count.
+    pub floor: u32,
 }
 
 /// Formats the id of a cluster as operators see it.

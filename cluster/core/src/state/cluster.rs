@@ -16,6 +16,7 @@ pub(super) fn init<V: ViewMut>(view: &mut V, init: &InitCluster) -> StateResult<
         cluster_id: init.cluster_id,
         registry: init.registry.clone(),
         is_incomplete: init.is_incomplete,
+        floor: 0,
     };
     write(view, key::CLUSTER.to_vec(), &record);
     let root = RootRecord { password_hash: init.root_password_hash.clone() };
@@ -28,6 +29,18 @@ pub(super) fn complete<V: ViewMut>(view: &mut V) -> StateResult<Response, V> {
     let Some(record) = cluster(view)? else { return Ok(Response::NotFound) };
     write(view, key::CLUSTER.to_vec(), &ClusterRecord { is_incomplete: false, ..record });
     Ok(Response::ClusterInitialized)
+}
+
+/// Safe to repeat.
+pub(super) fn raise_floor<V: ViewMut>(view: &mut V, level: u32) -> StateResult<Response, V> {
+    let Some(record) = cluster(view)? else { return Ok(Response::NotFound) };
+    write(view, key::CLUSTER.to_vec(), &ClusterRecord { floor: record.floor.max(level), ..record });
+    Ok(Response::NodeUpdated)
+}
+
+/// See [`ClusterRecord::floor`].
+pub fn floor<V: View>(view: &V) -> StateResult<u32, V> {
+    Ok(cluster(view)?.map_or(0, |record| record.floor))
 }
 
 /// Returns the identity of the cluster; `None` until it is initialized.

@@ -146,7 +146,13 @@ pub fn node<V: View>(view: &V, node: NodeId) -> StateResult<Option<NodeRecord>, 
 /// Returns the level of the cluster, see [`format_level::cluster_level`].
 pub fn level<V: View>(view: &V) -> StateResult<u32, V> {
     let levels = all_rows(view, key::NODES, |row| Ok(row.record::<NodeLevels, _>()?.levels))?;
-    Ok(format_level::cluster_level(levels))
+    Ok(format_level::cluster_level(levels, super::cluster::floor(view)?).unwrap_or(format_level::OLDEST))
+}
+
+/// Returns the level that the cluster would have without `node`. `None`: it has no other node.
+pub fn level_without<V: View>(view: &V, node: NodeId) -> StateResult<Option<u32>, V> {
+    let others = nodes(view)?.into_iter().filter(|(id, _)| *id != node).map(|(_, record)| record.levels);
+    Ok(format_level::cluster_level(others, super::cluster::floor(view)?))
 }
 
 /// Returns all nodes, ordered by id.

@@ -56,7 +56,7 @@ pub fn migrate_value(
         key::CLUSTER => {
             let record = ClusterRecord::decode(&value).map_err(damaged)?;
             // The other nodes are gone, so there is nothing to wait for.
-            Ok(Some(ClusterRecord { cluster_id, is_incomplete: false, ..record }.encode()))
+            Ok(Some(ClusterRecord { cluster_id, is_incomplete: false, floor: 0, ..record }.encode()))
         }
         [b'b', ..] => {
             let record = BlobRecord::decode(&value).map_err(damaged)?;
@@ -193,7 +193,7 @@ mod tests {
             account: "000000000001".parse().unwrap(),
             region: "home".parse().unwrap(),
         };
-        let old = ClusterRecord { cluster_id: [1; 16], registry, is_incomplete: false };
+        let old = ClusterRecord { cluster_id: [1; 16], registry, is_incomplete: false, floor: 0 };
         let new = migrate_value(key::CLUSTER, old.encode(), [9; 16]).unwrap().unwrap();
         assert_eq!(ClusterRecord::decode(&new).unwrap(), ClusterRecord { cluster_id: [9; 16], ..old });
     }

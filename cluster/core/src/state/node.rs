@@ -7,7 +7,7 @@ use proto::identity::{MAX_HOSTS, NodeId};
 
 use super::layout::{CountedCopies, change as change_layout, may_be_home, update_layout};
 use super::records::{ApplyContext, StateResult, write};
-use super::{copies, join_token, needed_copies};
+use super::{cluster, copies, join_token, needed_copies};
 use crate::command::node::{AddNode, Admission, DiskState, NodeCommand, NodeInfo, Removal, UpdateNode};
 use crate::command::{Response, TokenRefusal};
 use crate::format_level::{self, SupportedLevels};
@@ -15,7 +15,9 @@ use crate::key;
 use crate::record::{MAX_LABELS, MAX_RELEASE_LENGTH, NodeKeyRecord, NodeKind, NodeRecord, NodeState};
 use crate::view::{View, ViewMut};
 
-pub use super::layout::{home_candidates, homes_after, homes_in_other_regions, layout, level, node, nodes};
+pub use super::layout::{
+    home_candidates, homes_after, homes_in_other_regions, layout, level, level_without, node, nodes,
+};
 
 pub(super) fn apply<V: ViewMut>(
     view: &mut V,
@@ -39,6 +41,7 @@ pub(super) fn apply<V: ViewMut>(
         }
         NodeCommand::SetName { node, name } => change_record(view, node, |record| record.name = Some(name)),
         NodeCommand::ChangeLayout(change) => change_layout(view, &change),
+        NodeCommand::RaiseFloor { level } => cluster::raise_floor(view, level),
         NodeCommand::Remove { node, removal } => remove(view, context, node, removal),
     }
 }
@@ -68,7 +71,8 @@ fn add<V: ViewMut>(view: &mut V, context: ApplyContext, add: AddNode) -> StateRe
             if let Some((node, _)) = existing {
                 return Ok(Response::NodeExists { node: *node });
             }
-            if let Some(refusal) = check_release(add.info.levels, add.node, &nodes, NodeStart::New) {
+            let floor = cluster::floor(view)?;
+            if let Some(refusal) = check_release(add.info.levels, add.node, &nodes, floor, NodeStart::New) {
                 return Ok(refusal);
             }
             record.used_by = Some(add.node);
@@ -119,14 +123,14 @@ fn check_release(
     levels: SupportedLevels,
     id: NodeId,
     nodes: &[(NodeId, NodeRecord)],
+    floor: u32,
     start: NodeStart,
 ) -> Option<Response> {
     let others = || nodes.iter().filter(|(node, _)| *node != id).map(|(_, record)| record.levels);
     // Without other nodes, every release fits.
-    others().next()?;
-    let level = format_level::cluster_level(others());
-    let is_old = start == NodeStart::New && levels.newest < level;
-    (is_old || !format_level::has_common_level(levels, others()))
+    let level = format_level::cluster_level(others(), floor)?;
+    let is_old = levels.newest < if start == NodeStart::New { level } else { floor };
+    (is_old || !format_level::has_common_level(levels, others().filter(|other| other.newest >= floor)))
         .then_some(Response::IncompatibleRelease { level })
 }
 
@@ -144,13 +148,13 @@ fn update<V: ViewMut>(view: &mut V, context: ApplyContext, update: UpdateNode) -
     if update.incarnation < record.incarnation {
         return Ok(Response::StaleIncarnation { recorded: record.incarnation });
     }
-    let nodes = nodes(view)?;
-    if let Some(refusal) = check_release(update.info.levels, update.node, &nodes, NodeStart::Restart) {
+    let (nodes, floor) = (nodes(view)?, cluster::floor(view)?);
+    if let Some(refusal) = check_release(update.info.levels, update.node, &nodes, floor, NodeStart::Restart) {
         return Ok(refusal);
     }
-    // An older release would delete what the reasons to keep spare.
-    if update.info.levels.newest < format_level::KEEPING && context.entry_level >= format_level::KEEPING {
-        return Ok(Response::IncompatibleRelease { level: format_level::KEEPING });
+    // From this level on, the cluster never goes back: an older release would stop at every entry.
+    if context.entry_level >= format_level::KEEPING && update.info.levels.newest < context.entry_level {
+        return Ok(Response::IncompatibleRelease { level: context.entry_level });
     }
     if update.info.levels.newest < format_level::HOME_BUCKET && super::layout::bucket(view)?.is_some() {
         return Ok(Response::IncompatibleRelease { level: format_level::HOME_BUCKET });

@@ -8,9 +8,10 @@ use crate::commands::quote;
 use crate::frame::Frame;
 use crate::text::{DisplayTime, shorten, size};
 
-const PROBLEMS: [(&str, &str); 7] = [
+const PROBLEMS: [(&str, &str); 8] = [
     ("", "All"),
     ("edges-away", "Away"),
+    ("edge-releases", "Releases"),
     ("edge-disks", "Disks"),
     ("edge-certificates", "Certificates"),
     ("edge-outboxes", "Outboxes"),

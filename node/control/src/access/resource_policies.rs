@@ -51,7 +51,7 @@ pub(crate) fn check_policy(
     let reader = control.metadata.read_local()?;
     let parsed = Policy::parse(text.as_bytes(), kind, AccountSettings::read(&reader, registry)?.extensions());
     let policy = parsed.map_err(|error| invalid(error_chain(&error)))?;
-    let checked = control.node.access_settings.check_policy(&policy, state::node::level(&reader)?);
+    let checked = control.node.access_settings.check_policy(&policy);
     checked.map_err(|error| invalid(error.to_string()))
 }
 

@@ -5,7 +5,6 @@ use crate::documents::{Document, Edit, Fields, Format, Mode, field, retry, store
 use cluster::StateReader;
 use cluster_core::access::Action;
 use cluster_core::command::{Command, JobChange, JobCommand};
-use cluster_core::format_level;
 use cluster_core::record::{
     Job, JobRecord, NodeKind, NodeState, Outcome, RegistryDocument, format_cluster_id,
 };
@@ -202,11 +201,6 @@ pub async fn remove(control: &Control, actor: &Actor) -> Result<BackupStatus> {
 /// Fails if the schedule could never work. Returns its target.
 fn check(control: &Control, reader: &StateReader, request: &BackupScheduleRequest) -> Result<BackupTarget> {
     let schedule = &request.schedule;
-    if state::node::level(reader)? < format_level::SCHEDULED_BACKUPS {
-        return Err(Error::conflict(
-            "scheduled backups work once all nodes run this release: `shoal status` shows their releases",
-        ));
-    }
     if schedule.interval_seconds < MIN_INTERVAL_SECONDS {
         return Err(Error::Invalid(format!(
             "backups are at least {MIN_INTERVAL_SECONDS} seconds apart: choose a longer time"
@@ -248,13 +242,6 @@ fn check(control: &Control, reader: &StateReader, request: &BackupScheduleReques
 fn check_bucket(control: &Control, reader: &StateReader, schedule: &BackupSchedule) -> Result<()> {
     if control.is_edge() {
         return Err(Error::at_edge());
-    }
-    let needed =
-        if schedule.virtual_hosted { format_level::HOME_BUCKET } else { format_level::BUCKET_BACKUPS };
-    if state::node::level(reader)? < needed {
-        return Err(Error::conflict(
-            "backups to a bucket work once all nodes run this release: `shoal status` shows their releases",
-        ));
     }
     setup::check_location(control, reader, &schedule.bucket())
 }

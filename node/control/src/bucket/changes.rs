@@ -5,7 +5,7 @@
 use cluster_core::access::Action;
 use cluster_core::command::{BucketCommand, Command, JobChange, JobCommand, Response};
 use cluster_core::record::{Job, REPLICAS, RegistryDocument, format_cluster_id};
-use cluster_core::{format_level, state};
+use cluster_core::state;
 use macros::boxed;
 use node_core::adapters::bucket::CurrentBucket;
 use node_core::auth::actor::Actor;
@@ -167,11 +167,6 @@ fn is_target_of(
 /// Fails if the settings could never work.
 fn checked(control: &Control, mut request: SetBucket) -> Result<SetBucket> {
     let (settings, reader) = (&mut request.settings, control.metadata.read_local()?);
-    if state::node::level(&reader)? < format_level::HOME_BUCKET {
-        return Err(Error::conflict(
-            "a bucket works once all nodes run this release: `shoal status` shows their releases",
-        ));
-    }
     if request.new_recovery_key && request.recovery_key.is_some() {
         return Err(Error::invalid("give either --new-recovery-key or --recovery-key-file"));
     }

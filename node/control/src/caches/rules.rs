@@ -109,9 +109,6 @@ impl CacheRule {
                 "new images are refused only during a cool-down: also give --cool-down",
             ));
         }
-        if new != old && (seconds.is_some() || new.deletes()) {
-            control.require_level(cluster_core::format_level::RECALLS).await?;
-        }
         if seconds.is_some() != old.cool_down_seconds.is_some() {
             self.set(COOL_DOWN_START_MEMBER, seconds.map(|_| control.registry.clock.now_ms()));
         }

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use blobs::VolumeSpace;
 use cluster_core::command::{Command, JobChange, JobCommand};
-use cluster_core::format_level;
 use cluster_core::record::Job;
 use cluster_core::state;
 use cluster_core::state::image::UpstreamImage;
@@ -71,8 +70,8 @@ impl UpstreamImageEviction {
             space.free = self.registry.blobs.available_bytes().await?;
         }
         let needed = needed_bytes(space);
-        let level = state::node::level(&self.registry.metadata.read_local()?)?;
-        if needed == 0 || level < format_level::EARLY_COLLECTION {
+
+        if needed == 0 {
             return Ok(0);
         }
         let reader = self.registry.metadata.read().await?;

@@ -9,7 +9,7 @@ use proto::tls_name::TlsNames;
 use rcgen::{KeyPair, PublicKeyData};
 use serde::{Deserialize, Serialize};
 
-use super::stored::{AUTHOR, SealedKey, check_level, document_id, read_local};
+use super::stored::{AUTHOR, SealedKey, document_id, read_local};
 use super::x509;
 use crate::documents::{Document, stored_as_json};
 use crate::{Control, DocumentRefusal, Error, Result};
@@ -86,7 +86,6 @@ impl Authority {
 
     async fn generate(control: &Control) -> Result<Self> {
         const FAILED: Error = Error::Unavailable("the key of an authority cannot be made");
-        check_level(control)?;
         let key = KeyPair::generate().map_err(|_| FAILED)?;
         let certificate = x509::authority(&format_cluster_id(control.node.cluster_id), &key, now_ms())
             .map_err(|_| FAILED)?;

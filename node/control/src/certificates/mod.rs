@@ -24,7 +24,7 @@ pub use acme_settings::{AcmeSettings, ExternalAccount};
 use authority::Authority;
 pub use node_certificate::{NodeCertificate, TlsSettings};
 pub use private::serve_edges;
-pub(crate) use stored::check_level;
+
 pub use updater::CertificateUpdater;
 
 use crate::{Control, Error, Result};

@@ -3,7 +3,6 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use cluster_core::record::{EncryptedSecret, Redacted};
-use cluster_core::{format_level, state};
 use node_core::adapters::secrets::SecretsError;
 use node_core::auth::keyring::KeyringError;
 use proto::settings::DocumentId;
@@ -56,12 +55,4 @@ pub(super) fn read_local<T: Document>(control: &Control, id: &DocumentId) -> Res
     record
         .map(|record| T::read(&record.text).ok_or_else(|| refused::<T>(id, DocumentRefusal::Unreadable)))
         .transpose()
-}
-
-/// Fails while some nodes cannot store these documents.
-pub(crate) fn check_level(control: &Control) -> Result<()> {
-    if state::node::level(&control.metadata.read_local()?)? >= format_level::CERTIFICATES {
-        return Ok(());
-    }
-    Err(Error::conflict("some nodes run a release that cannot manage certificates: upgrade them first"))
 }

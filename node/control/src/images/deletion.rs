@@ -5,7 +5,7 @@ use cluster::StateReader;
 use cluster_core::access::Action;
 use cluster_core::command::Author;
 use cluster_core::key::RepositoryId;
-use cluster_core::{format_level, state};
+use cluster_core::state;
 use macros::boxed;
 use proto::admin::images::{ImageDeletion as Report, ImageDeletionQuery};
 use proto::admin::repositories::FreedSpace as FreedSpaceReport;
@@ -51,11 +51,6 @@ pub async fn delete(control: &Control, actor: &Actor, query: ImageDeletionQuery)
     let author = actor.author();
     for _ in 0..MAX_ATTEMPTS {
         let reader = control.metadata.read().await?;
-        if query.permanent && state::node::level(&reader)? < format_level::EARLY_COLLECTION {
-            return Err(Error::conflict(
-                "images can be deleted without the trash once all nodes run this release",
-            ));
-        }
         let planned = tokio::task::block_in_place(|| {
             ImageDeletion::plan(&reader, &repository, &reference, (Cause::User, Removal::Trash))
         })?;
@@ -127,7 +122,7 @@ fn report(
         remaining_tags: tag_names(&deletion.remaining_tags),
         deleted: deletion.manifests().map(|digest| digest.to_string()).collect(),
         restorable_until_ms,
-        freed: FreedSpaceReport { bytes: freed.bytes, by_ms: freed.freed_by_ms(reader, unused_from_ms)? },
+        freed: FreedSpaceReport { bytes: freed.bytes, by_ms: freed.freed_by_ms(unused_from_ms) },
     })
 }
 
@@ -149,7 +144,7 @@ async fn empty_trash(
         }
     }
     let reader = control.metadata.read().await?;
-    let by_ms = freed.freed_by_ms(&reader, state::log_time(&reader)?)?;
+    let by_ms = freed.freed_by_ms(state::log_time(&reader)?);
     Ok(Report {
         repository: repository.name.to_string(),
         digest: digest.to_string(),

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use cluster_core::format_level;
 use cluster_core::record::RegistryDocument;
 use macros::boxed;
 use node_core::auth::actor::Actor;
@@ -36,7 +35,6 @@ pub async fn set(
     request: NewImport,
 ) -> Result<Changed<ImportInfo>> {
     let registry = authorize(control, actor, request.registry.as_deref())?;
-    control.require_level(format_level::IMPORTS).await?;
     let (documents, name) = (control.documents(actor, &registry).in_mode(mode), parse_name(&request.name)?);
     retry(|| async {
         store(control, actor, mode, &registry, &documents.edit(&name).await?, request.clone()).await

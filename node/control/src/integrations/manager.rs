@@ -1,6 +1,5 @@
 //! Decides who manages which integration: an administrator all, and a lead the webhooks of her teams.
 
-use cluster_core::format_level;
 use node_core::auth::actor::Actor;
 use proto::ecr::OperationName as Ecr;
 use proto::grant::{GrantPattern, Right};
@@ -103,7 +102,6 @@ impl<'a> Manager<'a> {
                 )));
             }
         }
-        self.control.require_level(format_level::TEAMS).await?;
         Ok(Some(team))
     }
 }

@@ -74,7 +74,7 @@ pub struct StoredWebhook {
     pub(crate) webhook: Webhook,
     pub(crate) secret: StoredCredential,
     /// Many receivers take the URL itself as the password, and edges have this document. `None`: it was stored before
-    /// [`cluster_core::format_level::ENCRYPTED_WEBHOOK_URLS`], and `webhook` has the URL.
+    /// format level 10, and `webhook` has the URL.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) encrypted_url: Option<StoredCredential>,
     /// Value of the header `Authorization`. `webhook` never has it.

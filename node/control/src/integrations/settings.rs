@@ -6,13 +6,12 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use cluster::StateReader;
 use cluster_core::record::{Job, RegistryDocument};
-use cluster_core::{format_level, state};
 use outgoing::{Login, Url};
 use proto::admin::event::EVENT_KINDS;
 use proto::admin::setting::Difference;
 use proto::grant::GrantPattern;
 use proto::identity::RegistryId;
-use proto::integration::{EventFormat, Export, ImageFilter, Scanner, Webhook};
+use proto::integration::{Export, ImageFilter, Scanner, Webhook};
 use proto::name::RepositoryName;
 use proto::settings::DocumentId;
 use schemars::JsonSchema;
@@ -246,12 +245,6 @@ impl IntegrationSettings for Webhook {
             )));
         }
         let secrets = &control.registry.outbound.secrets;
-        if self.authorization.is_some() || self.format == EventFormat::Slack {
-            control.require_level(format_level::WEBHOOK_OPTIONS).await?;
-        }
-        if self.whole_images {
-            control.require_level(format_level::IMAGE_ROLES).await?;
-        }
         let authorization = match self.authorization.take() {
             Some(password) => {
                 let (id, login) = (
@@ -267,9 +260,7 @@ impl IntegrationSettings for Webhook {
         let id = secret_id(name).map_err(Error::invalid)?;
         let secret = credential::seal(secrets, (registry, &id), None, &login).await?;
         let mut new = StoredWebhook { webhook: self, secret, encrypted_url: None, authorization, team };
-        if state::node::level(&control.metadata.read_local()?)? >= format_level::ENCRYPTED_WEBHOOK_URLS {
-            new.encrypt_url(secrets, registry, name).await?;
-        }
+        new.encrypt_url(secrets, registry, name).await?;
         // A webhook that exists keeps its secret, because its receiver knows that.
         if let Some(present) = &edit.present {
             new.secret = present.secret.clone();

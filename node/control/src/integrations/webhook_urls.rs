@@ -1,10 +1,10 @@
-//! The leader encrypts the URLs of webhooks that were stored before [`ENCRYPTED_WEBHOOK_URLS`].
+//! The leader encrypts the URLs of webhooks that were stored before format level 10.
 
 use std::time::Duration;
 
 use cluster_core::command::repository::{DocumentCondition, PutRegistryDocument};
 use cluster_core::command::{Command, RepositoryCommand, Response};
-use cluster_core::format_level::ENCRYPTED_WEBHOOK_URLS;
+
 use cluster_core::record::{Job, JobDocument};
 use cluster_core::state;
 use macros::boxed;
@@ -40,9 +40,6 @@ impl PeriodicTask for WebhookUrlEncryption {
 
 /// Continues after a webhook that fails, and returns the first error.
 async fn encrypt_all(registry: &Registry) -> anyhow::Result<()> {
-    if state::node::level(&registry.metadata.read_local()?)? < ENCRYPTED_WEBHOOK_URLS {
-        return Ok(());
-    }
     let jobs = state::job::jobs_with_prefix(&registry.metadata.read_local()?, "webhook/", None, usize::MAX)?;
     let mut result = Ok(());
     for job in jobs.items {

@@ -102,9 +102,6 @@ pub async fn change(control: &Control, actor: &Actor, job: String, request: JobR
         Response::JobRefused(JobRefusal::Paused) => {
             return Err(Error::conflict("the job is paused: resume it first"));
         }
-        Response::NotSupportedYet { .. } => {
-            return Err(Error::conflict("run-now works once all nodes run this release: use run"));
-        }
         Response::JobRefused(_) => return Err(Error::conflict("the run has just ended")),
         _ => return Err(UNEXPECTED_RESPONSE),
     }

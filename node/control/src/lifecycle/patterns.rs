@@ -5,7 +5,6 @@ use super::policies::{check_new, compared};
 use crate::access::delegation::Delegation;
 use crate::documents::{Document, Fields, JSON_FIELDS, Mode, Stored, stored_as_text};
 use crate::{Control, Error, Result};
-use cluster_core::format_level;
 use cluster_core::record::RegistryDocument;
 use macros::boxed;
 use node_core::auth::actor::Actor;
@@ -71,7 +70,6 @@ pub(crate) async fn store(
     authorize(control, actor, Ecr::CreateRepositoryCreationTemplate, &registry, &new.repository)?;
     RepositoryPattern::of(registry.clone(), &new.repository).map_err(Error::invalid)?;
     let id: DocumentId = new.repository.parse().map_err(Error::invalid)?;
-    control.require_level(format_level::LIFECYCLE_PATTERNS).await?;
     check_new(control, actor, &registry, None, &new.policy)?;
     Ok(control
         .documents(actor, &registry)

@@ -45,7 +45,7 @@ pub async fn create(control: &Control, actor: &Actor, request: JoinTokenRequest)
     };
     let repositories = repositories(control, &request)?;
     if !request.tls_names.is_empty() {
-        tls_names::check(control, kind, &request.tls_names)?;
+        tls_names::check(kind, &request.tls_names)?;
     }
     let withholds_admin_passwords = !repositories.is_empty() && !request.admin_passwords;
     let command = CreateJoinToken {
@@ -60,12 +60,6 @@ pub async fn create(control: &Control, actor: &Actor, request: JoinTokenRequest)
     let command = Command::Node(Box::new(NodeCommand::CreateToken(command)));
     match control.propose(command).await? {
         Response::JoinTokenCreated => {}
-        Response::NotSupportedYet { .. } => {
-            return Err(Error::conflict(
-                "some nodes run a release that sends all password hashes to edges: upgrade them first, or accept \
-                 that with --admin-passwords",
-            ));
-        }
         _ => return Err(UNEXPECTED_RESPONSE),
     }
     let members = token_members(&control.metadata, &control.node.own_address);

@@ -58,10 +58,6 @@ pub async fn apply(control: &Control, actor: &Actor, request: ApplyLayoutRequest
         Response::StaleLayout { version: now } => Err(Error::Conflict(format!(
             "the plan is for version {version} of the layout, which has version {now} now: plan again"
         ))),
-        Response::NotSupportedYet { needed, level } => Err(Error::Conflict(format!(
-            "changes of the layout need level {needed}, and the cluster has {level}: `shoal status` names the nodes \
-             that run an older release"
-        ))),
         Response::NotFound => Err(Error::NotFound("there is no such node")),
         Response::StillNeeded { .. } => Err(no_homes_left()),
         _ => Err(UNEXPECTED_RESPONSE),

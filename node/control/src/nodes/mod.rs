@@ -29,7 +29,6 @@ use cluster::StateReader;
 use cluster_core::access::Action;
 use cluster_core::command::node::Removal;
 use cluster_core::command::{Command, NodeCommand, Response};
-use cluster_core::format_level;
 use cluster_core::record::{MAX_LABELS, NodeKind, NodeState, VoterPin};
 use cluster_core::state;
 use macros::boxed;
@@ -138,9 +137,6 @@ async fn change_node(control: &Control, node: NodeId, change: NodeCommand) -> Re
             describe_node(control, node).await
         }
         Response::NotFound => Err(NO_NODE),
-        Response::NotSupportedYet { .. } => {
-            Err(Error::conflict("some nodes run a release that does not support this: upgrade them first"))
-        }
         _ => Err(UNEXPECTED_RESPONSE),
     }
 }
@@ -208,10 +204,7 @@ pub async fn remove(control: &Control, actor: &Actor, id: String, query: Removal
     {
         return Err(still_needed(node, &format!("other nodes still have to copy {count} of its blobs")));
     }
-    // Below this format level, only a forced removal works while any blob record lists the node.
-    let is_kept_needlessly = removed.copies_needed == Some(0)
-        && state::node::level(&control.metadata.read_local()?)? < format_level::UNNEEDED_COPIES;
-    let removal = if query.force || is_kept_needlessly { Removal::Forced } else { Removal::Drained };
+    let removal = if query.force { Removal::Forced } else { Removal::Drained };
     match control.propose(Command::Node(Box::new(NodeCommand::Remove { node, removal }))).await? {
         Response::NodeRemoved => {
             wait_until_removed(control, node).await?;

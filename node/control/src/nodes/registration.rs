@@ -14,7 +14,7 @@ use std::time::Duration;
 use cluster::{Diverged, Metadata};
 use cluster_core::command::node::{DiskState, NodeInfo, UpdateNode};
 use cluster_core::command::{Command, NodeCommand, Response};
-use cluster_core::format_level::SupportedLevels;
+use cluster_core::format_level::{FLOOR, SupportedLevels};
 use cluster_core::incarnation::{is_outdated, start_count};
 use cluster_core::state;
 use macros::boxed;
@@ -111,7 +111,7 @@ impl Registration {
                 }
             }
             // Without a leader, the registration cannot be committed.
-            if !is_registered && !gossip.has_no_leader {
+            if !is_registered && !gossip.has_no_leader && !self.is_edge_below_floor() {
                 is_registered = self.register(&stop).await;
             }
             let pause = if gossip.has_no_leader {
@@ -182,6 +182,16 @@ impl Registration {
             tracing::warn!(%error, "cannot record that this node was removed");
         }
         marked.is_ok()
+    }
+
+    /// Whether this is an edge that was updated before its cluster, which would refuse it. It serves meanwhile.
+    fn is_edge_below_floor(&self) -> bool {
+        let Ok(reader) = self.metadata.read_local() else { return false };
+        self.metadata.members().borrow().edges.contains(&self.node)
+            && state::node::level_without(&reader, self.node)
+                .ok()
+                .flatten()
+                .is_some_and(|level| level < FLOOR)
     }
 
     fn is_replaced(&self, gossip: GossipResult) -> bool {

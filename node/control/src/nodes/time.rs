@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use cluster_core::access::Action;
 use cluster_core::command::{Command, Response};
-use cluster_core::format_level;
 use cluster_core::state::rewind::MIN_REWIND_MS;
 use macros::boxed;
 use node_core::auth::actor::Actor;
@@ -41,7 +40,6 @@ pub async fn show(control: &Control, actor: &Actor, monitors: Monitors) -> Resul
 pub async fn repair(control: &Control, actor: &Actor, monitors: Monitors) -> Result<ClusterTime> {
     actor.require_on_cluster(Action::ManageCluster)?;
     control.refuse_on_edge()?;
-    control.require_level(format_level::TIME_REWIND).await?;
     let clock = &control.registry.clock;
     let set_back_ms = monitors.problems.time_ahead_ms().await?;
     if let Some(ahead_ms) = set_back_ms {

@@ -12,7 +12,7 @@ use proto::tls_name::{MAX_TLS_NAMES, TlsNames};
 
 use super::change_node;
 use crate::names::find_node;
-use crate::{Control, Error, Result, certificates};
+use crate::{Control, Error, Result};
 
 /// Replaces the names for which an edge gets certificates. One that it has already stays valid.
 #[boxed]
@@ -21,12 +21,12 @@ pub async fn replace(control: &Control, actor: &Actor, id: String, request: Edge
     let reader = control.metadata.read().await?;
     let node = find_node(&reader, &id)?;
     let kind = state::node::node(&reader, node)?.map_or(NodeKind::Edge, |record| record.kind);
-    check(control, kind, &request.names)?;
+    check(kind, &request.names)?;
     change_node(control, node, NodeCommand::SetTlsNames { node, names: request.names }).await
 }
 
 /// Fails unless a node of this kind can be limited to these names.
-pub(super) fn check(control: &Control, kind: NodeKind, names: &TlsNames) -> Result<()> {
+pub(super) fn check(kind: NodeKind, names: &TlsNames) -> Result<()> {
     if kind != NodeKind::Edge {
         return Err(Error::invalid(
             "only edges need names to be allowed: a full node takes `shoal serve --tls-names`",
@@ -35,5 +35,5 @@ pub(super) fn check(control: &Control, kind: NodeKind, names: &TlsNames) -> Resu
     if names.len() > MAX_TLS_NAMES {
         return Err(Error::Invalid(format!("a certificate has at most {MAX_TLS_NAMES} names")));
     }
-    certificates::check_level(control)
+    Ok(())
 }

@@ -10,8 +10,8 @@ use cluster_core::access::Action;
 use cluster_core::command::image::ImageCommand;
 use cluster_core::key::RepositoryId;
 use cluster_core::record::{Change, EventRecord, RegistryDocument};
+use cluster_core::state;
 use cluster_core::state::recall::ManifestPlace;
-use cluster_core::{format_level, state};
 use macros::boxed;
 use node_core::auth::actor::Actor;
 use node_core::registry::{BATCH_SIZE, propose_all};
@@ -63,7 +63,6 @@ pub async fn add(control: &Control, actor: &Actor, request: NewRecall, trail: Tr
     let actor = &if request.dry_run { actor.with_detail("dry run") } else { actor.clone() };
     actor.require_on_cluster(Action::ManageCluster)?;
     control.refuse_on_edge()?;
-    control.require_level(format_level::RECALLS).await?;
     let (digest, image) = resolve(control, &request).await?;
     let contents = read_contents(control, digest)?;
     // The manifests that contain it are refused anyway. Their digests lead to their pulls after they are deleted.

@@ -294,7 +294,7 @@ fn plan_deletion(
         return Err(refused(RepositoryRefusal::Protected));
     }
     let freed = freed_space::FreedSpace::of_repository(reader, repository, scope)?;
-    let freed = FreedSpace { bytes: freed.bytes, by_ms: freed.freed_by_ms(reader, now_ms)? };
+    let freed = FreedSpace { bytes: freed.bytes, by_ms: freed.freed_by_ms(now_ms) };
     Ok(RepositoryDeletion { name: info.name, images: info.images, whole_images: info.whole_images, freed })
 }
 

@@ -6,7 +6,6 @@ use crate::documents::{Document, Fields, JSON_FIELDS, Stored, stored_as_json};
 use crate::{Control, Error, Result, unmatched};
 use cluster::StateReader;
 use cluster_core::access::Action;
-use cluster_core::format_level;
 use cluster_core::key::RepositoryId;
 use cluster_core::record::RegistryDocument;
 use cluster_core::state::{quota, usage};
@@ -139,9 +138,6 @@ pub async fn set(
             " only"
         };
         return Err(Error::Invalid(format!("{quota} is a quota of registries{advice}")));
-    }
-    if matches!(scope, Scope::Prefix(_)) {
-        control.require_level(format_level::PREFIX_QUOTAS).await?;
     }
     let (documents, id) =
         (control.documents(actor, &registry), scope.document_id(quota).parse().map_err(Error::invalid)?);

@@ -71,11 +71,6 @@ pub async fn set_two_regions(
     match control.propose(command).await? {
         Response::RepositoryChanged { .. } => {}
         Response::RepositoryRefused(RepositoryRefusal::NotFound) => return Err(Error::NoRepository),
-        Response::NotSupportedYet { .. } => {
-            return Err(Error::conflict(
-                "some nodes run an older release: `shoal status` shows which ones to update first",
-            ));
-        }
         _ => return Err(UNEXPECTED_RESPONSE),
     }
     update_links(control, &repository, request.is_on).await?;

@@ -1,7 +1,6 @@
 //! Scans an image: reads the layers that no scan has read before, and counts the known vulnerabilities.
 
 use cluster_core::command::image::{ImageCommand, RecordScan};
-use cluster_core::format_level;
 use cluster_core::key::RepositoryId;
 use cluster_core::record::{EndedScan, Job, ScanState};
 use cluster_core::state;
@@ -90,9 +89,7 @@ pub(crate) async fn scan_result(
                 );
                 (scan.state, scan.reason) = (ScanState::Failed, reason);
             }
-            let has_hashes =
-                state::node::level(&registry.metadata.read_local()?)? >= format_level::ADVISORY_UPDATES;
-            Ok(EndedScan { findings_hash: if has_hashes { scan.findings_hash } else { 0 }, ..scan })
+            Ok(scan)
         }
         Ok(None) => Ok(EndedScan::without_findings(ScanState::Complete, String::new())),
         // The layer may become readable again.

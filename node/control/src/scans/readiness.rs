@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use cluster::StateReader;
-use cluster_core::format_level;
 use cluster_core::plan::problems::{ScanGate, ScanningFacts};
 use cluster_core::record::RegistryDocument;
 use cluster_core::state;
@@ -71,9 +70,6 @@ pub(crate) fn scan_gates(reader: &StateReader) -> Result<Vec<ScanGate>, Registry
 }
 
 fn old_signature_gates(reader: &StateReader) -> Result<Vec<(Option<RegistryId>, String)>, RegistryError> {
-    if state::node::level(reader)? < format_level::IMAGE_ROLES {
-        return Ok(Vec::new());
-    }
     let old =
         gates_in_use(reader)?.into_iter().filter(|(.., gate)| gate.signatures.is_some() && !gate.uses_roles);
     Ok(old.map(|(registry, pattern, _)| (registry, pattern)).collect())

@@ -22,7 +22,6 @@ use blobs::BlobCopy;
 use cluster::StateReader;
 use cluster_core::command::image::ImageCommand;
 use cluster_core::command::{Command, Response};
-use cluster_core::format_level;
 use cluster_core::key::RepositoryId;
 use cluster_core::state::collection::{SweepStep, UnusedLink, expired_trash, unused_blobs, unused_links};
 use cluster_core::state::rewind::MIN_REWIND_MS;
@@ -63,15 +62,13 @@ fn release_link(link: &UnusedLink) -> Command {
 
 impl GarbageCollection<'_> {
     pub(crate) async fn run(&self, is_urgent: bool) -> Result<JobResult, JobError> {
-        let level = state::node::level(&self.registry.metadata.read_local()?)?;
-        let can_release = level >= format_level::EARLY_COLLECTION;
         // Even the person who starts a run may not know of this.
         let is_time_ahead = self.registry.clock.now_ms() > now_ms() + MIN_REWIND_MS;
         // The order matters: each step leaves more unused content for the next one.
         let images = if is_time_ahead { 0 } else { self.empty_trash().await? };
-        let mut links = self.unlink(can_release).await?;
+        let mut links = self.unlink().await?;
         let mut note = String::new();
-        if is_urgent && can_release {
+        if is_urgent {
             let released;
             (released, note) = self.release_early().await?;
             links += released;
@@ -103,16 +100,12 @@ impl GarbageCollection<'_> {
     }
 
     /// Removes unused links whose leases have ended, and returns their number.
-    async fn unlink(&self, can_release: bool) -> Result<u64, JobError> {
+    async fn unlink(&self) -> Result<u64, JobError> {
         let mut links = 0;
-        let unlink = |link: &UnusedLink| {
-            if can_release {
-                return release_link(link);
-            }
-            ImageCommand::UnlinkUnused { repository: link.repository.clone(), digest: link.digest }.into()
-        };
-        self.sweep(unused_links, unlink, |_, response| links += u64::from(response == Response::Unlinked))
-            .await?;
+        self.sweep(unused_links, release_link, |_, response| {
+            links += u64::from(response == Response::Unlinked)
+        })
+        .await?;
         Ok(links)
     }
 

@@ -9,8 +9,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use cluster::{Metadata, StateReader};
+use cluster_core::plan::floor::Answer;
 use cluster_core::record::NodeRecord;
-use cluster_core::state;
+use cluster_core::{format_level, state};
 use futures::future::join_all;
 use macros::boxed;
 use peer::{CallError, ConnectionClass, HostPort, PeerAddress, PeerKey, Peers, Protocol};
@@ -83,13 +84,7 @@ impl AddressGossip {
         if is_lost {
             self.find_missing().await;
         }
-        let hello = wire::Hello {
-            version: VERSION,
-            incarnation: self.incarnation,
-            hosts: self.own_address.hosts().iter().map(ToString::to_string).collect(),
-            is_lost,
-        };
-        let message = hello.encode_to_vec();
+        let message = self.hello(is_lost);
         let (voters, recipients) = (self.voters(), self.recipients(is_lost));
         let calls = recipients.into_iter().map(|(node, address)| {
             let (peers, message) = (&self.peers, message.clone());
@@ -123,6 +118,24 @@ impl AddressGossip {
             }
         }
         result
+    }
+
+    /// Asks `node` which format level its release supports. Takes at most a second. Cancel safe.
+    #[boxed]
+    pub async fn ask_level(&self, node: NodeId) -> Answer {
+        let Some(address) = self.address_book.address(node) else { return Answer::Silent };
+        let reply =
+            self.peers.call(&address, Protocol::AddressGossip, self.hello(false), REPLY_TIMEOUT).await;
+        match reply.ok().and_then(|reply| wire::HelloReply::decode(reply.as_slice()).ok()) {
+            None => Answer::Silent,
+            Some(wire::HelloReply { newest_level: 0, .. }) => Answer::Older,
+            Some(reply) => Answer::Supports(reply.newest_level),
+        }
+    }
+
+    fn hello(&self, is_lost: bool) -> Vec<u8> {
+        let hosts = self.own_address.hosts().iter().map(ToString::to_string).collect();
+        wire::Hello { version: VERSION, incarnation: self.incarnation, hosts, is_lost }.encode_to_vec()
     }
 
     /// Asks the voters whether this node was removed from the cluster. `None`: no voter confirms a removal. Cancel
@@ -199,6 +212,7 @@ fn reply_to(
         registered: record.map_or(0, |record| record.incarnation),
         heard: address_writer.latest_start(node).map_or(0, |start| start.incarnation),
         others,
+        newest_level: format_level::NEWEST,
     })
 }
 

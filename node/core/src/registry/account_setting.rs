@@ -1,6 +1,5 @@
 //! Account settings: named settings of one registry (`PutAccountSetting`).
 
-use cluster_core::format_level;
 use cluster_core::record::RegistryDocument;
 use cluster_core::state::{self, StateResult};
 use cluster_core::view::View;
@@ -63,24 +62,18 @@ impl AccountSettings {
 }
 
 impl Registry {
-    /// Whether new lifecycle policies may have the options of [`LifecyclePolicy::has_usage_options`].
+    /// Whether new lifecycle policies may have `sinceImageUntagged`, `countBy` and `otherTags`.
     pub fn accepts_usage_options(&self, registry: &RegistryId) -> Result<bool> {
-        let level = state::node::level(&self.metadata.read_local()?)?;
-        Ok(level >= format_level::IMAGE_USE && !self.account_settings(registry)?.is_strict)
+        Ok(!self.account_settings(registry)?.is_strict)
     }
 
-    /// Parses a lifecycle policy that a client sends. Refuses what the registry or one of the nodes does not support.
+    /// Parses a lifecycle policy that a client sends. Refuses what the registry does not support.
     pub fn parse_lifecycle_policy(
         &self,
         registry: &RegistryId,
         text: &str,
     ) -> RefusableResult<LifecyclePolicy, LifecyclePolicyError> {
-        Ok(match LifecyclePolicy::parse(text, self.account_settings(registry)?.extensions()) {
-            Ok(policy) if policy.has_usage_options() && !self.accepts_usage_options(registry)? => {
-                Err(LifecyclePolicyError::NotSupportedYet)
-            }
-            parsed => parsed,
-        })
+        Ok(LifecyclePolicy::parse(text, self.account_settings(registry)?.extensions()))
     }
 
     pub fn account_settings(&self, registry: &RegistryId) -> Result<AccountSettings> {

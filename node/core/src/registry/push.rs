@@ -58,9 +58,6 @@ pub enum ManifestRefusal {
     OverQuota(ExceededQuota),
     #[error(transparent)]
     Recalled(Arc<Recalled>),
-    /// Nodes of older releases could not read the manifest: copies and scans of the image would fail there.
-    #[error("until all nodes run this release, mediaType must not be empty or contain capital letters")]
-    InexactMediaType,
     /// Only for [`PutSource::Ecr`], like the next two.
     #[error("the repository does not exist")]
     NoRepository,
@@ -120,9 +117,6 @@ impl Registry {
         put: ManifestPut,
         source: PutSource<'_>,
     ) -> RefusableResult<(), ManifestRefusal> {
-        if !self.can_all_nodes_read(&put.manifest)? {
-            return Ok(Err(ManifestRefusal::InexactMediaType));
-        }
         // The trash is no way around a recall: the restored image is refused like any other.
         if !matches!(source, PutSource::Trash)
             && let Some(recalled) = self.refuse_recalled_manifest(repository, &put.digest, &put.manifest)?
@@ -217,16 +211,14 @@ impl Registry {
             }
             PutSource::Ecr => PushRules::Ecr,
             PutSource::Upstream(_) => PushRules::Upstream,
-            PutSource::Trash if level >= format_level::IMAGE_ROLES => PushRules::Trash,
-            PutSource::Oci { .. } | PutSource::Cluster | PutSource::Copy(_) | PutSource::Trash => {
-                PushRules::Oci
-            }
+            PutSource::Trash => PushRules::Trash,
+            PutSource::Oci { .. } | PutSource::Cluster | PutSource::Copy(_) => PushRules::Oci,
         };
         // An image that is stored already keeps its origin.
         let is_new =
             state::manifest::manifest(&self.metadata.read_local()?, repository, &put.digest)?.is_none();
         let mut origin = None;
-        if level >= format_level::MANIFEST_ORIGINS && (is_new || rules == PushRules::Upstream) {
+        if is_new || rules == PushRules::Upstream {
             // The configuration of a cached image is not here yet, so its platform is unknown.
             let platform = if rules == PushRules::Upstream {
                 None
@@ -263,11 +255,6 @@ impl Registry {
             }
             _ => return Err(RegistryError::Unexpected),
         }))
-    }
-
-    fn can_all_nodes_read(&self, manifest: &Manifest) -> Result<bool> {
-        Ok(manifest.has_exact_type
-            || state::node::level(&self.metadata.read_local()?)? >= format_level::INEXACT_MEDIA_TYPES)
     }
 }
 

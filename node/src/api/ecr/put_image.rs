@@ -95,9 +95,7 @@ fn failure(
         }
         ManifestRefusal::OverQuota(exceeded) => Failure::new(Exception::LimitExceeded, exceeded.to_string()),
         ManifestRefusal::TagImmutable(tag) => Failure::image_tag_already_exists(&tag, name),
-        refusal @ (ManifestRefusal::InexactMediaType | ManifestRefusal::Recalled(_)) => {
-            Failure::invalid_parameter("imageManifest", refusal)
-        }
+        refusal @ ManifestRefusal::Recalled(_) => Failure::invalid_parameter("imageManifest", refusal),
         refusal @ ManifestRefusal::SourceUnavailable(_) => {
             Failure::new(Exception::Server, refusal.to_string())
         }

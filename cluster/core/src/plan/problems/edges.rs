@@ -6,16 +6,22 @@ use proto::admin::time::rounded_duration;
 
 use super::node::{CERTIFICATE_WARNING_MS, MAX_CLOCK_DIFFERENCE_SECONDS, filling_percent};
 use super::problem::ProblemKind::{
-    EdgeBudgets, EdgeCertificates, EdgeClocks, EdgeDisks, EdgeOutboxes, EdgesAway,
+    EdgeBudgets, EdgeCertificates, EdgeClocks, EdgeDisks, EdgeOutboxes, EdgeReleases, EdgesAway,
 };
 use super::problem::{Problem, ProblemKind, format_hour};
 use crate::node_report::DiskReport;
 
 /// The most urgent first.
-pub const EDGE_PROBLEMS: [ProblemKind; 6] =
-    [EdgesAway, EdgeDisks, EdgeCertificates, EdgeOutboxes, EdgeBudgets, EdgeClocks];
+pub const EDGE_PROBLEMS: [ProblemKind; 7] =
+    [EdgesAway, EdgeReleases, EdgeDisks, EdgeCertificates, EdgeOutboxes, EdgeBudgets, EdgeClocks];
 const MAX_NAMES: usize = 3;
 const MAX_OUTBOX_WAIT_SECONDS: u64 = 3600;
+
+/// `None`: an edge that supports levels up to `newest` still gets entries from a cluster with this floor.
+pub fn release_problem(newest: u32, floor: u32) -> Option<EdgeProblem> {
+    let text = format!("its release has level {newest}, the cluster needs {floor}");
+    (newest < floor).then(|| EdgeProblem { kind: EdgeReleases.as_str().to_owned(), text })
+}
 
 pub fn absence_problem(absent_ms: u64) -> EdgeProblem {
     let time =
@@ -123,6 +129,12 @@ fn texts(kind: ProblemKind) -> [&'static str; 4] {
             "are away",
             "Such edges get no changes, but are still members, and hold back upgrades.",
             "Check their power and links, set `--may-be-away`, or see `shoal edge remove`.",
+        ],
+        EdgeReleases => [
+            "runs a release that is too old",
+            "run releases that are too old",
+            "Such edges get no changes, and serve as if they were cut off. Pushes wait in their outboxes.",
+            "Restart these edges with the release of the full nodes.",
         ],
         EdgeDisks => [
             "runs out of disk space",

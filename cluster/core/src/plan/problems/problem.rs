@@ -24,6 +24,7 @@ pub enum ProblemKind {
     CertificateIncomplete,
     ClocksApart,
     EdgesAway,
+    EdgeReleases,
     EdgeDisks,
     EdgeCertificates,
     EdgeOutboxes,
@@ -49,7 +50,7 @@ pub enum ProblemKind {
 }
 
 impl ProblemKind {
-    pub const ALL: [Self; 38] = [
+    pub const ALL: [Self; 39] = [
         Self::NoQuorum,
         Self::DifferentMetadata,
         Self::DamagedBlobs,
@@ -66,6 +67,7 @@ impl ProblemKind {
         Self::CertificateIncomplete,
         Self::ClocksApart,
         Self::EdgesAway,
+        Self::EdgeReleases,
         Self::EdgeDisks,
         Self::EdgeCertificates,
         Self::EdgeOutboxes,
@@ -122,6 +124,7 @@ impl ProblemKind {
             Self::CertificateIncomplete => "certificate-incomplete",
             Self::ClocksApart => "clocks-apart",
             Self::EdgesAway => "edges-away",
+            Self::EdgeReleases => "edge-releases",
             Self::EdgeDisks => "edge-disks",
             Self::EdgeCertificates => "edge-certificates",
             Self::EdgeOutboxes => "edge-outboxes",

@@ -25,8 +25,15 @@ pub struct ListArgs {
     watched: WatchArgs,
 }
 
-const PROBLEMS: [&str; 6] =
-    ["edges-away", "edge-disks", "edge-certificates", "edge-outboxes", "edge-budgets", "edge-clocks"];
+const PROBLEMS: [&str; 7] = [
+    "edges-away",
+    "edge-releases",
+    "edge-disks",
+    "edge-certificates",
+    "edge-outboxes",
+    "edge-budgets",
+    "edge-clocks",
+];
 
 #[derive(Debug, clap::Args)]
 pub struct RemoveArgs {

@@ -47,7 +47,7 @@ impl RuleArgs {
         if self.document(Dialect::Basic) != self.document(Dialect::Usage) {
             static WARNING: Once = Once::new();
             WARNING.call_once(|| warn(
-                "the registry is strict, or some nodes run an older release, so the rules have ECR's meaning: \
+                "the registry is strict, so the rules have ECR's meaning: \
                  --keep-last and --untagged-after count from the first push, and --tags deletes images with all their tags"));
         }
     }

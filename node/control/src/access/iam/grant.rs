@@ -4,7 +4,7 @@
 use cluster_core::access::{Caller, Resource};
 use cluster_core::command::repository::{PutRegistryDocument, RepositoryCommand, RepositoryRefusal};
 use cluster_core::command::{Command, PrincipalCommand, PrincipalRefusal, Response};
-use cluster_core::format_level::{CONDITIONAL_POLICIES, CONDITIONAL_POLICY_DELETION};
+
 use cluster_core::record::{Entity, EntityKind, RegistryDocument};
 use cluster_core::state;
 use cluster_core::state::principal::{account, policy, user};
@@ -177,7 +177,7 @@ pub(super) async fn change_entity_policy(
 ) -> IamResponse {
     let name: PolicyName = GRANTS_POLICY.parse().map_err(Error::invalid)?;
     for attempt in 0..MAX_ATTEMPTS {
-        let (before, can_compare) = read(iam, entity, &name).await?;
+        let before = read(iam, entity, &name).await?;
         let Some(text) = changed_policy(before.as_deref(), grant, None, change)? else {
             // The error would list the principal's grants on the repositories of other teams.
             if attempt == 0 && change == Change::Revoke && is_delegated(iam, grant)? {
@@ -188,11 +188,7 @@ pub(super) async fn change_entity_policy(
             return unchanged(attempt, change, before.as_deref(), None);
         };
         let (entity, name, text) = (entity.clone(), name.clone(), (!text.is_empty()).then_some(text));
-        let command = match text {
-            text if can_compare => PrincipalCommand::ReplacePolicy { entity, name, before, text },
-            Some(text) => PrincipalCommand::PutPolicy { entity, name, text },
-            None => PrincipalCommand::DeletePolicy { entity, name },
-        };
+        let command = PrincipalCommand::ReplacePolicy { entity, name, before, text };
         match iam.control.propose(Command::Principal(Box::new(command))).await? {
             Response::PrincipalChanged => return respond_done(),
             // The policy was changed since it was read.
@@ -204,12 +200,10 @@ pub(super) async fn change_entity_policy(
     Err(Error::conflict("other requests change the same permissions: try again"))
 }
 
-/// Returns a policy, and whether all nodes support [`PrincipalCommand::ReplacePolicy`].
-async fn read(iam: &IamRequest<'_>, entity: &Entity, name: &PolicyName) -> Result<(Option<String>, bool)> {
+async fn read(iam: &IamRequest<'_>, entity: &Entity, name: &PolicyName) -> Result<Option<String>> {
     let reader = iam.control.metadata.read().await?;
     iam.exists(&reader, entity)?;
-    let can_compare = state::node::level(&reader)? >= CONDITIONAL_POLICIES;
-    Ok((policy::policy(&reader, entity, name)?, can_compare))
+    Ok(policy::policy(&reader, entity, name)?)
 }
 
 /// Changes a grant to another account, which is a statement in the registry's policy.
@@ -225,26 +219,22 @@ async fn change_registry_policy(
     iam.check_permission(action, Resource::Registry(registry.clone()))?;
     let (kind, id) = (RegistryDocument::Policy, DocumentId::singleton());
     for attempt in 0..MAX_ATTEMPTS {
-        let (previous, level) = {
+        let previous = {
             let reader = iam.control.metadata.read().await?;
             if account::account(&reader, account)?.is_none() {
                 return Err(Error::NotFound("there is no such account"));
             }
-            (state::document::document(&reader, &registry, kind, &id)?, state::node::level(&reader)?)
+            state::document::document(&reader, &registry, kind, &id)?
         };
         let text = previous.as_ref().map(|record| record.text.clone());
         let Some(text) = changed_policy(text.as_deref(), grant, Some(account), change)? else {
             return unchanged(attempt, change, text.as_deref(), Some(account));
         };
         let (registry, id) = (registry.clone(), id.clone());
-        // Storing an empty text deletes the policy if it is unchanged. Earlier levels can only delete in any case.
-        let command = if text.is_empty() && level < CONDITIONAL_POLICY_DELETION {
-            RepositoryCommand::DeleteRegistryDocument { registry, kind, id }
-        } else {
-            let (condition, jobs) = (if_unchanged(previous.as_ref()), Vec::new());
-            let document = PutRegistryDocument { registry, kind, id, text, condition, jobs };
-            RepositoryCommand::PutRegistryDocument(document)
-        };
+        // Storing an empty text deletes the policy if it is unchanged.
+        let (condition, jobs) = (if_unchanged(previous.as_ref()), Vec::new());
+        let document = PutRegistryDocument { registry, kind, id, text, condition, jobs };
+        let command = RepositoryCommand::PutRegistryDocument(document);
         match iam.control.propose(Command::Repository(Box::new(command))).await? {
             Response::DocumentStored { .. } | Response::Deleted => return respond_done(),
             Response::RepositoryRefused(RepositoryRefusal::DocumentTooLong) => {

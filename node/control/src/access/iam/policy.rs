@@ -2,7 +2,6 @@
 
 use cluster_core::command::PrincipalCommand;
 use cluster_core::record::Entity;
-use cluster_core::state;
 use cluster_core::state::principal::policy;
 use proto::admin::iam::{IamEntityRef, PolicyText};
 use proto::credential::PolicyName;
@@ -14,8 +13,8 @@ use node_core::telemetry::log::error_chain;
 fn check_kind(iam: &IamRequest<'_>, text: &str, kind: PolicyKind) -> Result<()> {
     let policy = Policy::parse(text.as_bytes(), kind, Extensions::Allowed)
         .map_err(|error| Error::Invalid(format!("this is no policy: {}", error_chain(&error))))?;
-    let level = state::node::level(&iam.control.metadata.read_local()?)?;
-    iam.control.node.access_settings.check_policy(&policy, level).map_err(Error::invalid)
+
+    iam.control.node.access_settings.check_policy(&policy).map_err(Error::invalid)
 }
 
 /// Checks the policy of a principal or token.

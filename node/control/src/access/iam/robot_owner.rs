@@ -1,9 +1,7 @@
 //! Decides whether a robot token belongs to a user or a team, and who may manage it.
 
 use cluster_core::access::Resource;
-use cluster_core::format_level;
 use cluster_core::record::{Entity, EntityKind, Owner, RobotTokenRecord};
-use cluster_core::state;
 use cluster_core::state::principal::{policy, user};
 use proto::admin::iam::RobotGrant;
 use proto::grant::{Grant, GrantPattern};
@@ -43,10 +41,6 @@ fn is_lead(iam: &IamRequest<'_>, team: &GrantPattern, grants: &[RobotGrant]) -> 
     })
 }
 
-async fn has_teams(iam: &IamRequest<'_>) -> Result<bool> {
-    Ok(state::node::level(&iam.control.metadata.read().await?)? >= format_level::TEAMS)
-}
-
 /// Returns the owner of a new token. Fails unless the caller may create it.
 pub(super) async fn of_new(
     iam: &IamRequest<'_>,
@@ -60,7 +54,7 @@ pub(super) async fn of_new(
             return Err(Error::invalid("a robot token belongs to a user or to a team, not to both"));
         }
         (None, None) => match delegation.own_team_of(&patterns(grants))? {
-            Some(team) if is_lead(iam, &team, grants)? && has_teams(iam).await? => Some(team),
+            Some(team) if is_lead(iam, &team, grants)? => Some(team),
             _ => None,
         },
         (_, team) => team.map(|name| delegation.named_team(name, &patterns(grants))).transpose()?,
@@ -85,7 +79,7 @@ pub(super) async fn team_of_imported(
     let is_allowed = is_lead(iam, &team, grants)?
         || iam.actor.may(named(CREATE_ACTION)?, account(iam))?
             && iam.actor.may(named(GRANT_ACTION)?, account(iam))?;
-    Ok((is_allowed && has_teams(iam).await?).then_some(team))
+    Ok(is_allowed.then_some(team))
 }
 
 /// Returns the team that is `named`, or else the smallest one that has all repositories of the grants.
@@ -152,7 +146,7 @@ pub(super) async fn authorize_for_team(
             "a team's robot needs permissions in place of a policy: give --pull, --push or --admin",
         ));
     }
-    iam.control.require_level(format_level::TEAMS).await
+    Ok(())
 }
 
 /// Returns the resource on which actions on a token are decided.

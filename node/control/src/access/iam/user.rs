@@ -5,7 +5,6 @@ use cluster_core::command::PrincipalCommand;
 use cluster_core::command::principal::{
     CreateUser, Membership, PasswordChange, PersonId, SetLogin, SetMembership, TokenChange,
 };
-use cluster_core::format_level;
 use cluster_core::record::{Entity, EntityKind, Owner};
 use cluster_core::state::principal::person;
 use proto::oidc::ProviderName;
@@ -65,7 +64,6 @@ pub(super) async fn set_disabled(iam: &IamRequest<'_>, user: &str, is_disabled: 
             "you would lock yourself out: ask another administrator to disable your user",
         ));
     }
-    iam.control.require_level(format_level::SIGN_ON).await?;
     iam.change(PrincipalCommand::SetUserDisabled { account, user: name, is_disabled }).await
 }
 
@@ -100,7 +98,6 @@ pub(super) async fn unlink(iam: &IamRequest<'_>, user: &str) -> IamResponse {
         iam.authorize_entity("iam:UpdateLoginProfile", EntityKind::User, user)?;
     // Otherwise a person who may set her own password could escape her provider.
     iam.authorize_entity("iam:UpdateUser", EntityKind::User, user)?;
-    iam.control.require_level(format_level::PASSWORD_EXPIRY).await?;
     iam.change(PrincipalCommand::UnlinkUser { account, user: name }).await
 }
 

@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use cluster::StateReader;
 use cluster_core::access::Resource;
-use cluster_core::format_level;
 use cluster_core::majority_time::MAX_DIFFERENCE_MS;
 use cluster_core::record::RegistryDocument;
 use cluster_core::state;
@@ -175,7 +174,6 @@ pub(crate) async fn create_in(
         Resource::Account(account.clone()),
     )?;
     control.refuse_on_edge()?;
-    control.require_level(format_level::SIGN_ON).await?;
     let name = settings::name_of_new(&settings)?;
     let (registry, id) = (registry_of(control, account), document_id(&name)?);
     let provider = settings::resolve(control, &registry, &name, settings, None).await?;

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use cluster_core::command::PrincipalCommand;
 use cluster_core::state::principal::password_expiry::{has_begun, has_linked_users};
-use cluster_core::{format_level, state};
 use macros::boxed;
 use node_core::tasks::{PeriodicTask, RunsOn, TaskResult};
 
@@ -34,9 +33,6 @@ impl PeriodicTask for PasswordExpiryStart {
 
     #[boxed]
     async fn run_once(&mut self) -> TaskResult {
-        if state::node::level(&self.control.metadata.read_local()?)? < format_level::PASSWORD_EXPIRY {
-            return Ok(());
-        }
         let reader = self.control.metadata.read().await?;
         // Without linked users, the first link starts it.
         if !has_begun(&reader)? && has_linked_users(&reader)? {

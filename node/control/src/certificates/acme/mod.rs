@@ -21,7 +21,7 @@ use state::OrderState;
 
 use super::acme_settings::AcmeSettings;
 use super::node_certificate::NodeCertificate;
-use super::stored::{AUTHOR, check_level, read_local};
+use super::stored::{AUTHOR, read_local};
 use super::x509;
 use crate::{Control, Result};
 
@@ -31,7 +31,6 @@ pub(super) async fn update(
     own: &Arc<NodeCertificate>,
     settings: &AcmeSettings,
 ) -> anyhow::Result<()> {
-    check_level(control)?;
     let id = settings.order_id()?;
     let Some(state) = read_local::<OrderState>(control, &id)? else { return Ok(()) };
     // After a change of the settings, the stored one may have expired while this node has one that works.
@@ -62,7 +61,6 @@ pub(super) fn next_attempt_ms(control: &Control, settings: &AcmeSettings) -> Res
 
 /// Makes an order due now, also if the last one failed a moment ago.
 pub(super) async fn request_renewal(control: &Control, actor: &Actor, settings: &AcmeSettings) -> Result<()> {
-    check_level(control)?;
     let now_ms = orders::now_ms(control);
     let request = |state: Option<OrderState>| Ok(state.unwrap_or_default().requested(now_ms));
     control

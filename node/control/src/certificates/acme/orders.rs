@@ -19,7 +19,7 @@ use super::http::AcmeHttp;
 use super::order::{NewCertificate, OrderRun, STATUS_TIMEOUT};
 use super::state::{ADVICE_INTERVAL_MS, Attempt, ORDER_TIMEOUT_MS, OrderState, Step};
 use crate::certificates::acme_settings::{AcmeSettings, ORDER_PREFIX};
-use crate::certificates::stored::{AUTHOR, SealedKey, check_level, read_local};
+use crate::certificates::stored::{AUTHOR, SealedKey, read_local};
 use crate::random::random;
 use crate::{Control, Error};
 
@@ -44,7 +44,7 @@ impl PeriodicTask for AcmeOrders {
     async fn run_once(&mut self) -> TaskResult {
         // Until all planned nodes are members, a load balancer may send the server to one that knows no challenges.
         let cluster = state::cluster::cluster(&self.control.metadata.read_local()?)?;
-        if cluster.is_none_or(|cluster| cluster.is_incomplete) || check_level(&self.control).is_err() {
+        if cluster.is_none_or(|cluster| cluster.is_incomplete) {
             return Ok(());
         }
         let id = self.settings.order_id()?;

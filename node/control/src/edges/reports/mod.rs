@@ -10,7 +10,9 @@ mod upkeep;
 use std::cmp::Reverse;
 use std::sync::Arc;
 
+use cluster_core::plan::problems::release_problem;
 use cluster_core::record::{NodeKind, NodeRecord};
+use cluster_core::state;
 use node_core::registry::Registry;
 use parking_lot::{Mutex, MutexGuard};
 use proto::admin::edges::{EdgeInfo, EdgeState, FleetTraffic};
@@ -43,7 +45,14 @@ impl Fleet {
         let (now_ms, table) = (self.registry.clock.now_ms(), self.table());
         let edges =
             nodes.iter().filter(|(_, record)| record.kind == NodeKind::Edge && self.registry.edge.is_none());
-        let mut edges: Vec<_> = edges.map(|(node, record)| table.describe(*node, record, now_ms)).collect();
+        let floor =
+            self.registry.metadata.read_local().ok().and_then(|view| state::cluster::floor(&view).ok());
+        let describe = |(node, record): &(NodeId, NodeRecord)| {
+            let mut edge = table.describe(*node, record, now_ms);
+            edge.problems.extend(release_problem(record.levels.newest, floor.unwrap_or(0)));
+            edge
+        };
+        let mut edges: Vec<_> = edges.map(describe).collect();
         edges.sort_by_cached_key(|edge| {
             let away_since = (edge.state == EdgeState::Away).then_some(Reverse(edge.last_contact_ms));
             (

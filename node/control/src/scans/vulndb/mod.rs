@@ -12,7 +12,6 @@ mod updater;
 use cluster::StateReader;
 use cluster_core::access::Action;
 use cluster_core::command::{Command, JobChange, JobCommand};
-use cluster_core::format_level;
 use cluster_core::record::Job;
 use cluster_core::state;
 use macros::boxed;
@@ -52,11 +51,6 @@ pub async fn enable(
 ) -> Result<Changed<UpdateStatus>> {
     actor.require_on_cluster(Action::ManageCluster)?;
     check(&settings)?;
-    if state::node::level(&control.metadata.read().await?)? < format_level::ADVISORY_UPDATES {
-        return Err(Error::conflict(
-            "automatic updates work once all nodes run this release: `shoal status` shows their releases",
-        ));
-    }
     change(control, actor, |stored| Ok(StoredUpdates::with_settings(stored, settings.clone()))).await
 }
 
@@ -65,12 +59,10 @@ pub async fn enable(
 pub async fn disable(control: &Control, actor: &Actor) -> Result<UpdateStatus> {
     actor.require_on_cluster(Action::ManageCluster)?;
     control.refuse_on_edge()?;
-    if state::node::level(&control.metadata.read().await?)? >= format_level::ADVISORY_UPDATES {
-        control
-            .documents(actor, control.default_registry())
-            .delete::<StoredUpdates>(&DocumentId::singleton())
-            .await?;
-    }
+    control
+        .documents(actor, control.default_registry())
+        .delete::<StoredUpdates>(&DocumentId::singleton())
+        .await?;
     status(&control.metadata.read().await?)
 }
 

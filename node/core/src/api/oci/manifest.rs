@@ -246,8 +246,7 @@ fn refusal_error(name: &RepositoryName, refusal: ManifestRefusal) -> OciError {
         ManifestRefusal::SourceUnavailable(_) | ManifestRefusal::NeedsCluster => {
             OciError::unavailable(refusal.to_string())
         }
-        ManifestRefusal::InexactMediaType
-        | ManifestRefusal::NoRepository
+        ManifestRefusal::NoRepository
         | ManifestRefusal::AlreadyThere
         | ManifestRefusal::MissingChildren(_) => OciError::new(Code::ManifestInvalid, refusal.to_string()),
         // Amazon ECR's message, which some build tools look for.

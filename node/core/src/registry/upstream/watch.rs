@@ -7,7 +7,7 @@ use cluster_core::command::repository::{DocumentCondition, PutRegistryDocument};
 use cluster_core::command::{Command, RepositoryCommand, Response};
 use cluster_core::key::RepositoryId;
 use cluster_core::record::RegistryDocument;
-use cluster_core::{format_level, state};
+use cluster_core::state;
 use macros::boxed;
 use proto::cool_down::TagWatch;
 use proto::digest::{Algorithm, Digest};
@@ -168,9 +168,6 @@ impl Registry {
         reference: &Reference,
         is_present: bool,
     ) -> Result<Option<u64>> {
-        if state::node::level(&self.metadata.read_local()?)? < format_level::RECALLS {
-            return Ok(None);
-        }
         let now_ms = self.clock.now_ms();
         let change = |watch: &mut TagWatch| set_presence(watch, is_present, now_ms);
         Ok(self.update_watch(repository, reference, &change).await?.missing_since_ms)
