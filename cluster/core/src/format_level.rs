@@ -86,6 +86,8 @@ pub const RECALLS: u32 = 18;
 /// First level at which images have a source and an age, and apply judges each removal by the reasons to keep. No node
 /// can leave it.
 pub const KEEPING: u32 = 19;
+/// First level at which a cache that adopts the tags of another one leaves their images as they are.
+pub const TAG_ADOPTION: u32 = 20;
 /// Oldest level that the first release supports. That release encodes it as 0, so 0 in a message means this level.
 const UNSPECIFIED: u32 = 2;
 

@@ -32,6 +32,15 @@ impl Node<'_> {
         }
     }
 
+    fn tags_of(&self, id: &RepositoryId, image: &Built) -> Vec<String> {
+        let tags = state::tag::tags_of_manifest(
+            &self.registry.metadata.read_local().expect("a state"),
+            id,
+            &image.digest,
+        );
+        tags.expect("a state").iter().map(ToString::to_string).collect()
+    }
+
     async fn delete(&self, image: &str) {
         deletion::delete(self.control, self.root, input(json!({"image": image}))).await.expect(image);
     }
@@ -65,6 +74,24 @@ async fn a_cache_moves_only_its_own_tags(node: Node<'_>) {
             );
         }
     }
+}
+
+async fn adopted_tags_follow_the_new_cache(node: Node<'_>) {
+    let (id, old, new) = (node.id("vendor/app"), Release::new("old"), Release::new("new"));
+    node.add_cache("vendor", &silent_upstream().await).await;
+    node.push(&id, &old, "v1", node.cache_of(&id)).await;
+    for (options, follows) in
+        [(json!({}), false), (json!({"adopt": true, "deny": ["app"]}), false), (json!({"adopt": true}), true)]
+    {
+        caches::remove(node.control, node.root, input(json!({"prefix": "vendor"}))).await.expect("no cache");
+        let (mut request, upstream) = (options.clone(), silent_upstream().await);
+        (request["prefix"], request["upstream"]) = (json!("vendor"), json!(upstream));
+        caches::create(node.control, node.root, input(request)).await.expect("a cache");
+        let cache = Source::Cache(Some(format!("{}/app", upstream.trim_start_matches("http://"))));
+        node.push(&id, &new, "v1", cache).await;
+        assert_eq!(node.tags_of(&id, &new.index) == ["v1"], follows, "{options}");
+    }
+    assert!(node.is_whole(&id, &old));
 }
 
 async fn old_images_that_arrive_late_displace_no_newer_ones(node: Node<'_>) {
@@ -134,6 +161,31 @@ async fn a_helper_tag_goes_and_a_move_leaves_no_source(node: Node<'_>) {
     archived.expect("an answer").expect("an archived image");
     let error = control::images::copy(node.control, node.root, request(true)).await.expect_err("a refusal");
     assert!(error.to_string().contains("archived"), "{error}");
+}
+
+async fn a_move_by_digest_takes_all_tags_along(node: Node<'_>) {
+    let (id, release) = (node.id("digest/from"), Release::new("app"));
+    node.push(&id, &release, "v1", Source::Push).await;
+    node.put(&id, &release.index, &["latest"], &Source::Push.into()).await;
+    let request =
+        json!({"from": format!("digest/from@{}", release.index.digest), "to": "digest/to", "removes": true});
+    control::images::copy(node.control, node.root, input(request)).await.expect("a move");
+    assert!(node.tags(&id).is_empty());
+    assert_eq!(node.tags(&node.id("digest/to")), ["latest", "v1"]);
+}
+
+async fn an_index_in_the_trash_keeps_its_platforms(node: Node<'_>) {
+    let (id, release) = (node.id("trashed/app"), Release::new("app"));
+    node.push(&id, &release, "v1", Source::Push).await;
+    node.put(&id, &release.platforms[0], &["v1-amd64"], &Source::Push.into()).await;
+    node.delete("trashed/app:v1").await;
+    let request = input(json!({"image": "trashed/app:v1-amd64", "permanent": true}));
+    let error = deletion::delete(node.control, node.root, request).await.expect_err("a refusal");
+    assert!(error.to_string().contains("in the trash"), "{error}");
+    history::undo(node.control, node.root, input(json!({"image": "trashed/app:v1"})))
+        .await
+        .expect("a restore");
+    assert!(node.is_whole(&id, &release));
 }
 
 async fn replicate_and_evict(node: Node<'_>, source: &RepositoryId, replica: &RepositoryId) -> Release {
@@ -233,9 +285,12 @@ async fn sources_ages_and_arrivals_keep_what_is_needed() {
         let node = Node { control, root, registry };
         // One after the other, because a change of the settings refuses the plans of the others.
         a_cache_moves_only_its_own_tags(node).await;
+        adopted_tags_follow_the_new_cache(node).await;
         old_images_that_arrive_late_displace_no_newer_ones(node).await;
         a_tag_brings_back_the_whole_image(node).await;
         a_helper_tag_goes_and_a_move_leaves_no_source(node).await;
+        a_move_by_digest_takes_all_tags_along(node).await;
+        an_index_in_the_trash_keeps_its_platforms(node).await;
         a_replica_keeps_what_it_needs(node).await;
     })
     .await;

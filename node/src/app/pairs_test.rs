@@ -77,6 +77,8 @@ enum Reason {
     Pattern,
     CacheGone,
     Excluded,
+    /// A cache of another registry has taken the tag over.
+    Adopted,
 }
 
 /// `K`: the image stays. The marks are in the order of [`COLUMNS`].
@@ -93,11 +95,12 @@ const OF_IMAGES: [(Reason, &str); 9] = [
 ];
 
 /// These change the version of the settings, which would refuse the plans of the other rows, too.
-const OF_SETTINGS: [(Reason, &str); 4] = [
+const OF_SETTINGS: [(Reason, &str); 5] = [
     (Reason::Prefetch, "- K K - K - - K - K"),
     (Reason::Pattern, "- - - - - - - - - K"),
     (Reason::CacheGone, "- - - - - - - - K K"),
     (Reason::Excluded, "- - - - - - - - K K"),
+    (Reason::Adopted, "- - - - - - - - K K"),
 ];
 
 impl Column {
@@ -321,10 +324,14 @@ impl Pair<'_> {
             Reason::Prefetch => node.prefetch(id, "v1").await,
             Reason::Pattern => node.prefetch(id, "v*").await,
             // All columns of a row share one cache.
-            Reason::CacheGone if self.column == Column::Eviction => {
+            Reason::CacheGone | Reason::Adopted if self.column == Column::Eviction => {
                 caches::remove(node.control, node.root, input(json!({"prefix": prefix})))
                     .await
                     .expect("no cache");
+                if self.reason == Reason::Adopted {
+                    let other = json!({"upstream": silent_upstream().await, "prefix": prefix, "adopt": true});
+                    caches::create(node.control, node.root, input(other)).await.expect("another cache");
+                }
             }
             Reason::Excluded if self.column == Column::Eviction => {
                 let update = input(json!({"name": prefix, "changes": {"deny": ["*"]}}));
@@ -332,7 +339,7 @@ impl Pair<'_> {
                     .await
                     .expect("a change");
             }
-            Reason::Nothing | Reason::CacheGone | Reason::Excluded => {}
+            Reason::Nothing | Reason::CacheGone | Reason::Excluded | Reason::Adopted => {}
         }
     }
 

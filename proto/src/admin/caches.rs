@@ -114,7 +114,7 @@ pub struct NewCache {
     pub new_images: Option<NewImages>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub when_deleted: Option<WhenDeleted>,
-    /// Take over what other caches have fetched below the prefix: its tags then follow this upstream, and it can be evicted.
+    /// Take over the tags that other caches have set below the prefix, so that they follow this upstream.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub adopt: bool,
 }

@@ -20,17 +20,6 @@ fn its_cached_images_stay_with_their_cache_when_another_one_covers_them() {
     run(&server, &["cache", "remove", "cache"]);
     run(&server, &add);
     assert_eq!(show("cache/base:latest")["kept_because"][0], "no cache can fetch it again");
-    run(&server, &["cache", "remove", "cache"]);
-    run(&server, &[&add[..], &["--adopt", "--deny", "base"]].concat());
-    assert_ne!(show("cache/base:latest")["source"], "cache:127.0.0.1:1/base");
-    run(&server, &["cache", "remove", "cache"]);
-    run(&server, &[&add[..], &["--adopt"]].concat());
-    let adopted = show("cache/base:latest");
-    assert_eq!(
-        (adopted["source"].as_str(), adopted.get("kept_because")),
-        (Some("cache:127.0.0.1:1/base"), None)
-    );
-
     run(&server, &["image", "delete", "team/app:v1", "--yes"]);
     run(&server, &["image", "undo", "team/app:v1"]);
     assert!(show("team/app:v1")["first_pushed_ms"].is_u64());

@@ -56,7 +56,7 @@ pub struct AssignToCache {
     pub repository: RepositoryId,
     pub digests: Vec<Digest>,
     pub cache: Source,
-    /// Whether those of other caches get it too.
+    /// Whether the tags of other caches get it too. Before [`crate::format_level::TAG_ADOPTION`], so did their manifests.
     pub adopts: bool,
 }
 

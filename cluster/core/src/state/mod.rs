@@ -184,7 +184,7 @@ fn apply_to_images<V: ViewMut>(
         ImageCommand::Lease { repository, digest, holder, duration_ms } => {
             image::lease::set(view, context, (&repository, &digest), holder, duration_ms)
         }
-        ImageCommand::AssignToCache(assign) => image::source::assign_to_cache(view, &assign),
+        ImageCommand::AssignToCache(assign) => image::source::assign_to_cache(view, context, &assign),
         ImageCommand::Delete { repository, image } => {
             image::delete::delete(view, context, &repository, image)
         }

@@ -28,7 +28,7 @@ pub enum Command {
         /// First part of the repository names here; ROOT: none, the names are those of the other registry [default: the host of the other registry]
         #[arg(long, value_name = "NAME")]
         prefix: Option<String>,
-        /// Take over what an earlier cache has fetched below the prefix: its tags then follow this registry
+        /// Take over the tags that an earlier cache has set below the prefix, so that they follow this registry
         #[arg(long)]
         adopt: bool,
         #[command(flatten)]
@@ -208,8 +208,7 @@ fn add(args: &RegistryArgs, new: &NewCache) -> Result<String, ClientError> {
     }
     match cache.tags_of_other_caches {
         Some(count) if new.adopt => warn(&format!(
-            "note: tags taken over from another cache: {count}. Their images can now be evicted, and lose the \
-             signatures that this registry lacks"
+            "note: tags taken over from another cache: {count}. Their present images stay, and are never evicted"
         )),
         Some(count) => warn(&format!(
             "tags below this prefix that another cache has set: {count}. They keep their images, and are never evicted. \

@@ -37,7 +37,7 @@ pub enum Command {
     /// Copy an image to another repository, with all its platforms, signatures and other attached documents. Within a
     /// region, no data is transferred
     Copy(CopyArgs),
-    /// Copy an image, then remove its tag here; if it has no other tag, delete the image too. Without a tag or digest, move all images of a repository
+    /// Copy an image, then remove its tag here; if it has no other tag, delete the image too. By digest, move it with all its tags. Without a tag or digest, move all images of a repository
     Move(CopyArgs),
     /// Show who moved a tag when, and from which image to which; the newest change first
     History(HistoryArgs),

@@ -71,7 +71,7 @@ pub async fn create(control: &Control, actor: &Actor, request: NewCache) -> Resu
         return Err(rule_error(&prefix, CacheRuleError::Exists));
     }
     if request.adopt {
-        control.require_level(cluster_core::format_level::KEEPING).await?;
+        control.require_level(cluster_core::format_level::TAG_ADOPTION).await?;
     }
     let mut rule =
         CacheRule(Map::from_iter([("upstreamRegistryUrl".to_owned(), request.upstream.clone().into())]));

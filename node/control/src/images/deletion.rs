@@ -68,6 +68,9 @@ pub async fn delete(control: &Control, actor: &Actor, query: ImageDeletionQuery)
             let now = planned.digest;
             return Err(Error::Conflict(format!("the tag names {now} now: nothing was deleted")));
         }
+        if query.permanent && !planned.is_of_tag() {
+            refuse_part_of_trash(control, &reader, &repository, &planned.digest)?;
+        }
         // Computed before the deletion, because the manifests list the needed blobs.
         let freed = FreedSpace::of_images(&reader, &repository, planned.manifests(), scope)?;
         if query.dry_run {
@@ -82,6 +85,19 @@ pub async fn delete(control: &Control, actor: &Actor, query: ImageDeletionQuery)
         }
     }
     Err(Error::conflict("the image was changed too often meanwhile: try again"))
+}
+
+/// An index in the trash must come back whole.
+fn refuse_part_of_trash(
+    control: &Control,
+    reader: &StateReader,
+    repository: &RepositoryId,
+    image: &Digest,
+) -> Result<()> {
+    let index = tokio::task::block_in_place(|| state::image::trashed_index_of(reader, repository, image))?;
+    index.map_or(Ok(()), |index| {
+        Err(deletion_error(control, repository, DeletionRefusal::Kept(KeepReason::InIndex(index))))
+    })
 }
 
 /// Executes a plan to its end, even if the client has gone: half of a deletion would leave images without tags.
@@ -157,10 +173,13 @@ async fn empty_trash(
 }
 
 fn deletion_error(control: &Control, repository: &RepositoryId, refusal: DeletionRefusal) -> Error {
-    let tags_of = |index: &Digest| -> Result<Vec<Tag>> {
+    // Returns the tags of an index, and whether it is in the trash.
+    let find = |index: &Digest| -> Result<(Vec<Tag>, bool)> {
         let reader = control.metadata.read_local()?;
-        let trashed = state::image::trashed(&reader, repository, index)?.map(|record| record.tags);
-        Ok(trashed.map_or_else(|| state::tag::tags_of_manifest(&reader, repository, index), Ok)?)
+        Ok(match state::image::trashed(&reader, repository, index)? {
+            Some(record) => (record.tags, true),
+            None => (state::tag::tags_of_manifest(&reader, repository, index)?, false),
+        })
     };
     match refusal {
         DeletionRefusal::NotFound => Error::NoImage,
@@ -168,11 +187,17 @@ fn deletion_error(control: &Control, repository: &RepositoryId, refusal: Deletio
             Error::conflict("the image is protected from deletion: end the protection first")
         }
         DeletionRefusal::Kept(KeepReason::InIndex(index)) => {
-            let name = match &tags_of(&index).unwrap_or_default()[..] {
+            let (tags, is_trashed) = find(&index).unwrap_or_default();
+            let name = match &tags[..] {
                 [] => index.to_string(),
                 tags => format!("{index} ({})", tag_names(tags).join(", ")),
             };
-            Error::Conflict(format!("the image is part of the index {name}: delete the index instead"))
+            let remedy = if is_trashed {
+                " in the trash: first delete the index by its digest, with --permanent"
+            } else {
+                ": delete the index instead"
+            };
+            Error::Conflict(format!("the image is part of the index {name}{remedy}"))
         }
         DeletionRefusal::Kept(reason) => Error::Conflict(format!("the image stays: {reason}")),
     }

@@ -42,6 +42,7 @@ use node_core::registry::copy::{CopyKind, ImageCopy, ImageCopyError, ImmutableTa
 use node_core::registry::image_deletion::{DeletionRefusal, ImageDeletion};
 use node_core::telemetry::log::error_chain;
 use proto::ecr::OperationName as Ecr;
+use proto::image_manifests::is_own_tag;
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 /// Maximum number of days for which an image can be protected. Without a number, the protection has no end.
@@ -56,7 +57,7 @@ pub async fn copy(control: &Control, actor: &Actor, request: ImageCopyRequest) -
     let (name, requested) = parse_image_name(&request.to)?;
     let to = control.repository(request.to_registry.as_deref(), name)?;
     let tag = target_tag(requested, &reference)?;
-    let tags: Vec<Tag> = tag.into_iter().collect();
+    let mut tags: Vec<Tag> = tag.into_iter().collect();
     // `images::read` checks the permission for the manifest. Layers have no tags.
     actor.require(Ecr::GetDownloadUrlForLayer, &from)?;
     if request.removes {
@@ -66,6 +67,11 @@ pub async fn copy(control: &Control, actor: &Actor, request: ImageCopyRequest) -
     control.refuse_on_edge()?;
     if request.removes {
         refuse_move_to_replica(control, &from, &to).await?;
+        // The source loses all its tags, so they go along, unless the caller names a new one.
+        if let (Reference::Digest(digest), []) = (&reference, &tags[..]) {
+            tags = state::tag::tags_of_manifest(&control.metadata.read().await?, &from, digest)?;
+            tags.retain(|tag| is_own_tag(tag, digest));
+        }
     }
     let purpose = if request.removes { Purpose::Move } else { Purpose::Copy };
     let mut turn = CopyTurn::take(&control.registry, &from).await?;

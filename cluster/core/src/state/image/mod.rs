@@ -62,7 +62,8 @@ pub use scan::{frequency, scan, scan_rules, scans, scans_where};
 pub use source::{CACHE_AUTHOR, OWN_AUTHOR, REPLICATION_AUTHOR, tag_source, tag_sources};
 pub use trash::{trash, trashed, trashed_content};
 pub use trash_relations::{
-    deletable_trash, is_trashed_detail, needed_by_other_trash, trashed_manifest, trashed_owner, trashed_whole,
+    deletable_trash, is_trashed_detail, needed_by_other_trash, trashed_index_of, trashed_manifest,
+    trashed_owner, trashed_whole,
 };
 pub use whole::{Extent, PulledImages, Whole, has_blob_on, manifests_above, owners, pulled_images, whole};
 

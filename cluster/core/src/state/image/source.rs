@@ -11,10 +11,11 @@ use proto::name::Tag;
 use super::lookup::{Image, image};
 use crate::command::Response;
 use crate::command::image::AssignToCache;
+use crate::format_level;
 use crate::key::{self, RepositoryId};
 use crate::record::{EventRecord, ManifestRecord, Source, TagOrigin, TagRecord};
 use crate::state::page::all_rows;
-use crate::state::records::{StateResult, decode, write};
+use crate::state::records::{ApplyContext, StateResult, decode, write};
 use crate::state::tag;
 use crate::view::{View, ViewMut};
 
@@ -97,18 +98,23 @@ pub fn tag_sources<V: View>(
 
 pub(in crate::state) fn assign_to_cache<V: ViewMut>(
     view: &mut V,
+    context: ApplyContext,
     AssignToCache { repository: id, digests, cache, adopts }: &AssignToCache,
 ) -> StateResult<Response, V> {
-    let is_taken = |source: &Source| *source == Source::Cache(None) || (*adopts && source.is_cache());
+    let is_taken =
+        |source: &Source, adopts: bool| *source == Source::Cache(None) || (adopts && source.is_cache());
+    // The new registry may lack an image, or its signatures, so this may be the only copy.
+    let adopts_images = *adopts && context.entry_level < format_level::TAG_ADOPTION;
     for digest in digests {
         for (name, source) in tag_sources(view, id, digest)? {
-            if is_taken(&source)
+            if is_taken(&source, *adopts)
                 && let Some(record) = tag::tag(view, id, &name)?
             {
                 write(view, key::tag(id, &name), &TagRecord { source: Some(cache.clone()), ..record });
             }
         }
-        if let Some(image) = image(view, id, digest)?.filter(|image| is_taken(&image.source())) {
+        if let Some(image) = image(view, id, digest)?.filter(|image| is_taken(&image.source(), adopts_images))
+        {
             let record = ManifestRecord { source: Some(cache.clone()), ..image.manifest };
             write(view, key::manifest(id, digest), &record);
         }

@@ -56,6 +56,29 @@ fn indexes_of_platforms<V: View>(
     Ok(indexes)
 }
 
+/// Like [`indexes_of_platforms`], for all images in the trash but `own`.
+fn indexes_besides<V: View>(
+    view: &V,
+    id: &RepositoryId,
+    own: &BTreeSet<&Digest>,
+) -> StateResult<BTreeMap<Digest, Digest>, V> {
+    let mut others = trash(view, id, None, usize::MAX)?.items;
+    // A list of referrers only helps to find them.
+    others.retain(|(other, record)| {
+        !own.contains(other) && record.tags.iter().all(|tag| is_own_tag(tag, other))
+    });
+    indexes_of_platforms(view, id, &others)
+}
+
+/// Returns an index in the trash that contains the manifest.
+pub fn trashed_index_of<V: View>(
+    view: &V,
+    id: &RepositoryId,
+    digest: &Digest,
+) -> StateResult<Option<Digest>, V> {
+    Ok(indexes_besides(view, id, &BTreeSet::new())?.get(digest).copied())
+}
+
 /// Like [`trashed_whole`], without those that another index in the trash needs. If the image is one of
 /// these, returns that index instead.
 pub fn deletable_trash<V: View>(
@@ -65,15 +88,9 @@ pub fn deletable_trash<V: View>(
 ) -> StateResult<Result<Vec<Digest>, Digest>, V> {
     let related = trashed_whole(view, id, digest)?.unwrap_or_else(|_| vec![*digest]);
 
-    let own = BTreeSet::from_iter(&related);
-    let mut others = trash(view, id, None, usize::MAX)?.items;
-    // A list of referrers only helps to find them.
-    others.retain(|(other, record)| {
-        !own.contains(other) && record.tags.iter().all(|tag| is_own_tag(tag, other))
-    });
-    let indexes = indexes_of_platforms(view, id, &others)?;
-    if let Some((index, _)) = others.into_iter().find(|(other, _)| indexes.get(digest) == Some(other)) {
-        return Ok(Err(index));
+    let indexes = indexes_besides(view, id, &BTreeSet::from_iter(&related))?;
+    if let Some(index) = indexes.get(digest) {
+        return Ok(Err(*index));
     }
     let mut needed = BTreeSet::new();
     for platform in related.iter().filter(|image| indexes.contains_key(image)) {

@@ -1,4 +1,4 @@
-//! Assigns cached images to caches. A cache moves and evicts only what it has brought, or has adopted.
+//! Assigns cached images to caches. A cache evicts only what it has brought, and moves only tags that it has set or adopted.
 
 use std::collections::BTreeSet;
 
@@ -29,7 +29,7 @@ struct Unassigned {
     cache: Source,
     /// Manifests of which the record, or a tag, names no cache.
     unnamed: Vec<Digest>,
-    /// Manifests of which the record, or a tag, names another cache.
+    /// Manifests of which a tag names another cache.
     of_others: Vec<Digest>,
     tags_of_others: u64,
 }
@@ -46,7 +46,7 @@ impl Registry {
     }
 
     /// Returns the number of tags that other caches have set below the cache at `prefix`. With `adopts`, this cache takes
-    /// them over, with all images of those caches.
+    /// them over.
     #[boxed]
     pub async fn tags_of_other_caches(
         &self,
@@ -132,10 +132,9 @@ fn read_repository(reader: &StateReader, repository: RepositoryId) -> Result<Una
                 (listed.digest, state::image::tag_sources(reader, &repository, &listed.digest)?);
             let counts = |(tag, source): &&(_, Source)| is_own_tag(tag, &digest) && is_of_other(source);
             tags_of_others += tags.iter().filter(counts).count() as u64;
-            for source in tags.into_iter().map(|(_, source)| source).chain([listed.image.source()]) {
-                unnamed.extend((source == Source::Cache(None)).then_some(digest));
-                of_others.extend(is_of_other(&source).then_some(digest));
-            }
+            of_others.extend(tags.iter().any(|(_, source)| is_of_other(source)).then_some(digest));
+            let mut sources = tags.into_iter().map(|(_, source)| source).chain([listed.image.source()]);
+            unnamed.extend(sources.any(|source| source == Source::Cache(None)).then_some(digest));
         }
         after = page.next;
         if after.is_none() {
