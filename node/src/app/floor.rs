@@ -36,6 +36,8 @@ pub(super) fn waiting_node(metadata: &Metadata, node: NodeId) -> Result<Option<N
 pub(super) async fn reach(gossip: &mut AddressGossip, reason: &WaitReason) -> Result<()> {
     let (metadata, own) = (gossip.metadata.clone(), gossip.address_book.this_node());
     while waiting_node(&metadata, own)?.is_some() {
+        // Only members may call this node, and it may have learnt of some since it began.
+        gossip.address_writer.publish_members(&metadata);
         let round = gossip.run_round().await;
         if round.has_no_leader && round.may_be_removed && gossip.find_removal().await.is_some() {
             // The registration stops such a node.
@@ -60,7 +62,7 @@ pub(super) async fn reach(gossip: &mut AddressGossip, reason: &WaitReason) -> Re
             FloorStep::Exit(older) => bail!(
                 "the cluster has level {level}, and an older release runs on {}. This release works beside others only \
                  from level {FLOOR} on. Either stop all full nodes, and start them with this release, or first update \
-                 all nodes and edges to {FLOOR_RELEASE}, one at a time. This node still runs with its earlier release",
+                 all nodes and edges to {FLOOR_RELEASE}, one at a time. Its earlier release can still start this node",
                 names(&nodes, &older)
             ),
             FloorStep::Wait(silent) if silent.is_empty() => reason.set("it waits for a leader".to_owned()),
