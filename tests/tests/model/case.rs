@@ -9,18 +9,18 @@ use tests::content::unique_number;
 use tests::signing_client::SigningClient;
 use tests::wait::try_wait_for;
 
-use crate::model::api::Login;
 use crate::model::api::admin::Admin;
-use crate::model::api::ecr::Ecr;
+use crate::model::api::ecr::{self, Ecr};
 use crate::model::api::oci::Oci;
 use crate::model::api::transfer::Transfer as _;
+use crate::model::api::{HOME_REGION, Login};
 use crate::model::content::PINNED_TAG;
 use crate::model::content::{CACHE_QUOTA_BYTES, Content, public_key};
 use crate::model::cool_down::CoolDown;
 use crate::model::fleet;
-use crate::model::import::Move;
+use crate::model::import::{self, Move};
 use crate::model::invariants::{Decision, Invariants};
-use crate::model::model::{Model, Refusal, SIGNED_UPSTREAM, UPSTREAM_TAGS};
+use crate::model::model::{Model, Outcome, Refusal, SIGNED_UPSTREAM, UPSTREAM_TAGS};
 use crate::model::step::{
     Api, Call, Extent, FULL_NODES, Image, Node, Operation, Reference, Repo, Right, Step, Tag, User,
 };
@@ -45,6 +45,8 @@ pub(crate) struct Case<'a> {
     moving: Option<Move>,
     /// Set between the two steps of a cool-down.
     cool_down: Option<CoolDown>,
+    /// The digest, between the two steps of a recall.
+    recalled: Option<String>,
     /// Decisions that are not yet checked against the audit logs, which the nodes write with a delay.
     decisions: Vec<Decision>,
     started_ms: u128,
@@ -61,8 +63,7 @@ impl<'a> Case<'a> {
         let (admin, name, password) = (Admin(&root), content.user(), "the password of Alice".to_owned());
         admin.set("iam", &json!({"call": "CreateUser", "name": name, "password": password}))?;
         let key = admin.post("iam", &json!({"call": "CreateAccessKey", "user": name}))?;
-        let cache = json!({"upstream": upstream.url, "prefix": content.cache_prefix(), "tag_ttl_seconds": 0});
-        admin.set("caches", &cache)?;
+
         let mut case = Self {
             robot: None,
             started_ms: world.now().duration_since(UNIX_EPOCH)?.as_millis(),
@@ -71,6 +72,7 @@ impl<'a> Case<'a> {
             update: None,
             moving: None,
             cool_down: None,
+            recalled: None,
             content,
             alice: Login { name, password, key: SigningClient::new(&key) },
             upstream,
@@ -78,6 +80,7 @@ impl<'a> Case<'a> {
             is_in_doubt: false,
             trace: Vec::new(),
         };
+        case.add_cache()?;
         case.change_right("Grant", case.model.right)?;
         [Repo::Team, Repo::Prod].into_iter().try_for_each(|repo| case.create_repository(repo))?;
         UPSTREAM_TAGS.into_iter().try_for_each(|(tag, image)| case.publish(tag, image))?;
@@ -114,11 +117,14 @@ impl<'a> Case<'a> {
         self.model.apply(step);
         self.world.settle()?;
         match step {
-            Step::CutUpstream => self.invariants().cache_serves_what_it_served(),
-            Step::RetagCached(..) => self.invariants().cache_keeps_the_tag_of_a_client(),
+            Step::CutUpstream | Step::RemoveCache => self.invariants().cache_serves_what_it_served(),
+            Step::RetagCached(..) | Step::ImportBelowCache(_) => {
+                self.invariants().cache_keeps_the_tag_of_a_client()
+            }
+            Step::Bundle => self.invariants().bundle_is_complete(),
             Step::Replicate(repo) => self.invariants().replica_is_complete(repo),
             Step::Export(repo) => self.invariants().export_is_complete(repo),
-            Step::CollectGarbage | Step::AdvanceClock | Step::Restart(_) | Step::Recall(..) => {
+            Step::CollectGarbage | Step::AdvanceClock | Step::Restart(_) | Step::EndRecall => {
                 self.invariants().nothing_is_lost()
             }
             _ => Ok(()),
@@ -139,7 +145,21 @@ impl<'a> Case<'a> {
             session = session.without_retries();
         }
         let last_event = operation.target().map(|_| self.invariants().last_event()).transpose()?;
-        let outcome = session.call(&self.content, api, operation);
+        let mut outcome = session.call(&self.content, api, operation);
+        // The replication and the export lease what they copy, which can fill the cache's quota for a moment.
+        let is_crowded_out = |outcome: &Outcome| {
+            self.model.cache.may_evict
+                && operation.source() == Some(Repo::Cache)
+                && matches!(outcome, Err(Refusal::Quota))
+                && !allowed.contains(outcome)
+        };
+        if is_crowded_out(&outcome) {
+            let _ = self.world.eventually("room in the cache", || {
+                outcome = session.call(&self.content, api, operation);
+                ensure!(!is_crowded_out(&outcome));
+                Ok(())
+            });
+        }
         self.trace.last_mut().expect("this call").1.push_str(&format!(": {outcome:?}"));
         let is_unavailable = outcome == Err(Refusal::Unavailable);
         if !allowed.contains(&outcome) && session.has_repeated() && last_event.is_some() && !is_unavailable {
@@ -190,14 +210,12 @@ impl<'a> Case<'a> {
                 let path = format!("quotas?repository={}", self.content.repository(repo));
                 self.set(&path, &json!({"name": "bytes-per-repository", "limit": limit}))
             }
-            Step::Publish(tag, image) => self.publish(tag, image),
-            Step::RetagCached(tag, api) => self.retag_cached(tag, api),
-            Step::CutUpstream => {
-                self.invariants().cache_has_stored_its_tags()?;
-                self.upstream.cut();
-                Ok(())
+            Step::Immutable(repo, is_on) => self.set_immutable(repo, is_on),
+            Step::KeepAtEdge(repo, tag, is_on) => self.set_prefetch_rule(repo, tag, is_on),
+            Step::Bundle => {
+                let name = |tag| self.content.image_name(Repo::Team, Reference::Tag(tag));
+                self.world.carry_bundle(self.model.held(Repo::Team).into_keys().map(name))
             }
-            Step::ReconnectUpstream => self.reconnect_upstream(),
             Step::Prefetch(repo, tag) => self.prefetch(repo, tag),
             Step::CutOffEdge => {
                 self.invariants().cache_has_stored_its_tags()?;
@@ -218,9 +236,6 @@ impl<'a> Case<'a> {
                 self.set_gate(repo, repo != Repo::Cache && self.model.repository(repo).has_gate)
             }
             Step::NameEdge => crate::model::edge_names::reach_every_node(self.world),
-            Step::Recall(repo, tag, of_layer) => {
-                recall::stops_only_its_image(&self.invariants(), repo, tag, of_layer)
-            }
             Step::UpdateSettings => self.update_settings(),
             Step::UseTeamRobot(node) => {
                 let robot = self.robot.as_ref().context("no robot")?;
@@ -234,6 +249,19 @@ impl<'a> Case<'a> {
                 self.world.restart(node)
             }
             Step::Call(_) | Step::Replicate(_) | Step::Export(_) => Ok(()),
+            other => self.perform_at_cache(other),
+        }
+    }
+
+    fn perform_at_cache(&mut self, step: Step) -> anyhow::Result<()> {
+        match step {
+            Step::Publish(tag, image) => self.publish(tag, image),
+            Step::RetagCached(tag, api) => self.retag_cached(tag, api),
+            Step::ImportBelowCache(image) => self.import_below_cache(image),
+            Step::CutUpstream => self.invariants().cache_has_stored_its_tags().map(|()| self.upstream.cut()),
+            Step::RemoveCache => self.remove_cache(),
+            Step::ReconnectUpstream if self.model.cache.is_removed => self.add_cache(),
+            Step::ReconnectUpstream => self.reconnect_upstream(),
             half => self.perform_half(half),
         }
     }
@@ -252,12 +280,60 @@ impl<'a> Case<'a> {
             Step::FinishCoolDown(node) => {
                 self.cool_down.take().map_or(Ok(()), |held| held.finish(world, node))
             }
+            Step::Recall(repo, tag, of_layer) => {
+                self.recalled = Some(recall::stops_only_its_image(&self.invariants(), repo, tag, of_layer)?);
+                Ok(())
+            }
+            Step::EndRecall => {
+                let digest = self.recalled.take().context("no recall")?;
+                self.remove(&format!("recalls?digest={digest}"))
+            }
             other => anyhow::bail!("nothing performs {other:?}"),
         }
     }
 
     fn create_repository(&self, repo: Repo) -> anyhow::Result<()> {
         self.set("repositories", &json!({"name": self.content.repository(repo)}))
+    }
+
+    fn add_cache(&self) -> anyhow::Result<()> {
+        self.set("caches", &json!({"upstream": self.upstream.url, "prefix": self.content.cache_prefix(), "tag_ttl_seconds": 0}))
+    }
+
+    fn remove_cache(&self) -> anyhow::Result<()> {
+        self.invariants().cache_has_stored_its_tags()?;
+        self.remove(&format!("caches?prefix={}", self.content.cache_prefix()))
+    }
+
+    fn set_immutable(&self, repo: Repo, is_on: bool) -> anyhow::Result<()> {
+        let mut input =
+            json!({"repositoryName": self.content.repository(repo), "imageTagMutability": "MUTABLE"});
+        if is_on {
+            input["imageTagMutability"] = json!("MUTABLE_WITH_EXCLUSION");
+            input["imageTagMutabilityExclusionFilters"] =
+                json!([{"filterType": "WILDCARD", "filter": Tag::Release.name()}]);
+        }
+        Ok(ecr::send(&self.world.root(), HOME_REGION, "PutImageTagMutability", &input).map(drop)?)
+    }
+
+    fn set_prefetch_rule(&self, repo: Repo, tag: Tag, is_on: bool) -> anyhow::Result<()> {
+        let images = self.content.image_name(repo, Reference::Tag(tag));
+        if is_on {
+            self.set("prefetches", &json!({"images": images, "places": {"edges": true}}))
+        } else {
+            self.remove(&format!("prefetches?images={images}"))
+        }
+    }
+
+    fn import_below_cache(&self, image: Image) -> anyhow::Result<()> {
+        let (outside, content) = (self.world.root_outside(), &self.content);
+        let upstream = Oci::named(&outside, content.upstream_repository());
+        upstream.push(content.image(image), Some(PINNED_TAG))?;
+        self.remove_cache()?;
+        import::below_cache(self.world, content, PINNED_TAG)?;
+        self.add_cache()?;
+        let other = if image == Image::A { Image::Multi } else { Image::A };
+        Ok(upstream.push(content.image(other), Some(PINNED_TAG))?)
     }
 
     fn change_right(&self, call: &str, right: Option<Right>) -> anyhow::Result<()> {
@@ -355,13 +431,18 @@ impl<'a> Case<'a> {
     }
 
     fn prefetch(&self, repo: Repo, tag: Tag) -> anyhow::Result<()> {
-        let (root, images) = (self.world.root(), self.content.image_name(repo, Reference::Tag(tag)));
-        self.set("prefetches", &json!({"images": images, "places": {"edges": true}}))?;
+        let images = self.content.image_name(repo, Reference::Tag(tag));
+        self.set_prefetch_rule(repo, tag, true)?;
         let image = self.model.image(repo, tag).context("no image")?;
         let stored = self.invariants().edge_has_prefetched(repo, tag, image);
         let stored = stored.and_then(|()| fleet::rollout_completes(self.world, repo, &images));
-        match Admin(&root).delete(&format!("prefetches?images={images}")) {
-            Ok(_) | Err(Refusal::NotFound) => stored,
+        self.set_prefetch_rule(repo, tag, false).and(stored)
+    }
+
+    /// If the request has to be repeated, it may meet its own effect.
+    fn remove(&self, path: &str) -> anyhow::Result<()> {
+        match Admin(&self.world.root()).delete(path) {
+            Ok(_) | Err(Refusal::NotFound) => Ok(()),
             Err(refusal) => Err(refusal.into()),
         }
     }
@@ -386,8 +467,13 @@ impl Drop for Case<'_> {
         self.upstream.reconnect();
         if !std::thread::panicking() {
             // If the cluster is broken, the case has failed with a better message.
+            let _ = self.remove(&format!("caches?prefix={}", self.content.cache_prefix()));
             let _ =
-                Admin(&self.world.root()).delete(&format!("caches?prefix={}", self.content.cache_prefix()));
+                self.recalled.iter().try_for_each(|digest| self.remove(&format!("recalls?digest={digest}")));
+            for repo in [Repo::Team, Repo::Prod] {
+                let mut tags = self.model.repository(repo).prefetched.iter();
+                let _ = tags.try_for_each(|tag| self.set_prefetch_rule(repo, *tag, false));
+            }
         }
     }
 }

@@ -1,5 +1,5 @@
-//! The steps that move a repository in from the registry outside. It has its own name, because a move would change what
-//! the other steps expect of missing images.
+//! The steps that import from the registry outside. A move that lasts has its own repository, because it would change
+//! what the other steps expect of missing images.
 
 use anyhow::{Result, ensure};
 use serde_json::json;
@@ -7,6 +7,7 @@ use tests::content::{sha256, unique_number};
 
 use crate::model::api::admin::Admin;
 use crate::model::api::{ACCOUNT, HOME_REGION};
+use crate::model::content::Content;
 use crate::model::step::Node;
 use crate::model::world::{EXPORT, World};
 
@@ -71,6 +72,17 @@ impl Move {
         }
         Ok(())
     }
+}
+
+/// Imports one tag of the registry outside below the prefix of the cache, which must be removed.
+pub(crate) fn below_cache(world: &World, content: &Content, tag: &str) -> Result<()> {
+    let (root, name) = (world.root(), content.cache_prefix());
+    let selection = json!({"repositories": [content.upstream_repository()], "tags": [tag]});
+    let settings =
+        json!({"url": world.outside_url(), "credential": EXPORT, "prefix": name, "selection": selection});
+    Admin(&root).set("imports", &json!({"name": name, "settings": settings}))?;
+    world.run_job(&job(&name))?;
+    Ok(Admin(&root).delete(&format!("imports?name={name}")).map(drop)?)
 }
 
 fn job(name: &str) -> String {

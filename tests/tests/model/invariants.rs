@@ -14,7 +14,7 @@ use crate::model::content::Content;
 use crate::model::content::PINNED_TAG;
 use crate::model::model::{Answer, Held, Model, Outcome, Refusal};
 use crate::model::step::{Api, Call, Extent, Image, Node, Operation, Reference, Repo, Tag, User};
-use crate::model::world::{EXPORT, World};
+use crate::model::world::{EXPORT, RELEASES, World};
 
 pub(crate) struct Invariants<'a> {
     pub(crate) world: &'a World,
@@ -31,12 +31,13 @@ impl Invariants<'_> {
         let (oci, modelled) = (Oci::new(&root, self.content, repo), self.model.repository(repo));
         let (listed, tags) = (oci.tags()?, Answer::Tags(modelled.tags.keys().copied().collect()));
         ensure!(listed == tags, "{repo:?} lists {listed:?}, not {tags:?}");
-        for (&tag, &image) in &modelled.tags {
+        let is_served = |image: &Image| Some(*image) != self.model.recalled;
+        for (tag, image) in modelled.active_tags().into_iter().filter(|(_, image)| is_served(image)) {
             self.serves(&oci, tag, Held { image, extent: Extent::Head })?;
         }
-        for image in Image::ALL {
+        for image in Image::ALL.into_iter().filter(is_served) {
             let manifest = self.content.image(image);
-            if !modelled.images.contains(&image) {
+            if !modelled.active_images().any(|active| active == image) {
                 let found = oci.digest(&manifest.digest);
                 ensure!(found == Err(Refusal::NotFound), "{repo:?} should lack {image:?}: {found:?}");
             } else if !self.model.is_gated(repo, image) {
@@ -52,6 +53,9 @@ impl Invariants<'_> {
     pub(crate) fn nothing_is_lost(&self) -> Result<()> {
         self.repository_is_as_modelled(Repo::Team, Node::Full(1))?;
         self.repository_is_as_modelled(Repo::Prod, Node::Full(2))?;
+        if self.model.recalled.is_some() {
+            return Ok(());
+        }
         self.cache_keeps_the_tag_of_a_client()?;
         if self.model.cache.is_cut_off { self.cache_serves_what_it_served() } else { Ok(()) }
     }
@@ -165,11 +169,47 @@ impl Invariants<'_> {
 
     /// The target of the export gets each tag with all that belongs to its image.
     pub(crate) fn export_is_complete(&self, repo: Repo) -> Result<()> {
+        if repo == Repo::Team {
+            return self.export_has_only_releases();
+        }
         let root = self.world.root_outside();
         let target = Oci::new(&root, self.content, repo);
         self.model.held(repo).into_iter().try_for_each(|(tag, held)| {
             self.world.eventually(&format!("the export {EXPORT}"), || self.has_copy(&target, repo, tag, held))
         })
+    }
+
+    /// The export that leaves out `dev` sends the release whole, and no manifest of an image that never was one.
+    fn export_has_only_releases(&self) -> Result<()> {
+        let root = self.world.root_outside();
+        let target = Oci::named(&root, format!("{RELEASES}/{}", self.content.repository(Repo::Team)));
+        if let Some(&held) = self.model.held(Repo::Team).get(&Tag::Release) {
+            self.world.eventually(&format!("the export {RELEASES}"), || {
+                self.has_copy(&target, Repo::Team, Tag::Release, held)
+            })?;
+        }
+        let released = &self.model.repository(Repo::Team).once_released;
+        for image in Image::ALL.into_iter().filter(|image| !released.contains(image)) {
+            let manifest = self.content.image(image);
+            for one in manifest.platforms.iter().chain([manifest, self.content.signature(image)]) {
+                let found = target.digest(&one.digest);
+                ensure!(
+                    found == Err(Refusal::NotFound),
+                    "the export has sent a manifest of {image:?}: {found:?}"
+                );
+            }
+        }
+        Ok(())
+    }
+
+    /// The registry outside has what the bundle has carried.
+    pub(crate) fn bundle_is_complete(&self) -> Result<()> {
+        let root = self.world.root_outside();
+        let target = Oci::new(&root, self.content, Repo::Team);
+        self.model
+            .held(Repo::Team)
+            .into_iter()
+            .try_for_each(|(tag, held)| self.has_copy(&target, Repo::Team, tag, held))
     }
 
     fn has_copy(&self, copy: &Oci<'_>, source: Repo, tag: Tag, held: Held) -> Result<()> {
@@ -216,7 +256,7 @@ impl Invariants<'_> {
         let path = format!("events?repository={}&after={after}", self.content.repository(repo));
         let page = Admin(&self.world.root()).get(&path)?;
         let (before, now) = (before.repository(repo), self.model.repository(repo));
-        let (mut tags, mut images) = (before.tags.clone(), BTreeSet::from_iter(before.images.clone()));
+        let (mut tags, mut images) = (before.tags.clone(), BTreeSet::from_iter(before.active_images()));
         for event in elements(&page["events"]) {
             let tag = Tag::ALL.into_iter().find(|tag| event["tag"] == tag.name());
             let image = event["digest"].as_str().and_then(|digest| self.content.image_with_digest(digest));
@@ -229,8 +269,7 @@ impl Invariants<'_> {
             }
             ensure!(event["actor"] == actor, "the event should name {actor}: {event}");
         }
-        let modelled: (BTreeMap<_, _>, BTreeSet<_>) =
-            (now.tags.clone(), now.images.iter().copied().collect());
+        let modelled: (BTreeMap<_, _>, BTreeSet<_>) = (now.tags.clone(), now.active_images().collect());
         let told = (tags, images);
         ensure!(told == modelled, "the events lead to {told:?}, not to {modelled:?}: {page}");
         Ok(())
@@ -293,12 +332,12 @@ impl Decision {
         if *outcome != Err(Refusal::Denied) {
             let repository = content.repository(call.operation.target().filter(|_| outcome.is_ok())?);
             let action = match call.operation {
-                Operation::Archive(..) => "ecr:UpdateImageStorageClass",
+                Operation::Archive(..) | Operation::Activate(..) => "ecr:UpdateImageStorageClass",
                 Operation::DeleteRepository(_) => "ecr:DeleteRepository",
                 Operation::Delete(..)
                 | Operation::Protect(..)
                 | Operation::Unprotect(..)
-                | Operation::Expire(_) => "ecr:BatchDeleteImage",
+                | Operation::Expire(..) => "ecr:BatchDeleteImage",
                 _ => "ecr:PutImage",
             };
             let resource = format!("arn:aws:ecr:{HOME_REGION}:{ACCOUNT}:repository/{repository}");

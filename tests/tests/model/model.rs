@@ -1,5 +1,6 @@
 //! The reference model: what the docs promise, without IO. Where they leave a choice, it allows each outcome.
 
+mod admission;
 mod repository;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,6 +32,7 @@ pub(crate) enum Refusal {
     Gate,
     Recalled,
     Protected,
+    Immutable,
     Quota,
     Unavailable,
     /// A response that the model never allows.
@@ -59,6 +61,8 @@ pub(crate) struct Model {
     pub(crate) right: Option<Right>,
     pub(crate) is_release_denied: bool,
     pub(crate) is_disabled: bool,
+    /// Is recalled in all repositories.
+    pub(crate) recalled: Option<Image>,
     /// How much the edge has served or prefetched of each image.
     at_edge: BTreeMap<(Repo, Image), Extent>,
 }
@@ -66,16 +70,25 @@ pub(crate) struct Model {
 /// A repository that takes pushes.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Repository {
+    /// Also those of archived images.
     pub(crate) tags: BTreeMap<Tag, Image>,
     /// In the order of their first push, or of their restore.
     pub(crate) images: Vec<Image>,
     /// Counts first pushes and activations.
-    time: u32,
+    time: i32,
+
     /// Outlives the trash.
-    first_pushed: BTreeMap<Image, u32>,
+    first_pushed: BTreeMap<Image, i32>,
     /// The first push, or a later activation.
-    age: BTreeMap<Image, u32>,
+    age: BTreeMap<Image, i32>,
     pub(crate) signed: BTreeSet<Image>,
+    pub(crate) archived: BTreeSet<Image>,
+    /// Images that arrived, or became active, more than a day ago.
+    old: BTreeSet<Image>,
+    /// Tags with a prefetch rule.
+    pub(crate) prefetched: BTreeSet<Tag>,
+    /// Images that have ever had the tag `release`.
+    pub(crate) once_released: BTreeSet<Image>,
     protected: BTreeMap<Image, Protection>,
     trash: BTreeMap<Image, Trashed>,
     /// Images whose signature may have outlived their deletion.
@@ -84,6 +97,7 @@ pub(crate) struct Repository {
     once_sent: BTreeSet<Image>,
     pub(crate) has_gate: bool,
     has_quota: bool,
+    is_release_immutable: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -101,15 +115,17 @@ struct Trashed {
 #[derive(Clone, Debug)]
 pub(crate) struct Cache {
     pub(crate) upstream: BTreeMap<Tag, Image>,
+    /// Also while the cache is removed.
     pub(crate) is_cut_off: bool,
-    /// The image to which a client has set a tag of its own. It is never dropped.
+    pub(crate) is_removed: bool,
+    /// The image to which a client or an import has set a tag of its own. It is never dropped.
     pub(crate) pinned: Option<Image>,
     /// What each tag last served with its layers.
     pub(crate) served: BTreeMap<Tag, Held>,
     /// Images that a tag has named upstream since it last served one. The cache may have any of them.
     candidates: BTreeMap<Tag, BTreeSet<Image>>,
     /// Whether there has been a quota, under which the cache may drop any image.
-    may_evict: bool,
+    pub(crate) may_evict: bool,
 }
 
 impl Cache {
@@ -151,6 +167,7 @@ impl Model {
         let cache = Cache {
             upstream: UPSTREAM_TAGS.into(),
             is_cut_off: false,
+            is_removed: false,
             pinned: None,
             served: BTreeMap::new(),
             candidates: UPSTREAM_TAGS.map(|(tag, image)| (tag, [image].into())).into(),
@@ -164,51 +181,8 @@ impl Model {
             right: Some(Right::Admin),
             is_release_denied: false,
             is_disabled: false,
+            recalled: None,
             at_edge,
-        }
-    }
-
-    /// Whether the step has a defined and new effect now. Other steps are skipped.
-    pub(crate) fn admits(&self, step: Step) -> bool {
-        match step {
-            Step::Call(call) => match call.operation {
-                // A replica may keep a tag that its source has lost.
-                Operation::Pull(Repo::Replica, tag, _) | Operation::Copy(Repo::Replica, tag) => {
-                    self.team.tags.contains_key(&tag)
-                }
-                Operation::Copy(from, _) => from != Repo::Prod,
-                Operation::Sign(repo, image) => self.repository(repo).images.contains(&image),
-                // One repository is enough to ask for what is missing.
-                operation if operation.target() == Some(Repo::Team) => {
-                    self.outcomes(call) != [Err(Refusal::NotFound)]
-                }
-                _ => true,
-            },
-            Step::Grant(right) => right != self.right,
-            Step::DenyRelease(is_on) => is_on != self.is_release_denied,
-            Step::Disable(is_on) => is_on != self.is_disabled,
-            Step::Gate(repo, is_on) => is_on != self.repository(repo).has_gate,
-            Step::CutUpstream => !self.cache.is_cut_off && !self.cache.served.is_empty(),
-            Step::ReconnectUpstream => self.cache.is_cut_off,
-            Step::Prefetch(Repo::Cache, _) | Step::RetagCached(..) => {
-                !self.cache.is_cut_off && !self.cache.may_evict
-            }
-            Step::Prefetch(repo, tag) => self.image(repo, tag).is_some(),
-            // An index whose platforms are not all cached cannot be copied whole in an outage.
-            Step::Replicate(Repo::Cache) | Step::Export(Repo::Cache)
-                if self.cache.is_cut_off
-                    && self.cache.served.values().any(|held| held.extent < Extent::Whole) =>
-            {
-                false
-            }
-            Step::Replicate(repo) | Step::Export(repo) => !self.held(repo).is_empty(),
-            Step::Advise(Repo::Cache, _) if self.cache.may_evict || self.cache.is_cut_off => false,
-            Step::Advise(repo, tag) => {
-                self.held(repo).get(&tag).is_some_and(|held| held.extent == Extent::Whole)
-            }
-            Step::Recall(repo, tag, _) => self.held(repo).contains_key(&tag),
-            Step::CutOffEdge => !self.held_at_edge().is_empty(),
-            _ => true,
         }
     }
 
@@ -235,7 +209,11 @@ impl Model {
                     lists.into_iter().filter(|tags| self.cache.served.keys().all(|tag| tags.contains(tag)));
                 lists.map(|tags| Answer::Tags(tags.iter().copied().collect())).collect()
             }
-            Operation::ListTags(repo) => vec![Answer::Tags(self.tags(repo).keys().copied().collect())],
+            // Only ECR's API leaves out the tags of archived images.
+            Operation::ListTags(repo) if repo != Repo::Cache && call.api != Api::Ecr => {
+                vec![Answer::Tags(self.repository(repo).tags.keys().copied().collect())]
+            }
+            Operation::ListTags(repo) => vec![Answer::Tags(self.tags(repo).into_keys().collect())],
             Operation::ListRepositories => {
                 let has_own = self.has_right(call.user, Right::Pull);
                 vec![Answer::Repositories { has_own, has_foreign: call.user == User::Root }]
@@ -268,13 +246,20 @@ impl Model {
             Operation::Pull(repo, tag, extent) => {
                 self.read_obstacles(call, repo, tag, extent, &mut obstacles)
             }
-            Operation::Retag(repo, tag, _) => {
+            Operation::Retag(repo, tag, to) => {
                 self.read_obstacles(call, repo, tag, Extent::Head, &mut obstacles);
+                let moves = self
+                    .image(repo, tag)
+                    .is_some_and(|image| self.repository(repo).moves_immutable(to, image));
+                obstacles.must(Refusal::Immutable, moves);
                 obstacles.may(Refusal::Quota, self.repository(repo).has_quota);
             }
             Operation::Copy(repo, tag) => {
                 self.read_obstacles(call, repo, tag, Extent::Whole, &mut obstacles);
                 let is_new = |answer: &Answer| matches!(answer, Answer::Image(image) if !self.prod.once_sent.contains(image));
+                let moves = |answer: &Answer| matches!(answer, Answer::Image(image) if self.prod.moves_immutable(tag, *image));
+                obstacles.may(Refusal::Immutable, self.answers(call).iter().any(moves));
+                obstacles.is_certain |= self.answers(call).iter().all(moves);
                 obstacles.may(Refusal::Quota, self.prod.has_quota);
                 obstacles.must(Refusal::Quota, self.prod.has_quota && self.answers(call).iter().all(is_new));
             }
@@ -300,7 +285,10 @@ impl Model {
                 let may_fail = self.cache.is_cut_off && !is_held;
                 obstacles.may(Refusal::Unavailable, may_fail);
                 // A client that may push asks before its own push, which an outage must not stop.
-                obstacles.may(Refusal::NotFound, may_fail && self.has_right(call.user, Right::Push));
+                obstacles.may(
+                    Refusal::NotFound,
+                    may_fail && (self.cache.is_removed || self.has_right(call.user, Right::Push)),
+                );
                 let may_be_full = self.cache.may_be_full();
                 obstacles.may(Refusal::Quota, may_be_full);
                 // ECR's API has one exception for each layer that a cache cannot get.
@@ -335,7 +323,9 @@ impl Model {
             | Operation::Copy(_, tag)
             | Operation::Delete(_, Reference::Tag(tag)) => vec![tag],
             Operation::Retag(_, from, to) => vec![from, to],
-            Operation::Delete(repo, Reference::Digest(image)) => self.repository(repo).tags_of(image),
+            Operation::Delete(repo, Reference::Digest(image)) | Operation::Activate(repo, image) => {
+                self.repository(repo).tags_of(image)
+            }
             Operation::Protect(repo, tag)
             | Operation::Unprotect(repo, tag)
             | Operation::Archive(repo, tag) => {
@@ -347,11 +337,15 @@ impl Model {
                 .get(&image)
                 .map(|trashed| trashed.tags.clone())
                 .unwrap_or_default(),
-            Operation::Expire(repo) => {
+            Operation::Expire(repo, rule) => {
                 let repository = self.repository(repo);
-                repository.expiring().into_iter().flat_map(|image| repository.tags_of(image)).collect()
+                repository
+                    .expiring(rule, self.recalled)
+                    .into_iter()
+                    .flat_map(|image| repository.tags_of(image))
+                    .collect()
             }
-            Operation::DeleteRepository(repo) => self.tags(repo).keys().copied().collect(),
+            Operation::DeleteRepository(repo) => self.repository(repo).tags.keys().copied().collect(),
             Operation::Sign(..) | Operation::ListTags(_) | Operation::ListRepositories => Vec::new(),
         }
     }
@@ -381,7 +375,8 @@ impl Model {
             }
             (operation, Ok(_)) => {
                 let Some(repo) = operation.target() else { return };
-                self.repository_mut(repo).apply(call);
+                let recalled = self.recalled;
+                self.repository_mut(repo).apply(call, recalled);
                 let images = self.repository(repo).images.clone();
                 self.at_edge.retain(|(other, image), _| *other != repo || images.contains(image));
             }
@@ -398,8 +393,16 @@ impl Model {
             Step::Gate(repo, is_on) => self.repository_mut(repo).has_gate = is_on,
             Step::Quota(Repo::Cache, true) => {
                 self.cache.may_evict = true;
-                self.cache.served.clear();
+                // Without the cache, these are the only copies.
+                self.cache.served.retain(|_, _| self.cache.is_removed);
             }
+            Step::Immutable(repo, is_on) => self.repository_mut(repo).is_release_immutable = is_on,
+            Step::KeepAtEdge(repo, tag, true) => drop(self.repository_mut(repo).prefetched.insert(tag)),
+            Step::KeepAtEdge(repo, tag, false) => drop(self.repository_mut(repo).prefetched.remove(&tag)),
+            Step::RemoveCache => (self.cache.is_cut_off, self.cache.is_removed) = (true, true),
+            Step::ImportBelowCache(image) => self.cache.pinned = Some(image),
+            Step::Recall(repo, tag, _) => self.recalled = Some(self.held(repo)[&tag].image),
+            Step::EndRecall => self.recalled = None,
             Step::Quota(Repo::Cache, false) => {}
             Step::Quota(repo, is_on) => self.repository_mut(repo).has_quota = is_on,
             Step::Publish(tag, image) => {
@@ -412,16 +415,19 @@ impl Model {
                 self.cache.pinned = Some(image);
                 self.record_pull(Repo::Cache, tag, Held { image, extent: Extent::Whole }, false);
             }
-            Step::ReconnectUpstream => self.cache.is_cut_off = false,
+            Step::ReconnectUpstream => {
+                (self.cache.is_cut_off, self.cache.is_removed) = (false, false);
+                self.cache.served.retain(|_, _| !self.cache.may_evict);
+            }
             Step::Prefetch(repo, tag) => {
                 let image = self.tags(repo)[&tag];
                 self.record_pull(repo, tag, Held { image, extent: Extent::Whole }, true);
+                if repo != Repo::Cache {
+                    self.apply(Step::KeepAtEdge(repo, tag, false));
+                }
             }
             Step::AdvanceClock => {
-                for repository in [&mut self.team, &mut self.prod] {
-                    repository.protected.retain(|_, protection| *protection == Protection::Endless);
-                    repository.trash.clear();
-                }
+                [&mut self.team, &mut self.prod].into_iter().for_each(Repository::pass_a_day)
             }
             Step::Call(_)
             | Step::Replicate(_)
@@ -436,7 +442,7 @@ impl Model {
             | Step::FinishUpdate(_)
             | Step::BeginCoolDown(_)
             | Step::FinishCoolDown(_)
-            | Step::Recall(..)
+            | Step::Bundle
             | Step::BeginMove(_)
             | Step::FinishMove(_)
             | Step::Restart(_) => {}
@@ -503,8 +509,8 @@ impl Model {
         self.tags(repo).get(&tag).copied()
     }
 
-    fn tags(&self, repo: Repo) -> &BTreeMap<Tag, Image> {
-        if repo == Repo::Cache { &self.cache.upstream } else { &self.repository(repo).tags }
+    fn tags(&self, repo: Repo) -> BTreeMap<Tag, Image> {
+        if repo == Repo::Cache { self.cache.upstream.clone() } else { self.repository(repo).active_tags() }
     }
 
     pub(crate) fn repository(&self, repo: Repo) -> &Repository {
@@ -536,7 +542,8 @@ fn needed_right(operation: Operation) -> Right {
         | Operation::Protect(..)
         | Operation::Unprotect(..)
         | Operation::Archive(..)
-        | Operation::Expire(_)
+        | Operation::Activate(..)
+        | Operation::Expire(..)
         | Operation::DeleteRepository(_) => Right::Admin,
     }
 }

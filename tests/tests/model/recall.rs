@@ -15,13 +15,13 @@ use crate::model::step::{Repo, Tag};
 use crate::model::world::World;
 
 /// The report has each repository with the image. Each node refuses it through each API, and refuses no other image,
-/// although all share a layer.
+/// although all share a layer. Returns the recalled digest.
 pub(crate) fn stops_only_its_image(
     case: &Invariants<'_>,
     repo: Repo,
     tag: Tag,
     of_layer: bool,
-) -> Result<()> {
+) -> Result<String> {
     let Invariants { world, model, content } = *case;
     case.cache_has_stored_its_tags()?;
     let (root, image) = (world.root(), model.held(repo)[&tag].image);
@@ -51,6 +51,5 @@ pub(crate) fn stops_only_its_image(
             }
         }
     }
-    Admin(&root).delete(&format!("recalls?digest={target}"))?;
-    Ok(())
+    Ok(target)
 }

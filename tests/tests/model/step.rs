@@ -9,7 +9,7 @@ use proptest::sample::{Index, select};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Repo {
-    /// Takes pushes, and is replicated.
+    /// Takes pushes, and is replicated. Its tag `release` is exported.
     Team,
     /// Takes pushes and copies, and is exported.
     Prod,
@@ -89,6 +89,10 @@ pub(crate) enum Api {
     OciToken,
     /// The OCI API with the sign-in token of `shoal login`.
     OciSignIn,
+    /// The OCI API with a bearer token, by a client that sends no platform which it finds there.
+    OciHeadFirst,
+    /// The OCI API with a password, by a client that says that the image is years old, as a bundle or an export does.
+    OciBackfill,
     Ecr,
     /// The API of the command `shoal`.
     Admin,
@@ -101,6 +105,12 @@ pub(crate) const FULL_NODES: usize = 3;
 pub(crate) enum Node {
     Full(usize),
     Edge,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Rule {
+    KeepLast,
+    KeepForADay,
 }
 
 /// What a user asks of the registry.
@@ -119,10 +129,11 @@ pub(crate) enum Operation {
     /// Protects the image for a day; in the console, without an end.
     Protect(Repo, Tag),
     Unprotect(Repo, Tag),
-    /// Archives the image, and makes it active again.
     Archive(Repo, Tag),
-    /// Applies the lifecycle rule "keep the last tagged image".
-    Expire(Repo),
+    /// Makes an archived image active again.
+    Activate(Repo, Image),
+    /// Applies a lifecycle rule for tagged images.
+    Expire(Repo, Rule),
     /// Deletes the repository with its images. Root then creates it anew.
     DeleteRepository(Repo),
     ListTags(Repo),
@@ -132,17 +143,18 @@ pub(crate) enum Operation {
 impl Operation {
     /// Returns the APIs that offer the operation.
     fn apis(self) -> &'static [Api] {
-        use Api::{Admin, Console, Ecr, Oci, OciSignIn, OciToken};
+        use Api::{Admin, Console, Ecr, Oci, OciBackfill, OciHeadFirst, OciSignIn, OciToken};
         match self {
             // A sign-in token of an edge is only for pulls.
             Self::Pull(..) => &[Oci, OciToken, OciSignIn, Ecr],
-            Self::Push(..) | Self::Sign(..) => &[Oci, OciToken, Ecr],
+            Self::Push(..) => &[Oci, OciToken, OciHeadFirst, OciBackfill, Ecr],
+            Self::Sign(..) => &[Oci, OciToken, Ecr],
             Self::ListTags(Repo::Cache) => &[Oci, OciToken],
             Self::Retag(..) | Self::ListTags(_) => &[Oci, OciToken, Ecr, Admin],
             Self::Delete(..) => &[Oci, OciToken, Ecr, Admin, Console],
             Self::Restore(..) | Self::Protect(..) | Self::Unprotect(..) => &[Admin, Console],
-            Self::Copy(..) | Self::Expire(_) => &[Admin],
-            Self::Archive(..) => &[Ecr],
+            Self::Copy(..) | Self::Expire(..) => &[Admin],
+            Self::Archive(..) | Self::Activate(..) => &[Ecr],
             Self::DeleteRepository(_) => &[Ecr, Admin],
             Self::ListRepositories => &[Oci, Admin],
         }
@@ -169,7 +181,8 @@ impl Operation {
             | Self::Protect(repo, _)
             | Self::Unprotect(repo, _)
             | Self::Archive(repo, _)
-            | Self::Expire(repo)
+            | Self::Activate(repo, _)
+            | Self::Expire(repo, _)
             | Self::DeleteRepository(repo) => Some(repo),
         }
     }
@@ -196,11 +209,19 @@ pub(crate) enum Step {
     Gate(Repo, bool),
     /// Sets or removes a quota of bytes. It leaves a cache room for its largest image, and other repositories none.
     Quota(Repo, bool),
+    /// Makes the tag `release` immutable, or mutable again.
+    Immutable(Repo, bool),
+    /// Sets or removes a prefetch rule for one tag, which lifecycle rules must respect.
+    KeepAtEdge(Repo, Tag, bool),
     /// Moves a tag in the upstream registry.
     Publish(Tag, Image),
     /// Gives the image of a cached tag a tag that the upstream registry moves, too.
     RetagCached(Tag, Api),
+    /// Removes the cache, imports the image into its repository, and adds it again. Upstream then moves that tag.
+    ImportBelowCache(Image),
     CutUpstream,
+    RemoveCache,
+    /// Ends the outage, or adds the cache again.
     ReconnectUpstream,
     /// Makes the edge fetch an image.
     Prefetch(Repo, Tag),
@@ -208,6 +229,8 @@ pub(crate) enum Step {
     Replicate(Repo),
     /// Waits for the export, and checks its target.
     Export(Repo),
+    /// Carries the tags of [`Repo::Team`] to the registry outside.
+    Bundle,
     /// Cuts the edge off, checks what it serves, and connects it again.
     CutOffEdge,
     CollectGarbage,
@@ -231,8 +254,9 @@ pub(crate) enum Step {
     BeginCoolDown(Node),
     /// Pulls that tag at the node, also after its deletion, and then skips the rest of the wait.
     FinishCoolDown(Node),
-    /// Recalls the image of a tag, or with `true` a layer of it, pulls all tags, and removes the recall.
+    /// Recalls the image of a tag, or with `true` a layer of it, and pulls all tags.
     Recall(Repo, Tag, bool),
+    EndRecall,
     /// Uses the robot that Alice made for her team.
     UseTeamRobot(Node),
     /// Updates a field without effect in the export, the cache and the gates. Later steps find all others as they were.
@@ -275,21 +299,46 @@ pub(crate) fn steps(theme: Theme) -> impl Strategy<Value = Vec<Step>> {
         moving(theme),
         team_robot(),
         cool_down_and_recall(theme),
+        through_the_archive(theme),
+        without_the_cache(theme),
     )
-        .prop_map(|parts| <[Vec<Step>; 10]>::from(parts).concat())
+        .prop_map(|parts| <[Vec<Step>; 12]>::from(parts).concat())
 }
 
-/// Holds a tag while a recall and any three other steps happen.
+/// Holds a tag while any two steps happen, and a recall that lasts for a lifecycle rule and a job or a restart.
 fn cool_down_and_recall(theme: Theme) -> impl Strategy<Value = Vec<Step>> {
-    let between =
-        prop_oneof![6 => step(theme), 1 => Just(Step::AdvanceClock), 1 => node().prop_map(Step::Restart)];
+    let between = prop_oneof![4 => Just(Step::CollectGarbage), 3 => Just(Step::AdvanceClock), 1 => node().prop_map(Step::Restart)];
     let recall = (stored_repo(theme), tag(), any::<bool>())
         .prop_map(|(repo, tag, of_layer)| Step::Recall(repo, tag, of_layer));
-    (node(), step(theme), recall, step(theme), between, node()).prop_map(
-        |(first, one, recall, other, third, second)| {
-            vec![Step::BeginCoolDown(first), one, recall, other, third, Step::FinishCoolDown(second)]
+    (node(), step(theme), recall, pushed_repo(), between, step(theme), node()).prop_map(
+        |(first, one, recall, repo, between, other, second)| {
+            let expire = by_root(Operation::Expire(repo, Rule::KeepLast), Api::Admin, Node::Full(0));
+            let (begin, finish) = (Step::BeginCoolDown(first), Step::FinishCoolDown(second));
+            vec![begin, one, recall, expire, between, Step::EndRecall, other, finish]
         },
     )
+}
+
+/// Archives an image, and after any step pushes it again or makes it active.
+fn through_the_archive(theme: Theme) -> impl Strategy<Value = Vec<Step>> {
+    (pushed_repo(), tag(), image(), step(theme), any::<bool>()).prop_flat_map(
+        |(repo, tag, image, between, pushes)| {
+            let push = Operation::Push(repo, tag, image);
+            call(Just(if pushes { push } else { Operation::Activate(repo, image) }), Just(User::Root))
+                .prop_map(move |back| {
+                    let archive = by_root(Operation::Archive(repo, tag), Api::Ecr, Node::Full(1));
+                    vec![by_root(push, Api::Oci, Node::Full(0)), archive, between, back, Step::Export(repo)]
+                })
+        },
+    )
+}
+
+/// Removes the cache after a pull, and sets a quota that its images may exceed.
+fn without_the_cache(theme: Theme) -> impl Strategy<Value = Vec<Step>> {
+    (tag(), step(theme)).prop_map(|(tag, between)| {
+        let pull = by_root(Operation::Pull(Repo::Cache, tag, Extent::Whole), Api::Oci, Node::Full(0));
+        vec![pull, Step::RemoveCache, Step::Quota(Repo::Cache, true), between, Step::CollectGarbage]
+    })
 }
 
 /// Uses a team's robot before and after its maker is disabled.
@@ -359,13 +408,18 @@ fn step(theme: Theme) -> impl Strategy<Value = Step> {
         theme.weight([1, 1, 6]) => prop::bool::weighted(0.4).prop_map(Step::Disable),
         theme.weight([6, 2, 4]) => (pushed_repo(), mostly()).prop_map(|(repo, is_on)| Step::Gate(repo, is_on)),
         theme.weight([5, 3, 1]) => (stored_repo(theme), any::<bool>()).prop_map(|(repo, is_on)| Step::Quota(repo, is_on)),
+        theme.weight([5, 2, 3]) => (pushed_repo(), mostly()).prop_map(|(repo, is_on)| Step::Immutable(repo, is_on)),
+        theme.weight([6, 1, 2]) => (pushed_repo(), tag(), mostly()).prop_map(|(repo, tag, is_on)| Step::KeepAtEdge(repo, tag, is_on)),
         theme.weight([1, 16, 1]) => (tag(), image()).prop_map(|(tag, image)| Step::Publish(tag, image)),
         theme.weight([1, 3, 1]) => (tag(), select(&[Api::Oci, Api::Ecr, Api::Admin])).prop_map(|(tag, api)| Step::RetagCached(tag, api)),
         theme.weight([1, 8, 1]) => Just(Step::CutUpstream),
-        theme.weight([1, 3, 1]) => Just(Step::ReconnectUpstream),
+        theme.weight([1, 3, 1]) => Just(Step::RemoveCache),
+        theme.weight([1, 5, 1]) => Just(Step::ReconnectUpstream),
+        theme.weight([1, 4, 1]) => image().prop_map(Step::ImportBelowCache),
+        theme.weight([3, 1, 1]) => Just(Step::Bundle),
         theme.weight([5, 4, 1]) => (stored_repo(theme), tag()).prop_map(|(repo, tag)| Step::Prefetch(repo, tag)),
         theme.weight([4, 6, 1]) => select(&[Repo::Team, Repo::Cache]).prop_map(Step::Replicate),
-        theme.weight([4, 6, 1]) => select(&[Repo::Prod, Repo::Cache]).prop_map(Step::Export),
+        theme.weight([6, 6, 1]) => select(&[Repo::Team, Repo::Prod, Repo::Cache]).prop_map(Step::Export),
         theme.weight([5, 6, 1]) => Just(Step::CutOffEdge),
         theme.weight([2, 1, 1]) => Just(Step::CollectGarbage),
         theme.weight([12, 5, 3]) => Just(Step::AdvanceClock),
@@ -379,6 +433,7 @@ fn operation(theme: Theme) -> impl Strategy<Value = Operation> {
     let extent = select(&[Extent::Whole, Extent::Platform, Extent::Range, Extent::Head]);
     let reference =
         prop_oneof![2 => tag().prop_map(Reference::Tag), 1 => image().prop_map(Reference::Digest)];
+    let rule = select(&[Rule::KeepLast, Rule::KeepLast, Rule::KeepForADay]);
     let (tagged, stored) = (|| (pushed_repo(), tag()), || (pushed_repo(), image()));
     prop_oneof![
         theme.weight([14, 60, 10]) => (source(), tag(), extent).prop_map(|(repo, tag, extent)| Operation::Pull(repo, tag, extent)),
@@ -391,7 +446,8 @@ fn operation(theme: Theme) -> impl Strategy<Value = Operation> {
         theme.weight([4, 1, 2]) => tagged().prop_map(|(repo, tag)| Operation::Protect(repo, tag)),
         1 => tagged().prop_map(|(repo, tag)| Operation::Unprotect(repo, tag)),
         theme.weight([2, 1, 4]) => tagged().prop_map(|(repo, tag)| Operation::Archive(repo, tag)),
-        theme.weight([4, 1, 4]) => pushed_repo().prop_map(Operation::Expire),
+        theme.weight([8, 1, 8]) => stored().prop_map(|(repo, image)| Operation::Activate(repo, image)),
+        theme.weight([10, 1, 6]) => (pushed_repo(), rule).prop_map(|(repo, rule)| Operation::Expire(repo, rule)),
         theme.weight([1, 1, 3]) => pushed_repo().prop_map(Operation::DeleteRepository),
         3 => select(&[Repo::Team, Repo::Prod, Repo::Cache]).prop_map(Operation::ListTags),
         theme.weight([1, 1, 3]) => Just(Operation::ListRepositories),

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use tests::amazon::access_key;
 use tests::bucket_server::BucketServer;
-use tests::cluster::{CLUSTER_TIMEOUT, Cluster};
+use tests::cluster::{CLUSTER_TIMEOUT, Cluster, run_shoal};
 use tests::feeds::{FeedServer, advisory};
 use tests::http::Client;
 use tests::mock_server::{MockServer, respond};
@@ -27,6 +27,8 @@ use crate::model::api::{
 use crate::model::step::{FULL_NODES, Node};
 
 pub(crate) const EXPORT: &str = "outside";
+/// Name and prefix of the export that has a filter for tags.
+pub(crate) const RELEASES: &str = "releases";
 /// Longer than a protection, the time in the trash, and the time for which garbage collection spares new layers.
 const CLOCK_STEP: Duration = Duration::from_secs(26 * 60 * 60);
 /// Delay of each blob of the upstream registry. As in a real network, layers then arrive well after their manifest.
@@ -120,6 +122,12 @@ impl World {
             ACCOUNT,
             &[&export[..], &["--repository", "prod/*", "--repository", "cache*"]].concat(),
         );
+        let releases = ["export", "set", RELEASES, &url, "--credential", EXPORT, "--prefix", RELEASES];
+        command_output(
+            node,
+            ACCOUNT,
+            &[&releases[..], &["--repository", "team/*", "--except-tag", "dev"]].concat(),
+        );
     }
 
     fn set_bucket(&self) {
@@ -127,6 +135,21 @@ impl World {
         let endpoint =
             if self.has_movable_clock() { server.endpoint_for_any_clock() } else { server.endpoint() };
         server.make_home(&self.cluster.nodes[0], &endpoint);
+    }
+
+    /// Carries images from the cluster to the registry outside.
+    pub(crate) fn carry_bundle(&self, images: impl Iterator<Item = String>) -> anyhow::Result<()> {
+        let folder = TempDir::new()?;
+        let file = folder.path().join("bundle").display().to_string();
+        let images = Vec::from_iter(images.map(|image| format!("--image={image}")));
+        let export =
+            ["bundle", "export", &file].into_iter().chain(images.iter().map(String::as_str)).collect();
+        let import = vec!["bundle", "import", &file, "--insecure-unsigned", "--force"];
+        for (server, arguments) in [(&self.cluster.nodes[0], export), (&self.outside, import)] {
+            let output = run_shoal(server, &arguments);
+            ensure!(output.status.success(), "{arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
+        }
+        Ok(())
     }
 
     pub(crate) fn has_bucket(&self) -> bool {
@@ -254,9 +277,11 @@ impl World {
     pub(crate) fn advance_clock(&mut self) -> anyhow::Result<()> {
         // A run would lose its lease in the jump. That counts as a failure, and each one doubles the pause of the job.
         let home = format!("{ACCOUNT}/{HOME_REGION}");
-        for job in
-            [format!("export/{home}/{EXPORT}"), format!("replication/{home}/{ACCOUNT}/{REPLICA_REGION}")]
-        {
+        for job in [
+            format!("export/{home}/{EXPORT}"),
+            format!("export/{home}/{RELEASES}"),
+            format!("replication/{home}/{ACCOUNT}/{REPLICA_REGION}"),
+        ] {
             self.eventually(&format!("the end of {job}"), || {
                 let run = &Admin(&self.root()).get(&format!("jobs/{job}"))?["run"];
                 ensure!(run.is_null(), "{run}");

@@ -7,7 +7,7 @@ use super::transfer::identify;
 use super::{ACCOUNT, Session, accepted, elements, region, repository_list, tag_list};
 use crate::model::content::Content;
 use crate::model::model::{Answer, Outcome, Refusal};
-use crate::model::step::{Operation, Reference, Repo};
+use crate::model::step::{Operation, Reference, Repo, Rule};
 
 pub(super) fn call(session: &Session, content: &Content, operation: Operation) -> Outcome {
     let (admin, tagged) = (Admin(session), |repo, tag| content.image_name(repo, Reference::Tag(tag)));
@@ -42,7 +42,7 @@ pub(super) fn call(session: &Session, content: &Content, operation: Operation) -
         Operation::Unprotect(repo, tag) => {
             admin.post("protection", &json!({"target": tagged(repo, tag), "days": 0}))
         }
-        Operation::Expire(repo) => admin.keep_last_tagged_image(&content.repository(repo)),
+        Operation::Expire(repo, rule) => admin.apply_rule(&content.repository(repo), rule),
         Operation::DeleteRepository(repo) => {
             admin.delete(&format!("repositories?force=true&name={}", content.repository(repo)))
         }
@@ -86,8 +86,14 @@ impl Admin<'_> {
         Ok(serde_json::from_slice(&response.body).unwrap_or_default())
     }
 
-    fn keep_last_tagged_image(self, repository: &str) -> Result<Value, Refusal> {
-        let selection = json!({"tagStatus": "tagged", "tagPatternList": ["*"], "countType": "imageCountMoreThan", "countNumber": 1});
+    fn apply_rule(self, repository: &str, rule: Rule) -> Result<Value, Refusal> {
+        let mut selection = match rule {
+            Rule::KeepLast => json!({"countType": "imageCountMoreThan", "countNumber": 1}),
+            Rule::KeepForADay => {
+                json!({"countType": "sinceImagePushed", "countUnit": "days", "countNumber": 1})
+            }
+        };
+        (selection["tagStatus"], selection["tagPatternList"]) = (json!("tagged"), json!(["*"]));
         let policy =
             json!({"rules": [{"rulePriority": 1, "selection": selection, "action": {"type": "expire"}}]});
         let mut request = json!({"repository": repository, "policy": policy.to_string()});

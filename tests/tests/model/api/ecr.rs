@@ -32,11 +32,9 @@ pub(super) fn call(session: &Session, content: &Content, operation: Operation) -
             open(repo)
                 .send("BatchDeleteImage", json!({"imageIds": [image_id(content.reference(reference))]}))?;
         }
-        Operation::Archive(repo, tag) => {
-            for class in ["ARCHIVE", "STANDARD"] {
-                let input = json!({"imageId": image_id(tag.name()), "targetStorageClass": class});
-                open(repo).send("UpdateImageStorageClass", input)?;
-            }
+        Operation::Archive(repo, tag) => open(repo).set_storage_class(tag.name(), "ARCHIVE")?,
+        Operation::Activate(repo, image) => {
+            open(repo).set_storage_class(&content.image(image).digest, "STANDARD")?
         }
         Operation::DeleteRepository(repo) => {
             drop(open(repo).send("DeleteRepository", json!({"force": true}))?)
@@ -61,6 +59,14 @@ impl<'a> Ecr<'a> {
     pub(crate) fn replication_status(&self, digest: &str) -> Result<Value, Refusal> {
         let output = self.send("DescribeImageReplicationStatus", json!({"imageId": image_id(digest)}))?;
         Ok(output["replicationStatuses"][0]["status"].clone())
+    }
+
+    fn set_storage_class(&self, reference: &str, class: &str) -> Result<(), Refusal> {
+        self.send(
+            "UpdateImageStorageClass",
+            json!({"imageId": image_id(reference), "targetStorageClass": class}),
+        )
+        .map(drop)
     }
 
     fn send(&self, operation: &str, mut input: Value) -> Result<Value, Refusal> {
@@ -130,6 +136,7 @@ pub(crate) fn send(
         _ if says("gate ") => Refusal::Gate,
         _ if says("quota") => Refusal::Quota,
         _ if says("protected") => Refusal::Protected,
+        "ImageTagAlreadyExistsException" => Refusal::Immutable,
         "AccessDeniedException" | "UnrecognizedClientException" => Refusal::Denied,
         "ImageNotFound"
         | "ImageNotFoundException"

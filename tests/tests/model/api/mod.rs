@@ -65,9 +65,9 @@ impl Session {
 
     pub(crate) fn call(&self, content: &Content, api: Api, operation: Operation) -> Outcome {
         match api {
-            Api::Oci => oci::call(self, content, operation, oci::Authentication::Password),
-            Api::OciToken => oci::call(self, content, operation, oci::Authentication::Token),
-            Api::OciSignIn => oci::call(self, content, operation, oci::Authentication::SignIn),
+            Api::Oci | Api::OciToken | Api::OciSignIn | Api::OciHeadFirst | Api::OciBackfill => {
+                oci::call(self, content, operation, api)
+            }
             Api::Ecr => ecr::call(self, content, operation),
             Api::Admin => admin::call(self, content, operation),
             Api::Console => console::call(self, content, operation),
@@ -120,6 +120,7 @@ fn accepted(response: HttpResponse) -> Result<HttpResponse, Refusal> {
         403 | 409 if says("gate ") => Err(Refusal::Gate),
         400 | 403 | 409 if says("quota") => Err(Refusal::Quota),
         403 | 409 if says("protected") => Err(Refusal::Protected),
+        400..500 if says("immutable") => Err(Refusal::Immutable),
         401 | 403 => Err(Refusal::Denied),
         404 => Err(Refusal::NotFound),
         502 | 503 => Err(Refusal::Unavailable),

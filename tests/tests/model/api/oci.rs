@@ -12,41 +12,41 @@ use super::transfer::Transfer;
 use super::{ACCOUNT, HOME_REGION, Session, accepted, elements, region, repository_list, tag_list};
 use crate::model::content::{Content, Manifest};
 use crate::model::model::{Answer, Outcome, Refusal};
-use crate::model::step::{Operation, Repo};
+use crate::model::step::{Api, Operation, Repo};
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Authentication {
-    Password,
-    Token,
-    SignIn,
-}
-
-pub(super) fn call(
-    session: &Session,
-    content: &Content,
-    operation: Operation,
-    how: Authentication,
-) -> Outcome {
+pub(super) fn call(session: &Session, content: &Content, operation: Operation, api: Api) -> Outcome {
     let open = |repo, actions| {
         let repository = Oci::new(session, content, repo);
-        match how {
-            Authentication::Password => Ok(repository),
-            Authentication::Token => repository.with_token(actions),
-            Authentication::SignIn => {
+        match api {
+            Api::OciToken | Api::OciHeadFirst => repository.with_token(actions),
+            Api::OciSignIn => {
                 let token =
                     sign_in_token(&Client::anonymous(&session.host), &super::console::sign_in(session)?);
                 Ok(repository.with_client(Client::basic(&session.host, &session.login.name, &token)))
             }
+            _ => Ok(repository),
         }
     };
     match operation {
         // The third pull with one token gets the responses that the node has kept.
-        Operation::Pull(repo @ (Repo::Team | Repo::Prod), ..) if how == Authentication::Token => {
+        Operation::Pull(repo @ (Repo::Team | Repo::Prod), ..) if api == Api::OciToken => {
             let oci = open(repo, "pull")?;
             (0..2).try_for_each(|_| oci.transfer(content, operation).map(drop))?;
             oci.transfer(content, operation)
         }
         Operation::Pull(repo, ..) => open(repo, "pull")?.transfer(content, operation),
+        Operation::Push(repo, tag, image) if api == Api::OciHeadFirst => {
+            let (oci, manifest) = (open(repo, "pull,push")?, content.image(image));
+            let mut missing =
+                manifest.platforms.iter().filter(|platform| oci.digest(&platform.digest).is_err());
+            missing.try_for_each(|platform| oci.push(platform, None))?;
+            manifest.blobs.iter().try_for_each(|blob| oci.put_blob(blob))?;
+            oci.put_manifest(manifest, Some(tag.name())).map(|()| Answer::Done)
+        }
+        Operation::Push(repo, _, image) if api == Api::OciBackfill => {
+            Oci { first_pushed_ms: Some(1 + image as u64), ..open(repo, "pull,push")? }
+                .transfer(content, operation)
+        }
         Operation::Push(repo, ..) | Operation::Retag(repo, ..) | Operation::Sign(repo, _) => {
             open(repo, "pull,push")?.transfer(content, operation)
         }
@@ -69,6 +69,7 @@ pub(crate) struct Oci<'a> {
     repository: String,
     /// Host name that selects another registry than the default one.
     registry_host: Option<String>,
+    first_pushed_ms: Option<u64>,
 }
 
 impl<'a> Oci<'a> {
@@ -77,7 +78,7 @@ impl<'a> Oci<'a> {
     }
 
     pub(crate) fn named(session: &'a Session, repository: String) -> Self {
-        Self { session, client: session.client(), repository, registry_host: None }
+        Self { session, client: session.client(), repository, registry_host: None, first_pushed_ms: None }
     }
 
     pub(crate) fn in_region(self, region: &str) -> Self {
@@ -153,7 +154,10 @@ impl Transfer for Oci<'_> {
     }
 
     fn put_manifest(&self, manifest: &Manifest, tag: Option<&str>) -> Result<(), Refusal> {
-        let request = self.request("PUT", "manifests", tag.unwrap_or(&manifest.digest));
+        let mut request = self.request("PUT", "manifests", tag.unwrap_or(&manifest.digest));
+        if let Some(time_ms) = self.first_pushed_ms {
+            request = request.header("shoal-first-pushed", &time_ms.to_string());
+        }
         self.send(&request.header("content-type", manifest.media_type).body(&*manifest.bytes)).map(drop)
     }
 }

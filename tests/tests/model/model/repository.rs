@@ -1,12 +1,15 @@
 //! Rules of one repository that takes pushes: what stops a change, and what a change does.
 
+use std::collections::BTreeMap;
+
 use super::{Obstacles, Protection, Refusal, Repository, Trashed};
-use crate::model::step::{Api, Call, Image, Operation, Reference, Tag};
+use crate::model::step::{Api, Call, Image, Operation, Reference, Rule, Tag};
 
 impl Repository {
     pub(super) fn change_obstacles(&self, call: Call, obstacles: &mut Obstacles) {
         match call.operation {
-            Operation::Push(_, _, image) => {
+            Operation::Push(_, tag, image) => {
+                obstacles.must(Refusal::Immutable, self.moves_immutable(tag, image));
                 obstacles.may(Refusal::Quota, self.has_quota);
                 obstacles.must(Refusal::Quota, self.has_quota && !self.once_sent.contains(&image));
             }
@@ -37,9 +40,16 @@ impl Repository {
         }
     }
 
-    pub(super) fn apply(&mut self, call: Call) {
+    pub(super) fn apply(&mut self, call: Call, recalled: Option<Image>) {
         match call.operation {
-            Operation::Push(_, tag, image) => self.put(tag, image),
+            Operation::Push(_, tag, image) => {
+                let is_new = !self.images.contains(&image) && !self.trash.contains_key(&image);
+                self.put(tag, image);
+                if is_new && call.api == Api::OciBackfill {
+                    self.first_pushed.insert(image, image as i32 - 10);
+                    self.age.insert(image, self.first_pushed[&image]);
+                }
+            }
             Operation::Retag(_, from, to) => self.put(to, self.tags[&from]),
             Operation::Sign(_, image) => {
                 self.signed.insert(image);
@@ -65,20 +75,35 @@ impl Repository {
             Operation::Unprotect(_, tag) => {
                 self.protected.remove(&self.tags[&tag]);
             }
-            // A restored image counts as the newest one.
-            Operation::Archive(_, tag) => {
-                let image = self.tags[&tag];
-                self.images.retain(|other| *other != image);
-                self.images.push(image);
-                self.time += 1;
-                self.age.insert(image, self.time);
+            Operation::Archive(_, tag) => drop(self.archived.insert(self.tags[&tag])),
+            Operation::Activate(_, image) => self.activate(image),
+            Operation::Expire(_, rule) => {
+                self.expiring(rule, recalled).into_iter().for_each(|image| self.move_to_trash(image));
             }
-            Operation::Expire(_) => self.expiring().into_iter().for_each(|image| self.move_to_trash(image)),
             Operation::DeleteRepository(_) => {
                 self.images.clone().into_iter().for_each(|image| self.remove(image));
                 self.trash.clear();
+                self.is_release_immutable = false;
             }
             _ => {}
+        }
+        self.once_released.extend(self.tags.get(&Tag::Release));
+    }
+
+    pub(super) fn pass_a_day(&mut self) {
+        self.protected.retain(|_, protection| *protection == Protection::Endless);
+        self.trash.clear();
+        self.old.extend(&self.images);
+    }
+
+    /// An image that was archived then counts as the newest one.
+    fn activate(&mut self, image: Image) {
+        if self.archived.remove(&image) {
+            self.images.retain(|other| *other != image);
+            self.images.push(image);
+            self.time += 1;
+            self.age.insert(image, self.time);
+            self.old.remove(&image);
         }
     }
 
@@ -86,6 +111,7 @@ impl Repository {
         if !self.images.contains(&image) {
             self.arrive(image);
         }
+        self.activate(image);
         self.tags.insert(tag, image);
         self.once_sent.insert(image);
     }
@@ -108,6 +134,8 @@ impl Repository {
         self.images.retain(|other| *other != image);
         self.tags.retain(|_, other| *other != image);
         self.signed.remove(&image);
+        self.archived.remove(&image);
+        self.old.remove(&image);
     }
 
     pub(super) fn move_to_trash(&mut self, image: Image) {
@@ -125,11 +153,37 @@ impl Repository {
     }
 
     /// Returns the images that [`Operation::Expire`] deletes. Attachments never change that, with or without their image.
-    pub(super) fn expiring(&self) -> Vec<Image> {
-        let tagged = self.images.iter().rev().filter(|image| !self.tags_of(**image).is_empty());
-        let youngest = tagged.clone().max_by_key(|image| self.age[image]);
-        let is_due = |image: &&Image| Some(*image) != youngest && !self.protected.contains_key(image);
-        tagged.skip(1).filter(is_due).copied().collect()
+    pub(super) fn expiring(&self, rule: Rule, recalled: Option<Image>) -> Vec<Image> {
+        let is_counted = |image: &Image| !self.tags_of(*image).is_empty() && !self.archived.contains(image);
+        let counted = Vec::from_iter(self.images.iter().copied().filter(is_counted));
+        let is_good = |image: &&Image| Some(**image) != recalled;
+        let is_due = |at: usize, image: &Image| match rule {
+            Rule::KeepForADay => self.old.contains(image),
+            Rule::KeepLast => {
+                counted[at + 1..].iter().any(|later| is_good(&later))
+                    && counted.iter().filter(is_good).any(|other| self.age[other] > self.age[image])
+            }
+        };
+        let is_kept = |image: &Image| {
+            self.protected.contains_key(image)
+                || self.tags_of(*image).iter().any(|tag| self.prefetched.contains(tag))
+        };
+        let due = counted.iter().enumerate().filter(|(at, image)| is_due(*at, image) && !is_kept(image));
+        due.map(|(_, image)| *image).collect()
+    }
+
+    pub(super) fn moves_immutable(&self, tag: Tag, image: Image) -> bool {
+        self.is_release_immutable
+            && tag == Tag::Release
+            && self.tags.get(&tag).is_some_and(|now| *now != image)
+    }
+
+    pub(crate) fn active_tags(&self) -> BTreeMap<Tag, Image> {
+        self.tags.clone().into_iter().filter(|(_, image)| !self.archived.contains(image)).collect()
+    }
+
+    pub(crate) fn active_images(&self) -> impl Iterator<Item = Image> {
+        self.images.iter().copied().filter(|image| !self.archived.contains(image))
     }
 
     pub(super) fn is_gated(&self, image: Image) -> bool {
