@@ -88,6 +88,8 @@ pub const RECALLS: u32 = 18;
 pub const KEEPING: u32 = 19;
 /// First level at which a cache that adopts the tags of another one leaves their images as they are.
 pub const TAG_ADOPTION: u32 = 20;
+/// First level that becomes the cluster's floor when it is reached, so that older releases refuse the data.
+pub const STORED_FLOOR: u32 = 20;
 /// Oldest level that the first release supports. That release encodes it as 0, so 0 in a message means this level.
 const UNSPECIFIED: u32 = 2;
 
@@ -124,8 +126,8 @@ impl WireField<(u32, u32)> for SupportedLevels {
     }
 }
 
-/// Returns the level of a cluster whose nodes support `levels`: the newest one that all of them support. Nodes that do
-/// not support the cluster's `floor` do not count. `None`: there are no nodes.
+/// Returns the level of a cluster whose nodes support `levels`: the newest one that all of them support. Nodes below
+/// the cluster's `floor` are left out. `None`: there are no nodes.
 pub fn cluster_level(levels: impl IntoIterator<Item = SupportedLevels>, floor: u32) -> Option<u32> {
     let mut newest = levels.into_iter().map(|levels| levels.newest).peekable();
     newest.peek()?;
@@ -150,7 +152,7 @@ mod tests {
     use crate::command::{Batch, Command, InitCluster, JobChange, JobCommand, Response};
     use crate::record::{Job, NodeKind};
     use crate::state;
-    use crate::view::MemoryView;
+    use crate::view::{MemoryView, View as _};
     use proto::identity::{NodeId, PeerKey};
 
     fn id(number: u8) -> NodeId {
@@ -247,8 +249,7 @@ mod tests {
         assert_eq!(update(&mut view, 1, levels(8, 9)), Response::NodeUpdated);
     }
 
-    #[test]
-    fn nodes_below_the_floor_count_again_only_when_they_are_updated() {
+    fn new_cluster() -> MemoryView {
         let mut view = MemoryView::default();
         let registry = "000000000001/home".parse().unwrap();
         let init = InitCluster {
@@ -258,6 +259,22 @@ mod tests {
             is_incomplete: false,
         };
         state::apply(&mut view, 1, Batch { time_ms: 1, commands: vec![Command::InitCluster(init)] }).unwrap();
+        view
+    }
+
+    #[test]
+    fn a_cluster_never_leaves_a_level_that_it_has_reached() {
+        let mut view = new_cluster();
+        add(&mut view, 1, levels(18, 20));
+        assert_eq!(update(&mut view, 1, levels(18, 20)), Response::NodeUpdated);
+        assert_eq!(state::cluster::floor(&view).unwrap(), 20);
+        // Releases before level 20 read only the versions 1 and 2 of this record.
+        assert_eq!(view.get(crate::key::CLUSTER).unwrap().unwrap()[0], 3);
+    }
+
+    #[test]
+    fn nodes_below_the_floor_count_again_only_when_they_are_updated() {
+        let mut view = new_cluster();
         for (number, newest) in [(1, 14), (2, 14), (3, 19)] {
             add(&mut view, number, levels(6, newest));
         }

@@ -4,11 +4,11 @@
 
 use std::time::Duration;
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 use cluster::Metadata;
 use cluster_core::command::node::{DiskState, NodeInfo, UpdateNode};
 use cluster_core::command::{Command, NodeCommand};
-use cluster_core::format_level::{FLOOR, FLOOR_RELEASE, SupportedLevels};
+use cluster_core::format_level::{FLOOR, FLOOR_RELEASE, NEWEST, SupportedLevels};
 use cluster_core::plan::floor::{FloorFacts, FloorStep, next_step};
 use cluster_core::record::{NodeKind, NodeRecord};
 use cluster_core::state;
@@ -20,6 +20,8 @@ use super::starting::WaitReason;
 
 /// Time between two rounds of requests.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// A cluster can have hundreds of edges.
+const MAX_NAMES: usize = 10;
 
 /// Returns the record of `node` if that is a full node in a cluster below the floor. An edge changes nothing by
 /// itself, so it need not wait.
@@ -32,9 +34,14 @@ pub(super) fn waiting_node(metadata: &Metadata, node: NodeId) -> Result<Option<N
 /// Returns once this node may serve. Cancel safe.
 ///
 /// # Errors
-/// Another full node runs an older release.
+/// Another full node runs an older release, or a newer one has written the data.
 pub(super) async fn reach(gossip: &mut AddressGossip, reason: &WaitReason) -> Result<()> {
     let (metadata, own) = (gossip.metadata.clone(), gossip.address_book.this_node());
+    let floor = state::cluster::floor(&metadata.read_local()?)?;
+    ensure!(
+        floor <= NEWEST,
+        "the data has level {floor}, and this release supports up to {NEWEST}: run the newer release"
+    );
     while waiting_node(&metadata, own)?.is_some() {
         // Only members may call this node, and it may have learnt of some since it began.
         gossip.address_writer.publish_members(&metadata);
@@ -59,16 +66,21 @@ pub(super) async fn reach(gossip: &mut AddressGossip, reason: &WaitReason) -> Re
                 tracing::info!(from = level, to = floor, "all full nodes are updated: raising the cluster's level");
                 propose(&metadata, NodeCommand::RaiseFloor { level: floor }, reason).await;
             }
-            FloorStep::Exit(older) => bail!(
-                "the cluster has level {level}, and an older release runs on {}. This release works beside others only \
-                 from level {FLOOR} on. Either stop all full nodes, and start them with this release, or first update \
-                 all nodes and edges to {FLOOR_RELEASE}, one at a time. Its earlier release can still start this node",
-                names(&nodes, &older)
-            ),
+            FloorStep::Exit(older) => {
+                let is_behind = |(node, record): &&(NodeId, NodeRecord)| *node != own && record.levels.newest < FLOOR;
+                let behind = Vec::from_iter(nodes.iter().filter(is_behind).map(|(node, _)| *node));
+                bail!(
+                    "the cluster has level {level}, and this release works beside others only from level {FLOOR} on. \
+                     Either stop {}, and start all full nodes with this release, or first update {} to \
+                     {FLOOR_RELEASE}, one at a time. The earlier release can still start this node",
+                    names(&nodes, &older),
+                    names(&nodes, &behind)
+                )
+            }
             FloorStep::Wait(silent) if silent.is_empty() => reason.set("it waits for a leader".to_owned()),
             FloorStep::Wait(silent) => reason.set(format!(
                 "the cluster has level {level}, so all its full nodes must start with this release; it waits for {}. \
-                 If a node is lost for good, remove it with the earlier release",
+                 If a node or its data is lost, start the others with the earlier release, and remove it",
                 names(&nodes, &silent)
             )),
         }
@@ -93,11 +105,13 @@ async fn propose(metadata: &Metadata, command: NodeCommand, reason: &WaitReason)
     }
 }
 
-/// Lists nodes by their names and first addresses.
+/// Lists the first nodes by their names and addresses.
 fn names(nodes: &[(NodeId, NodeRecord)], listed: &[NodeId]) -> String {
     let name = |(node, record): &(NodeId, NodeRecord)| {
         let name = record.name.as_ref().map_or_else(|| node.to_string(), ToString::to_string);
         record.addresses.first().map_or(name.clone(), |address| format!("{name} ({address})"))
     };
-    nodes.iter().filter(|(node, _)| listed.contains(node)).map(name).collect::<Vec<_>>().join(", ")
+    let first =
+        Vec::from_iter(nodes.iter().filter(|(node, _)| listed.contains(node)).take(MAX_NAMES).map(name));
+    format!("{}{}", first.join(", "), if listed.len() > MAX_NAMES { " and others" } else { "" })
 }

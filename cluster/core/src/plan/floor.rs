@@ -8,14 +8,14 @@ use proto::identity::NodeId;
 
 use crate::format_level::{FLOOR, NEWEST};
 
-/// What a starting node knows about the others.
+/// The cluster, as a starting node sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FloorFacts {
     /// Level that the cluster would have without this node. `None`: there is no other node.
     pub level_of_others: Option<u32>,
     /// Whether a leader has confirmed this node's state.
     pub is_current: bool,
-    /// What each other full node has answered.
+    /// The answer of each other full node.
     pub answers: BTreeMap<NodeId, Answer>,
 }
 

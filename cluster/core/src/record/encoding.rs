@@ -15,10 +15,11 @@ message!(ClusterRecord = Cluster { cluster_id, is_incomplete, floor } split { re
 impl Record for ClusterRecord {
     type Wire = wire::Cluster;
 
-    const VERSION: u8 = 2;
+    const VERSION: u8 = 3;
 
+    /// Releases that know no floor cannot read the last version, and so do not start.
     fn version(&self) -> u8 {
-        if self.is_incomplete { Self::VERSION } else { 1 }
+        if self.floor > 0 { Self::VERSION } else { 1 + u8::from(self.is_incomplete) }
     }
 }
 

@@ -135,7 +135,7 @@ pub struct ClusterRecord {
     pub registry: RegistryId,
     /// Whether the cluster still waits for its planned nodes, and so does not serve clients.
     pub is_incomplete: bool,
-    /// Nodes that do not support this level get no entries, and do not count for the cluster's level. 0: all count.
+    /// Level below which the cluster never falls. Nodes that do not support it get no entries. 0: there is none.
     pub floor: u32,
 }
 

@@ -1,4 +1,4 @@
-//! Who brought an image or a tag, and why one is removed.
+//! Sources of images and tags, and causes of their removal.
 
 use std::fmt;
 use std::str::FromStr;

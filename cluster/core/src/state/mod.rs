@@ -84,6 +84,9 @@ pub fn apply_entry<V: ViewMut>(
     if now_ms > before_ms {
         write(view, key::LOG_TIME.to_vec(), &LogTimeRecord { time_ms: now_ms });
     }
+    if entry_level >= format_level::STORED_FLOOR && cluster::floor(view)? < entry_level {
+        cluster::raise_floor(view, node::level(view)?.min(entry_level))?;
+    }
     let mut responses = Vec::with_capacity(batch.commands.len());
     let mut known_level = None;
     for command in batch.commands {

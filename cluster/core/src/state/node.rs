@@ -152,9 +152,9 @@ fn update<V: ViewMut>(view: &mut V, context: ApplyContext, update: UpdateNode) -
     if let Some(refusal) = check_release(update.info.levels, update.node, &nodes, floor, NodeStart::Restart) {
         return Ok(refusal);
     }
-    // From this level on, the cluster never goes back: an older release would stop at every entry.
-    if context.entry_level >= format_level::KEEPING && update.info.levels.newest < context.entry_level {
-        return Ok(Response::IncompatibleRelease { level: context.entry_level });
+    // An older release would delete what the reasons to keep spare.
+    if update.info.levels.newest < format_level::KEEPING && context.entry_level >= format_level::KEEPING {
+        return Ok(Response::IncompatibleRelease { level: format_level::KEEPING });
     }
     if update.info.levels.newest < format_level::HOME_BUCKET && super::layout::bucket(view)?.is_some() {
         return Ok(Response::IncompatibleRelease { level: format_level::HOME_BUCKET });

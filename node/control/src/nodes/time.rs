@@ -40,6 +40,7 @@ pub async fn show(control: &Control, actor: &Actor, monitors: Monitors) -> Resul
 pub async fn repair(control: &Control, actor: &Actor, monitors: Monitors) -> Result<ClusterTime> {
     actor.require_on_cluster(Action::ManageCluster)?;
     control.refuse_on_edge()?;
+    control.metadata.wait_until_current().await?;
     let clock = &control.registry.clock;
     let set_back_ms = monitors.problems.time_ahead_ms().await?;
     if let Some(ahead_ms) = set_back_ms {

@@ -63,6 +63,8 @@ pub async fn add(control: &Control, actor: &Actor, request: NewRecall, trail: Tr
     let actor = &if request.dry_run { actor.with_detail("dry run") } else { actor.clone() };
     actor.require_on_cluster(Action::ManageCluster)?;
     control.refuse_on_edge()?;
+    // The image may have been pushed a moment ago, at another node.
+    control.metadata.wait_until_current().await?;
     let (digest, image) = resolve(control, &request).await?;
     let contents = read_contents(control, digest)?;
     // The manifests that contain it are refused anyway. Their digests lead to their pulls after they are deleted.
